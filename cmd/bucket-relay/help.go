@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/accesscmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/backupcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/clustercmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/historycmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/membercmd"
@@ -64,7 +65,7 @@ func commandGroups(version string) []commandGroup {
 		{"Manage the network:", []*cobra.Command{
 			clustercmd.NewClusters(), clustercmd.NewCollectors(), membercmd.NewMembers(), membercmd.NewHealth(),
 			accesscmd.NewToken(), accesscmd.NewKey(), clustercmd.NewDrain(), membercmd.NewLeave(),
-			membercmd.NewRemove(), membercmd.NewSnapshot(),
+			membercmd.NewRemove(), backupcmd.NewBackup(), membercmd.NewSnapshot(),
 		}},
 		{"Rarely needed:", []*cobra.Command{
 			sidecarcmd.NewBucket(), membercmd.NewLeader(), membercmd.NewRecover(), nodecmd.NewImport(),

@@ -219,9 +219,9 @@ func TestPageReplacesADeviceAndOffersClusters(t *testing.T) {
 	const row = `#sites [data-name="shop-3"]`
 	click(b, row+" summary")
 	press(b, row, "Change")
-	b.Want("only the cluster that the site lacks", text("#send-choices", `^\+ prices$`))
+	b.Want("only the clusters that the site lacks", text("#send-choices", "prices")+` && !`+text("#send-choices", "sales"))
 	b.Shot("change-choices")
-	click(b, "#send-choices button")
+	press(b, "#send-choices", "+ prices")
 	fill(b, "#collect", "prices, sa")
 	click(b, "#collect-choices button")
 	b.Want("both choices", `document.querySelector('#send').value === 'sales, prices' && document.querySelector('#collect').value === 'prices, sales'`)

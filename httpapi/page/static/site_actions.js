@@ -63,7 +63,7 @@ function parseCollects(text, current) {
   return { clusters: [...clusters], typed };
 }
 
-const existingClusters = async () => (await loadAll({ list: 'clusters' })).filter((c) => c.mode).map((c) => c.name);
+const existingClusters = async () => (await loadAll({ list: 'clusters' })).filter((c) => c.mode).map((c) => c.name).sort();
 
 const MAX_OFFERED = 12; // clusters below one input
 

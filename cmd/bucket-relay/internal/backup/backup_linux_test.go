@@ -1,0 +1,139 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+)
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func mustWrite(t *testing.T, path, text string) {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o750), os.WriteFile(path, []byte(text), 0o640))
+}
+
+// mustLoseMember creates a member's files below root, saves them and removes them.
+func mustLoseMember(t *testing.T) (a Archive, root string) {
+	t.Helper()
+	root = filepath.Join(t.TempDir(), "machine")
+	for _, name := range []string{
+		"bucket-relay/relay.yaml", "keys/network.key", "keys/unrelated", "data/node.json", "data/future/state.json", "data/ledgers.json", "data/lock",
+		"data/history/1.log", "srv/in/unread", "srv/chain/unread", "units/other.service", "units/bucket-relay-each@a.service.d/override.conf",
+		"units/multi-user.target.wants/bucket-relay-each@a.service",
+	} {
+		mustWrite(t, filepath.Join(root, name), name)
+	}
+	mustWrite(t, root+"/bucket-relay/each/a/options", `ARGS="`+root+`/srv/in --out=`+root+`/srv/chain -- cat"`)
+	in, err := os.Open(root + "/srv/in")
+	must(t, err, os.Chmod(root+"/srv/in", fs.ModeSetgid|0o770))
+	acl := []ACLEntry{{Tag: 1, Bits: 7}, {tagUser, 5, Account{ID: 4711}}, {Tag: 4}, {Tag: 0x10, Bits: 7}, {Tag: 0x20}}
+	if err := errors.Join(writeACL(in, accessACL, acl), writeACL(in, defaultACL, acl), in.Close()); !hasNoACL(err) {
+		must(t, err)
+	}
+	snapshot, err := os.ReadFile("../../../../node/testdata/network.snap")
+	must(t, err)
+	a, err = Collect(Source{NodeID: "n1", Raft: "127.0.0.1:1", Snapshot: snapshot, UnitDir: root + "/units", Config: config.Config{
+		File: root + "/bucket-relay/relay.yaml", DataDir: root + "/data", Security: config.Security{KeyFile: root + "/keys/network.key"},
+		Collectors: []config.Collector{{Spool: root + "/srv/in"}},
+	}})
+	must(t, err)
+	raw, err := a.Encode()
+	must(t, err)
+	if _, err := Decode(bytes.NewReader(raw[:len(raw)-1])); err == nil {
+		t.Error("a truncated archive was accepted")
+	}
+	a, err = Decode(bytes.NewReader(raw))
+	must(t, err, os.RemoveAll(root))
+	return a, root
+}
+
+func TestRestoreRecreatesWhatASuccessorNeeds(t *testing.T) {
+	a, root := mustLoseMember(t)
+	if _, err := a.Restore(Options{DryRun: true}); err != nil || exists(root) {
+		t.Fatalf("the dry run has failed or written files: %v", err)
+	}
+	mustWrite(t, a.Config, "# the package's sample\n")
+	_, err := a.Restore(Options{})
+	must(t, err)
+	for name, want := range map[string]bool{
+		"keys/network.key": true, "data/future/state.json": true, "bucket-relay/each/a/options": true, "srv/chain": true, "srv/in": true,
+		"units/bucket-relay-each@a.service.d/override.conf": true,
+		"keys/unrelated": false, "data/ledgers.json": false, "data/history": false, "srv/in/unread": false, "units/other.service": false,
+	} {
+		if exists(filepath.Join(root, name)) != want {
+			t.Errorf("%s: want restored = %t", name, want)
+		}
+	}
+	for _, want := range a.Entries {
+		if got, err := readEntry(want.Path, want.Kind); isBelow(want.Path, root) && !reflect.DeepEqual(got, want) {
+			t.Errorf("got %+v, %v; want %+v", got, err, want)
+		}
+	}
+	if !slices.Equal(a.Units, []string{"bucket-relay-each@a.service"}) {
+		t.Errorf("the units are %q", a.Units)
+	}
+	state, err := consensus.Inspect(root + "/data/raft")
+	if err != nil || len(state.Servers) != 1 || state.View.NetworkID == "" || state.View.Table.Index < 1<<36 {
+		t.Errorf("the raft state is %+v, %v", state, err)
+	}
+	if _, err := a.Restore(Options{Force: true}); !errors.Is(err, ErrObstacles) {
+		t.Errorf("a restore over a node: %v", err)
+	}
+}
+
+func TestRestoreListsAllObstaclesAndChangesNothing(t *testing.T) {
+	a, root := mustLoseMember(t)
+	mustWrite(t, a.Config, "name: other")
+	in := &a.Entries[slices.IndexFunc(a.Entries, func(e Entry) bool { return e.Path == root+"/srv/in" })]
+	owner := in.User
+	in.Mount, in.User = true, Account{Name: "no-such-user"}
+	_, err := a.Restore(Options{})
+	for _, want := range []string{"other content", "mount it", "no-such-user does not exist"} {
+		if err == nil || !strings.Contains(err.Error(), want) || exists(a.DataDir) {
+			t.Errorf("got %v, want %q and no change", err, want)
+		}
+	}
+	in.User = owner
+	_, err = a.Restore(Options{Force: true, Rejoin: true})
+	must(t, err)
+	if !exists(a.Config+".bak") || exists(a.identityFile()) || exists(root+"/data/raft") {
+		t.Error("want a copy of the replaced file, and neither an identity nor a table")
+	}
+}
+
+func TestRestoreFindsOwnersByNameAndRejectsForeignLinks(t *testing.T) {
+	a, root := mustLoseMember(t)
+	for i, e := range a.Entries {
+		if e.User.Name != "" {
+			a.Entries[i].User.ID = 4711
+		}
+	}
+	if in := root + "/srv/in"; tier.IsRoot(t) {
+		must(t, os.MkdirAll(root+"/srv", 0o750), os.Symlink(t.TempDir(), in), os.Lchown(in, 4711, 4711))
+		if _, err := a.Restore(Options{Force: true}); !errors.Is(err, ErrObstacles) {
+			t.Fatalf("a user's link to root's directory: %v", err)
+		}
+		must(t, os.Remove(in))
+	}
+	_, err := a.Restore(Options{})
+	must(t, err)
+	if got, err := readEntry(a.Config, KindFile); err != nil || got.User.ID != os.Geteuid() {
+		t.Errorf("the owner is %+v, %v", got.User, err)
+	}
+}

@@ -1,0 +1,2 @@
+// Package backupcmd has the commands that back up a member and restore it on another machine.
+package backupcmd

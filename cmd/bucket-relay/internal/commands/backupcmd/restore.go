@@ -1,0 +1,167 @@
+package backupcmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/backup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/restore"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
+)
+
+// probeTimeout limits the wait for each member of the saved network.
+const probeTimeout = 2 * time.Second
+
+// restored is the JSON output of backup restore.
+type restored struct {
+	Name    string    `json:"name"`
+	Network string    `json:"network"`
+	Saved   time.Time `json:"saved"`
+	backup.Result
+	Units   []string        `json:"units,omitempty"`
+	Next    []string        `json:"next,omitempty"` // the commands that start the node and the units
+	Started *launch.Started `json:"started,omitempty"`
+	DryRun  bool            `json:"dry_run,omitempty"`
+}
+
+// restoreFlags holds the flags of backup restore.
+type restoreFlags struct {
+	backup.Options
+	alone, start bool
+}
+
+func newRestore() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "restore FILE|- [--start]",
+		Short: "Make this machine the successor of a lost member",
+		Long: `Restore a backup to its original paths. The node then continues the lost
+member's network, and the sites reconnect by themselves. This machine needs the
+lost member's address. Never start the lost member again.
+
+The command first checks for missing users, missing mounts and existing files,
+and changes nothing if it finds any. Restore only an archive that you trust,
+because it names the paths to write.
+
+If the network had other members, give --rejoin or --alone.`,
+		Example: `  sudo bucket-relay backup restore hub.tar.gz --start
+  sudo bucket-relay backup restore hub.tar.gz --dry-run`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.AnyFiles,
+	}
+	var f restoreFlags
+	cmd.Flags().BoolVar(&f.start, "start", false, "start the node and the units of each and fetch")
+	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "check the archive and this machine, and change nothing")
+	cmd.Flags().BoolVar(&f.Rejoin, "rejoin", false, "omit the table, because other members still have it")
+	cmd.Flags().BoolVar(&f.alone, "alone", false, "continue the network, because all its members are lost")
+	cmd.Flags().BoolVar(&f.Force, "force", false, "replace existing files, keeping each as FILE.bak, and skip the checks for mounts and running members")
+	return cli.LocalCommand(cmd, f.run)
+}
+
+func (f *restoreFlags) run(ctx context.Context, c *cli.Call) error {
+	if f.Rejoin && f.alone {
+		return cli.Usage(errors.New("give either --rejoin or --alone"))
+	}
+	archive, err := readArchive(c)
+	if err != nil {
+		return err
+	}
+	table, err := node.InspectSnapshot(bytes.NewReader(archive.Snapshot))
+	if err != nil {
+		return err
+	}
+	if err := f.checkMembers(ctx, archive.NodeID, table.Nodes); err != nil {
+		return err
+	}
+	out := restored{Name: archive.Name, Network: table.NetworkID, Saved: archive.Saved, Units: archive.Units, DryRun: f.DryRun}
+	if out.Result, err = archive.Restore(f.Options); errors.Is(err, backup.ErrObstacles) {
+		return err
+	} else if err != nil {
+		return fmt.Errorf("%w\nRemove the cause and repeat the command before you start the node", err)
+	}
+	if !f.DryRun {
+		err = f.finish(ctx, c, archive, &out)
+	}
+	return cmp.Or(cli.Show(c, out, nil, f.print), err)
+}
+
+func readArchive(c *cli.Call) (backup.Archive, error) {
+	if c.Args[0] == restore.StandardStream {
+		return backup.Decode(c.Stdin)
+	}
+	file, err := safepath.Open(c.Args[0])
+	if err != nil {
+		return backup.Archive{}, err
+	}
+	defer func() { _ = file.Close() }() // only read
+	return backup.Decode(file)
+}
+
+// checkMembers prevents two networks with one id, as far as this machine can detect the other one.
+func (f *restoreFlags) checkMembers(ctx context.Context, self string, members []node.SnapshotNode) error {
+	if f.Rejoin || f.DryRun {
+		return nil
+	}
+	var others []string
+	for _, m := range members {
+		if m.NodeID != self {
+			others = append(others, m.Name)
+		}
+	}
+	if len(others) > 0 && !f.alone {
+		return cli.Usage(fmt.Errorf("the network had other members (%s); add --rejoin if any of them still exists, or --alone if all are lost; nothing was changed", strings.Join(others, ", ")))
+	}
+	if f.Force {
+		return nil
+	}
+	dialer := net.Dialer{Timeout: probeTimeout}
+	for _, m := range members {
+		if conn, err := dialer.DialContext(ctx, "tcp", m.HTTP); err == nil {
+			_ = conn.Close() // nothing was sent
+			return fmt.Errorf("member %s may still be running, because %s accepts connections; stop it, or add --force if that is another program; nothing was changed", m.Name, m.HTTP)
+		}
+	}
+	return ctx.Err()
+}
+
+func (f *restoreFlags) print(w io.Writer, r restored) {
+	list := func(label string, paths []string) {
+		for _, path := range paths {
+			fmt.Fprintf(w, "%-10s %s\n", label, path)
+		}
+	}
+	list("directory", r.Created)
+	list("file", r.Written)
+	list("old file", r.Backups)
+	list("unit", r.Units)
+	saved := r.Saved.Local().Format(view.ExpiryLayout)
+	if r.DryRun {
+		fmt.Fprintf(w, "\nThis would restore the member %s as of %s. Nothing was changed.\n", r.Name, saved)
+		return
+	}
+	fmt.Fprintf(w, "\nThe member %s is restored as of %s.\n", r.Name, saved)
+	if !f.Rejoin {
+		fmt.Fprintln(w, "Repeat each later revocation and 'sites set'. For devices that were invited later, run 'sites adopt --yes'.")
+	}
+	if r.Started != nil {
+		fmt.Fprintf(w, "The node is ready, and its sites reconnect by themselves. Its page is at %s\n", r.Started.Page)
+		if r.Started.Log != "" {
+			fmt.Fprintf(w, "It runs in the background and logs to %s\n", r.Started.Log)
+		}
+	}
+	if len(r.Next) > 0 {
+		fmt.Fprintf(w, "To finish, run:\n  %s\n", strings.Join(r.Next, "\n  "))
+	}
+}

@@ -1,0 +1,94 @@
+package systemtest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+)
+
+func (n *node) saveBackup() (archive string) {
+	n.w.t.Helper()
+	archive = filepath.Join(n.w.dir, n.name+".tar.gz")
+	out, _ := n.mustChange("backup", "save", archive, "--config", n.writeConfig())
+	if info, err := os.Stat(archive); err != nil || info.Mode().Perm() != 0o600 || !strings.Contains(out, "secret") {
+		n.w.t.Fatalf("the archive is not treated as a secret: %v, %v\n%s", info, err, out)
+	}
+	return archive
+}
+
+func wantRestore(t *testing.T, want string, args ...string) {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), relayBinary(t), append([]string{"backup", "restore"}, args...)...).CombinedOutput()
+	if !strings.Contains(string(out), want) {
+		t.Fatalf("backup restore %q: %v, want %q\n%s", args, err, want, out)
+	}
+}
+
+// One site is in the backup, and the other gets a new device afterwards. Neither is restarted.
+func TestSitesContinueWithARestoredBackup(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	w := newWorld(t)
+	orders, prices, key := w.netInbox("", "orders", acknowledgeProcessed), w.outbox("prices", "prices"), w.networkKey("key")
+	hub := w.member("hub", orders, prices)
+	withKey(key, hub)
+	hub.startReady()
+	out := w.outbox("orders", "orders")
+	van := w.site("van", hub.invitedToken("van", "--send", "orders"), []*node{hub}, out)
+	old := w.site("old", hub.invitedToken("shop", "--collect", "prices"), []*node{hub}, w.netInbox("", "prices"))
+	startAll(van, old)
+	hub.awaitOutput([]string{"collectors"}, "shop")
+	archive := hub.saveBackup()
+	wantRestore(t, "may still be running", archive)
+
+	old.kill()
+	in := w.netInbox("", "prices")
+	w.site("new", hub.invitedToken("shop", "--replace"), []*node{hub}, in).startReady()
+	prices.put("before")
+	in.awaitFile("before")
+	out.put("unprocessed")
+	orders.awaitFile("unprocessed")
+
+	hub.kill()
+	for _, path := range []string{hub.dataDir(), hub.writeConfig(), key, orders.dir, prices.dir} {
+		if err := os.RemoveAll(path); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantRestore(t, "is restored", archive)
+	hub.startReady()
+	prices.put("after")
+	out.put("new")
+	orders.awaitFile("new")
+	orders.awaitFile("unprocessed")
+	hub.awaitOutput([]string{"sites", "adopt"}, "revoke its former device")
+	hub.mustChange("sites", "adopt", "--yes")
+	in.awaitFile("after")
+}
+
+func TestBackupOfSeveralMembersNeedsAChoice(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	w := newWorld(t)
+	hub, second := w.member("hub"), w.member("second")
+	joinVia(hub, second)
+	startAll(hub, second)
+	hub.awaitOutput([]string{"snapshot", "save", filepath.Join(w.dir, "snap")}, "2 nodes")
+	network, first, other := hub.networkID(), hub.saveBackup(), second.saveBackup()
+	hub.kill()
+	hub.wipe()
+	wantRestore(t, "had other members (second)", first)
+	wantRestore(t, "second may still be running", first, "--alone")
+	second.kill()
+	second.wipe()
+	wantRestore(t, "is restored", first, "--alone")
+	wantRestore(t, "is restored", other, "--rejoin")
+	startAll(hub, second)
+	if got := second.networkID(); got != network {
+		t.Errorf("the members have formed network %s, want %s", got, network)
+	}
+}

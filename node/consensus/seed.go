@@ -1,0 +1,46 @@
+package consensus
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/consensus/store"
+)
+
+// Seed writes raft state to an empty directory. A node that starts with this state is the only voter of the
+// snapshot's network. The index jumps as in [Peer.Adopt], so that the network's sites accept the table.
+func Seed(dir, nodeID, address string, snapshot []byte) error {
+	const term = 1
+	view, _, err := fsm.ReadSnapshot(bytes.NewReader(snapshot))
+	if err != nil {
+		return err
+	}
+	disk, err := store.Open(dir, false)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(disk.SetUint64([]byte(store.KeyTerm), term), disk.Close()); err != nil {
+		return err
+	}
+	snaps, err := raft.NewFileSnapshotStore(dir, keptSnapshots, io.Discard)
+	if err != nil {
+		return err
+	}
+	only := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(nodeID), Address: raft.ServerAddress(address)}}}
+	_, nowhere := raft.NewInmemTransport(raft.ServerAddress(address)) // only used to encode addresses
+	defer nowhere.DisconnectAll()
+	index := max(uint64(max(time.Now().UnixMilli(), minAdoptedIndex)), view.Applied+loadGap)
+	sink, err := snaps.Create(raft.SnapshotVersionMax, index, term, only, 1, nowhere)
+	if err != nil {
+		return err
+	}
+	if err := fsm.CopySnapshot(sink, bytes.NewReader(snapshot), fsm.Target{NetworkID: view.NetworkID, Index: index}); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	return sink.Close()
+}
