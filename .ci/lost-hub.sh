@@ -22,4 +22,5 @@ lost_hub() {
   on a 'echo restored >/srv/A/restored'
   retry on b 'grep restored /srv/B/restored; rm /srv/B/restored'
   on b "sudo systemctl is-active $unit; sudo systemctl is-enabled $unit; sudo systemctl disable --now $unit"
+  on b 'sudo rm -r /srv/{C,D} /etc/bucket-relay/each/copy'
 }

@@ -56,6 +56,8 @@ quick_start() {
   on a 'sudo bucket-relay join a.invite --send files=/srv/A --start' | grep 'already configured' || fail "join cannot be repeated"
   on b 'sudo bucket-relay init --collect files=/srv/B --start' | grep 'already configured' || fail "init cannot be repeated"
 
+  lost_hub
+
   # The manual's remedies for a private file.
   on a 'echo secret >$(mktemp -p .); mv tmp.* /srv/A/secret; sudo bucket-relay grant bucket-relay /srv/A'
   retry on b 'grep secret /srv/B/secret'
