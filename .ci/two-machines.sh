@@ -14,7 +14,7 @@ run_section() {
   while IFS= read -r line; do
     echo "tutorial: $line"
     case $line in
-      'b$ cat '*) retry on b "${line#* }" ;;
+      [ab]'$ cat '*) retry on "${line%%\$*}" "${line#* }" ;;
       *) on "${line%%\$*}" "${line#* }" || fail "this command failed: $line" ;;
     esac
     [[ $line != *'> a.invite' ]] || on a "umask 077; echo $(on b 'cat a.invite') >a.invite"
@@ -30,7 +30,7 @@ on_both() {
 }
 
 reset_both() {
-  on_both 'sudo systemctl stop bucket-relay; sudo sh -c "rm -r /etc/bucket-relay/* /var/lib/bucket-relay/*; rm -rf /srv/relay"; rm a.invite'
+  on_both 'sudo systemctl stop bucket-relay; sudo sh -c "rm -r /etc/bucket-relay/* /var/lib/bucket-relay/*; rm -rf /srv/relay"; rm -f a.invite'
 }
 
 # denied HOST COMMAND fails unless the command is denied to a third user.
@@ -39,7 +39,7 @@ denied() {
 }
 
 quick_start() {
-  local listening remedy as_alice='sudo bucket-relay join a.invite --send files=/srv/A --user alice --start'
+  local listening
   on_both 'mkdir dist; mv bucket-relay_*.deb dist/'
   on_both "$(commands_of README.md Install | sed -n 's/^\$ \(sudo .*\)/\1/p')" >/dev/null
   on a 'sudo install -d -o alice -g alice /srv/A'
@@ -55,48 +55,124 @@ quick_start() {
   [[ -z $listening ]] || fail "the sender has opened a port: $listening"
   on a 'sudo bucket-relay join a.invite --send files=/srv/A --start' | grep 'already configured' || fail "join cannot be repeated"
   on b 'sudo bucket-relay init --collect files=/srv/B --start' | grep 'already configured' || fail "init cannot be repeated"
+}
 
-  lost_hub
+# main_pid HOST prints the process id of the service.
+main_pid() { on "$1" 'sudo systemctl show -p MainPID --value bucket-relay'; }
 
-  # The manual's remedies for a private file.
-  on a 'echo secret >$(mktemp -p .); mv tmp.* /srv/A/secret; sudo bucket-relay grant bucket-relay /srv/A'
+# says HOST COMMAND TEXT fails unless the command prints the text, whatever its exit code is.
+says() {
+  local output
+  output=$(on "$1" "$2" 2>&1) || true
+  [[ $output == *"$3"* ]] || fail "$2 on $1 did not say \"$3\": $output"
+}
+
+# next_wishes continues the quick start. Each wish takes at most one command on each host, and no editor.
+next_wishes() {
+  local pid
+  on a 'echo secret >$(mktemp -p .); mv tmp.* /srv/A/secret'
   retry on b 'grep secret /srv/B/secret'
-  remedy=$(! on a "$as_alice" 2>&1) || fail "the node changed its user without its files"
-  on a "${remedy##*$'\n'}; $as_alice"
+
+  run_section "$page" 'Add a directory'
+  on b 'echo secret >$(mktemp -p to-a)'
+  retry on a 'grep secret from-b/tmp.*; rm from-b/*'
+
+  says a 'sudo bucket-relay add --send files --subdirectories --dry-run' \
+    $'On b, unless it has subdirectories already:\n  sudo bucket-relay add --collect files --subdirectories'
+  pid=$(main_pid b)
+  run_section "$page" 'Keep copies, and send subdirectories'
+  [[ $(main_pid b) == "$pid" ]] || fail "b was restarted although a reload is enough"
+  on a 'umask 022; mkdir -p tree/deep; echo 1 >tree/deep/one; cp -r tree /srv/A/copied; chmod -R go= tree; mv tree /srv/A/moved'
+  retry on b 'cat /srv/B/{copied,moved}/deep/one'
+  retry on a 'cat sent/{copied,moved}/deep/one'
+  on b 'rm -r /srv/B/*'
+  says a 'sudo bucket-relay add --send files=/srv/A --subdirectories --archive ~/sent' 'Nothing has changed.'
+  says a "echo [\$(sudo ls -A /proc/$(main_pid a)/root/home/alice)]" '[from-b sent]'
+}
+
+# templates runs each and fetch between directories that add has opened in a home directory.
+templates() {
+  on a 'sudo bucket-relay add --send "files=~/My files"
+    sudo mkdir /etc/bucket-relay/{each,fetch}/x
+    echo "ARGS=\"$HOME/from-b --out '\''$HOME/My files'\'' -- tr a-z A-Z\"" | sudo tee /etc/bucket-relay/each/x/options
+    mkdir partner; echo fetched >partner/fetched; touch -d yesterday partner/fetched
+    sudo cp -p .ssh/id_ed25519 /etc/bucket-relay/fetch/x/
+    ssh-keyscan 127.0.0.1 2>/dev/null | sudo tee /etc/bucket-relay/fetch/x/hosts >/dev/null
+    echo "ARGS=\"sftp://alice@127.0.0.1$HOME/partner --out '\''$HOME/My files'\'' --identity id_ed25519 --known-hosts hosts --every 1s --settle 1s\"" |
+      sudo tee /etc/bucket-relay/fetch/x/options
+    sudo systemctl start bucket-relay-{each,fetch}@x'
+  on b 'echo there >to-a/round-trip'
+  retry on b 'grep THERE /srv/B/round-trip; grep fetched /srv/B/fetched'
+}
+
+# own_user gives the service its own user, and applies the manual's remedies for a private file.
+own_user() {
+  local check='sudo bucket-relay check --config /etc/bucket-relay/relay.yaml'
+  on a 'sudo bucket-relay add --user bucket-relay >/dev/null; ! cat /etc/bucket-relay/token 2>/dev/null'
+  on b 'echo again >to-a/second-trip'
+  retry on b 'grep AGAIN /srv/B/second-trip'
+  on a 'sudo systemctl stop bucket-relay-{each,fetch}@x; chmod 0700 .' # the service does not pass through the home directory
+  says a "$check" 'is valid'
+  on a 'echo secret >$(mktemp -p .); mv tmp.* /srv/A/waits'
+  retry says a 'sudo bucket-relay spools' 'sudo bucket-relay grant bucket-relay /srv/A'
+  run_section "$page" Permissions
   on a 'echo own >$(mktemp -p .); mv tmp.* /srv/A/own'
-  retry on b 'grep own /srv/B/own'
+  retry on b 'grep secret /srv/B/waits; grep own /srv/B/own'
+}
+
+# edited_by_hand adds directories with an editor. The messages name the sandbox, and their remedy works.
+edited_by_hand() {
+  local check='sudo bucket-relay check --config /etc/bucket-relay/relay.yaml'
+  on b 'mkdir edited; sudo mkdir -p /data/sent
+    sudo sed -i "/^uploaders:/a\\  - { spool: $HOME/edited, nexthop: [ { match: ., cluster: files } ], after: { archive: /data/sent } }" /etc/bucket-relay/relay.yaml'
+  says b "$check" '/data/sent is read-only in the sandbox'
+  says b "$check" 'edited is hidden by the sandbox'
+  says b 'sudo bucket-relay reload' 'edited is hidden by the sandbox of the systemd service; open it for the service with: sudo bucket-relay add'
+  on b 'sudo bucket-relay add; echo edited >edited/edited'
+  retry on b 'cat /srv/B/edited /data/sent/edited'
+}
+
+# rejected_change makes the service fail with a new directory. add restores the previous configuration.
+rejected_change() {
+  on a 'printf "[Service]\nExecStartPre=test ! -e $HOME/rejected\n" | sudo tee /etc/systemd/system/bucket-relay.service.d/test.conf >/dev/null'
+  says a 'sudo bucket-relay add --send files=~/rejected --user bucket-relay' 'the change was undone'
+  on a 'sudo rm /etc/systemd/system/bucket-relay.service.d/test.conf; [[ ! -e rejected ]]; echo restored >/srv/A/restored'
+  retry on b 'cat /srv/B/restored'
+}
+
+# moved_inbox moves an inbox out of a directory that only the drop-in opens, and back.
+moved_inbox() {
+  on a 'sudo bucket-relay add --collect replies=/data/replies; ! grep from-b /etc/systemd/system/bucket-relay.service.d/*'
+  on b 'echo moved >to-a/moved'
+  retry on a 'cat /data/replies/moved'
+  on a 'sudo bucket-relay add --collect replies=~/from-b --yes'
 }
 
 two_machines() {
   local page=deploy/manual/two-machines.md
   quick_start
   diff <(commands_of README.md 'Quick start') <(commands_of $page 'Connect the directories') || fail "$page differs from the README"
-
-  reset_both
-  on a 'mkdir -p "My files/old"'
-  on b 'sudo install -d -o bob -g bob -m 0700 /data/B'
-  run_section $page 'Keep copies, and send subdirectories'
-  on a 'umask 022; mkdir -p new/deep; echo 1 >"My files/old/one"; echo 2 >new/deep/two; cp -r new "My files/"'
-  retry on b 'cat /data/B/old/one /data/B/new/deep/two'
-  retry on a 'cat sent/old/one sent/new/deep/two'
-  on b 'rm -r /data/B/{old,new}'
+  lost_hub
+  next_wishes
+  templates
+  own_user
+  rejected_change
+  moved_inbox
+  edited_by_hand
+  on a 'echo unread >from-b/unread'
+  run_section $page 'Close a directory'
+  on a 'cat from-b/unread; ! grep from-b /etc/systemd/system/bucket-relay*.d/*'
+  says b "echo [\$(sudo ls -A /proc/$(main_pid b)/root/home/bob)]" '[edited]'
   on a "echo $(on b 'sudo bucket-relay invite a --send files') >a.invite"
   on a 'sudo bucket-relay join a.invite --renew; [[ $(stat -c %U /etc/bucket-relay/token) == alice ]]' || fail "a renewal took the token from the node's user"
-  on a 'sudo bucket-relay check --config /etc/bucket-relay/relay.yaml'
-  on a '[[ $(sudo ls -A /proc/$(sudo systemctl show -p MainPID --value bucket-relay)/root/home/alice | xargs) == "My files sent" ]]' ||
-    fail "the service sees more of the home directory than its two directories"
-
-  reset_both
-  run_section $page 'Send in the other direction'
-  on b 'umask 077; echo order >/srv/orders/order'
-  retry on a 'cat /srv/orders/order; rm /srv/orders/order'
 
   reset_both
   disks
 
   reset_both
   run_section $page 'Without root or systemd'
-  on a 'echo mine >A/mine'
+  on a 'bucket-relay add --send files --archive kept; echo mine >A/mine'
   retry on b 'cat B/mine'
+  retry on a 'cat kept/mine'
   echo "tutorial: the README and two-machines.md worked on two hosts, in ${SECONDS}s"
 }

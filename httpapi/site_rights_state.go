@@ -6,7 +6,7 @@ import "strings"
 const (
 	NoteUpgrade  = "too old for renewed tokens, new rights and inbox options; upgrade bucket-relay there"
 	NoteBaseDir  = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
-	NoteOptedOut = "opted out with 'managed: false'; a new cluster needs an entry in the configuration there"
+	NoteOptedOut = "opted out with 'managed: false'; a new cluster needs 'bucket-relay add' there"
 )
 
 // RightsState returns one word that says whether the site follows the centre, and a note if it needs a step or
@@ -21,7 +21,7 @@ func (s Site) RightsState() (word, note string) {
 		return "pending", "not caught up with 'sites set' yet; that happens at the next contact"
 	case len(s.Overridden) > 0 && len(s.Unopened) == 0:
 		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") +
-			" differs from the options of 'sites set', and wins; change acknowledge, by_sender or on_conflict there"
+			" differs from the options of 'sites set', and wins; change its options there with 'bucket-relay add'"
 	case s.Managed == ManagedToken:
 		return "no-base-dir", NoteBaseDir
 	case s.Managed == ManagedOff && len(s.Unopened) > 0:

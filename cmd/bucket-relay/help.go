@@ -48,7 +48,8 @@ type commandGroup struct {
 func commandGroups(version string) []commandGroup {
 	return []commandGroup{
 		{"Set up machines:", []*cobra.Command{
-			setupcmd.NewInit(), setupcmd.NewInvite(), setupcmd.NewJoin(), setupcmd.NewGrant(),
+			setupcmd.NewInit(), setupcmd.NewInvite(), setupcmd.NewJoin(), setupcmd.NewAdd(), setupcmd.NewClose(),
+			setupcmd.NewGrant(),
 		}},
 		{"See what is happening:", []*cobra.Command{
 			statuscmd.NewStatus(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewTrace(),

@@ -9,7 +9,7 @@ fi
 case $1 in
   remove | 0) [ ! -d /run/systemd/system ] || systemctl daemon-reload || true ;;
   purge)
-    rm -f $config /etc/systemd/system/bucket-relay.service.d/50-setup.conf
+    rm -f $config /etc/systemd/system/bucket-relay*.service.d/50-setup.conf
     rmdir /etc/bucket-relay 2>/dev/null || true # it may still hold the network key or credentials
     ;;
 esac

@@ -41,7 +41,7 @@ func (c Config) check() Problems {
 func (c Config) FindWarnings() Problems {
 	ps := &Problems{}
 	if len(c.Uploaders) == 0 && len(c.Collectors) == 0 && c.Managed.BaseDir == "" {
-		ps.add(position{file: c.File}, "add an uploaders or collectors section to relay files", "no uploaders or collectors are configured")
+		ps.add(position{file: c.File}, "add an outbox or inbox with `bucket-relay add`", "no uploaders or collectors are configured")
 	}
 	c.pathWarnings(ps)
 	c.networkWarnings(ps)

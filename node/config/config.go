@@ -10,6 +10,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config/unit"
 )
 
 // Default listen addresses.
@@ -100,6 +101,8 @@ type source struct {
 	faulty    []string               // the directories whose faults LoadForStart has tolerated
 	probes    probes                 // nil unless the configuration comes from LoadForStart
 	listed    []Collector            // the file's inboxes, if WithRights has left some out; otherwise nil
+	draft     *Draft                 // replaces the file's content; usually nil
+	unit      *unit.Unit             // see InUnit
 }
 
 // Log configures the log, which goes to standard error, and the file history.

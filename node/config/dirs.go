@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/config/unit"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
@@ -78,7 +79,7 @@ func (c Config) checkDirectories(ps *Problems) {
 	dirs, known := c.directories(), c.knownDirectories()
 	for i, u := range dirs {
 		from := len(*ps)
-		isSpool := checkState(ps, u, known[u.path])
+		isSpool := checkState(ps, u, known[u.path] || c.source.draft.creates(u.path))
 		if u.role != roleDataDir && !isInRelayDir(u.path) {
 			ps.markFaults(from, u.path)
 		}
@@ -191,6 +192,8 @@ func checkExists(ps *Problems, u directory, known bool) {
 	info, err := os.Stat(u.path)
 	switch {
 	case err != nil && known:
+	case err != nil && unit.HiddenFromSelf(u.path):
+		reportHidden(ps, u)
 	case errors.Is(err, fs.ErrNotExist):
 		ps.add(u.at, "create it with: "+sudoFor(u.path)+"mkdir -p "+ShellWord(u.path), "%s %s does not exist", u.role, u.path)
 	case err != nil:

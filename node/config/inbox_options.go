@@ -23,15 +23,16 @@ type OptionsByCluster = fsm.InboxOptions
 type InboxOption struct {
 	Name    string // the word in the flag and in the token
 	Setting string // the line of a collector's entry that has the same effect
+	Off     string // the value of that setting without the option
 	apply   func(*Collector)
 }
 
 // InboxOptions returns all options. An option must not name a path or a command.
 func InboxOptions() []InboxOption {
 	return []InboxOption{
-		{OptionReplace, "on_conflict: replace", func(c *Collector) { c.OnConflict = "replace" }},
-		{OptionBySender, "by_sender: true", func(c *Collector) { c.BySender = true }},
-		{OptionProcessed, "acknowledge: processed", func(c *Collector) { c.Acknowledge = AcknowledgeProcessed }},
+		{OptionReplace, "on_conflict: replace", "suffix", func(c *Collector) { c.OnConflict = "replace" }},
+		{OptionBySender, "by_sender: true", "false", func(c *Collector) { c.BySender = true }},
+		{OptionProcessed, "acknowledge: processed", "published", func(c *Collector) { c.Acknowledge = AcknowledgeProcessed }},
 	}
 }
 

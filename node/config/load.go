@@ -130,6 +130,11 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 
 // load implements Load and LoadForStart. If tolerates is nil, every fault is an error.
 func load(path string, env func(string) string, flags Overrides, tolerates tolerance) (Config, error) {
+	return loadFrom(nil, path, env, flags, tolerates)
+}
+
+// loadFrom is load with a draft, unless that is nil, in place of the file's content.
+func loadFrom(draft *Draft, path string, env func(string) string, flags Overrides, tolerates tolerance) (Config, error) {
 	if path == "" {
 		path = env("BUCKET_RELAY_CONFIG")
 	}
@@ -137,7 +142,7 @@ func load(path string, env func(string) string, flags Overrides, tolerates toler
 	if expanded, err := c.path("", path); err == nil && shellSyntax.MatchString(path) {
 		path = expanded
 	}
-	c.File = path
+	c.File, c.source.draft = path, draft
 	r := newReader(path)
 	c.source.positions = r.positions
 	if path != "" {
@@ -167,6 +172,9 @@ func load(path string, env func(string) string, flags Overrides, tolerates toler
 // readFile reads the configuration file.
 func (c *Config) readFile(r *reader) {
 	data, err := os.ReadFile(c.File)
+	if c.source.draft != nil {
+		data, err = []byte(c.source.draft.Text), nil
+	}
 	if err != nil {
 		r.problems.add(position{file: c.File}, "pass the path of a readable file to --config", "cannot be read: %v", cause(err))
 		return

@@ -241,7 +241,7 @@ func (c *derivation) reserve(role string, cluster fsm.ClusterName) (path string,
 
 // unusable returns why a managed directory must not be opened, or "".
 func (c Config) unusable(u directory, taken []directory) (message, remedy string) {
-	const ownEntry = "at the site, give the cluster another directory under uploaders or collectors"
+	const ownEntry = "at the site, give the cluster another directory with `bucket-relay add`"
 	if info, err := os.Lstat(u.path); err == nil && !info.IsDir() { // a symbolic link could lead anywhere
 		return u.path + " is a symbolic link or a file", "at the site, move it away"
 	}
@@ -299,7 +299,7 @@ func (c Config) CreateManaged() Config {
 			c.refuse(scope, err.Error(), "at the site, mount or restore "+ShellWord(c.Managed.BaseDir))
 		} else if err != nil {
 			c.refuse(scope, err.Error(), "at the site, let the node's user create directories in "+ShellWord(filepath.Dir(path))+
-				"; under systemd, a directory outside /srv also needs ReadWritePaths")
+				", as with `sudo bucket-relay add`")
 		}
 		return err != nil
 	}
@@ -318,10 +318,8 @@ var errBaseMissing = errors.New("the base directory or its content is missing")
 func (c Config) createManaged(path string, known map[string]bool) error {
 	parent := filepath.Dir(path)
 	if !exists(parent) {
-		for other := range known { // the base directory may be an empty mount point
-			if filepath.Dir(filepath.Dir(other)) == c.Managed.BaseDir && !exists(filepath.Dir(other)) {
-				return errBaseMissing
-			}
+		if c.hasLostParent(known) {
+			return errBaseMissing
 		}
 		if err := makeShared(parent); errors.Is(err, fs.ErrNotExist) {
 			return errBaseMissing
@@ -330,6 +328,17 @@ func (c Config) createManaged(path string, known map[string]bool) error {
 		}
 	}
 	return makeShared(path)
+}
+
+// hasLostParent reports whether out or in is missing although the node has used it. The base directory may then be
+// an empty mount point.
+func (c Config) hasLostParent(known map[string]bool) bool {
+	for path := range known {
+		if parent := filepath.Dir(path); filepath.Dir(parent) == c.Managed.BaseDir && !exists(parent) {
+			return true
+		}
+	}
+	return false
 }
 
 // makeShared durably creates a directory unless it exists. Its mode is 0755 whatever the umask, as with join.
@@ -372,7 +381,7 @@ func (c Config) managedWarnings(ps *Problems) {
 }
 
 // checkManagedAccess tests whether the calling thread could create the directory of a new cluster.
-func (c Config) checkManagedAccess(ps *Problems, user, subject string) {
+func (c Config) checkManagedAccess(ps *Problems, view serviceView, user, subject string) {
 	if c.Managed.BaseDir == "" {
 		return
 	}
@@ -382,8 +391,11 @@ func (c Config) checkManagedAccess(ps *Problems, user, subject string) {
 		if !exists(dir) {
 			tested = c.Managed.BaseDir
 		}
-		if err := checkWritable(tested); err != nil {
-			ps.add(c.at("managed.base_dir"), "give it to the node's user, as with: sudo install -d -o "+ShellWord(user)+" "+ShellWord(dir),
+		if !view.checkOpened(ps, directory{role: "the directory", path: dir, resolved: resolve(dir), at: c.at("managed.base_dir")}) {
+			continue
+		}
+		if err := view.checkWritable(tested); err != nil {
+			ps.add(c.at("managed.base_dir"), "give it to the user "+user+", as with: sudo bucket-relay add --config "+ShellWord(c.File),
 				"%s cannot create the directories of new clusters in %s: %v", subject, dir, cause(err))
 			(*ps)[len(*ps)-1].Inaccessible = dir
 		}

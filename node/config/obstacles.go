@@ -18,11 +18,12 @@ import (
 // ports, and no address is reported. ObstaclesFor changes nothing, but binds each port for a
 // moment.
 func (c Config) ObstaclesFor(ctx context.Context, account *Account, running func() bool) Problems {
-	ps := &Problems{}
+	ps, view := &Problems{}, c.openView()
+	defer view.close()
 	if account == nil {
-		c.checkAccess(ps, spool.UserName(), "this user", "if the node runs as another user, check with --user")
+		c.checkAccess(ps, view, spool.UserName(), "this user", "if the node runs as another user, check with --user")
 	} else if err := account.run(func() {
-		c.checkAccess(ps, account.Name, "user "+account.Name, "under systemd, you can instead add the user to a group with SupplementaryGroups")
+		c.checkAccess(ps, view, account.Name, "user "+account.Name, "under systemd, you can instead add the user to a group with SupplementaryGroups")
 		c.checkFiles(ps, "user "+account.Name)
 	}); err != nil {
 		ps.add(position{file: c.File}, "run the check as that user", "the permissions of user %s were not tested: %v", account.Name, err)
@@ -35,8 +36,8 @@ func (c Config) ObstaclesFor(ctx context.Context, account *Account, running func
 
 // checkAccess tests the calling thread's access to every configured directory. subject names
 // the user in a sentence, and hint completes the remedy.
-func (c Config) checkAccess(ps *Problems, user, subject, hint string) {
-	c.checkManagedAccess(ps, user, subject)
+func (c Config) checkAccess(ps *Problems, view serviceView, user, subject, hint string) {
+	c.checkManagedAccess(ps, view, user, subject)
 	known := c.knownDirectories()
 	for _, u := range c.directories() {
 		if _, err := os.Stat(u.path); errors.Is(err, os.ErrNotExist) && u.role != roleDataDir {
@@ -45,8 +46,11 @@ func (c Config) checkAccess(ps *Problems, user, subject, hint string) {
 			}
 			continue
 		}
+		if !view.checkOpened(ps, u) {
+			continue
+		}
 		for _, path := range managedPaths(u) {
-			if err := checkWritable(path); err != nil {
+			if err := view.checkWritable(path); err != nil {
 				ps.add(u.at, accessRemedy(user, u)+"; "+hint, "%s: %s cannot read and write %s: %v", u.role, subject, path, cause(err))
 				(*ps)[len(*ps)-1].Inaccessible = u.path
 				break // the other paths most likely have the same cause

@@ -188,8 +188,8 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
 	case link.CodeNoSubdirectories:
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s, because %s does not accept files in subdirectories", f.item.Name, d.collector()),
-			"set `subdirectories: true` for that collector and reload its node; an older version must be upgraded first, "+
-				"and a Node.js collector does not support subdirectories")
+			message.Format("run %s; an older version must be upgraded first, and a Node.js collector does not support subdirectories",
+				message.AddAtCollector(q.id, string(q.cluster)).With("--subdirectories")))
 	}
 	return healthy
 }

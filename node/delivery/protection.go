@@ -58,8 +58,9 @@ func (r *router) unprotected(q *queue) message.Text {
 		if node := q.nodeNameLocked(); node != "" {
 			site = message.Site(node)
 		}
-		return message.Format("%s does not acknowledge processed files, unlike other collectors of its cluster; set `acknowledge: processed` for it, "+
-			"or for a site run %s; its node needs release 0.5.0", name, message.RunOnMember("sites set", site).With("--collect", message.Word(string(q.cluster)+",processed")))
+		return message.Format("%s does not acknowledge processed files, unlike other collectors of its cluster; run %s, "+
+			"or for a site run %s; its node needs release 0.5.0", name, message.AddAtCollector(q.id, string(q.cluster)+",processed"),
+			message.RunOnMember("sites set", site).With("--collect", message.Word(string(q.cluster)+",processed")))
 	case q.u.cfg.MaxAge > 0:
 		return message.Of("the outbox has max_age, so it deletes each file at its receipt")
 	case r.RetainingHere[q.id]:

@@ -124,7 +124,7 @@ func (d diagnosis) full() spool.Condition {
 	rt := &d.q.retention
 	h := slices.MaxFunc(rt.holders, func(a, b *holder) int { return len(a.files) - len(b.files) })
 	c := spool.Waiting(spool.CodeRetained, message.Format("the queue sends no more files, because it retains its limit of %d files until the consumer of %s has processed them", rt.limit, h.name()),
-		message.Format("start or repair the consumer of the inbox of %s; if that inbox is never emptied, remove `acknowledge: processed` from the collector and reload its node", h.name()))
+		message.Format("start or repair the consumer of the inbox of %s; if that inbox is never emptied, run %s", h.name(), message.AddAtCollector(h.to.id, string(d.q.cluster)+",no-processed")))
 	if h.failed > 0 && (h.failed+h.behind > len(h.files)/2 || d.q.u.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed) {
 		c.SetRemedy("the consumer of %s has failed to process files; %s", h.name(), FailedRemedy(h.to.id))
 		c = c.WithCause("failed")

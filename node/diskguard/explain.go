@@ -52,7 +52,7 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, disk.ErrLink):
 		return "restore the directory, or restart the node to follow the symbolic link"
 	case errors.Is(err, syscall.EROFS):
-		return "remount the file system read-write; under systemd, also list the directory in ReadWritePaths and restart the service"
+		return "under systemd, open the directory for the service with `sudo bucket-relay add`; if its file system is read-only, remount it read-write"
 	case errors.Is(err, fs.ErrPermission):
 		return permissionRemedy(path, err)
 	case errors.Is(err, syscall.EDQUOT):

@@ -95,7 +95,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
 	loopback := o.network.Loopback()
-	steps := r.unclaimedSteps(loopback.Table())
+	steps := o.unclaimedSteps(r, loopback.Table())
 	s.Waiting, s.Rejected = steps.describe(s.Stats.Waiting), steps.describe(s.Stats.Rejected)
 	token := o.ownToken(r)
 	token.explainUnclaimed(s.Waiting)

@@ -22,7 +22,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 	for _, r := range o.all() {
 		names, err := search.NamesIn(ctx, r.path(), r.cfg.Subdirectories)
 		for _, name := range names {
-			r.locateUnclaimed(search, name, o.ownToken(r), o.network.Loopback().Table())
+			r.locateUnclaimed(search, name, o.ownToken(r), o.unclaimedSteps(r, o.network.Loopback().Table()))
 		}
 		errs = append(errs, err, r.locateQueued(ctx, search, o.explainer(r)), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
@@ -33,7 +33,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 }
 
 // locateUnclaimed adds a step that explains why a file in the outbox is not claimed.
-func (r *role) locateUnclaimed(search *trace.Search, name string, token ownToken, table fsm.Table) {
+func (r *role) locateUnclaimed(search *trace.Search, name string, token ownToken, steps unclaimedSteps) {
 	why, since := r.outbox.WaitReason(name)
 	if why.Text == "" && !trace.FileExists(r.path(), name) {
 		return
@@ -45,7 +45,7 @@ func (r *role) locateUnclaimed(search *trace.Search, name string, token ownToken
 	}
 	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "the node has not scanned it yet"}
 	if why.Text != "" {
-		file := r.unclaimedSteps(table).describe(map[intake.Reason]intake.Count{why: {N: 1, Oldest: since, Sample: name}})
+		file := steps.describe(map[intake.Reason]intake.Count{why: {N: 1, Oldest: since, Sample: name}})
 		token.explainUnclaimed(file)
 		step.SetCondition(file[0].Condition)
 	}

@@ -25,11 +25,18 @@ type Unclaimed struct {
 
 // unclaimedSteps has the facts that complete the commands for the files that stay in an outbox.
 type unclaimedSteps struct {
-	path  string // of the outbox
-	table fsm.Table
+	path    string // of the outbox
+	table   fsm.Table
+	cluster fsm.ClusterName // with which add can turn on subdirectories; empty if there is none
 }
 
-func (r *role) unclaimedSteps(table fsm.Table) unclaimedSteps { return unclaimedSteps{r.path(), table} }
+func (o *Outboxes) unclaimedSteps(r *role, table fsm.Table) unclaimedSteps {
+	s := unclaimedSteps{path: r.path(), table: table}
+	if cfg, _ := o.configured(r.cfg.Spool); !r.former && !cfg.Ordered { // a reload may have replaced the rules
+		s.cluster = cmp.Or(cfg.Nexthop.Clusters()...)
+	}
+	return s
+}
 
 // describe returns one entry for each reason, sorted by reason.
 func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all []Unclaimed) {
@@ -48,6 +55,11 @@ func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all [
 func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 	collectors := s.table.Clusters[fsm.ClusterName(why.Cluster)].Collectors
 	switch {
+	case why.Code == intake.CodeDirectory && s.cluster != "":
+		add := message.Run("add").With("--send", message.Word(string(s.cluster)+"="+s.path)).With("--subdirectories")
+		return message.Format("to send the files in these directories, run %s; otherwise match the directories with `ignore`, or move them elsewhere", add)
+	case why.Code == intake.CodeUnclaimable && why.Rejected:
+		return message.Format("%s; %s gives the permission", why.Remedy, message.Grant(spool.UserName(), s.path))
 	case why.Code == intake.CodeDenied:
 		return message.Format("%s, for example with %s", why.Remedy, message.Grant(spool.UserName(), s.path))
 	case why.Code == intake.CodeNameEncoding:
@@ -55,7 +67,7 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 	case why.Code == intake.CodeUnrouted:
 		return message.Format("%s; %s explains the rules", why.Remedy, routeCommand(sample))
 	case why.Code == intake.CodeUnknownCluster:
-		return message.Format("%s; %s lists the names", why.Remedy, message.Run("clusters"))
+		return message.Format("%s with `bucket-relay add --collect` on the receiving machine; %s lists the names", why.Remedy, message.Run("clusters"))
 	case why.Code == intake.CodeDraining && len(collectors) > 0:
 		undo := message.RunOnMember("drain", message.CollectorID(collectors[0].ID)).With("--undo")
 		return message.Format("stop draining one of them, for example with %s, or %s", undo, why.Remedy)

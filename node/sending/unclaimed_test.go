@@ -13,8 +13,10 @@ import (
 
 func TestCommandsForUnclaimedFilesAreComplete(t *testing.T) {
 	t.Parallel()
-	steps := unclaimedSteps{"/srv/my files", fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{{ID: "a"}}}}}}
+	steps := unclaimedSteps{"/srv/my files", fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{{ID: "a"}}}}}, "c"}
 	for why, want := range map[intake.Reason]string{
+		{Code: intake.CodeDirectory}:                       "`bucket-relay add --config /etc/relay.yaml --send 'c=/srv/my files' --subdirectories`",
+		{Code: intake.CodeUnclaimable, Rejected: true}:     "`sudo bucket-relay grant ",
 		intake.Unreadable(fs.ErrPermission):                "`sudo bucket-relay grant " + spool.UserName() + " '/srv/my files'`",
 		{Code: intake.CodeNameEncoding, Remedy: "convert"}: "`convmv -r -f latin1 -t utf8 --notest '/srv/my files'/*`",
 		intake.NoRule: "`bucket-relay route --config /etc/relay.yaml -- '-a b'`",

@@ -39,6 +39,11 @@ func Grant(user, dir string) Command {
 	return Command{Name: "grant", Args: []Subject{Word(user), Path(dir)}, Root: true}
 }
 
+// AddAtCollector returns the command that changes the inbox of a collector. value is CLUSTER[,OPTION].
+func AddAtCollector[S ~string](id S, value string) Command {
+	return RunAtCollector(id, "add").With("--collect", Word(value))
+}
+
 // With returns the command with a further flag, and the flag's value if it has one.
 func (c Command) With(flag string, value ...Subject) Command {
 	c.Args = slices.Concat(c.Args, []Subject{Word(flag)}, value)
@@ -70,7 +75,7 @@ func (c Command) hasNodeFlag() bool {
 
 // readsConfig reports whether the command takes --config.
 func (c Command) readsConfig() bool {
-	return c.Name == "check" || c.Name == "route" || c.Name == "notify test"
+	return c.Name == "check" || c.Name == "route" || c.Name == "notify test" || c.Name == "add" && c.isLocal()
 }
 
 // usesAPI reports whether the command sends requests to a running node, and so needs the token of a member.

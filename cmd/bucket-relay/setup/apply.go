@@ -88,7 +88,7 @@ func (p Plan) Apply() (_ Result, err error) {
 		return Result{}, err
 	}
 	if p.Existing != Renew {
-		if err := in.writeDropIn(p); err != nil {
+		if err := in.writeDropIns(p.withDirsOf(in.result.Config)); err != nil {
 			return Result{}, err
 		}
 		if err := in.shareDirs(p); err != nil {
@@ -218,18 +218,18 @@ func (in *installer) makeDirs(p Plan) error {
 		return err
 	}
 	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
-		mode := fs.FileMode(0o755)
+		mode, create := fs.FileMode(0o755), in.makeSpool
 		if slices.Contains(p.SendDirs, s) || slices.Contains(p.CollectDirs, s) {
-			mode = 0o750
+			mode, create = 0o750, in.makeNamedDir
 		}
-		if err := in.makeSpool(s.Path, mode); err != nil {
+		if err := create(s.Path, mode); err != nil {
 			return err
 		}
 	}
 	if p.Archive == "" {
 		return nil
 	}
-	return in.makeSpool(p.Archive, 0o700) // an outbox's mode may be all that protects its files
+	return in.makeNamedDir(p.Archive, 0o700) // an outbox's mode may be all that protects its files
 }
 
 func (in *installer) makeSpool(path string, mode fs.FileMode) error {
@@ -238,27 +238,6 @@ func (in *installer) makeSpool(path string, mode fs.FileMode) error {
 		in.result.Created = append(in.result.Created, path)
 	}
 	return err
-}
-
-// writeDropIn replaces the systemd drop-in, or removes it if the plan needs none.
-func (in *installer) writeDropIn(p Plan) error {
-	if p.DropIn == "" {
-		return nil
-	}
-	f := file{path: p.DropIn, text: p.dropIn()}
-	if old, err := readRegular(f.path); err != nil || old == f.text {
-		return err
-	}
-	if f.text == "" {
-		return in.setAside(f)
-	}
-	if _, err := in.makeDir(filepath.Dir(f.path), 0o755, nil); err != nil {
-		return err
-	}
-	if err := in.write(f); err != nil {
-		return err
-	}
-	return safepath.Chmod(f.path, 0o644) // systemd warns about a unit that is not public
 }
 
 // makeDir creates a directory unless it exists. Missing parents belong to the caller. The modes do

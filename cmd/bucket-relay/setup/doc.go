@@ -1,4 +1,5 @@
-// Package setup prepares a machine to run a node. It implements the commands init, invite, join and grant.
+// Package setup prepares a machine to run a node. It implements the commands init, invite, join, add,
+// close and grant.
 //
 // An [Invitation] holds everything that a new node must know about its network. A [Plan] adds the
 // choices that belong to the machine. [Plan.Apply] creates these files and directories:
@@ -13,6 +14,8 @@
 //
 // A plan may name other directories. Their owners and the node's user then get access to each other's
 // files through POSIX ACLs. [Share] does the same for any user.
+//
+// [Inspect] reads a configured node, and a [Change] adds, changes or closes its directories.
 //
 // The package opens no connections and starts no node.
 package setup

@@ -27,9 +27,20 @@ func (p Plan) DefaultManagement(isDirChosen bool) (m Management, needsDir bool) 
 	return Managed, false
 }
 
+// ExpandDir expands a leading ~ that the shell has left, as most shells do in CLUSTER=~/DIRECTORY. With sudo, it
+// means the operator's home directory instead of root's.
+func ExpandDir(dir string) (string, error) {
+	return config.ExpandPath(dir, func(name string) string {
+		if operator := Operator(); name == "HOME" && operator != nil && config.StartedBySudo() {
+			return operator.Home
+		}
+		return os.Getenv(name)
+	})
+}
+
 // LocalDir resolves a directory of this machine.
 func LocalDir(dir string) (string, error) {
-	dir, err := config.ExpandPath(dir, os.Getenv)
+	dir, err := ExpandDir(dir)
 	if err == nil {
 		dir, err = ResolveDir(dir)
 	}
@@ -69,6 +80,15 @@ func UserConfig() string {
 		return ""
 	}
 	return filepath.Join(dir, "bucket-relay", "relay.yaml")
+}
+
+// DefaultDir returns the parent of the outboxes and inboxes for which no directory is given. An ordinary user
+// cannot create the service's.
+func DefaultDir(configFile string) string {
+	if own := UserConfig(); own != "" && (configFile == own || configFile != ServiceConfig && nearestOwner(ServiceDir).UID != os.Geteuid()) {
+		return "~/relay"
+	}
+	return ServiceDir
 }
 
 func ownsDir(dir string) bool { return OwnerOf(dir).UID == os.Geteuid() }

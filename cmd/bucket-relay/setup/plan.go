@@ -33,6 +33,11 @@ type Plan struct {
 	Management Management // only for a site
 
 	Existing Policy
+	// IsUserChosen makes the drop-in name even the default user, so that a later change keeps that user.
+	IsUserChosen bool
+
+	configured  []string // further directories that the drop-ins must open
+	changesUser bool     // the credentials of each and fetch pass to Owner
 }
 
 // Policy says what Apply does with a file that exists and has other content.

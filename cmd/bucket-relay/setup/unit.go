@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// DropInFile is the part of the systemd unit that init and join write. It sorts before override.conf,
+// DropInFile is the part of the systemd unit that this package writes. It sorts before override.conf,
 // so the operator's `systemctl edit` takes precedence.
 const DropInFile = "/etc/systemd/system/bucket-relay.service.d/50-setup.conf"
 
@@ -20,7 +20,7 @@ var (
 // A path begins with "-", so that a missing directory stops only its own outbox or inbox.
 func (p Plan) dropIn() string {
 	var lines []string
-	if p.Owner != nil && p.Owner.Name != ServiceUser {
+	if p.Owner != nil && (p.Owner.Name != ServiceUser || p.IsUserChosen) {
 		lines = append(lines, fmt.Sprint("User=", p.Owner.UID), fmt.Sprint("Group=", p.Owner.GID))
 	}
 	if address := p.LocalAddress(); address != defaultLocalAddress {
@@ -43,7 +43,7 @@ func (p Plan) dropIn() string {
 	if len(lines) == 0 {
 		return ""
 	}
-	return "# Written by bucket-relay init or join. Make your own changes with: systemctl edit bucket-relay\n[Service]\n" + strings.Join(lines, "\n") + "\n"
+	return "# Written by bucket-relay init, join, add or close. Make your own changes with systemctl edit.\n[Service]\n" + strings.Join(lines, "\n") + "\n"
 }
 
 // SandboxPaths returns the node's directories to which the packaged unit alone cannot write.
@@ -51,6 +51,11 @@ func (p Plan) SandboxPaths() []string {
 	dirs := append([]string{p.DataDir, p.Archive}, p.ManagedParents()...)
 	for _, s := range slices.Concat(p.listedOutboxes(), p.listedInboxes()) {
 		dirs = append(dirs, s.Path)
+	}
+	for _, dir := range p.configured {
+		if !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
+		}
 	}
 	return slices.DeleteFunc(dirs, func(dir string) bool { return dir == "" || isBelow(dir, "/srv", "/var/lib/bucket-relay") })
 }

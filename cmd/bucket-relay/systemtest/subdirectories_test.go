@@ -79,7 +79,7 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 		deep.awaitFile(path)
 	}
 	flat.awaitFile("flat-y")
-	if remedy := up.stuckFor("flat"); !strings.Contains(remedy, "flat/x") || !strings.Contains(remedy, "subdirectories: true") {
+	if remedy := up.stuckFor("flat"); !strings.Contains(remedy, "flat/x") || !strings.Contains(remedy, "add --collect flat --subdirectories") {
 		t.Errorf("remedy %q", remedy)
 	}
 	if remedy := up.stuckFor("legacy"); !strings.Contains(remedy, "legacy/x") {

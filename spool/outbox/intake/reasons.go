@@ -36,6 +36,8 @@ const (
 	CodeUnknownCluster Code = "unknown-cluster"
 	CodeNameEncoding   Code = "name-encoding"
 	CodeDraining       Code = "draining"
+	CodeDirectory      Code = "directory"
+	CodeUnclaimable    Code = "unclaimable"
 	CodeDenied         Code = "denied" // the node's user may lack access
 )
 
@@ -106,7 +108,7 @@ func Unreadable(err error) Reason {
 // Unclaimable returns the reason of a file whose claim has failed.
 func Unclaimable(err error) Reason {
 	return Reason{
-		Kind: failedClaim, Code: "unclaimable", Text: "cannot be claimed: " + disk.RootCauseText(err),
+		Kind: failedClaim, Code: CodeUnclaimable, Text: "cannot be claimed: " + disk.RootCauseText(err),
 		Remedy:   diskRemedy(err, "give the node's user permission to move the files, and check the disk for errors and free space"),
 		Rejected: disk.IsNotPermitted(err) || disk.IsCrossDevice(err),
 	}
@@ -137,7 +139,7 @@ func checkType(mode fs.FileMode) Reason {
 	case mode.IsRegular():
 		return Reason{}
 	case mode.IsDir():
-		return rejected("directory", disk.DescribeType(mode), "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere")
+		return rejected(CodeDirectory, disk.DescribeType(mode), "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere")
 	}
 	return rejected("not-regular", disk.DescribeType(mode), remedyInvalidEntry)
 }

@@ -14,7 +14,10 @@ import (
 // PlanService chooses the user of a node with the service's configuration, and whether the unit runs it.
 func PlanService(ctx context.Context, p *setup.Plan, isUserChosen, starts bool) (useSystemd bool) {
 	hasUnit := hasServiceUnit(ctx)
-	if !isUserChosen {
+	if p.IsUserChosen = isUserChosen; !isUserChosen {
+		if hasUnit {
+			p.Owner = cmp.Or(p.OutboxOwner(), p.Owner)
+		}
 		p.Owner = cmp.Or(p.PreviousOwner(), p.TreeOwner(), p.Owner)
 	}
 	if _, err := os.Stat("/etc/systemd/system"); err == nil && p.Owner.Name == setup.ServiceUser || hasUnit && (starts || !isUserChosen || hasDropIn()) {
@@ -47,11 +50,14 @@ func startService(ctx context.Context, changed bool) (stopped func() error, err 
 			return nil, fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
 		}
 	}
-	return func() error {
-		if exec.CommandContext(ctx, "systemctl", "is-active", "--quiet", "bucket-relay").Run() == nil || ctx.Err() != nil {
-			return nil
-		}
-		log, _ := exec.CommandContext(ctx, "journalctl", "--unit=bucket-relay", "--lines=10", "--output=cat", "--no-pager").Output() // the remedy names the command
-		return fmt.Errorf("the service has stopped; see 'sudo journalctl -u bucket-relay':\n%s", strings.TrimSpace(string(log)))
-	}, nil
+	return func() error { return serviceStopped(ctx) }, nil
+}
+
+// serviceStopped returns an error with the end of the log if the service has exited.
+func serviceStopped(ctx context.Context) error {
+	if exec.CommandContext(ctx, "systemctl", "is-active", "--quiet", "bucket-relay").Run() == nil || ctx.Err() != nil {
+		return nil
+	}
+	log, _ := exec.CommandContext(ctx, "journalctl", "--unit=bucket-relay", "--lines=10", "--output=cat", "--no-pager").Output() // the remedy names the command
+	return fmt.Errorf("the service has stopped; see 'sudo journalctl -u bucket-relay':\n%s", strings.TrimSpace(string(log)))
 }

@@ -135,27 +135,39 @@ func (o Options) DataDir(p setup.Plan, r setup.Result) string {
 
 // localStatus returns the status of the plan's node. It fails if another node has the address.
 func localStatus(ctx context.Context, p setup.Plan, dataDir string) (httpapi.Status, error) {
+	client, status, err := connectLocal(ctx, p.LocalAddress(), dataDir, p.IsMember())
+	if err == nil {
+		client.Close()
+	}
+	return status, err
+}
+
+// connectLocal returns a client for the node that has a data directory, and that node's status.
+func connectLocal(ctx context.Context, address, dataDir string, hasKey bool) (*httpapi.Client, httpapi.Status, error) {
 	var access httpapi.Access
-	if p.IsMember() {
+	if hasKey {
 		raw, err := safepath.ReadFile(filepath.Join(dataDir, datadir.TokenFile))
 		if err != nil {
-			return httpapi.Status{}, err
+			return nil, httpapi.Status{}, err
 		}
 		token := strings.TrimSpace(string(raw))
 		identity, _, err := keyring.FromToken(token)
 		if err != nil {
-			return httpapi.Status{}, err
+			return nil, httpapi.Status{}, err
 		}
 		access = credentials.ForToken(token, identity, nil, nil)
 	}
-	client, err := httpapi.NewClientWith(access, p.LocalAddress())
+	client, err := httpapi.NewClientWith(access, address)
 	if err != nil {
-		return httpapi.Status{}, err
+		return nil, httpapi.Status{}, err
 	}
-	defer client.Close()
 	status, err := client.Status(ctx)
 	if id, _ := datadir.ReadIdentity(filepath.Join(dataDir, datadir.IdentityFile)); err == nil && string(id.NodeID) != status.NodeID {
-		err = fmt.Errorf("another node, %s, listens on %s", status.Name, p.LocalAddress())
+		err = fmt.Errorf("another node, %s, listens on %s", status.Name, address)
 	}
-	return status, err
+	if err != nil {
+		client.Close()
+		return nil, status, err
+	}
+	return client, status, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/unit"
 )
 
 // NewCheck returns the command check.
@@ -30,7 +31,8 @@ file may be meant for another machine; --json counts them as "obstacles".
 
 When root runs the check on Linux, it tests the permissions of the user that
 owns data_dir, with the groups of the systemd service. Use --user to test
-another user.
+another user. If the service runs this configuration, the check also reports
+the directories that its sandbox hides or makes read-only.
 
 On a site with the setting managed, the check also lists the outboxes and
 inboxes that the site derives from its token.
@@ -57,7 +59,7 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 			if err != nil {
 				return cli.Usage(fmt.Errorf("--user: %w", err))
 			}
-			obstacles = node.ObstaclesFor(ctx, cfg, account)
+			obstacles = node.ObstaclesFor(ctx, cfg.InUnit(unit.Read(ctx, cfg.File)), account)
 			cfg.Warnings = append(cfg.Warnings, obstacles...)
 		}
 		if c.JSON {

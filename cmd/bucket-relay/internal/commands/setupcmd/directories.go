@@ -21,7 +21,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// spoolFlags holds the flags with which init, invite and join describe outboxes and inboxes.
+// spoolFlags holds the flags with which init, invite, join and add describe outboxes and inboxes.
 type spoolFlags struct {
 	send, collect  []string // CLUSTER or CLUSTER=DIRECTORY; addTo removes the options of an inbox
 	subdirectories bool
@@ -65,6 +65,9 @@ func addSpools(clusters *[]string, dirs *[]setup.Spool, values []string, resolve
 		}
 		if dir == "" || cluster == "*" {
 			return fmt.Errorf("%q: want CLUSTER or CLUSTER=DIRECTORY, with the name of one cluster", value)
+		}
+		if err := setup.CheckNoOption(value); err != nil {
+			return fmt.Errorf("%q: %w", value, err)
 		}
 		dir, err := resolve(dir)
 		if err != nil {
@@ -136,10 +139,7 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 		if err != nil {
 			return explainSetup(err, p)
 		}
-		if content.SkippedDirs > 0 {
-			fmt.Fprintf(c.Stderr, "note: %s contains %s, whose files are sent only with --subdirectories on both machines\n",
-				s.Path, console.Count(content.SkippedDirs, "subdirectory", "subdirectories"))
-		}
+		noteSkippedDirs(c.Stderr, s.Path, content)
 		if content.Files > 0 {
 			consequences = append(consequences, describeMove(s, content.Files, p.Archive))
 		}
@@ -179,25 +179,29 @@ func confirmSetup(ctx context.Context, c cli.Call) error {
 	return err
 }
 
-// noteUnreadableFiles explains the cases in which an ACL cannot help a node that runs as another user.
-func noteUnreadableFiles(w io.Writer, p setup.Plan) {
-	for _, s := range p.SendDirs {
-		owner := setup.OwnerOf(s.Path)
-		if p.Owner == nil || owner.UID == p.Owner.UID {
-			continue
-		}
-		if info, err := os.Stat(s.Path); err == nil && info.Mode()&fs.ModeSticky != 0 {
-			fmt.Fprintf(w, "warning: the sticky bit keeps the node from taking files out of %s; run: sudo chmod -t %s\n", s.Path, config.ShellWord(s.Path))
-		}
-		what := "a private file (mode 0600)"
-		if p.Subdirectories {
-			what += ", or a directory that is copied or moved in,"
-		}
-		fmt.Fprintf(w, "note: %s waits in %s until you run: sudo bucket-relay grant %s %s\n",
-			what, s.Path, config.ShellWord(p.Owner.Name), config.ShellWord(s.Path))
-		if owner.UID != 0 {
-			fmt.Fprintf(w, "note: to avoid that, run the node as the directory's owner with --user %s --start\n", config.ShellWord(owner.Name))
-		}
+func noteSkippedDirs(w io.Writer, dir string, content setup.Content) {
+	if content.SkippedDirs > 0 {
+		fmt.Fprintf(w, "note: %s contains %s, whose files are sent only with --subdirectories on both machines\n",
+			dir, console.Count(content.SkippedDirs, "subdirectory", "subdirectories"))
+	}
+}
+
+// noteUnreadable explains the cases in which an ACL cannot help a node whose user does not own an outbox.
+func noteUnreadable(w io.Writer, dir string, user *setup.Owner, subdirectories, isService bool) {
+	owner := setup.OwnerOf(dir)
+	if user == nil || owner.UID == user.UID {
+		return
+	}
+	if info, err := os.Stat(dir); err == nil && info.Mode()&fs.ModeSticky != 0 {
+		fmt.Fprintf(w, "warning: the sticky bit keeps the node from taking files out of %s; run: sudo chmod -t %s\n", dir, config.ShellWord(dir))
+	}
+	what := "a private file (mode 0600)"
+	if subdirectories {
+		what += ", or a directory that is copied or moved in,"
+	}
+	fmt.Fprintf(w, "note: %s waits in %s until you run: %s\n", what, dir, grantCommand(user.Name, dir))
+	if owner.UID != 0 && isService {
+		fmt.Fprintf(w, "note: to avoid that, run the service as the directory's owner, who can then read its token or network key: sudo bucket-relay add --user %s\n", config.ShellWord(owner.Name))
 	}
 }
 

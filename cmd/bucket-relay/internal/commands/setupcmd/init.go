@@ -60,8 +60,8 @@ the network key and starts the node.`,
 			plan = plan.WithExistingKey()
 		}
 		if err := plan.Check(); errors.Is(err, setup.ErrExists) {
-			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To change a setting, edit %s and run %s.\n"+
-				"--force creates a new network key, which existing members and sites do not accept, and keeps backups", err, plan.ConfigFile, c.Suggest("reload"))
+			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To add or change a directory, use %s.\n"+
+				"--force creates a new network key, which existing members and sites do not accept, and keeps backups", err, c.Suggest("add"))
 		}
 		if err := checkMachine(plan); err != nil {
 			return err

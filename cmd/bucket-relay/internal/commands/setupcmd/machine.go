@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/unit"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -50,7 +51,7 @@ func machineFlags(cmd *cobra.Command) *machine {
 	flags.BoolVar(&m.start, "start", false, "start the node and wait until it is ready")
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
 	flags.StringVar(&m.choices.DataDir, "data-dir", "", "directory for the node's identity and state")
-	flags.StringVar(&m.user, "user", "", "user that runs the node (default: "+setup.ServiceUser+" if you are root and that user exists, otherwise you; for a site that sends subdirectories, their owner)")
+	flags.StringVar(&m.user, "user", "", "user that runs the node (default: you; with sudo, "+setup.ServiceUser+", or the owner of all directories of a node that sends)")
 	flags.StringVar(&m.choices.Advertise, "advertise", "", "IP address or DNS name at which other nodes reach this node (default: the host name)")
 	flags.StringVar(&m.choices.HTTP, "http", "", "host:port of the admin API (default: :10088 for a member, "+config.DefaultHTTP+" for a site)")
 	flags.StringVar(&m.choices.Raft, "raft", "", "a member's host:port for raft (default: :10089)")
@@ -68,10 +69,7 @@ func machineFlags(cmd *cobra.Command) *machine {
 func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (p setup.Plan, err error) {
 	p = m.choices
 	p.Invitation, p.ConfigFile, p.Tunnel = inv, m.config(), tunnel
-	if p.Dir == "" && p.ConfigFile == setup.UserConfig() {
-		p.Dir = "~/relay"
-	}
-	p.Dir = cmp.Or(p.Dir, setup.ServiceDir)
+	p.Dir = cmp.Or(p.Dir, setup.DefaultDir(p.ConfigFile))
 	if m.force {
 		p.Existing = setup.Replace
 	}
@@ -129,7 +127,7 @@ func explainSetup(err error, p setup.Plan) error {
 	case errors.Is(err, setup.ErrExists) && p.IsMember():
 		return fmt.Errorf("%w; nothing was changed\nUse --force to replace the configuration and the network key, and keep backups", err)
 	case errors.Is(err, setup.ErrExists):
-		return fmt.Errorf("%w; nothing was changed\nUse --renew to replace only the token, or --force to replace the configuration too and keep backups", err)
+		return fmt.Errorf("%w; nothing was changed\nAdd a directory with 'bucket-relay add'. Use --renew to replace only the token, or --force to replace the configuration too and keep backups", err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w; nothing was changed\nRun the command with sudo, or choose your own directories with --config and --dir", err)
 	}
@@ -189,10 +187,12 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 		fmt.Fprintf(c.Stderr, "warning: %s\n", w)
 	}
 	if m.user == "" && p.Owner != nil && p.Owner.Name != setup.ServiceUser {
-		fmt.Fprintf(c.Stderr, "note: the node runs as %s, who owns its directories; --user names another user\n", p.Owner.Name)
+		fmt.Fprintf(c.Stderr, "note: the node runs as %s, who owns its directories and can read %s; --user names another user\n", p.Owner.Name, secretName(p.IsMember()))
 	}
 	if p.Existing != setup.Renew {
-		noteUnreadableFiles(c.Stderr, p)
+		for _, s := range p.SendDirs {
+			noteUnreadable(c.Stderr, s.Path, p.Owner, p.Subdirectories, p.DropIn != "")
+		}
 	}
 	return cmp.Or(cli.Show(c, out, nil, printConfigured), startErr)
 }
@@ -204,7 +204,7 @@ func (m *machine) explainOtherUser(p setup.Plan, paths []string) error {
 		command += " " + config.ShellWord(path)
 	}
 	if m.useSystemd {
-		command, first = "sudo systemctl stop bucket-relay && "+command, "Run"
+		command, first = "sudo bucket-relay add --user "+config.ShellWord(p.Owner.Name), "Run"
 	}
 	return fmt.Errorf("the node's files belong to the user %s; nothing was changed\n%s this command to give them to %s, and try again:\n  %s",
 		setup.OwnerOf(paths[0]).Name, first, p.Owner.Name, command)
@@ -216,6 +216,9 @@ func warningsFor(ctx context.Context, p setup.Plan, cfg config.Config) config.Pr
 	var account *config.Account
 	if p.Owner != nil {
 		account, _ = cfg.ServiceAccount(ctx, p.Owner.Name) // on failure, test the caller's permissions
+	}
+	if p.DropIn != "" {
+		cfg = cfg.InUnit(unit.Read(ctx, p.ConfigFile))
 	}
 	obstacles := node.ObstaclesFor(ctx, cfg, account)
 	if p.DropIn != "" && p.DataDir == "" { // systemd gives the default data directory to the unit's user

@@ -2,7 +2,6 @@ package setupcmd
 
 import (
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
@@ -23,11 +22,11 @@ func accessSteps(p setup.Plan) []nextStep {
 		return nil
 	}
 	dirs = append(dirs, p.ManagedParents()...) // the directories of later clusters inherit the access
-	user, purpose := os.Getenv("SUDO_USER"), "Let a user add, read and remove files"
-	if user == "" || user == "root" {
-		user, purpose = "USER", purpose+" (replace USER with the login name)"
+	user := setup.Operator()
+	if user == nil { // root needs no access, and no other user is known
+		return []nextStep{{"Only root and the node can add or remove files. To let in another user, see", "bucket-relay grant --help"}}
 	}
-	return []nextStep{{purpose, grantCommand(user, dirs...)}}
+	return []nextStep{{"Let a user add, read and remove files", grantCommand(user.Name, dirs...)}}
 }
 
 // nextStep is a command that the operator should run next.

@@ -102,7 +102,7 @@ func repeat(ctx context.Context, c *cli.Call, every time.Duration, refresh func(
 
 func printSpools(w io.Writer, spools httpapi.Spools, wide bool) {
 	if len(spools.Spools) == 0 {
-		fmt.Fprintln(w, "no outbox and no inbox: the node's configuration has neither uploaders nor collectors")
+		fmt.Fprintln(w, "no outbox and no inbox: add one with 'bucket-relay add'")
 		return
 	}
 	t := console.NewTable("OUTBOX/INBOX", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")

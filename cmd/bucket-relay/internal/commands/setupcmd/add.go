@@ -1,0 +1,216 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const addHelp = `Give the node of this machine another outbox or inbox, or change one. The command
+creates the directory, arranges permissions and the service's sandbox, edits the
+configuration, and reloads or restarts the node. It keeps the file's comments,
+and prints any command that the other end needs. Repeating it changes nothing.
+
+CLUSTER without a directory means the cluster's present outbox or inbox, or else
+a new one under --dir. With another directory, --send adds a second outbox, and
+--collect moves the inbox. An outbox MOVES its files. If the directory already
+has some, the command asks first.
+
+` + cli.InboxOptionsHelp + `
+Turn a setting off with CLUSTER,no-OPTION, --subdirectories=false or
+--no-archive. Whatever the flags do not name stays as it is.
+
+Without flags, the command opens the directories that you have added to the
+configuration yourself. 'bucket-relay close' removes an outbox or inbox.`
+
+// addFlags holds the flags of add.
+type addFlags struct {
+	*spoolFlags
+	*changeFlags
+	dir, archive, user string
+	noArchive          bool
+	sites              []string
+}
+
+// NewAdd returns the command add.
+func NewAdd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "add [--send CLUSTER=DIRECTORY] [--collect CLUSTER=DIRECTORY]",
+		Short: "Add an outbox or inbox to this machine, or change one",
+		Long:  addHelp,
+		Example: `  sudo bucket-relay add --send replies=~/to-a --site a
+  sudo bucket-relay add --send files=/srv/A --subdirectories --archive ~/sent
+  sudo bucket-relay add --collect files,by-sender --dry-run`,
+	}
+	f, flags := &addFlags{spoolFlags: addSpoolFlags(cmd), changeFlags: addChangeFlags(cmd)}, cmd.Flags()
+	flags.StringVar(&f.dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: as for init or join)")
+	flags.StringVar(&f.archive, "archive", "", "move delivered files from the outboxes of --send to this `directory` instead of deleting them")
+	flags.BoolVar(&f.noArchive, "no-archive", false, "delete delivered files again; the archive keeps its files")
+	flags.StringVar(&f.user, "user", "", "run the service as this user, who can then read its token or network key")
+	flags.StringArrayVar(&f.sites, "site", nil, "on a member, give the sites with this `name` or pattern the rights of the other end; can be repeated")
+	cli.CompleteFlag(cmd, "dir", cli.Directories)
+	cli.CompleteFlag(cmd, "archive", cli.Directories)
+	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
+	cli.NoCompletion(cmd, "user")
+	return cli.LocalCommand(cmd, f.run)
+}
+
+func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
+	change, err := f.plan(ctx, c)
+	if err != nil {
+		return err
+	}
+	update, err := launch.PlanUpdate(ctx, change)
+	if err != nil {
+		return err
+	}
+	defer update.Close()
+	rights, err := permitSites(ctx, update.Node, change, f.sites, true)
+	if err != nil {
+		return fmt.Errorf("--site: %w; nothing was changed", err)
+	}
+	consequences, err := consequencesOfAdd(c, change)
+	if err != nil {
+		return explainChange(err, nil)
+	}
+	if len(rights) > 1 {
+		consequences = append(consequences, "The rights of these sites will change: "+strings.Join(rights, ", ")+".")
+	}
+	next := otherEndSteps(ctx, update.Node, change, f.sites) // a restarted node may not know the network yet
+	out, err := f.apply(ctx, c, change, update, consequences)
+	if err != nil {
+		return err
+	}
+	var rightsErr error
+	if len(rights) > 0 && !f.dryRun {
+		if rights, err = permitSites(ctx, update.Node, change, f.sites, false); err != nil {
+			rightsErr = fmt.Errorf("the rights of the sites were not changed: %w; repeat the command", err)
+		}
+	}
+	out.Sites, out.Next = append(out.Sites, rights...), append(out.Next, next...)
+	for _, o := range change.Outboxes {
+		if !f.dryRun && (o.IsNew || o.Subdirectories != o.HadSubdirectories) {
+			noteUnreadable(c.Stderr, o.Path, change.User(), o.Subdirectories, change.Unit != nil)
+		}
+	}
+	return cmp.Or(rightsErr, showChanged(c, out))
+}
+
+// plan returns the change that the flags ask for.
+func (f *addFlags) plan(ctx context.Context, c *cli.Call) (*setup.Change, error) {
+	a, err := f.addition(c.Cmd.Flags().Changed("subdirectories"))
+	if err != nil {
+		return nil, cli.Usage(err)
+	}
+	node, err := f.inspect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(f.sites) > 0 && node.IsSite() {
+		return nil, cli.Usage(errors.New("--site applies only on a member, and this machine is a site"))
+	}
+	if a.Dir, err = absolutePath(cmp.Or(f.dir, node.Config.Managed.BaseDir, setup.DefaultDir(node.Config.File))); err != nil {
+		return nil, cli.Usage(fmt.Errorf("--dir: %w", err))
+	}
+	change, err := node.Add(a)
+	if err != nil {
+		return nil, explainRejected(err)
+	}
+	if f.user == "" {
+		return change, nil
+	}
+	user, err := setup.LookupOwner(f.user)
+	if err == nil {
+		err = change.RunAs(user)
+	}
+	if err != nil {
+		return nil, cli.Usage(fmt.Errorf("--user: %w", err))
+	}
+	return change, nil
+}
+
+func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error) {
+	switch {
+	case f.archive != "" && f.noArchive:
+		return a, errors.New("--archive contradicts --no-archive")
+	case (f.archive != "" || f.noArchive) && len(f.send) == 0:
+		return a, errors.New("--archive and --no-archive need an outbox; add --send CLUSTER")
+	case (hasSubdirectories || len(f.sites) > 0 || f.dir != "") && len(f.send)+len(f.collect) == 0:
+		return a, errors.New("name the outbox or inbox with --send CLUSTER or --collect CLUSTER")
+	case f.noArchive:
+		a.Archive = new("")
+	case f.archive != "":
+		if f.archive, err = setup.LocalDir(f.archive); err != nil {
+			return a, fmt.Errorf("--archive: %w", err)
+		}
+		a.Archive = &f.archive
+	}
+	if hasSubdirectories {
+		a.Subdirectories = &f.subdirectories
+	}
+	if f.collect, a.On, a.Off, err = setup.CutOptionChanges(f.collect); err != nil {
+		return a, err
+	}
+	inv := setup.Invitation{Name: "node"} // only the clusters and directories are used
+	if err := f.addTo(&inv, setup.LocalDir); err != nil {
+		return a, err
+	}
+	if len(inv.Send) < len(clustersOf(f.send)) || len(inv.Collect) < len(clustersOf(f.collect)) {
+		return a, errors.New("an outbox or inbox needs the name of one cluster instead of *")
+	}
+	a.Send, a.Collect = withDirectories(inv.Send, inv.SendDirs), withDirectories(inv.Collect, inv.CollectDirs)
+	return a, nil
+}
+
+// withDirectories returns the named directories, and an entry without a path for each other cluster.
+func withDirectories(clusters []string, named []setup.Spool) []setup.Spool {
+	hasDir := map[string]bool{}
+	for _, s := range named {
+		hasDir[s.Cluster] = true
+	}
+	for _, cluster := range clusters {
+		if !hasDir[cluster] {
+			named = append(named, setup.Spool{Cluster: cluster})
+		}
+	}
+	return named
+}
+
+// consequencesOfAdd describes the existing files that a change would send or leave behind.
+func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error) {
+	isFinal := func(name string) bool { return spool.IncompleteSuffix(name) == "" }
+	for _, o := range change.Outboxes {
+		if !o.IsNew && (!o.Subdirectories || o.HadSubdirectories) {
+			continue
+		}
+		content, err := setup.Survey(o.Path, o.Subdirectories, isFinal)
+		if err != nil {
+			return nil, err
+		}
+		noteSkippedDirs(c.Stderr, o.Path, content)
+		if content.Files > 0 {
+			all = append(all, describeMove(o.Spool, content.Files, o.Archive))
+		}
+	}
+	for _, s := range change.Moved {
+		content, err := setup.Survey(s.Path, true, func(string) bool { return true })
+		if err != nil {
+			return nil, err
+		}
+		if content.Files > 0 {
+			all = append(all, fmt.Sprintf("The inbox for the cluster %s will move, and leave %s in %s.", s.Cluster, console.Count(content.Files, "unread file", "unread files"), s.Path))
+		}
+	}
+	return all, nil
+}

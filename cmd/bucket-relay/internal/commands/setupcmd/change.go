@@ -1,0 +1,230 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/edit"
+	"github.com/bucket-relay/bucket-relay/node/config/unit"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// changeFlags holds the flags that add and close share.
+type changeFlags struct {
+	config      func() string
+	dryRun, yes bool
+}
+
+func addChangeFlags(cmd *cobra.Command) *changeFlags {
+	f := &changeFlags{config: cli.ConfigPathFlag(cmd, "configuration file to change", false)}
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the changes without making them")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	return f
+}
+
+func absolutePath(path string) (string, error) {
+	path, err := setup.ExpandDir(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(path)
+}
+
+// inspect reads the node that the flags name.
+func (f *changeFlags) inspect(ctx context.Context) (setup.Installed, error) {
+	path, err := absolutePath(f.config())
+	if err != nil {
+		return setup.Installed{}, cli.Usage(err)
+	}
+	service := unit.Read(ctx, path)
+	if service != nil && os.Geteuid() != 0 {
+		return setup.Installed{}, fmt.Errorf("%s belongs to the systemd service; run the command with sudo", path)
+	}
+	node, err := setup.Inspect(path, service)
+	if errors.Is(err, setup.ErrNotConfigured) {
+		return node, fmt.Errorf("%w\nSet the machine up with %s or %s, or name its configuration with --config", err, cli.Suggest("init"), cli.Suggest("join"))
+	} else if errors.Is(err, fs.ErrPermission) {
+		return node, explainChange(err, nil)
+	}
+	return node, err
+}
+
+// explainRejected completes the error of a change that is not possible.
+func explainRejected(err error) error {
+	if errors.Is(err, edit.ErrLayout) {
+		return fmt.Errorf("%w; nothing was changed\nEdit the configuration yourself, and run %s", err, cli.Suggest("add"))
+	}
+	if problems, ok := errors.AsType[config.Problems](err); ok {
+		lines := make([]string, len(problems))
+		for i, p := range problems {
+			lines[i] = p.Message + "; " + p.Remedy // the position refers to a text that was not written
+		}
+		err = errors.New(strings.Join(lines, "\n"))
+	}
+	return cli.Usage(fmt.Errorf("%w; nothing was changed", err))
+}
+
+// explainChange adds the remedy to an error after which nothing has changed. user is the node's user.
+func explainChange(err error, user *setup.Owner) error {
+	_, isInvalid := errors.AsType[config.Problems](err)
+	_, notShared := errors.AsType[*setup.ShareError](err)
+	switch {
+	case isInvalid:
+		return explainRejected(err)
+	case notShared && user != nil:
+		return explainSetup(err, setup.Plan{Owner: user})
+	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0:
+		return fmt.Errorf("%w; nothing was changed\nRun the command with sudo", err)
+	}
+	return fmt.Errorf("%w; nothing was changed", err)
+}
+
+// changed is the JSON output of add and close.
+type changed struct {
+	Config   string         `json:"config"`
+	DryRun   bool           `json:"dry_run"`
+	Changed  bool           `json:"changed"`
+	Closed   bool           `json:"-"` // the outboxes and inboxes were closed
+	Outboxes []setup.Opened `json:"outboxes"`
+	Inboxes  []setup.Opened `json:"inboxes"`
+	Moved    []setup.Spool  `json:"moved"` // the previous paths of inboxes
+	Edits    []setup.Edit   `json:"edits"`
+	Created  []string       `json:"created"`
+	Written  []string       `json:"written"`
+	Grants   []setup.Grant  `json:"grants"`         // empty in a dry run
+	User     string         `json:"user,omitempty"` // the service's new user
+	Sites    []string       `json:"sites"`          // whose rights have changed
+	Node     launch.Action  `json:"node"`
+	Failed   []string       `json:"failed"`  // why outboxes or inboxes do not run
+	Waiting  []string       `json:"waiting"` // the inboxes for which the site has no right
+	Next     []nextStep     `json:"next"`
+
+	address, secret string
+}
+
+// apply asks about the consequences, if there are any, and makes the change.
+func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Change, update *launch.Update, consequences []string) (changed, error) {
+	out := changed{
+		Config: change.Config.File, DryRun: f.dryRun, Node: update.Action, address: change.LocalAddress(), secret: secretName(!change.IsSite()),
+		Outboxes: append([]setup.Opened{}, change.Outboxes...), Inboxes: append([]setup.Opened{}, change.Inboxes...),
+		Moved: append([]setup.Spool{}, change.Moved...), Edits: append([]setup.Edit{}, change.Edits...),
+		Created: append([]string{}, change.NewDirs...), Written: append([]string{}, update.Files...),
+		Grants: []setup.Grant{}, Sites: []string{}, Failed: []string{}, Waiting: []string{}, Next: []nextStep{},
+	}
+	if change.NewOwner != nil {
+		out.User = change.NewOwner.Name
+	}
+	if update.Action == launch.Stopped && change.Unit != nil {
+		out.Next = append(out.Next, nextStep{"Start the node", "sudo systemctl start bucket-relay"})
+	}
+	for _, line := range consequences {
+		fmt.Fprintln(c.Stderr, line)
+	}
+	if f.dryRun {
+		return out, nil
+	}
+	if len(consequences) > 0 && !f.yes {
+		if err := confirmSetup(ctx, *c); err != nil {
+			return out, err
+		}
+	}
+	grants, err := update.Apply(ctx, func(err error) error { return explainChange(err, change.User()) })
+	out.Grants, out.Failed = append(out.Grants, grants...), append(out.Failed, update.Reloaded.Failed...)
+	for _, col := range change.Next.ListedCollectors() {
+		if change.Lacks(keyring.ScopeCollect + string(col.Cluster)) { // the other end's command is still to come
+			out.Waiting = append(out.Waiting, col.Spool)
+			out.Failed = slices.DeleteFunc(out.Failed, func(line string) bool { return strings.Contains(line, " "+col.Spool+" ") })
+		}
+	}
+	out.Changed = len(update.Reloaded.Changed) > 0
+	for _, setting := range update.Reloaded.Restart {
+		fmt.Fprintf(c.Stderr, "warning: an earlier edit needs a restart: %s\n", setting)
+	}
+	return out, err
+}
+
+func secretName(isMember bool) string {
+	if isMember {
+		return "the network key"
+	}
+	return "the site's token"
+}
+
+func showChanged(c *cli.Call, out changed) error {
+	out.Changed = out.Changed || out.Node == launch.Restart || len(out.Written)+len(out.Created)+len(out.Grants)+len(out.Sites) > 0
+	return cli.FailUnless(len(out.Failed) == 0, cli.Show(c, out, nil, printChanged))
+}
+
+func printChanged(w io.Writer, c changed) {
+	created, wrote := "created", "wrote"
+	if c.DryRun {
+		created, wrote = "create", "write"
+	}
+	line := func(label, text string) { fmt.Fprintf(w, "%-8s %s\n", label, text) }
+	for _, path := range c.Created {
+		line(created, path)
+	}
+	for _, path := range c.Written {
+		line(wrote, path)
+	}
+	for _, e := range c.Edits {
+		line("config", e.Path+": "+e.Effect)
+	}
+	printGrants(w, c.Grants)
+	if c.User != "" {
+		line("user", "the service runs as "+c.User+", who can read "+c.secret+"; --user names another user")
+	}
+	for _, site := range c.Sites {
+		line("site", site+": has the rights of the other end")
+	}
+	if !c.Closed {
+		for _, s := range c.Moved {
+			line("moved", s.Path+": is no longer an inbox, and keeps its unread files")
+		}
+		for _, o := range c.Outboxes {
+			line("outbox", o.Path+": files that you put here are moved to the cluster "+o.Cluster)
+		}
+		for _, o := range c.Inboxes {
+			line("inbox", o.Path+": files for the cluster "+o.Cluster+" arrive here")
+		}
+	}
+	for _, path := range c.Waiting {
+		line("waiting", path+": opens when a member gives this site the right")
+	}
+	for _, reason := range c.Failed {
+		line("failed", reason)
+	}
+	fmt.Fprintf(w, "\n%s\n", c.summary())
+	for _, step := range c.Next {
+		fmt.Fprintf(w, "%s:\n  %s\n", step.Purpose, step.Command)
+	}
+}
+
+func (c changed) summary() string {
+	switch {
+	case c.DryRun && c.Node == launch.Restart:
+		return "This was a dry run. The change would restart the service."
+	case c.DryRun:
+		return "This was a dry run."
+	case !c.Changed:
+		return "Nothing has changed."
+	case c.Node == launch.Stopped:
+		return "The node does not respond at " + c.address + ". The change applies at its next start or reload."
+	case c.Node == launch.Restart:
+		return "The service was restarted."
+	}
+	return "The node was reloaded."
+}

@@ -1,0 +1,257 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// networkTimeout limits the wait for a node that has no contact with its network, as after a restart.
+const networkTimeout = 30 * time.Second
+
+// permitSites lets sites collect from the change's outboxes and send to its inboxes. It returns the sites whose
+// rights change.
+func permitSites(ctx context.Context, node *httpapi.Client, change *setup.Change, sites []string, dryRun bool) (names []string, _ error) {
+	if len(sites) == 0 {
+		return nil, nil
+	} else if node == nil {
+		return nil, errors.New("the node must be running")
+	}
+	rights := httpapi.SiteChange{Sites: sites, DryRun: dryRun}
+	for _, o := range change.Outboxes {
+		rights.Collect = append(rights.Collect, o.Cluster)
+	}
+	for _, o := range change.Inboxes {
+		rights.Send = append(rights.Send, o.Cluster)
+	}
+	var backoff retry.Backoff
+	for end := time.Now().Add(networkTimeout); time.Now().Before(end); time.Sleep(backoff.Next(retry.Poll)) {
+		if status, err := node.Status(ctx); err != nil || status.Ready || status.Leader != "" {
+			break
+		}
+	}
+	result, err := node.SetSites(ctx, rights)
+	for _, site := range result.Sites {
+		if site.Skipped != "" {
+			return nil, fmt.Errorf("%s: %s", site.Name, site.Skipped)
+		} else if site.Changed {
+			names = append(names, site.Name)
+		}
+	}
+	return names, err
+}
+
+// otherEnd holds what a node knows about the machines that exchange files with it. A stopped node knows nothing.
+type otherEnd struct {
+	change   *setup.Change
+	clusters map[string]httpapi.Cluster
+	names    map[string]string // of the members and sites, by node id
+	sites    []httpapi.Site    // that have rights
+	chosen   []string          // the values of --site
+}
+
+// otherEndSteps returns the commands that other machines need before files pass through the change's directories.
+func otherEndSteps(ctx context.Context, node *httpapi.Client, change *setup.Change, chosen []string) (steps []nextStep) {
+	e := otherEnd{change: change, chosen: chosen, names: map[string]string{}}
+	if node != nil {
+		e.query(ctx, node)
+	}
+	for _, o := range change.Outboxes {
+		steps = append(steps, e.steps(o, "--send", "--collect", e.receivers(o.Cluster))...)
+	}
+	for _, o := range change.Inboxes {
+		steps = append(steps, e.steps(o, "--collect", "--send", e.senders(o.Cluster))...)
+	}
+	return slices.Compact(steps)
+}
+
+// query ignores errors, which only make the steps less specific.
+func (e *otherEnd) query(ctx context.Context, node *httpapi.Client) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	table, _ := node.Clusters(ctx, 0, 0)
+	if e.clusters = table.Clusters; e.change.IsSite() {
+		return
+	}
+	members, _ := node.Members(ctx)
+	for _, m := range members.Members {
+		e.names[m.NodeID] = m.Name
+	}
+	list, _ := node.Sites(ctx)
+	for _, site := range list.Sites {
+		if e.names[site.NodeID] = site.Name; site.Rights != nil && !site.Revoked {
+			e.sites = append(e.sites, site)
+		}
+	}
+}
+
+// receivers returns the nodes that have an inbox for a cluster.
+func (e otherEnd) receivers(cluster string) (names []string) {
+	for _, c := range e.clusters[cluster].Collectors {
+		names = append(names, cmp.Or(c.NodeName, e.names[c.Node], c.Address))
+	}
+	if slices.ContainsFunc(e.change.Inboxes, func(o setup.Opened) bool { return o.Cluster == cluster }) {
+		names = append(names, e.change.Config.Name)
+	}
+	return names
+}
+
+// senders returns the nodes that are known to send to a cluster.
+func (e otherEnd) senders(cluster string) (names []string) {
+	for _, site := range e.sites {
+		if slices.Contains(site.Rights.Send, cluster) {
+			names = append(names, site.Name)
+		}
+	}
+	if slices.ContainsFunc(e.change.Outboxes, func(o setup.Opened) bool { return o.Cluster == cluster }) {
+		names = append(names, e.change.Config.Name)
+	}
+	return names
+}
+
+// steps returns the commands for one directory. own is its flag, other is the flag of the other end, and peers has
+// the nodes that already are the other end.
+func (e otherEnd) steps(o setup.Opened, own, other string, peers []string) []nextStep {
+	add, kind := []string{"add", other, o.Cluster}, map[string]string{"--send": "an outbox", "--collect": "an inbox"}[other]
+	if o.Subdirectories {
+		add = append(add, "--subdirectories")
+	}
+	choice := " (" + o.Cluster + "=DIRECTORY chooses its place)"
+	peers = append(peers, e.chosenSites()...)
+	token := e.change.Token()
+	lacksRight := e.change.Lacks(strings.TrimPrefix(own, "--") + ":" + o.Cluster)
+	switch {
+	case lacksRight && token.Holder == "":
+		return []nextStep{{"On a member, create a token with this scope and the node's other scopes", remoteCommand(e.change, "token", "new", own, o.Cluster)}}
+	case lacksRight:
+		return []nextStep{
+			{"On a member, permit this site and add " + kind + choice, remoteCommand(e.change, append(add, "--site", token.Holder)...)},
+			{"Or, if the other end exists already, only permit this site", remoteCommand(e.change, "sites", "set", token.Holder, own, o.Cluster)},
+		}
+	case len(peers) == 0 && o.IsNew && len(e.sites) > 0:
+		site, purpose := e.sites[0].Name, "Give the site "
+		if len(e.sites) > 1 {
+			purpose = "Give a site such as "
+		}
+		return []nextStep{
+			{purpose + site + " the right and " + kind, localCommand(e.change, "sites", "set", site, other, o.Cluster)},
+			{"To change that directory, run on " + site + choice, remoteCommand(e.change, add...)},
+		}
+	case len(peers) == 0 && o.IsNew:
+		return []nextStep{{"On the other machine, unless it has " + kind + " already" + choice, remoteCommand(e.change, add...)}}
+	case o.Subdirectories && (o.IsNew || !o.HadSubdirectories):
+		return []nextStep{{"On " + listNodes(peers) + ", unless it has subdirectories already", remoteCommand(e.change, add...)}}
+	}
+	return nil
+}
+
+// chosenSites returns the names of the sites that --site gives the rights of the other end.
+func (e otherEnd) chosenSites() (names []string) {
+	for _, pattern := range e.chosen {
+		before := len(names)
+		for _, site := range e.sites {
+			if matches, _ := path.Match(pattern, site.Name); matches { // the member has checked the pattern
+				names = append(names, site.Name)
+			}
+		}
+		if len(names) == before { // the site has not joined yet
+			names = append(names, pattern)
+		}
+	}
+	return names
+}
+
+func listNodes(names []string) string {
+	const shown = 3
+	switch names = slices.Compact(slices.Sorted(slices.Values(names))); {
+	case len(names) == 0:
+		return "the other machine"
+	case len(names) == 1:
+		return names[0]
+	case len(names) > shown:
+		return fmt.Sprintf("each of %s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return "each of " + strings.Join(names, ", ")
+}
+
+// closingSteps returns the commands that end the rights and the queues of closed directories.
+func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextStep) {
+	token := change.Token()
+	withdraw := func(flag, cluster string) nextStep {
+		purpose := "On a member, withdraw the site's right"
+		if base := change.Next.Managed.BaseDir; base != "" {
+			purpose += "; until then, the site has a directory for " + cluster + " in " + base
+		}
+		return nextStep{purpose, remoteCommand(change, "sites", "set", token.Holder, flag, cluster)}
+	}
+	isUsed := map[string]bool{}
+	for _, u := range change.Next.ListedUploaders() {
+		for _, cluster := range u.Nexthop.Clusters() {
+			isUsed[keyring.ScopeSend+string(cluster)] = true
+		}
+	}
+	for _, col := range change.Next.ListedCollectors() {
+		isUsed[keyring.ScopeCollect+string(col.Cluster)] = true
+	}
+	isSpare := func(scope string) bool {
+		return token.Holder != "" && slices.Contains(token.Scopes, scope) && !isUsed[scope]
+	}
+	for _, o := range change.Outboxes {
+		if isSpare(keyring.ScopeSend + o.Cluster) {
+			steps = append(steps, withdraw("--no-send", o.Cluster))
+		}
+	}
+	const queued = "Senders queue files for the closed inbox until you run"
+	for _, o := range change.Inboxes {
+		collector := o.Cluster + "@" + change.Config.Name
+		if i := slices.IndexFunc(running, func(s httpapi.Spool) bool { return s.Path == o.Path }); i >= 0 && isUsed[keyring.ScopeCollect+o.Cluster] {
+			collector = running[i].Name
+		}
+		switch {
+		case isSpare(keyring.ScopeCollect + o.Cluster):
+			steps = append(steps, withdraw("--no-collect", o.Cluster))
+		case change.Config.Kind() == config.KindMember:
+			steps = append(steps, nextStep{queued, localCommand(change, "collectors", "rm", collector)})
+		case change.IsSite() && (token.ID == "" || token.MayCollect(o.Cluster)):
+			steps = append(steps, nextStep{queued + " on a member", remoteCommand(change, "collectors", "rm", collector)})
+		}
+	}
+	return steps
+}
+
+// remoteCommand returns a command for another machine, which is presumably installed like this machine.
+func remoteCommand(change *setup.Change, args ...string) string {
+	command := "bucket-relay"
+	for _, arg := range args {
+		command += " " + config.ShellWord(arg)
+	}
+	if change.Owner != nil || config.StartedBySudo() {
+		return "sudo " + command
+	}
+	return command
+}
+
+// localCommand returns a command for the member of this machine.
+func localCommand(change *setup.Change, args ...string) string {
+	if address := change.LocalAddress(); address != cli.DefaultAddr {
+		args = append(args, "--addr", address)
+	}
+	command := remoteCommand(change, args...)
+	if dir := change.Config.DataDir; change.Config.Security.KeyFile != "" && dir != config.DefaultDataDir(os.Getenv, os.Geteuid()) {
+		command = strings.Replace(command, "bucket-relay", "BUCKET_RELAY_DATA_DIR="+config.ShellWord(dir)+" bucket-relay", 1)
+	}
+	return command
+}

@@ -1,0 +1,217 @@
+package setup
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/unit"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+)
+
+// installedSite sets up a managed site whose drop-ins are in the test's directory.
+func installedSite(t *testing.T) (p Plan, top string) {
+	t.Helper()
+	top = t.TempDir()
+	token := keyring.Token{Scopes: []string{"send:tracking", "collect:truck-17"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
+	p = sitePlan(top)
+	p.Token = keyring.NewRing(keyring.NewKey(time.Now())).Sign(&token, keyring.KeyID{})
+	p.Management, p.DropIn = Managed, top+"/units/bucket-relay.service.d/50-setup.conf"
+	mustApply(t, p)
+	return p, top
+}
+
+func mustSucceed(t *testing.T, errs ...error) {
+	t.Helper()
+	for _, err := range errs {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func mustInspect(t *testing.T, p Plan) Installed {
+	t.Helper()
+	n, err := Inspect(p.ConfigFile, nil)
+	mustSucceed(t, err)
+	n.dropIn = p.DropIn
+	return n
+}
+
+func mustAdd(t *testing.T, n Installed, a Addition) *Change {
+	t.Helper()
+	c, err := n.Add(a)
+	mustSucceed(t, err)
+	_, err = c.Apply(t.Context())
+	mustSucceed(t, err)
+	return c
+}
+
+func TestAddKeepsTheManagedOutboxOpen(t *testing.T) {
+	p, top := installedSite(t)
+	c := mustAdd(t, mustInspect(t, p), Addition{Send: []Spool{{"tracking", top + "/own"}}})
+	if got := spoolPaths(c.Next); !slices.Contains(got, top+"/own") || !slices.Contains(got, p.Outboxes()[0].Path) {
+		t.Errorf("got %v", got)
+	}
+	if _, err := mustInspect(t, p).Close(p.Inboxes()[0].Path); err == nil || !strings.Contains(err.Error(), "--no-collect truck-17") {
+		t.Errorf("closing a managed inbox: got %v", err)
+	}
+}
+
+func TestAddMovesAnInboxAndChangesOnlyTheNamedOptions(t *testing.T) {
+	p, top := installedSite(t)
+	options := func(names ...string) config.OptionsByCluster { return config.OptionsByCluster{"truck-17": names} }
+	mustAdd(t, mustInspect(t, p), Addition{Collect: []Spool{{"truck-17", top + "/old"}}, On: options("replace", "by-sender")})
+	c := mustAdd(t, mustInspect(t, p), Addition{Collect: []Spool{{"truck-17", top + "/new"}}, Off: options("replace")})
+	if got := c.Next.Collectors; len(got) != 1 || got[0].Spool != top+"/new" || !got[0].BySender || got[0].OnConflict != "suffix" {
+		t.Errorf("got %+v", got)
+	}
+	if !strings.Contains(tree(t, top)[p.DropIn], top+"/old") {
+		t.Error("the service cannot read the previous ledger")
+	}
+	if mustSucceed(t, c.FinishMoves()); strings.Contains(tree(t, top)[p.DropIn], top+"/old") {
+		t.Error("the previous path stays open")
+	}
+}
+
+func TestAllUnitsReachAnAddedDirectoryAfterARepeatedJoin(t *testing.T) {
+	p, top := installedSite(t)
+	mustAdd(t, mustInspect(t, p), Addition{Send: []Spool{{"more", top + "/more"}}})
+	if written := mustApply(t, p).Written; len(written) > 0 {
+		t.Errorf("join wrote %v", written)
+	}
+	for _, name := range []string{"", "-each@", "-fetch@"} {
+		text := tree(t, top)[top+"/units/bucket-relay"+name+".service.d/50-setup.conf"]
+		if !strings.Contains(text, top+"/more") || strings.Contains(text, p.DataDir) != (name == "") {
+			t.Errorf("bucket-relay%s: got %s", name, text)
+		}
+	}
+}
+
+func TestUndoRestoresEverything(t *testing.T) {
+	p, top := installedSite(t)
+	before := tree(t, top)
+	c := mustAdd(t, mustInspect(t, p), Addition{Send: []Spool{{"more", top + "/a/b"}}, Archive: new(top + "/sent")})
+	if mustSucceed(t, c.Undo()); !maps.Equal(tree(t, top), before) {
+		t.Errorf("got %v", tree(t, top))
+	}
+}
+
+func TestAddKeepsAConcurrentEdit(t *testing.T) {
+	p, top := installedSite(t)
+	c, err := mustInspect(t, p).Add(Addition{Send: []Spool{{"first", top + "/first"}}})
+	mustSucceed(t, err)
+	mustAdd(t, mustInspect(t, p), Addition{Send: []Spool{{"second", top + "/second"}}})
+	if _, err := c.Apply(t.Context()); err == nil || !strings.Contains(tree(t, top)[p.ConfigFile], "second") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestAddDoesNotCreateADirectoryOfAnUnmountedDisk(t *testing.T) {
+	p, top := installedSite(t)
+	dir := top + "/disk/in"
+	a := Addition{Collect: []Spool{{"more", dir}}}
+	mustAdd(t, mustInspect(t, p), a)
+	mustSucceed(t, os.Remove(dir), os.WriteFile(p.DataDir+"/directories.json", []byte(`{"directories":{"`+dir+`":{}}}`), 0o600))
+	if mustAdd(t, mustInspect(t, p), a); exists(dir) {
+		t.Error("the directory was created")
+	}
+}
+
+func TestDefaultDirOfAnOrdinaryUser(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	want := "~/relay"
+	if os.Geteuid() == 0 || nearestOwner(ServiceDir).UID == os.Geteuid() {
+		want = ServiceDir
+	}
+	if got := DefaultDir("/elsewhere/relay.yaml"); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestServiceRunsAsAnOwnerWhoGainsNothing(t *testing.T) {
+	top := t.TempDir()
+	if tier.IsRoot(t) {
+		mustSucceed(t, os.Chown(top, 61001, 61001))
+	}
+	own, owner := []string{top, top + "/new"}, OwnerOf(top).Name
+	for _, c := range []struct {
+		dirs           []string
+		operator       string
+		isMember, want bool
+	}{{own, "", false, true}, {own, owner, true, true}, {own, "61002", true, false}, {own, "", true, false}, {[]string{top, "/"}, owner, false, false}} {
+		t.Setenv("SUDO_USER", c.operator)
+		if got := soleOwner(c.dirs, c.isMember); (got != nil) != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestHandoverFollowsNoLinkAndCanBeUndone(t *testing.T) {
+	top, from := t.TempDir(), &Owner{UID: os.Geteuid()}
+	to := from
+	mustSucceed(t, os.MkdirAll(top+"/in/own", 0o700), os.Mkdir(top+"/in/third", 0o700), os.Mkdir(top+"/outside", 0o700), os.Symlink("../outside", top+"/in/link"))
+	third := from.UID
+	if tier.IsRoot(t) {
+		to, third = &Owner{UID: 61001}, 61002
+		mustSucceed(t, os.Chown(top+"/in/third", third, -1))
+	}
+	check := func(own int) {
+		t.Helper()
+		for name, want := range map[string]int{"in/own": own, "in/third": third, "outside": from.UID} {
+			if got := OwnerOf(filepath.Join(top, name)).UID; got != want {
+				t.Errorf("%s belongs to %d, want %d", name, got, want)
+			}
+		}
+	}
+	var in installer
+	mustSucceed(t, in.handOver(handover{path: top + "/in", from: from, to: to}))
+	check(to.UID)
+	mustSucceed(t, in.rollBack())
+	check(from.UID)
+}
+
+func TestRootSharesNoPathThatAnotherUserHasConfigured(t *testing.T) {
+	p, _ := installedSite(t)
+	isRoot := tier.IsRoot(t)
+	if isRoot {
+		mustSucceed(t, os.Chown(p.ConfigFile, 61001, -1))
+	}
+	c, err := mustInspect(t, p).Add(Addition{Send: []Spool{{Cluster: "tracking"}}})
+	if mustSucceed(t, err); (len(c.shared) == 0) != isRoot {
+		t.Errorf("got %v", c.shared)
+	}
+}
+
+func TestAddKeepsAChosenUser(t *testing.T) {
+	top := t.TempDir()
+	p := sitePlan(top)
+	p.Send, p.Collect = nil, nil
+	if mustApply(t, p); tier.IsRoot(t) {
+		mustSucceed(t, os.Chown(top, 61001, -1))
+	}
+	for file, changes := range map[string]bool{"bucket-relay.service": true, "50-setup.conf": false} {
+		n := mustInspect(t, p)
+		n.Owner, n.Unit = &Owner{Name: ServiceUser, UID: 61002}, &unit.Unit{UserFile: file}
+		c, err := n.Add(Addition{Send: []Spool{{"files", top + "/out"}}})
+		if mustSucceed(t, err); (c.NewOwner != nil) != changes {
+			t.Errorf("user from %s: got %v", file, c.NewOwner)
+		}
+	}
+}
+
+func TestCloseRemovesAnUnusableDirectory(t *testing.T) {
+	p, top := installedSite(t)
+	mustAdd(t, mustInspect(t, p), Addition{Send: []Spool{{"more", top + "/more"}}})
+	mustSucceed(t, os.Remove(top+"/more"), os.WriteFile(top+"/more", nil, 0o600))
+	c, err := mustInspect(t, p).Close(top + "/more")
+	if mustSucceed(t, err); len(c.Next.ListedUploaders()) > 0 {
+		t.Errorf("got %+v", c.Next.Uploaders)
+	}
+}

@@ -1,0 +1,294 @@
+package setup
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/edit"
+)
+
+// The lists of a configuration.
+const (
+	uploaders  = "uploaders"
+	collectors = "collectors"
+)
+
+// Addition describes outboxes and inboxes as they should be. Whatever it does not name stays as it is.
+type Addition struct {
+	// Send and Collect have resolved paths. An empty path means the cluster's present directories, or else
+	// the default directory.
+	Send, Collect  []Spool
+	On, Off        config.OptionsByCluster // the inbox options to turn on and off
+	Subdirectories *bool
+	Archive        *string // a resolved path, or "" to delete delivered files
+	Dir            string  // the parent of default directories
+}
+
+// Add returns the change that opens or changes outboxes and inboxes. It writes nothing.
+// A result that the loader rejects is reported as [config.Problems].
+func (n Installed) Add(a Addition) (*Change, error) {
+	c, err := n.newChange()
+	if err != nil {
+		return nil, err
+	}
+	if c.repairs = true; a.Archive != nil && *a.Archive != "" {
+		c.use(sharing{dir: *a.Archive}, true)
+	}
+	for _, s := range a.Send {
+		if err := c.addOutbox(s, a); err != nil {
+			return nil, err
+		}
+	}
+	for _, s := range a.Collect {
+		if err := c.addInbox(s, a); err != nil {
+			return nil, err
+		}
+	}
+	c.chooseUser()
+	return c, nil
+}
+
+// isPath reports whether a configured path leads to a resolved one.
+func isPath(configured, resolved string) bool {
+	path, _ := ResolveDir(configured) // an unusable path is compared as it is
+	return configured == resolved || path == resolved && path != ""
+}
+
+func setting(name, value string) edit.Setting { return edit.Setting{Name: name, Value: value} }
+
+func (c *Change) addOutbox(s Spool, a Addition) error {
+	serves := func(u config.Uploader) bool { return slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(s.Cluster)) }
+	found := slices.DeleteFunc(slices.Clone(c.Next.Uploaders), func(u config.Uploader) bool {
+		return !isPath(u.Spool, s.Path) && (s.Path != "" || !serves(u))
+	})
+	if len(found) == 0 {
+		// An entry ends the cluster's managed outbox, which may have queued files and writers.
+		if i := slices.IndexFunc(c.Next.Uploaders, serves); i >= 0 && c.Next.Uploaders[i].Managed && exists(c.Next.Uploaders[i].Spool) {
+			if err := c.appendOutbox(s.Cluster, c.Next.Uploaders[i]); err != nil {
+				return err
+			}
+		}
+		found = []config.Uploader{{
+			Spool:   cmp.Or(s.Path, filepath.Join(a.Dir, config.OutDir, s.Cluster)),
+			Archive: c.Next.Managed.Archive, Subdirectories: c.Next.Managed.Subdirectories || c.Token().Subdirectories,
+		}}
+	}
+	for _, old := range found {
+		if others := old.Nexthop.Clusters(); len(others) > 0 && !serves(old) {
+			return fmt.Errorf("%s is the outbox for the cluster %s; to send its files to %s instead, first run 'bucket-relay close' for it", old.Spool, others[0], s.Cluster)
+		}
+		if err := c.changeOutbox(s, old, a); err != nil {
+			return err
+		}
+	}
+	return c.validate()
+}
+
+// changeOutbox applies an addition to one outbox. A new outbox has no name yet.
+func (c *Change) changeOutbox(s Spool, old config.Uploader, a Addition) error {
+	u := old
+	u.Subdirectories, u.Archive = *cmp.Or(a.Subdirectories, &old.Subdirectories), *cmp.Or(a.Archive, &old.Archive)
+	c.Outboxes = append(c.Outboxes, Opened{Spool{s.Cluster, u.Spool}, old.Name == "", u.Subdirectories, old.Subdirectories, u.Archive})
+	c.use(sharing{dir: cmp.Or(s.Path, u.Spool), files: true, subdirectories: u.Subdirectories}, s.Path != "")
+	var changes []edit.Setting
+	if u.Subdirectories != old.Subdirectories {
+		changes = append(changes, setting("subdirectories", strconv.FormatBool(u.Subdirectories)))
+	}
+	if u.Archive == "" && old.Archive != "" {
+		changes = append(changes, setting("after", "delete"))
+	} else if u.Archive != old.Archive && (old.Archive == "" || !isPath(old.Archive, u.Archive)) {
+		if content, _ := Survey(u.Archive, true, func(string) bool { return true }); u.Keep > 0 && content.Files > 0 { // sharing reports an error
+			return fmt.Errorf("the outbox %s has the setting keep, which would delete the files in %s; choose an empty archive", u.Spool, u.Archive)
+		}
+		changes = append(changes, setting("after.archive", scalar(u.Archive)))
+	}
+	if old.Name == "" || old.Managed && len(changes) > 0 {
+		return c.appendOutbox(s.Cluster, u)
+	}
+	return c.set(uploaders, slices.IndexFunc(c.Next.ListedUploaders(), func(l config.Uploader) bool { return l.Spool == u.Spool }), u.Spool, changes)
+}
+
+func (c *Change) appendOutbox(cluster string, u config.Uploader) error {
+	entry := []edit.Setting{setting("spool", scalar(u.Spool)), setting("nexthop", "[ { match: '', cluster: "+scalar(cluster)+" } ]")}
+	if u.Archive != "" {
+		entry = append(entry, setting("after", "{ archive: "+scalar(u.Archive)+" }"))
+	}
+	if u.Subdirectories {
+		entry = append(entry, setting("subdirectories", "true"))
+	}
+	c.recordEntry(u.Spool, entry[2:])
+	return c.draft.Append(uploaders, entry...)
+}
+
+// inboxes returns all inboxes of a configuration, including those that lack their right.
+func inboxes(c config.Config) []config.Collector {
+	return append(c.ListedCollectors(), slices.DeleteFunc(slices.Clone(c.Collectors), func(col config.Collector) bool { return !col.Managed })...)
+}
+
+// addInbox moves the cluster's inbox if it has another path. A second inbox would split or repeat the files.
+func (c *Change) addInbox(s Spool, a Addition) error {
+	found := slices.DeleteFunc(inboxes(c.Next), func(col config.Collector) bool { return string(col.Cluster) != s.Cluster })
+	if i := slices.IndexFunc(found, func(col config.Collector) bool { return isPath(col.Spool, s.Path) }); i >= 0 {
+		found = found[i : i+1]
+	} else if s.Path != "" && (len(found) > 1 || slices.ContainsFunc(c.Inboxes, func(o Opened) bool { return o.Cluster == s.Cluster })) {
+		return fmt.Errorf("the cluster %s would have several inboxes on this node; list each of them under collectors in %s", s.Cluster, c.Config.File)
+	}
+	if len(found) == 0 {
+		found = []config.Collector{{Subdirectories: c.Next.Managed.Subdirectories || c.Token().Subdirectories}}
+	}
+	for _, old := range found {
+		if err := c.changeInbox(s, old, a); err != nil {
+			return err
+		}
+	}
+	return c.validate()
+}
+
+// changeInbox applies an addition to one inbox. A new inbox has no path yet.
+func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
+	isNew, subdirectories := old.Spool == "", *cmp.Or(a.Subdirectories, &old.Subdirectories)
+	path := cmp.Or(s.Path, old.Spool, filepath.Join(a.Dir, config.InDir, s.Cluster))
+	var all, changes []edit.Setting
+	if !isNew && !isPath(old.Spool, path) {
+		changes, c.Moved = append(changes, setting("spool", scalar(path))), append(c.Moved, Spool{s.Cluster, old.Spool})
+	}
+	choose := func(name, on, off string, had, has bool) {
+		value := off
+		if has {
+			value, all = on, append(all, setting(name, on))
+		}
+		if has != had {
+			changes = append(changes, setting(name, value))
+		}
+	}
+	for _, o := range config.InboxOptions() {
+		name, on, _ := strings.Cut(o.Setting, ": ")
+		had := old.HasOption(o.Name) || isNew && slices.Contains(c.Token().Options[s.Cluster], o.Name)
+		choose(name, on, o.Off, had, slices.Contains(a.On[s.Cluster], o.Name) || had && !slices.Contains(a.Off[s.Cluster], o.Name))
+	}
+	choose("subdirectories", "true", "false", old.Subdirectories, subdirectories)
+	c.Inboxes = append(c.Inboxes, Opened{Spool{s.Cluster, path}, isNew, subdirectories, old.Subdirectories, ""})
+	hasDirectories := subdirectories || old.BySender || slices.Contains(a.On[s.Cluster], config.OptionBySender)
+	c.use(sharing{dir: path, isInbox: true, subdirectories: hasDirectories}, s.Path != "")
+	if !isNew && (!old.Managed || len(changes) == 0) {
+		return c.set(collectors, slices.Index(c.Next.ListedCollectors(), old), old.Spool, changes)
+	}
+	entry := []edit.Setting{setting("cluster", scalar(s.Cluster)), setting("spool", scalar(path))}
+	if address := c.collectorAddress(); address != "" {
+		entry = append(entry, setting("address", scalar(address)))
+	}
+	c.recordEntry(path, all)
+	return c.draft.Append(collectors, append(entry, all...)...)
+}
+
+// collectorAddress returns the listen address of a new inbox, or "" for the default.
+func (n Installed) collectorAddress() string {
+	cfg := n.Config
+	host, _, _ := net.SplitHostPort(cfg.HTTP) // the loader has accepted it
+	switch {
+	case cfg.Network.Tunnel || cfg.Kind() == config.KindStatic:
+		return ""
+	case len(cfg.Collectors) > 0:
+		return cfg.Collectors[0].Address
+	case !n.IsSite() && host != "":
+		return host
+	}
+	return Plan{Advertise: cfg.Advertise}.collectorAddress()
+}
+
+func (c *Change) set(list string, index int, path string, changes []edit.Setting) error {
+	for _, s := range changes {
+		if err := c.draft.Set(list, index, s); err != nil {
+			return err
+		}
+		c.Edits = append(c.Edits, Edit{path, s.String()})
+	}
+	return nil
+}
+
+func (c *Change) recordEntry(path string, options []edit.Setting) {
+	effect := "new entry"
+	for _, s := range options {
+		effect += ", " + s.String()
+	}
+	c.Edits = append(c.Edits, Edit{path, effect})
+}
+
+// Close returns the change that removes the entries of directories. It writes nothing. A directory that is
+// already closed is not an error.
+func (n Installed) Close(dirs ...string) (*Change, error) {
+	c, err := n.newChange()
+	for i := 0; err == nil && i < len(dirs); i++ {
+		if err = c.close(dirs[i]); err == nil {
+			err = c.validate()
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, u := range c.Next.Uploaders {
+		if u.Managed && slices.ContainsFunc(dirs, func(dir string) bool { return isPath(u.Spool, dir) }) {
+			return nil, c.explainManaged(u.Spool, "--no-send")
+		}
+	}
+	for _, col := range c.Next.Collectors {
+		if col.Managed && slices.ContainsFunc(dirs, func(dir string) bool { return isPath(col.Spool, dir) }) {
+			return nil, c.explainManaged(col.Spool, "--no-collect")
+		}
+		if col.Managed { // the node treats the default directory as the inbox's new path
+			c.Moved = append(c.Moved, slices.DeleteFunc(spoolsOf(c.Inboxes), func(s Spool) bool { return s.Cluster != string(col.Cluster) })...)
+		}
+	}
+	return c, nil
+}
+
+func (c *Change) explainManaged(dir, flag string) error {
+	return fmt.Errorf("the site opens %s for as long as it has the right; run `sudo bucket-relay sites set %s %s %s` on a member",
+		dir, c.Config.Name, flag, filepath.Base(dir))
+}
+
+func (c *Change) close(dir string) error {
+	for i, u := range c.Next.ListedUploaders() {
+		if isPath(u.Spool, dir) {
+			c.Edits = append(c.Edits, Edit{u.Spool, "entry removed"})
+			c.Outboxes = append(c.Outboxes, Opened{Spool: Spool{string(cmp.Or(u.Nexthop.Clusters()...)), u.Spool}})
+			return c.draft.Remove(uploaders, i)
+		}
+	}
+	for i, col := range c.Next.ListedCollectors() {
+		if isPath(col.Spool, dir) {
+			c.Edits = append(c.Edits, Edit{col.Spool, "entry removed"})
+			c.Inboxes = append(c.Inboxes, Opened{Spool: Spool{string(col.Cluster), col.Spool}})
+			return c.draft.Remove(collectors, i)
+		}
+	}
+	if exists(filepath.Join(dir, ".relay")) || slices.Contains(spoolPaths(c.Config), dir) {
+		return nil
+	}
+	return fmt.Errorf("%s is not an outbox or inbox in %s, which has %s", dir, c.Config.File, cmp.Or(strings.Join(spoolPaths(c.Config), ", "), "none"))
+}
+
+// spoolPaths returns the paths of all outboxes and inboxes.
+func spoolPaths(c config.Config) (paths []string) {
+	for _, u := range c.Uploaders {
+		paths = append(paths, u.Spool)
+	}
+	for _, col := range inboxes(c) {
+		paths = append(paths, col.Spool)
+	}
+	return paths
+}
+
+func spoolsOf(opened []Opened) (spools []Spool) {
+	for _, o := range opened {
+		spools = append(spools, o.Spool)
+	}
+	return spools
+}

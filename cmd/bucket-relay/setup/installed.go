@@ -1,0 +1,112 @@
+package setup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/unit"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
+)
+
+// ErrNotConfigured is returned by [Inspect] for a machine that init or join must set up first.
+var ErrNotConfigured = errors.New("this machine has no node yet")
+
+// Installed is a node that has a configuration. It may be running or stopped.
+type Installed struct {
+	Config config.Config
+	Owner  *Owner     // the node's user; nil is the caller
+	Unit   *unit.Unit // nil unless the node is the systemd service
+
+	file      string // the configuration's path without symbolic links
+	text      string // its content
+	dropIn    string // as in Plan
+	overrides config.Overrides
+}
+
+// Inspect reads the node whose configuration is at an absolute path. service may be nil.
+// An invalid configuration results in [config.Problems].
+func Inspect(path string, service *unit.Unit) (n Installed, err error) {
+	n.Unit = service
+	if n.file, err = safepath.EvalSymlinks(path); err == nil {
+		n.text, err = readRegular(n.file)
+	}
+	if errors.Is(err, fs.ErrNotExist) || err == nil && hasOnlyComments(n.text) {
+		return n, fmt.Errorf("%w: %s is missing or has no settings", ErrNotConfigured, path)
+	} else if err != nil {
+		return n, err
+	}
+	if n.Config, err = n.load(path, config.Draft{Text: n.text}); err != nil {
+		return n, err
+	}
+	if service != nil {
+		n.dropIn = DropInFile
+		n.Owner, err = LookupOwner(cmp.Or(service.User, "root"))
+		return n, err
+	}
+	if path == ServiceConfig && os.Geteuid() == 0 && exists(DropInFile) { // systemd is not running, as in an image
+		n.dropIn = DropInFile
+	}
+	if n.Owner = n.processOwner(); n.Owner != nil && n.dataDirSetting() == "" && OwnerOf(n.Config.DataDir).UID != n.Owner.UID {
+		n.overrides.DataDir = new(Plan{Owner: n.Owner}.ProcessDataDir(Result{Config: n.Config}))
+		n.Config, err = n.load(path, config.Draft{Text: n.text})
+	}
+	return n, err
+}
+
+// load reads a configuration in the node's environment. A node that is not the service presumably has the caller's.
+func (n Installed) load(path string, d config.Draft) (config.Config, error) {
+	// A directory that is already unusable must not prevent a change, least of all its own closing.
+	d.Tolerates = func(dir string) bool { return d.Text == n.text || n.Config.HasFault(dir) }
+	if n.Unit != nil {
+		return d.Load(path, func(string) string { return "" }, n.overrides)
+	}
+	return d.Load(path, os.Getenv, n.overrides)
+}
+
+// processOwner returns the user of a node without systemd, or nil for the caller.
+func (n Installed) processOwner() *Owner {
+	for _, path := range []string{n.Config.Security.KeyFile, n.Config.Security.TokenFile, n.Config.DataDir} {
+		if owner := OwnerOf(path); path != "" && owner.UID != 0 && os.Geteuid() == 0 {
+			return owner
+		}
+	}
+	return nil
+}
+
+// dataDirSetting returns the data directory, or "" if it is the service's default.
+func (n Installed) dataDirSetting() string {
+	if n.Config.DataDir == config.DefaultDataDir(func(string) string { return "" }, 0) {
+		return ""
+	}
+	return n.Config.DataDir
+}
+
+// IsSite reports whether the node is a site.
+func (n Installed) IsSite() bool { return n.Config.Kind() == config.KindClient }
+
+// Token returns the content of a site's token. It is zero for other nodes.
+func (n Installed) Token() keyring.Token {
+	_, token, _ := keyring.FromToken(string(n.Config.Security.Token)) // the loader has rejected an invalid token
+	return token
+}
+
+// Lacks reports whether the node is a site whose token does not have a scope.
+func (n Installed) Lacks(scope string) bool {
+	token := n.Token()
+	return token.ID != "" && !token.May(keyring.ScopeAdmin) && !token.May(scope)
+}
+
+// LocalAddress returns the address at which commands on this machine reach the node.
+func (n Installed) LocalAddress() string { return Plan{HTTP: n.Config.HTTP}.LocalAddress() }
+
+// isTrusted reports whether only the caller or root can have chosen the paths in the configuration. Otherwise
+// another user could list any directory there, and gain access to it.
+func (n Installed) isTrusted() bool {
+	info, err := safepath.Stat(n.file)
+	return os.Geteuid() != 0 || err == nil && ownerOf(info).UID == 0 && info.Mode()&0o022 == 0
+}
