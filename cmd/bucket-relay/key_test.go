@@ -40,7 +40,10 @@ func TestReloadWarnsBeforeALockout(t *testing.T) {
 	for _, c := range []struct {
 		lockout, command, warning string
 		code, requests            int
-	}{{site, "reload", "site shop-1", 2, 1}, {site, "reload --yes", "site shop-1", 0, 2}, {token, "reload", "token t1", 0, 2}} {
+	}{
+		{site, "reload", "site shop-1", 2, 1}, {site, "reload --yes", "site shop-1", 0, 2}, {token, "reload", "token t1", 0, 2},
+		{`"tokens":[{"id":"t1","site":"shop-2"}]`, "reload", "the invitation of shop-2", 2, 1},
+	} {
 		f := newFakeNode(t, map[string][]string{"POST /v1/reload": {`{"cancelled":true,"lockout":{` + c.lockout + `}}`, `{}`}})
 		if got := f.runAt(t, strings.Fields(c.command)...); got.code != c.code || !strings.Contains(got.err, c.warning) || len(f.requests) != c.requests {
 			t.Errorf("%+v: %+v after %q", c, got, f.requests)

@@ -19,7 +19,7 @@ func PrintDependents(c *cli.Call, w io.Writer, all httpapi.KeyDependents) {
 	for _, t := range all.Tokens {
 		step := "give its holder a new token, and run " + c.Suggest("token", "revoke", t.ID)
 		if t.Site != "" {
-			step = fmt.Sprintf("an invitation for %s that no device uses; run %s, and invite the site again if it is needed", t.Site, c.Suggest("token", "revoke", t.ID))
+			step = fmt.Sprintf("the invitation of %s, whose device is not listed; wait until it connects, or run %s", t.Site, c.Suggest("token", "revoke", t.ID))
 		}
 		fmt.Fprintln(w, console.Printable(fmt.Sprintf("  token %s (%s): %s", t.ID, strings.Join(t.Scopes, " "), step)))
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -78,8 +79,9 @@ func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Relo
 	fmt.Fprintln(c.Stderr, "warning: this reload removes a network key, which locks out:")
 	view.PrintDependents(c, c.Stderr, *done.Lockout)
 	if !yes {
+		isInvitation := func(t httpapi.DependentToken) bool { return t.Site != "" } // a restored member may not list its site yet
 		// An empty answer on a terminal is also ErrNoAnswer, so the default of the question equals that of a script.
-		proceeds, question := len(done.Lockout.Sites) == 0, "Continue? [y/N] "
+		proceeds, question := len(done.Lockout.Sites) == 0 && !slices.ContainsFunc(done.Lockout.Tokens, isInvitation), "Continue? [y/N] "
 		if proceeds {
 			question = "Continue? [Y/n] "
 		}
