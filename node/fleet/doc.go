@@ -5,7 +5,7 @@
 // lists the sites with their names and conditions. A [Tracker] feeds the book, sends its changes to the other
 // members, and keeps the records in <data_dir>/sites.json:
 //
-//	{"version":1,"network_id":"…","sites":[{"node_id":"…","contact":"…","claim":{…},"report":{…}}]}
+//	{"version":1,"network_id":"…","sites":[{"node_id":"…","contact":"…","claim":{…},"report":{…}}],"bindings":{…}}
 //
 // A [Gateway] holds the tunnels of sites; package httpapi/tunnel has the protocol.
 //

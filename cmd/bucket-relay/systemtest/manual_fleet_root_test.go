@@ -75,6 +75,7 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 			hosts.checkExchange(t, working...)
 		},
 	}
+	after["Replace the network key"] = func() { hosts["hub"].await("bucket-relay key status | grep -c '^  site '", "1") }
 	after["Lose the first hub"] = func() { hosts.checkExchange(t, working...) }
 	for section := range strings.SplitSeq(page, "\n## ") {
 		heading, _, _ := strings.Cut(section, "\n")

@@ -170,10 +170,10 @@ func (h *taskHost) await(line, want string) {
 	h.w.t.Helper()
 	pollCommand(h.w.t, h.name+"$ "+line+" to print\n"+want, func() (bool, string) {
 		out, err := h.command(line).CombinedOutput()
-		found := err == nil
+		found := err == nil || strings.HasSuffix(line, " key status") // its exit code is 1 during a replacement
 		for wanted := range strings.Lines(want) {
 			pattern := strings.NewReplacer("… ", `(.*\s)?`, " …", `(\b.*|\s.*)`, "…", ".*", " ", " +").Replace(regexp.QuoteMeta(strings.TrimSpace(wanted)))
-			found = found && regexp.MustCompile("(?m)^"+pattern+"$").Match(out)
+			found = found && regexp.MustCompile("(?m)^ *"+pattern+"$").Match(out)
 		}
 		return found, string(out)
 	})
