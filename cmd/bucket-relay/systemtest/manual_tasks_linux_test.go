@@ -150,6 +150,8 @@ func (h *taskHost) run(line string) {
 		if start {
 			h.run("systemctl start bucket-relay")
 		}
+	case strings.HasPrefix(line, "bucket-relay add"):
+		h.mustRun(line + " --config /etc/bucket-relay/relay.yaml")
 	case strings.Contains(line, "bucket-relay each"):
 		if h.each != nil {
 			h.each.stop()
