@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -38,4 +39,26 @@ func TestMembersKeepTheCurrentAddressesOfEachOther(t *testing.T) {
 			t.Errorf("after the setting was removed: %q", b.Of("a"))
 		}
 	})
+}
+
+func TestListSaysWhyASiteLacksAnAddress(t *testing.T) {
+	around := Surroundings{
+		Announced: []httpapi.MemberAddresses{{Name: "a", URLs: []string{"A"}}, {Name: "b", URLs: []string{"B"}}, {Name: "c", URLs: []string{"C"}}},
+		Running:   map[string]bool{"a": true, "b": true},
+	}
+	for _, c := range []struct{ token, members, working, failing, want string }{
+		{"t", "a b", "A B", "C", ""},
+		{"t", "a b", "public B", "A C", ""},
+		{"t", "a b", "former B", "C", "has not learned A yet"},
+		{"t", "a c", "A C", "B", "depends on a alone: has B but cannot connect"},
+		{"t", "a", "A", "", "depends on a alone: has not learned B, C yet"},
+		{"", "", "A", "", "depends on a alone: learns no addresses without a token"},
+		{"", "", "A B", "", ""},
+	} {
+		e := entry{SiteRecord: httpapi.SiteRecord{Token: c.token, Server: "a", Report: new(httpapi.StoredReport)}}
+		e.Report.Reach = &httpapi.SiteReach{Members: strings.Fields(c.members), Working: strings.Fields(c.working), Failing: strings.Fields(c.failing)}
+		if got, _, _ := strings.Cut(e.redundancy(around).Note(), ";"); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
 }

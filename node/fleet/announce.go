@@ -80,10 +80,11 @@ func (e entry) redundancy(around Surroundings) (r httpapi.SiteRedundancy) {
 		r.DependsOn = append(reached, e.Server)[0]
 	}
 	for _, m := range members {
+		hasOtherName := len(m.URLs) == 1 && slices.Contains(reached, m.Name) // such as a public name in the site's file
 		for _, url := range m.URLs {
 			switch {
 			case slices.Contains(reach.Working, url), slices.Contains(r.Missing, url), slices.Contains(r.Unreachable, url):
-			case len(m.URLs) == 1 && slices.Contains(reached, m.Name): // the site's file has another name for the member
+			case hasOtherName && (reach.OptedOut || slices.Contains(reach.Failing, url)):
 			case !slices.Contains(reach.Failing, url):
 				r.Missing = append(r.Missing, url)
 			case around.Running[m.Name]:

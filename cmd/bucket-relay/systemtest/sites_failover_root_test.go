@@ -4,7 +4,7 @@ package systemtest
 
 import (
 	"fmt"
-	"os"
+	"net/http"
 	"path/filepath"
 	"testing"
 	"time"
@@ -15,12 +15,16 @@ import (
 // BenchmarkSiteFailover measures how long four sites behind NAT need to send and receive again after the only member in
 // their files is gone. All settings have their defaults.
 func BenchmarkSiteFailover(b *testing.B) {
-	for _, fault := range []string{"stop", "power-cut", "power-cut-and-site-restart"} {
+	for _, fault := range []string{"stop", "power-cut", "power-cut-with-inbox", "power-cut-and-site-restart"} {
 		b.Run(fault, func(b *testing.B) {
 			w := newNATWorld(b, 3, 4)
 			up, down := w.netInbox("up", "up"), w.outbox("down", "down")
 			w.hubs[1].inboxes, w.hubs[2].outboxes = []*inbox{up}, []*outbox{down}
+			if fault == "power-cut-with-inbox" {
+				w.hubs[0].inboxes = []*inbox{w.netInbox("up-lost", "up")}
+			}
 			startAll(w.hubs...)
+			w.hubs[0].mustRequest(http.MethodPut, "/v1/clusters/up", `{"mode":"one"}`)
 			var sites []*node
 			for i := range 4 {
 				name := fmt.Sprint("shop-", i)
@@ -52,18 +56,22 @@ func BenchmarkSiteFailover(b *testing.B) {
 	}
 }
 
-// exchange sends one file from each site to the inbox up, and one from the outbox down to each site.
+// exchange sends eight files from each site to the cluster of the inbox up, and one from the outbox down to each site.
 func (w *natWorld) exchange(name string, sites []*node, up *inbox, down *outbox) {
 	w.writeFile(filepath.Join(down.dir, name), "down")
 	var arrivals []string
 	for _, site := range sites {
-		w.writeFile(filepath.Join(site.outboxes[0].dir, name+site.name), "up")
-		arrivals = append(arrivals, filepath.Join(up.dir, name+site.name), filepath.Join(site.inboxes[0].dir, name))
+		arrivals = append(arrivals, filepath.Join(site.inboxes[0].dir, name))
+		for i := range 8 {
+			file := fmt.Sprint(name, site.name, i)
+			w.writeFile(filepath.Join(site.outboxes[0].dir, file), "up")
+			arrivals = append(arrivals, filepath.Join(up.dir+"*", file))
+		}
 	}
 	for _, path := range arrivals {
 		nodetest.Within(w.t, waitLimit, path, func() (bool, string) {
-			_, err := os.Stat(path)
-			return err == nil, fmt.Sprint(err)
+			found, err := filepath.Glob(path)
+			return len(found) > 0, fmt.Sprint(err)
 		})
 	}
 }
