@@ -13,7 +13,8 @@ const (
 // lags behind. The word is "-" for a site whose rights the network does not manage.
 func (s Site) RightsState() (word, note string) {
 	switch {
-	case s.Token == "" || s.Revoked || s.Rights == nil && !s.Verified:
+	case s.Token == "" || s.Revoked || s.Rights == nil && !s.Verified,
+		s.Version == "" && s.ClockOffsetS != 0: // its clock has kept it from reporting
 		return "-", ""
 	case s.Managed == "":
 		return "upgrade", NoteUpgrade

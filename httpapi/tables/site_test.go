@@ -227,3 +227,18 @@ func TestSiteGetsOnlyTheNamesOfNodesThatItMaySendTo(t *testing.T) {
 		}
 	}
 }
+
+// A site whose certificate seems to have expired sends no report.
+func TestPollWithoutAReportCarriesAWrongClock(t *testing.T) {
+	t.Parallel()
+	f, c := newFleet(t, "send:centre")
+	w := httpapi.Watch{Site: "s0"}
+	mustWatch(t, c, &w)
+	w.Clock, w.Wait = time.Unix(1<<32, 0), time.Millisecond
+	mustWatch(t, c, &w)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if got := f.contacts; len(got) != 1 || !got[0].Clock.Equal(w.Clock) || got[0].Proven || got[0].Every < w.Wait {
+		t.Errorf("got %+v", got)
+	}
+}

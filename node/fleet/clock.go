@@ -35,6 +35,7 @@ func (b *Book) RecordClock(c httpapi.SiteContact) {
 	switch e := b.entries[c.NodeID]; {
 	case e != nil && e.Token == c.Caller.Token:
 		b.touchLocked(c.NodeID).ClockOffsetS = offset
+		e.EveryMS = max(e.EveryMS, c.Every.Milliseconds()) // a poll without a report can outlast the heartbeat
 	case e == nil && c.Caller.Site != "":
 		if b.uncertified == nil {
 			b.uncertified = map[string]httpapi.SiteRecord{}
