@@ -89,7 +89,7 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 		defer n.stop()
 		var reported atomic.Pointer[httpapi.SiteReport]
 		n.loops.Go(func() {
-			for reports := site.NewReporter(time.Minute, siteSource{samples: n.reporter.Sampler(), config: func() Config { return Config{} }, access: new(access.Control)}); n.life.Err() == nil; {
+			for reports := site.NewReporter(time.Minute, siteSource{network: new(network.Network), samples: n.reporter.Sampler(), config: func() Config { return Config{} }, access: new(access.Control)}); n.life.Err() == nil; {
 				poll := httpapi.Watch{Wait: time.Minute}
 				if reports.Attach(&poll); poll.Report != nil {
 					reported.Store(poll.Report)
