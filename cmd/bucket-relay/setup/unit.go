@@ -2,6 +2,7 @@ package setup
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -21,7 +22,7 @@ var (
 func (p Plan) dropIn() string {
 	var lines []string
 	if p.Owner != nil && (p.Owner.Name != ServiceUser || p.IsUserChosen) {
-		lines = append(lines, fmt.Sprint("User=", p.Owner.UID), fmt.Sprint("Group=", p.Owner.GID))
+		lines = append(lines, userSettings(p.Owner)...)
 	}
 	if address := p.LocalAddress(); address != defaultLocalAddress {
 		lines = append(lines, "Environment="+unitWord("BUCKET_RELAY_ADDR="+address))
@@ -44,6 +45,18 @@ func (p Plan) dropIn() string {
 		return ""
 	}
 	return "# Written by bucket-relay init, join, add or close. Make your own changes with systemctl edit.\n[Service]\n" + strings.Join(lines, "\n") + "\n"
+}
+
+// portableName matches the user names that every version of systemd accepts.
+var portableName = regexp.MustCompile(`^[A-Za-z_][\w-]{0,30}$`)
+
+// userSettings prefers a user's name, because a backup may be restored on a machine with other ids.
+// An empty Group means the user's primary group.
+func userSettings(user *Owner) []string {
+	if portableName.MatchString(user.Name) {
+		return []string{"User=" + user.Name, "Group="}
+	}
+	return []string{fmt.Sprint("User=", user.UID), fmt.Sprint("Group=", user.GID)}
 }
 
 // SandboxPaths returns the node's directories to which the packaged unit alone cannot write.

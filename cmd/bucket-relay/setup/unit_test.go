@@ -34,3 +34,11 @@ func TestApplyRemovesAnObsoleteDropIn(t *testing.T) {
 		t.Errorf("got %v", tree(t, filepath.Dir(p.DropIn)))
 	}
 }
+
+func TestDropInNamesItsUserIfSystemdAcceptsTheName(t *testing.T) {
+	for name, want := range map[string]string{"bob": "User=bob\nGroup=\n", `AD\bob`: "User=7\nGroup=8\n", "7": "User=7\nGroup=8\n"} {
+		if got := (Plan{Owner: &Owner{Name: name, UID: 7, GID: 8}}).dropIn(); !strings.HasSuffix(got, want) {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}

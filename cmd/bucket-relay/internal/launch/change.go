@@ -27,9 +27,6 @@ const (
 	Stopped Action = "stopped" // the node does not respond, and reads the change at its next start or reload
 )
 
-// ErrUndone is returned by [Update.Apply] if the node rejected a change, and has its previous configuration again.
-var ErrUndone = errors.New("the change was undone")
-
 // Update brings a change to the node of this machine.
 type Update struct {
 	Action   Action
@@ -173,7 +170,7 @@ func (u *Update) undo(ctx context.Context, cause error) error {
 	if err := errors.Join(stopErr, undoErr, err); err != nil {
 		return fmt.Errorf("the node rejects the change: %w\nRestoring the previous state failed too: %w", cause, err)
 	}
-	return fmt.Errorf("%w, because the node rejects it:\n%w", ErrUndone, cause)
+	return fmt.Errorf("the change was undone, because the node rejects it:\n%w", cause)
 }
 
 func (u *Update) inboxesAreOpen(ctx context.Context) bool {
