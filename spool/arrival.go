@@ -15,6 +15,9 @@ type Arrival struct {
 	// and any other key for 24 hours after the item is published. If Key is empty, every arrival is
 	// a new item. Key may be prefixed with the identity of the sender; see [ScopedKey].
 	Key string
+	// StatedOutbox is the sender's own outbox id if the collector has replaced it in Key by an alias, and
+	// otherwise zero. It is never transmitted.
+	StatedOutbox SpoolID
 	// Name is the name to publish under. It must pass CheckName, or CheckPath if the inbox accepts
 	// subdirectories.
 	Name string

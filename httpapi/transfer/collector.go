@@ -288,7 +288,7 @@ func (c *Collector) check(o link.Offer, keys keySpace) (scopedKey string, err er
 	if hops := strings.Count(o.Hops, ",") + 1; hops > maxHops {
 		return "", fmt.Errorf("%w: the file has passed %d nodes, and the limit is %d", httpapi.ErrTooManyHops, hops, maxHops)
 	}
-	if scopedKey, err = keys.scoped(o.Key, true); err != nil {
+	if scopedKey, err = keys.scoped(o.Key); err != nil {
 		return "", err
 	}
 	if len(o.Settled) > 0 {
@@ -308,7 +308,7 @@ func (c *Collector) receipt(r spool.Receipt, err error, d *delivery) (spool.Rece
 	if settled, ok := errors.AsType[*spool.SettledError](err); ok {
 		r, err = spool.Receipt{ID: settled.ID, Name: d.Name, Duplicate: true, Settled: true}, nil
 	}
-	if spool.BareKey(d.scopedKey) != d.Key { // the inbox knows the file by an alias
+	if d.hasAlias() {
 		r.ID = d.Key
 	}
 	r.Collector, r.Durability = c.cfg.ID, DurabilityGroup

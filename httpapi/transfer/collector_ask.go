@@ -19,7 +19,7 @@ func (c *Collector) ask(r *http.Request, body io.Reader) (responseFunc, error) {
 	if err != nil {
 		return nil, err
 	}
-	space := c.keySpaceOf(r)
+	space := c.keySpaceOf(r).forQuery()
 	if _, err := c.check(link.Offer{Cluster: o.Cluster}, space); err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func (c *Collector) ask(r *http.Request, body io.Reader) (responseFunc, error) {
 		return nil, err
 	}
 	for i, key := range keys {
-		if keys[i], err = space.scoped(key, false); err != nil {
+		if keys[i], err = space.scoped(key); err != nil {
 			return nil, unavailable(err)
 		}
 	}
@@ -96,7 +96,7 @@ func (c *Collector) inboxFor(r *http.Request, keys keySpace) (func() Inbox, erro
 	if p.err != nil || after == "" {
 		return c.cfg.Inbox, p.err
 	}
-	after, err := keys.scoped(after, false)
+	after, err := keys.forQuery().scoped(after)
 	if err != nil {
 		return nil, unavailable(err)
 	}

@@ -34,9 +34,15 @@ type delivery struct {
 // arrival describes the file to the inbox.
 func (d *delivery) arrival() spool.Arrival {
 	a := d.Arrival
-	a.Key = d.scopedKey
+	if a.Key = d.scopedKey; d.hasAlias() {
+		id, _ := spool.ParseID(d.Key) // only item ids get aliases
+		a.StatedOutbox = id.Spool
+	}
 	return a
 }
+
+// hasAlias reports whether the inbox knows the file under another outbox id than its sender does.
+func (d *delivery) hasAlias() bool { return spool.BareKey(d.scopedKey) != d.Key }
 
 // put receives a whole file or, with "Upload-Complete: ?0", its beginning.
 func (c *Collector) put(r *http.Request, body io.Reader) (responseFunc, error) {
@@ -230,7 +236,7 @@ func (c *Collector) head(r *http.Request) (responseFunc, error) {
 	if m.Key == "" {
 		return nil, fmt.Errorf("%w: HEAD needs %s", httpapi.ErrBadHeader, headerKey)
 	}
-	key, err := c.check(m.Offer, c.keySpaceOf(r))
+	key, err := c.check(m.Offer, c.keySpaceOf(r).forQuery())
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 // key must pass through it, so that no sender reaches the files of another.
 type keySpace struct {
 	scope    string
+	isQuery  bool
 	sender   spool.Sender
 	outboxID func(spool.SpoolID, spool.Sender, bool) (spool.SpoolID, error) // may be nil
 }
@@ -26,14 +27,20 @@ func (c *Collector) keySpaceOf(r *http.Request) keySpace {
 	return s
 }
 
-// scoped returns an idempotency key as the inbox knows it. bind is false for a request that changes nothing.
-func (s keySpace) scoped(key string, bind bool) (string, error) {
+// forQuery returns a key space that binds no outbox id. A binding is permanent, so only an upload may create it.
+func (s keySpace) forQuery() keySpace {
+	s.isQuery = true
+	return s
+}
+
+// scoped returns an idempotency key as the inbox knows it.
+func (s keySpace) scoped(key string) (string, error) {
 	if s.outboxID == nil || s.sender.Proof == spool.ProofUnavailable {
 		return spool.ScopedKey(s.scope, key), nil
 	}
 	if id, err := spool.ParseID(key); err == nil {
 		stated := id.Spool
-		if id.Spool, err = s.outboxID(stated, s.sender, bind); err != nil {
+		if id.Spool, err = s.outboxID(stated, s.sender, !s.isQuery); err != nil {
 			return "", err
 		}
 		if id.Spool != stated {

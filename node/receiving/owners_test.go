@@ -38,6 +38,7 @@ func TestSiteCannotReachTheFilesOfAnotherOutbox(t *testing.T) {
 		header, value string
 		want          int
 	}{
+		{"c", http.MethodHead, 1, "", "", http.StatusNotFound},
 		{"a", http.MethodPut, 1, "", "", http.StatusCreated},
 		{"b", http.MethodHead, 1, "Relay-Settled", settleAll, http.StatusNotFound},
 		{"b", http.MethodPut, 2, "Relay-After", `"` + id(1) + `"`, http.StatusConflict},
@@ -56,6 +57,9 @@ func TestSiteCannotReachTheFilesOfAnotherOutbox(t *testing.T) {
 		if w.Code != step.want || w.Code < 300 && !strings.Contains(w.Body.String(), id(step.seq)) {
 			t.Errorf("%+v: got %d %s", step, w.Code, w.Body)
 		}
+	}
+	if got, err := box.OutboxID(outbox, spool.Sender{Proof: spool.ProofToken, Name: "a"}, false); got != outbox {
+		t.Errorf("a query has bound the outbox id: %v, %v", got, err)
 	}
 	client := transfer.NewClient(transfer.ClientConfig{})
 	defer client.Close()

@@ -70,6 +70,7 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	}
 	var s *staging
 	if err = in.checkAdmissible(k, a); err == nil {
+		a.PossibleDuplicate = a.PossibleDuplicate || in.mayHaveFromOtherSender(k, a)
 		s, err = stage(k, a)
 	}
 	if err != nil {

@@ -3,6 +3,7 @@ package inbox
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -27,6 +28,8 @@ type index struct {
 	// stage file.
 	epochs     map[epochKey]epoch
 	watermarks map[epochKey]uint64 // watermarks to commit with the next group
+	// aliases holds the aliases under which an epoch is known; see [Inbox.OutboxID].
+	aliases map[uint64][]spool.SpoolID
 }
 
 // epoch summarizes the ledger's content for one epoch of an outbox.
@@ -45,7 +48,7 @@ type part struct {
 func newIndex() *index {
 	return &index{
 		inFlight: map[itemKey]struct{}{}, parts: map[itemKey]part{}, leftovers: map[itemKey]struct{}{},
-		epochs: map[epochKey]epoch{}, watermarks: map[epochKey]uint64{},
+		epochs: map[epochKey]epoch{}, watermarks: map[epochKey]uint64{}, aliases: map[uint64][]spool.SpoolID{},
 	}
 }
 
@@ -133,7 +136,24 @@ func (x *index) recordBegin(k itemKey) {
 func (x *index) addEpochLocked(k itemKey) {
 	if k.kind == keyItem {
 		x.epochs[k.epoch()] = x.epochs[k.epoch()]
+		x.addAliasLocked(k.epoch())
 	}
+}
+
+// maxAliases limits the lookups for one file, which other senders could otherwise multiply.
+const maxAliases = 8
+
+func (x *index) addAliasLocked(e epochKey) {
+	if known := x.aliases[e.epoch]; isAlias(e.spool) && len(known) < maxAliases && !slices.Contains(known, e.spool) {
+		x.aliases[e.epoch] = append(known, e.spool)
+	}
+}
+
+// aliasesOf returns a copy of the aliases under which an epoch is known.
+func (x *index) aliasesOf(epoch uint64) []spool.SpoolID {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return slices.Clone(x.aliases[epoch])
 }
 
 func (x *index) addPart(k itemKey, p part) {
@@ -302,6 +322,9 @@ func (x *index) load(epochs map[epochKey]epoch) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.epochs = epochs
+	for e := range epochs {
+		x.addAliasLocked(e)
+	}
 	for k := range x.parts {
 		x.addEpochLocked(k)
 	}

@@ -69,6 +69,33 @@ func (in *Inbox) OutboxID(id spool.SpoolID, from spool.Sender, bind bool) (spool
 	return spool.SpoolID(sum[:len(id)]), nil
 }
 
+func isAlias(id spool.SpoolID) bool { return string(id[:len(aliasPrefix)]) == aliasPrefix }
+
+// mayHaveFromOtherSender reports whether the inbox may have published an item while its outbox belonged to another
+// name. Such an item is flagged and published again, because a receipt would reveal the other sender's outcome.
+// Only the owner's watermarks count, so no other sender can have the owner's new files flagged.
+func (in *Inbox) mayHaveFromOtherSender(k itemKey, a spool.Arrival) bool {
+	if k.kind != keyItem {
+		return false
+	}
+	id := k.id()
+	others := in.index.aliasesOf(id.Epoch)
+	if isAlias(id.Spool) {
+		others = append(others, a.StatedOutbox)
+	}
+	for _, other := range others {
+		if other == id.Spool {
+			continue
+		}
+		r, state, err := in.find(idKey(spool.ID{Spool: other, Epoch: id.Epoch, Seq: id.Seq}))
+		hasRow := state == rowPrepared || state == rowDelivered
+		if err != nil || hasRow && r.matches(a) || state == rowSettled && !isAlias(other) {
+			return true
+		}
+	}
+	return false
+}
+
 // owners holds the bindings of outbox ids. It is safe for concurrent use after load.
 type owners struct {
 	mu      sync.Mutex
@@ -79,7 +106,7 @@ type owners struct {
 
 // resolve returns the name that may use an id without an alias, or "" if no name may.
 func (o *owners) resolve(id spool.SpoolID, sender owner, bind bool) string {
-	if string(id[:len(aliasPrefix)]) == aliasPrefix {
+	if isAlias(id) {
 		return ""
 	}
 	o.mu.Lock()

@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -32,11 +33,12 @@ func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 
 // fileID derives the id that all copies of an item share. It leaves out the epoch, which differs at a
 // stand-in. The name and the digest keep two items apart that have the same seq in different epochs.
-// The derivation must never change, because collectors of different versions must agree.
+// The derivation must never change, because collectors of different versions must agree. For the same
+// reason it ignores an alias, which only this inbox uses.
 func (k itemKey) fileID(a spool.Arrival) spool.FileID {
 	if k.kind == keyItem {
 		id := k.id()
-		k = idKey(spool.ID{Spool: id.Spool, Seq: id.Seq})
+		k = idKey(spool.ID{Spool: cmp.Or(a.StatedOutbox, id.Spool), Seq: id.Seq})
 	}
 	identity := k.ledgerKey()
 	if a.Digest != nil {
