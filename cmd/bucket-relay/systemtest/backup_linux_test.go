@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
@@ -91,4 +92,40 @@ func TestBackupOfSeveralMembersNeedsAChoice(t *testing.T) {
 	if got := second.networkID(); got != network {
 		t.Errorf("the members have formed network %s, want %s", got, network)
 	}
+}
+
+func TestRestoreDetectsAMemberThatIsNewerThanTheBackup(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	w := newWorld(t)
+	hub, second := w.member("hub"), w.member("second")
+	joinVia(hub, second)
+	hub.startReady()
+	archive := hub.saveBackup()
+	second.startReady()
+	hub.kill()
+	hub.wipe()
+	wantRestore(t, "another member may still be running", archive)
+}
+
+func TestRestoredMemberKnowsWhenItRecordedItsDevices(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	f := newKeyFleet(t)
+	hub := f.members[0]
+	hub.startReady()
+	shop := f.startSite("shop", "", f.invite("shop"))
+	before := time.Now().UTC().Format(time.RFC3339Nano)
+	hub.stop() // saves the list of sites
+	hub.startReady()
+	archive := hub.saveBackup()
+	hub.kill()
+	hub.wipe()
+	wantRestore(t, "is restored", archive, "--force")
+	hub.startReady()
+	f.useKeys(f.oldLine + f.newLine)
+	hub.mustChange("key", "carry", "--before", before)
+	hub.awaitMatch("key status", `next: remove the old line`)
+	f.useKeys(f.newLine)
+	f.exchange("monday", shop)
 }

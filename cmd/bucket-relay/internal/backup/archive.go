@@ -33,7 +33,8 @@ type Manifest struct {
 	Saved   time.Time `json:"saved"`
 	Name    string    `json:"name"`
 	NodeID  string    `json:"node_id"`
-	Raft    string    `json:"raft"` // the member's advertised raft address
+	Raft    string    `json:"raft"`   // the member's advertised raft address
+	Listen  []string  `json:"listen"` // the addresses on which raft and gossip listen
 	Config  string    `json:"config"`
 	DataDir string    `json:"data_dir"`
 	Units   []string  `json:"units,omitempty"` // the enabled systemd units beside the node's own

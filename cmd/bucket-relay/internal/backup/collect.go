@@ -63,7 +63,7 @@ func Collect(s Source) (Archive, error) {
 	}
 	return Archive{Snapshot: s.Snapshot, Manifest: Manifest{
 		Version: formatVersion, Saved: time.Now().UTC().Truncate(time.Second), Name: cfg.Name, NodeID: s.NodeID, Raft: s.Raft,
-		Config: cfg.File, DataDir: cfg.DataDir, Units: units,
+		Config: cfg.File, DataDir: cfg.DataDir, Units: units, Listen: withoutEmpty([]string{cfg.Raft, cfg.Gossip}),
 		Entries: slices.SortedFunc(maps.Values(c.entries), func(a, b Entry) int { return strings.Compare(a.Path, b.Path) }),
 	}}, nil
 }

@@ -25,6 +25,9 @@ import (
 // probeTimeout limits the wait for each member of the saved network.
 const probeTimeout = 2 * time.Second
 
+// survivorWait exceeds the interval at which the members of a small network dial a lost member.
+const survivorWait = 6 * time.Second
+
 // restored is the JSON output of backup restore.
 type restored struct {
 	Name    string    `json:"name"`
@@ -55,7 +58,8 @@ The command first checks for missing users, missing mounts and existing files,
 and changes nothing if it finds any. Restore only an archive that you trust,
 because it names the paths to write.
 
-If the network had other members, give --rejoin or --alone.`,
+If the network had other members, give --rejoin or --alone. Members that joined
+after the backup count too: without --rejoin, the network would split.`,
 		Example: `  sudo bucket-relay backup restore hub.tar.gz --start
   sudo bucket-relay backup restore hub.tar.gz --dry-run`,
 		Args:              cobra.ExactArgs(1),
@@ -82,7 +86,7 @@ func (f *restoreFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return err
 	}
-	if err := f.checkMembers(ctx, archive.NodeID, table.Nodes); err != nil {
+	if err := f.checkMembers(ctx, archive.Manifest, table.Nodes); err != nil {
 		return err
 	}
 	out := restored{Name: archive.Name, Network: table.NetworkID, Saved: archive.Saved, Units: archive.Units, DryRun: f.DryRun}
@@ -110,13 +114,13 @@ func readArchive(c *cli.Call) (backup.Archive, error) {
 }
 
 // checkMembers prevents two networks with one id, as far as this machine can detect the other one.
-func (f *restoreFlags) checkMembers(ctx context.Context, self string, members []node.SnapshotNode) error {
+func (f *restoreFlags) checkMembers(ctx context.Context, self backup.Manifest, members []node.SnapshotNode) error {
 	if f.Rejoin || f.DryRun {
 		return nil
 	}
 	var others []string
 	for _, m := range members {
-		if m.NodeID != self {
+		if m.NodeID != self.NodeID {
 			others = append(others, m.Name)
 		}
 	}
@@ -132,6 +136,11 @@ func (f *restoreFlags) checkMembers(ctx context.Context, self string, members []
 			_ = conn.Close() // nothing was sent
 			return fmt.Errorf("member %s may still be running, because %s accepts connections; stop it, or add --force if that is another program; nothing was changed", m.Name, m.HTTP)
 		}
+	}
+	wait, cancel := context.WithTimeout(ctx, survivorWait)
+	defer cancel()
+	if host := self.AwaitSurvivor(wait); host != "" {
+		return fmt.Errorf("another member may still be running, because %s tries to reach %s; use --rejoin, or add --force if that is another program; nothing was changed", host, self.Name)
 	}
 	return ctx.Err()
 }
