@@ -166,3 +166,38 @@ func TestResetMemberCannotAdoptTheSitesOfARunningNetwork(t *testing.T) {
 		t.Errorf("the member has taken the id of a running network: %v\n%s", err, text)
 	}
 }
+
+// An adoption without a snapshot records [httpapi.ScopeUnknown], which release 0.5.0 does not know.
+func TestReleasedMemberKeepsARightWithdrawnAfterAnAdoption(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	w := newWorld(t)
+	hub, old := w.member("hub"), w.member("old", w.netInbox("orders", "orders"), w.netInbox("alarms", "alarms"))
+	old.bin = fourthRelease.binary(t)
+	withKey(w.networkKey("key"), hub, old)
+	joinVia(hub, old)
+	hub.startReady()
+	firstToken := hub.invitedToken("shop", "--send", "orders", "--send", "alarms")
+	w.site("shop", firstToken, []*node{hub}).startReady()
+	hub.mustChange("sites", "set", "shop", "--no-send", "alarms")
+	hub.awaitSite("shop", "renewed", func(s httpapi.Site) bool {
+		return s.Rights != nil && len(s.Rights.Send) == 1 && s.Rights.State == httpapi.RightsCurrent
+	})
+	hub.kill()
+	hub.wipe()
+	hub.startReady()
+	hub.awaitOutput([]string{"sites", "adopt"}, "would continue network")
+	hub.mustChange("sites", "adopt", "--yes")
+
+	old.startReady()
+	file := filepath.Join(w.dir, "file")
+	w.writeFile(file, "text")
+	for cluster, isAllowed := range map[string]bool{"orders": true, "alarms": false} {
+		old.awaitOutput([]string{"collectors"}, cluster)
+		send := old.cliCommand("send", file, "--to", cluster)
+		send.Env = append(send.Env, "BUCKET_RELAY_TOKEN_FILE="+firstToken)
+		if text, err := send.CombinedOutput(); isAllowed != (err == nil) || !isAllowed && !strings.Contains(string(text), "no such cluster") { // a token sees only its clusters
+			t.Errorf("send to %s: %v\n%s", cluster, err, text)
+		}
+	}
+}

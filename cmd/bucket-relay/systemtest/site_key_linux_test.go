@@ -178,3 +178,27 @@ func TestReleasedSitesFollowANewNetworkKeyAfterTheirUpgrade(t *testing.T) {
 	f.useKeys(f.newLine)
 	f.exchange("tuesday", sites...)
 }
+
+func TestReleasedMemberBlocksKeyCarryUntilItsUpgrade(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	f := newKeyFleet(t, "n2", "old")
+	hub, old := f.members[0], f.members[2]
+	old.bin = fourthRelease.binary(t)
+	startAll(f.members...)
+	shop := f.startSite("shop", "", f.invite("shop"))
+	f.useKeys(f.oldLine + f.newLine)
+	hub.wantFailure("key carry --before now", "first upgrade old")
+	f.exchange("monday", shop)
+	old.stop()
+	hub.wantFailure("key carry --before now", "first upgrade old")
+
+	old.bin = ""
+	old.startReady()
+	hub.awaitMatch("key carry --before now", `approved `)
+	for _, m := range f.members {
+		m.awaitMatch("key status", `next: remove the old line`)
+	}
+	f.useKeys(f.newLine)
+	f.exchange("tuesday", shop)
+}
