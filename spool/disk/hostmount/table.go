@@ -16,6 +16,20 @@ type mount struct {
 	point      string
 	fsType     string
 	source     string
+	options    string // of the file system
+}
+
+// contains reports whether dir is at or below the mount point.
+func (m *mount) contains(dir string) bool {
+	rest, ok := strings.CutPrefix(dir, m.point)
+	return ok && (rest == "" || rest[0] == '/' || m.point == "/")
+}
+
+// remounts reports whether m is an automount point at which the host will mount the file system of own again on
+// demand. A local disk without an idle timeout does not count, because only an operator unmounts it.
+func (m *mount) remounts(own mount) bool {
+	hasIdleTimeout := strings.Contains(m.options, ",timeout=") && !strings.Contains(m.options, ",timeout=0,")
+	return m.fsType == "autofs" && (hasIdleTimeout || !strings.HasPrefix(own.source, "/dev/"))
 }
 
 // table lists the mounts of one namespace.
@@ -33,11 +47,12 @@ func parseTable(text string) (t table, _ error) {
 	for line := range strings.Lines(text) {
 		before, after, _ := strings.Cut(line, " - ")
 		f, fs := strings.Split(before, " "), strings.Split(after, " ")
-		if len(f) < 5 || len(fs) < 2 {
+		if len(f) < 5 || len(fs) < 3 {
 			return nil, fmt.Errorf("invalid line %q", line)
 		}
 		t = append(t, mount{
-			id: f[0], parent: f[1], device: f[2], root: unescape.Replace(f[3]), point: unescape.Replace(f[4]), fsType: fs[0], source: fs[1],
+			id: f[0], parent: f[1], device: f[2], root: unescape.Replace(f[3]), point: unescape.Replace(f[4]),
+			fsType: fs[0], source: fs[1], options: fs[2],
 		})
 	}
 	if len(t) == 0 {
@@ -50,9 +65,9 @@ func parseTable(text string) (t table, _ error) {
 // that mount, because a mount at a parent directory may cover it.
 func (t table) mountOf(dir string) (at mount) {
 	var above table
-	for _, m := range t {
-		if m.point == "/" || strings.HasPrefix(dir+"/", m.point+"/") {
-			above = append(above, m)
+	for i := range t {
+		if t[i].contains(dir) {
+			above = append(above, t[i])
 		}
 	}
 	slices.SortStableFunc(above, func(a, b mount) int { return len(a.point) - len(b.point) })

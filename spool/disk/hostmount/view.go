@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -16,6 +15,9 @@ import (
 // maxAge limits how long the tables are cached. The kernel signals a mount or unmount at once, but not the
 // renaming of a mounted directory.
 const maxAge = time.Second
+
+// maxReads limits the attempts to read a table that keeps changing.
+const maxReads = 5
 
 // Source provides the mount tables, in the format of /proc/PID/mountinfo.
 type Source interface {
@@ -59,7 +61,7 @@ func (v *View) load() (first, now tables, _ error) {
 		return v.first, v.now, nil
 	}
 	v.read = time.Time{}
-	host, own, err := v.source.Read()
+	host, own, err := v.readSettled()
 	if err == nil {
 		now.host, err = parseTable(host)
 	}
@@ -73,6 +75,16 @@ func (v *View) load() (first, now tables, _ error) {
 		v.first = now
 	}
 	return v.first, now, nil
+}
+
+// readSettled reads the tables again if the host's has changed meanwhile. A table takes several system calls to
+// read, so a change can make it inconsistent. A change during the last read stays signaled for the next call.
+func (v *View) readSettled() (host, own string, err error) {
+	for reads := 1; ; reads++ {
+		if host, own, err = v.source.Read(); err != nil || reads == maxReads || !v.source.Changed() {
+			return host, own, err
+		}
+	}
 }
 
 // Check returns a *spool.RemedyError if the host no longer has the directory that this process finds at path.
@@ -94,9 +106,9 @@ func (v *View) Check(path string) error {
 	if at[0] == at[1] {
 		return nil
 	}
-	switch own := now.own.mountOf(dir); {
-	case now.host.mountOf(dir).fsType == "autofs" && !strings.HasPrefix(own.source, "/dev/"):
-		return nil // an idle network share, which the host mounts again on demand
+	switch host, own := now.host.mountOf(dir), now.own.mountOf(dir); {
+	case host.remounts(own):
+		return nil
 	case !now.host.hasDevice(own.device):
 		return &spool.RemedyError{
 			Err:    fmt.Errorf("the host has unmounted the disk of %s", path),

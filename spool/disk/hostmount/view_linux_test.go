@@ -12,10 +12,15 @@ import (
 type fakeSource struct {
 	disk, host, own string
 	changed         bool
+	tornReads       int // so many reads coincide with a change, and miss the host's disk
 }
 
 func (s *fakeSource) Read() (host, own string, _ error) {
 	r := strings.NewReplacer("DISK", strings.ReplaceAll(s.disk, " ", `\040`))
+	if s.tornReads > 0 {
+		s.tornReads, s.changed = s.tornReads-1, true
+		return rootFS, r.Replace(rootFS + s.own), nil
+	}
 	return r.Replace(rootFS + s.host), r.Replace(rootFS + s.own), nil
 }
 
@@ -43,8 +48,12 @@ const (
 	elsewhere = "2 1 8:16 / /elsewhere rw - ext4 /dev/sdb rw\n"
 	opened    = firstDisk + "3 2 8:16 /in DISK/in rw - ext4 /dev/sdb rw\n"
 	bareDir   = "3 1 8:1 DISK/in DISK/in rw - ext4 /dev/sda1 rw\n"
-	automount = "5 1 0:40 / DISK rw - autofs systemd-1 rw\n"
+	automount = "5 1 0:40 / DISK rw - autofs systemd-1 rw,fd=5,timeout=0,direct\n"
+	expiring  = "5 1 0:40 / DISK rw - autofs systemd-1 rw,fd=5,timeout=60,direct\n"
 	share     = automount + "6 5 0:41 / DISK rw - nfs4 server:/ rw\n"
+
+	subvolume   = "2 1 0:30 /@data DISK rw - btrfs /dev/sdb rw\n"
+	inSubvolume = "3 1 0:30 /@data/in DISK/in rw - btrfs /dev/sdb rw\n"
 )
 
 func TestCheckComparesWithTheHost(t *testing.T) {
@@ -63,6 +72,11 @@ func TestCheckComparesWithTheHost(t *testing.T) {
 		{"bound to another path and unmounted", elsewhere, opened, "", opened, unmounted},
 		{"idle network share", share, share, automount, share, accepted},
 		{"automounted disk", firstDisk, opened, automount, opened, unmounted},
+		{"idle automounted disk", firstDisk, opened, expiring, opened, accepted},
+		{"idle automounted bind mount", firstDisk, opened, elsewhere + expiring, opened, accepted},
+		{"mount point with a common prefix", firstDisk, opened, firstDisk + "7 2 8:32 / DISK/i rw - ext4 /dev/sdc rw\n", opened, accepted},
+		{"btrfs subvolume", subvolume, inSubvolume, subvolume, inSubvolume, accepted},
+		{"other btrfs subvolume", subvolume, inSubvolume, strings.Replace(subvolume, "@data", "@old", 1), inSubvolume, other},
 		{"invalid table", firstDisk, opened, "x\n", opened, "invalid line"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -87,8 +101,19 @@ func TestOnlyAHiddenDirectoryNeedsARestart(t *testing.T) {
 	}
 }
 
+func TestChangeDuringAReadRaisesNoAlarm(t *testing.T) {
+	s := newSource(t, firstDisk, opened)
+	v := New(s, "relay")
+	s.changed, s.tornReads = true, 2
+	if err := v.Check(s.disk + "/in"); err != nil {
+		t.Error(err)
+	}
+}
+
+// The host has 1,000 other mounts, as with many containers.
 func BenchmarkCheck(b *testing.B) {
-	s := newSource(b, firstDisk, opened)
+	others := strings.Repeat("9 1 0:60 / /var/lib/containers/storage/overlay/merged rw - overlay overlay rw\n", 1000)
+	s := newSource(b, firstDisk+others, opened+others)
 	v := New(s, "relay")
 	for b.Loop() {
 		if err := v.Check(s.disk + "/in"); err != nil {
