@@ -4,12 +4,14 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -102,4 +104,31 @@ func TestMistakesInTheFileAreNotToleratedAsFaults(t *testing.T) {
 			t.Errorf("start with the outbox %s: %v", path, err)
 		}
 	}
+}
+
+func TestFormerOutboxWaitsForAFaultyArchive(t *testing.T) {
+	t.Parallel()
+	r := newTwoRelays(t)
+	text, readErr := os.ReadFile(r.path("relay.yaml"))
+	id, idErr := outbox.ReadSpoolID(r.path("a-out"))
+	r.must(errors.Join(readErr, idErr, r.Close(), os.Rename(r.path("a-out"), r.path("old")), os.Mkdir(r.path("a-out"), 0o750), os.Symlink("b-in", r.path("sent"))))
+	nodetest.MustWrite(t, r.path("relay.yaml"), strings.Replace(string(text), "name: a-out,", "name: a-out, ready: rename, after: { archive: sent },", 1))
+	nodetest.MustWrite(t, r.path("old/left"), "left")
+	type record struct {
+		Spool string `json:"spool"`
+		ID    string `json:"id"`
+	}
+	formers, err := datadir.OpenIndex[record](r.path("data/"+datadir.FormersFile), "outboxes")
+	r.must(err)
+	r.must(formers.Replace(map[string]record{r.path("old"): {r.path("a-out"), id.String()}}))
+	cfg, err := r.loadForStart()
+	r.must(err)
+	r.Node = mustOpen(t, cfg)
+	r.outboxes.Check()
+	if spools := fmt.Sprintf("%+v", r.outboxes.Backlogs()); !strings.Contains(spools, "the former outbox is not open") {
+		t.Fatalf("the former outbox archives into an inbox: %s", spools)
+	}
+	r.must(errors.Join(os.Remove(r.path("sent")), os.Mkdir(r.path("sent"), 0o750)))
+	r.outboxes.Check()
+	awaitFile(t, r.Node, r.path("sent/left"), "left")
 }

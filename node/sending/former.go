@@ -83,6 +83,9 @@ func (o *Outboxes) openFormer(c config.Uploader, key string, p formerRecord) err
 	if slices.ContainsFunc(o.all(), func(r *role) bool { return r.outbox.IsAt(path) }) {
 		return nil // it is an outbox again
 	}
+	if err := o.checkArchive(c); err != nil {
+		return err
+	}
 	there := c
 	there.Spool = path
 	r, err := o.open(o.life, there)
@@ -94,6 +97,17 @@ func (o *Outboxes) openFormer(c config.Uploader, key string, p formerRecord) err
 	o.locked(func() { o.roles = append(slices.Clone(o.roles), former) })
 	o.route()
 	return nil
+}
+
+// checkArchive returns an error if an outbox has an archive that is not mounted or has a fault.
+func (o *Outboxes) checkArchive(c config.Uploader) error {
+	if c.Archive == "" {
+		return nil
+	}
+	if err := o.mounts.CheckArchive(c.Archive); err != nil || o.checkDirectory == nil {
+		return err
+	}
+	return o.checkDirectory(c.Archive)
 }
 
 // missingFormer returns the error for a former outbox that is not at its path. It returns nil if the

@@ -56,7 +56,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	}
 	monitor := new(disk.Monitor)
 	ob, err := outbox.Open(ctx, outbox.Config{
-		OpenDir: monitor.Wrap(disk.Open),
+		OpenDir: monitor.Wrap(o.openerFor(c)),
 		Dir:     c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, VersionBytes: c.PreviousVersions, Logger: log,
 		Config: intake.Config{
 			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
@@ -89,6 +89,17 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	r.sampleSpace()
 	r.sampleFetchers()
 	return r, nil
+}
+
+// openerFor returns the function that opens the directories of an outbox. The outbox opens its archive before each
+// batch, so no file moves to a disk that the host has unmounted.
+func (o *Outboxes) openerFor(c config.Uploader) func(string) (disk.Dir, error) {
+	return func(path string) (disk.Dir, error) {
+		if path == c.Archive {
+			return o.mounts.Host().Open(path)
+		}
+		return disk.Open(path)
+	}
 }
 
 // setAway records why the outbox is not at its path and logs any change. A nil err clears the state.

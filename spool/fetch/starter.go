@@ -86,6 +86,9 @@ func (s *starter) begin(ctx context.Context, d *download, rest []remote.Version)
 	if err := d.checkSpace(); err != nil || ctx.Err() != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
+	if failure := s.store.checkPath(s.cfg.OpenDir); failure != nil { // the download may consume the server's only copy
+		return failure
+	}
 	if !s.prepared[d.staged.id] && (!d.isRetry || !s.stage.files[d.staged.id].isKnown()) {
 		if err := s.prepare(rest[:min(len(rest), manifestFiles)]); err != nil {
 			return err

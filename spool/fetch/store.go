@@ -100,6 +100,18 @@ func outboxError(path string, err error) error {
 // share lets the other users of the outbox use a new file in the source's directory.
 func (s *store) share(name string) { s.owner.shareFile(path.Join(fetchDir, s.id, name)) }
 
+// checkPath returns a failure unless the path of the source's directory still leads to that directory.
+func (s *store) checkPath(open func(string) (disk.Dir, error)) *remote.Failure {
+	err := disk.CheckPathLeadsTo(open, s.Stage.Path(), s.Stage)
+	if err == nil {
+		return nil
+	}
+	return &remote.Failure{
+		Reason: fmt.Sprintf("the record of fetched files in %s is no longer accessible: %s", s.Stage.Path(), disk.RootCauseText(err)),
+		Remedy: "stop `fetch`, mount or restore that directory, and start `fetch` again; without it, all files on the server are fetched again unless you first run --skip-existing",
+	}
+}
+
 // checkInPlace returns an error if the source's directory is no longer at its path. The fetcher does not begin a new
 // record, because it would fetch all files again, possibly below the mount point of a missing disk.
 func (f *fetcher) checkInPlace() error {
@@ -107,13 +119,9 @@ func (f *fetcher) checkInPlace() error {
 		return f.lostRecord
 	}
 	old := f.store
-	err := disk.CheckPathLeadsTo(f.cfg.OpenDir, old.Stage.Path(), old.Stage)
-	if err == nil {
+	failure := old.checkPath(f.cfg.OpenDir)
+	if failure == nil {
 		return nil
-	}
-	failure := &remote.Failure{
-		Reason: fmt.Sprintf("the record of fetched files in %s is no longer accessible: %s", old.Stage.Path(), disk.RootCauseText(err)),
-		Remedy: "stop `fetch`, mount or restore that directory, and start `fetch` again; without it, all files on the server are fetched again unless you first run --skip-existing",
 	}
 	// The node reports a missing outbox. If only this directory is gone, the node has lost the status, which needs a new one.
 	if disk.CheckPathLeadsTo(f.cfg.OpenDir, f.cfg.Out, old.Root.Dir) != nil {
