@@ -194,9 +194,9 @@ func TestAddKeepsAChosenUser(t *testing.T) {
 	p := sitePlan(top)
 	p.Send, p.Collect = nil, nil
 	if mustApply(t, p); tier.IsRoot(t) {
-		mustSucceed(t, os.Chown(top, 61001, -1))
+		mustSucceed(t, os.Chown(top, 65534, -1)) // nobody
 	}
-	for file, changes := range map[string]bool{"bucket-relay.service": true, "50-setup.conf": false} {
+	for file, changes := range map[string]bool{"bucket-relay.service": OwnerOf(top).ForService() != nil, "50-setup.conf": false} {
 		n := mustInspect(t, p)
 		n.Owner, n.Unit = &Owner{Name: ServiceUser, UID: 61002}, &unit.Unit{UserFile: file}
 		c, err := n.Add(Addition{Send: []Spool{{"files", top + "/out"}}})

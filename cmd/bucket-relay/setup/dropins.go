@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,6 +45,10 @@ func (p Plan) withDirsOf(c config.Config) Plan {
 func (p Plan) changedDropIns() (changed []file, _ error) {
 	if p.DropIn == "" {
 		return nil, nil
+	}
+	if p.Owner != nil && p.Owner.isUnlisted {
+		return nil, fmt.Errorf("systemd cannot run the service as the user id %d, which has no account; "+
+			"check the name service, choose another --user, or run: sudo useradd --no-create-home --uid %[1]d relay-%[1]d", p.Owner.UID)
 	}
 	paths := []string{p.DropIn}
 	for _, name := range sidecars {

@@ -96,7 +96,7 @@ func (c *Change) chooseUser() {
 		slices.ContainsFunc(dirs, func(dir string) bool { return exists(dir+"/.relay/each") || exists(dir+"/.fetch") }) {
 		return
 	}
-	if owner := soleOwner(dirs, !c.IsSite()); owner != nil && owner.UID != c.Owner.UID && c.missingDir() == "" {
+	if owner := soleOwner(dirs, !c.IsSite()).ForService(); owner != nil && owner.UID != c.Owner.UID && c.missingDir() == "" {
 		c.NewOwner = owner
 	}
 }

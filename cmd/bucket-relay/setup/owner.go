@@ -20,6 +20,8 @@ type Owner struct {
 	UID, GID int
 	Groups   []int // supplementary groups
 	Home     string
+
+	isUnlisted bool // no database lists the id, so systemd rejects it
 }
 
 // LookupOwner returns the user with the given name or id, or nil for the caller. An empty name means
@@ -61,7 +63,15 @@ func ownerByID(uid int) *Owner {
 }
 
 func newOwner(u userdb.User) *Owner {
-	return &Owner{Name: u.Name, UID: u.UID, GID: u.GID, Groups: u.Groups, Home: u.Home}
+	return &Owner{Name: u.Name, UID: u.UID, GID: u.GID, Groups: u.Groups, Home: u.Home, isUnlisted: u.IsUnlisted}
+}
+
+// ForService returns o if systemd can run a service as that user, and otherwise nil.
+func (o *Owner) ForService() *Owner {
+	if o == nil || o.isUnlisted {
+		return nil
+	}
+	return o
 }
 
 // isHome reports whether a directory is the home of its owner. If the owner's home is unknown, as during an

@@ -51,12 +51,12 @@ func (p Plan) dropIn() string {
 var portableName = regexp.MustCompile(`^[A-Za-z_][\w-]{0,30}$`)
 
 // userSettings prefers a user's name, because a backup may be restored on a machine with other ids.
-// An empty Group means the user's primary group.
+// An empty Group means the user's primary group, whose id systemd would reject if no database lists it.
 func userSettings(user *Owner) []string {
 	if portableName.MatchString(user.Name) {
 		return []string{"User=" + user.Name, "Group="}
 	}
-	return []string{fmt.Sprint("User=", user.UID), fmt.Sprint("Group=", user.GID)}
+	return []string{fmt.Sprint("User=", user.UID), "Group="}
 }
 
 // SandboxPaths returns the node's directories to which the packaged unit alone cannot write.

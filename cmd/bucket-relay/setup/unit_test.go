@@ -36,7 +36,7 @@ func TestApplyRemovesAnObsoleteDropIn(t *testing.T) {
 }
 
 func TestDropInNamesItsUserIfSystemdAcceptsTheName(t *testing.T) {
-	for name, want := range map[string]string{"bob": "User=bob\nGroup=\n", `AD\bob`: "User=7\nGroup=8\n", "7": "User=7\nGroup=8\n"} {
+	for name, want := range map[string]string{"bob": "User=bob\nGroup=\n", `AD\bob`: "User=7\nGroup=\n", "7": "User=7\nGroup=\n"} {
 		if got := (Plan{Owner: &Owner{Name: name, UID: 7, GID: 8}}).dropIn(); !strings.HasSuffix(got, want) {
 			t.Errorf("%s: got %q", name, got)
 		}

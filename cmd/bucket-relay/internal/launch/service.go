@@ -15,10 +15,11 @@ import (
 func PlanService(ctx context.Context, p *setup.Plan, isUserChosen, starts bool) (useSystemd bool) {
 	hasUnit := hasServiceUnit(ctx)
 	if p.IsUserChosen = isUserChosen; !isUserChosen {
+		owner := p.TreeOwner()
 		if hasUnit {
-			p.Owner = cmp.Or(p.OutboxOwner(), p.Owner)
+			owner = cmp.Or(owner, p.OutboxOwner()).ForService()
 		}
-		p.Owner = cmp.Or(p.PreviousOwner(), p.TreeOwner(), p.Owner)
+		p.Owner = cmp.Or(p.PreviousOwner(), owner, p.Owner)
 	}
 	if _, err := os.Stat("/etc/systemd/system"); err == nil && p.Owner.Name == setup.ServiceUser || hasUnit && (starts || !isUserChosen || hasDropIn()) {
 		p.DropIn = setup.DropInFile
