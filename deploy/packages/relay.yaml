@@ -1,8 +1,9 @@
 # Configuration of this machine's node. 'bucket-relay init' and 'bucket-relay join' write it for
-# you. To write it yourself, uncomment the settings that you need. Then create the directories,
-# check the file and start the service:
+# you, and 'bucket-relay add' adds outboxes and inboxes. To write it yourself, uncomment the settings
+# that you need. Then create the directories, open them for the service, and start it:
 #
-#   install -d -o bucket-relay -g bucket-relay /srv/relay/out /srv/relay/in
+#   mkdir -p -m 0750 /srv/relay/out /srv/relay/in
+#   bucket-relay add
 #   bucket-relay check --config /etc/bucket-relay/relay.yaml
 #   systemctl enable --now bucket-relay
 #

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -274,7 +275,8 @@ func (c *Collector) checkTo(r *http.Request) error {
 // checkName rejects a name with a slash unless subdirectories are enabled.
 func (c *Collector) checkName(name string) error {
 	if !c.cfg.Subdirectories && strings.Contains(name, "/") {
-		return fmt.Errorf("%w: the name contains a slash, which this collector accepts only with `subdirectories: true`", spool.ErrName)
+		return fmt.Errorf("%w: the name contains a slash, which this collector accepts only with `subdirectories: true`; "+
+			"run `bucket-relay add --collect %s --subdirectories` on its node", spool.ErrName, cmp.Or(c.cfg.Cluster, "CLUSTER"))
 	}
 	return nil
 }

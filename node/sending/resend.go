@@ -116,7 +116,7 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 
 // withArchive returns the named outbox, or all outboxes that have an archive.
 func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
-	const remedy = "only files that were delivered with `after: { archive: DIR }` can be resent"
+	const remedy = "only archived files can be resent; to archive future files, run `bucket-relay add --send CLUSTER --archive DIRECTORY` on the sender"
 	for _, r := range o.all() {
 		switch {
 		case r.former || name != "" && r.name != name:
@@ -140,7 +140,7 @@ func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	case name != "":
 		return nil, unknownOutbox(name)
 	}
-	return nil, fmt.Errorf("%w: no outbox of this node has an archive; %s, and the command must run against the sending node", httpapi.ErrInvalid, remedy)
+	return nil, fmt.Errorf("%w: no outbox of this node has an archive, and the command must run against the sending node; %s", httpapi.ErrInvalid, remedy)
 }
 
 // resendTally counts the files of a resend. It implements delivery.ResendProgress.

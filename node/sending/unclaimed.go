@@ -56,7 +56,11 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 	collectors := s.table.Clusters[fsm.ClusterName(why.Cluster)].Collectors
 	switch {
 	case why.Code == intake.CodeDirectory && s.cluster != "":
-		add := message.Run("add").With("--send", message.Word(string(s.cluster)+"="+s.path)).With("--subdirectories")
+		value := string(s.cluster) + "=" + s.path
+		if strings.Contains(s.path, ",") {
+			value += "/" // otherwise add reads an option after the comma
+		}
+		add := message.Run("add").With("--send", message.Word(value)).With("--subdirectories")
 		return message.Format("to send the files in these directories, run %s; otherwise match the directories with `ignore`, or move them elsewhere", add)
 	case why.Code == intake.CodeUnclaimable && why.Rejected:
 		return message.Format("%s; %s gives the permission", why.Remedy, message.Grant(spool.UserName(), s.path))

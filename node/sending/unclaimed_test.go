@@ -37,3 +37,12 @@ func TestCommandOmitsAFileNameThatCouldLeaveItsQuotes(t *testing.T) {
 		}
 	}
 }
+
+func TestRemedyEndsADirectoryThatHasACommaWithASlash(t *testing.T) {
+	t.Parallel()
+	steps := unclaimedSteps{path: "/srv/a,b", cluster: "c"}
+	got := steps.describe(map[intake.Reason]intake.Count{{Code: intake.CodeDirectory}: {N: 1}})[0].Condition
+	if !strings.Contains(got.Remedy, "c=/srv/a,b/") {
+		t.Errorf("got %q", got.Remedy)
+	}
+}
