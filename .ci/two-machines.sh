@@ -111,7 +111,9 @@ own_user() {
   on a 'sudo bucket-relay add --user bucket-relay >/dev/null; ! cat /etc/bucket-relay/token 2>/dev/null'
   on b 'echo again >to-a/second-trip'
   retry on b 'grep AGAIN /srv/B/second-trip'
-  on a 'sudo systemctl stop bucket-relay-{each,fetch}@x; chmod 0700 .' # the service does not pass through the home directory
+  says a 'sudo bucket-relay close ~/from-b --dry-run' 'The service bucket-relay-each@x uses'
+  on a 'sudo systemctl stop bucket-relay-{each,fetch}@x; sudo rm -r /etc/bucket-relay/{each,fetch}/x'
+  on a 'chmod 0700 .' # the service does not pass through the home directory
   says a "$check" 'is valid'
   on a 'echo secret >$(mktemp -p .); mv tmp.* /srv/A/waits'
   retry says a 'sudo bucket-relay spools' 'sudo bucket-relay grant bucket-relay /srv/A'

@@ -32,8 +32,9 @@ type Change struct {
 
 // Edit is one change in the configuration file.
 type Edit struct {
-	Path   string `json:"path"` // of the outbox or inbox
-	Effect string `json:"effect"`
+	Path    string   `json:"path"` // of the outbox or inbox
+	Effect  string   `json:"effect"`
+	Removed []string `json:"removed,omitempty"` // the lines of a removed entry
 }
 
 // Opened is an outbox or inbox that a change names.
@@ -177,7 +178,8 @@ func (c *Change) shareDirs(in *installer) error {
 		return nil
 	}
 	if c.NewOwner != nil { // before the handover, so that default ACLs name the new user
-		for _, s := range sharingsOf(c.Next, nil) {
+		for _, s := range c.handedDirs() {
+			s.files = s.files || s.isInbox && c.Owner.Name != ServiceUser // a person keeps the unread files, which each must read
 			c.use(s, false)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -49,14 +50,20 @@ func replaceContent(path, text string) error {
 	return errors.Join(access.write(f, accessACL), f.Close())
 }
 
+// inode identifies a file.
+type inode struct{ device, number uint64 }
+
 // handOver changes the owner of the entries that belong to the previous user, and records how to undo that.
 // The undo also covers the files that have been created or replaced in the meantime.
 func (in *installer) handOver(h handover) error {
 	back := h
 	back.from, back.to = h.to, h.from
-	type inode struct{ device, number uint64 }
+	linked, err := in.shareLinked(h)
+	if err != nil {
+		return err
+	}
 	theirs := map[inode]bool{} // the entries that belong to the new user already
-	if err := chownTree(h.path, func(st *unix.Stat_t) ([2]int, bool) {
+	if err := h.chownTree(func(st *unix.Stat_t) ([2]int, bool) {
 		if _, isTheirs := back.choose(st); isTheirs {
 			theirs[inode{st.Dev, st.Ino}] = true
 		}
@@ -65,12 +72,42 @@ func (in *installer) handOver(h handover) error {
 		return err
 	}
 	in.undo = append(in.undo, func() error {
-		return chownTree(h.path, func(st *unix.Stat_t) ([2]int, bool) {
+		return h.chownTree(func(st *unix.Stat_t) ([2]int, bool) {
 			ids, change := back.choose(st)
 			return ids, change && !theirs[inode{st.Dev, st.Ino}]
 		})
 	})
-	return chownTree(h.path, h.choose)
+	return h.chownTree(func(st *unix.Stat_t) ([2]int, bool) {
+		ids, change := h.choose(st)
+		return ids, change && !linked[inode{st.Dev, st.Ino}]
+	})
+}
+
+// shareLinked finds a person's queued files that also have a name elsewhere, and lets the new user read them.
+// A change of owner would take the original from that person.
+func (in *installer) shareLinked(h handover) (linked map[inode]bool, _ error) {
+	linked = map[inode]bool{}
+	if !h.hasQueues || h.from.Name == ServiceUser {
+		return linked, nil
+	}
+	names := map[inode][]string{}
+	err := walkVisible(h.path, true, func(name string, isDir bool) error {
+		var st unix.Stat_t
+		if !isDir && filepath.Dir(name) != "." && unix.Lstat(filepath.Join(h.path, name), &st) == nil && st.Nlink > 1 && int(st.Uid) == h.from.UID {
+			id := inode{st.Dev, st.Ino}
+			names[id] = append(names[id], filepath.Join(filepath.Base(h.path), name))
+			linked[id] = len(names[id]) < int(st.Nlink)
+		}
+		return nil
+	})
+	for id, isLinked := range linked {
+		if isLinked && err == nil {
+			err = withDir(filepath.Dir(h.path), func(dir *os.File) error {
+				return in.permit(dir, names[id][0], []*Owner{h.from, h.to}, mayRead, "may read this file")
+			})
+		}
+	}
+	return linked, err
 }
 
 // choose is the ownerChoice of a handover.
@@ -88,9 +125,13 @@ func (h handover) choose(st *unix.Stat_t) (ids [2]int, change bool) {
 // ownerChoice returns the user and group that an entry gets, or false to leave the entry unchanged.
 type ownerChoice func(*unix.Stat_t) (ids [2]int, change bool)
 
-// chownTree visits a path, if it exists, and everything below it. It follows no symbolic link below the path.
-func chownTree(path string, choose ownerChoice) error {
-	f, err := safepath.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+// chownTree visits the path, if it exists, and everything below it. It follows no symbolic link below the path.
+func (h handover) chownTree(choose ownerChoice) error {
+	flag := os.O_RDONLY | unix.O_NONBLOCK
+	if h.noFollow {
+		flag = unix.O_PATH | unix.O_NOFOLLOW
+	}
+	f, err := safepath.OpenFile(h.path, flag, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

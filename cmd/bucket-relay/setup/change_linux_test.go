@@ -215,3 +215,24 @@ func TestCloseRemovesAnUnusableDirectory(t *testing.T) {
 		t.Errorf("got %+v", c.Next.Uploaders)
 	}
 }
+
+func TestCloseReturnsTheRemovedSettings(t *testing.T) {
+	p, top := installedSite(t)
+	mustAdd(t, mustInspect(t, p), Addition{Send: []Spool{{"one", top + "/one"}, {"two", top + "/two"}}, Archive: new(top + "/sent")})
+	c, err := mustInspect(t, p).Close(top + "/one")
+	mustSucceed(t, err)
+	if got := c.Edits[0].Removed; len(got) != 3 || !strings.Contains(got[0], "/one") || !strings.Contains(got[2], "/sent") {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestOperatorCanUseADirectoryThatJoinCreates(t *testing.T) {
+	t.Setenv("SUDO_USER", "61002")
+	top := t.TempDir()
+	p := sitePlan(top)
+	p.SendDirs, p.Owner = []Spool{{"tracking", top + "/A"}}, OwnerOf(top)
+	grants := mustApply(t, p).Grants
+	if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Path == top+"/A" && g.User == Operator().Name }) {
+		t.Errorf("got %v", grants)
+	}
+}

@@ -74,6 +74,7 @@ func (c *Change) addOutbox(s Spool, a Addition) error {
 			if err := c.appendOutbox(s.Cluster, c.Next.Uploaders[i]); err != nil {
 				return err
 			}
+			c.Edits[len(c.Edits)-1].Effect += "; it keeps the cluster's present outbox open"
 		}
 		found = []config.Uploader{{
 			Spool:   cmp.Or(s.Path, filepath.Join(a.Dir, config.OutDir, s.Cluster)),
@@ -208,7 +209,7 @@ func (c *Change) set(list string, index int, path string, changes []edit.Setting
 		if err := c.draft.Set(list, index, s); err != nil {
 			return err
 		}
-		c.Edits = append(c.Edits, Edit{path, s.String()})
+		c.Edits = append(c.Edits, Edit{Path: path, Effect: s.String()})
 	}
 	return nil
 }
@@ -218,7 +219,7 @@ func (c *Change) recordEntry(path string, options []edit.Setting) {
 	for _, s := range options {
 		effect += ", " + s.String()
 	}
-	c.Edits = append(c.Edits, Edit{path, effect})
+	c.Edits = append(c.Edits, Edit{Path: path, Effect: effect})
 }
 
 // Close returns the change that removes the entries of directories. It writes nothing. A directory that is
@@ -257,22 +258,38 @@ func (c *Change) explainManaged(dir, flag string) error {
 func (c *Change) close(dir string) error {
 	for i, u := range c.Next.ListedUploaders() {
 		if isPath(u.Spool, dir) {
-			c.Edits = append(c.Edits, Edit{u.Spool, "entry removed"})
 			c.Outboxes = append(c.Outboxes, Opened{Spool: Spool{string(cmp.Or(u.Nexthop.Clusters()...)), u.Spool}})
-			return c.draft.Remove(uploaders, i)
+			return c.remove(uploaders, i, u.Spool)
 		}
 	}
 	for i, col := range c.Next.ListedCollectors() {
 		if isPath(col.Spool, dir) {
-			c.Edits = append(c.Edits, Edit{col.Spool, "entry removed"})
 			c.Inboxes = append(c.Inboxes, Opened{Spool: Spool{string(col.Cluster), col.Spool}})
-			return c.draft.Remove(collectors, i)
+			return c.remove(collectors, i, col.Spool)
 		}
 	}
 	if exists(filepath.Join(dir, ".relay")) || slices.Contains(spoolPaths(c.Config), dir) {
 		return nil
 	}
 	return fmt.Errorf("%s is not an outbox or inbox in %s, which has %s", dir, c.Config.File, cmp.Or(strings.Join(spoolPaths(c.Config), ", "), "none"))
+}
+
+// remove deletes an entry and records its lines, because add does not bring its settings back.
+func (c *Change) remove(list string, index int, path string) error {
+	lines := func() []string { return strings.Split(strings.ReplaceAll(c.draft.String(), "\r", ""), "\n") }
+	before := lines()
+	if err := c.draft.Remove(list, index); err != nil {
+		return err
+	}
+	after := lines()
+	for len(before) > 0 && len(after) > 0 && before[0] == after[0] {
+		before, after = before[1:], after[1:]
+	}
+	for len(before) > 0 && len(after) > 0 && before[len(before)-1] == after[len(after)-1] {
+		before, after = before[:len(before)-1], after[:len(after)-1]
+	}
+	c.Edits = append(c.Edits, Edit{Path: path, Effect: "entry removed", Removed: before})
+	return nil
 }
 
 // spoolPaths returns the paths of all outboxes and inboxes.

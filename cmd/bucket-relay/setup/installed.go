@@ -106,7 +106,9 @@ func (n Installed) LocalAddress() string { return Plan{HTTP: n.Config.HTTP}.Loca
 
 // isTrusted reports whether only the caller or root can have chosen the paths in the configuration. Otherwise
 // another user could list any directory there, and gain access to it.
-func (n Installed) isTrusted() bool {
-	info, err := safepath.Stat(n.file)
+func (n Installed) isTrusted() bool { return isTrustedFile(n.file) }
+
+func isTrustedFile(path string) bool {
+	info, err := safepath.Stat(path)
 	return os.Geteuid() != 0 || err == nil && ownerOf(info).UID == 0 && info.Mode()&0o022 == 0
 }

@@ -138,10 +138,12 @@ func (c *Change) RunAs(user *Owner) error {
 
 // handover describes the entries at and below a path that pass from one user to another.
 type handover struct {
-	path     string
-	from, to *Owner
-	group    bool // the user's group is replaced too, also in root's files
-	dirsOnly bool // a change of owner would reset the time by which files are ordered or expire
+	path      string
+	from, to  *Owner
+	group     bool // the user's group is replaced too, also in root's files
+	dirsOnly  bool // a change of owner would reset the time by which files are ordered or expire
+	noFollow  bool // the program chose the path's last name, so a link there is not the operator's
+	hasQueues bool // its subdirectories have users' files, which may have hard links elsewhere
 }
 
 // handOver gives the node's files to its new user. A person keeps the directories and visible files that they own.
@@ -158,9 +160,9 @@ func (c *Change) handOver(in *installer) error {
 			all = append(all, handover{path: parent, dirsOnly: true})
 		}
 	}
-	for _, s := range sharingsOf(c.Next, nil) {
+	for _, s := range c.handedDirs() {
 		for _, name := range []string{".relay", ".fetch", ".each"} {
-			all = append(all, handover{path: filepath.Join(s.dir, name)})
+			all = append(all, handover{path: filepath.Join(s.dir, name), noFollow: true, hasQueues: name == ".relay" && !s.isInbox})
 		}
 		if c.Owner.Name == ServiceUser {
 			all = append(all, handover{path: s.dir, dirsOnly: !s.isInbox})

@@ -79,6 +79,20 @@ func (in *installer) shareDirs(p Plan) error {
 			return err
 		}
 	}
+	return in.admitOperator(all)
+}
+
+// admitOperator lets the user who runs sudo into those directories that were just created for the node's user.
+func (in *installer) admitOperator(dirs []sharing) error {
+	operator := Operator()
+	for _, s := range dirs {
+		if s.user = operator; operator == nil || !slices.Contains(in.result.Created, s.dir) || OwnerOf(s.dir).UID != in.owner.UID {
+			continue
+		}
+		if err := in.shareOrExplain(s); err != nil && !errors.Is(err, errors.ErrUnsupported) { // the node works without it
+			return err
+		}
+	}
 	return nil
 }
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -204,6 +206,9 @@ func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error
 		}
 	}
 	for _, s := range change.Moved {
+		if _, err := os.Stat(filepath.Join(s.Path, ".relay")); errors.Is(err, os.ErrNotExist) && change.Config.HasOpened(s.Path) {
+			all = append(all, fmt.Sprintf("The inbox %s is not available. If its disk is not mounted, unread files may stay on that disk.", s.Path))
+		}
 		content, err := setup.Survey(s.Path, true, func(string) bool { return true })
 		if err != nil {
 			return nil, err

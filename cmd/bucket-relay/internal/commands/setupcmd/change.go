@@ -130,6 +130,7 @@ func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Chan
 	if update.Action == launch.Stopped && change.Unit != nil {
 		out.Next = append(out.Next, nextStep{"Start the node", "sudo systemctl start bucket-relay"})
 	}
+	consequences = append(consequences, change.AffectedInstances()...)
 	for _, line := range consequences {
 		fmt.Fprintln(c.Stderr, line)
 	}
@@ -182,6 +183,9 @@ func printChanged(w io.Writer, c changed) {
 	}
 	for _, e := range c.Edits {
 		line("config", e.Path+": "+e.Effect)
+		for _, text := range e.Removed {
+			line("", text)
+		}
 	}
 	printGrants(w, c.Grants)
 	if c.User != "" {

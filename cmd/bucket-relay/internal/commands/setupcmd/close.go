@@ -21,7 +21,8 @@ func NewClose() *cobra.Command {
 		Short: "Stop using an outbox or inbox, and keep its files",
 		Long: `Remove outboxes or inboxes from the configuration and from the service's sandbox,
 and reload or restart the node. The command deletes no file and changes no
-permissions. 'bucket-relay add' opens a directory again.
+permissions. 'bucket-relay add' opens a directory again, with default settings.
+The command therefore prints the settings that it removes.
 
 An outbox keeps its undelivered files in its .relay directory, and sends them
 when it is added again. If it may have such files, the command asks first.

@@ -200,7 +200,7 @@ func noteUnreadable(w io.Writer, dir string, user *setup.Owner, subdirectories, 
 		what += ", or a directory that is copied or moved in,"
 	}
 	fmt.Fprintf(w, "note: %s waits in %s until you run: %s\n", what, dir, grantCommand(user.Name, dir))
-	if owner.UID != 0 && isService {
+	if owner.UID != 0 && isService && user.Name == setup.ServiceUser { // otherwise the present user's files would wait instead
 		fmt.Fprintf(w, "note: to avoid that, run the service as the directory's owner, who can then read its token or network key: sudo bucket-relay add --user %s\n", config.ShellWord(owner.Name))
 	}
 }

@@ -11,9 +11,13 @@ import (
 )
 
 // accessSteps returns the command that gives a user access to the directories that belong to the node or to root.
-func accessSteps(p setup.Plan) []nextStep {
+func accessSteps(p setup.Plan, grants []setup.Grant) []nextStep {
 	var dirs []string
+	user := setup.Operator()
 	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
+		if user != nil && slices.ContainsFunc(grants, func(g setup.Grant) bool { return g.Path == s.Path && g.User == user.Name }) {
+			continue
+		}
 		if uid := setup.OwnerOf(s.Path).UID; p.Owner != nil && (uid == 0 || uid == p.Owner.UID && p.Owner.Name == setup.ServiceUser) {
 			dirs = append(dirs, s.Path)
 		}
@@ -22,8 +26,7 @@ func accessSteps(p setup.Plan) []nextStep {
 		return nil
 	}
 	dirs = append(dirs, p.ManagedParents()...) // the directories of later clusters inherit the access
-	user := setup.Operator()
-	if user == nil { // root needs no access, and no other user is known
+	if user == nil {                           // root needs no access, and no other user is known
 		return []nextStep{{"Only root and the node can add or remove files. To let in another user, see", "bucket-relay grant --help"}}
 	}
 	return []nextStep{{"Let a user add, read and remove files", grantCommand(user.Name, dirs...)}}
@@ -50,7 +53,7 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
 	if p.Existing == setup.Renew {
 		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}
 	}
-	steps := accessSteps(p)
+	steps := accessSteps(p, r.Grants)
 	switch {
 	case s == nil:
 		steps = append(steps, nextStep{"Start the node", startCommand(p, r)}, nextStep{"Check that it is ready", sudo + "bucket-relay status" + address})
