@@ -1,6 +1,7 @@
 // Command house checks the rules of this project that general linters do not know: which top-level
-// directories exist, which package may import which, and which calls are forbidden where. It reads every
-// Go file below the working directory, prints one line per violation, and exits with 1 if there are any.
+// directories exist, which package may import which, which calls are forbidden where, and how long a line
+// of prose may be. It reads the files below the working directory, prints one line per violation, and exits
+// with 1 if there are any.
 package main
 
 import (
@@ -17,6 +18,8 @@ var (
 	topLevel = []string{"cmd", "deploy", "fsm", "httpapi", "membership", "node", "spool"}
 	// buildOutput lists the directories of .gitignore.
 	buildOutput = []string{"bin", "build", "dist"}
+	// textChecks has the check for each file name extension other than Go's.
+	textChecks = map[string]func(path string, src []byte) []string{".js": checkScript, ".md": checkProse}
 )
 
 func main() {
@@ -32,7 +35,7 @@ func main() {
 	}
 }
 
-// check reads every Go and JavaScript file of the tree and returns the violations in file order.
+// check reads every Go, JavaScript and Markdown file of the tree and returns the violations in file order.
 // It skips testdata and directories whose names begin with a dot.
 func check(tree fs.FS) ([]string, error) {
 	var findings []string
@@ -51,16 +54,16 @@ func check(tree fs.FS) ([]string, error) {
 			}
 			return fs.SkipDir
 		}
-		isScript := strings.HasSuffix(path, ".js")
-		if d.IsDir() || !isScript && !strings.HasSuffix(path, ".go") {
+		checkText := textChecks[filepath.Ext(path)]
+		if d.IsDir() || checkText == nil && !strings.HasSuffix(path, ".go") {
 			return nil
 		}
 		src, err := fs.ReadFile(tree, path)
 		if err != nil {
 			return err
 		}
-		if isScript {
-			findings = append(findings, checkScript(path, src)...)
+		if checkText != nil {
+			findings = append(findings, checkText(path, src)...)
 			return nil
 		}
 		found, err := checkFile(path, src)
