@@ -63,7 +63,7 @@ func TestTraceExplainsAFileInADirectoryThatIsNotSent(t *testing.T) {
 	n := mustOpen(t, cfg)
 	nodetest.Eventually(t, "the remedy", func() (bool, string) {
 		s := mustTrace(t, n, "sub/a", "not-taken").Steps[0]
-		return strings.Contains(s.Remedy, "`subdirectories`"), fmt.Sprintf("%+v", s)
+		return strings.Contains(s.Remedy, " --subdirectories`"), fmt.Sprintf("%+v", s)
 	})
 }
 
