@@ -57,6 +57,15 @@ func parseInstance(command, options string) (i instance) {
 	return i
 }
 
+// PathsInOptions returns the absolute paths among the arguments in the options file of a unit of each or fetch.
+func PathsInOptions(options string) []string {
+	i := parseInstance("", options) // without a command, the inbox is one of the other paths
+	if i.out == "" {
+		return i.otherPaths
+	}
+	return append(i.otherPaths, i.out)
+}
+
 func isDir(path string) bool {
 	info, err := safepath.Stat(path)
 	return err == nil && info.IsDir()

@@ -34,12 +34,12 @@ func mustLoseMember(t *testing.T) (a Archive, root string) {
 	root = filepath.Join(t.TempDir(), "machine")
 	for _, name := range []string{
 		"bucket-relay/relay.yaml", "keys/network.key", "keys/unrelated", "data/node.json", "data/future/state.json", "data/ledgers.json", "data/lock",
-		"data/history/1.log", "srv/in/unread", "srv/chain/unread", "units/other.service", "units/bucket-relay-each@a.service.d/override.conf",
+		"data/history/1.log", "srv/in/unread", "srv/next step/unread", "units/other.service", "units/bucket-relay-each@a.service.d/override.conf",
 		"units/multi-user.target.wants/bucket-relay-each@a.service",
 	} {
 		mustWrite(t, filepath.Join(root, name), name)
 	}
-	mustWrite(t, root+"/bucket-relay/each/a/options", `ARGS="`+root+`/srv/in --out=`+root+`/srv/chain -- cat"`)
+	mustWrite(t, root+"/bucket-relay/each/a/options", `ARGS="`+root+`/srv/in --out='`+root+`/srv/next step' -- cat"`)
 	in, err := os.Open(root + "/srv/in")
 	must(t, err, os.Chmod(root+"/srv/in", fs.ModeSetgid|0o770))
 	acl := []ACLEntry{{Tag: 1, Bits: 7}, {tagUser, 5, Account{ID: 4711}}, {Tag: 4}, {Tag: 0x10, Bits: 7}, {Tag: 0x20}}
@@ -72,7 +72,7 @@ func TestRestoreRecreatesWhatASuccessorNeeds(t *testing.T) {
 	_, err := a.Restore(Options{})
 	must(t, err)
 	for name, want := range map[string]bool{
-		"keys/network.key": true, "data/future/state.json": true, "bucket-relay/each/a/options": true, "srv/chain": true, "srv/in": true,
+		"keys/network.key": true, "data/future/state.json": true, "bucket-relay/each/a/options": true, "srv/next step": true, "srv/in": true,
 		"units/bucket-relay-each@a.service.d/override.conf": true,
 		"keys/unrelated": false, "data/ledgers.json": false, "data/history": false, "srv/in/unread": false, "units/other.service": false,
 	} {
@@ -135,5 +135,12 @@ func TestRestoreFindsOwnersByNameAndRejectsForeignLinks(t *testing.T) {
 	must(t, err)
 	if got, err := readEntry(a.Config, KindFile); err != nil || got.User.ID != os.Geteuid() {
 		t.Errorf("the owner is %+v, %v", got.User, err)
+	}
+}
+
+func TestMissingDirectoryFailsTheBackupWithARemedy(t *testing.T) {
+	_, err := Collect(Source{Config: config.Config{Collectors: []config.Collector{{Spool: t.TempDir() + "/unmounted"}}}})
+	if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "mount or restore it") {
+		t.Errorf("got %v, want a remedy for the missing directory", err)
 	}
 }

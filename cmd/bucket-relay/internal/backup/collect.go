@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
@@ -42,7 +43,9 @@ type Source struct {
 func Collect(s Source) (Archive, error) {
 	cfg, c := s.Config, collector{entries: map[string]Entry{}, skip: map[string]bool{s.Output: true}}
 	for _, dir := range spoolsOf(cfg) {
-		if err := c.addSpool(dir); err != nil {
+		if err := c.addSpool(dir); errors.Is(err, fs.ErrNotExist) {
+			return Archive{}, fmt.Errorf("%w; a backup records the permissions of each configured directory, so mount or restore it, or remove it from %s", err, cfg.File)
+		} else if err != nil {
 			return Archive{}, err
 		}
 	}
@@ -186,16 +189,15 @@ func (c collector) addTree(path string) error {
 
 // addSidecarDirs adds the directories that the arguments of the units of each and fetch name.
 func (c collector) addSidecarDirs(configDir string) error {
-	isSeparator := func(r rune) bool { return strings.ContainsRune(" \t\r\n\"'=", r) }
 	for _, e := range slices.Collect(maps.Values(c.entries)) {
 		if filepath.Base(e.Path) != "options" || !isBelow(e.Path, configDir) {
 			continue
 		}
-		for _, word := range strings.FieldsFunc(string(e.content), isSeparator) {
-			if info, err := safepath.Stat(word); err != nil || !info.IsDir() || !filepath.IsAbs(word) {
+		for _, path := range setup.PathsInOptions(string(e.content)) {
+			if info, err := safepath.Stat(path); err != nil || !info.IsDir() {
 				continue
 			}
-			if err := c.add(filepath.Clean(word), KindParent); err != nil {
+			if err := c.add(filepath.Clean(path), KindParent); err != nil {
 				return err
 			}
 		}
