@@ -17,7 +17,7 @@ import (
 // ErrNotInNetwork in a static network and until raft and gossip are open, which a full disk delays beyond Open.
 func (n *Network) Member() (*Member, error) {
 	if n.cfg.Kind() == config.KindClient {
-		return nil, fmt.Errorf("%w: run the command on a member, such as %s", httpapi.ErrClientOnly, strings.Join(n.cfg.Network.Servers, ", "))
+		return nil, fmt.Errorf("%w: run the command on a member, such as %s", httpapi.ErrClientOnly, strings.Join(n.selectedServers(), ", "))
 	}
 	m, _ := n.parts()
 	if m != nil {

@@ -67,6 +67,8 @@ type address struct {
 	tested     time.Time
 	due        time.Time // of the next test, if one is needed
 	backoff    retry.Backoff
+	// pollDelay is the longest delay of a poll that fails like the last test. It is 0 if that test has reached a member.
+	pollDelay time.Duration
 }
 
 // isWithdrawn reports whether neither the site's file nor a member names the address any longer.
@@ -130,6 +132,9 @@ func (r *Roster) applyMembersLocked() {
 			if count++; ok && count <= httpapi.MaxSiteAddresses {
 				a := r.addLocked(server)
 				a.Learned, a.owners = true, append(a.owners, m.Name)
+				if !r.isMemberLocked(a) { // m has taken over the address of a removed member
+					a.Member = ""
+				}
 			}
 		}
 	}
@@ -196,6 +201,16 @@ func (r *Roster) updateLocked() {
 	case r.wake <- struct{}{}:
 	default:
 	}
+}
+
+// URLs returns all addresses that the site may dial, the best first.
+func (r *Roster) URLs() (urls []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, a := range r.rankedLocked() {
+		urls = append(urls, a.URL)
+	}
+	return urls
 }
 
 // Reach returns the site's report of its addresses. It omits the learned addresses that are not on the disk yet.

@@ -64,7 +64,7 @@ func (r *Roster) Load(path, networkID string) error {
 		}
 		if _, ok := httpapi.ServerURL(one.URL); ok && (one.Learned || r.findLocked(one.URL) != nil) {
 			a := r.addLocked(one.URL)
-			a.Member, a.Verified = one.Member, one.Verified
+			a.Member, a.Learned, a.Verified = one.Member, one.Learned, one.Verified
 		}
 	}
 	r.members, r.saved = saved.Members, saved.Members
@@ -136,10 +136,15 @@ func (r *Roster) testableLocked() []*address {
 	if len(r.members) == 0 || len(ranked) == 1 {
 		return nil
 	}
-	if !slices.ContainsFunc(ranked, func(a *address) bool { return a.result == working }) {
+	if r.isCutOffLocked() {
 		return slices.DeleteFunc(ranked, func(a *address) bool { return !a.isUnproven() })
 	}
 	return ranked
+}
+
+// isCutOffLocked reports whether no address works.
+func (r *Roster) isCutOffLocked() bool {
+	return !slices.ContainsFunc(r.addresses, func(a *address) bool { return a.result == working })
 }
 
 // nextTest returns the next address to test, and a channel that receives when the test is due. The channel is nil if no
@@ -151,8 +156,16 @@ func (r *Roster) nextTest() (string, <-chan time.Time) {
 	if len(open) == 0 {
 		return "", nil
 	}
-	next := slices.MinFunc(open, func(a, b *address) int { return a.due.Compare(b.due) })
-	return next.URL, time.After(time.Until(next.due))
+	isCutOff := r.isCutOffLocked()
+	due := func(a *address) time.Time {
+		// The member may be moving to this address, so all tests together keep the pace of the failing polls.
+		if soon := a.tested.Add(a.pollDelay * time.Duration(len(open))); isCutOff && a.pollDelay > 0 && soon.Before(a.due) {
+			return soon
+		}
+		return a.due
+	}
+	next := slices.MinFunc(open, func(a, b *address) int { return due(a).Compare(due(b)) })
+	return next.URL, time.After(time.Until(due(next)))
 }
 
 // oldestTested returns the working address whose test is the oldest, or "". It skips the best address, which the polls use.
@@ -175,6 +188,9 @@ func (r *Roster) test(ctx context.Context, cfg RosterLoop, server string) {
 		return
 	}
 	changed := r.setResultLocked(a, err)
+	if a.pollDelay = 0; err != nil && !errors.Is(err, httpapi.ErrNoToken) {
+		a.pollDelay = dial.RetryPolicy(err).Limit()
+	}
 	if a.tested = time.Now(); err == nil {
 		a.Member, a.Verified = member, true
 	} else if !changed {

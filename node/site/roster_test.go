@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
 // rosterFixture runs a Roster. The address https://a, and any address https://a.NAME, leads to the member a.
@@ -246,6 +247,50 @@ func TestIdleSiteSeldomTestsItsAddresses(t *testing.T) {
 		defer f.mu.Unlock()
 		if n := f.tests; n["https://a"]+n["https://b"]+n["https://c"] != 1 || n["https://d"] > 24 || n["https://e"] > 6 {
 			t.Errorf("tests in a day: %v", n)
+		}
+	})
+}
+
+func TestLastWorkingAddressSurvivesSeveralRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := runRoster(t, t.TempDir(), "a.first")
+		f.learn("a.second")
+		f.set("a.first", errRefused)
+		f.set("a.typo", errRefused)
+		f.learn("a.typo")
+		for range 2 {
+			r := newTestRoster("shop", "a.first")
+			if err := r.Load(f.path, "ours"); err != nil {
+				t.Fatal(err)
+			}
+			wantPolled(t, r, "a.first a.second")
+			r.save(&rosterWriter{file: datadir.NewFile(f.path)}, "ours")
+		}
+	})
+}
+
+func TestSiteSoonFindsANewPortAfterALongMove(t *testing.T) {
+	for _, downtime := range []time.Duration{20 * time.Minute, time.Hour, 65 * time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			f := runRoster(t, t.TempDir(), "a:1")
+			f.set("a:2", errRefused)
+			f.learn("a:1 a:2")
+			f.set("a:1", errRefused)
+			time.Sleep(downtime)
+			f.set("a:2", nil)
+			time.Sleep(time.Minute)
+			f.wantSelected("a:2")
+		})
+	}
+}
+
+func TestAddressOfARemovedMemberCountsForItsSuccessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := runRoster(t, t.TempDir(), "a")
+		f.learn("a b")
+		f.Learn(append(announced("b"), httpapi.MemberAddresses{Name: "c", URLs: urls("a")}))
+		if got := f.Reach().Members; !slices.Equal(got, []string{"b", "c"}) {
+			t.Errorf("the site reaches %q", got)
 		}
 	})
 }
