@@ -25,7 +25,7 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote", "spool/inbox", "fsm"}, // simulated sites implement network.Host, and send and receive files
 	"cmd/bucket-relay/bench":      {"cmd/bucket-relay/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
 	"cmd/bucket-relay/send":       {"node/config", "node/httplink", "node/routing", "httpapi", "=spool", "spool/disk", "spool/inbox", "fsm"}, // only a test imports spool/inbox
-	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "=httpapi", "fsm"},
+	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "node/site", "=httpapi", "fsm"},
 	"cmd/bucket-relay/importer":   {"node/config", "node/routing", "=spool", "fsm"},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.

@@ -136,13 +136,13 @@ func (p Plan) files() (files []file, err error) {
 }
 
 // Route returns the servers and the proxy that the node will use. With Renew, these are in the existing
-// configuration.
+// configuration, or the site has learned them.
 func (p Plan) Route() (servers []string, proxy string, err error) {
 	if p.Existing != Renew {
 		return p.Servers, p.Proxy, nil
 	}
 	cfg, err := load(p.ConfigFile)
-	return cfg.Network.Servers, string(cfg.Network.Proxy), err
+	return p.knownServers(cfg), string(cfg.Network.Proxy), err
 }
 
 // renewal returns the token file that the existing configuration names.

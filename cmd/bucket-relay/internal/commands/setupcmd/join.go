@@ -111,10 +111,14 @@ func (m *machine) verify(ctx context.Context, c *cli.Call, p *setup.Plan) (err e
 	if conflict != nil && (m.offline || len(p.Fallbacks) == 0 || !errors.Is(conflict, setup.ErrExists)) {
 		return conflict
 	}
+	hint := verifyHint
+	if p.Existing == setup.Renew {
+		hint = renewHint(*p)
+	}
 	if p.Servers, p.Proxy, err = p.Route(); err != nil || m.offline {
 		return err
 	}
-	if p.Servers, err = verifyServers(ctx, c, *p); err != nil {
+	if p.Servers, err = verifyServers(ctx, c, *p, hint); err != nil {
 		return cmp.Or(conflict, err)
 	}
 	return checkMachine(*p)

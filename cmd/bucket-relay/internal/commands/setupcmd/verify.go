@@ -17,8 +17,8 @@ import (
 // verifyServers sends an authenticated request to each server of an invitation. The credential also
 // authenticates the server, so a server of another network never sees it. One working server is enough,
 // because the node tolerates the failure of the others. It returns the servers to configure, with a
-// fallback address in place of each host name that does not work.
-func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan) ([]string, error) {
+// fallback address in place of each host name that does not work. hint is the remedy if no server works.
+func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, hint string) ([]string, error) {
 	access, err := launch.InvitedAccess(p)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan) ([]string, er
 		}
 		return nil, fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'sudo bucket-relay invite %s %s' on a member", list, p.Name, invite)
 	case len(failures) == len(p.Servers):
-		return nil, fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, verifyHint)
+		return nil, fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, hint)
 	}
 	for _, failure := range failures {
 		fmt.Fprintf(c.Stderr, "warning: %s; the node will use the other servers and keep trying this one\n", failure)
@@ -59,6 +59,12 @@ func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan) ([]string, er
 
 const verifyHint = "Check that this machine can reach these addresses. A site behind a proxy needs --proxy, and 'bucket-relay invite --server' " +
 	"names other addresses. To configure the machine without a connection, use --offline."
+
+// renewHint replaces verifyHint for a renewal, which does not use the servers of the invitation.
+func renewHint(p setup.Plan) string {
+	return fmt.Sprintf("Check that this machine can reach these addresses. If the members have moved, set network.servers in %s to [%s], "+
+		"repeat this command, and restart the node. To replace the token without a connection, use --offline.", p.ConfigFile, strings.Join(p.Servers, ", "))
+}
 
 // verifyFailure describes an error without the remedies that apply only to other commands.
 func verifyFailure(err error) string {
