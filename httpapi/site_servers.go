@@ -94,7 +94,7 @@ func (r SiteRedundancy) Note() string {
 	case CauseUnreachable:
 		note = "reaches no other member; start the other members, and check their site_addresses"
 		if len(r.Unreachable) > 0 {
-			note = "has " + strings.Join(r.Unreachable, ", ") + " but cannot connect; open that port to the site, or correct site_addresses on the member"
+			note = "has " + strings.Join(r.Unreachable, ", ") + " but cannot connect; if this persists, open that port to the site, or correct site_addresses on the member"
 		}
 	default:
 		note = r.Cause

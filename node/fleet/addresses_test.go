@@ -62,3 +62,18 @@ func TestListSaysWhyASiteLacksAnAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyANewAddressOfASiteIsSavedAtOnce(t *testing.T) {
+	f := newShopFleet()
+	isUrgent := func(working, failing string) bool {
+		f.urgent = make(chan struct{}, 1)
+		c := shopContact(0)
+		c.Report = &httpapi.SiteReport{Reach: &httpapi.SiteReach{Working: strings.Fields(working), Failing: strings.Fields(failing)}}
+		f.RecordContact(c)
+		return len(f.urgent) > 0
+	}
+	isUrgent("A", "")
+	if learned, switched := isUrgent("A", "B"), isUrgent("B", "A"); !learned || switched {
+		t.Errorf("saved after a new address: %t; after a switch: %t", learned, switched)
+	}
+}

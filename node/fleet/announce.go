@@ -117,6 +117,13 @@ func (e entry) reach() (httpapi.SiteReach, bool) {
 	return *e.Report.Reach, true
 }
 
+// hasNewAddress reports whether a site has confirmed a further address between two reports.
+func hasNewAddress(was, is *httpapi.SiteReach) bool {
+	return was != nil && is != nil && slices.ContainsFunc(slices.Concat(is.Working, is.Failing), func(url string) bool {
+		return !slices.Contains(was.Working, url) && !slices.Contains(was.Failing, url)
+	})
+}
+
 // reachedMembers returns the running members that the site has reported to reach.
 func (e entry) reachedMembers(around Surroundings) []string {
 	reach, _ := e.reach()

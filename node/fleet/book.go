@@ -311,7 +311,8 @@ func (b *Book) touchLocked(node string) *entry {
 // setReportLocked stores a report. The caller must have recorded the change of the entry.
 func (b *Book) setReportLocked(e *entry, report *httpapi.StoredReport) {
 	next := &httpapi.StoredReport{SiteReport: report.Bounded(), Serial: report.Serial, At: report.At}
-	if e.Report == nil || e.Report.Name != next.Name || e.Report.Version != next.Version || e.Report.StoredKey != next.StoredKey {
+	if e.Report == nil || e.Report.Name != next.Name || e.Report.Version != next.Version || e.Report.StoredKey != next.StoredKey ||
+		hasNewAddress(e.Report.Reach, next.Reach) {
 		signal(b.urgent)
 	}
 	e.Report, e.lastReport, e.reportedAt = next, next, b.serial

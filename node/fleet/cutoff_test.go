@@ -3,6 +3,7 @@ package fleet
 import (
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -121,5 +122,31 @@ func TestSiteWhoseClockIsFarAheadIsStuck(t *testing.T) {
 	f.RecordContact(shopContact(0))
 	if all := report("shop-1", 1, 40*day); len(all) != 2 || !all[0].Condition().OK() || all[1].Code != spool.CodeClock || f.Has("shop-1") {
 		t.Errorf("one clock is corrected, and a new site has a wrong one: %+v", all)
+	}
+}
+
+func TestFurtherRestartNeitherEndsNorRaisesACutOff(t *testing.T) {
+	for returning, want := range map[int]bool{0: true, 7: false} {
+		synctest.Test(t, func(t *testing.T) {
+			f, path := newShopFleet(), filepath.Join(t.TempDir(), "sites.json")
+			f.run(10, time.Hour)
+			f.awaitSites()
+			f.run(returning, time.Hour)
+			f.run(0, time.Hour)
+			if err := f.Save(path, "ours"); err != nil {
+				t.Fatal(err)
+			}
+			f = newShopFleet()
+			if err := f.Load(path, "ours"); err != nil {
+				t.Fatal(err)
+			}
+			f.awaitSites()
+			if got := f.run(0, time.Hour); (got != "") != want {
+				t.Errorf("%d shops have returned: got %q", returning, got)
+			}
+			if got := f.run(10, time.Minute); got != "" {
+				t.Errorf("all shops have returned: got %q", got)
+			}
+		})
 	}
 }

@@ -56,3 +56,25 @@ func (b *Book) awaitSites() {
 		}
 	}
 }
+
+// stillAwaited returns the node ids of the sites that this member's restart has cut off. They are silent by now, so
+// awaitSites would omit them, and a further restart would end the report of the problem.
+func (b *Book) stillAwaited() (nodes []string) {
+	all := b.listed(time.Now())
+	for _, e := range byRestart(matching(all, func(e entry) bool { return e.Silent }), all).sites {
+		nodes = append(nodes, e.NodeID)
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
+// restoreAwaited marks the sites that stillAwaited returned before the restart.
+func (b *Book) restoreAwaited(nodes []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, node := range nodes {
+		if e := b.entries[node]; e != nil {
+			e.awaited = e.Contact
+		}
+	}
+}

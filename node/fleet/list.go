@@ -62,6 +62,11 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 		shared := e.sharedToken(sites, i, machines[e.Token])
 		if rivals := active[strings.ToLower(e.TokenName)]; shared.OK() && slices.Contains(rivals, i) {
 			shared = e.sharedName(sites, rivals)
+			for _, rival := range rivals {
+				if !entries[rival].formerDevice(around, shared).OK() { // a new invitation would lock out that successor
+					shared = spool.Stuck(shared.Code, shared.Reason, message.Format("follow the remedy of %s, which is the newer device", sites[rival].Name))
+				}
+			}
 		}
 		sites[i].SetCondition(e.condition(sites[i], shared, around, now))
 	}

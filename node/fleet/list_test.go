@@ -51,3 +51,18 @@ func TestWorkingMachinesThatWereInvitedUnderOneNameAreStuck(t *testing.T) {
 		}
 	}
 }
+
+func TestRemedyOfAFormerDeviceSparesItsSuccessor(t *testing.T) {
+	t.Parallel()
+	book, now := &Book{entries: map[string]*entry{}}, time.Now()
+	for _, id := range []string{"old", "new"} {
+		book.entries[id] = &entry{heard: now, SiteRecord: httpapi.SiteRecord{NodeID: id, Contact: now, Token: id, TokenName: "shop", TokenExpires: now.Add(time.Hour)}}
+	}
+	remedies := map[string]string{}
+	for _, s := range book.List(Surroundings{Table: fsm.Table{Grants: []fsm.Grant{{Token: "old", Site: "shop"}}}, Tokens: []fsm.Token{{ID: "old"}}}) {
+		remedies[s.NodeID] = s.Remedy
+	}
+	if !strings.Contains(remedies["new"], "sites adopt") || !strings.HasPrefix(remedies["old"], "follow the remedy of shop") {
+		t.Errorf("got %q", remedies)
+	}
+}

@@ -27,6 +27,8 @@ type file struct {
 	NetworkID string               `json:"network_id"`
 	Sites     []httpapi.SiteRecord `json:"sites"`
 	Bindings  map[string]binding   `json:"bindings"` // by node id
+	// Awaited has the node ids of the sites that an earlier restart of this member has cut off.
+	Awaited []string `json:"awaited,omitempty"`
 }
 
 // Load merges the records in the file at path. It ignores a missing file, and a file that was written in
@@ -54,6 +56,7 @@ func (b *Book) Load(path, networkID string) error {
 	}
 	b.Merge(saved.Sites)
 	b.restoreBindings(saved.Bindings)
+	b.restoreAwaited(saved.Awaited)
 	return nil
 }
 
@@ -62,7 +65,7 @@ func (b *Book) Save(path, networkID string) error {
 	b.saving.Lock()
 	defer b.saving.Unlock()
 	records, _, _ := b.since(0)
-	raw, err := json.Marshal(file{Version: fileVersion, NetworkID: networkID, Sites: records, Bindings: b.bindings()})
+	raw, err := json.Marshal(file{Version: fileVersion, NetworkID: networkID, Sites: records, Bindings: b.bindings(), Awaited: b.stillAwaited()})
 	if err != nil {
 		return err
 	}
