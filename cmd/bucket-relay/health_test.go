@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -22,6 +23,13 @@ func TestHealthTable(t *testing.T) {
 		`id-3  no     yes            1m35s  1200  not in sight`,
 		`n4    yes    -                  -     -`,
 		`leader n1, 3 voters: can lose 1 more node`)
+}
+
+func TestHealthOmitsTheLagOfAVoterThatHasNeverResponded(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{"GET /v1/health": {strings.Replace(goodHealth, `"last_contact_ms":95000,`, "", 1)}})
+	if got := f.runAt(t, "health").out; !strings.Contains(got, "-  not in sight") {
+		t.Errorf("got %s", got)
+	}
 }
 
 func TestHealthFailsForAnUnhealthyNetwork(t *testing.T) {

@@ -50,7 +50,7 @@ func printHealth(w io.Writer, h httpapi.Health) {
 			if n.Leader {
 				voter = "leader"
 			}
-			if n.Lag != nil {
+			if n.Lag != nil && (n.Leader || n.LastContactMS != nil) { // the leader learns the lag from a response
 				lag = strconv.FormatUint(*n.Lag, 10)
 			}
 			out.Add(cmp.Or(n.Name, n.NodeID), alive, voter, contactText(n), lag, n.Reason)
