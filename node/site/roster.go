@@ -40,6 +40,7 @@ type Roster struct {
 	changed   chan struct{} // closed and replaced when selected changes
 	movePoll  bool          // selected has changed since the last poll began
 	polled    []string      // the servers whose polls have failed in this round
+	following string        // the server that the polls use, or used until they began to fail
 }
 
 // result is the outcome of the last connection to an address.

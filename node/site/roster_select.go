@@ -29,6 +29,10 @@ func (r *Roster) NextPoll(last string, failed bool) (server string, servers int)
 		if r.findLocked(last) == nil || move && ranked[0].result == working {
 			last = ranked[0].URL
 		}
+		if r.following != last {
+			r.following = last
+			r.updateLocked()
+		}
 		return last, len(ranked)
 	}
 	r.polled = append(r.polled, last)
@@ -47,6 +51,10 @@ func (r *Roster) selectLocked() (servers []string) {
 	ranked := r.rankedLocked()
 	if !slices.ContainsFunc(ranked, func(a *address) bool { return !a.configured && a.Verified }) {
 		return r.cfg.Servers
+	}
+	if r.isCutOffLocked() {
+		// A tunnel can fail while the polls continue. They then visit no other address, and only a tunnel can clear the failure.
+		slices.SortStableFunc(ranked, func(a, b *address) int { return trueFirst(a.URL == r.following, b.URL == r.following) })
 	}
 	reached, connected := map[string]bool{}, ranked[0].result == working
 	for _, a := range ranked {

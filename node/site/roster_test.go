@@ -294,3 +294,20 @@ func TestAddressOfARemovedMemberCountsForItsSuccessor(t *testing.T) {
 		}
 	})
 }
+
+func TestOneFailedTunnelDoesNotReturnTheSiteToDeadAddresses(t *testing.T) {
+	for _, dead := range []string{"a.old", "b c"} {
+		synctest.Test(t, func(t *testing.T) {
+			f := runRoster(t, t.TempDir(), dead)
+			f.learn(dead + " a.new")
+			for host := range strings.FieldsSeq(dead) {
+				f.set(host, errRefused)
+			}
+			polled, _ := f.NextPoll("https://a.new", false)
+			f.Record(polled, errRefused)
+			if got, _ := f.Selected(); !slices.Contains(got, "https://a.new") {
+				t.Errorf("the site polls %s, and has tunnels to %q", polled, got)
+			}
+		})
+	}
+}
