@@ -71,7 +71,7 @@ func (n *node) awaitListed(ids ...string) {
 	pollCommand(n.w.t, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
 		text, _ := n.cli("collectors", "--json")
 		for _, id := range ids {
-			if !strings.Contains(text, `"`+id+`"`) {
+			if !strings.Contains(strings.ReplaceAll(text, " ", ""), `"id":"`+id+`"`) { // a site's grant may have the same name
 				return false, text
 			}
 		}
