@@ -62,7 +62,7 @@ func (f *threeNodes) leader() int {
 	at := -1
 	eventually(f.t, "a leader", func() (bool, string) {
 		for i, n := range f.nodes {
-			if n.Status().Role == httpapi.RoleLeader {
+			if n.Status().Role == httpapi.RoleLeader && n.ID() != "" { // a leader accepts no write before that
 				at = i
 			}
 		}

@@ -149,7 +149,9 @@ func TestMemberAcceptsTheFirstTableOfItsNetwork(t *testing.T) {
 	if table := n.now(); len(table.Clusters) > 1 {
 		t.Errorf("unexpected initial table %+v", table)
 	}
-	eventually(t, "a leader", func() (bool, string) { return n.Status().Role == httpapi.RoleLeader, fmt.Sprintf("%+v", n.Status()) })
+	eventually(t, "a leader with a network id", func() (bool, string) {
+		return n.Status().Role == httpapi.RoleLeader && n.ID() != "", fmt.Sprintf("%+v", n.Status())
+	})
 	if err := n.PutCluster(t.Context(), "mine", httpapi.ClusterSpec{Mode: fsm.ModeOne}); err != nil {
 		t.Fatal(err)
 	}
