@@ -3,6 +3,8 @@ package systemtest
 import (
 	"bytes"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -14,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
@@ -69,10 +72,20 @@ func (n *node) awaitAlive(members int) {
 func (n *node) awaitListed(ids ...string) {
 	n.w.t.Helper()
 	pollCommand(n.w.t, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
-		text, _ := n.cli("collectors", "--json")
+		text, err := n.cliCommand("collectors", "--json").Output()
+		var table httpapi.Clusters // omits the sites' reports, which also name collectors that are not registered yet
+		if err := errors.Join(err, json.Unmarshal(text, &table)); err != nil {
+			return false, err.Error()
+		}
+		listed := map[string]bool{}
+		for _, cluster := range table.Clusters {
+			for _, c := range cluster.Collectors {
+				listed[c.ID] = true
+			}
+		}
 		for _, id := range ids {
-			if !strings.Contains(strings.ReplaceAll(text, " ", ""), `"id":"`+id+`"`) { // a site's grant may have the same name
-				return false, text
+			if !listed[id] {
+				return false, string(text)
 			}
 		}
 		return true, ""

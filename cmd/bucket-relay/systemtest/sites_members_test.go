@@ -46,9 +46,6 @@ func TestReleasedAndRestrictedSitesAreListedAndCutOffWithTheirMember(t *testing.
 		sites[name], ins = site, append(ins, site.inboxes[0])
 	}
 	members[0].awaitListed("c1", "c2", "current", "fixed", "old-4", "old-5", "proxied")
-	for name := range sites { // the outbox gets a new table shortly after the node lists it
-		members[0].awaitMatch("spools --json", `"collector": "`+name+`"`)
-	}
 	mustRelay(t, out, ins, 3)
 	for name := range binaries {
 		sites[name].awaitCollectors("c1", "c2", "current", "fixed", "old-4", "old-5", "proxied")
