@@ -123,3 +123,11 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	got.checkStderr(t, "cannot list the collectors", "token ls")
 	f.runAt(t, "token", "revoke", "a1").check(t, 1)
 }
+
+func TestRevokeDoesNotAdviseRemovingWhatASuccessorInherits(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/tokens":       {`{"tokens":[{"id":"a1","site":"shop","collectors":["far"]},{"id":"b2","site":"shop","expires":"2099-01-02T12:00:00Z"}]}`},
+		"DELETE /v1/tokens/a1": {""},
+	})
+	f.runAt(t, "token", "revoke", "a1").checkStderr(t, "shop has another token", "takes over the inboxes")
+}

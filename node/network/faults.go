@@ -99,7 +99,10 @@ func (n *Network) conflictFault(r *registrar) spool.Condition {
 		return spool.Condition{}
 	}
 	if r.obstacle.remedies.Site != "" && keyring.IsClient(holder.Node) {
-		return spool.Stuck(spool.CodeUnregistered, reason, message.Format("if this device replaces another one, %s", r.obstacle.remedies.NewToken()))
+		// Only a member can know that a restore has undone this device's replacement.
+		return spool.Stuck(spool.CodeUnregistered, reason, message.Format(
+			"if the network was restored from a backup, %s shows the next step; otherwise, if this device replaces another one, %s",
+			message.RunOnMember("sites"), r.obstacle.remedies.NewToken()))
 	}
 	owner := holder.Node
 	if m, _ := n.parts(); m != nil {

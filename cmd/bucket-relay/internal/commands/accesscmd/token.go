@@ -286,6 +286,15 @@ func printRevokedCollectors(ctx context.Context, c *cli.Call) {
 	if i < 0 || len(all.Tokens[i].Collectors) == 0 {
 		return
 	}
+	site := all.Tokens[i].Site
+	isSuccessor := func(t httpapi.Token) bool {
+		return t.Site == site && t.ID != c.Args[0] && !t.Revoked && t.Expires.After(time.Now())
+	}
+	if site != "" && slices.ContainsFunc(all.Tokens, isSuccessor) {
+		fmt.Fprintf(c.Stderr, "%s has another token; the queued files are kept, and the device with that token takes over the inboxes; check with %s\n",
+			console.Printable(site), c.Suggest("collectors"))
+		return
+	}
 	fmt.Fprintln(c.Stderr, "the collectors that are registered with this token receive no more files, and their queued files are kept; to remove the collectors, run:")
 	known := lookup.LoadCollectors(ctx, c.Node)
 	for _, id := range all.Tokens[i].Collectors {
