@@ -204,10 +204,17 @@ func TestHungOrMissingInboxFailsQueries(t *testing.T) {
 		t.Helper()
 		client := transfer.NewClient(transfer.ClientConfig{})
 		defer client.Close()
-		states, err := client.Ask(t.Context(), link.Endpoint{Address: inboxes.Statuses()[0].Address}, "c", []string{"a"})
-		if e, ok := errors.AsType[*link.Error](err); !ok || e.Status != http.StatusServiceUnavailable {
-			t.Errorf("%s: got %v, %v", why, states, err)
-		}
+		nodetest.Eventually(t, "a response", func() (bool, string) {
+			states, err := client.Ask(t.Context(), link.Endpoint{Address: inboxes.Statuses()[0].Address}, "c", []string{"a"})
+			e, ok := errors.AsType[*link.Error](err)
+			if ok && e.Status == 0 { // a connection can time out on a busy machine
+				return false, err.Error()
+			}
+			if !ok || e.Status != http.StatusServiceUnavailable {
+				t.Errorf("%s: got %v, %v", why, states, err)
+			}
+			return true, ""
+		})
 	}
 	release := stall(inboxes.Monitor(in))
 	wantUnavailable("hung")

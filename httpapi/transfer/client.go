@@ -95,7 +95,7 @@ func NewClient(cfg ClientConfig) *Client { return newClient(cfg, defaultTimeouts
 
 func newClient(cfg ClientConfig, t timeouts) *Client {
 	transport := httpapi.DialConfig{
-		Access: cfg.Access, Timeout: t.dial, Stall: t.stall, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: min(continueTimeout, t.firstByte),
+		Access: cfg.Access, Timeout: t.dial, Stall: t.stall, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: min(t.expect, t.firstByte),
 	}
 	known := &peers{mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
 	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, timeouts: t, peers: known, pooled: known.transport(transport)}

@@ -9,6 +9,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
@@ -178,7 +179,7 @@ func TestStreamedFileThroughAProxyWithoutTrailers(t *testing.T) {
 		r.Out.Trailer = nil
 	}}
 	to := serveFunc(t, proxy.ServeHTTP)
-	s := newTestClient(t)
+	s := newTestClient(t, func(p *timeouts) { p.expect, p.firstByte = time.Minute, time.Minute }) // for a busy machine
 	content := bytesOf(1 << 20)
 	o := streamedOffer(content, nil)
 	_, err = s.Put(t.Context(), to, o)

@@ -18,12 +18,13 @@ const (
 // timeouts holds the timeouts that tests change.
 type timeouts struct {
 	dial      time.Duration // for the TCP handshake
+	expect    time.Duration // for 100 Continue
 	firstByte time.Duration // for the response to an empty file
 	stall     time.Duration // for a body that makes no progress
 	diskRate  int64         // the assumed write rate of a collector's disk, in bytes per second
 }
 
-var defaultTimeouts = timeouts{dial: 500 * time.Millisecond, firstByte: 5 * time.Second, stall: 5 * time.Second, diskRate: 8 << 20}
+var defaultTimeouts = timeouts{dial: 500 * time.Millisecond, expect: continueTimeout, firstByte: 5 * time.Second, stall: 5 * time.Second, diskRate: 8 << 20}
 
 // response returns the response timeout for a body of size bytes, which the collector syncs to disk
 // before it responds.

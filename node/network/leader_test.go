@@ -46,7 +46,8 @@ func TestNewLeaderAnswersFromItsWholeLog(t *testing.T) {
 		token := httpapi.Token{ID: fmt.Sprintf("%016x", round), Scopes: []string{"read"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
 		eventually(t, "the token's record", func() (bool, string) {
 			err := n.mustRecords().PutToken(t.Context(), token)
-			return err == nil, fmt.Sprint(err)
+			m, _ := n.parts()
+			return m.View().HasToken(token.ID), fmt.Sprint(err) // an attempt that timed out may have been committed
 		})
 		if err := n.Close(); err != nil {
 			t.Fatal(err)

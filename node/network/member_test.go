@@ -377,15 +377,10 @@ func TestWriteIsForwardedUnderOneID(t *testing.T) {
 	}
 	n := openWithFakeLeader(t, leader)
 	// On a busy machine, the write budget may run out after the first attempt.
-	for writes := 1; ; writes++ {
+	eventually(t, "a repeated request ID", func() (bool, string) {
 		resp, _ := send(t, n, "")
-		if resp.StatusCode/100 == 2 {
-			break
-		}
-		if writes == 20 {
-			t.Fatalf("status %d: no request ID was repeated in %d writes", resp.StatusCode, writes)
-		}
-	}
+		return resp.StatusCode/100 == 2, fmt.Sprintf("status %d after %d forwarded requests", resp.StatusCode, passedOn.Load())
+	})
 	before := passedOn.Load()
 	resp, took := send(t, n, "r-1")
 	if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" || took > responseLimit {
