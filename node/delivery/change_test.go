@@ -75,12 +75,12 @@ func TestDropWaitsForARemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
 		b.ready = "rename"
-		b.start()
 		b.drop("f")
 		f, err := os.OpenFile(filepath.Join(b.dir, "f"), os.O_RDWR, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
+		b.start() // only now, because it could claim the file before it is open
 		b.advance(10 * time.Second)
 		b.wantHas("a", "f")
 		if len(b.remaining()) == 0 {
