@@ -46,7 +46,7 @@ func (n *Network) ReloadAddresses(cfg config.Config) {
 }
 
 // selectedServers returns the servers for a client node's requests.
-func (d deps) selectedServers() []string {
+func (d *deps) selectedServers() []string {
 	if d.roster == nil {
 		return d.cfg.Network.Servers
 	}
