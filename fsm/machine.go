@@ -97,6 +97,13 @@ func (f *FSM) Changed() <-chan struct{} {
 	return f.changed
 }
 
+// NetworkID returns the view's NetworkID. Unlike View, it copies nothing after a change.
+func (f *FSM) NetworkID() string {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.s.networkID
+}
+
 // Collector looks up a collector by its id. Unlike View, it copies nothing after a change.
 func (f *FSM) Collector(id CollectorID) (Collector, bool) {
 	f.mu.RLock()

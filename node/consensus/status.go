@@ -160,7 +160,7 @@ func (p *Peer) alive() map[string]bool {
 func (p *Peer) hasState() bool { return p.engine.raft.LastIndex() > 0 }
 
 // networkID returns the configured network id, or else the id in the replicated state.
-func (p *Peer) networkID() string { return cmp.Or(p.machine.View().NetworkID, p.cfg.NetworkID) }
+func (p *Peer) networkID() string { return cmp.Or(p.machine.NetworkID(), p.cfg.NetworkID) }
 
 // leadsFor reports whether this node is the leader in the given term, and the server with the given
 // id is in its configuration. The channel is closed when leadership may have changed.
