@@ -136,7 +136,7 @@ type Registration struct {
 	ID    fsm.CollectorID
 	Spool string
 	// Condition is healthy if the collector is registered. It is stuck if a token is rejected or a
-	// conflict lasts. Otherwise it is waiting, and has no remedy.
+	// conflict lasts. Otherwise it is waiting, and has a remedy only if the registration was not sent.
 	spool.Condition
 }
 
@@ -152,6 +152,9 @@ func (n *Network) Registrations() []Registration {
 	}
 	return out
 }
+
+// remedyUnsent is the remedy for the errors of Host.RegistrationErr.
+const remedyUnsent = "if this persists, check the link to the servers, any proxy on it, and the disk of data_dir; the inbox then registers by itself"
 
 // obstacle records why an operation cannot proceed. The zero value means no obstacle. Safe for
 // concurrent use.
@@ -187,6 +190,8 @@ func (o *obstacle) set(reason string, err error) {
 		o.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyProxy)
 	case errors.Is(err, httpapi.ErrOutdated):
 		o.condition = spool.Stuck(spool.CodeNetwork, reason, "upgrade those members; the collector then registers by itself")
+	case site.IsUnsent(err):
+		o.condition = spool.Waiting(spool.CodeNetwork, reason, remedyUnsent)
 	default:
 		o.condition = spool.Waiting(spool.CodeNetwork, reason, "")
 	}

@@ -1,9 +1,13 @@
 package network
 
 import (
+	"errors"
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
 // The first leader assigns the network id just after its election. An invitation needs that id.
@@ -17,5 +21,16 @@ func TestReadyMemberHasANetworkID(t *testing.T) {
 	}
 	if !st.Ready || st.NetworkID == "" {
 		t.Errorf("ready: %t (%s), network id: %q", st.Ready, st.Reason, st.NetworkID)
+	}
+}
+
+func TestUnsentRegistrationHasItsOwnRemedy(t *testing.T) {
+	t.Parallel()
+	for cause, want := range map[error]string{site.Unsent(errors.New("no tunnel")): remedyUnsent, httpapi.ErrConflict: ""} {
+		var o obstacle
+		o.set("not registered", cause)
+		if got := o.get().Remedy; got != want {
+			t.Errorf("%v: the remedy is %q, want %q", cause, got, want)
+		}
 	}
 }

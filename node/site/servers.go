@@ -130,6 +130,15 @@ func (e serverErrors) Unwrap() []error { return e }
 // Unsent marks err as the reason why a [Request] was not sent. Such an attempt costs no traffic.
 func Unsent(err error) error { return unsentError{err} }
 
+// IsUnsent reports whether the request that failed with err was sent to no server.
+func IsUnsent(err error) bool {
+	if all, several := errors.AsType[serverErrors](err); several {
+		return !slices.ContainsFunc(all, func(one error) bool { return !IsUnsent(one) })
+	}
+	_, unsent := errors.AsType[unsentError](err)
+	return unsent
+}
+
 type unsentError struct{ error }
 
 func (e unsentError) Unwrap() error { return e.error }
@@ -137,7 +146,6 @@ func (e unsentError) Unwrap() error { return e.error }
 // RetryPolicy returns the policy for a client node's request that has failed with err.
 func RetryPolicy(err error) retry.Policy {
 	all, several := errors.AsType[serverErrors](err)
-	_, unsent := errors.AsType[unsentError](err)
 	switch {
 	case errors.Is(err, httpapi.ErrConflict) && several: // the rejection has ended the attempts
 		return RetryPolicy(all[len(all)-1])
@@ -158,7 +166,7 @@ func RetryPolicy(err error) retry.Policy {
 			}
 		}
 		return slowest
-	case unsent:
+	case IsUnsent(err):
 		return retry.Poll
 	}
 	return dial.RetryPolicy(err)

@@ -81,3 +81,14 @@ func TestServerThatRespondedLastIsTriedFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestIsUnsentOnlyIfNoServerGotIt(t *testing.T) {
+	t.Parallel()
+	unsent := Unsent(errors.New("no tunnel"))
+	if !IsUnsent(serverErrors{unsent, unsent}) {
+		t.Error("a request that went to no server counts as sent")
+	}
+	if IsUnsent(serverErrors{unsent, httpapi.ErrConflict}) {
+		t.Error("a request that the second server rejected counts as unsent")
+	}
+}

@@ -76,8 +76,9 @@ func (r *Reporter) registrationIssue(reg network.Registration, connected bool) h
 	case reg.Status == spool.StatusStuck:
 		issue.Condition = spool.Stuck(spool.CodeUnregistered, reason, reg.RemedyText())
 	case connected:
-		issue = r.node.Issue(collector+": rejected", spool.Waiting(spool.CodeUnregistered, reason,
-			message.Format("if this persists, check the collector's id, cluster and port; %s shows the ids and ports that are in use", message.Run("collectors").With("--wide"))))
+		remedy := message.First(reg.RemedyText(),
+			message.Format("if this persists, check the collector's id, cluster and port; %s shows the ids and ports that are in use", message.Run("collectors").With("--wide")))
+		issue = r.node.Issue(collector+": rejected", spool.Waiting(spool.CodeUnregistered, reason, remedy))
 		if r.hasLasted(issue) {
 			issue.Status = spool.StatusStuck
 		}

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -29,6 +30,17 @@ func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
 		later := c.describe(r)
 		if first.Status != spool.StatusWaiting || later.Status != c.later || later.Status == spool.StatusStuck && later.Remedy == remedyPeers.String() {
 			t.Errorf("%s: first %+v, later %+v", name, first, later)
+		}
+	}
+}
+
+func TestRegistrationKeepsItsOwnRemedy(t *testing.T) {
+	t.Parallel()
+	r := NewReporter(Config{IsClient: true, Inboxes: &receiving.Inboxes{}})
+	for remedy, want := range map[string]string{"check the link": "check the link", "": "id, cluster and port"} {
+		reg := network.Registration{ID: "c1", Condition: spool.Waiting("", "not registered", remedy)}
+		if got := r.registrationIssue(reg, true).Remedy; !strings.Contains(got, want) {
+			t.Errorf("the remedy is %q, want %q in it", got, want)
 		}
 	}
 }
