@@ -42,7 +42,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The consumer of inbox {{ $labels.name }} at {{ $labels.instance }} has stopped taking files.
+          summary: Inbox {{ $labels.name }} at {{ $labels.instance }} is waiting, usually for its consumer. Run `bucket-relay spools` there.
           manual: deploy/manual/metrics.md#relayinboxnotread
 
       # A failed file is a dead letter of an inbox, which has its own alerts.

@@ -4,7 +4,7 @@ import "github.com/bucket-relay/bucket-relay/httpapi"
 
 // Every member exports the metrics of all sites. The label "site" is the name of a [httpapi.Site].
 var (
-	metricSite               = gauge("site_info", "Always 1. There is one series for each site (client node). The version is empty for a site that sends no reports.", "site", "version")
+	metricSite               = gauge("site_info", "Always 1. There is one series for each site. The version is empty for a site that sends no reports.", "site", "version")
 	metricSiteStatus         = gauge("site_status", "Always 1. The label status of a site is ok, waiting (recovers without an operator, or is silent) or stuck (an operator must act).", "site", "status")
 	metricSiteSilent         = gauge("site_silent", "1 if a site has missed three heartbeats.", "site")
 	metricSiteContact        = gauge("site_last_contact_timestamp_seconds", "Time of a site's last contact with a member.", "site")
@@ -13,7 +13,7 @@ var (
 	metricSiteDead           = gauge("site_dead_files", "Dead letters of a site, as of its last report.", "site")
 	metricSiteRetained       = gauge("site_retained_files", "Files of a site that are delivered and not processed, as of its last report. A site reports them once the oldest is 2 minutes old or one has failed, and otherwise has no series.", "site")
 	metricSiteRetainedOldest = gauge("site_retained_oldest_seconds", "Age of the oldest retained file of a site.", "site")
-	metricSiteRetainedFailed = gauge("site_retained_failed_files", "Retained files of a site that are dead letters at a collector.", "site")
+	metricSiteRetainedFailed = gauge("site_retained_failed_files", "Retained files of a site that are dead letters in an inbox.", "site")
 	metricSiteToken          = gauge("site_token_expiry_timestamp_seconds", "Expiry time of a site's token.", "site")
 )
 
