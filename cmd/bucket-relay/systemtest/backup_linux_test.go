@@ -94,6 +94,31 @@ func TestBackupOfSeveralMembersNeedsAChoice(t *testing.T) {
 	}
 }
 
+// The first member has no network.join, and its backup does not list the other members.
+func TestFirstMemberRejoinsFromItsBackup(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	w := newWorld(t)
+	in, out := w.netInbox("", "orders"), w.outbox("orders", "orders")
+	hub, second, third := w.member("hub", in), w.member("second", out), w.member("third")
+	withKey(w.networkKey("key"), hub, second, third)
+	joinVia(hub, second, third)
+	hub.startReady()
+	network, archive := hub.networkID(), hub.saveBackup()
+	startAll(second, third)
+	second.awaitOutput([]string{"health"}, "can lose 1")
+	hub.kill()
+	hub.wipe()
+	out.put("queued")
+	wantRestore(t, "is restored", archive, "--rejoin")
+	hub.startReady()
+	if got := hub.networkID(); got != network {
+		t.Fatalf("the member has formed network %s, want %s", got, network)
+	}
+	in.awaitFile("queued")
+	hub.awaitOutput([]string{"health"}, "can lose 1")
+}
+
 func TestRestoreDetectsAMemberThatIsNewerThanTheBackup(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -233,7 +233,7 @@ func (v view) knownNetworkReason() string {
 			return ""
 		}
 	}
-	return "waiting for a node of network " + v.network + ": none is reachable"
+	return "waiting for a node of network " + v.network + ": none is reachable; start a member, or add its gossip address to network.join and restart this node"
 }
 
 func names(members []Member) string {

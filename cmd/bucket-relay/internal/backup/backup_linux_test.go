@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
@@ -112,8 +113,11 @@ func TestRestoreListsAllObstaclesAndChangesNothing(t *testing.T) {
 	in.User = owner
 	_, err = a.Restore(Options{Force: true, Rejoin: true})
 	must(t, err)
-	if !exists(a.Config+".bak") || exists(a.identityFile()) || exists(root+"/data/raft") {
-		t.Error("want a copy of the replaced file, and neither an identity nor a table")
+	if !exists(a.Config+".bak") || exists(root+"/data/raft") {
+		t.Error("want a copy of the replaced file, and no table")
+	}
+	if id, err := datadir.ReadIdentity(a.identityFile()); err != nil || id.NodeID == a.NodeID || id.NetworkID == "" {
+		t.Errorf("the identity is %+v, %v; want a new node of the saved network", id, err)
 	}
 }
 
@@ -142,5 +146,17 @@ func TestMissingDirectoryFailsTheBackupWithARemedy(t *testing.T) {
 	_, err := Collect(Source{Config: config.Config{Collectors: []config.Collector{{Spool: t.TempDir() + "/unmounted"}}}})
 	if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "mount or restore it") {
 		t.Errorf("got %v, want a remedy for the missing directory", err)
+	}
+}
+
+func TestBackupIsNotSavedInAnOutbox(t *testing.T) {
+	root := t.TempDir()
+	must(t, os.MkdirAll(root+"/out/sub", 0o750), os.Mkdir(root+"/outside", 0o750), os.Symlink("out", root+"/link"))
+	cfg := config.Config{DataDir: t.TempDir(), Uploaders: []config.Uploader{{Spool: root + "/out"}}}
+	for dir, wantRejected := range map[string]bool{"out": true, "out/sub": true, "link": true, "outside": false} {
+		_, err := Collect(Source{Config: cfg, Output: filepath.Join(root, dir, "hub.tar.gz")})
+		if (err != nil) != wantRejected || wantRejected && !strings.Contains(err.Error(), "would send the network key") {
+			t.Errorf("%s: got %v, want rejected = %t", dir, err, wantRejected)
+		}
 	}
 }

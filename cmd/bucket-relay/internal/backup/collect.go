@@ -36,11 +36,15 @@ type Source struct {
 	Raft     string // its advertised raft address
 	Snapshot []byte
 	UnitDir  string // the directory with the operator's systemd units; "" to save none
-	Output   string // absolute path of the archive, which must not contain its predecessor
+	Output   string // absolute path of the archive, which must not contain its predecessor; "" for a stream
 }
 
 // Collect reads a member's files. It fails if a file is unreadable or a configured directory is missing.
+// It rejects an Output in an outbox.
 func Collect(s Source) (Archive, error) {
+	if outbox := s.outboxOfOutput(); outbox != "" {
+		return Archive{}, fmt.Errorf("the outbox %s would send the network key to its receivers; choose another directory, and encrypt the archive before you send it", outbox)
+	}
 	cfg, c := s.Config, collector{entries: map[string]Entry{}, skip: map[string]bool{s.Output: true}}
 	for _, dir := range spoolsOf(cfg) {
 		if err := c.addSpool(dir); errors.Is(err, fs.ErrNotExist) {
@@ -69,6 +73,20 @@ func Collect(s Source) (Archive, error) {
 		Config: cfg.File, DataDir: cfg.DataDir, Units: units, Listen: withoutEmpty([]string{cfg.Raft, cfg.Gossip}),
 		Entries: slices.SortedFunc(maps.Values(c.entries), func(a, b Entry) int { return strings.Compare(a.Path, b.Path) }),
 	}}, nil
+}
+
+// outboxOfOutput returns the outbox that would contain the archive, or "".
+func (s Source) outboxOfOutput() string {
+	dir, err := filepath.EvalSymlinks(filepath.Dir(s.Output))
+	if err != nil || s.Output == "" {
+		return "" // the write reports a missing directory
+	}
+	for _, u := range s.Config.Uploaders {
+		if outbox, err := filepath.EvalSymlinks(u.Spool); err == nil && (dir == outbox || isBelow(dir, outbox)) {
+			return u.Spool
+		}
+	}
+	return ""
 }
 
 // spoolsOf returns the outboxes, archives and inboxes.

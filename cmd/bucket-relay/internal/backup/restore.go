@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
@@ -19,7 +21,7 @@ import (
 
 // Options says how an archive is restored.
 type Options struct {
-	// Rejoin omits the identity and the table, so that the node can join the network's other members.
+	// Rejoin omits the table and chooses a new node id, so that the node can join the network's other members.
 	Rejoin bool
 	// Force replaces files with other content, and accepts a missing mount.
 	Force  bool
@@ -49,14 +51,11 @@ func (a Archive) Restore(o Options) (Result, error) {
 	if len(r.obstacles) > 0 {
 		return Result{}, fmt.Errorf("%w:\n  %s", ErrObstacles, strings.Join(r.obstacles, "\n  "))
 	}
-	entries := slices.DeleteFunc(r.entries, func(e Entry) bool { return e.Path == a.identityFile() })
-	if !o.Rejoin {
-		state, err := a.raftState()
-		if err != nil {
-			return Result{}, fmt.Errorf("prepare the table: %w", err)
-		}
-		entries = append(append(entries, state...), a.entry(a.identityFile())) // the identity marks a finished restore
+	state, err := a.nodeState(o)
+	if err != nil {
+		return Result{}, fmt.Errorf("prepare the node's state: %w", err)
 	}
+	entries := append(slices.DeleteFunc(r.entries, func(e Entry) bool { return e.Path == a.identityFile() }), state...)
 	if o.DryRun {
 		return r.result, nil
 	}
@@ -207,6 +206,22 @@ func closeSynced(dir *os.File) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
+// nodeState returns the entries that tie the node to its network. The identity is last, because it marks a finished
+// restore. A node that rejoins gets the network's id, so that it cannot form a second network.
+func (a Archive) nodeState(o Options) ([]Entry, error) {
+	identity := a.entry(a.identityFile())
+	if !o.Rejoin {
+		state, err := a.raftState()
+		return append(state, identity), err
+	}
+	table, err := node.InspectSnapshot(bytes.NewReader(a.Snapshot))
+	if err != nil {
+		return nil, err
+	}
+	identity.content, err = json.Marshal(datadir.Identity{NodeID: datadir.NewID(), Name: a.Name, NetworkID: table.NetworkID})
+	return []Entry{identity}, err
+}
+
 // raftState returns the raft directory of a member that continues the network alone. Raft writes it to a private
 // directory, because the library would follow links that the node's user can put into the data directory.
 func (a Archive) raftState() (entries []Entry, err error) {
@@ -218,9 +233,9 @@ func (a Archive) raftState() (entries []Entry, err error) {
 	if err := consensus.Seed(dir, a.NodeID, a.Raft, a.Snapshot); err != nil {
 		return nil, err
 	}
-	node, state := a.NodePermissions(), os.DirFS(dir)
+	owner, state := a.NodePermissions(), os.DirFS(dir)
 	err = fs.WalkDir(state, ".", func(name string, d fs.DirEntry, err error) error {
-		e := Entry{Path: filepath.Join(a.DataDir, datadir.RaftDir, name), Kind: KindDirectory, Permissions: Permissions{Mode: 0o700, User: node.User, Group: node.Group}}
+		e := Entry{Path: filepath.Join(a.DataDir, datadir.RaftDir, name), Kind: KindDirectory, Permissions: Permissions{Mode: 0o700, User: owner.User, Group: owner.Group}}
 		if err == nil && !d.IsDir() {
 			e.Kind, e.Mode = KindFile, 0o600
 			e.content, err = fs.ReadFile(state, name)

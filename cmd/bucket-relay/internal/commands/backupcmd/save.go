@@ -28,7 +28,7 @@ const secrecy = "keep the archive secret and on another machine: it has the netw
 func NewBackup() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "backup",
-		Short: "Back up a member, or restore it on another machine",
+		Short: "Back up a member, or recover a lost hub from its backup",
 		Long: `Save or restore everything that the successor of a lost member needs: the
 configuration, the network key, the table, the directories with their
 permissions, and the systemd units of each and fetch with their credentials.
@@ -44,7 +44,7 @@ func newSave() *cobra.Command {
 output if FILE is -. FILE is replaced atomically, and only you can read it.
 
 The archive is a secret, and is not encrypted. Anyone who can read it controls
-the network.`,
+the network. FILE therefore cannot be in an outbox.`,
 		Example: `  sudo bucket-relay backup save /backup/hub.tar.gz
   sudo bucket-relay backup save - | gpg --encrypt --recipient ops > hub.gpg`,
 		Args:              cobra.ExactArgs(1),
@@ -60,8 +60,10 @@ the network.`,
 		if err != nil {
 			return err
 		}
-		if source.Output, err = filepath.Abs(name); err != nil {
-			return err
+		if name != restore.StandardStream {
+			if source.Output, err = filepath.Abs(name); err != nil {
+				return err
+			}
 		}
 		archive, err := backup.Collect(source)
 		if err != nil {

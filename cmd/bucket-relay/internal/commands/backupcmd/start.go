@@ -32,8 +32,8 @@ func (f *restoreFlags) finish(ctx context.Context, c *cli.Call, a backup.Archive
 	useSystemd := a.Config == setup.ServiceConfig && plan.Owner != nil && launch.PlanService(ctx, &plan, true, true)
 	out.Next = startCommands(a, plan.Owner, useSystemd)
 	switch {
-	case f.Rejoin && (len(cfg.Network.Join) == 0 || cfg.Name != a.Name):
-		return fmt.Errorf("the node cannot take its place yet; before you start it, make sure that %s has `name: %s`, and another member's gossip address in network.join", a.Config, a.Name)
+	case f.Rejoin && cfg.Name != a.Name:
+		return fmt.Errorf("the node cannot take its place yet; before you start it, make sure that %s has `name: %s`", a.Config, a.Name)
 	case !f.start:
 		return nil
 	}
