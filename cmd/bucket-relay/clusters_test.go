@@ -62,3 +62,41 @@ func TestClustersHasTheSubcommandsOfCluster(t *testing.T) {
 		f.runAt(t, name, "rm", "sales").check(t, 0, "cluster sales is removed")
 	}
 }
+
+func TestClustersSetWarnsOfAClusterWithoutInboxes(t *testing.T) {
+	const table = `{"clusters":{"empty":{"mode":"all"},"files":{"mode":"all","collectors":[{"id":"i1"}]}}}`
+	for name, want := range map[string]string{"fiels": "cluster fiels is new and has no inboxes", "empty": "cluster empty has no inboxes", "files": ""} {
+		f := newFakeNode(t, map[string][]string{"GET /v1/clusters": {table}, "PUT /v1/clusters/" + name: {""}})
+		got := f.runAt(t, "clusters", "set", name, "--mode", "one", "--json")
+		got.check(t, 0, "{", `  "cluster": "`+name+`"`, "}")
+		got.checkStderr(t, want)
+		if want == "" && got.err != "" {
+			t.Errorf("unexpected warning: %s", got.err)
+		}
+	}
+}
+
+func TestClustersSetPromisesNoFailoverInModeAll(t *testing.T) {
+	const none, failover = "--failover-after is saved, but has no effect in mode all", "a file without a receipt may go to another inbox after 1m"
+	for _, tc := range []struct{ name, mode, want string }{
+		{"images", "all", "each file now goes to all of its inboxes; " + none},
+		{"logs", "one", "each file now goes to one of its inboxes; " + failover},
+		{"images", "", failover},
+		{"logs", "", none},
+		{"new", "", none},
+	} {
+		f := newFakeNode(t, map[string][]string{"GET /v1/clusters": {twoClusters}, "PUT /v1/clusters/" + tc.name: {""}})
+		f.runAt(t, "clusters", "set", tc.name, "--mode", tc.mode, "--failover-after", "1m").check(t, 0, "cluster "+tc.name+": "+tc.want)
+	}
+}
+
+func TestClustersRemoveNamesTheInboxes(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/clusters":           {twoClusters},
+		"GET /v1/members":            {`{"members":[{"node_id":"id-2","name":"n2"}]}`},
+		"DELETE /v1/clusters/images": {"409 conflict"},
+	})
+	got := f.runAt(t, "clusters", "rm", "images")
+	got.check(t, 1, "")
+	got.checkStderr(t, "cluster images still has 1 inbox: images on n2 (conflict); ", "close DIRECTORY", "collectors rm images@n2")
+}

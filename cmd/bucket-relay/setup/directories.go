@@ -40,10 +40,20 @@ func ResolveDir(path string) (string, error) {
 // CheckShareable rejects a directory in which no second user may replace files: the root, the
 // temporary directory or a home directory. sshd also refuses logins if others can write to a home directory.
 func CheckShareable(dir string) error {
-	if slices.Contains([]string{filepath.Dir(dir), "/etc", "/usr", "/var", "/home", "/root", "/tmp", "/var/tmp"}, dir) || isHome(dir) {
+	if slices.Contains([]string{filepath.Dir(dir), "/etc", "/usr", "/var", "/home", "/root", "/tmp", "/var/tmp"}, dir) || isHome(dir) || isCallersHome(dir) {
 		return fmt.Errorf("%s is a home or system directory, in which the node could replace any file; name a directory inside it, such as %s", dir, filepath.Join(dir, "relay"))
 	}
 	return nil
+}
+
+// isCallersHome reports whether ~ stands for a resolved directory. $HOME can differ from the user database, which
+// isHome consults.
+func isCallersHome(dir string) bool {
+	home, err := ExpandDir("~")
+	if err == nil {
+		home, err = ResolveDir(home)
+	}
+	return err == nil && home == dir
 }
 
 // Content describes what an outbox would find in a directory.

@@ -22,7 +22,7 @@ func TestLoopGrowsANetwork(t *testing.T) {
 		c.put(member("2"))
 		after(t, f, time.Second, "put n2", "nonvoter 2 at h2:1")
 		after(t, f, time.Hour)
-		if reason := r.Reasons()["2"]; !strings.HasPrefix(reason, "standby") {
+		if reason := r.Reasons()["2"]; reason != "standby voter: a third member is needed for another voter" {
 			t.Errorf("unexpected reason for node 2: %q", reason)
 		}
 		c.put(member("3"))

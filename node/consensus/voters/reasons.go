@@ -65,6 +65,10 @@ func (s *situation) nonvoterReason(m Member) string {
 		return "catching up with the raft log"
 	case !s.stable(m):
 		return fmt.Sprintf("cannot vote until it has been alive for %s", stableFor)
+	case len(s.voters) == 1 && len(s.standbys) > 1:
+		return "standby voter: votes as soon as a third member is ready"
+	case len(s.voters) == 1 && s.policy.MaxVoters > 1:
+		return "standby voter: a third member is needed for another voter"
 	default:
 		return fmt.Sprintf("standby voter: %d voters are enough for now", len(s.voters))
 	}

@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,24 +88,24 @@ exist, the cluster is created automatically with mode all.`,
 
 func newClusterSet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "set NAME --mode all|one|key",
+		Use:   "set NAME",
 		Short: "Create a cluster or change its settings",
 		Long: `Create a cluster or change its settings. The mode defines how files are
-distributed among the cluster's collectors:
+distributed among the cluster's inboxes:
 
-  all   every collector receives every file
-  one   each file goes to one collector, preferably the least busy
-  key   files with the same routing key go to the same collector; --key
+  all   every inbox receives every file; the default for a new cluster
+  one   each file goes to one inbox, preferably the least busy
+  key   files with the same routing key go to the same inbox; --key
         extracts the routing key from the file name
 
-A file is in doubt if its collector may have published it but sent no receipt.
-After --failover-after, the file goes to another collector, flagged as a
-possible duplicate. With '--failover-after never', it waits for its collector.
-Nodes of older versions treat never as 7 days.
+A file is in doubt if its inbox may have published it but sent no receipt. In
+modes one and key, the file goes to another inbox after --failover-after,
+flagged as a possible duplicate. With '--failover-after never', it waits for its
+inbox. Nodes of older versions treat never as 7 days.
 
-Settings that you omit keep their values. You can run the command against any
-node, and the change applies to the whole network. Files that are already queued
-for a collector stay with that collector.`,
+Settings that you omit keep their values. Run the command on any member, not on
+a site. The change applies to the whole network. Files that are already queued
+for an inbox stay with that inbox.`,
 		Example: `  bucket-relay clusters set images --mode one --failover-after 1m
   bucket-relay clusters set orders --mode key --key '^customer-(\d+)'`,
 		Args:              cobra.ExactArgs(1),
@@ -113,7 +114,7 @@ for a collector stay with that collector.`,
 	mode := cmd.Flags().String("mode", "", "how files are distributed: all, one or key")
 	key := cmd.Flags().String("key", "", "for mode key: a regular expression whose first group extracts the routing key from the file name")
 	failover := cmd.Flags().String("failover-after", "",
-		"for modes one and key: `duration` after which a file in doubt goes to another collector, or never (default 30s)")
+		"for modes one and key: `duration` after which a file in doubt goes to another inbox, or never (default 30s)")
 	cli.CompleteFlag(cmd, "mode", cli.OneOf("all", "one", "key"))
 	cli.CompleteFlag(cmd, "failover-after", cli.OneOf("never"))
 	cli.NoCompletion(cmd, "key")
@@ -133,15 +134,28 @@ for a collector stay with that collector.`,
 		if spec == (httpapi.ClusterSpec{}) {
 			return cli.Usage(errors.New("nothing to set: give --mode, --key or --failover-after"))
 		}
-		if err := c.Node.SetCluster(ctx, c.Args[0], spec); err != nil {
-			return err
-		}
-		return c.Done("cluster", c.Args[0], "cluster %s: "+describeSpec(spec))
+		return setCluster(ctx, c, c.Args[0], spec)
 	})
 }
 
-// describeSpec says what the given settings of a cluster do.
-func describeSpec(spec httpapi.ClusterSpec) string {
+// setCluster applies the settings. It warns about a cluster without inboxes, because its name may be mistyped.
+func setCluster(ctx context.Context, c *cli.Call, name string, spec httpapi.ClusterSpec) error {
+	table, tableErr := c.Node.Clusters(ctx, 0, 0) // only the messages need the table
+	if err := c.Node.SetCluster(ctx, name, spec); err != nil {
+		return err
+	}
+	before, existed := table.Clusters[name]
+	if tableErr == nil && !existed {
+		before.Mode = "all"
+		fmt.Fprintf(c.Stderr, "warning: cluster %s is new and has no inboxes; if the name is wrong, run %s\n", console.Printable(name), c.Suggest("clusters", "rm", name))
+	} else if existed && len(before.Collectors) == 0 {
+		fmt.Fprintf(c.Stderr, "warning: cluster %s has no inboxes; files for it wait in their outboxes\n", console.Printable(name))
+	}
+	return c.Done("cluster", name, "cluster %s: "+describeSpec(spec, cmp.Or(spec.Mode, before.Mode) == "all"))
+}
+
+// describeSpec says what the given settings of a cluster do. isModeAll refers to the cluster after the change.
+func describeSpec(spec httpapi.ClusterSpec, isModeAll bool) string {
 	var effects []string
 	switch spec.Mode {
 	case "all":
@@ -154,9 +168,13 @@ func describeSpec(spec httpapi.ClusterSpec) string {
 	if spec.Key != "" {
 		effects = append(effects, "the pattern "+console.Printable(spec.Key)+" finds the routing key")
 	}
-	if spec.FailoverAfter == "never" {
+	switch {
+	case spec.FailoverAfter == "":
+	case isModeAll:
+		effects = append(effects, "--failover-after is saved, but has no effect in mode all")
+	case spec.FailoverAfter == "never":
 		effects = append(effects, "a file without a receipt waits for its inbox")
-	} else if spec.FailoverAfter != "" {
+	default:
 		effects = append(effects, "a file without a receipt may go to another inbox after "+view.Failover(spec.FailoverAfter))
 	}
 	return strings.Join(effects, "; ")
@@ -184,9 +202,10 @@ func newClusterRemove() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:     "rm NAME",
 		Aliases: []string{"remove"},
-		Short:   "Remove a cluster that has no collectors",
-		Long: `Remove a cluster. The cluster must have no collectors. List them with
-'bucket-relay collectors' and remove them with 'bucket-relay collectors rm'.
+		Short:   "Remove a cluster that has no inboxes",
+		Long: `Remove a cluster. The cluster must have no inboxes. Close each inbox on its
+machine with 'bucket-relay close'. If 'bucket-relay collectors' still lists an
+inbox, remove it with 'bucket-relay collectors rm'.
 
 Files that rules still route to the cluster wait in their outboxes.`,
 		Example:           `  bucket-relay clusters rm images`,
@@ -194,8 +213,34 @@ Files that rules still route to the cluster wait in their outboxes.`,
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),
 	}, func(ctx context.Context, c *cli.Call) error {
 		if err := c.Node.DeleteCluster(ctx, c.Args[0]); err != nil {
-			return err
+			return explainInUse(ctx, c, c.Args[0], err)
 		}
 		return c.Done("removed", c.Args[0], "cluster %s is removed")
 	})
+}
+
+// explainInUse names the inboxes that prevent the removal of a cluster, and the remedy. It leaves other errors unchanged.
+func explainInUse(ctx context.Context, c *cli.Call, name string, err error) error {
+	const shown = 5
+	problem, ok := errors.AsType[*httpapi.Problem](err)
+	if !ok || !errors.Is(err, httpapi.ErrConflict) {
+		return err
+	}
+	known := lookup.LoadCollectors(ctx, c.Node)
+	var ids []string
+	for _, queue := range known.Queues {
+		if cluster, id, _ := httpapi.CutQueueName(queue); cluster == name && id != "" {
+			ids = append(ids, id)
+		}
+	}
+	if len(ids) == 0 {
+		return err
+	}
+	list := known.Join(ids[:min(len(ids), shown)])
+	if len(ids) > shown {
+		list += fmt.Sprintf(" and %d more", len(ids)-shown)
+	}
+	problem.Detail = fmt.Sprintf("cluster %s still has %s: %s", name, console.Count(len(ids), "inbox", "inboxes"), list)
+	return fmt.Errorf("%w; close each inbox on its machine with %s\nIf an inbox remains listed, remove it, as in %s",
+		err, cli.Suggest("close", "DIRECTORY"), c.Suggest("collectors", "rm", known.Argument(ids[0])))
 }

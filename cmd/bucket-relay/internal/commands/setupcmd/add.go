@@ -60,7 +60,7 @@ func NewAdd() *cobra.Command {
 	flags.StringVar(&f.archive, "archive", "", "move delivered files from the outboxes of --send to this `directory` instead of deleting them")
 	flags.BoolVar(&f.noArchive, "no-archive", false, "delete delivered files again; the archive keeps its files")
 	flags.StringVar(&f.user, "user", "", "run the service as this user, who can then read its token or network key")
-	flags.StringArrayVar(&f.sites, "site", nil, "on a member, give the sites with this `name` or pattern the rights of the other end; can be repeated")
+	flags.StringArrayVar(&f.sites, "site", nil, "on a member, let the sites with this `name` or pattern collect from the clusters of --send, and send to those of --collect; can be repeated")
 	cli.CompleteFlag(cmd, "dir", cli.Directories)
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
 	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))

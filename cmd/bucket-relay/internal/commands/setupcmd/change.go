@@ -192,7 +192,7 @@ func printChanged(w io.Writer, c changed) {
 		line("user", "the service runs as "+c.User+", who can read "+c.secret+"; --user names another user")
 	}
 	for _, site := range c.Sites {
-		line("site", site+": has the rights of the other end")
+		line("site", site+": "+c.siteRights())
 	}
 	if !c.Closed {
 		for _, s := range c.Moved {
@@ -215,6 +215,23 @@ func printChanged(w io.Writer, c changed) {
 	for _, step := range c.Next {
 		fmt.Fprintf(w, "%s:\n  %s\n", step.Purpose, step.Command)
 	}
+}
+
+// siteRights describes the rights that permitSites gives.
+func (c changed) siteRights() string {
+	var rights []string
+	for _, o := range c.Outboxes {
+		rights = append(rights, "collect files from the cluster "+o.Cluster)
+	}
+	for _, o := range c.Inboxes {
+		rights = append(rights, "send files to the cluster "+o.Cluster)
+	}
+	slices.Sort(rights)
+	text := strings.Join(slices.Compact(rights), " and ")
+	if c.DryRun {
+		return "would get the right to " + text
+	}
+	return "may now " + text
 }
 
 func (c changed) summary() string {

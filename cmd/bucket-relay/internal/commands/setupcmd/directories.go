@@ -60,6 +60,9 @@ func addSpools(clusters *[]string, dirs *[]setup.Spool, values []string, resolve
 	var named []setup.Spool
 	for _, value := range values {
 		cluster, dir, hasDir := strings.Cut(value, "=")
+		if !hasDir && (strings.ContainsAny(value, `/\`) || strings.HasPrefix(value, "~") || value == ".") {
+			return fmt.Errorf("%q is a path without a cluster; use CLUSTER=DIRECTORY, such as %s", value, console.Printable(config.ShellWord("files="+value)))
+		}
 		if !hasDir {
 			continue
 		}

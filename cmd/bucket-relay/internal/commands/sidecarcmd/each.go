@@ -20,8 +20,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
-const eachHelp = `Run a command for each file that arrives in an inbox, until a signal stops it.
-No running node is required.
+const eachHelp = `Run a command for each file that arrives in an inbox, or upload each file by S3
+or SFTP with --to, until a signal stops it. No running node is required.
+
+  bucket-relay each /srv/in -- import-order {}
+  bucket-relay each /srv/in --to s3://orders/incoming/
 
 {} is replaced by the path of the file, which ends in the file's own name.
 Without {}, the file is the command's standard input. The command is run
@@ -73,7 +76,8 @@ to repeat. Files are processed oldest first, except for retries and with
 With --ordered, a file starts only after the earlier files with its key are done.
 The collector needs 'numbered: true'. --key is a regular expression whose first
 group, or else whose whole match, is the key. Different keys run in parallel.
-With --by-sender, the sender is the key, or a part of it beside --key. Without
+With --by-sender, each sender's files are ordered separately. With both flags, a
+file waits only for earlier files with the same sender and the same key. Without
 either flag, all files have one key and run one at a time. A failing file holds
 back its key until it succeeds or 'bucket-relay dead rm' removes it. --key,
 RELAY_NAME and the output use the name without its number.
