@@ -255,7 +255,7 @@ func TestKnownSingleNodeNetworkIsNotBootstrappedAgain(t *testing.T) {
 	v := newFakeNodes(t)
 	n := &fakeNode{v: v, gossip: newGossip(member("1")), own: "net"}
 	n.Bootstrapper = &Bootstrapper{Self: "1", Expect: 1, Members: n.gossip, Logger: slog.New(slog.DiscardHandler), NetworkID: n.network, Bootstrap: n.bootstrap}
-	if reason := n.try(t.Context()); reason != "waiting for a node of network net: none is reachable" {
+	if reason := n.try(t.Context()); !strings.HasPrefix(reason, "waiting for a node of network net: none is reachable; start a member") {
 		t.Errorf("unexpected reason %q", reason)
 	}
 	if len(v.networks()) > 0 {
