@@ -77,7 +77,7 @@ func (m *Member) splitFault() spool.Condition {
 	reason := fmt.Sprintf("network.join lists %s, which belongs to another network; this node's data_dir holds network %s, and networks never merge",
 		strings.Join(foreign, " and "), m.id.Get().NetworkID)
 	return spool.Stuck(spool.CodeNetwork, reason, "if network.join is wrong, correct it and restart. Otherwise choose the network to keep, stop every node of the other networks, "+
-		"move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost")
+		"set their network.join to a member that stays, move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost")
 }
 
 // conflictFault reports a registration that conflicts until an operator acts.

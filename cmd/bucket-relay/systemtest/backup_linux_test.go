@@ -110,7 +110,7 @@ func TestFirstMemberRejoinsFromItsBackup(t *testing.T) {
 	hub.kill()
 	hub.wipe()
 	out.put("queued")
-	wantRestore(t, "is restored", archive, "--rejoin")
+	wantRestore(t, "when the other members have added it", archive, "--rejoin")
 	hub.startReady()
 	if got := hub.networkID(); got != network {
 		t.Fatalf("the member has formed network %s, want %s", got, network)

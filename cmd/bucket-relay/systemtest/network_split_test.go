@@ -28,7 +28,7 @@ func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
 	}
 	isStuck := func(n *node) (bool, string) {
 		st := n.status()
-		return st.Status == "stuck" && strings.Contains(st.Remedy, "move their data_dir away"), fmt.Sprintf("%+v", st)
+		return st.Status == "stuck" && strings.Contains(st.Remedy, "network.join to a member that stays, move their data_dir away"), fmt.Sprintf("%+v", st)
 	}
 	out.put("waits") // its cluster is unknown, which must not hide the cause
 	nodes[1].awaitBody("/v1/spools", "cluster unknown is unknown")

@@ -29,6 +29,9 @@ type Options struct {
 // startTimeout limits the wait for a started node.
 const startTimeout = time.Minute
 
+// ErrNotReady is returned by Start if the wait has ended. The node keeps running.
+var ErrNotReady = errors.New("the node is running but not ready yet")
+
 // Started describes the node that --start has started.
 type Started struct {
 	Ready bool   `json:"ready"`
@@ -69,7 +72,7 @@ func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Start
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("the node is running but not ready yet: %w", err)
+			return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 		case <-time.After(backoff.Next(retry.Poll)):
 		}
 	}

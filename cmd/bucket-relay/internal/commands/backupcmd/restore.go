@@ -28,6 +28,13 @@ const probeTimeout = 2 * time.Second
 // survivorWait exceeds the interval at which the members of a small network dial a lost member.
 const survivorWait = 6 * time.Second
 
+// rejoinAdvice lists the cases in which a node that rejoins would wait forever.
+const rejoinAdvice = `It becomes ready when the other members have added it. If that does not happen:
+  - At a new address, correct advertise, set network.join to another member, and restart the node.
+  - If the network had only two members, the other may have no quorum; see 'bucket-relay recover --help'.
+  - If all members are lost, stop every restored node, move this node's data directory away, and restore with --alone.
+`
+
 // restored is the JSON output of backup restore.
 type restored struct {
 	Name    string    `json:"name"`
@@ -59,7 +66,8 @@ and changes nothing if it finds any. Restore only an archive that you trust,
 because it names the paths to write.
 
 If the network had other members, give --rejoin or --alone. Members that joined
-after the backup count too: without --rejoin, the network would split.`,
+after the backup count too: without --rejoin, the network would split, or return
+to the table of the backup and lose later revocations.`,
 		Example: `  sudo bucket-relay backup restore hub.tar.gz --start
   sudo bucket-relay backup restore hub.tar.gz --dry-run`,
 		Args:              cobra.ExactArgs(1),
@@ -163,6 +171,8 @@ func (f *restoreFlags) print(w io.Writer, r restored) {
 	fmt.Fprintf(w, "\nThe member %s is restored as of %s.\n", r.Name, saved)
 	if !f.Rejoin {
 		fmt.Fprintln(w, "Repeat each later revocation and 'sites set'. For devices that were invited later, run 'sites adopt --yes'.")
+	} else if r.Started == nil {
+		fmt.Fprint(w, rejoinAdvice)
 	}
 	if r.Started != nil {
 		fmt.Fprintf(w, "The node is ready, and its sites reconnect by themselves. Its page is at %s\n", r.Started.Page)

@@ -3,6 +3,7 @@ package backupcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -37,7 +38,10 @@ func (f *restoreFlags) finish(ctx context.Context, c *cli.Call, a backup.Archive
 	case !f.start:
 		return nil
 	}
-	if out.Started, err = launch.Start(ctx, plan, setup.Result{Config: cfg, Written: out.Written}, launch.Options{UseSystemd: useSystemd}); err != nil {
+	if out.Started, err = launch.Start(ctx, plan, setup.Result{Config: cfg, Written: out.Written}, launch.Options{UseSystemd: useSystemd}); errors.Is(err, launch.ErrNotReady) {
+		out.Next = out.Next[1:] // the node is running
+	}
+	if err != nil {
 		return err
 	}
 	if out.Next = out.Next[1:]; !useSystemd || len(a.Units) == 0 {

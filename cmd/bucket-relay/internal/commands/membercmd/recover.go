@@ -29,14 +29,15 @@ majority of the voters is permanently lost. If they may return, wait for them:
 files are still delivered without a quorum, and only changes to the table of
 collectors are blocked.
 
-  1. Stop all remaining voters.
+  1. Stop all remaining voters. If the only voter is lost, stop the nonvoter.
   2. Run this command on each of them without --yes. It changes nothing and
      prints the last term and index of the node's raft log.
   3. Choose the node with the highest term, and among those the highest index.
      Run the command there with --yes, and start that node. It becomes the
      leader of a one-node network.
-  4. Wipe the data directories of the other nodes, and start them. They join as
-     new nodes. Use 'bucket-relay remove' for nodes that will not return.
+  4. Put that node's gossip address in network.join of the other nodes, or they
+     form new networks. Wipe their data directories, and start them. They join
+     as new nodes. Use 'bucket-relay remove' for nodes that will not return.
 
 Changes to the table that the chosen node has not received are lost. Outboxes
 and inboxes are not affected.
@@ -94,6 +95,7 @@ func printRecovery(w io.Writer, r node.Recovery) {
 	}
 	fmt.Fprintln(w, "this node is now the only voter; start it")
 	if len(names) > 0 {
+		fmt.Fprintln(w, "put this node's gossip address in network.join of the other nodes; a wiped node without network.join forms a new network")
 		fmt.Fprintf(w, "wipe the data directories of these nodes before they start again: %s\n", strings.Join(names, ", "))
 	}
 }
