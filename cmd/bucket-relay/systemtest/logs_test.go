@@ -79,6 +79,10 @@ func TestRoutineOperationsLogNoError(t *testing.T) {
 		n.startReady()
 		healthy("after a restart")
 	}
+	// The producer kept writing while the sender stopped, so that stop may report a backlog. The last stop must not.
+	backlog := slices.DeleteFunc(nodes[0].logged(0, "WARN"), func(line string) bool {
+		return !strings.Contains(line, `msg="undelivered files stay in the outbox"`)
+	})
 	leaver, dead := w.member("n4", w.netInbox("c4", "other")), w.member("n5", w.netInbox("c5", "other"))
 	joinVia(nodes[0], leaver, dead)
 	startAll(leaver, dead)
@@ -114,7 +118,7 @@ func TestRoutineOperationsLogNoError(t *testing.T) {
 	}
 	known := regexp.MustCompile(`msg="(member failed|problem persists)"`) // one node was killed
 	for _, line := range warnings {
-		if !known.MatchString(line) {
+		if !known.MatchString(line) && !slices.Contains(backlog, line) {
 			t.Errorf("unexpected warning: %s", line)
 		}
 	}
