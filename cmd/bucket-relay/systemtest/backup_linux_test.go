@@ -1,10 +1,13 @@
 package systemtest
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -117,6 +120,39 @@ func TestFirstMemberRejoinsFromItsBackup(t *testing.T) {
 	}
 	in.awaitFile("queued")
 	hub.awaitOutput([]string{"health"}, "can lose 1")
+}
+
+// The node cannot become ready, because its network has no other member.
+func TestInterruptedRestoreNamesItsRunningNode(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	hub := newWorld(t).member("hub")
+	hub.startReady()
+	archive := hub.saveBackup()
+	hub.kill()
+	hub.wipe()
+
+	var out strings.Builder
+	restore := exec.CommandContext(t.Context(), relayBinary(t), "backup", "restore", archive, "--rejoin", "--start")
+	restore.Stdout, restore.Stderr = &out, &out
+	if err := restore.Start(); err != nil {
+		t.Fatal(err)
+	}
+	hub.awaitBody("/readyz", "waiting for a node of network")
+	err := errors.Join(restore.Process.Signal(os.Interrupt), restore.Wait())
+
+	var pid int
+	_, rest, _ := strings.Cut(out.String(), "as process ")
+	if _, err := fmt.Sscanf(rest, "%d", &pid); err != nil || pid <= 0 {
+		t.Fatalf("the output has no process id:\n%s", &out)
+	}
+	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	hub.awaitOutput([]string{"status"}, "connection refused")
+	if text := out.String(); err == nil || !hasAll(text, []string{"not ready yet", "--alone"}) || strings.Contains(text, "To finish") {
+		t.Errorf("got %v, want a failure with advice and without a start command:\n%s", err, text)
+	}
 }
 
 func TestRestoreDetectsAMemberThatIsNewerThanTheBackup(t *testing.T) {

@@ -29,7 +29,7 @@ type Options struct {
 // startTimeout limits the wait for a started node.
 const startTimeout = time.Minute
 
-// ErrNotReady is returned by Start if the wait has ended. The node keeps running.
+// ErrNotReady is returned by Start if the wait has ended. The node keeps running, and Start also describes it.
 var ErrNotReady = errors.New("the node is running but not ready yet")
 
 // Started describes the node that --start has started.
@@ -72,7 +72,7 @@ func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Start
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
+			return s, fmt.Errorf("%w: %w", ErrNotReady, err)
 		case <-time.After(backoff.Next(retry.Poll)):
 		}
 	}

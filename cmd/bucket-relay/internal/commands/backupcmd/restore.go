@@ -169,16 +169,17 @@ func (f *restoreFlags) print(w io.Writer, r restored) {
 		return
 	}
 	fmt.Fprintf(w, "\nThe member %s is restored as of %s.\n", r.Name, saved)
+	isReady := r.Started != nil && r.Started.Ready
 	if !f.Rejoin {
 		fmt.Fprintln(w, "Repeat each later revocation and 'sites set'. For devices that were invited later, run 'sites adopt --yes'.")
-	} else if r.Started == nil {
+	} else if !isReady {
 		fmt.Fprint(w, rejoinAdvice)
 	}
-	if r.Started != nil {
+	if isReady {
 		fmt.Fprintf(w, "The node is ready, and its sites reconnect by themselves. Its page is at %s\n", r.Started.Page)
-		if r.Started.Log != "" {
-			fmt.Fprintf(w, "It runs in the background and logs to %s\n", r.Started.Log)
-		}
+	}
+	if s := r.Started; s != nil && s.PID != 0 {
+		fmt.Fprintf(w, "The node runs in the background as process %d, and does not start at boot. It logs to %s\n", s.PID, s.Log)
 	}
 	if len(r.Next) > 0 {
 		fmt.Fprintf(w, "To finish, run:\n  %s\n", strings.Join(r.Next, "\n  "))

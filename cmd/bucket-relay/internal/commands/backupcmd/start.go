@@ -3,7 +3,6 @@ package backupcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -38,14 +37,12 @@ func (f *restoreFlags) finish(ctx context.Context, c *cli.Call, a backup.Archive
 	case !f.start:
 		return nil
 	}
-	if out.Started, err = launch.Start(ctx, plan, setup.Result{Config: cfg, Written: out.Written}, launch.Options{UseSystemd: useSystemd}); errors.Is(err, launch.ErrNotReady) {
-		out.Next = out.Next[1:] // the node is running
+	out.Started, err = launch.Start(ctx, plan, setup.Result{Config: cfg, Written: out.Written}, launch.Options{UseSystemd: useSystemd})
+	if out.Started != nil {
+		out.Next = out.Next[1:]
 	}
-	if err != nil {
+	if err != nil || !useSystemd || len(a.Units) == 0 {
 		return err
-	}
-	if out.Next = out.Next[1:]; !useSystemd || len(a.Units) == 0 {
-		return nil
 	}
 	if text, err := exec.CommandContext(ctx, "systemctl", append([]string{"enable", "--now", "--"}, a.Units...)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("systemctl enable: %w: %s", err, strings.TrimSpace(string(text)))
