@@ -70,10 +70,13 @@ func runScripts(t *testing.T, dir string) {
 			return nil
 		},
 		Condition: func(name string) (bool, error) {
-			if name != "race" {
-				return false, fmt.Errorf("unknown condition %q", name)
+			switch name {
+			case "race":
+				return tier.UnderRace(), nil
+			case "root":
+				return os.Geteuid() == 0, nil
 			}
-			return tier.UnderRace(), nil
+			return false, fmt.Errorf("unknown condition %q", name)
 		},
 		Cmds:                scriptCommands,
 		RequireExplicitExec: true,

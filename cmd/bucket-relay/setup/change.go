@@ -114,6 +114,21 @@ func (c *Change) Files() (paths []string, restart bool, err error) {
 	return paths, c.Unit != nil && slices.Contains(paths, c.dropIn), err
 }
 
+// CheckAccess returns an error if the caller cannot create the directories or replace the files of the change. It
+// writes nothing, and checks only on Linux.
+func (c *Change) CheckAccess() error {
+	files, _, err := c.Files()
+	if err != nil {
+		return err
+	}
+	for _, path := range slices.Concat(c.NewDirs, files) {
+		if err := checkWritableDir(nearestExisting(filepath.Dir(path))); err != nil {
+			return fmt.Errorf("cannot write %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
 // Apply makes the change on disk. With NewOwner, the node must be stopped. After an error, Apply has undone all
 // changes. It writes the configuration last, so an interrupted change can be repeated.
 func (c *Change) Apply(ctx context.Context) ([]Grant, error) {

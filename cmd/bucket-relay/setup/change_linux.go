@@ -27,6 +27,9 @@ func lockDir(path string) (unlock func(), err error) {
 	return unlock, nil
 }
 
+// checkWritableDir returns an error if the caller cannot create an entry in a directory.
+func checkWritableDir(path string) error { return unix.Access(path, unix.W_OK|unix.X_OK) }
+
 // replaceContent atomically replaces a file, and keeps its owner, group, mode and ACL.
 func replaceContent(path, text string) error {
 	old, err := safepath.Open(path)

@@ -11,6 +11,8 @@ import (
 // lockDir does nothing. Only the comparison of the file's content detects a concurrent change.
 func lockDir(string) (unlock func(), err error) { return func() {}, nil }
 
+func checkWritableDir(string) error { return nil }
+
 // replaceContent atomically replaces a file, and keeps its mode.
 func replaceContent(path, text string) error {
 	info, err := safepath.Stat(path)

@@ -27,11 +27,14 @@ func Operator() *Owner {
 }
 
 // nearestOwner returns the owner of a directory or, if it is missing, of its nearest ancestor.
-func nearestOwner(dir string) *Owner {
+func nearestOwner(dir string) *Owner { return OwnerOf(nearestExisting(dir)) }
+
+// nearestExisting returns dir if it exists, or else its closest parent that exists.
+func nearestExisting(dir string) string {
 	for !exists(dir) && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)
 	}
-	return OwnerOf(dir)
+	return dir
 }
 
 // makeNamedDir creates a directory that the operator has named. Inside a user's directory it belongs to that user,

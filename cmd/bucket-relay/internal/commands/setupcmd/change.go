@@ -135,6 +135,9 @@ func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Chan
 		fmt.Fprintln(c.Stderr, line)
 	}
 	if f.dryRun {
+		if err := change.CheckAccess(); err != nil {
+			return out, explainChange(err, change.User())
+		}
 		return out, nil
 	}
 	if len(consequences) > 0 && !f.yes {
