@@ -122,7 +122,7 @@ func (c *Change) CheckAccess() error {
 		return err
 	}
 	for _, path := range slices.Concat(c.NewDirs, files) {
-		if err := checkWritableDir(nearestExisting(filepath.Dir(path))); err != nil {
+		if err := checkReplaceable(path); err != nil {
 			return fmt.Errorf("cannot write %s: %w", path, err)
 		}
 	}

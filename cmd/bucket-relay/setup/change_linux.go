@@ -2,6 +2,7 @@ package setup
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -27,8 +28,17 @@ func lockDir(path string) (unlock func(), err error) {
 	return unlock, nil
 }
 
-// checkWritableDir returns an error if the caller cannot create an entry in a directory.
-func checkWritableDir(path string) error { return unix.Access(path, unix.W_OK|unix.X_OK) }
+// checkReplaceable returns an error if the caller can neither create a path nor replace it and keep its owner.
+func checkReplaceable(path string) error {
+	dir := nearestExisting(filepath.Dir(path))
+	if err := unix.Access(dir, unix.R_OK|unix.W_OK|unix.X_OK); err != nil {
+		return fmt.Errorf("directory %s: %w", dir, err)
+	}
+	if caller := os.Geteuid(); caller != 0 && exists(path) && OwnerOf(path).UID != caller {
+		return fmt.Errorf("it belongs to another user: %w", fs.ErrPermission)
+	}
+	return nil
+}
 
 // replaceContent atomically replaces a file, and keeps its owner, group, mode and ACL.
 func replaceContent(path, text string) error {

@@ -11,7 +11,7 @@ import (
 // lockDir does nothing. Only the comparison of the file's content detects a concurrent change.
 func lockDir(string) (unlock func(), err error) { return func() {}, nil }
 
-func checkWritableDir(string) error { return nil }
+func checkReplaceable(string) error { return nil }
 
 // replaceContent atomically replaces a file, and keeps its mode.
 func replaceContent(path, text string) error {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"unicode"
 	"unicode/utf8"
 
@@ -28,6 +29,8 @@ func ResolveDir(path string) (string, error) {
 	if errors.Is(err, fs.ErrNotExist) && !exists(path) && path != filepath.Dir(path) {
 		parent, err := ResolveDir(filepath.Dir(path))
 		return filepath.Join(parent, filepath.Base(path)), err
+	} else if errors.Is(err, syscall.ENOTDIR) { // the error has no path
+		return "", fmt.Errorf("%s is not a directory", nearestExisting(path))
 	} else if err != nil {
 		return "", err
 	}
