@@ -45,7 +45,8 @@ and inboxes are not affected.
 The command fails if the node is running. It also fails if other voters respond,
 unless you give --force.`,
 		Example: `  bucket-relay recover --data-dir /var/lib/bucket-relay
-  bucket-relay recover --data-dir /var/lib/bucket-relay --yes`,
+  bucket-relay recover --data-dir /var/lib/bucket-relay --yes
+  bucket-relay recover --data-dir ~/.local/state/bucket-relay   # without root`,
 	}
 	var cfg node.RecoverConfig
 	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", os.Getenv(dataDirVar), "the node's data directory ($"+dataDirVar+")")
@@ -97,5 +98,6 @@ func printRecovery(w io.Writer, r node.Recovery) {
 	if len(names) > 0 {
 		fmt.Fprintln(w, "put this node's gossip address in network.join of the other nodes; a wiped node without network.join forms a new network")
 		fmt.Fprintf(w, "wipe the data directories of these nodes before they start again: %s\n", strings.Join(names, ", "))
+		fmt.Fprintln(w, "a lost member that you restore with --rejoin at its old address needs neither step")
 	}
 }
