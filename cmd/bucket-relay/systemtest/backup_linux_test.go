@@ -150,8 +150,8 @@ func TestInterruptedRestoreNamesItsRunningNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	hub.awaitOutput([]string{"status"}, "connection refused")
-	if text := out.String(); err == nil || !hasAll(text, []string{"not ready yet", "--alone"}) || strings.Contains(text, "To finish") {
-		t.Errorf("got %v, want a failure with advice and without a start command:\n%s", err, text)
+	if text := out.String(); err == nil || !hasAll(text, []string{"interrupted; the node is running", "--alone", "again with:\n  bucket-relay start"}) || strings.Contains(text, "To finish") {
+		t.Errorf("got %v, want a failure with advice and without a second start:\n%s", err, text)
 	}
 }
 

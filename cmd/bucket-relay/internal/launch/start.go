@@ -72,7 +72,10 @@ func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Start
 		}
 		select {
 		case <-ctx.Done():
-			return s, fmt.Errorf("%w: %w", ErrNotReady, err)
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return s, fmt.Errorf("interrupted; %w", ErrNotReady)
+			}
+			return s, fmt.Errorf("%w: %w\nThe node retries by itself, so you need not repeat this command", ErrNotReady, err)
 		case <-time.After(backoff.Next(retry.Poll)):
 		}
 	}

@@ -45,6 +45,8 @@ type restored struct {
 	Next    []string        `json:"next,omitempty"` // the commands that start the node and the units
 	Started *launch.Started `json:"started,omitempty"`
 	DryRun  bool            `json:"dry_run,omitempty"`
+
+	startCommand string // set with Started
 }
 
 // restoreFlags holds the flags of backup restore.
@@ -150,7 +152,10 @@ func (f *restoreFlags) checkMembers(ctx context.Context, self backup.Manifest, m
 	if host := self.AwaitSurvivor(wait); host != "" {
 		return fmt.Errorf("another member may still be running, because %s tries to reach %s; use --rejoin, or add --force if that is another program; nothing was changed", host, self.Name)
 	}
-	return ctx.Err()
+	if ctx.Err() != nil {
+		return errors.New("interrupted; nothing was changed")
+	}
+	return nil
 }
 
 func (f *restoreFlags) print(w io.Writer, r restored) {
@@ -180,6 +185,7 @@ func (f *restoreFlags) print(w io.Writer, r restored) {
 	}
 	if s := r.Started; s != nil && s.PID != 0 {
 		fmt.Fprintf(w, "The node runs in the background as process %d, and does not start at boot. It logs to %s\n", s.PID, s.Log)
+		fmt.Fprintf(w, "To stop the node, kill that process. Start it again with:\n  %s\n", r.startCommand)
 	}
 	if len(r.Next) > 0 {
 		fmt.Fprintf(w, "To finish, run:\n  %s\n", strings.Join(r.Next, "\n  "))

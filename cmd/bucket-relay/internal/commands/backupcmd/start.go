@@ -39,7 +39,7 @@ func (f *restoreFlags) finish(ctx context.Context, c *cli.Call, a backup.Archive
 	}
 	out.Started, err = launch.Start(ctx, plan, setup.Result{Config: cfg, Written: out.Written}, launch.Options{UseSystemd: useSystemd})
 	if out.Started != nil {
-		out.Next = out.Next[1:]
+		out.startCommand, out.Next = out.Next[0], out.Next[1:]
 	}
 	if err != nil || !useSystemd || len(a.Units) == 0 {
 		return err

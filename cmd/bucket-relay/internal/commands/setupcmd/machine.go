@@ -252,7 +252,7 @@ func printConfigured(w io.Writer, c configured) {
 	if s := c.Started; s != nil {
 		state := "ready"
 		if !s.Ready {
-			state = "running, but not connected yet"
+			state = "running, but not ready yet"
 		}
 		fmt.Fprintf(w, "The node is %s. Its page is at %s\n", state, s.Page)
 		if s.Log != "" {
