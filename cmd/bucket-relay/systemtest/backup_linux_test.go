@@ -89,7 +89,7 @@ func TestBackupOfSeveralMembersNeedsAChoice(t *testing.T) {
 	wantRestore(t, "second may still be running", first, "--alone")
 	second.kill()
 	second.wipe()
-	wantRestore(t, "is restored", first, "--alone")
+	wantRestore(t, "Restore each other member with --rejoin", first, "--alone")
 	wantRestore(t, "is restored", other, "--rejoin")
 	startAll(hub, second)
 	if got := second.networkID(); got != network {

@@ -96,7 +96,7 @@ func (f *restoreFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return err
 	}
-	if err := f.checkMembers(ctx, archive.Manifest, table.Nodes); err != nil {
+	if err := f.checkMembers(ctx, c.Stderr, archive.Manifest, table.Nodes); err != nil {
 		return err
 	}
 	out := restored{Name: archive.Name, Network: table.NetworkID, Saved: archive.Saved, Units: archive.Units, DryRun: f.DryRun}
@@ -124,7 +124,7 @@ func readArchive(c *cli.Call) (backup.Archive, error) {
 }
 
 // checkMembers prevents two networks with one id, as far as this machine can detect the other one.
-func (f *restoreFlags) checkMembers(ctx context.Context, self backup.Manifest, members []node.SnapshotNode) error {
+func (f *restoreFlags) checkMembers(ctx context.Context, progress io.Writer, self backup.Manifest, members []node.SnapshotNode) error {
 	if f.Rejoin || f.DryRun {
 		return nil
 	}
@@ -135,11 +135,13 @@ func (f *restoreFlags) checkMembers(ctx context.Context, self backup.Manifest, m
 		}
 	}
 	if len(others) > 0 && !f.alone {
-		return cli.Usage(fmt.Errorf("the network had other members (%s); add --rejoin if any of them still exists, or --alone if all are lost; nothing was changed", strings.Join(others, ", ")))
+		return cli.Usage(fmt.Errorf("the network had other members (%s); add --rejoin if any of them still exists, or --alone if all are lost; nothing was changed\n"+
+			"If the remaining members have no leader, see 'bucket-relay recover --help' first", strings.Join(others, ", ")))
 	}
 	if f.Force {
 		return nil
 	}
+	fmt.Fprintln(progress, "checking that no member of the network is still running")
 	dialer := net.Dialer{Timeout: probeTimeout}
 	for _, m := range members {
 		if conn, err := dialer.DialContext(ctx, "tcp", m.HTTP); err == nil {
@@ -179,6 +181,9 @@ func (f *restoreFlags) print(w io.Writer, r restored) {
 		fmt.Fprintln(w, "Repeat each later revocation and 'sites set'. For devices that were invited later, run 'sites adopt --yes'.")
 	} else if !isReady {
 		fmt.Fprint(w, rejoinAdvice)
+	}
+	if f.alone {
+		fmt.Fprintln(w, "Restore each other member with --rejoin, or use 'bucket-relay remove' if it gets no successor.")
 	}
 	if isReady {
 		fmt.Fprintf(w, "The node is ready, and its sites reconnect by themselves. Its page is at %s\n", r.Started.Page)

@@ -37,7 +37,7 @@ collectors are blocked.
      leader of a one-node network.
   4. Put that node's gossip address in network.join of the other nodes, or they
      form new networks. Wipe their data directories, and start them. They join
-     as new nodes. Use 'bucket-relay remove' for nodes that will not return.
+     as new nodes. Use 'bucket-relay remove' for nodes that get no successor.
 
 Changes to the table that the chosen node has not received are lost. Outboxes
 and inboxes are not affected.
@@ -96,8 +96,8 @@ func printRecovery(w io.Writer, r node.Recovery) {
 	}
 	fmt.Fprintln(w, "this node is now the only voter; start it")
 	if len(names) > 0 {
-		fmt.Fprintln(w, "put this node's gossip address in network.join of the other nodes; a wiped node without network.join forms a new network")
-		fmt.Fprintf(w, "wipe the data directories of these nodes before they start again: %s\n", strings.Join(names, ", "))
-		fmt.Fprintln(w, "a lost member that you restore with --rejoin at its old address needs neither step")
+		fmt.Fprintln(w, "for a lost member with a backup, run 'bucket-relay backup restore FILE --rejoin --start' at its old address; otherwise:")
+		fmt.Fprintln(w, "  put this node's gossip address in network.join of the other nodes; a wiped node without network.join forms a new network")
+		fmt.Fprintf(w, "  wipe the data directories of these nodes before they start again: %s\n", strings.Join(names, ", "))
 	}
 }
