@@ -28,10 +28,12 @@ func inCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{nodes: newNodes(t, NewMemoryNetwork()), names: make(map[string]string)}
 		useFaultyDisks(c.nodes) // keeps the stores in memory
+		defer func() {          // also after a failure, which would otherwise end in a deadlock panic
+			for id := range c.by {
+				c.stop(id)
+			}
+		}()
 		test(t, c)
-		for id := range c.by {
-			c.stop(id)
-		}
 	})
 }
 

@@ -95,6 +95,9 @@ func (p *Peer) changeConfig(ctx context.Context, step voters.Step, s voters.Serv
 			changed = r.DemoteVoter(id, prevIndex, timeout)
 		case s.Voter:
 			changed = r.AddVoter(id, address, prevIndex, timeout)
+			// Raft replicates this entry before it counts the new voter, and ignores an acknowledgement in between.
+			// If the quorum needs that voter, only a later entry commits the change.
+			r.Barrier(timeout)
 		default:
 			changed = r.AddNonvoter(id, address, prevIndex, timeout)
 		}
