@@ -119,12 +119,13 @@ func (m *Member) leaderClient() (*httpapi.Client, error) {
 	return m.clients.get(leader.HTTP())
 }
 
-// isRetryable reports whether an error is transient and may end with a leader change.
+// isRetryable reports whether an error is transient and may end with a leader change. A leader that is stopping
+// responds with httpapi.ErrUnavailable.
 func isRetryable(err error) bool {
 	_, notLeader := errors.AsType[*consensus.NotLeaderError](err)
 	return notLeader || errors.Is(err, errNoLeader) || errors.Is(err, errNoNetworkID) || errors.Is(err, consensus.ErrUnavailable) ||
 		errors.Is(err, httpapi.ErrNoLeader) || errors.Is(err, httpapi.ErrNoQuorum) || errors.Is(err, httpapi.ErrNoNode) ||
-		errors.Is(err, context.DeadlineExceeded)
+		errors.Is(err, httpapi.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // noLeaderError is httpapi.ErrNoLeader with a message that explains it.

@@ -77,3 +77,24 @@ func TestNewLeaderAnswersFromItsWholeLog(t *testing.T) {
 		})
 	}
 }
+
+// A stopping leader cancels the requests in flight, and responds that it is unavailable.
+func TestForwardedWriteIsRetriedWhenTheLeaderStops(t *testing.T) {
+	t.Parallel()
+	gossip := fmt.Sprintf("127.0.0.1:%d", freePort(t))
+	mustOpen(t, mustLoadFile(t, memberFile(t, "n1", gossip, "bootstrap_expect: 1", "")))
+	m := mustOpen(t, mustLoadFile(t, memberFile(t, "n2", "127.0.0.1:0", "join: [ "+gossip+" ]", ""))).mustMember()
+	eventually(t, "a second attempt", func() (bool, string) {
+		attempts := 0
+		err := m.atLeader(t.Context(), "write", nil, func(context.Context, *httpapi.Client) error {
+			if attempts++; attempts == 1 {
+				return httpapi.ProblemOf(context.Canceled)
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, httpapi.ErrNoLeader) {
+			t.Fatalf("got %v after %d attempts, want a retry", err, attempts)
+		}
+		return err == nil, fmt.Sprint(err)
+	})
+}

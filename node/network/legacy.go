@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"strings"
 	"sync"
@@ -45,10 +46,10 @@ func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (o
 			out, err = c.Register(ctx, o)
 			return err
 		})
-	if o.ID == "" && !httpapi.Forwarded(ctx) && (errors.Is(err, httpapi.ErrNoLeader) || errors.Is(err, httpapi.ErrNoQuorum)) {
-		// A running collector exits when a heartbeat is rejected, so respond from the last table.
+	if o.ID == "" && !httpapi.Forwarded(ctx) && err != nil && httpapi.ProblemOf(err).Status >= http.StatusInternalServerError {
+		// A running collector exits when a heartbeat is rejected, so respond from the last table, even while stopping.
 		table, _ := m.tables.get()
-		if running := probeHost(ctx, legacyAt(table, put)).listening; len(running) > 0 {
+		if running := probeHost(context.WithoutCancel(ctx), legacyAt(table, put)).listening; len(running) > 0 {
 			return httpapi.Registered{ID: replyID(put, running[0]), Port: running[0].Port}, nil
 		}
 	}

@@ -1,7 +1,10 @@
 package network
 
 import (
+	"context"
 	"fmt"
+	"net"
+	"net/http/httptest"
 	"sync"
 	"testing"
 
@@ -36,5 +39,23 @@ func TestHeartbeatOfAHostDoesNotRestoreARemovedCollector(t *testing.T) {
 		if c, found := m.peer.FSM().Collector(fsm.CollectorID(added.ID)); found {
 			t.Fatalf("the removed collector is in the table again: %+v", c)
 		}
+	}
+}
+
+// A stopping member cancels its requests. The collector would exit if its heartbeat failed.
+func TestCanceledHeartbeatIsAnsweredFromTheTable(t *testing.T) {
+	t.Parallel()
+	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1", "")))
+	collector := httptest.NewServer(nil)
+	defer collector.Close()
+	beat := httpapi.LegacyRegistration{Cluster: "c", Address: "127.0.0.1", Port: collector.Listener.Addr().(*net.TCPAddr).Port}
+	eventually(t, "the registration", func() (bool, string) {
+		_, err := n.Register(t.Context(), beat)
+		return len(n.now().Clusters["c"].Collectors) == 1, fmt.Sprint(err)
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if got, err := n.Register(ctx, beat); err != nil || got.Port != beat.Port {
+		t.Errorf("got port %d and %v, want port %d", got.Port, err, beat.Port)
 	}
 }
