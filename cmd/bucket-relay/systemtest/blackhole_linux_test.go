@@ -2,17 +2,13 @@ package systemtest
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -26,7 +22,7 @@ func TestBlackHoleDoesNotSlowOtherCollectors(t *testing.T) {
 	tier.Measured(t)
 	t.Run("no handshake", func(t *testing.T) {
 		measureBesideBlackHole(t, func(_ *testing.T, _ *world, unreachable *inbox) {
-			unreachable.listed.port = fullBacklog(t)
+			unreachable.listed.port = int(nodetest.BlackHole(t, "127.0.0.1:0").Port())
 		})
 	})
 	t.Run("stopped process", func(t *testing.T) {
@@ -153,36 +149,4 @@ func timeRun(t *testing.T, w *world, o *outbox, in *inbox, round int) time.Durat
 		}
 	}
 	return took
-}
-
-// fullBacklog returns the port of a listener that accepts nothing and has a full backlog. The
-// kernel drops every further SYN, so a dial hangs.
-func fullBacklog(t *testing.T) (port int) {
-	t.Helper()
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = unix.Close(fd) })
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Listen(fd, 0); err != nil {
-		t.Fatal(err)
-	}
-	name, err := unix.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	port = name.(*unix.SockaddrInet4).Port
-	dialer := net.Dialer{Timeout: 200 * time.Millisecond}
-	for range 64 {
-		conn, err := dialer.DialContext(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err != nil {
-			return port
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-	}
-	t.Skip("this kernel does not limit the listen backlog")
-	return 0
 }
