@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -49,7 +50,9 @@ func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (o
 	if o.ID == "" && !httpapi.Forwarded(ctx) && err != nil && httpapi.ProblemOf(err).Status >= http.StatusInternalServerError {
 		// A running collector exits when a heartbeat is rejected, so respond from the last table, even while stopping.
 		table, _ := m.tables.get()
-		if running := probeHost(context.WithoutCancel(ctx), legacyAt(table, put)).listening; len(running) > 0 {
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeBudget)
+		defer cancel()
+		if running := probeHost(bounded, legacyAt(table, put)).running(); len(running) > 0 {
 			return httpapi.Registered{ID: replyID(put, running[0]), Port: running[0].Port}, nil
 		}
 	}
@@ -108,9 +111,9 @@ func (n *Network) Unregister(ctx context.Context, id string) error {
 }
 
 // removeLegacy runs on the leader. If id is a host alias, the collector that sent the request is among
-// those that still listen, because it exits only after the response.
+// those that still run, because it exits only after the response.
 func (m *Member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
-	switch running := probeHost(ctx, resolveAlias(m.peer.FSM().View().Table, id)).listening; {
+	switch running := probeHost(ctx, resolveAlias(m.peer.FSM().View().Table, id)).running(); {
 	case len(running) == 1:
 		id = running[0].ID
 	case len(running) > 1:
@@ -176,9 +179,19 @@ type hostProbe struct {
 	unreachable []fsm.Collector // any other error, such as a timeout
 }
 
+// running returns the collectors that may be running, the listening ones first. Only a refused connection shows that a
+// collector has stopped: a firewall or a busy member causes a timeout.
+func (h hostProbe) running() []fsm.Collector { return slices.Concat(h.listening, h.unreachable) }
+
 // probeHost connects to all collectors at once. It sends nothing, because a legacy collector stores
 // every request as a file.
 func probeHost(ctx context.Context, collectors []fsm.Collector) (host hostProbe) {
+	if deadline, ok := ctx.Deadline(); ok {
+		// The dialer lengthens its timeout for an address that stays silent. Leave half of the time for the commit.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
 	errs := make([]error, len(collectors))
 	var wg sync.WaitGroup
 	for i, c := range collectors {
