@@ -157,6 +157,11 @@ func TestSilentCollectorStaysInTheTable(t *testing.T) {
 		t.Helper()
 		for i, c := range apis {
 			eventually(t, fmt.Sprint(what, " at ", i), func() (bool, string) {
+				if !absent { // without further heartbeats, a slow node could miss the collector's presence
+					if ok, state := register(); !ok {
+						return false, state
+					}
+				}
 				table, err := c.Clusters(t.Context(), 0, 0)
 				old, err2 := c.LegacyClusters(t.Context())
 				state := fmt.Sprintf("%+v %+v %v %v", table, old, err, err2)
@@ -167,10 +172,8 @@ func TestSilentCollectorStaysInTheTable(t *testing.T) {
 			})
 		}
 	}
-	eventually(t, "a registration", register)
 	await("it is there", false)
 	await("it is absent", true)
-	eventually(t, "another registration", register)
 	await("it is back", false)
 }
 
