@@ -60,7 +60,7 @@ export class DeadLetters {
       // buttons must apply to the files that were counted.
       this.list = after ? { ...list, total: this.list.total, time: this.list.time, filter } : { ...list, filter };
     } catch (err) {
-      this.status.textContent = `Cannot list the dead letters: ${err.message}`;
+      if (sequence === this.sequence) this.status.textContent = `Cannot list the dead letters: ${err.message}`;
       return;
     }
     this.selected.clear();

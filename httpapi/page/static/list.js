@@ -7,7 +7,7 @@ export class PagedList {
   // query returns the parameters of the request. id, make and update are the arguments of syncList. empty is the
   // text for a list without rows. received is called with each response. order is the argument of pager.
   constructor({ path = 'page/rows.json', query, id, make, update, empty = '', heading, received, order }) {
-    Object.assign(this, { path, query, id, make, update, empty, heading, received, from: 0, sequence: 0, noMatch: 'Nothing matches the filter.' });
+    Object.assign(this, { path, query, id, make, update, empty, heading, received, from: 0, sequence: 0, shown: 0, noMatch: 'Nothing matches the filter.' });
     this.rows = el('div', { className: 'rows' });
     this.note = el('p', { className: 'empty', hidden: true });
     this.pager = pager((from) => {
@@ -29,15 +29,16 @@ export class PagedList {
     try {
       list = await call(this.path, parameters);
     } catch (err) {
-      this.showNote(`Cannot load the list: ${err.message}`);
+      if (sequence > this.shown) this.showNote(`Cannot load the list: ${err.message}`);
       return;
     }
-    if (sequence < this.shown) return; // the response to a newer request has arrived
-    this.shown = sequence;
-    this.show(list, parameters.filter ? this.noMatch : this.empty);
+    this.show(list, parameters.filter ? this.noMatch : this.empty, sequence);
   }
 
-  show(list, empty = this.empty) {
+  // show draws a list, unless a newer one is shown. A list without a sequence is newer than all requests in flight.
+  show(list, empty = this.empty, sequence = ++this.sequence) {
+    if (sequence < this.shown) return;
+    this.shown = sequence;
     syncList(this.rows, list.rows, this.id, this.make, this.update);
     this.showNote(list.total ? '' : empty);
     if (this.heading) this.heading.hidden = !list.total;

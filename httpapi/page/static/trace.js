@@ -61,7 +61,7 @@ async function find(name) {
   try {
     found = await call('v1/trace', { name });
   } catch (err) {
-    title.textContent = `Cannot search for ${name}: ${err.message}`;
+    if (search === searches) title.textContent = `Cannot search for ${name}: ${err.message}`;
     return;
   }
   if (search !== searches) return; // a newer search has replaced this one
