@@ -110,8 +110,8 @@ func (n *Network) Unregister(ctx context.Context, id string) error {
 		func(ctx context.Context, c *httpapi.Client) error { return c.Remove(ctx, id) })
 }
 
-// removeLegacy runs on the leader. If id is a host alias, the collector that sent the request is among
-// those that still run, because it exits only after the response.
+// removeLegacy runs on the leader. If id is a host alias, the sender is one of the running collectors,
+// because it exits only after the response.
 func (m *Member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
 	switch running := probeHost(ctx, resolveAlias(m.peer.FSM().View().Table, id)).running(); {
 	case len(running) == 1:
