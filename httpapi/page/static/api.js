@@ -42,6 +42,22 @@ export async function call(path, parameters = {}, body) {
   return readResponse(await request(`${path}?${query}`, options || { signal: AbortSignal.timeout(READ_TIMEOUT_MS) }));
 }
 
+// latestOnly returns a function that sends a GET like call. If the function is called again while a request is in flight,
+// the older call returns null, even after an error.
+export function latestOnly() {
+  let latest = 0;
+  return async (path, parameters) => {
+    const sequence = ++latest;
+    try {
+      const response = await call(path, parameters);
+      if (sequence === latest) return response;
+    } catch (err) {
+      if (sequence === latest) throw err;
+    }
+    return null;
+  };
+}
+
 export async function readResponse(response) {
   if (response.ok) return response.status === 204 ? null : response.json();
   const problem = await response.json().catch(() => ({}));

@@ -2,7 +2,7 @@
 // list, so it affects only files that the operator saw counted.
 
 import { confirm } from './actions.js';
-import { call } from './api.js';
+import { call, latestOnly } from './api.js';
 import { el, message, notify, setChildren, when } from './dom.js';
 import { count, files, number, size, timestamp } from './format.js';
 import { PagedList } from './list.js';
@@ -21,7 +21,7 @@ export function deadList() {
 // DeadLetters is the expandable row of one outbox or inbox.
 export class DeadLetters {
   constructor() {
-    Object.assign(this, { filter: {}, selected: new Set(), list: null });
+    Object.assign(this, { filter: {}, selected: new Set(), list: null, get: latestOnly() });
     this.body = el('div', { className: 'inner' });
     this.element = el('details', { className: 'dead', ontoggle: () => this.element.open && this.load() }, el('summary', { className: 'description' }), this.body);
     this.element.letters = this;
@@ -51,16 +51,15 @@ export class DeadLetters {
   }
 
   async load(after) {
-    const sequence = this.sequence = (this.sequence || 0) + 1;
     const filter = after ? this.list.filter : this.filter;
     try {
-      const list = await call('v1/dead', { node: this.node, spool: this.spool, ...filter, limit: 100, after });
-      if (sequence !== this.sequence) return; // a newer request has replaced this one
+      const list = await this.get('v1/dead', { node: this.node, spool: this.spool, ...filter, limit: 100, after });
+      if (!list) return;
       // Later pages keep the total, time and filter of the first page, even if the form has changed since. The
       // buttons must apply to the files that were counted.
       this.list = after ? { ...list, total: this.list.total, time: this.list.time, filter } : { ...list, filter };
     } catch (err) {
-      if (sequence === this.sequence) this.status.textContent = `Cannot list the dead letters: ${err.message}`;
+      this.status.textContent = `Cannot list the dead letters: ${err.message}`;
       return;
     }
     this.selected.clear();

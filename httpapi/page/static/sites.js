@@ -1,7 +1,7 @@
 // The view of the sites. It shows their last reports, and queries a site only on request, because its link may be metered.
 
 import { removeSite } from './actions.js';
-import { call } from './api.js';
+import { latestOnly } from './api.js';
 import { DeadLetters } from './dead.js';
 import { badge, el, message, setButtons, setChildren, setText, syncList, when } from './dom.js';
 import { backlog, count, join, number, retained, timestamp } from './format.js';
@@ -128,14 +128,15 @@ function siteBody(row) {
   let queriedAt = null, queriedRights = '';
   const rights = () => JSON.stringify(row.item.rights);
   const notes = el('div', { className: 'notes' }), buttons = el('p', { className: 'buttons' }), status = el('p', { className: 'soft', role: 'status' });
-  const dead = el('div');
+  const dead = el('div'), get = latestOnly();
   const spools = spoolList(() => row.item.id, () => state.view.operate && Boolean(queriedAt));
 
   async function query() {
     const site = row.item;
     setText(status, `Querying ${site.name} …`);
     try {
-      const list = await call('page/site.json', { of: site.name });
+      const list = await get('page/site.json', { of: site.name });
+      if (!list) return;
       [queriedAt, queriedRights] = [new Date(), rights()];
       spools.show(list);
       dead.replaceChildren(...list.rows.filter((s) => s.dead).map((s) => new DeadLetters().show({ node: site.id, spool: s.name, label: s.kind === 'inbox' ? s.label : `${s.name} on ${site.name}`, files: s.dead })));

@@ -1,6 +1,6 @@
 // The file search. It shows a file's history and current location, like `bucket-relay trace`.
 
-import { call, hasSession, readResponse, request } from './api.js';
+import { hasSession, latestOnly, readResponse, request } from './api.js';
 import { el, message, notify, when } from './dom.js';
 import { count, duration, localize, number, secondsSince, shortName, size, timestamp } from './format.js';
 import { siteCells, siteHeading } from './sites.js';
@@ -45,10 +45,9 @@ const onPeer = (s) => (s.peer && !s.collector_name ? ` on ${s.peer}` : '');
 
 const saved = (s) => (s.saved_bytes ? ` (a patch saved ${size(s.saved_bytes)})` : '');
 
-let searches = 0;
+const search = latestOnly();
 
 async function find(name) {
-  const search = ++searches;
   const title = document.querySelector('#trace-title'), answer = document.querySelector('#trace-summary');
   const steps = document.querySelector('#steps'), sites = document.querySelector('#trace-sites'), notes = document.querySelector('#trace-nodes');
   box.hidden = false;
@@ -59,12 +58,12 @@ async function find(name) {
   notes.replaceChildren();
   let found;
   try {
-    found = await call('v1/trace', { name });
+    found = await search('v1/trace', { name });
   } catch (err) {
-    if (search === searches) title.textContent = `Cannot search for ${name}: ${err.message}`;
+    title.textContent = `Cannot search for ${name}: ${err.message}`;
     return;
   }
-  if (search !== searches) return; // a newer search has replaced this one
+  if (!found) return;
   title.textContent = found.steps.length ? name : `No node has a record of ${name}`;
   if (found.summary) answer.textContent = summaryText(found.summary);
   steps.replaceChildren(...versionLines(found.steps, name));
@@ -179,11 +178,14 @@ async function downloadInSession(event) {
 export function recentList() {
   const list = el('ol', { className: 'steps', id: 'last-steps' });
   const download = el('a', { download: 'deliveries.csv', onclick: downloadInSession }, 'Download the deliveries of the last 24 hours (CSV)');
+  const get = latestOnly();
   async function refresh() {
     download.href = `v1/history?format=csv&since=${new Date(Date.now() - 86400e3).toISOString()}`;
     list.replaceChildren(el('li', {}, 'Loading …'));
     try {
-      const { steps } = await call('v1/trace', { latest: true });
+      const found = await get('v1/trace', { latest: true });
+      if (!found) return;
+      const { steps } = found;
       list.replaceChildren(...(steps.length ? steps.reverse().map((s) => stepLine(s)) : [el('li', {}, 'No node has recorded any files.')]));
     } catch (err) {
       list.replaceChildren(el('li', {}, `Cannot load the recent files: ${err.message}`));
