@@ -16,7 +16,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -122,20 +121,18 @@ type demo struct {
 	ended    chan error
 }
 
-// All tests draw from one sequence of port shifts, so that two demos cannot choose the same ports
-// between the check and the start. The ports are above the range of the node tests (up to 22000)
-// and below the ephemeral range.
-var (
-	shifts    = rand.Perm(24)
-	nextShift atomic.Int64
-)
-
-// freeLayout returns a layout whose ports are currently free.
+// freeLayout returns a layout whose ports are free. It reserves them until the test ends by listening on the port
+// below them, so no test in this or another process gets the same layout. The ports are above the range of the node
+// tests (up to 22000) and below the ephemeral range.
 func freeLayout(t *testing.T) layout {
 	t.Helper()
-	for range shifts {
-		n := int(nextShift.Add(1)) % len(shifts)
-		l := layout{nodes: 3, shift: 12_000 + 400*shifts[n]}
+	for _, n := range rand.Perm(24) {
+		l := layout{nodes: 3, shift: 12_000 + 400*n}
+		reservation, err := net.Listen("tcp", l.addr(portNode-1))
+		if err != nil {
+			continue
+		}
+		t.Cleanup(func() { _ = reservation.Close() })
 		if listener, err := l.reservePorts(); err == nil {
 			_ = listener.Close()
 			return l
