@@ -175,7 +175,7 @@ func BenchmarkQueryBytes(b *testing.B) {
 		interval time.Duration
 	}{{1, time.Second}, {link.MaxAsk, 20 * time.Microsecond}, {link.MaxAsk, time.Millisecond}, {link.MaxAsk, time.Second}, {link.MaxAsk, time.Minute}} {
 		b.Run(fmt.Sprintf("files=%d/every=%v", c.files, c.interval), func(b *testing.B) {
-			client, keys := NewClient(ClientConfig{Compress: "never"}), idsEvery(c.files, c.interval)
+			client, keys := newBusyMachineClient(ClientConfig{Compress: "never"}), idsEvery(c.files, c.interval)
 			defer client.Close()
 			for b.Loop() {
 				if _, err := client.Ask(b.Context(), to, "cluster1", keys); err != nil {

@@ -48,7 +48,7 @@ func TestThreatConnectionsAreKeptByNode(t *testing.T) {
 			return "t"
 		},
 	}
-	s := NewClient(ClientConfig{Access: access})
+	s := newBusyMachineClient(ClientConfig{Access: access})
 	t.Cleanup(s.Close)
 	for _, node := range []string{"", "a", "a", "b", "", "a"} {
 		if _, err := s.Put(t.Context(), link.Endpoint{Address: server.Listener.Addr().String(), Node: node}, offerOf("f", []byte("x"))); err != nil {

@@ -53,16 +53,21 @@ func mustJSON(t *testing.T, v any) []byte {
 	return b
 }
 
-// newTestClient returns a client that is closed when the test ends. It has the default timeouts,
-// modified by changes, except that a dial may take ten seconds on a busy machine.
-func newTestClient(t *testing.T, changes ...func(p *timeouts)) *Client {
-	t.Helper()
+// newBusyMachineClient returns a client with the default timeouts, modified by changes, except that a dial may take
+// ten seconds.
+func newBusyMachineClient(cfg ClientConfig, changes ...func(p *timeouts)) *Client {
 	p := defaultTimeouts
 	p.dial = 10 * time.Second
 	for _, change := range changes {
 		change(&p)
 	}
-	s := newClient(ClientConfig{}, p)
+	return newClient(cfg, p)
+}
+
+// newTestClient returns a client from newBusyMachineClient that is closed when the test ends.
+func newTestClient(t *testing.T, changes ...func(p *timeouts)) *Client {
+	t.Helper()
+	s := newBusyMachineClient(ClientConfig{}, changes...)
 	t.Cleanup(s.Close)
 	return s
 }

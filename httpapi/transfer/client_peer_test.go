@@ -62,7 +62,7 @@ func TestTokenIsNotCompressedButCheckedForEveryRequest(t *testing.T) {
 		return nil
 	}
 	to := serveCompressed(t, collector)
-	c := NewClient(ClientConfig{Compress: compress.Always, Access: httpapi.Access{Secure: tap.secure, Token: func(string) string { return token }}})
+	c := newBusyMachineClient(ClientConfig{Compress: compress.Always, Access: httpapi.Access{Secure: tap.secure, Token: func(string) string { return token }}})
 	defer c.Close()
 	offers := slices.Concat(numberedOffers(1, 10), []link.Offer{offerOf(strings.Repeat("é", 120), make([]byte, 1<<20))})
 	for _, o := range offers {
@@ -94,7 +94,7 @@ func TestCollectorLimitsApplyToCompressedBodies(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	in.limit = 1 << 20
-	c := NewClient(ClientConfig{Compress: compress.Always})
+	c := newBusyMachineClient(ClientConfig{Compress: compress.Always})
 	defer c.Close()
 	_, err := c.Put(t.Context(), serveCompressed(t, newTestCollector(in)), offerOf("zeros", make([]byte, 2<<20)))
 	wantLinkError(t, err, link.Permanent, "too-large")
@@ -105,7 +105,7 @@ func TestDeclinedCompressionLeavesNoDoubt(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	in.begin = func(spool.Arrival) error { return spool.ErrFull }
-	c := NewClient(ClientConfig{Compress: compress.Always})
+	c := newBusyMachineClient(ClientConfig{Compress: compress.Always})
 	defer c.Close()
 	_, err := c.Put(t.Context(), serveFunc(t, newTestCollector(in).ServeHTTP), offerOf("a", []byte("a")))
 	wantLinkError(t, err, link.Refused, "full")

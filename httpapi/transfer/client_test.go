@@ -271,7 +271,7 @@ func TestConcurrentPutsLeakNoGoroutines(t *testing.T) {
 		_, _ = w.Write(mustJSON(t, receiptOf(o)))
 	}))
 	defer srv.Close()
-	s := NewClient(ClientConfig{MaxIdle: 4})
+	s := newBusyMachineClient(ClientConfig{MaxIdle: 4})
 	defer s.Close()
 	var wg sync.WaitGroup
 	for i := range 8 {

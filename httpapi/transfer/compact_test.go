@@ -273,7 +273,7 @@ func BenchmarkBatch(b *testing.B) {
 	for _, size := range []int{268, 1 << 10, 2 << 10, 16 << 10} {
 		for _, format := range []string{"multipart", "compact"} {
 			b.Run(fmt.Sprintf("%dB/%s", size, format), func(b *testing.B) {
-				c, offers := NewClient(ClientConfig{}), numberedOffers(512, size)
+				c, offers := newBusyMachineClient(ClientConfig{}), numberedOffers(512, size)
 				defer c.Close()
 				c.peers.get(to.Address).compact.Store(true)
 				c.peers.get(to.Address).compactRejected.Store(format == "multipart")

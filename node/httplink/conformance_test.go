@@ -1,17 +1,31 @@
 package httplink
 
 import (
+	"context"
+	"net"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/linktest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
+// newBusyMachinePool returns a pool with a long connect timeout. A busy machine can exceed the default, and these
+// tests have no uploader that retries.
+func newBusyMachinePool(cfg Config) *Pool {
+	cfg.Access.Route = func(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
+		d.Timeout = time.Minute
+		return d.Dial(ctx, address)
+	}
+	return NewPool(cfg)
+}
+
 func newTestPool(t *testing.T) *Pool {
 	t.Helper()
-	p := NewPool(Config{NodeID: "n1"})
+	p := newBusyMachinePool(Config{NodeID: "n1"})
 	t.Cleanup(p.Close)
 	return p
 }
@@ -55,7 +69,7 @@ func TestConformanceWithCompression(t *testing.T) {
 			if name == "acknowledging" || name == "legacy" { // the quick tier tests these collectors only without compression
 				tier.Full(t)
 			}
-			p := NewPool(Config{NodeID: "n1", Compress: compress.Always})
+			p := newBusyMachinePool(Config{NodeID: "n1", Compress: compress.Always})
 			t.Cleanup(p.Close)
 			linktest.Run(t, p.Open, start)
 		})

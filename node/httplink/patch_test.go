@@ -71,7 +71,7 @@ func (b *patchBed) must(err error) {
 }
 
 func (b *patchBed) send(sender string, o link.Offer) spool.Result {
-	pool := NewPool(Config{Name: sender})
+	pool := newBusyMachinePool(Config{Name: sender})
 	defer pool.Close()
 	return pool.Open(link.Endpoint{Address: b.address}).Send(b.t.Context(), []link.Offer{o})[0]
 }

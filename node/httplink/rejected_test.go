@@ -14,7 +14,7 @@ func TestFileIsNotSentAgainWhileTheTokenIsRejected(t *testing.T) {
 		t.Run(code, func(t *testing.T) {
 			s := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) { httpapi.WriteProblem(w, r, rejection) })
 			s.Collector = "c"
-			pool := NewPool(Config{})
+			pool := newBusyMachinePool(Config{})
 			defer pool.Close()
 			l := pool.Open(s.Endpoint)
 			for range 3 {
