@@ -104,11 +104,7 @@ func TestOutboxesCanSwapDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("out (replaced)", "stays-b")
-	nodetest.Eventually(t, "the new directory is removed", func() (bool, string) { // the node may be creating files in it
-		err := os.RemoveAll(a)
-		return err == nil, fmt.Sprint(err)
-	})
-	if err := os.Rename(aside, a); err != nil {
+	if err := errors.Join(removeInUse(a), os.Rename(aside, a)); err != nil {
 		t.Fatal(err)
 	}
 	has("out", "stays-b")
@@ -144,7 +140,7 @@ func TestOnlyRemovedFilesAreLoggedAsLost(t *testing.T) {
 	if log.Has("queued files are lost") {
 		t.Error("the log reports existing files as lost")
 	}
-	if err := errors.Join(os.RemoveAll(out), os.Mkdir(out, 0o750)); err != nil {
+	if err := errors.Join(removeInUse(out), os.Mkdir(out, 0o750)); err != nil {
 		t.Fatal(err)
 	}
 	checkUntil(t, n, "the lost file is logged", func() (bool, string) {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -16,6 +17,16 @@ import (
 // replaceDir moves a directory away and creates an empty one at its path.
 func replaceDir(dir string) error {
 	return errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750))
+}
+
+// removeInUse removes a directory of a running node. It retries, because the node may create files meanwhile. The
+// node also recreates its directories if the removal takes more than a second.
+func removeInUse(dir string) error {
+	for deadline := time.Now().Add(time.Minute); ; {
+		if err := os.RemoveAll(dir); !errors.Is(err, fs.ErrExist) || time.Now().After(deadline) {
+			return err
+		}
+	}
 }
 
 // dropEmpty removes every empty directory below dir, as cleanup jobs do.
@@ -38,9 +49,9 @@ func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(dir string) error{
 		"outbox moved":         func(dir string) error { return replaceDir(dir + "/out") },
-		"outbox made again":    func(dir string) error { return errors.Join(os.RemoveAll(dir+"/out"), os.Mkdir(dir+"/out", 0o750)) },
+		"outbox made again":    func(dir string) error { return errors.Join(removeInUse(dir+"/out"), os.Mkdir(dir+"/out", 0o750)) },
 		"outbox cleaned":       func(dir string) error { return dropEmpty(dir + "/out") },
-		"outbox without relay": func(dir string) error { return os.RemoveAll(dir + "/out/.relay") },
+		"outbox without relay": func(dir string) error { return removeInUse(dir + "/out/.relay") },
 		"inbox moved":          func(dir string) error { return replaceDir(dir + "/in") },
 		"inbox cleaned":        func(dir string) error { return dropEmpty(dir + "/in") },
 		"both moved":           func(dir string) error { return errors.Join(replaceDir(dir+"/out"), replaceDir(dir+"/in")) },
