@@ -104,7 +104,7 @@ func TestOutboxesCanSwapDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("out (replaced)", "stays-b")
-	if err := errors.Join(removeInUse(a), os.Rename(aside, a)); err != nil {
+	if err := errors.Join(removeInUse(t, a), os.Rename(aside, a)); err != nil {
 		t.Fatal(err)
 	}
 	has("out", "stays-b")
@@ -140,7 +140,7 @@ func TestOnlyRemovedFilesAreLoggedAsLost(t *testing.T) {
 	if log.Has("queued files are lost") {
 		t.Error("the log reports existing files as lost")
 	}
-	if err := errors.Join(removeInUse(out), os.Mkdir(out, 0o750)); err != nil {
+	if err := errors.Join(removeInUse(t, out), os.Mkdir(out, 0o750)); err != nil {
 		t.Fatal(err)
 	}
 	checkUntil(t, n, "the lost file is logged", func() (bool, string) {

@@ -102,7 +102,7 @@ func TestReplacedInboxOfARunningNodeIsRefilled(t *testing.T) {
 	t.Parallel()
 	p := newRetainingPair(t)
 	in := p.collector.path("in")
-	p.sender.must(errors.Join(os.Rename(in, in+".old"), removeInUse(in+".old"), os.Mkdir(in, 0o750)))
+	p.sender.must(errors.Join(os.Rename(in, in+".old"), removeInUse(t, in+".old"), os.Mkdir(in, 0o750)))
 	p.collector.inboxes.Check(t.Context())
 	p.awaitFiles("a", "b")
 	p.awaitRetained(2)

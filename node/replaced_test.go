@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -21,12 +20,13 @@ func replaceDir(dir string) error {
 
 // removeInUse removes a directory of a running node. It retries, because the node may create files meanwhile. The
 // node also recreates its directories if the removal takes more than a second.
-func removeInUse(dir string) error {
-	for deadline := time.Now().Add(time.Minute); ; {
-		if err := os.RemoveAll(dir); !errors.Is(err, fs.ErrExist) || time.Now().After(deadline) {
-			return err
-		}
-	}
+func removeInUse(t *testing.T, dir string) (err error) {
+	t.Helper()
+	nodetest.Eventually(t, "the removal of "+dir, func() (bool, string) {
+		err = os.RemoveAll(dir)
+		return !errors.Is(err, fs.ErrExist), fmt.Sprint(err)
+	})
+	return err
 }
 
 // dropEmpty removes every empty directory below dir, as cleanup jobs do.
@@ -47,14 +47,18 @@ func dropEmpty(dir string) error {
 
 func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(dir string) error{
-		"outbox moved":         func(dir string) error { return replaceDir(dir + "/out") },
-		"outbox made again":    func(dir string) error { return errors.Join(removeInUse(dir+"/out"), os.Mkdir(dir+"/out", 0o750)) },
-		"outbox cleaned":       func(dir string) error { return dropEmpty(dir + "/out") },
-		"outbox without relay": func(dir string) error { return removeInUse(dir + "/out/.relay") },
-		"inbox moved":          func(dir string) error { return replaceDir(dir + "/in") },
-		"inbox cleaned":        func(dir string) error { return dropEmpty(dir + "/in") },
-		"both moved":           func(dir string) error { return errors.Join(replaceDir(dir+"/out"), replaceDir(dir+"/in")) },
+	for name, change := range map[string]func(t *testing.T, dir string) error{
+		"outbox moved": func(_ *testing.T, dir string) error { return replaceDir(dir + "/out") },
+		"outbox made again": func(t *testing.T, dir string) error {
+			return errors.Join(removeInUse(t, dir+"/out"), os.Mkdir(dir+"/out", 0o750))
+		},
+		"outbox cleaned":       func(_ *testing.T, dir string) error { return dropEmpty(dir + "/out") },
+		"outbox without relay": func(t *testing.T, dir string) error { return removeInUse(t, dir+"/out/.relay") },
+		"inbox moved":          func(_ *testing.T, dir string) error { return replaceDir(dir + "/in") },
+		"inbox cleaned":        func(_ *testing.T, dir string) error { return dropEmpty(dir + "/in") },
+		"both moved": func(_ *testing.T, dir string) error {
+			return errors.Join(replaceDir(dir+"/out"), replaceDir(dir+"/in"))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -62,7 +66,7 @@ func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 			n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
 			nodetest.MustWrite(t, filepath.Join(dir, "out", "before"), "1")
 			awaitFile(t, n, filepath.Join(dir, "in", "before"), "1")
-			if err := change(dir); err != nil {
+			if err := change(t, dir); err != nil {
 				t.Fatal(err)
 			}
 			nodetest.MustWrite(t, filepath.Join(dir, "out", "after"), "2")
