@@ -23,7 +23,7 @@ func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	// The remaining nodes run the current version.
-	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease, thirdRelease}, {thirdRelease, fourthRelease}} {
+	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease, thirdRelease}, {fourthRelease, fifthRelease}} {
 		t.Run(fmt.Sprint(released), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)

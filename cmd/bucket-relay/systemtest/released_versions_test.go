@@ -18,6 +18,7 @@ const (
 	secondRelease release = "26495c1" // 0.3.0
 	thirdRelease  release = "c8da719" // 0.4.0
 	fourthRelease release = "b3ec349" // 0.5.0
+	fifthRelease  release = "6de7dee" // 0.6.0
 )
 
 var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease}
