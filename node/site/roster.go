@@ -43,50 +43,6 @@ type Roster struct {
 	following string        // the server that the polls use, or used until they began to fail
 }
 
-// result is the outcome of the last connection to an address.
-type result string
-
-const (
-	untested result = ""
-	working  result = "working"
-	failing  result = "failing"
-)
-
-// address is one way to reach a member. Its exported fields are stored.
-type address struct {
-	URL    string `json:"url"`
-	Member string `json:"member,omitempty"` // the name in the response to the last successful test
-	// Learned is set once a member has announced the address. Any other address ends with its entry in network.servers.
-	Learned bool `json:"learned,omitempty"`
-	// Verified is set once a test has succeeded.
-	Verified bool `json:"verified,omitempty"`
-
-	configured bool
-	owners     []string // the members that announce it; several for a load balancer
-	result     result
-	since      time.Time // of result
-	tested     time.Time
-	due        time.Time // of the next test, if one is needed
-	backoff    retry.Backoff
-	// pollDelay is the longest delay of a poll that fails like the last test. It is 0 if that test has reached a member.
-	pollDelay time.Duration
-}
-
-// isWithdrawn reports whether neither the site's file nor a member names the address any longer.
-func (a *address) isWithdrawn() bool { return !a.configured && len(a.owners) == 0 }
-
-// isUnproven reports whether a learned address has never passed a test. Only tests use such an address, so a wrong one
-// affects neither the site's status nor its backoff.
-func (a *address) isUnproven() bool { return !a.configured && !a.Verified }
-
-// reaches returns the names of the members behind the address, as far as they are known.
-func (a *address) reaches() []string {
-	if a.Member == "" || len(a.owners) > 1 {
-		return a.owners
-	}
-	return []string{a.Member}
-}
-
 // NewRoster returns a Roster with the configured servers.
 func NewRoster(cfg RosterConfig) *Roster {
 	r := &Roster{cfg: cfg, optedOut: cfg.OptedOut, wake: make(chan struct{}, 1), changed: make(chan struct{})}
@@ -130,7 +86,8 @@ func (r *Roster) applyMembersLocked() {
 	for _, m := range r.members {
 		for _, announced := range m.URLs {
 			server, ok := httpapi.ServerURL(announced)
-			if count++; ok && count <= httpapi.MaxSiteAddresses {
+			count++
+			if ok && count <= httpapi.MaxSiteAddresses {
 				a := r.addLocked(server)
 				a.Learned, a.owners = true, append(a.owners, m.Name)
 				if !r.isMemberLocked(a) { // m has taken over the address of a removed member
@@ -152,8 +109,7 @@ func (r *Roster) applyMembersLocked() {
 
 func (r *Roster) resetTestsLocked() {
 	for _, a := range r.addresses {
-		a.due = time.Time{}
-		a.backoff.Reset()
+		a.tests.restart()
 	}
 }
 
@@ -161,7 +117,11 @@ func (r *Roster) resetTestsLocked() {
 func (r *Roster) Record(server string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if a := r.findLocked(server); a != nil && r.setResultLocked(a, err) {
+	a := r.findLocked(server)
+	if a == nil {
+		return
+	}
+	if changed := r.setResultLocked(a, err); changed {
 		r.updateLocked()
 	}
 }
@@ -172,10 +132,10 @@ func (r *Roster) setResultLocked(a *address, err error) bool {
 	case err == nil && a.result != working:
 		a.result = working
 	case err != nil && a.result != failing:
-		if a.result == working && time.Since(a.since) >= stableTime {
+		if a.isStable() {
 			r.resetTestsLocked() // the member may have moved to an address that has failed so far
 		}
-		a.result, a.due = failing, time.Now().Add(a.backoff.Next(retry.Unsupported))
+		a.result, a.tests.due = failing, time.Now().Add(a.tests.backoff.Next(retry.Unsupported))
 		if !a.configured {
 			r.cfg.Logger.Info("cannot reach a member at a learned address", "server", a.URL, "err", dial.Cause(err))
 		}
@@ -186,12 +146,12 @@ func (r *Roster) setResultLocked(a *address, err error) bool {
 	return true
 }
 
-// updateLocked forgets the withdrawn addresses and selects the servers. A withdrawn address that has worked stays until
-// another address works, so that a mistake in site_addresses cannot cut the site off.
+// updateLocked forgets the withdrawn addresses and selects the servers. A fallback stays until an address works that is
+// not withdrawn.
 func (r *Roster) updateLocked() {
 	replaced := slices.ContainsFunc(r.addresses, func(a *address) bool { return a.result == working && !a.isWithdrawn() })
 	r.addresses = slices.DeleteFunc(r.addresses, func(a *address) bool {
-		return a.isWithdrawn() && (replaced || !a.Verified)
+		return a.role() == roleObsolete || (a.role() == roleFallback && replaced)
 	})
 	if next := r.selectLocked(); !slices.Equal(next, r.selected) {
 		r.selected, r.movePoll = next, true
@@ -222,7 +182,7 @@ func (r *Roster) Reach() *httpapi.SiteReach {
 	for _, a := range r.addresses {
 		isSaved := slices.ContainsFunc(r.saved, func(m httpapi.MemberAddresses) bool { return slices.Contains(m.URLs, a.URL) })
 		switch server := strings.TrimRight(a.URL, "/"); {
-		case !isSaved && !a.configured && !a.isWithdrawn():
+		case a.isOnlyAnnounced() && !isSaved:
 		case a.result == working:
 			out.Working, out.Members = append(out.Working, server), append(out.Members, a.reaches()...)
 		case a.result == failing || r.isOwnLoopback(a):

@@ -62,7 +62,9 @@ func (r *Roster) Load(path, networkID string) error {
 		if one == nil {
 			continue
 		}
-		if _, ok := httpapi.ServerURL(one.URL); ok && (one.Learned || r.findLocked(one.URL) != nil) {
+		_, isValid := httpapi.ServerURL(one.URL)
+		isStillKnown := one.Learned || r.findLocked(one.URL) != nil
+		if isValid && isStillKnown {
 			a := r.addLocked(one.URL)
 			a.Member, a.Learned, a.Verified = one.Member, one.Learned, one.Verified
 		}
@@ -152,17 +154,16 @@ func (r *Roster) isCutOffLocked() bool {
 func (r *Roster) nextTest() (string, <-chan time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	open := slices.DeleteFunc(r.testableLocked(), func(a *address) bool { return a.Verified && a.result == working })
+	open := slices.DeleteFunc(r.testableLocked(), (*address).needsNoTest)
 	if len(open) == 0 {
 		return "", nil
 	}
 	isCutOff := r.isCutOffLocked()
 	due := func(a *address) time.Time {
-		// The member may be moving to this address, so all tests together keep the pace of the failing polls.
-		if soon := a.tested.Add(a.pollDelay * time.Duration(len(open))); isCutOff && a.pollDelay > 0 && soon.Before(a.due) {
-			return soon
+		if isCutOff {
+			return a.tests.dueWhileCutOff(len(open))
 		}
-		return a.due
+		return a.tests.due
 	}
 	next := slices.MinFunc(open, func(a, b *address) int { return due(a).Compare(due(b)) })
 	return next.URL, time.After(time.Until(due(next)))
@@ -176,7 +177,7 @@ func (r *Roster) oldestTested() string {
 	if len(all) < 2 {
 		return ""
 	}
-	return slices.MinFunc(all[1:], func(a, b *address) int { return a.tested.Compare(b.tested) }).URL
+	return slices.MinFunc(all[1:], func(a, b *address) int { return a.tests.last.Compare(b.tests.last) }).URL
 }
 
 func (r *Roster) test(ctx context.Context, cfg RosterLoop, server string) {
@@ -188,17 +189,18 @@ func (r *Roster) test(ctx context.Context, cfg RosterLoop, server string) {
 		return
 	}
 	changed := r.setResultLocked(a, err)
-	if a.pollDelay = 0; err != nil && !errors.Is(err, httpapi.ErrNoToken) {
-		a.pollDelay = dial.RetryPolicy(err).Limit()
+	a.tests.last, a.tests.pollDelay = time.Now(), 0
+	if err != nil && !errors.Is(err, httpapi.ErrNoToken) {
+		a.tests.pollDelay = dial.RetryPolicy(err).Limit()
 	}
-	if a.tested = time.Now(); err == nil {
+	if err == nil {
 		a.Member, a.Verified = member, true
 	} else if !changed {
-		delay := a.backoff.Next(retry.Unsupported)
+		delay := a.tests.backoff.Next(retry.Unsupported)
 		if !dial.Connected(err) { // such an attempt is cheap; all addresses share one rate
 			delay = min(delay, retry.Rejected.Limit()*time.Duration(len(r.addresses)-1))
 		}
-		a.due = time.Now().Add(delay)
+		a.tests.due = time.Now().Add(delay)
 	}
 	r.updateLocked()
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
@@ -24,9 +23,11 @@ func (r *Roster) NextPoll(last string, failed bool) (server string, servers int)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ranked, move := slices.DeleteFunc(r.rankedLocked(), (*address).isUnproven), r.movePoll
-	if r.movePoll = false; !failed {
+	r.movePoll = false
+	if !failed {
 		r.polled = nil
-		if r.findLocked(last) == nil || move && ranked[0].result == working {
+		isForgotten := r.findLocked(last) == nil
+		if isForgotten || (move && ranked[0].result == working) {
 			last = ranked[0].URL
 		}
 		if r.following != last {
@@ -49,7 +50,7 @@ func (r *Roster) NextPoll(last string, failed bool) (server string, servers int)
 // a further member.
 func (r *Roster) selectLocked() (servers []string) {
 	ranked := r.rankedLocked()
-	if !slices.ContainsFunc(ranked, func(a *address) bool { return !a.configured && a.Verified }) {
+	if !slices.ContainsFunc(ranked, (*address).extendsServers) {
 		return r.cfg.Servers
 	}
 	if r.isCutOffLocked() {
@@ -62,11 +63,24 @@ func (r *Roster) selectLocked() (servers []string) {
 		case len(servers) == max(httpapi.SiteServers, len(r.cfg.Servers)):
 			return servers
 		case reached[a.target()] && !r.isPreferred(a):
-		case a.result == working, a.configured && (!connected || a.result == untested), a.Verified && (!connected || r.isMemberLocked(a)):
+		case r.isSelectableLocked(a, connected):
 			servers, reached[a.target()] = append(servers, a.URL), true
 		}
 	}
 	return servers
+}
+
+// isSelectableLocked reports whether an address is worth a tunnel. connected says whether the best address works.
+func (r *Roster) isSelectableLocked(a *address, connected bool) bool {
+	switch {
+	case a.result == working:
+		return true
+	case !connected:
+		return !a.isUnproven()
+	case a.configured && a.result == untested:
+		return true
+	}
+	return a.Verified && r.isMemberLocked(a)
 }
 
 // rankedLocked returns the addresses that the site may dial, the best first. Each site ranks the members by a hash of its
@@ -85,7 +99,7 @@ func (r *Roster) rankedLocked() []*address {
 
 // isUsable reports whether an address works, or is preferred and has not failed.
 func (r *Roster) isUsable(a *address) bool {
-	return a.result == working || a.result == untested && r.isPreferred(a)
+	return a.result == working || (a.result == untested && r.isPreferred(a))
 }
 
 // isPreferred reports whether an address is one of several in network.servers. An operator or an invitation has then
@@ -96,9 +110,6 @@ func (r *Roster) isPreferred(a *address) bool { return a.configured && len(r.cfg
 func (r *Roster) isMemberLocked(a *address) bool {
 	return slices.ContainsFunc(r.members, func(m httpapi.MemberAddresses) bool { return slices.Contains(a.reaches(), m.Name) })
 }
-
-// target is equal for the addresses that are known to lead to the same member.
-func (a *address) target() string { return cmp.Or(strings.Join(a.reaches(), " "), a.URL) }
 
 func trueFirst(a, b bool) int {
 	switch {
