@@ -104,7 +104,8 @@ func (h *Heartbeats) RecordDelay(d time.Duration) {
 func (h *Heartbeats) Attach(w *httpapi.Watch, table fsm.Table) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.carried = w.Tag != ""; !h.carried {
+	h.carried = w.Tag != ""
+	if !h.carried {
 		return
 	}
 	now := time.Now()

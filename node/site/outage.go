@@ -24,9 +24,18 @@ type Outage struct {
 
 // failureRun describes consecutive failures of polls that any other request would have had too.
 type failureRun struct {
-	count            int
-	offline, aborted bool // a server has accepted no connection; a server has accepted one and not responded
+	count int
+	kind  silence
 }
+
+// silence says how the servers of a failureRun have failed to respond.
+type silence uint8
+
+const (
+	noSilence silence = iota // the run is empty, or the servers have only rejected the token
+	offline                  // a server has accepted no connection
+	aborted                  // a server has accepted a connection and not responded
+)
 
 // Err returns the last error of a server during an outage, and otherwise nil.
 func (o *Outage) Err() error {
@@ -39,20 +48,24 @@ func (o *Outage) Err() error {
 func (o *Outage) Record(err error, delay time.Duration, servers int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	connected, r := dial.Connected(err), &o.run
-	switch o.cause = nil; {
+	r, kind := &o.run, offline
+	if dial.Connected(err) {
+		kind = aborted
+	}
+	o.cause = nil
+	switch {
 	case errors.Is(err, httpapi.ErrNoToken): // another server would accept the token only if their clocks differed
 	case !IsSilence(err) && !errors.Is(err, httpapi.ErrNoNode): // the server may still accept other requests
 		*r = failureRun{}
 		return
-	case connected && r.offline, !connected && r.aborted:
+	case r.kind != noSilence && r.kind != kind:
 		// The long delay after a failed handshake would keep the tunnel to the other server closed too.
-		*r = failureRun{}
-		fallthrough
+		*r = failureRun{kind: kind}
 	default:
-		r.offline, r.aborted = !connected, connected
+		r.kind = kind
 	}
-	if r.count++; r.count >= max(servers, minFailures) && delay > outageDelay {
+	r.count++
+	if r.count >= max(servers, minFailures) && delay > outageDelay {
 		o.cause = err
 	}
 }

@@ -79,12 +79,14 @@ func (p *Poller) Poll(ctx context.Context, c *httpapi.Client, networkID string, 
 	if err != nil {
 		return nil, p.recordFailure(c, req, err)
 	}
-	if p.reconnected = false; req.Serial != "" {
+	p.reconnected = false
+	if req.Serial != "" {
 		p.reportDelay = 0
 		p.reportBackoff.Reset()
 	}
 	p.beats.RecordDelay(took - req.Wait - req.Wait/16) // the server adds up to a sixteenth
-	if p.tag = got.Tag; got.Table != nil {
+	p.tag = got.Tag
+	if got.Table != nil {
 		p.base = got.Table
 		p.keys.Store(&got.Table.Keys)
 	}
@@ -111,7 +113,8 @@ func (p *Poller) watch(ctx context.Context, c *httpapi.Client, req httpapi.Watch
 	})
 	got, err := c.Watch(ctx, req)
 	cancel(nil)
-	if checker.Wait(); err != nil && errors.Is(context.Cause(ctx), errUrgentReport) {
+	checker.Wait()
+	if err != nil && errors.Is(context.Cause(ctx), errUrgentReport) {
 		err = errUrgentReport
 	}
 	return got, err
@@ -123,13 +126,19 @@ func (p *Poller) attachReport(req *httpapi.Watch) {
 	switch {
 	case p.reports == nil:
 	case req.Tag == "":
-		if p.reports.Connected(); p.reportDelay > 0 {
+		p.reports.Connected()
+		if p.reportDelay > 0 {
 			req.Wait = min(req.Wait, p.reportDelay)
 		}
-	case req.AcceptsReports() && (p.guard == nil || p.guard.HasCertificate(p.guard.Now())) && !p.Left.Load():
+	case req.AcceptsReports() && p.canProveIdentity() && !p.Left.Load():
 		p.reports.Attach(req)
 		req.Every = p.beats.Announced()
 	}
+}
+
+// canProveIdentity reports whether the node has a valid certificate, or needs none because the network is open.
+func (p *Poller) canProveIdentity() bool {
+	return p.guard == nil || p.guard.HasCertificate(p.guard.Now())
 }
 
 // recordFailure handles a failed poll. It returns nil if the server rejected a poll with a tag. The
@@ -148,7 +157,8 @@ func (p *Poller) recordFailure(c *httpapi.Client, req httpapi.Watch, err error) 
 		p.reconnected = true // a poll without a tag would delay the node's first report for its whole duration
 		return nil
 	}
-	if p.tag = ""; req.Serial != "" {
+	p.tag = ""
+	if req.Serial != "" {
 		p.reportDelay = p.reportBackoff.Next(retry.Rejected)
 	}
 	return nil

@@ -49,7 +49,8 @@ func (r *reachability) record(id fsm.CollectorID, server, address string, reacha
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.failed[id]
-	if delete(r.failed, id); reachable {
+	delete(r.failed, id)
+	if reachable {
 		return
 	}
 	if f.address != address {
@@ -85,7 +86,8 @@ func (t *Tunnels) reachLoop(ctx context.Context) {
 			t.reach.keepOnly(own)
 		}
 		if retest {
-			if resumed = t.cfg.Network.Resumed(); t.testAll(ctx, tested) {
+			resumed = t.cfg.Network.Resumed()
+			if settled := t.testAll(ctx, tested); settled {
 				resumed = nil
 				backoff.Reset()
 				due.Reset(retestInterval)

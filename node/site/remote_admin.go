@@ -49,7 +49,8 @@ func (t *Tunnels) Accepts(c message.Command) bool {
 	case t.cfg.Node.Network.RemoteAdmin, c.Name == "dead ls", c.Name == "queue ls":
 		return true
 	}
-	return (c.Name == "queue move" || c.Name == "queue drop") && !t.cfg.OptedOut() && t.checkStranded(c.Queue()) == nil
+	changesQueue := c.Name == "queue move" || c.Name == "queue drop"
+	return changesQueue && !t.cfg.OptedOut() && t.checkStranded(c.Queue()) == nil
 }
 
 // checkStranded returns ErrForbidden unless a queue has lost its collector.
