@@ -90,7 +90,7 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 		r.source.Refresh()
 		next, _ = r.source.Sampled()
 	}
-	if r.serial == "" || r.isNews(next, now) && r.bytes.AllowN(now, min(sizeOf(next), burstBytes)) {
+	if admitted := r.admitReport(next, now); admitted {
 		r.last, r.lastAt, r.serial = next, now, rand.Text()[:8]
 		w.Report = &next
 	}
@@ -116,13 +116,43 @@ func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
 		}
 		var next httpapi.SiteReport
 		next, outdated = r.source.Sampled()
-		stuckChanged := (next.Status == httpapi.StatusStuck) != (r.last.Status == httpapi.StatusStuck)
-		if stuckChanged && r.early.Allow() || !hasSameSpools(r.last, next) && r.reshaped.Allow() ||
-			isRerouted(r.last.Reach, next.Reach) && r.rerouted.Allow() {
+		if admitted := r.admitUrgent(next); admitted {
 			r.Resend()
 			return true
 		}
 	}
+}
+
+// admitReport reports whether a poll carries the report next. It charges a changed report to the limits that apply.
+func (r *Reporter) admitReport(next httpapi.SiteReport, now time.Time) bool {
+	if r.serial == "" {
+		return true
+	}
+	switch newsOf(r.last, next, now.Sub(r.lastAt)) {
+	case noNews:
+		return false
+	case retainedNews:
+		if allowed := r.retained.AllowN(now, 1); !allowed {
+			return false
+		}
+	}
+	return r.bytes.AllowN(now, min(sizeOf(next), burstBytes))
+}
+
+// admitUrgent reports whether the report next ends a poll early. Each kind of urgent news has its own limit, and
+// only the first limit that allows the report is charged.
+func (r *Reporter) admitUrgent(next httpapi.SiteReport) (admitted bool) {
+	wasStuck, isStuck := r.last.Status == httpapi.StatusStuck, next.Status == httpapi.StatusStuck
+	if wasStuck != isStuck {
+		admitted = r.early.Allow()
+	}
+	if !admitted && !hasSameSpools(r.last, next) {
+		admitted = r.reshaped.Allow()
+	}
+	if !admitted && isRerouted(r.last.Reach, next.Reach) {
+		admitted = r.rerouted.Allow()
+	}
+	return admitted
 }
 
 // isRerouted reports whether a site has or reaches a further address, or has lost its second member.
@@ -130,9 +160,10 @@ func isRerouted(was, is *httpapi.SiteReach) bool {
 	if was == nil || is == nil {
 		return false
 	}
-	return len(was.Members) > 1 && len(is.Members) < 2 ||
-		slices.ContainsFunc(is.Working, func(url string) bool { return !slices.Contains(was.Working, url) }) ||
-		slices.ContainsFunc(is.Failing, func(url string) bool { return !slices.Contains(slices.Concat(was.Working, was.Failing), url) })
+	startsToWork := func(url string) bool { return !slices.Contains(was.Working, url) }
+	isNew := func(url string) bool { return !slices.Contains(slices.Concat(was.Working, was.Failing), url) }
+	lostSecondMember := len(was.Members) > 1 && len(is.Members) < 2
+	return lostSecondMember || slices.ContainsFunc(is.Working, startsToWork) || slices.ContainsFunc(is.Failing, isNew)
 }
 
 // hasSameSpools reports whether two reports list the same outboxes and inboxes, in any order.
@@ -142,18 +173,28 @@ func hasSameSpools(a, b httpapi.SiteReport) bool {
 	})
 }
 
-// isNews reports whether a report differs enough from the last one to be sent. The end of all retained files
-// is always news, because the members would otherwise show files that do not exist.
-func (r *Reporter) isNews(next httpapi.SiteReport, now time.Time) bool {
-	elapsed := now.Sub(r.lastAt)
+// news says how a report differs from the last one.
+type news uint8
+
+const (
+	noNews       news = iota // only time has passed
+	retainedNews             // only the retained files have changed, and some remain
+	generalNews
+)
+
+// newsOf compares a report with the last one. The end of all retained files is general news, because the members
+// would otherwise show files that do not exist.
+func newsOf(last, next httpapi.SiteReport, elapsed time.Duration) news {
+	retainsSame := func(a, b httpapi.SiteSpool) bool { return sameRetained(a.Retained, b.Retained, elapsed) }
 	switch {
-	case !sameReport(r.last, next, elapsed):
-		return true
-	case slices.EqualFunc(r.last.Spools, next.Spools, func(a, b httpapi.SiteSpool) bool { return sameRetained(a.Retained, b.Retained, elapsed) }) &&
-		sameRetained(r.last.Retained, next.Retained, elapsed):
-		return false
+	case !sameReport(last, next, elapsed):
+		return generalNews
+	case slices.EqualFunc(last.Spools, next.Spools, retainsSame) && sameRetained(last.Retained, next.Retained, elapsed):
+		return noNews
+	case next.Retained.Files == 0:
+		return generalNews
 	}
-	return next.Retained.Files == 0 || r.retained.AllowN(now, 1)
+	return retainedNews
 }
 
 func sizeOf(report httpapi.SiteReport) int {
@@ -163,18 +204,39 @@ func sizeOf(report httpapi.SiteReport) int {
 
 // sameReport reports whether b is what a becomes when nothing but time passes. It ignores retained files.
 func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
-	return a.Name == b.Name && a.Version == b.Version && sameState(a.SiteState, b.SiteState, elapsed) && slices.Equal(a.Sends, b.Sends) &&
-		a.Managed == b.Managed && a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires) &&
-		reflect.DeepEqual(a.Reach, b.Reach) &&
-		slices.Equal(a.Unopened, b.Unopened) && slices.Equal(a.Overridden, b.Overridden) && maps.EqualFunc(a.OwnOptions, b.OwnOptions, slices.Equal) &&
-		slices.EqualFunc(a.Spools, b.Spools, func(x, y httpapi.SiteSpool) bool {
-			return x.Name == y.Name && x.Kind == y.Kind && sameState(x.SiteState, y.SiteState, elapsed)
-		})
+	return sameNode(a, b) && sameManagement(a, b) && sameActivity(a, b, elapsed)
+}
+
+// sameNode compares the site's name and version, and its means of contact with the members.
+func sameNode(a, b httpapi.SiteReport) bool {
+	sameIdentity := a.Name == b.Name && a.Version == b.Version
+	sameTokens := a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires)
+	return sameIdentity && sameTokens && reflect.DeepEqual(a.Reach, b.Reach)
+}
+
+// sameManagement compares what the site accepts from the network, and where it deviates from its token.
+func sameManagement(a, b httpapi.SiteReport) bool {
+	sameOverrides := slices.Equal(a.Overridden, b.Overridden) && maps.EqualFunc(a.OwnOptions, b.OwnOptions, slices.Equal)
+	return a.Managed == b.Managed && slices.Equal(a.Unopened, b.Unopened) && sameOverrides
+}
+
+// sameActivity compares the states of the site, its queues and its spools.
+func sameActivity(a, b httpapi.SiteReport, elapsed time.Duration) bool {
+	sameSpool := func(x, y httpapi.SiteSpool) bool {
+		return x.Name == y.Name && x.Kind == y.Kind && sameState(x.SiteState, y.SiteState, elapsed)
+	}
+	return sameState(a.SiteState, b.SiteState, elapsed) && slices.Equal(a.Sends, b.Sends) && slices.EqualFunc(a.Spools, b.Spools, sameSpool)
 }
 
 func sameState(a, b httpapi.SiteState, elapsed time.Duration) bool {
-	return a.Files == b.Files && a.Dead == b.Dead && a.Status == b.Status && a.Reason == b.Reason && a.Remedy == b.Remedy &&
-		a.Code == b.Code && reflect.DeepEqual(a.Detail, b.Detail) && hasAged(a.OldestS, b.OldestS, elapsed)
+	sameFiles := a.Files == b.Files && a.Dead == b.Dead && hasAged(a.OldestS, b.OldestS, elapsed)
+	return sameFiles && sameCondition(a, b)
+}
+
+func sameCondition(a, b httpapi.SiteState) bool {
+	sameProblem := a.Status == b.Status && a.Code == b.Code
+	sameText := a.Reason == b.Reason && a.Remedy == b.Remedy
+	return sameProblem && sameText && reflect.DeepEqual(a.Detail, b.Detail)
 }
 
 func sameRetained(a, b httpapi.SiteRetained, elapsed time.Duration) bool {
@@ -183,7 +245,8 @@ func sameRetained(a, b httpapi.SiteRetained, elapsed time.Duration) bool {
 
 // hasAged reports whether two ages in seconds have the same start, or are both absent.
 func hasAged(before, after int64, elapsed time.Duration) bool {
-	return before == 0 && after == 0 || (time.Duration(after-before)*time.Second-elapsed).Abs() <= ageTolerance
+	bothAbsent := before == 0 && after == 0
+	return bothAbsent || (time.Duration(after-before)*time.Second-elapsed).Abs() <= ageTolerance
 }
 
 // ReportOf returns the report of a node with the given status and spools.
@@ -196,10 +259,11 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		if s.Each != nil {
 			one.Dead = s.Each.Dead
 		}
-		if r.Dead += one.Dead; s.Kind == httpapi.KindOutbox {
+		r.Dead += one.Dead
+		if s.Kind == httpapi.KindOutbox {
 			r.Files, r.OldestS = r.Files+one.Files, max(r.OldestS, one.OldestS)
 		}
-		if kept := s.Retained; kept.Failed > 0 || kept.OldestS >= retainedAge.Seconds() || kept.Files > 0 && s.Code == spool.CodeRetained {
+		if kept := s.Retained; retainedFilesLinger(s) {
 			one.Retained = httpapi.SiteRetained{Files: kept.Files, OldestS: int64(kept.OldestS), Failed: kept.Failed}
 			r.Retained = httpapi.SiteRetained{
 				Files: r.Retained.Files + kept.Files, OldestS: max(r.Retained.OldestS, one.Retained.OldestS), Failed: r.Retained.Failed + kept.Failed,
@@ -220,6 +284,13 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		r.Sends = append(r.Sends, httpapi.SiteQueue{Cluster: cluster, Queued: queued[cluster]})
 	}
 	return r.Bounded()
+}
+
+// retainedFilesLinger reports whether a spool's retained files belong in a report.
+func retainedFilesLinger(s httpapi.Spool) bool {
+	kept := s.Retained
+	outboxWarns := kept.Files > 0 && s.Code == spool.CodeRetained
+	return kept.Failed > 0 || kept.OldestS >= retainedAge.Seconds() || outboxWarns
 }
 
 func stateOf(c spool.Condition) httpapi.SiteState {
