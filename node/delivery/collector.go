@@ -213,6 +213,9 @@ func (c *collector) learnCapabilities() {
 // healthy reports whether the collector is in the table and not failing.
 func (c *collector) healthy() bool { return c.listed && c.schedule.Health().OK() }
 
+// failing reports whether the collector is in the table and its breaker is open.
+func (c *collector) failing() bool { return c.listed && !c.schedule.Health().OK() }
+
 // failureCode returns the code of the last failure, or "" if there is none.
 func (c *collector) failureCode() string {
 	if c.failure == nil {

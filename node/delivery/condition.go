@@ -50,12 +50,12 @@ func (d diagnosis) condition() spool.Condition {
 // sending returns the reason why the queue sends nothing, or why some files wait.
 func (d diagnosis) sending() spool.Condition {
 	q, period := d.q, d.q.u.period.Load()
-	switch {
-	case !q.collector.listed:
+	switch state := q.stateLocked(); {
+	case state == StateGone:
 		return d.unlisted()
-	case !q.pause.OK():
+	case state == StatePaused:
 		return q.pause
-	case !q.schedule.Health().OK():
+	case state == StateBackoff:
 		return period.annotate(d.failing(), q.u.cfg.SendWindow)
 	case period.closed && d.files > q.schedule.FilesInFlight():
 		return period.condition(q.u.cfg.SendWindow)
@@ -154,10 +154,8 @@ func (d diagnosis) holdsFilesInDoubt() bool {
 // error, an unreadable file, or a name that the collector does not support.
 func (d diagnosis) stuckFiles() spool.Condition {
 	q := d.q
-	if q.dir != nil {
-		if fault := q.dir.fault(); fault != "" {
-			return spool.Stuck(spool.CodeDisk, fault, diskRemedy(q.u.outbox))
-		}
+	if fault := q.diskFaultLocked(); fault != "" {
+		return spool.Stuck(spool.CodeDisk, fault, diskRemedy(q.u.outbox))
 	}
 	for f := range q.schedule.Delayed() {
 		if c := d.stuckFile(f); !c.OK() {

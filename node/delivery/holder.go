@@ -74,6 +74,8 @@ type queryTarget struct {
 	returns        int // see collector.returns
 }
 
+func (t queryTarget) acceptsQueries() bool { return t.listed && !t.paused }
+
 func (q *queue) queryTarget() queryTarget {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -185,7 +185,7 @@ func (q *queue) startRequests() {
 	defer q.mu.Unlock()
 	now := time.Now()
 	q.schedule.Advance(now)
-	if !q.collector.listed || !q.pause.OK() || q.u.closing.Load() || q.retention.holdsOrderLocked() {
+	if !q.stateLocked().allowsRequests() || q.u.closing.Load() || q.retention.holdsOrderLocked() {
 		return
 	}
 	period := q.u.period.Load()

@@ -126,7 +126,7 @@ func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
 		return c
 	}
 	c.SetReason("%s; the ordered queue waits with %s in front", c.ReasonText(), first.item.Name)
-	if q.collector.listed && !q.schedule.Health().OK() && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
+	if q.collector.failing() && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
 		c.SetRemedy("restore %s, because ordered files do not fail over; to give up the order of its unread files instead, "+
 			"run %s (in a static network, remove it from the static file) and %s",
 			d.collector(), message.RunOnMember("drain", message.CollectorID(q.id)), d.command("queue move"))
@@ -163,7 +163,7 @@ func (q *queue) fileStatusInOrderLocked(s FileStatus, id spool.ID) FileStatus {
 	if _, until, isDelayed := q.schedule.FirstDelayed(); isDelayed {
 		s.NextAttempt = until
 	}
-	if q.collector.listed && !q.schedule.Health().OK() && q.schedule.Health().Until.After(s.NextAttempt) {
+	if q.collector.failing() && q.schedule.Health().Until.After(s.NextAttempt) {
 		s.NextAttempt = q.schedule.Health().Until
 	}
 	return s

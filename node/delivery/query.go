@@ -46,8 +46,12 @@ type change struct {
 // that is full has no file for a trial request.
 func (h *holder) mayQuery() bool {
 	q := h.from
-	return len(h.files) > 0 && !h.querying && h.distrust == "" && h.target.listed && !h.target.paused &&
-		q.pause.OK() && !q.u.period.Load().closed && !q.u.closing.Load()
+	return h.awaitsQuery() && h.target.acceptsQueries() && q.mayAskLocked(q.u.period.Load())
+}
+
+// awaitsQuery reports whether the holder has valid receipts, and its last query has ended.
+func (h *holder) awaitsQuery() bool {
+	return len(h.files) > 0 && h.distrust == "" && !h.querying
 }
 
 // startQuery starts a query if one is due.

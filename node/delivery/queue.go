@@ -122,7 +122,7 @@ func (q *queue) available(now time.Time) bool {
 func (q *queue) acceptsUrgent() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.schedule.Health().OK() && q.availableLocked(time.Now(), false) && !q.retention.fullLocked()
+	return q.stateLocked() == StateOK && !q.retention.fullLocked()
 }
 
 // capacity returns how many more files the collector can accept and how full its queue is, from 0
@@ -144,15 +144,41 @@ func (q *queue) capacity(now time.Time, bulk, alone bool) (n int, fullness float
 	return min(n, q.retention.roomLocked(q.depthLocked())), 1 - float64(n)/float64(pace)
 }
 
-func (q *queue) availableLocked(now time.Time, alone bool) bool {
+// stateLocked returns the state of the queue, which follows from the table, the pause and the breaker.
+func (q *queue) stateLocked() State {
 	switch {
-	case !q.collector.listed || q.collector.draining || !q.pause.OK():
-		return false
+	case !q.collector.listed:
+		return StateGone
+	case !q.pause.OK():
+		return StatePaused
 	case !q.schedule.Health().OK():
+		return StateBackoff
+	case q.collector.draining:
+		return StateDraining
+	}
+	return StateOK
+}
+
+func (q *queue) availableLocked(now time.Time, alone bool) bool {
+	state := q.stateLocked()
+	if state == StateBackoff && !q.collector.draining {
 		// A file that is still on disk can serve for the trial.
 		return q.schedule.NeedsTrialFile(now, alone) && q.depthLocked() <= q.loaded
 	}
-	return true
+	return state == StateOK
+}
+
+// mayAskLocked reports whether the queue may ask collectors for the states of files, in a query or a recall.
+func (q *queue) mayAskLocked(period *sendPeriod) bool {
+	return q.pause.OK() && !period.closed && !q.u.closing.Load()
+}
+
+// diskFaultLocked describes one disk operation of the queue that is failing, or returns "" if there is none.
+func (q *queue) diskFaultLocked() string {
+	if q.dir == nil {
+		return ""
+	}
+	return q.dir.fault()
 }
 
 // depthLocked returns the number of files queued for or promised to the collector, without retained files.

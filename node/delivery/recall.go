@@ -37,7 +37,7 @@ func (rt *retention) startRecall() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	period := q.u.period.Load()
-	if rt.recall != recallDue || q.order.sending != nil || !q.pause.OK() || period.closed || q.u.closing.Load() {
+	if rt.recall != recallDue || q.order.sending != nil || !q.mayAskLocked(period) {
 		return
 	}
 	rt.recall = recallOff

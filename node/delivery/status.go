@@ -84,6 +84,9 @@ const (
 	StateGone     State = "gone"     // the collector is not in the table
 )
 
+// allowsRequests reports whether a queue in this state may start requests. In StateBackoff those are trial requests.
+func (s State) allowsRequests() bool { return s != StateGone && s != StatePaused }
+
 // Status returns the status of every queue and pool, sorted by name. It includes the empty queues
 // of collectors that have left the table.
 func (u *Uploader) Status() []QueueStatus {
@@ -116,12 +119,17 @@ func (u *Uploader) FormerCollectors() map[string]string {
 	nodes := map[string]string{}
 	for _, q := range u.queues {
 		q.mu.Lock()
-		if !q.collector.listed && q.dir != nil && q.dir.files.Depth().Files+q.retention.countLocked() > 0 && q.nodeNameLocked() != "" {
+		if !q.collector.listed && q.hasFilesLocked() && q.nodeNameLocked() != "" {
 			nodes[q.name] = q.nodeNameLocked()
 		}
 		q.mu.Unlock()
 	}
 	return nodes
+}
+
+// hasFilesLocked reports whether the queue has queued or retained files.
+func (q *queue) hasFilesLocked() bool {
+	return q.dir != nil && q.dir.files.Depth().Files+q.retention.countLocked() > 0
 }
 
 // nodeNameLocked returns the name of the collector's last known node, or "".
@@ -140,7 +148,7 @@ func (q *queue) status() QueueStatus {
 	defer q.mu.Unlock()
 	c := &q.collector
 	s := QueueStatus{
-		Name: q.name, Cluster: q.cluster, Collector: q.id, State: StateOK, Address: c.endpoint.Address, Code: c.failureCode(),
+		Name: q.name, Cluster: q.cluster, Collector: q.id, State: q.stateLocked(), Address: c.endpoint.Address, Code: c.failureCode(),
 		InFlight: q.schedule.FilesInFlight(), Limit: q.schedule.Limit(), AtLeastOnce: c.legacy, Totals: q.totals,
 	}
 	s.NodeName, s.Token = q.nodeNameLocked(), c.token
@@ -155,15 +163,8 @@ func (q *queue) status() QueueStatus {
 	if first, ok := q.firstLocked(); ok && first.blocks {
 		s.BlockedBy = first.item.Name
 	}
-	switch {
-	case !c.listed:
-		s.State = StateGone
-	case !q.pause.OK():
-		s.State = StatePaused
-	case !q.schedule.Health().OK():
-		s.State, s.NextAttempt = StateBackoff, q.schedule.Health().Until
-	case c.draining:
-		s.State = StateDraining
+	if s.State == StateBackoff {
+		s.NextAttempt = q.schedule.Health().Until
 	}
 	return s
 }
@@ -217,11 +218,11 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 	if q.u.outbox.Ordered() {
 		return q.fileStatusInOrderLocked(s, id)
 	}
-	if q.collector.listed && !q.schedule.Health().OK() {
+	if q.collector.failing() {
 		s.NextAttempt = q.schedule.Health().Until
 		return s
 	}
-	if q.collector.listed && !q.retention.fullLocked() && (q.dir == nil || q.dir.fault() == "") {
+	if q.collector.listed && !q.retention.fullLocked() && q.diskFaultLocked() == "" {
 		s.Condition = healthy // the backoff of other files does not affect this one
 	}
 	for f, until := range q.schedule.Delayed() {
