@@ -143,7 +143,7 @@ func (d diagnosis) holdsFilesInDoubt() bool {
 		return false
 	}
 	for f := range d.q.schedule.Waiting() {
-		if f.inDoubt() && !f.item.Fixed {
+		if f.mobility() == byStandIn {
 			return true
 		}
 	}

@@ -81,7 +81,8 @@ func (fo *failover) reassign() bool {
 	}
 	files := q.schedule.Remove(func(f *file, isDelayed bool) bool {
 		// A file that failed at several collectors waits for its backoff, or it would circle forever.
-		return !f.item.Fixed && !f.inDoubt() && !(isDelayed && f.Suspect())
+		awaitsBackoff := isDelayed && f.Suspect()
+		return f.mobility() == byMove && !awaitsBackoff
 	})
 	q.mu.Unlock()
 	byCollector := map[fsm.CollectorID][]*file{}

@@ -74,6 +74,32 @@ func (f *file) Urgent() bool { return f.item.Urgent }
 // inDoubt reports whether the queue's collector may have published the file.
 func (f *file) inDoubt() bool { return !f.doubtSince.IsZero() }
 
+// enterDoubt records that the queue's collector may have published the file. A doubt keeps the time at which it began.
+func (f *file) enterDoubt(now time.Time) {
+	if !f.inDoubt() {
+		f.doubtSince = now
+	}
+}
+
+// mobility says how a file can reach another collector of its cluster.
+type mobility uint8
+
+const (
+	immobile  mobility = iota // no other collector may take the file
+	byMove                    // the collector certainly has not published the file, so it may move to another queue
+	byStandIn                 // the file is in doubt, so it stays in its queue and may be sent to a stand-in
+)
+
+func (f *file) mobility() mobility {
+	switch {
+	case f.item.Fixed:
+		return immobile
+	case f.inDoubt():
+		return byStandIn
+	}
+	return byMove
+}
+
 // forNextQueue returns the state that follows the file to another queue.
 func (f *file) forNextQueue() *file {
 	return &file{
@@ -85,13 +111,22 @@ func (f *file) forNextQueue() *file {
 // movableAt returns when the file may go to another collector: at once if it is not in doubt,
 // otherwise after failoverAfter. ok is false if it never may.
 func (f *file) movableAt(failoverAfter time.Duration) (at time.Time, ok bool) {
-	if !f.inDoubt() {
-		return at, !f.item.Fixed
+	switch f.mobility() {
+	case immobile:
+		return at, false
+	case byMove:
+		return at, true
 	}
-	if at = f.doubtSince.Add(failoverAfter); at.Before(f.standIn.retryAt) {
-		at = f.standIn.retryAt
+	return later(f.standIn.retryAt, f.doubtSince.Add(failoverAfter)), failoverAfter != fsm.FailoverNever
+}
+
+// isDueForStandIn reports whether the file has been in doubt for failoverAfter, and is not in a backoff for stand-ins.
+func (f *file) isDueForStandIn(failoverAfter time.Duration, now time.Time) bool {
+	if f.mobility() != byStandIn {
+		return false
 	}
-	return at, !f.item.Fixed && failoverAfter != fsm.FailoverNever
+	at, ok := f.movableAt(failoverAfter)
+	return ok && !now.Before(at)
 }
 
 // untried returns the collectors among ids that have not rejected the file in this round.

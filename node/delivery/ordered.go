@@ -81,8 +81,8 @@ func (t *triage) sortInOrder(r *request) {
 			t.failed(f, e, false)
 		case ended:
 			f.resume = f.resume || e.Outcome != link.Refused
-			if e.Outcome == link.Unknown && !f.inDoubt() {
-				f.doubtSince = t.now
+			if e.Outcome == link.Unknown {
+				f.enterDoubt(t.now)
 			}
 			requeued = append(requeued, f)
 		default:

@@ -113,9 +113,7 @@ func (r *request) interrupted() bool {
 func (t *triage) sortInterrupted(r *request) {
 	f := r.Files[0]
 	f.resume = true
-	if !f.inDoubt() {
-		f.doubtSince = t.now
-	}
+	f.enterDoubt(t.now)
 	t.schedule.Requeue(r.Files)
 }
 

@@ -91,21 +91,43 @@ func (fo *failover) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *se
 	if fo.standInBusy {
 		return "", nil
 	}
-	taken, tookLarge := 0, false
+	var batch standInBatch
 	due = q.schedule.Remove(func(f *file, _ bool) bool {
-		at, movable := f.movableAt(q.collector.failoverAfter)
-		large := schedule.IsLarge(f.item.Size)
-		if period.holds(f) || !f.inDoubt() || !movable || now.Before(at) || taken == schedule.MaxBatchFiles || taken > 0 && (tookLarge || large) {
+		isDue := !period.holds(f) && f.isDueForStandIn(q.collector.failoverAfter, now)
+		if !isDue || !batch.hasRoomFor(f) {
 			return false
 		}
 		id := fo.chooseStandInLocked(f, cl, others, now)
-		if id == "" || taken > 0 && id != standIn {
+		if id == "" || !batch.mayGoTo(id) {
 			return false
 		}
-		standIn, tookLarge, taken = id, large, taken+1
+		batch.add(f, id)
 		return true
 	})
-	return standIn, due
+	return batch.standIn, due
+}
+
+// standInBatch describes the files that takeDue has chosen so far.
+type standInBatch struct {
+	standIn  fsm.CollectorID // "" while the batch is empty
+	files    int
+	hasLarge bool
+}
+
+// hasRoomFor reports whether a file may join the batch. A large file travels alone.
+func (b *standInBatch) hasRoomFor(f *file) bool {
+	if b.files == 0 {
+		return true
+	}
+	isFull := b.hasLarge || b.files == schedule.MaxBatchFiles
+	return !isFull && !schedule.IsLarge(f.item.Size)
+}
+
+// mayGoTo reports whether the batch may go to a stand-in. Its first file decides that.
+func (b *standInBatch) mayGoTo(id fsm.CollectorID) bool { return b.files == 0 || id == b.standIn }
+
+func (b *standInBatch) add(f *file, standIn fsm.CollectorID) {
+	b.standIn, b.files, b.hasLarge = standIn, b.files+1, schedule.IsLarge(f.item.Size)
 }
 
 // chooseStandInLocked returns the collector to offer a file to, or "" if the file has to wait. The

@@ -77,18 +77,19 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 		return false
 	}
 	collectorFails, unrelatedToFile := !t.schedule.Health().OK(), e.Unavailable() || e.Throttled()
+	specificToFile := !collectorFails || (alone && !unrelatedToFile)
 	switch {
 	case e.Code == link.CodeDigestMismatch:
 		t.delay(f, 0)
 		return false
-	case e.Outcome == link.Refused && !f.item.Fixed && !f.inDoubt() && (!collectorFails || alone && !unrelatedToFile):
-		f.blamed++ // the rejection is specific to this file
+	case e.Outcome == link.Refused && f.mobility() == byMove && specificToFile:
+		f.blamed++
 		t.refused = append(t.refused, f)
 		return false
 	case e.Outcome != link.Refused:
 		f.resume = true
-		if !f.inDoubt() && e.Outcome == link.Unknown && e.Code != link.CodeCanceled {
-			f.doubtSince = t.now
+		if e.Outcome == link.Unknown && e.Code != link.CodeCanceled {
+			f.enterDoubt(t.now)
 		}
 	}
 	if !unrelatedToFile {
