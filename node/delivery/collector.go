@@ -121,7 +121,8 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 	for i := range r.results {
 		err := r.results[i].Err
 		if err == nil {
-			if c.receipts = finalReceipt; r.results[i].Receipt.Retain {
+			c.receipts = finalReceipt
+			if r.results[i].Receipt.Retain {
 				c.receipts = retainingReceipt
 			}
 			c.hasEarlierMarks = c.hasEarlierMarks || r.closesEarlier

@@ -75,7 +75,8 @@ func (r *request) examineDiffering() {
 			if final && f.item.Size > 0 && !r.from.dir.files.RetainedEarlier(f.item) && !f.item.Released {
 				continue
 			}
-			if differs.cause = outbox.ErrDiffers; !differs.atCollector() {
+			differs.cause = outbox.ErrDiffers
+			if !differs.atCollector() {
 				differs.state = spool.ProcessingPending // the conflict shows that the collector has published it
 			}
 			conflicts = append(conflicts, outbox.ConflictingReceipt(f.item))

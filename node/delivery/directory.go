@@ -189,7 +189,8 @@ func (d *directory) setFault(op string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
-		if delete(d.faults, op); len(d.faults) == 0 && len(d.unremoved) == 0 {
+		delete(d.faults, op)
+		if len(d.faults) == 0 && len(d.unremoved) == 0 {
 			d.backoff.Reset()
 		}
 		return

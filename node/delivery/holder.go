@@ -90,7 +90,8 @@ func (h *holder) setTarget(t queryTarget, now time.Time) {
 		h.queryAt, h.quickRetries = now, retriesAfterReturn
 		h.backoff.Reset()
 	}
-	if h.target = t; !t.listed && len(h.files) > 0 {
+	h.target = t
+	if !t.listed && len(h.files) > 0 {
 		h.distrust = causeUnlisted
 	}
 }
@@ -143,7 +144,8 @@ func (h *holder) setState(f *retainedFile, p spool.Processing) {
 	if f.state().State == spool.ProcessingFailed {
 		h.failed--
 	}
-	switch f.processing = unique.Make(p); {
+	f.processing = unique.Make(p)
+	switch {
 	case p.State == spool.ProcessingFailed:
 		h.failed++
 	case p.State.Final():
@@ -165,7 +167,8 @@ func (h *holder) takeFinished() (finished []*retainedFile) {
 	kept := slices.DeleteFunc(h.files[:n], func(f *retainedFile) bool { return f.state().State.Final() })
 	copy(h.files[len(finished):], kept) // closes the gap without moving the later files
 	clear(h.files[:len(finished)])
-	if h.files, h.behind = h.files[len(finished):], h.behind-len(finished); len(h.files) == 0 {
+	h.files, h.behind = h.files[len(finished):], h.behind-len(finished)
+	if len(h.files) == 0 {
 		h.files, h.leads = nil, nil // releases the backing array and ends the round
 	}
 	return finished

@@ -50,13 +50,22 @@ func (q *queue) work() time.Duration {
 		q.retention.startRecall()
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
-		for q.failover.reassign() && q.u.ctx.Err() == nil {
-			q.load()
-		}
+		q.reassignAll()
 		q.failover.startStandIn()
 	}
 	q.wakePool()
 	return q.sleepTime(began)
+}
+
+// reassignAll moves files to other collectors, and loads the next ones, until no file moves.
+func (q *queue) reassignAll() {
+	for {
+		moved := q.failover.reassign()
+		if !moved || q.u.ctx.Err() != nil {
+			return
+		}
+		q.load()
+	}
 }
 
 // startProbe probes an unreachable collector if a probe is due. The probe carries no file, so it
@@ -70,7 +79,11 @@ func (q *queue) startProbe() {
 	if recheck {
 		q.schedule.Suspect(now)
 	}
-	if q.u.closing.Load() || !recheck && !q.neededLocked() || !q.schedule.StartProbe(now) {
+	wantsProbe := recheck || q.neededLocked()
+	if q.u.closing.Load() || !wantsProbe {
+		return
+	}
+	if started := q.schedule.StartProbe(now); !started {
 		return
 	}
 	target, generation := q.collector.link, q.collector.generation

@@ -86,7 +86,8 @@ func (t *triage) sortInOrder(r *request) {
 			}
 			requeued = append(requeued, f)
 		default:
-			if ended = true; t.failedFirst(f, e) {
+			ended = true
+			if requeue := t.failedFirst(f, e); requeue {
 				requeued = append(requeued, f)
 			}
 		}

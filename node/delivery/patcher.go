@@ -139,12 +139,17 @@ func (p *patcher) record(ctx context.Context, queue string, o link.Offer, r spoo
 		}
 		return
 	}
-	switch err := p.cache.Keep(ctx, versions.SlotOf(queue, o.Name), versions.Version{Digest: r.SHA256, Size: o.Size}, o.Body); {
-	case err == nil:
+	err := p.cache.Keep(ctx, versions.SlotOf(queue, o.Name), versions.Version{Digest: r.SHA256, Size: o.Size}, o.Body)
+	if err == nil {
 		p.failing.Store(false)
-	case errors.Is(err, versions.ErrNoSpace) || ctx.Err() != nil || p.failing.Swap(true):
-		p.log.Debug("not keeping a delivered version", "item", o.Key, "name", o.Name, "err", err)
-	default:
-		p.log.Info("cannot keep delivered versions, so the next versions will be sent whole", "err", err)
+		return
 	}
+	isDiskError := !errors.Is(err, versions.ErrNoSpace) && ctx.Err() == nil
+	if isDiskError {
+		if wasFailing := p.failing.Swap(true); !wasFailing {
+			p.log.Info("cannot keep delivered versions, so the next versions will be sent whole", "err", err)
+			return
+		}
+	}
+	p.log.Debug("not keeping a delivered version", "item", o.Key, "name", o.Name, "err", err)
 }

@@ -60,7 +60,8 @@ func (p *pool) loop() {
 			timer.Reset(backoff.Next(retry.Poll))
 			continue
 		}
-		if backoff.Reset(); p.u.cfg.MaxAge > 0 && p.files.Len() > 0 {
+		backoff.Reset()
+		if p.u.cfg.MaxAge > 0 && p.files.Len() > 0 {
 			timer.Reset(expiryInterval(p.u.cfg.MaxAge))
 		}
 	}

@@ -62,9 +62,12 @@ func (h *holder) startQuery(now time.Time) {
 	var files []*retainedFile
 	if len(h.leads) == 0 {
 		files = h.sample()
-	} else if files, h.leads = h.neighbors(), nil; len(files) == 0 {
-		h.queryAt = now.Add(h.nextPause())
-		return
+	} else {
+		files, h.leads = h.neighbors(), nil
+		if len(files) == 0 {
+			h.queryAt = now.Add(h.nextPause())
+			return
+		}
 	}
 	h.query, h.querying = &query{holder: h, target: h.target, files: files}, true
 	h.from.u.wg.Go(h.query.run)
@@ -100,7 +103,7 @@ func (h *holder) sample() (files []*retainedFile) {
 		} else if state.Final() {
 			continue
 		}
-		if group.next(h.round) {
+		if sampled := group.next(h.round); sampled {
 			files, f.round = append(files, f), h.round
 		}
 	}
@@ -212,7 +215,9 @@ func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (c
 			h.distrust = causeUnknown
 			continue
 		}
-		if h.setState(f, is); is == was || was.State == "" && is.State == spool.ProcessingPending {
+		h.setState(f, is)
+		confirmsReceipt := was.State == "" && is.State == spool.ProcessingPending // the first response says nothing new
+		if is == was || confirmsReceipt {
 			continue
 		}
 		changes, h.leads = append(changes, change{f, is}), append(h.leads, f)

@@ -59,7 +59,8 @@ func (rt *retention) startRecall() {
 	if len(files) == 0 {
 		return
 	}
-	if rt.recall = recallInFlight; ordered {
+	rt.recall = recallInFlight
+	if ordered {
 		q.order.sending = new(*files[0])
 	}
 	q.u.wg.Go(newRequestLocked(schedule.Request[*file]{Files: files, InOrder: ordered}, q, q, period).recall)
@@ -74,7 +75,8 @@ func (r *request) recall() {
 	q.mu.Lock()
 	var unknown []*file
 	for i, f := range r.Files {
-		if f.recalled = true; r.results[i].Err != nil {
+		f.recalled = true
+		if r.results[i].Err != nil {
 			unknown = append(unknown, f)
 		}
 	}

@@ -138,12 +138,15 @@ func (rt *retention) holdsOrderLocked() bool {
 // waits for its request, and then loads all its files again. The caller must hold turn.
 func (rt *retention) recoverFrom(h *holder) {
 	q, ordered := rt.q, rt.q.u.outbox.Ordered()
-	if ordered && !q.tryUnload() {
-		return // the end of the request wakes the loop
+	if ordered {
+		if unloaded := q.tryUnload(); !unloaded {
+			return // the end of the request wakes the loop
+		}
 	}
 	q.mu.Lock()
 	cause, name := h.distrust, h.name()
-	if h.recoveries++; cause == causeUnlisted {
+	h.recoveries++
+	if cause == causeUnlisted {
 		h.recoveries = 0
 	}
 	if ordered && h.recoveries > 1 { // a collector that keeps rejecting Relay-After must not cause a busy loop
@@ -195,7 +198,8 @@ func (rt *retention) countExcluded(s scope) (files, shared int) {
 			continue
 		}
 		for _, f := range h.files {
-			if files++; f.Shared() {
+			files++
+			if f.Shared() {
 				shared++
 			}
 		}
@@ -209,7 +213,8 @@ func (rt *retention) forgetLocked(h *holder) []*outbox.RetainedFile {
 	for i, f := range h.files {
 		files[i] = &f.RetainedFile
 	}
-	if h.clear(); len(files) > 0 {
+	h.clear()
+	if len(files) > 0 {
 		rt.forgottenAt = time.Now()
 	}
 	return files

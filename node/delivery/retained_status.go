@@ -32,7 +32,8 @@ func (rt *retention) statusLocked() Retained {
 			s.Oldest, s.Holder, s.HolderNode = since, h.to.id, rt.q.u.nodeName(h.target.node)
 		}
 		if h.to != rt.q {
-			if s.AtStandIns += len(h.files); s.StandIns == nil {
+			s.AtStandIns += len(h.files)
+			if s.StandIns == nil {
 				s.StandIns = h.name()
 			} else {
 				s.StandIns = message.Format("%s and %s", s.StandIns, h.name())
@@ -100,7 +101,8 @@ func (h *holder) condition() spool.Condition {
 	case h.failures >= reportedFailures:
 		c = spool.Waiting(spool.CodeRetained, message.Format("cannot ask %s whether the delivered files are processed: %s", h.name(), e.Cause()),
 			message.Format("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name())).WithCause("queries")
-		if c.Since = h.failingSince; e.Code == link.CodeQueryBlocked || e.Code == link.CodeNoToken || e.Code == link.CodeForbidden || e.Untrusted() {
+		c.Since = h.failingSince
+		if e.Code == link.CodeQueryBlocked || e.Code == link.CodeNoToken || e.Code == link.CodeForbidden || e.Untrusted() {
 			c.Status = spool.StatusStuck
 			c.SetRemedy("remove that cause; the files are kept until %s responds", h.name())
 		} else if e.Code == codeWrongCollector {

@@ -138,7 +138,8 @@ func (p *pool) lateLocked(oldest time.Time) time.Duration {
 	resumedAt := p.resumedAt
 	for _, q := range members {
 		q.mu.Lock()
-		if resumedAt = later(resumedAt, q.resumedAt); !q.pause.OK() {
+		resumedAt = later(resumedAt, q.resumedAt)
+		if !q.pause.OK() {
 			paused++
 		}
 		q.mu.Unlock()

@@ -58,11 +58,13 @@ func (t *transmission) tryPatch(i int) {
 	}
 	began := time.Now()
 	o, stored := u.patcher.encode(u.ctx, t.r.turn.slots[f], t.offers[i])
-	if t.local += time.Since(began); stored == nil {
+	t.local += time.Since(began)
+	if stored == nil {
 		return
 	}
 	var results []spool.Result
-	if t.sendWhole(i); !t.ended() {
+	t.sendWhole(i)
+	if !t.ended() {
 		results = append(results, t.sendPatch(f, o, t.offers[i]))
 	}
 	_ = stored.Close() // nothing was written

@@ -54,7 +54,7 @@ func (t *triage) each(r *request, failed func(*file, *link.Error) (requeue bool)
 		f.attempts++
 		if err := r.results[i].Err; err == nil {
 			t.delivered = append(t.delivered, f)
-		} else if failed(f, link.ErrorOf(err)) {
+		} else if requeue := failed(f, link.ErrorOf(err)); requeue {
 			requeued = append(requeued, f)
 		}
 	}
@@ -73,7 +73,7 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 		return false
 	}
 	f.code, f.reason = e.Code, e.Cause()
-	if t.final(f, e) {
+	if isFinal := t.sortIfFinal(f, e); isFinal {
 		return false
 	}
 	collectorFails, unrelatedToFile := !t.schedule.Health().OK(), e.Unavailable() || e.Throttled()
@@ -116,7 +116,7 @@ func (t *triage) failedAtStandIn(f *file, e *link.Error, r *request) (requeue bo
 		return false
 	}
 	f.code, f.reason = e.Code, e.Describe(r.receiverName()).String()
-	if t.final(f, e) {
+	if isFinal := t.sortIfFinal(f, e); isFinal {
 		return false
 	}
 	if e.Outcome == link.Unknown && f.standIn.id != id {
@@ -131,13 +131,14 @@ func (t *triage) failedAtStandIn(f *file, e *link.Error, r *request) (requeue bo
 	return true
 }
 
-// final reports whether a failure rules out another attempt under the file's id, and if so adds the
+// sortIfFinal reports whether a failure rules out another attempt under the file's id, and if so adds the
 // file to a list. It also counts digest mismatches.
-func (t *triage) final(f *file, e *link.Error) bool {
+func (t *triage) sortIfFinal(f *file, e *link.Error) bool {
 	switch {
 	case e.Code == link.CodeDigestMismatch:
 		f.digest = nil
-		if f.mismatches++; f.mismatches < maxMismatches {
+		f.mismatches++
+		if f.mismatches < maxMismatches {
 			return false
 		}
 	case e.Outcome == link.Settled:

@@ -13,7 +13,8 @@ const (
 // SetMaxLoaded sets how many files the owner may keep in memory. Values below 256 are raised to 256, or
 // to one full batch in a large cluster. Call it after [Schedule.SetClusterSize].
 func (s *Schedule[F]) SetMaxLoaded(files int) {
-	if s.maxLoaded = max(minLoaded, files); s.inLargeCluster {
+	s.maxLoaded = max(minLoaded, files)
+	if s.inLargeCluster {
 		s.maxLoaded = max(minBatchFiles, files)
 	}
 }

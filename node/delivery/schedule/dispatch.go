@@ -87,7 +87,8 @@ func (s *Schedule[F]) take(freeDescriptors int) (files []F, descriptors int) {
 		if files, descriptors = s.takeFrom(c, freeDescriptors); files == nil {
 			continue
 		}
-		if s.overtakes++; c == &s.normal || s.normal.len() == 0 {
+		s.overtakes++
+		if c == &s.normal || s.normal.len() == 0 {
 			s.overtakes = 0
 		}
 		break
