@@ -59,7 +59,7 @@ func (r *request) examineDiffering() {
 	var suspects []int
 	var keys []string
 	for i, f := range r.Files {
-		if err := r.results[i].Err; errors.Is(err, outbox.ErrDiffers) || f.mayHaveReceipt() && isDigestConflict(err) {
+		if err := r.results[i].Err; errors.Is(err, outbox.ErrDiffers) || (f.mayHaveReceipt() && isDigestConflict(err)) {
 			suspects, keys = append(suspects, i), append(keys, r.keyOf(f))
 		}
 	}
@@ -72,7 +72,8 @@ func (r *request) examineDiffering() {
 		f, result := r.Files[i], &r.results[i]
 		differs := &differingError{cause: link.ErrorOf(result.Err).Err, state: states[n].State}
 		if isDigestConflict(result.Err) {
-			if final && f.item.Size > 0 && !r.from.dir.files.RetainedEarlier(f.item) && !f.item.Released {
+			suggestsLateWriter := final && f.item.Size > 0 && !r.from.dir.mayHaveRetained(f)
+			if suggestsLateWriter {
 				continue
 			}
 			differs.cause = outbox.ErrDiffers

@@ -63,6 +63,12 @@ func (d *directory) takeUrgent(ctx context.Context, n int) ([]outbox.Item, error
 	return items, err
 }
 
+// mayHaveRetained reports whether a file was retained until its receipt was forgotten, or may have been retained by
+// an earlier run. It never waits for the disk.
+func (d *directory) mayHaveRetained(f *file) bool {
+	return f.item.Released || d.files.RetainedEarlier(f.item)
+}
+
 // removeDelivered removes delivered files. It returns their number, and the files that stay because they have
 // changed since they were sent, or because they differ from their receipts. If a removal fails for another reason,
 // the directory keeps the file for takeDueRemovals, so the file is never sent to another collector.
@@ -150,10 +156,11 @@ func (d *directory) deadLetter(ctx context.Context, files []*file) (kept []*file
 	}
 	reasons := make([]outbox.Reason, len(files))
 	for i, f := range files {
+		expiredAfterRestart := f.item.FromEarlierRun && f.code == codeMaxAge // the earlier run may have sent it
 		reasons[i] = outbox.Reason{
 			Code: f.code, Reason: f.reason, Cluster: string(d.cluster), Collector: string(d.collector),
 			Pending: []string{string(d.collector)}, Attempts: f.attempts,
-			InDoubt: f.duplicate || f.inDoubt() || f.item.FromEarlierRun && f.code == codeMaxAge,
+			InDoubt: f.duplicate || f.inDoubt() || expiredAfterRestart,
 		}
 		if f.code == outbox.CodeDiffers {
 			reasons[i].Reason += "; " + differingRemedy(f.item)

@@ -14,10 +14,18 @@ import (
 // syncAhead syncs the files before they are sent, if the collector is likely to ask for their retention. A power
 // cut then cannot damage a file that the collector has published. It costs no more than a sync after the receipt.
 func (r *request) syncAhead() {
-	files := r.from.dir.files
-	if r.from.u.cfg.MaxAge <= 0 && (r.receipts == retainingReceipt || r.receipts == noReceipt && files.HasRetainedEarlier()) {
-		r.synced, r.storeErr = true, files.SyncContent(itemsOf(r.Files))
+	if r.from.u.cfg.MaxAge <= 0 && r.expectsRetention() {
+		r.synced, r.storeErr = true, r.from.dir.files.SyncContent(itemsOf(r.Files))
 	}
+}
+
+// expectsRetention reports whether the collector's last receipt has asked for retention. Before the first receipt,
+// the earlier runs of the queue decide.
+func (r *request) expectsRetention() bool {
+	if r.receipts == noReceipt {
+		return r.from.dir.files.HasRetainedEarlier()
+	}
+	return r.receipts == retainingReceipt
 }
 
 // storeReceipts makes the files that the queue is about to retain durable, together with their receipts.

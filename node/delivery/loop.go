@@ -110,7 +110,9 @@ const recheckDelay = 10 * time.Second
 // false in any other state, and for a failure that lasts until an operator acts.
 func (q *queue) recheckAtLocked() (at time.Time, ok bool) {
 	at, ok = q.schedule.RetryAt()
-	if !ok || q.schedule.Health().State != schedule.Failing || !q.collector.listed || q.loaded > 0 && !q.u.period.Load().closed {
+	needsTrial := q.collector.listed && q.schedule.Health().State == schedule.Failing
+	hasTrialFile := q.loaded > 0 && !q.u.period.Load().closed
+	if !ok || !needsTrial || hasTrialFile {
 		return at, false
 	}
 	return at.Add(recheckDelay), !q.collector.failure.Untrusted()
@@ -225,12 +227,18 @@ func (q *queue) wakePool() {
 	listed, mayHaveCapacity := q.collector.listed, !q.schedule.Health().OK() || q.capacityLocked() > 0 || q.retention.fullLocked()
 	inPooledMode := !routing.IsAll(q.collector.mode)
 	q.mu.Unlock()
-	if !listed || !mayHaveCapacity && !inPooledMode {
+	mayTakeFiles := mayHaveCapacity || inPooledMode
+	if !listed || !mayTakeFiles {
 		return
 	}
 	q.u.mu.Lock()
 	defer q.u.mu.Unlock()
-	if p := q.u.router.pools[q.cluster]; p != nil && (mayHaveCapacity && !p.files.Empty() || p.files.HasUrgent()) {
+	p := q.u.router.pools[q.cluster]
+	if p == nil {
+		return
+	}
+	mayFillQueue := mayHaveCapacity && !p.files.Empty()
+	if mayFillQueue || p.files.HasUrgent() {
 		signal(p.wake)
 	}
 }

@@ -26,11 +26,16 @@ func (r *router) chooseInOrder(cl fsm.Cluster, active []*queue, name string) *qu
 	}
 	best, highest := active[0], uint64(0)
 	for _, q := range r.known[cl.Name] {
-		if s := routing.Score(q.id, key); s > highest && (slices.Contains(active, q) || !r.hasPassed(q, key) && q.keepsKeys()) {
+		if s := routing.Score(q.id, key); s > highest && r.mayGetKey(q, active, key) {
 			best, highest = q, s
 		}
 	}
 	return best
+}
+
+// mayGetKey reports whether q may get a file with a routing key: its collector is active, or it still keeps its keys.
+func (r *router) mayGetKey(q *queue, active []*queue, key string) bool {
+	return slices.Contains(active, q) || (!r.hasPassed(q, key) && q.keepsKeys())
 }
 
 // hasPassed reports whether the file that is being moved has already passed q in the ranking for its routing
@@ -43,7 +48,8 @@ func (r *router) hasPassed(q *queue, key string) bool {
 func (q *queue) keepsKeys() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.promised > 0 || q.order.changing || q.dir != nil && !q.dir.files.Empty()
+	filesInTransit := q.promised > 0 || q.order.changing
+	return filesInTransit || (q.dir != nil && !q.dir.files.Empty())
 }
 
 // queueOrder is the state that only an ordered queue uses. The queue's mutex guards it.
@@ -158,7 +164,9 @@ func (d diagnosis) blocked(first *file) spool.Condition {
 // that of the queue, which applies to all its files and names the first.
 func (q *queue) fileStatusInOrderLocked(s FileStatus, id spool.ID) FileStatus {
 	first, ok := q.firstLocked()
-	if ok && first.item.ID != id && s.Condition.OK() && s.Condition.Reason == "" {
+	isBehindFirst := ok && first.item.ID != id
+	isUnexplained := s.Condition.OK() && s.Condition.Reason == ""
+	if isBehindFirst && isUnexplained {
 		s.Condition.SetReason("the ordered queue is sending %s first", first.item.Name)
 	}
 	if _, until, isDelayed := q.schedule.FirstDelayed(); isDelayed {

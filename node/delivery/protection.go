@@ -30,7 +30,7 @@ func (u *Uploader) isOwnAddress(address string) bool {
 	if err != nil {
 		return strings.HasPrefix(address, "localhost:")
 	}
-	return at.Addr().IsLoopback() || u.cfg.OwnAddrs != nil && slices.Contains(u.cfg.OwnAddrs(), at.Addr().Unmap())
+	return at.Addr().IsLoopback() || (u.cfg.OwnAddrs != nil && slices.Contains(u.cfg.OwnAddrs(), at.Addr().Unmap()))
 }
 
 func (q *queue) receipts() receiptKind {
@@ -42,7 +42,9 @@ func (q *queue) receipts() receiptKind {
 // unprotected returns [Retained.Unprotected] for a queue. It is empty until the collector has issued a receipt.
 func (r *router) unprotected(q *queue) message.Text {
 	kind := q.receipts()
-	if kind == noReceipt || kind == finalReceipt && !slices.ContainsFunc(r.members[q.cluster], func(other *queue) bool { return other.receipts() == retainingReceipt }) {
+	asksForRetention := func(other *queue) bool { return other.receipts() == retainingReceipt }
+	clusterRetainsNothing := kind == finalReceipt && !slices.ContainsFunc(r.members[q.cluster], asksForRetention)
+	if kind == noReceipt || clusterRetainsNothing {
 		return nil
 	}
 	q.mu.Lock()

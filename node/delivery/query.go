@@ -75,8 +75,10 @@ func (h *holder) startQuery(now time.Time) {
 
 // nextPause returns the time until the next round.
 func (h *holder) nextPause() time.Duration {
-	switch near, e := h.target.link.Path().Near, h.failure; {
-	case e != nil && e.Code == link.CodeUnreachable && (near || e.Cost == link.CostNone):
+	near, e := h.target.link.Path().Near, h.failure
+	isUnreachable := e != nil && e.Code == link.CodeUnreachable
+	switch {
+	case isUnreachable && (near || e.Cost == link.CostNone):
 		return h.backoff.Next(retry.Poll) // it may return with an empty inbox
 	case e != nil && h.quickRetries > 0:
 		h.quickRetries--
@@ -174,7 +176,8 @@ func (qu *query) run() {
 // that the caller must remove.
 func (qu *query) applyLocked(states []spool.Processing, err error, now time.Time) (changes []change, finished []*retainedFile) {
 	h := qu.holder
-	if h.query != qu || h.from.u.ctx.Err() != nil && err != nil {
+	receiptsForgotten := h.query != qu
+	if receiptsForgotten || (h.from.u.ctx.Err() != nil && err != nil) {
 		return nil, nil
 	}
 	h.query = nil

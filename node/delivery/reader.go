@@ -45,9 +45,10 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, stream b
 	}
 	tag := src.Tag()
 	f.hasReceipt = src.HasReceipt()
+	hasOwnReceipt := f.hasReceipt && !f.item.Shared() // the receipt of a shared file may be that of another queue
 	o.Arrival = spool.Arrival{
 		Key: f.item.ID.String(), Name: f.item.Name, Size: src.Size(), MTime: f.item.MTime, Hops: spool.HopsOf(tag),
-		PossibleDuplicate: f.duplicate || f.hasReceipt && !f.item.Shared() || spool.PossibleDuplicate(tag),
+		PossibleDuplicate: f.duplicate || hasOwnReceipt || spool.PossibleDuplicate(tag),
 	}
 	if !schedule.IsLarge(src.Size()) {
 		release, err = r.readSmall(&o, src)

@@ -42,7 +42,8 @@ func (rt *retention) startRecall() {
 	}
 	rt.recall = recallOff
 	ordered := q.u.outbox.Ordered()
-	if !q.collector.healthy() || rt.holdsOrderLocked() || ordered && q.schedule.NumDelayed() > 0 {
+	waitsForDelayedFile := ordered && q.schedule.NumDelayed() > 0
+	if !q.collector.healthy() || rt.holdsOrderLocked() || waitsForDelayedFile {
 		return
 	}
 	room := link.MaxAsk

@@ -59,6 +59,11 @@ func newRequestLocked(scheduled schedule.Request[*file], from, to *queue, period
 
 func (r *request) toStandIn() bool { return r.to != r.from }
 
+// isResumable reports whether the request is an upload that can be resumed, if its file has the given size.
+func (r *request) isResumable(size int64) bool {
+	return len(r.Files) == 1 && !r.legacy && size >= minResumedSize
+}
+
 func (r *request) start() {
 	r.from.u.requests.Add(1)
 	r.turn = r.from.u.patcher.enqueue(r.to.name, r.Files)
@@ -95,7 +100,7 @@ func (r *request) send() {
 			continue
 		}
 		o.Cluster, o.Settled, o.InOrder, o.After = string(r.from.cluster), marks, r.InOrder, r.after
-		o.Resume = !r.legacy && f.resume && len(r.Files) == 1 && o.Size >= minResumedSize
+		o.Resume = f.resume && r.isResumable(o.Size)
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = r.keyOf(f), true
 		}
@@ -120,7 +125,8 @@ func (r *request) open(f *file) (o link.Offer, release func(), err error) {
 	if err != nil {
 		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
 	}
-	if errors.Is(err, outbox.ErrChanged) && r.InOrder || errors.Is(err, outbox.ErrDiffers) {
+	changedInOrder := r.InOrder && errors.Is(err, outbox.ErrChanged)
+	if changedInOrder || errors.Is(err, outbox.ErrDiffers) {
 		if release != nil {
 			release()
 		}
@@ -164,7 +170,8 @@ func (r *request) watermarks() (marks []spool.Watermark) {
 // mayStream reports whether a file is hashed while it is sent instead of beforehand. A resumed
 // upload needs the digest in advance.
 func mayStream(f *file) bool {
-	return f.item.Size >= minStreamedSize && f.attempts == 0 && !f.resume && f.digest == nil
+	isFirstUpload := f.attempts == 0 && !f.resume
+	return f.item.Size >= minStreamedSize && isFirstUpload && f.digest == nil
 }
 
 // finish records the results and acts on the result of each file.
@@ -217,7 +224,12 @@ func (r *request) retains(i int) bool {
 // collector still had it. Such an offer is flagged, but it has published nothing.
 func (r *request) onlyConfirms(i int) bool {
 	f := r.Files[i]
-	return r.results[i].Receipt.Duplicate && !r.toStandIn() && f.attempts == 0 && (f.item.Released || r.from.dir.files.RetainedEarlier(f.item))
+	return r.repeatsOwnReceipt(i) && f.attempts == 0 && r.from.dir.mayHaveRetained(f)
+}
+
+// repeatsOwnReceipt reports whether the queue's own collector already had the i-th file.
+func (r *request) repeatsOwnReceipt(i int) bool {
+	return r.results[i].Receipt.Duplicate && !r.toStandIn()
 }
 
 // afterUnknown reports whether the collector has rejected the request because it lacks an earlier file. That

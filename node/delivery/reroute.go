@@ -44,8 +44,8 @@ func (r *reroute) batch(ctx context.Context, from *outbox.Queue, items []outbox.
 			continue
 		}
 		to := r.route(it, shared)
-		if r.ordered && (len(to) != 1 && len(r.direct) > 0 || len(to) <= 1 && len(r.asNew) > 0) {
-			r.flush(ctx) // the two kinds of move would overtake each other
+		if r.ordered && r.mayOvertake(to) {
+			r.flush(ctx)
 		}
 		switch {
 		case r.held || len(to) == 0:
@@ -61,6 +61,19 @@ func (r *reroute) batch(ctx context.Context, from *outbox.Queue, items []outbox.
 	}
 	r.flush(ctx)
 	return r.moved, r.left, r.err
+}
+
+// mayOvertake reports whether a file with these recipients could overtake the files that are routed but not moved
+// yet. Only moves of the same kind keep their order.
+func (r *reroute) mayOvertake(to []intake.Recipient) bool {
+	hasDirect, hasAsNew := len(r.direct) > 0, len(r.asNew) > 0
+	switch len(to) {
+	case 0: // the file stays
+		return hasDirect || hasAsNew
+	case 1: // the file moves directly
+		return hasAsNew
+	}
+	return hasDirect
 }
 
 // flush moves the files that have been routed.
@@ -86,7 +99,10 @@ func (r *reroute) flush(ctx context.Context) {
 // count adds the result of one move to the result of the batch.
 func (r *reroute) count(tried, moved int, left []outbox.Item, err error) {
 	r.moved, r.left, r.err = r.moved+moved, append(r.left, left...), errors.Join(r.err, err)
-	r.held = r.held || r.ordered && (moved < tried || err != nil)
+	isIncomplete := moved < tried || err != nil
+	if r.ordered && isIncomplete {
+		r.held = true
+	}
 }
 
 func (r *reroute) leadsBack(to []intake.Recipient) bool {

@@ -141,16 +141,27 @@ func (r *Resend) Run(ctx context.Context, files []outbox.Archived, progress Rese
 			}
 			clear(pending)
 		}
-		n, size := 0, int64(0)
-		for ; n < min(len(files), schedule.MaxBatchFiles) && !pending[files[n].Name] && (n == 0 || size+files[n].Size <= maxResendBytes); n++ {
-			pending[files[n].Name], size = true, size+files[n].Size
-		}
+		n := cutResendBatch(files, pending)
 		if err := r.queueBatch(ctx, files[:n], progress); err != nil {
 			return err
 		}
 		files = files[n:]
 	}
 	return nil
+}
+
+// cutResendBatch returns how many of the leading files form the next batch, and adds their names to pending. The
+// batch ends before a name that is pending.
+func cutResendBatch(files []outbox.Archived, pending map[string]bool) (n int) {
+	var size int64
+	for _, f := range files[:min(len(files), schedule.MaxBatchFiles)] {
+		exceedsBatch := n > 0 && size+f.Size > maxResendBytes
+		if pending[f.Name] || exceedsBatch {
+			break
+		}
+		pending[f.Name], size, n = true, size+f.Size, n+1
+	}
+	return n
 }
 
 func (r *Resend) queueBatch(ctx context.Context, batch []outbox.Archived, progress ResendProgress) (err error) {
@@ -180,7 +191,8 @@ func (r *Resend) queueBatch(ctx context.Context, batch []outbox.Archived, progre
 func (r *Resend) isSending(before time.Time) bool {
 	return slices.ContainsFunc(r.u.Status(), func(q QueueStatus) bool {
 		isUsed := r.queues[q.Name] || r.queues[outbox.QueueName(string(q.Cluster), "")]
-		return isUsed && q.Condition.OK() && q.Depth.Files > 0 && !q.Depth.Oldest.After(before)
+		hasEarlierFiles := q.Depth.Files > 0 && !q.Depth.Oldest.After(before)
+		return isUsed && q.Condition.OK() && hasEarlierFiles
 	})
 }
 

@@ -40,7 +40,7 @@ func (rt *retention) retainLocked(r *request, t *triage) {
 	for i, f := range r.Files {
 		if r.retains(i) {
 			items = append(items, f.item)
-			if r.results[i].Receipt.Duplicate && f.mayHaveReceipt() && !r.toStandIn() && rt.recall == recallOff {
+			if r.repeatsOwnReceipt(i) && f.mayHaveReceipt() && rt.recall == recallOff {
 				rt.recall = recallDue
 			}
 		}

@@ -80,10 +80,16 @@ func (d diagnosis) withRetained(c spool.Condition) spool.Condition {
 		return queries
 	case q.retention.fullLocked() && !closed && queries.OK():
 		return d.full()
-	case c.OK() && q.collector.draining && q.u.outbox.Ordered() && !routing.IsAll(q.collector.mode) && q.retention.countLocked() > 0:
+	case c.OK() && q.collector.draining && d.retainedFilesKeepKeys():
 		return d.keepsRoutingKeys()
 	}
 	return c
+}
+
+// retainedFilesKeepKeys reports whether the queue keeps its routing keys because of its retained files.
+func (d diagnosis) retainedFilesKeepKeys() bool {
+	q := d.q
+	return q.u.outbox.Ordered() && !routing.IsAll(q.collector.mode) && q.retention.countLocked() > 0
 }
 
 // keepsRoutingKeys describes a draining collector that still gets the new files of an ordered outbox. Another
@@ -102,7 +108,7 @@ func (h *holder) condition() spool.Condition {
 		c = spool.Waiting(spool.CodeRetained, message.Format("cannot ask %s whether the delivered files are processed: %s", h.name(), e.Cause()),
 			message.Format("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name())).WithCause("queries")
 		c.Since = h.failingSince
-		if e.Code == link.CodeQueryBlocked || e.Code == link.CodeNoToken || e.Code == link.CodeForbidden || e.Untrusted() {
+		if queryNeedsOperator(e) {
 			c.Status = spool.StatusStuck
 			c.SetRemedy("remove that cause; the files are kept until %s responds", h.name())
 		} else if e.Code == codeWrongCollector {
@@ -121,13 +127,33 @@ func (h *holder) condition() spool.Condition {
 	return c
 }
 
+// queryNeedsOperator reports whether queries keep failing with e until an operator acts.
+func queryNeedsOperator(e *link.Error) bool {
+	switch e.Code {
+	case link.CodeQueryBlocked, link.CodeNoToken, link.CodeForbidden:
+		return true
+	}
+	return e.Untrusted()
+}
+
+// isHeldUpByFailures reports whether failed files are the reason why the holder has so many files. They are the
+// majority, together with the files behind them, or one of them is the first file of an ordered queue.
+func (h *holder) isHeldUpByFailures() bool {
+	if h.failed == 0 {
+		return false
+	}
+	areMajority := h.failed+h.behind > len(h.files)/2
+	blockOrder := h.from.u.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed
+	return areMajority || blockOrder
+}
+
 // full describes a queue that retains as many files as it may. It names the collector that holds most of them.
 func (d diagnosis) full() spool.Condition {
 	rt := &d.q.retention
 	h := slices.MaxFunc(rt.holders, func(a, b *holder) int { return len(a.files) - len(b.files) })
 	c := spool.Waiting(spool.CodeRetained, message.Format("the queue sends no more files, because it retains its limit of %d files until the consumer of %s has processed them", rt.limit, h.name()),
 		message.Format("start or repair the consumer of the inbox of %s; if that inbox is never emptied, run %s", h.name(), message.AddAtCollector(h.to.id, string(d.q.cluster)+",no-processed")))
-	if h.failed > 0 && (h.failed+h.behind > len(h.files)/2 || d.q.u.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed) {
+	if h.isHeldUpByFailures() {
 		c.SetRemedy("the consumer of %s has failed to process files; %s", h.name(), FailedRemedy(h.to.id))
 		c = c.WithCause("failed")
 	}

@@ -97,7 +97,7 @@ func (p *sendPeriod) annotate(c spool.Condition, ws sendwindow.Windows) spool.Co
 // that can be resumed. A batch takes seconds, and an upload to a Node.js collector would start from
 // the beginning in every window.
 func (r *request) sendContext() context.Context {
-	if f := r.Files[0]; len(r.Files) > 1 || f.Urgent() || r.legacy || f.item.Size < minResumedSize {
+	if f := r.Files[0]; f.Urgent() || !r.isResumable(f.item.Size) {
 		return r.from.u.ctx
 	}
 	return r.period.ctx
@@ -144,8 +144,9 @@ func (p *pool) lateLocked(oldest time.Time) time.Duration {
 		}
 		q.mu.Unlock()
 	}
+	allQueuesPaused := paused > 0 && paused == len(members)
 	switch {
-	case oldest.IsZero() || !p.u.router.pauseOf(p.cluster, "").OK() || paused > 0 && paused == len(members):
+	case oldest.IsZero() || !p.u.router.pauseOf(p.cluster, "").OK() || allQueuesPaused:
 		return 0
 	case p.files.HasUrgent(): // no collector is healthy, or the urgent files would have left
 		return max(0, time.Since(later(oldest, resumedAt)))

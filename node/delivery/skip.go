@@ -57,7 +57,8 @@ func (u *Uploader) Skip(ctx context.Context, queue, name string, dryRun bool) (S
 	if f.damage != nil {
 		f.reason += "; " + corruptDeadLetterRemedy(f.item)
 	}
-	f.duplicate = f.duplicate || f.item.FromEarlierRun && !f.blocks
+	mayHaveArrived := f.item.FromEarlierRun && !f.blocks
+	f.duplicate = f.duplicate || mayHaveArrived
 	if kept := q.dir.deadLetter(ctx, []*file{f}); len(kept) > 0 {
 		h.files.Return(items...)
 		return Skipped{}, cmp.Or(ctx.Err(), errors.New(q.dir.takeFault(opDeadLetter)))

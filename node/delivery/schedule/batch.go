@@ -33,7 +33,8 @@ type batchLimit struct {
 }
 
 func (b batchLimit) reachedBy(files int, bytes int64) bool {
-	return files >= b.files || bytes >= b.bytes || files > 0 && workOf(files, bytes) >= b.work
+	fillsShare := files > 0 && workOf(files, bytes) >= b.work
+	return files >= b.files || bytes >= b.bytes || fillsShare
 }
 
 // batchLimit returns the current size of a full batch. It is one file for a collector that is

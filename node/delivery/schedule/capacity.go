@@ -58,7 +58,9 @@ func (s *Schedule[F]) Capacity(unsent int) int {
 // bounce between this queue and healthy ones. The result is therefore false during that time,
 // unless alone reports that there is no healthy queue.
 func (s *Schedule[F]) NeedsTrialFile(now time.Time, alone bool) bool {
-	return s.breaker.State == Failing && s.breaker.due(now) && (alone || s.inFlight.requests() == 0) && !s.hasTrusted()
+	trialIsDue := s.breaker.State == Failing && s.breaker.due(now)
+	wouldBounce := !alone && s.inFlight.requests() > 0
+	return trialIsDue && !wouldBounce && !s.hasTrusted()
 }
 
 // updatePace records a successful request. requests is the number in flight, including that one.

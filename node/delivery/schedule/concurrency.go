@@ -42,7 +42,7 @@ func (c *concurrency) limit(p Path, budget int64) int {
 func (c *concurrency) record(r Result, p Path, budget int64, backlog bool) {
 	n := c.limit(p, budget)
 	switch {
-	case !backlog || p.Near && !isSlow(r):
+	case !backlog || (p.Near && !isSlow(r)):
 		n--
 	case r.Took >= time.Second: // a quicker request would not repay another connection
 		n++

@@ -135,7 +135,8 @@ func (s *Schedule[F]) mayStartSmall(c *class[F]) bool {
 	case s.inFlight.requests() >= s.Limit(), s.inFlight.weight >= maxWeight, s.inFlight.work >= s.budget.work:
 		return false
 	}
-	return s.inFlight.small < baseRequests && !s.inLargeCluster || s.hasFullBatch(c)
+	allowsPartial := s.inFlight.small < baseRequests && !s.inLargeCluster
+	return allowsPartial || s.hasFullBatch(c)
 }
 
 func (s *Schedule[F]) hasFullBatch(c *class[F]) bool {
