@@ -175,7 +175,10 @@ func readKept(f disk.File, size int64, h hash.Hash) error {
 // are removed.
 func (in *Inbox) ensureSpace(n int64) error {
 	shortage := spaceShortage(in.dirs.stage, in.cfg.ReserveBytes, n)
-	if shortage != "" && in.dropIdleParts(true)+in.dropSmallParts() > 0 {
+	if shortage == "" {
+		return nil
+	}
+	if removed := in.dropIdleParts(true) + in.dropSmallParts(); removed > 0 {
 		shortage = spaceShortage(in.dirs.stage, in.cfg.ReserveBytes, n)
 	}
 	if shortage != "" {
@@ -189,7 +192,8 @@ func (in *Inbox) ensureSpace(n int64) error {
 func (in *Inbox) dropIdleParts(old bool) (n int) {
 	for _, k := range in.index.acquireIdleParts(old) {
 		st, err := in.dirs.stage.Stat(k.stageName())
-		if in.index.isSettled(k) || err == nil && in.isOld(st) {
+		isExpired := err == nil && in.isOld(st)
+		if in.index.isSettled(k) || isExpired {
 			if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
 				n++
 			}
@@ -204,7 +208,10 @@ func (in *Inbox) dropIdleParts(old bool) (n int) {
 // parts would then leave no space to complete any of them, and no consumer can remove a part.
 func (in *Inbox) dropSmallParts() (n int) {
 	for k, size := range in.index.partSizes() {
-		if size > in.cfg.seams.resumeFrom || !in.index.acquireIdlePart(k) {
+		if size > in.cfg.seams.resumeFrom {
+			continue
+		}
+		if acquired := in.index.acquireIdlePart(k); !acquired {
 			continue
 		}
 		if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries

@@ -47,8 +47,14 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	}
 	var complete []*staging
 	for i, s := range begun {
-		if s == nil || s.content != nil && (len(all) == 1 || !s.arrival.InOrder) && s.err == nil && s.hasDigest() && in.publisher.publishSpare(s) {
+		if s == nil {
 			continue
+		}
+		mayOvertake := len(all) == 1 || !s.arrival.InOrder
+		if mayOvertake && s.isCompleteInSpare() {
+			if hasResult := in.publisher.publishSpare(s); hasResult {
+				continue
+			}
 		}
 		if s.rejection = s.finalize(); s.rejection == nil && s.isBehindRejected() {
 			s.rejection = spool.ErrBehind

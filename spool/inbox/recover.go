@@ -165,8 +165,8 @@ func (in *Inbox) matchesDigest(r row) bool {
 		return false
 	}
 	h := sha256.New()
-	err = readKept(f, r.size, h)
-	return errors.Join(err, f.Close()) == nil && spool.Digest(h.Sum(nil)) == r.digest
+	err = errors.Join(readKept(f, r.size, h), f.Close())
+	return err == nil && spool.Digest(h.Sum(nil)) == r.digest
 }
 
 // keepOrRemove keeps an interrupted upload if it can be resumed, and removes it otherwise.
@@ -189,8 +189,10 @@ func (in *Inbox) keepOrRemove(k itemKey) error {
 	// Syncing each one here would delay the start.
 	preallocated := st.Used > st.Size+largeFile
 	p := part{size: st.Size, unsynced: st.Size < in.cfg.seams.resumeFrom && !preallocated}
-	if !p.unsynced && in.syncPart(k, preallocated) != nil {
-		return in.removeStage(k)
+	if !p.unsynced {
+		if err := in.syncPart(k, preallocated); err != nil {
+			return in.removeStage(k)
+		}
 	}
 	in.index.addPart(k, p)
 	return nil

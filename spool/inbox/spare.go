@@ -70,12 +70,20 @@ type spare struct {
 	stale atomic.Bool
 }
 
+// isUsable reports whether the spare can take a file. The caller holds workMu.
+func (sp *spare) isUsable() bool { return sp.state == spareReady && !sp.stale.Load() }
+
 // mayUseSpare reports whether a file qualifies for the spare. An inbox that keeps no free space in
 // reserve does not use the spare. Its commit may fail for lack of space, and a file from the spare
 // is already visible by then, so it would be in doubt. The normal path can still reject the file.
 func (s *staging) mayUseSpare() bool {
-	return s.arrival.Unbatched && s.arrival.Size > 0 && s.arrival.Size <= spareBytes && s.in.cfg.ReserveBytes >= 0
+	fits := s.arrival.Size > 0 && s.arrival.Size <= spareBytes
+	keepsReserve := s.in.cfg.ReserveBytes >= 0
+	return s.arrival.Unbatched && fits && keepsReserve
 }
+
+// isCompleteInSpare reports whether the content was written into the spare, and is the announced content.
+func (s *staging) isCompleteInSpare() bool { return s.content != nil && s.err == nil && s.hasDigest() }
 
 // fillSpare performs S2 to S5 with the complete content of a file. It reports whether it used the
 // spare.
@@ -89,7 +97,7 @@ func (p *publisher) fillSpare(s *staging, content []byte) bool {
 		return false
 	}
 	p.spare.wanted = true
-	if p.spare.state != spareReady || p.spare.stale.Load() {
+	if !p.spare.isUsable() {
 		return false
 	}
 	if _, err := in.dirs.stage.Stat(s.row.key.stageName()); !errors.Is(err, fs.ErrNotExist) {
@@ -97,7 +105,10 @@ func (p *publisher) fillSpare(s *staging, content []byte) bool {
 	}
 	r, names := s.rowOf(int64(len(content)), sha256.Sum256(content)), newNamePicker(in)
 	names.checkFirst = true
-	if names.choose(&r) != nil || len(r.encode()) > maxAheadRow {
+	if err := names.choose(&r); err != nil {
+		return false
+	}
+	if len(r.encode()) > maxAheadRow {
 		return false
 	}
 	s.row.digest = r.digest // for the tag
@@ -125,7 +136,8 @@ func (p *publisher) syncSpare(s *staging, content []byte, r row) bool {
 	err = errors.Join(s.writeSpare(f, content), f.Close())
 	ahead.Wait()
 	p.spare.filled = time.Now()
-	if err != nil || rowErr != nil && !errors.Is(rowErr, fs.ErrNotExist) {
+	rowFailed := rowErr != nil && !errors.Is(rowErr, fs.ErrNotExist) // a clean-up job may have removed its file
+	if err != nil || rowFailed {
 		p.spareFailed(errors.Join(err, rowErr))
 	}
 	return errors.Join(err, rowErr, moved) == nil
@@ -229,7 +241,8 @@ func (s *staging) leaveSpare() error {
 // next qualifying file triggers a retry.
 func (p *publisher) renewSpare() {
 	sp := &p.spare
-	if sp.holder.Load() != nil || !sp.wanted || sp.state == spareReady && !sp.stale.Load() {
+	inUse := sp.holder.Load() != nil
+	if inUse || !sp.wanted || sp.isUsable() {
 		return
 	}
 	sp.wanted = false

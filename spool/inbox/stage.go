@@ -137,7 +137,9 @@ func (s *staging) reserve() error {
 	if s.arrival.Size <= largeFile {
 		return nil
 	}
-	s.direct = s.arrival.Size >= s.in.cfg.seams.directFrom && s.f.Direct()
+	if s.arrival.Size >= s.in.cfg.seams.directFrom {
+		s.direct = s.f.Direct()
+	}
 	if err := s.f.Reserve(s.arrival.Size); disk.IsFull(err) { // the writes will report other errors
 		return diskError(err)
 	}
@@ -160,8 +162,10 @@ func (s *staging) Write(p []byte) (int, error) {
 		return 0, s.err
 	}
 	if s.f == nil {
-		if int64(len(p)) == s.arrival.Size && s.in.publisher.fillSpare(s, p) {
-			return len(p), nil
+		if isWholeFile := int64(len(p)) == s.arrival.Size; isWholeFile {
+			if filled := s.in.publisher.fillSpare(s, p); filled {
+				return len(p), nil
+			}
 		}
 		if s.err = s.create(); s.err != nil {
 			return 0, s.err

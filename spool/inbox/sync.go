@@ -42,8 +42,10 @@ func (p *publisher) pauseSyncfs(t time.Time) {
 
 // sync performs S3 for a group. It sets rejection for each item that cannot be synced.
 func (p *publisher) sync(group []*staging) {
-	if p.shouldSyncTogether(len(group)) && p.syncTogether(group) {
-		return
+	if p.shouldSyncTogether(len(group)) {
+		if handled := p.syncTogether(group); handled {
+			return
+		}
 	}
 	var wg sync.WaitGroup
 	for _, s := range group {
