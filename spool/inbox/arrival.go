@@ -120,8 +120,11 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 // recognized.
 func (in *Inbox) findScoped(k itemKey, bare string) (row, rowState, error) {
 	r, state, err := in.find(k)
-	if state != rowNone || err != nil || k.kind != keyForeign || k == foreignKey(bare) {
+	if state != rowNone || err != nil {
 		return r, state, err
+	}
+	if hasScope := k.kind == keyForeign && k != foreignKey(bare); !hasScope {
+		return r, rowNone, nil
 	}
 	if r, state, err = in.find(foreignKey(bare)); !r.ownerUnknown {
 		return row{}, rowNone, err

@@ -115,14 +115,21 @@ func (in *Inbox) currentFailure() *uploadFailure {
 	return f
 }
 
-// recordUpload records how an upload ended. Only errors of the operating system count as failures.
+// recordUpload records how an upload ended. Only a disk failure counts as a failure.
 func (in *Inbox) recordUpload(k itemKey, err error) {
-	if _, isSystem := errors.AsType[syscall.Errno](err); isSystem &&
-		(errors.Is(err, spool.ErrIO) || errors.Is(err, spool.ErrFull) || errors.Is(err, spool.ErrInDoubt)) {
+	if isDiskFailure(err) {
 		in.health.failure.Store(&uploadFailure{
 			err: err, key: k, at: in.cfg.seams.now(), published: in.counts.published.Load(), repeated: in.currentFailure() != nil,
 		})
 	} else if f := in.health.failure.Load(); f != nil && f.key == k && err == nil {
 		in.health.failure.CompareAndSwap(f, nil)
 	}
+}
+
+// isDiskFailure reports whether an upload has failed at the disk, with an error of the operating system.
+func isDiskFailure(err error) bool {
+	if _, isSystem := errors.AsType[syscall.Errno](err); !isSystem {
+		return false
+	}
+	return errors.Is(err, spool.ErrIO) || errors.Is(err, spool.ErrFull) || errors.Is(err, spool.ErrInDoubt)
 }

@@ -141,7 +141,9 @@ func deliver(tx *bbolt.Tx, r row) error {
 	case keyPlain:
 		return nil
 	case keyItem:
-		if seq, ok, err := getWatermark(tx, r.key.epoch()); err != nil || ok && r.key.id().Seq <= seq {
+		seq, ok, err := getWatermark(tx, r.key.epoch())
+		isSettled := ok && r.key.id().Seq <= seq
+		if err != nil || isSettled {
 			return err
 		}
 	case keyForeign:
@@ -402,7 +404,9 @@ func importWatermarks(tx, old *bbolt.Tx) error {
 		if err != nil {
 			return err
 		}
-		if have, ok, err := getWatermark(tx, e); err != nil || ok && have >= seq {
+		have, ok, err := getWatermark(tx, e)
+		isCovered := ok && have >= seq
+		if err != nil || isCovered {
 			return err
 		}
 		return tx.Bucket(bucketWatermarks).Put(bytes.Clone(k), bytes.Clone(v))

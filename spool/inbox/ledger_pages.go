@@ -144,7 +144,9 @@ func (v *pageVerifier) verifyPage(id uint64, page, low, high []byte) error {
 		if i+1 < len(elements) {
 			next = elements[i+1].key
 		}
-		if bytes.Compare(e.key, low) < 0 || next != nil && bytes.Compare(e.key, next) >= 0 {
+		tooLow := bytes.Compare(e.key, low) < 0
+		tooHigh := next != nil && bytes.Compare(e.key, next) >= 0
+		if tooLow || tooHigh {
 			return fmt.Errorf("page %d: keys are out of order", id)
 		}
 		switch {
@@ -178,7 +180,8 @@ func parsePage(page []byte) ([]pageElement, error) {
 	}
 	flags, count := native.Uint16(page[8:]), uint64(native.Uint16(page[10:]))
 	end := (1 + count) * boltHeaderBytes
-	if flags != boltLeafPage && (flags != boltBranchPage || count == 0) || end > uint64(len(page)) {
+	isTreePage := flags == boltLeafPage || (flags == boltBranchPage && count > 0)
+	if !isTreePage || end > uint64(len(page)) {
 		return nil, errors.New("invalid header")
 	}
 	elements := make([]pageElement, count)
@@ -192,8 +195,9 @@ func parsePage(page []byte) ([]pageElement, error) {
 		}
 		start := end
 		end += keyBytes + valueBytes
-		if at+offset != start || keyBytes == 0 || end > uint64(len(page)) ||
-			kind != 0 && (kind != boltBucketEntry || valueBytes < boltHeaderBytes) {
+		isInPlace := at+offset == start && end <= uint64(len(page))
+		isValueOrBucket := kind == 0 || (kind == boltBucketEntry && valueBytes >= boltHeaderBytes)
+		if !isInPlace || keyBytes == 0 || !isValueOrBucket {
 			return nil, fmt.Errorf("invalid element %d", i)
 		}
 		e.key = page[start : start+keyBytes]

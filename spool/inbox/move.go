@@ -19,7 +19,9 @@ import (
 // Open documents the other errors.
 func OpenMoved(ctx context.Context, cfg Config, formerDir string) (*Inbox, error) {
 	here, err := os.Stat(cfg.Dir)
-	if there, formerErr := os.Stat(formerDir); err != nil || formerErr == nil && os.SameFile(here, there) {
+	there, formerErr := os.Stat(formerDir)
+	isSameDir := err == nil && formerErr == nil && os.SameFile(here, there)
+	if err != nil || isSameDir {
 		return Open(ctx, cfg)
 	}
 	cfg = cfg.withDefaults()

@@ -242,8 +242,9 @@ func (in *Inbox) renameOne(from string, r row) (unpublished bool, err error) {
 		return false, nil
 	}
 	_, statErr := stage.Stat(from)
-	gone := errors.Is(statErr, fs.ErrNotExist)
-	if unpublished = statErr == nil || gone && errors.Is(err, fs.ErrNotExist); !unpublished {
+	stillStaged := statErr == nil
+	goneBeforeRename := errors.Is(statErr, fs.ErrNotExist) && errors.Is(err, fs.ErrNotExist)
+	if !stillStaged && !goneBeforeRename {
 		return false, fmt.Errorf("rename %s: %w", r.key, errors.Join(err, statErr))
 	}
 	if !replace && errors.Is(err, fs.ErrExist) {

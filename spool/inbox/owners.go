@@ -89,7 +89,9 @@ func (in *Inbox) mayHaveFromOtherSender(k itemKey, a spool.Arrival) bool {
 		}
 		r, state, err := in.find(idKey(spool.ID{Spool: other, Epoch: id.Epoch, Seq: id.Seq}))
 		hasRow := state == rowPrepared || state == rowDelivered
-		if err != nil || hasRow && r.matches(a) || state == rowSettled && !isAlias(other) {
+		isPublished := hasRow && r.matches(a)
+		isSettledByOwner := state == rowSettled && !isAlias(other)
+		if err != nil || isPublished || isSettledByOwner {
 			return true
 		}
 	}
@@ -112,7 +114,8 @@ func (o *owners) resolve(id spool.SpoolID, sender owner, bind bool) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	current, isBound := o.byID[id]
-	if isRenamed := sender.node != "" && sender.node == current.node; isBound && sender.name != current.name && !isRenamed {
+	isRenamed := sender.node != "" && sender.node == current.node
+	if isBound && sender.name != current.name && !isRenamed {
 		return current.name
 	}
 	if sender.node = cmp.Or(sender.node, current.node); bind && sender != current {

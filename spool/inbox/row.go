@@ -23,6 +23,8 @@ const (
 	keyPlain   keyKind = 'p' // generated for an upload without an idempotency key; forgotten after delivery
 )
 
+func (kind keyKind) isKnown() bool { return kind == keyItem || kind == keyForeign || kind == keyPlain }
+
 const (
 	foreignPrefix = "foreign."
 	plainPrefix   = "plain."
@@ -131,7 +133,7 @@ func (k itemKey) ledgerKey() []byte {
 
 func parseLedgerKey(b []byte) (itemKey, error) {
 	k := itemKey{}
-	if len(b) != 1+len(k.b) || (b[0] != byte(keyItem) && b[0] != byte(keyForeign) && b[0] != byte(keyPlain)) {
+	if len(b) != 1+len(k.b) || !keyKind(b[0]).isKnown() {
 		return k, fmt.Errorf("%w: invalid item key %x", errCorruptRow, b)
 	}
 	k.kind = keyKind(b[0])
@@ -299,7 +301,9 @@ func (r row) receipt(duplicate bool) spool.Receipt {
 
 // matches reports whether an arrival matches the row. It ignores fields that the sender left unset.
 func (r row) matches(a spool.Arrival) bool {
-	return r.name == a.Name && (a.Size < 0 || a.Size == r.size) && (a.Digest == nil || *a.Digest == r.digest)
+	sameSize := a.Size < 0 || a.Size == r.size
+	sameDigest := a.Digest == nil || *a.Digest == r.digest
+	return r.name == a.Name && sameSize && sameDigest
 }
 
 // encodeWatermark returns the ledger value of a watermark: version, seq, and a checksum over the

@@ -25,13 +25,18 @@ func (in *Inbox) pathOf(a spool.Arrival) string {
 	return senderDir(a.From) + "/" + a.Name
 }
 
-// senderDir returns the directory of a sender. Windows cannot store a name such as "a:b" or "nul", and
-// would store "a." as "a", so such a name is encoded there.
+// senderDir returns the directory of a sender. It encodes a name that the system cannot store.
 func senderDir(from string) string {
-	if runtime.GOOS == "windows" && from != "" && (!filepath.IsLocal(from) || strings.HasSuffix(from, ".")) {
+	if runtime.GOOS == "windows" && from != "" && !isStorableOnWindows(from) {
 		return "_hex-" + hex.EncodeToString([]byte(from))
 	}
 	return cmp.Or(from, spool.UnknownSender)
+}
+
+// isStorableOnWindows reports whether Windows stores a name as it is. Windows cannot store "a:b" or "nul",
+// and would store "a." as "a". The result is meaningful only on Windows.
+func isStorableOnWindows(name string) bool {
+	return filepath.IsLocal(name) && !strings.HasSuffix(name, ".")
 }
 
 // checkSenderPath rejects an arrival whose name does not fit below the directory of its sender.

@@ -34,7 +34,9 @@ const ReaderTime = time.Hour
 
 // Behind reports whether a consumer that used to keep up has fallen behind.
 func (u Unread) Behind(now time.Time) bool {
-	return u.Files > 0 && !u.KeptUp.IsZero() && now.Sub(u.KeptUp) >= ReaderTime && now.Sub(u.Oldest) >= ReaderTime
+	stoppedKeepingUp := !u.KeptUp.IsZero() && now.Sub(u.KeptUp) >= ReaderTime
+	hasOverdueFile := u.Files > 0 && now.Sub(u.Oldest) >= ReaderTime
+	return stoppedKeepingUp && hasOverdueFile
 }
 
 const (
