@@ -192,7 +192,7 @@ func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (do
 			unpublished, err := in.renameOne(s.row.key.stageName(), s.row)
 			switch {
 			case err == nil:
-				s.renamed = true
+				s.step = stepRenamed
 				done = append(done, s)
 			case !unpublished:
 				return done, failed, err

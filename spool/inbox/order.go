@@ -25,7 +25,7 @@ func linkInOrder(all []spool.Staging) {
 func (s *staging) isBehindRejected() bool { return s.follows != nil && s.follows.rejection != nil }
 
 // mayBeRenamed reports whether the item's predecessor, if it has one, is in the inbox.
-func (s *staging) mayBeRenamed() bool { return s.follows == nil || s.follows.renamed }
+func (s *staging) mayBeRenamed() bool { return s.follows == nil || s.follows.step == stepRenamed }
 
 // hasChain reports whether any item of a group follows another.
 func hasChain(group []*staging) bool {

@@ -153,7 +153,8 @@ func TestRecoveryPublishesNothingBehindALostFile(t *testing.T) {
 	restoreOrder(staged, []itemKey{item(3).row.key})
 	var renamed []uint64
 	for _, s := range staged {
-		if s.renamed = s.mayBeRenamed(); s.renamed {
+		if s.mayBeRenamed() {
+			s.step = stepRenamed
 			renamed = append(renamed, s.row.key.id().Seq)
 		}
 	}

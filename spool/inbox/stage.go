@@ -57,13 +57,12 @@ type staging struct {
 	direct  bool  // writes bypass the page cache
 	checked int64 // n at the last check of the free space, if the size is unknown
 
+	step           stagingStep
 	flush          backgroundSync
-	durable        bool   // all n bytes are synced, and the file is closed
 	nameDurable    bool   // the entry in stage/ is durable: S4 is done
 	syncfsFailures uint64 // publisher.syncfsFailures when the upload began; see syncTogether
 
 	follows *staging // the item that must be published first; see order.go
-	renamed bool     // S6 is done
 
 	err       error             // the first failure; nothing is written or synced after it
 	rejection error             // why the item is definitely not published
@@ -71,6 +70,16 @@ type staging struct {
 	failure   error             // what Publish returned
 	ended     bool
 }
+
+// stagingStep is how far the stage file of a staging has come. It only increases. S4 is not a step of its
+// own, because it may precede S3; see staging.nameDurable.
+type stagingStep uint8
+
+const (
+	stepWriting stagingStep = iota // the content may be incomplete or not durable
+	stepSynced                     // S3 is done: all bytes are durable, and the file is closed
+	stepRenamed                    // S6 is done: the file is in the inbox
+)
 
 // backgroundSync tracks the syncs that run while a large file is being written. At most one runs at
 // a time.
@@ -326,7 +335,7 @@ func (s *staging) setAttributes(f disk.File) error {
 
 // sync performs S3.
 func (s *staging) sync() error {
-	if err := s.awaitFlush(); err != nil || s.durable {
+	if err := s.awaitFlush(); err != nil || s.step >= stepSynced {
 		return err
 	}
 	if s.n < s.arrival.Size && s.arrival.Size > largeFile {
@@ -352,7 +361,7 @@ func (s *staging) closeDurable() error {
 		s.err = diskError(err)
 		return s.err
 	}
-	s.durable = true
+	s.step = stepSynced
 	disk.Crash(disk.PointStageSynced)
 	return nil
 }
