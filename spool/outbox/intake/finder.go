@@ -152,11 +152,20 @@ func (f *Finder) WaitReason(name string) (why Reason, since time.Time) {
 
 // IsUpToDate reports whether every file in the directory has been checked since its last change.
 func (f *Finder) IsUpToDate() bool {
-	return f.pass == nil && !f.wantPass.Load() && f.events.len() == 0 && (f.order == nil || f.order.isIdle())
+	if f.isPassPending() || f.events.len() > 0 {
+		return false
+	}
+	return f.order == nil || f.order.isIdle()
 }
 
 // PassPaused reports whether a pass has reached Bounds.Dirs and is paused until the next Rescan.
 func (f *Finder) PassPaused() bool { return f.pass != nil && f.pass.paused }
+
+// isPassRunning reports whether a pass has begun and is not paused.
+func (f *Finder) isPassRunning() bool { return f.pass != nil && !f.pass.paused }
+
+// isPassPending reports whether a pass is running, paused or requested.
+func (f *Finder) isPassPending() bool { return f.pass != nil || f.wantPass.Load() }
 
 // findState is the state of one Find call.
 type findState struct {
@@ -179,7 +188,8 @@ func (r *findState) add(file *File) {
 }
 
 func (r *findState) done() bool {
-	return len(r.ready) >= r.maxReady || r.recipients >= maxRecipients || r.checksLeft <= 0 || r.ctx.Err() != nil
+	isBatchFull := len(r.ready) >= r.maxReady || r.recipients >= maxRecipients
+	return isBatchFull || r.checksLeft <= 0 || r.ctx.Err() != nil
 }
 
 // Find returns up to max files that are ready. It processes events first and then continues the
@@ -207,7 +217,7 @@ func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (read
 	}
 	f.followSchedule()
 	// Reserve a quarter for the pass, so that a busy producer does not starve older files.
-	if f.pass != nil || f.wantPass.Load() {
+	if f.isPassPending() {
 		r.maxReady -= r.maxReady / 4
 	}
 	f.checkDue(r)
@@ -224,7 +234,11 @@ func (f *Finder) more() bool {
 	if at := f.observed.next(); !at.IsZero() && !at.After(time.Now()) {
 		return true
 	}
-	return f.events.len() > 0 || ((f.pass != nil && !f.pass.paused || f.wantPass.Load()) && !f.observed.full())
+	if f.events.len() > 0 {
+		return true
+	}
+	passHasWork := f.isPassRunning() || f.wantPass.Load()
+	return passHasWork && !f.observed.full()
 }
 
 // ScheduleWake schedules a signal on Wake for the next due check, or for other if that is earlier and not
@@ -295,7 +309,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		return
 	}
 	st, err := f.dir.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) || st.Mode.IsDir() && f.ignores(name, true) {
+	if errors.Is(err, fs.ErrNotExist) || f.isIgnoredDir(name, st.Mode) {
 		f.forget(name)
 		return
 	}
@@ -311,7 +325,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		movedIn = false // on some file systems a rename changes the inode number
 	}
 	to := r.admit(File{Name: name, Stat: st})
-	awaitsRename := !movedIn && !to.Final && f.cfg.Ready != DoneFile && spool.IncompleteSuffix(name) != ""
+	awaitsRename := !movedIn && f.cfg.Ready != DoneFile && isTemporaryName(name, to.Final)
 	switch {
 	case to.InTempDir && f.cfg.Ready != DoneFile:
 		f.leaveInPlace(r, name, st, AwaitsDirRename)
@@ -350,6 +364,11 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	f.observed.drop(name)
 }
 
+// isTemporaryName reports whether a producer is expected to rename a file. final is [File.Final].
+func isTemporaryName(name string, final bool) bool {
+	return !final && spool.IncompleteSuffix(name) != ""
+}
+
 // rejectReason returns the reason why an entry cannot be sent, if there is one. It checks the name
 // before the error of Stat, because Stat fails below a directory whose name is not UTF-8.
 func (f *Finder) rejectReason(name string, st disk.Stat, err error) Reason {
@@ -368,7 +387,8 @@ func (f *Finder) rejectReason(name string, st disk.Stat, err error) Reason {
 
 // observe records why a file is not ready, and observes the file if it needs another check.
 func (f *Finder) observe(r *findState, file *File, now disk.Stat, why Reason, after time.Duration) {
-	if after == 0 || file.checks >= maxChecks && f.observed.full() { // files that never settle must not block the pass
+	blocksPass := file.checks >= maxChecks && f.observed.full() // the file may never settle
+	if after == 0 || blocksPass {
 		f.leaveInPlace(r, file.Name, now, why)
 		return
 	}
@@ -445,7 +465,10 @@ func (f *Finder) PutBack(file *File, seen disk.Stat, why Reason, err error) {
 	file.Stat, file.movedIn, file.checks = seen, false, 0
 	file.restart(time.Now())
 	f.observe(&findState{}, file, now, cause, after)
-	if err == nil && f.records.countPutBack(file.Name) >= maxPutBacks {
+	if err != nil {
+		return
+	}
+	if putBacks := f.records.countPutBack(file.Name); putBacks >= maxPutBacks {
 		file.due = time.Now().Add(reclaimPause * f.cfg.Grace)
 	}
 }

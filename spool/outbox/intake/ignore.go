@@ -1,6 +1,7 @@
 package intake
 
 import (
+	"io/fs"
 	"path"
 	"regexp"
 )
@@ -19,7 +20,11 @@ func Ignores(pattern *regexp.Regexp, name string, isDir bool) bool {
 		if name[i] != '/' {
 			continue
 		}
-		if path.Base(name[:i]) == lostAndFound || pattern != nil && (pattern.MatchString(name[:i]) || pattern.MatchString(name[:i+1])) {
+		dir, withSlash := name[:i], name[:i+1]
+		if path.Base(dir) == lostAndFound {
+			return true
+		}
+		if pattern != nil && (pattern.MatchString(dir) || pattern.MatchString(withSlash)) {
 			return true
 		}
 	}
@@ -27,3 +32,7 @@ func Ignores(pattern *regexp.Regexp, name string, isDir bool) bool {
 }
 
 func (f *Finder) ignores(name string, isDir bool) bool { return Ignores(f.cfg.Ignore, name, isDir) }
+
+func (f *Finder) isIgnoredDir(name string, mode fs.FileMode) bool {
+	return mode.IsDir() && f.ignores(name, true)
+}

@@ -52,7 +52,8 @@ func (o *openFiles) record(name string, event fileEvent) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	file, tracked := o.files[name]
-	if !tracked && (event == opened || event == closedByReader || len(o.files) >= o.max) {
+	mayBeReader := event == opened || event == closedByReader
+	if !tracked && (mayBeReader || len(o.files) >= o.max) {
 		return
 	}
 	switch event {

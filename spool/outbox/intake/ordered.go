@@ -87,7 +87,7 @@ func (f *Finder) requestOrderedPass() {
 		f.order.events.reset()
 		f.wantPass.Store(true)
 	}
-	if f.wantScheduled.Load() || !f.recountAt.IsZero() && !time.Now().Before(f.recountAt) {
+	if f.wantScheduled.Load() || f.isRecountDue() {
 		f.recountAt = time.Time{}
 		f.wantPass.Store(true)
 	}
@@ -105,9 +105,8 @@ func (f *Finder) extendLine(r *findState) (more bool, err error) {
 	if p := o.pass; p != nil && p.isComplete() {
 		f.endOrderedPass()
 	}
-	// After an overflow, the queued events precede the files without an event.
 	queued, lost := o.events.state()
-	if o.pass != nil || o.mustList || lost && queued == 0 || !lost && f.wantPass.Load() {
+	if f.isListingNext(queued, lost) {
 		if len(r.ready) > 0 { // the listing must not see files that are about to be claimed
 			return true, nil
 		}
@@ -120,6 +119,18 @@ func (f *Finder) extendLine(r *findState) (more bool, err error) {
 		o.front = append(o.front, candidate{name: e.name, kind: e.kind, since: e.at})
 	}
 	return false, nil
+}
+
+// isListingNext reports whether the line continues with a listing instead of an event. The parameters are the
+// state of the events.
+func (f *Finder) isListingNext(queued int, lost bool) bool {
+	switch o := f.order; {
+	case o.pass != nil || o.mustList:
+		return true
+	case lost: // after an overflow, the queued events precede the files without an event
+		return queued == 0
+	}
+	return f.wantPass.Load()
 }
 
 // continueOrderedPass begins a pass if necessary, and continues its listing.
@@ -169,11 +180,12 @@ func (f *Finder) endOrderedPass() {
 func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 	o := f.order
 	c := &o.front[0]
-	if f.trustsEvents() && o.events.replaces(c.name, c.kind) || f.ignores(c.name, false) {
-		return nil, 0 // a later event gives the file a later position
+	hasLaterEvent := f.trustsEvents() && o.events.replaces(c.name, c.kind) // it gives the file a later position
+	if hasLaterEvent || f.ignores(c.name, false) {
+		return nil, 0
 	}
 	st, err := f.dir.Stat(c.name)
-	if errors.Is(err, fs.ErrNotExist) || st.Mode.IsDir() && f.ignores(c.name, true) {
+	if errors.Is(err, fs.ErrNotExist) || f.isIgnoredDir(c.name, st.Mode) {
 		f.forget(c.name)
 		return nil, 0
 	}
@@ -185,13 +197,14 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 		return nil, 0
 	}
 	if ino, back := f.returned[c.name]; back {
-		if delete(f.returned, c.name); ino == st.Ino && c.kind == renamedIn {
+		delete(f.returned, c.name)
+		if ino == st.Ino && c.kind == renamedIn {
 			c.kind = createdNew // the outbox has put the file back
 		}
 	}
 	to := r.admit(File{Name: c.name, Stat: st})
 	switch {
-	case c.kind != renamedIn && !to.Final && spool.IncompleteSuffix(c.name) != "":
+	case c.kind != renamedIn && isTemporaryName(c.name, to.Final):
 		f.leaveLine(r, c.name, st, AwaitsRename)
 	case len(to.To) == 0:
 		f.leaveInPlace(r, c.name, st, cmp.Or(to.Reason, NoRule))
@@ -304,5 +317,6 @@ func (f *Finder) reportLine() {
 // isIdle reports whether the line is empty and no listing is due.
 func (o *ordering) isIdle() bool {
 	queued, lost := o.events.state()
-	return len(o.front)+queued == 0 && !lost && !o.mustList && o.pass == nil
+	isListingDue := lost || o.mustList || o.pass != nil
+	return len(o.front)+queued == 0 && !isListingDue
 }

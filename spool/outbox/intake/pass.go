@@ -31,7 +31,7 @@ func (f *Finder) continuePass(r *findState) error {
 	r.inPass = true
 	defer func() { r.inPass = false }()
 	switch {
-	case f.pass != nil && !f.pass.paused:
+	case f.isPassRunning():
 	case !f.wantPass.Load() || r.done():
 		return nil
 	case f.pass != nil:

@@ -23,12 +23,17 @@ func (f *Finder) followSchedule() {
 	if f.wantScheduled.Load() && f.pass != nil && !f.pass.scheduled {
 		f.endPass() // it has already skipped files
 	}
-	recount := !f.recountAt.IsZero() && !time.Now().Before(f.recountAt)
-	if recount || f.wantScheduled.Load() && f.pass == nil {
+	if f.isRecountDue() || f.isScheduledPassDue() {
 		f.recountAt = time.Time{}
 		f.wantPass.Store(true)
 	}
 }
+
+// isRecountDue reports whether the time for a counting pass has come.
+func (f *Finder) isRecountDue() bool { return !f.recountAt.IsZero() && !time.Now().Before(f.recountAt) }
+
+// isScheduledPassDue reports whether a scheduled pass is requested and can begin.
+func (f *Finder) isScheduledPassDue() bool { return f.wantScheduled.Load() && f.pass == nil }
 
 // planRecount is called when the current pass ends or pauses.
 func (f *Finder) planRecount() {
@@ -39,5 +44,9 @@ func (f *Finder) planRecount() {
 
 // awaitsSchedule reports whether a file must stay until the next scheduled scan.
 func (f *Finder) awaitsSchedule(r *findState, name string) bool {
-	return f.cfg.Scheduled && f.observed.files[name] == nil && !(r.inPass && f.pass.scheduled)
+	if !f.cfg.Scheduled || f.observed.files[name] != nil { // an observed file is taken when it is ready
+		return false
+	}
+	inScheduledPass := r.inPass && f.pass.scheduled
+	return !inScheduledPass
 }

@@ -55,6 +55,11 @@ func (n reasonRecord) claimFailed() bool {
 	return n.Rejected || n.putBacks > 0 || n.Kind == failedClaim
 }
 
+// explainsFailure reports whether the reason is the cause of a failed claim, rather than a wait for the next attempt.
+func (n reasonRecord) explainsFailure() bool {
+	return n.claimFailed() && !n.isPending() && n.Reason != HasWriter
+}
+
 // isPending reports whether a reason only delays the next attempt to claim a file.
 func (r Reason) isPending() bool {
 	return r == Settling || r == Unconfirmed || r == Scheduled
@@ -98,7 +103,7 @@ func (rs *reasonRecords) put(name string, why Reason, at time.Time, inPass bool)
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	was, known := rs.files[name]
-	if was.claimFailed() && !was.isPending() && was.Reason != HasWriter && why.isPending() && at.Equal(was.at) {
+	if was.explainsFailure() && why.isPending() && at.Equal(was.at) {
 		why = was.Reason // the file has not changed, so the cause holds until the next attempt
 	}
 	if was.putBacks >= maxPutBacks {
@@ -239,7 +244,7 @@ func (s *Stats) add(why Reason, c Count) {
 		why = otherReasons(why.Rejected)
 	}
 	was := to[why]
-	if c.Sample == "" || was.Sample != "" && was.Sample < c.Sample {
+	if c.Sample == "" || (was.Sample != "" && was.Sample < c.Sample) {
 		c.Sample = was.Sample
 	}
 	to[why] = Count{was.N + c.N, c.Sample, earlier(was.Oldest, c.Oldest)}
@@ -247,7 +252,7 @@ func (s *Stats) add(why Reason, c Count) {
 
 // earlier returns the earlier of two times, ignoring a zero time.
 func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a

@@ -182,7 +182,8 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		}
 		switch {
 		case w.f.order != nil && mask&(unix.IN_Q_OVERFLOW|unix.IN_MOVED_TO|unix.IN_CREATE|unix.IN_CLOSE_WRITE) != 0:
-			wake = addInOrder(&w.f.order.events, name, mask) || wake
+			needsCheck := addInOrder(&w.f.order.events, name, mask)
+			wake = wake || needsCheck
 		case mask&unix.IN_Q_OVERFLOW != 0:
 			w.f.events.overflow()
 			wake = true
@@ -196,7 +197,8 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 				w.f.cfg.Moved()
 			}
 		case mask&(unix.IN_MOVED_TO|unix.IN_CREATE|unix.IN_CLOSE_WRITE) != 0:
-			wake = w.f.events.add(name, mask&unix.IN_MOVED_TO != 0) || wake
+			needsCheck := w.f.events.add(name, mask&unix.IN_MOVED_TO != 0)
+			wake = wake || needsCheck
 		}
 	}
 	return wake
