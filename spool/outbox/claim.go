@@ -353,12 +353,14 @@ func (cl *claimer) checkClaims(c *claimBatch) {
 			}
 			reason, err = intake.Reason{}, nil
 		}
-		if reason == (intake.Reason{}) && err == nil || !cl.putBackClaim(f, reason, err) {
-			cl.finder.ClaimSucceeded(f.File)
-			return false
+		if passed := reason == (intake.Reason{}) && err == nil; !passed {
+			if isBack := cl.putBackClaim(f, reason, err); isBack {
+				c.putBack = append(c.putBack, f)
+				return true
+			}
 		}
-		c.putBack = append(c.putBack, f)
-		return true
+		cl.finder.ClaimSucceeded(f.File)
+		return false
 	})
 }
 

@@ -131,7 +131,11 @@ func (s *digestStore) mayHave(id digestID) bool {
 // before the record is created.
 func (s *digestStore) raiseWatermark(id digestID) {
 	for w := &s.watermark; id.epoch == s.ids.epoch; {
-		if old := w.Load(); old >= id.seq || w.CompareAndSwap(old, id.seq) {
+		old := w.Load()
+		if old >= id.seq {
+			return
+		}
+		if raised := w.CompareAndSwap(old, id.seq); raised {
 			return
 		}
 	}
@@ -340,7 +344,10 @@ func (s *digestStore) openVerified(ctx context.Context, body string) (disk.File,
 // isIntact reports whether a shared file can be read and matches its record.
 func (s *digestStore) isIntact(ctx context.Context, it Item) bool {
 	f, err := s.openVerified(context.WithoutCancel(ctx), it.body)
-	return err == nil && f.Close() == nil
+	if err == nil {
+		err = f.Close()
+	}
+	return err == nil
 }
 
 // nameFilter is a Bloom filter of 1 MiB with one hash function.

@@ -120,7 +120,9 @@ func (s *positionStore) removeAll() {
 
 // report logs a failure to record a position, unless the previous attempt failed too.
 func (s *positionStore) report(err error) {
-	if failed := err != nil; s.failing.Swap(failed) != failed && failed {
+	failed := err != nil
+	failedBefore := s.failing.Swap(failed)
+	if failed && !failedBefore {
 		s.log.Warn("cannot record the positions of files, so a resend can change their order", "err", err,
 			"remedy", "check that the disks of "+s.place+" have free space and are writable by the node's user")
 	}

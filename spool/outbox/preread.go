@@ -39,8 +39,10 @@ func (b *prereadBudget) readAhead(f disk.File, size int64, queues int) *preread 
 		return nil
 	}
 	text := make([]byte, size)
-	if size > 0 && !f.ReadCached(text) {
-		return nil
+	if size > 0 {
+		if cached := f.ReadCached(text); !cached {
+			return nil
+		}
 	}
 	kept := &b.bytes
 	p := &preread{tag: f.Tag(), totalBytes: kept}

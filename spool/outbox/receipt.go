@@ -41,14 +41,18 @@ type fileSystemSync struct {
 
 // sync syncs the file system of d, and reports whether all files are durable. d must be the same in every call.
 func (s *fileSystemSync) sync(d disk.Dir) bool {
-	return !s.failed.Load() && s.group.Sync(func() error {
+	if s.failed.Load() {
+		return false
+	}
+	err := s.group.Sync(func() error {
 		if s.failed.Load() {
 			return errors.ErrUnsupported
 		}
 		err := d.SyncAll()
 		s.failed.Store(err != nil)
 		return err
-	}) == nil
+	})
+	return err == nil
 }
 
 // SyncContent makes the content of items durable. A large batch shares one sync of the file system. It skips
@@ -64,8 +68,10 @@ func (q *Queue) SyncContent(items []Item) error {
 			jobs = append(jobs, sealJob{it.unsealed(), q})
 		}
 	}
-	if len(jobs) >= syncAllFrom && q.o.syncAll.sync(q.o.dirs.relay) {
-		return nil
+	if len(jobs) >= syncAllFrom {
+		if durable := q.o.syncAll.sync(q.o.dirs.relay); durable {
+			return nil
+		}
 	}
 	return forEachJob(context.Background(), jobs, func(j sealJob) error {
 		f, err := j.open()

@@ -157,7 +157,10 @@ func (rm *remover) forEachConcurrently(n int, do func(i int)) {
 		}
 	}
 	var wg sync.WaitGroup
-	for i := 1; i < n && rm.workers.TryAcquire(1); i++ {
+	for i := 1; i < n; i++ {
+		if acquired := rm.workers.TryAcquire(1); !acquired {
+			break
+		}
 		wg.Go(func() {
 			defer rm.workers.Release(1)
 			work()

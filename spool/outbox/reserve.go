@@ -47,8 +47,10 @@ func (r *reserve) fill() bool {
 // and retries.
 func (r *reserve) retryIfFull(do func() error) error {
 	err := do()
-	if disk.IsFull(err) && r.versions.Clear() {
-		err = do()
+	if disk.IsFull(err) {
+		if freed := r.versions.Clear(); freed {
+			err = do()
+		}
 	}
 	if !disk.IsFull(err) {
 		return err

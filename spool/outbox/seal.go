@@ -204,7 +204,10 @@ func (s *sealer) sealAll(ctx context.Context, q *Queue, files []unsealedFile, no
 	if len(jobs) == 0 {
 		return
 	}
-	synced := len(jobs) >= syncAllFrom && q.dir.SyncAll() == nil
+	synced := false
+	if len(jobs) >= syncAllFrom {
+		synced = q.dir.SyncAll() == nil
+	}
 	err := forEachJob(ctx, jobs, func(j sealJob) error { return s.seal(ctx, j, synced, now) })
 	err = cmp.Or(err, s.digests.sync())
 	if s.isScanning(q) && disk.IsFull(err) {
