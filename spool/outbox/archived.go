@@ -198,7 +198,10 @@ func claimTime(seq uint64) (at time.Time, ok bool) {
 		return at, false
 	}
 	at = time.UnixMicro(int64(seq / 2))
-	return at, seq < firstSeq+1<<32 || at.Year() >= 2000 && time.Until(at) < maxExtraAge
+	if countedFromFirst := seq < firstSeq+1<<32; countedFromFirst {
+		return at, true
+	}
+	return at, at.Year() >= 2000 && time.Until(at) < maxExtraAge
 }
 
 // restoreShortened replaces each shortened name with the only long name that leads to its path. A file

@@ -153,7 +153,8 @@ func placeCopy(it *Item, put func(name string) error) error {
 	}
 	name := it.fileName()
 	st, err := it.queue.dir.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !st.Mode.IsRegular() {
+	isOtherEntry := err == nil && !st.Mode.IsRegular()
+	if errors.Is(err, fs.ErrNotExist) || isOtherEntry {
 		if err := put(name); err != nil {
 			return err
 		}
@@ -197,7 +198,8 @@ func (cp *copier) restorePlan(c *claimBatch, body string) error {
 	var p copyPlan
 	err = json.Unmarshal(text, &p)
 	id, idErr := spool.ParseID(p.ID)
-	if err != nil || idErr != nil || p.Format != 1 || bodyName(id) != body || len(p.To) < 2 {
+	isWellFormed := err == nil && idErr == nil && p.Format == 1
+	if !isWellFormed || bodyName(id) != body || len(p.To) < 2 {
 		return fmt.Errorf("copy plan %s%s is damaged", body, planSuffix)
 	}
 	f := &claim{File: &intake.File{Name: p.Name}, from: cp.bodies.dir, fromName: body, id: id, bodyMoved: true}

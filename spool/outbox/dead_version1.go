@@ -17,8 +17,9 @@ import (
 func (dl *DeadLetters) eachV1(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
 	return disk.Each(dl.dir, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
-		if !ok || !e.Type.IsRegular() || version1.IsReason(dl.dir, e.Name) ||
-			!selects(DeadEntry{ID: spool.ID{Spool: dl.spoolID, Epoch: epoch, Seq: seq}, Name: name}) {
+		id := spool.ID{Spool: dl.spoolID, Epoch: epoch, Seq: seq}
+		isDeadLetter := ok && e.Type.IsRegular() && !version1.IsReason(dl.dir, e.Name)
+		if !isDeadLetter || !selects(DeadEntry{ID: id, Name: name}) {
 			return ctx.Err()
 		}
 		st, err := dl.dir.Stat(e.Name)
@@ -28,7 +29,7 @@ func (dl *DeadLetters) eachV1(ctx context.Context, selects DeadSelector, visit f
 		if err != nil {
 			return err
 		}
-		it := Item{ID: spool.ID{Spool: dl.spoolID, Epoch: epoch, Seq: seq}, Name: name}.withStat(st)
+		it := Item{ID: id, Name: name}.withStat(st)
 		d := Dead{ID: it.ID, Name: name, Size: st.Size, item: it}
 		if err := version1.ReadReason(dl.dir, e.Name, &d.Reason); err != nil {
 			d.Reason = Reason{Reason: err.Error()}

@@ -100,7 +100,8 @@ func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSel
 	var failed []error // errors that do not stop the listing
 	err = disk.Each(dq.dir, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
-		if !ok || !isMarker(e) && !e.Type.IsRegular() || !selects(DeadEntry{spool.ID{Spool: dl.spoolID, Epoch: epoch, Seq: seq}, name, queue}) {
+		isDeadLetter := ok && (isMarker(e) || e.Type.IsRegular())
+		if !isDeadLetter || !selects(DeadEntry{spool.ID{Spool: dl.spoolID, Epoch: epoch, Seq: seq}, name, queue}) {
 			return ctx.Err()
 		}
 		it, exists, err := dq.loadItem(queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)})

@@ -173,7 +173,8 @@ func (s *digestStore) lookup(id digestID, mtime time.Time) (*digestRecord, error
 		return nil, ignoreNotExist(err)
 	}
 	r, ok := parseDigestRecord(text)
-	if !ok || !r.isReceipt && r.mtime != mtime.UnixNano() {
+	isOutdatedSeal := !r.isReceipt && r.mtime != mtime.UnixNano()
+	if !ok || isOutdatedSeal {
 		return nil, nil
 	}
 	return &r, nil

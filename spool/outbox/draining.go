@@ -62,7 +62,10 @@ func (s *sealer) syncDraining(q *Queue, now time.Time) bool {
 		return false
 	}
 	due := now.Add(-sealDelayMoving)
-	if s.syncedAt.After(due) || !s.isScanning(q) && !q.hasUnsealedSince(due) {
+	if s.syncedAt.After(due) {
+		return true
+	}
+	if hasDueFiles := s.isScanning(q) || q.hasUnsealedSince(due); !hasDueFiles {
 		return true
 	}
 	err := q.dir.SyncAll()

@@ -42,7 +42,13 @@ func (w Query) Pattern() (p spool.Pattern, ok bool) {
 
 // Matches reports whether a file matches the query.
 func (w Query) Matches(id spool.ID, name string) bool {
-	return w.prefix != "" && id == w.id || w.suffix != "" && name == w.Name || w.pattern != nil && w.pattern.Matches(name)
+	switch {
+	case w.prefix != "": // a query by id
+		return id == w.id
+	case w.suffix != "": // a query by name
+		return name == w.Name
+	}
+	return w.pattern != nil && w.pattern.Matches(name)
 }
 
 // mayMatch is a cheap pre-filter on the name of a directory entry.

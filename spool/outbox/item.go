@@ -87,7 +87,9 @@ func (it Item) withStat(st disk.Stat) Item {
 // A false positive would send the file again under a new id.
 func (it Item) checkUnchanged(st disk.Stat) error {
 	was := it.stat
-	if was.Ino == st.Ino && was.Dev == st.Dev && was.Size == st.Size && was.MTime.Equal(st.MTime) {
+	sameInode := was.Ino == st.Ino && was.Dev == st.Dev
+	unmodified := was.Size == st.Size && was.MTime.Equal(st.MTime)
+	if sameInode && unmodified {
 		return nil
 	}
 	return it.errChanged()
@@ -148,7 +150,8 @@ func (q *Queue) Open(it Item) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	it.retained = it.retained || recorded != nil && recorded.isReceipt
+	hasReceipt := recorded != nil && recorded.isReceipt
+	it.retained = it.retained || hasReceipt
 	if text, ok := it.preread.take(); ok {
 		// The content was read between the item's stat and this one. Without this check, a file
 		// that was modified in between would arrive twice, first as a partial file.

@@ -187,7 +187,8 @@ func (mv *mover) reroute(ctx context.Context, q *Queue, items []Item, admit func
 	var errs []error
 	for _, it := range items {
 		r := admit(intake.File{Name: it.Name, Stat: it.stat})
-		if it.Shared() || len(r.To) == 0 || len(left) > 0 && mv.ordered {
+		wouldOvertake := mv.ordered && len(left) > 0
+		if it.Shared() || len(r.To) == 0 || wouldOvertake {
 			left = append(left, it)
 			continue
 		}

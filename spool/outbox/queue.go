@@ -121,7 +121,7 @@ func (l *diskBacklog) add(k diskFile, now bool) {
 // before reports whether any of the files may have waited longer than k.
 func (l *diskBacklog) before(k fileKey, now bool) bool {
 	if now {
-		return l.earlierSeq > 0 || l.currentSeq > 0 && l.currentSeq < k.seq
+		return l.earlierSeq > 0 || (l.currentSeq > 0 && l.currentSeq < k.seq)
 	}
 	return l.earlierSeq > 0 && l.earlierSeq < k.seq
 }
@@ -138,7 +138,10 @@ func QueueName(cluster, collector string) string { return cluster + "@" + collec
 // CutQueueName splits a queue name into its parts and reports whether it is valid.
 func CutQueueName(name string) (cluster, collector string, ok bool) {
 	cluster, collector, ok = strings.Cut(name, "@")
-	return cluster, collector, ok && validName().MatchString(cluster) && (collector == "" || validName().MatchString(collector))
+	if !ok || !validName().MatchString(cluster) {
+		return cluster, collector, false
+	}
+	return cluster, collector, collector == "" || validName().MatchString(collector)
 }
 
 // queueMaker is newQueue for one outbox.
@@ -217,13 +220,11 @@ func (q *Queue) expects(k fileKey) bool {
 	return is
 }
 
-// addLocked inserts a file into memory in order, unless it is already there. The file stays only
-// on disk if older files may be waiting there, unless it is urgent. If memory is full, the newest
-// normal file is evicted.
+// addLocked inserts a file into memory in order, unless it is already there or must stay on disk. If
+// memory is full, the newest normal file is evicted.
 func (q *Queue) addLocked(w queueEntry) {
-	now := w.epoch == q.o.ids.epoch
 	limit := q.o.queues.share(q.o.cfg.Limits.Names)
-	if w.urgent && q.urgent >= limit || !w.urgent && (!q.scanned && now || q.onDisk.before(w.fileKey, now)) {
+	if q.mustStayOnDiskLocked(w, limit) {
 		q.leaveOnDiskLocked(w.onDisk())
 		return
 	}
@@ -236,6 +237,17 @@ func (q *Queue) addLocked(w queueEntry) {
 		q.leaveOnDiskLocked(q.loaded[last].onDisk())
 		q.loaded = slices.Delete(q.loaded, last, last+1)
 	}
+}
+
+// mustStayOnDiskLocked reports whether a file is left to a scan. An urgent file stays on disk if limit urgent
+// files are in memory. A normal file stays if older files may be waiting on disk.
+func (q *Queue) mustStayOnDiskLocked(w queueEntry, limit int) bool {
+	if w.urgent {
+		return q.urgent >= limit
+	}
+	now := w.epoch == q.o.ids.epoch
+	mayFollowUnscanned := now && !q.scanned
+	return mayFollowUnscanned || q.onDisk.before(w.fileKey, now)
 }
 
 func (q *Queue) insertLocked(w queueEntry) {

@@ -58,7 +58,8 @@ func (lc *linkCheck) run() error {
 		}
 	}
 	err := errors.Join(clearDir(lc.relay, relinkName), lc.writeWitness())
-	lc.result.unsupported = disk.IsUnsupported(err) || err == nil && !lc.hasWitness()
+	linksAreUncounted := err == nil && !lc.hasWitness()
+	lc.result.unsupported = disk.IsUnsupported(err) || linksAreUncounted
 	if err != nil {
 		lc.log.Debug("cannot write the hard link witness, so the next start checks all markers", "err", err)
 	}

@@ -46,7 +46,10 @@ func (d linkingDir) RenameNew(name string, to disk.Dir, newName string) error {
 func isSameInode(a disk.Dir, nameA string, b disk.Dir, nameB string) bool {
 	stA, errA := a.Stat(nameA)
 	stB, errB := b.Stat(nameB)
-	return errA == nil && errB == nil && stA.Ino != 0 && stA.Ino == stB.Ino && stA.Dev == stB.Dev
+	if errA != nil || errB != nil {
+		return false
+	}
+	return stA.Ino != 0 && stA.Ino == stB.Ino && stA.Dev == stB.Dev
 }
 
 // CheckArchive returns a *spool.RemedyError that wraps spool.ErrUnsafe if the directory at path is

@@ -83,7 +83,8 @@ func (rs *resender) resend(ctx context.Context, files []Archived, admit func(int
 		err = rs.claimCopies(files, stats, errs, admit)
 	}
 	for i, f := range files {
-		if errs[i] != nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		canceled := ctx.Err() != nil && errors.Is(err, ctx.Err())
+		if errs[i] != nil || canceled {
 			_ = disk.RemoveIfExists(records, resentRecord(f.Name, stats[i])) // a leftover is harmless
 		}
 	}

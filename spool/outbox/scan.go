@@ -54,12 +54,18 @@ func (q *Queue) continueScan(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 		q.collect(r, es)
-		if r.names += len(es); r.names >= q.o.cfg.Limits.Read && len(r.found) > 0 && q.o.urgent.Load() == nil && !q.o.cfg.Ordered {
-			q.loadFound(r) // do not delay deliveries until a huge directory is fully scanned, unless it may hide urgent or earlier files
+		r.names += len(es)
+		delaysFiles := r.names >= q.o.cfg.Limits.Read && len(r.found) > 0
+		if delaysFiles && !q.needsFullScan() {
+			q.loadFound(r) // do not delay deliveries until a huge directory is fully scanned
 			return true, nil
 		}
 	}
 }
+
+// needsFullScan reports whether the unread part of the directory may hide a file that must leave first: an
+// urgent file, or an earlier file of an ordered outbox.
+func (q *Queue) needsFullScan() bool { return q.o.urgent.Load() != nil || q.o.cfg.Ordered }
 
 func (q *Queue) beginScan() (bool, error) {
 	q.mu.Lock()
@@ -96,7 +102,8 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 	}
 	q.mu.Lock()
 	kept := slices.DeleteFunc(r.found[known:], func(w queueEntry) bool {
-		if !q.isOnDiskLocked(w.fileKey) || w.epoch == q.o.ids.epoch && w.seq > r.upTo {
+		countedWhenAdded := w.epoch == q.o.ids.epoch && w.seq > r.upTo
+		if !q.isOnDiskLocked(w.fileKey) || countedWhenAdded {
 			return true
 		}
 		newest := r.newest[countUrgent(w)]
@@ -171,7 +178,9 @@ func (q *Queue) endScan() bool {
 	q.onDisk = r.deferred
 	q.onDisk.merge(*q.addedSinceScan)
 	q.addedSinceScan, q.scanned = nil, true
-	if !found && q.onDisk.files > 0 || q.urgent == 0 && q.onDisk.urgent > 0 {
+	noProgress := !found && q.onDisk.files > 0
+	noUrgentProgress := q.urgent == 0 && q.onDisk.urgent > 0
+	if noProgress || noUrgentProgress {
 		time.AfterFunc(noProgressPause, q.signal)
 	}
 	return found
@@ -193,7 +202,7 @@ func (l *diskBacklog) merge(m diskBacklog) {
 	l.shared += m.shared
 	l.urgent += m.urgent
 	for _, pair := range [][2]*uint64{{&l.earlierSeq, &m.earlierSeq}, {&l.currentSeq, &m.currentSeq}} {
-		if low, other := pair[0], *pair[1]; *low == 0 || other != 0 && other < *low {
+		if low, other := pair[0], *pair[1]; *low == 0 || (other != 0 && other < *low) {
 			*low = other
 		}
 	}

@@ -172,7 +172,8 @@ func (s *sealer) continueScan(now time.Time) (files []unsealedFile) {
 	}
 	for _, e := range entries {
 		w, ok := parseEntry(e)
-		if !ok || from > 0 && (w.epoch != s.epoch || w.seq < from) {
+		isRequested := from == 0 || (w.epoch == s.epoch && w.seq >= from)
+		if !ok || !isRequested {
 			continue
 		}
 		f := unsealedFile{fileKey: w.fileKey, name: w.name, since: now}
@@ -294,7 +295,8 @@ func (j sealJob) sync(f disk.File) error {
 func (s *sealer) record(ctx context.Context, j sealJob, f disk.File, now time.Time) error {
 	before := f.Opened()
 	sum, err := hashWhile(f, func() error { return cmp.Or(ctx.Err(), j.unchanged(before)) })
-	if errors.Is(err, ErrChanged) || err == nil && mayChangeUnseen(before.MTime, now) {
+	isTooFresh := err == nil && mayChangeUnseen(before.MTime, now)
+	if errors.Is(err, ErrChanged) || isTooFresh {
 		j.since = now
 		j.queue.track(j.unsealedFile)
 		return nil

@@ -115,7 +115,7 @@ func (s *sweep) removeOld(e disk.Entry) (gone bool, err error) {
 	}
 	st, err := s.dir.Stat(e.Name)
 	switch {
-	case err != nil || !st.Mode.IsRegular() || st.CTime.IsZero() || !st.CTime.Before(s.before):
+	case err != nil || !st.Mode.IsRegular() || !s.isExpired(st):
 	case s.ctimeVerified:
 		err = s.dir.Remove(e.Name)
 		gone = err == nil
@@ -127,6 +127,9 @@ func (s *sweep) removeOld(e disk.Entry) (gone bool, err error) {
 	}
 	return gone, err
 }
+
+// isExpired reports whether a file is known to have entered the archive before the sweep's limit.
+func (s *sweep) isExpired(st disk.Stat) bool { return !st.CTime.IsZero() && st.CTime.Before(s.before) }
 
 // removeFirst renames a file before removing it, to test whether a rename updates the ctime. If
 // not, it restores the name. It creates no test file, because the disk may be full.

@@ -28,7 +28,7 @@ func (f Archived) Unarchived() bool { return strings.HasPrefix(f.Path, unarchive
 func (f Archived) IsPendingFor(to intake.Recipient) bool {
 	cluster, _, _ := strings.Cut(to.Queue, "@")
 	return slices.ContainsFunc(f.markers, func(m pendingMarker) bool {
-		return m.queue == to.Queue || !to.Fixed && strings.HasPrefix(m.queue, cluster+"@")
+		return m.queue == to.Queue || (!to.Fixed && strings.HasPrefix(m.queue, cluster+"@"))
 	})
 }
 

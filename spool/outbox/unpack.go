@@ -116,9 +116,9 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 		if err == nil {
 			err = putNew(u.o.dirs.root, d, at, name)
 		}
-		// The directory has become a file, or the path is too long to add a number to the name: use the top
-		// directory.
-		if errors.Is(err, spool.ErrUnsafe) || errors.Is(err, spool.ErrName) && own != path.Base(own) {
+		dirIsFile := errors.Is(err, spool.ErrUnsafe)
+		pathTooLong := errors.Is(err, spool.ErrName) && own != path.Base(own) // with the number in its name
+		if dirIsFile || pathTooLong {                                         // use the top directory
 			own, n = path.Base(own), 0
 			continue
 		}

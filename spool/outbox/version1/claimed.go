@@ -31,7 +31,8 @@ func Open(relay, dead disk.Dir) (old disk.Dir, full bool, err error) {
 	if err == nil && st.Mode.IsDir() {
 		err = renameClaimed(relay)
 	}
-	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Mode.IsDir() {
+	renamedAway := err == nil && st.Mode.IsDir()
+	if errors.Is(err, fs.ErrNotExist) || renamedAway {
 		err = disk.ReplaceFile(relay, ClaimedName, []byte(claimedText), 0o640)
 		if full = disk.IsFull(err); full {
 			err = nil // the outbox must run in order to free space
