@@ -39,20 +39,31 @@ type claim struct {
 // claimBatch is the batch of files that one call claims. Every step is idempotent, so a later Pick can
 // complete a batch that failed.
 type claimBatch struct {
+	state    batchState
 	alloc    *allocation
 	files    []*claim
 	queues   []*Queue        // the queues that received files or markers
 	hasQueue map[*Queue]bool // the members of queues
-	checked  bool            // K5 is done
 	putBack  []*claim        // files that were put back but not yet synced
 
-	// requeued reports that the files were claimed before. source is their queue, or nil if they do
-	// not come from a queue. onQueued is called once the files are durably in their new queues, and is
+	// These fields apply to a requeued batch. source is the queue of its files, or nil if they do not
+	// come from a queue. onQueued is called once the files are durably in their new queues, and is
 	// called again if it fails.
-	requeued bool
 	source   *Queue
 	onQueued func([]*claim) error
 }
+
+// batchState says where the files of a batch come from, and whether they need step K5.
+type batchState uint8
+
+const (
+	batchUnchecked batchState = iota // new files from the outbox, before K5
+	batchChecked                     // new files from the outbox, after K5
+	batchRequeued                    // files that were claimed before, and need no K5; the batch keeps this state
+)
+
+// isNew reports whether the files come from the outbox, so that the finder knows them.
+func (c *claimBatch) isNew() bool { return c.state != batchRequeued }
 
 // claim claims files that are ready.
 func (cl *claimer) claim(ready []*intake.File) error {
@@ -73,7 +84,7 @@ func (cl *claimer) claim(ready []*intake.File) error {
 // newRequeueBatch starts a batch that moves files from q into other queues. The files have no writers. q
 // keeps them until they are durable in the new queues, so that no watermark passes them.
 func (cl *claimer) newRequeueBatch(q *Queue) *claimBatch {
-	return &claimBatch{alloc: cl.ids.begin(), requeued: true, checked: true, source: q, onQueued: func(files []*claim) error {
+	return &claimBatch{alloc: cl.ids.begin(), state: batchRequeued, source: q, onQueued: func(files []*claim) error {
 		if err := q.dir.Sync(); err != nil {
 			return err
 		}
@@ -92,7 +103,7 @@ func (c *claimBatch) add(from disk.Dir, it Item, id spool.ID, to []intake.Recipi
 // enqueue moves a batch into its queues. The caller must hold mu, and no earlier batch may be
 // unfinished.
 func (cl *claimer) enqueue(c *claimBatch) error {
-	if !c.requeued {
+	if c.isNew() {
 		cl.inProgress.Store(int64(len(c.files))) // before the finder drops them, so that Stats misses none
 	}
 	failed := false
@@ -128,7 +139,7 @@ func (cl *claimer) finishClaims() error {
 				it.queue.hold(it)
 				cl.writers.hold(it)
 			} else {
-				it.queue.add(it, !c.requeued)
+				it.queue.add(it, c.isNew())
 			}
 		}
 	}
@@ -148,12 +159,12 @@ func (cl *claimer) complete(c *claimBatch) error {
 	if err := cl.moveBodies(c); err != nil {
 		return err
 	}
-	if !c.checked {
+	if c.state == batchUnchecked {
 		if len(c.files) > 0 {
 			disk.Crash(disk.PointClaimed)
 		}
 		cl.checkClaims(c)
-		c.checked = true
+		c.state = batchChecked
 	}
 	if err := cl.finishPutBack(c); err != nil {
 		return err
@@ -198,7 +209,7 @@ func (cl *claimer) placeInQueues(c *claimBatch, f *claim) bool {
 		cl.abandonClaim(c, f, err)
 		return false
 	}
-	if !c.requeued {
+	if c.isNew() {
 		cl.finder.ClaimStarted(f.File)
 	}
 	return true
@@ -208,7 +219,7 @@ func (cl *claimer) placeInQueues(c *claimBatch, f *claim) bool {
 // that queue after a delay. An ordered queue gets it back at once, before later files can leave.
 func (cl *claimer) abandonClaim(c *claimBatch, f *claim, err error) {
 	cl.removeFromQueues(f)
-	if !c.requeued {
+	if c.isNew() {
 		cl.done.restore(f)
 		cl.finder.ClaimFailed(f.File, err)
 		return

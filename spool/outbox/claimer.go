@@ -65,7 +65,7 @@ func (cl *claimer) restoreCopies() error {
 	if err != nil || len(plans) == 0 {
 		return err
 	}
-	c := &claimBatch{alloc: cl.ids.begin(), requeued: true, checked: true}
+	c := &claimBatch{alloc: cl.ids.begin(), state: batchRequeued}
 	for _, body := range plans {
 		if err := cl.copier.restorePlan(c, body); err != nil {
 			return fmt.Errorf("resume copying files into their queues: %w", err)

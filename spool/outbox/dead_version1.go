@@ -45,7 +45,7 @@ func (dl *DeadLetters) retryV1(ctx context.Context, ds []Dead, admit func(intake
 		return 0, err
 	}
 	defer dl.claims.release()
-	c := &claimBatch{alloc: dl.claims.ids.begin(), requeued: true, checked: true, onQueued: dl.finishV1Retry}
+	c := &claimBatch{alloc: dl.claims.ids.begin(), state: batchRequeued, onQueued: dl.finishV1Retry}
 	var errs []error
 	for _, d := range ds {
 		to, err := v1Recipients(d, admit)

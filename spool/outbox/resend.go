@@ -190,7 +190,7 @@ func (rs *resender) claimableTogether(claims []*claim) int {
 
 // enqueue claims copies as one batch, and returns those whose claim was not abandoned.
 func (rs *resender) enqueue(claims []*claim) (queued []*claim, err error) {
-	c := &claimBatch{alloc: rs.ids.begin(), files: slices.Clone(claims), requeued: true, checked: true}
+	c := &claimBatch{alloc: rs.ids.begin(), files: slices.Clone(claims), state: batchRequeued}
 	// Without this sync, a power cut could keep a queued copy's old name too.
 	c.onQueued = func([]*claim) error { return rs.relay.Sync() }
 	for _, one := range claims {
