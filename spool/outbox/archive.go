@@ -214,25 +214,26 @@ func (a *archive) sync() error {
 	return nil
 }
 
-// copyAll durably copies the files that are about to be removed and that cannot be renamed into the
-// archive. It returns which files those are. Their originals may be removed only after it succeeds.
-func (a *archive) copyAll(q *Queue, items []Item, last []bool, errs []error) (copied []bool, err error) {
-	copied = make([]bool, len(items))
+// copyAll durably copies the files that belong in the archive but cannot be renamed into it. It changes their
+// disposals to copyContent. Their originals may be removed only after it succeeds.
+func (a *archive) copyAll(q *Queue, items []Item, disposals []disposal, errs []error) error {
 	for i, it := range items {
-		if !last[i] || errs[i] != nil {
+		if disposals[i] != archiveContent || errs[i] != nil {
 			continue
 		}
-		if copied[i] = a.needsCopy; !copied[i] {
-			copied[i], errs[i] = mustNotKeepLinks(q, it)
+		mustCopy := a.needsCopy
+		if !mustCopy {
+			mustCopy, errs[i] = mustNotKeepLinks(q, it)
 		}
-		if copied[i] {
+		if mustCopy {
+			disposals[i] = copyContent
 			errs[i] = a.copy(q, it)
 		}
 	}
-	if !slices.Contains(copied, true) {
-		return copied, nil
+	if !slices.Contains(disposals, copyContent) {
+		return nil
 	}
-	return copied, a.sync()
+	return a.sync()
 }
 
 // mustNotKeepLinks reports whether a file has a second hard link that must not lead into the archive. A write

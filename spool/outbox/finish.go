@@ -41,14 +41,13 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	}
 	defer o.calls.leave()
 	disk.Crash(disk.PointBeforeRemove)
-	last := make([]bool, len(items)) // this queue removes the content
-	keep := make([]bool, len(items)) // the content belongs in the archive, if there is one
+	disposals := make([]disposal, len(items))
 	for i := range items {
 		if errs[i] = ctx.Err(); errs[i] == nil {
-			last[i], keep[i], errs[i] = q.prepareRemoval(ctx, &items[i], delivered)
+			disposals[i], errs[i] = q.prepareRemoval(ctx, &items[i], delivered)
 		}
 	}
-	if err := o.remover.removeLast(q, items, last, keep, errs); err != nil {
+	if err := o.remover.removeLast(q, items, disposals, errs); err != nil {
 		return errs, err
 	}
 	disk.Crash(disk.PointRemoved)
@@ -62,7 +61,7 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 			continue
 		}
 		gone = append(gone, it)
-		if id := digestIDOf(q.name, it.key(), it.body); last[i] && (o.positions.enabled || o.digests.mayHave(id)) {
+		if id := digestIDOf(q.name, it.key(), it.body); disposals[i].removesContent() && (o.positions.enabled || o.digests.mayHave(id)) {
 			records = append(records, id)
 		}
 	}
@@ -72,29 +71,35 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	return errs, nil
 }
 
-// prepareRemoval checks a file and releases its marker. It reports whether this queue must remove the content,
-// and whether the content belongs in the archive.
+// prepareRemoval checks a file and releases its marker. It returns what this queue must do with the content.
 //
 // A file with a stored receipt is read if its metadata has changed, and before it is archived.
-func (q *Queue) prepareRemoval(ctx context.Context, it *Item, delivered bool) (last, keep bool, err error) {
+func (q *Queue) prepareRemoval(ctx context.Context, it *Item, delivered bool) (_ disposal, err error) {
 	if delivered {
 		if err = q.checkSent(*it); errors.Is(err, ErrChanged) || errors.Is(err, ErrDiffers) {
 			*it, err = q.checkReceipt(ctx, *it, err)
 		}
 		if err != nil {
-			return false, false, err
+			return leaveContent, err
 		}
 	}
 	last, received, err := q.releaseMarker(*it, delivered)
 	switch {
-	case !last || q.o.archive == nil:
-		return last, false, err
+	case !last: // also after an error
+		return leaveContent, err
+	case q.o.archive == nil:
+		return deleteContent, nil
 	case !delivered:
-		return true, received && q.o.digests.isIntact(ctx, *it), nil
+		if received && q.o.digests.isIntact(ctx, *it) {
+			return archiveContent, nil
+		}
+		return deleteContent, nil
 	case it.retained || it.Shared(): // another queue may have retained a shared file
-		*it, err = q.checkReceipt(ctx, *it, nil)
+		if *it, err = q.checkReceipt(ctx, *it, nil); err != nil {
+			return leaveContent, err
+		}
 	}
-	return err == nil, err == nil, err
+	return archiveContent, nil
 }
 
 // checkSent verifies that the file has not changed since it was sent. A missing file was removed by an

@@ -27,10 +27,27 @@ type remover struct {
 	workers   *semaphore.Weighted // limits the extra goroutines of forEachConcurrently
 }
 
-// removeLast removes or archives the content of the items that no other queue has.
-func (rm *remover) removeLast(q *Queue, items []Item, last, keep []bool, errs []error) error {
+// disposal is what a queue does with the content of a file that leaves it. Queue.prepareRemoval chooses it, and
+// only archiveContent can change afterwards:
+//
+//	archiveContent ─┬─ a resent copy whose original is archived ─▶ deleteContent
+//	                └─ the file cannot be renamed ───────────────▶ copyContent
+type disposal uint8
+
+const (
+	leaveContent   disposal = iota // another queue has the file, or the file cannot leave
+	deleteContent                  // remove the content
+	archiveContent                 // rename the content into the archive
+	copyContent                    // copy the content into the archive, and then remove it
+)
+
+// removesContent reports whether the content leaves the outbox.
+func (d disposal) removesContent() bool { return d != leaveContent }
+
+// removeLast removes or archives the content of the items that no other queue has. It updates disposals and errs.
+func (rm *remover) removeLast(q *Queue, items []Item, disposals []disposal, errs []error) error {
 	to := rm.archive
-	if !slices.Contains(keep, true) {
+	if !slices.Contains(disposals, archiveContent) {
 		to = nil
 	}
 	if to != nil {
@@ -39,26 +56,25 @@ func (rm *remover) removeLast(q *Queue, items []Item, last, keep []bool, errs []
 		}
 		defer to.release()
 	}
-	resent, archived := resentFiles{}, keep
+	var resent resentFiles
 	if rm.archive != nil {
-		resent, archived = rm.resent.find(to, items, last, keep)
+		resent = rm.resent.find(to, items, disposals)
 	}
 	defer resent.close()
-	var copied []bool
 	if to != nil {
-		rm.logOrder(to, q, items, archived)
-		var err error
-		if copied, err = to.copyAll(q, items, archived, errs); err != nil {
+		rm.logOrder(to, q, items, disposals)
+		if err := to.copyAll(q, items, disposals, errs); err != nil {
 			return err
 		}
 	}
+	isLeaving := func(i int) bool { return disposals[i].removesContent() && errs[i] == nil }
 	remove := func(i int) {
-		if !last[i] || errs[i] != nil {
+		if !isLeaving(i) {
 			return
 		}
-		into := to
-		if to == nil || !archived[i] || copied[i] {
-			into = nil
+		var into *archive
+		if disposals[i] == archiveContent {
+			into = to
 		}
 		if errs[i] = rm.removeContent(q, items[i], into); errs[i] == nil {
 			resent.forget(i)
@@ -73,7 +89,7 @@ func (rm *remover) removeLast(q *Queue, items []Item, last, keep []bool, errs []
 	}
 	removed, shared := 0, 0
 	for i, it := range items {
-		if !last[i] || errs[i] != nil {
+		if !isLeaving(i) {
 			continue
 		}
 		removed++
@@ -94,7 +110,7 @@ func (rm *remover) removeLast(q *Queue, items []Item, last, keep []bool, errs []
 	}
 	disk.Crash(disk.PointBodyRemoved)
 	for i, it := range items {
-		if last[i] && errs[i] == nil && it.Shared() {
+		if isLeaving(i) && it.Shared() {
 			errs[i] = disk.RemoveIfExists(q.dir, it.fileName())
 		}
 	}
@@ -103,15 +119,15 @@ func (rm *remover) removeLast(q *Queue, items []Item, last, keep []bool, errs []
 
 // logOrder records the positions of the items that are about to be archived. A failure does not stop
 // deliveries: a resend reports that the order of these files is approximate.
-func (rm *remover) logOrder(to *archive, q *Queue, items []Item, archived []bool) {
-	if !rm.ordered || !slices.Contains(archived, true) {
+func (rm *remover) logOrder(to *archive, q *Queue, items []Item, disposals []disposal) {
+	if !rm.ordered || !slices.Contains(disposals, archiveContent) {
 		return
 	}
 	positions := rm.positions.open()
 	defer positions.close()
 	var lines []byte
 	for i, it := range items {
-		if archived[i] {
+		if disposals[i] == archiveContent {
 			e := orderEntry{fileKey{it.ID.Epoch, it.ID.Seq}, positions.of(digestIDOf(q.name, it.key(), it.body)), it.Size, it.MTime, it.Name}
 			lines = appendOrderLine(lines, e.String())
 		}

@@ -32,19 +32,19 @@ type resentFiles struct {
 	found   []string // the record of each item, or ""
 }
 
-// find returns which items must be archived: those in keep, except for copies of files that the
+// find finds the resent items. It changes archiveContent to deleteContent for copies of files that the
 // archive still has or will get. to is nil if nothing is archived. The caller must call close.
-func (s *resentRecords) find(to *archive, items []Item, last, keep []bool) (r resentFiles, archived []bool) {
-	if !slices.Contains(last, true) {
-		return r, keep
+func (s *resentRecords) find(to *archive, items []Item, disposals []disposal) resentFiles {
+	if !slices.ContainsFunc(disposals, disposal.removesContent) {
+		return resentFiles{}
 	}
 	records, err := s.relay.Sub(resentName, false)
 	if err != nil {
-		return r, keep
+		return resentFiles{}
 	}
-	r, archived = resentFiles{s, records, make([]string, len(items))}, make([]bool, len(items))
+	r := resentFiles{s, records, make([]string, len(items))}
 	for i, it := range items {
-		if archived[i] = keep[i]; !last[i] {
+		if !disposals[i].removesContent() {
 			continue
 		}
 		name := resentRecord(it.Name, it.stat)
@@ -53,9 +53,11 @@ func (s *resentRecords) find(to *archive, items []Item, last, keep []bool) (r re
 			continue
 		}
 		r.found[i] = name
-		archived[i] = keep[i] && !hasOriginal(to.dir, string(at), it.stat)
+		if disposals[i] == archiveContent && hasOriginal(to.dir, string(at), it.stat) {
+			disposals[i] = deleteContent
+		}
 	}
-	return r, archived
+	return r
 }
 
 // hasOriginal reports whether the archive has or will get the original of a resent copy. path is the
