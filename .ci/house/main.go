@@ -1,6 +1,6 @@
 // Command house checks the rules of this project that general linters do not know: which top-level
-// directories exist, which package may import which, which calls are forbidden where, and how long a line
-// of prose may be. It reads the files below the working directory, prints one line per violation, and exits
+// directories exist, which package may import which, which calls are forbidden where, and how long a condition or a
+// line of prose may be. It reads the files below the working directory, prints one line per violation, and exits
 // with 1 if there are any.
 package main
 

@@ -102,6 +102,9 @@ func checkFile(file string, src []byte) ([]string, error) {
 			report(spec.Pos(), "%s", why)
 		}
 	}
+	if mustHavePlainConditions(file) {
+		checkConditions(parsed, func(pos token.Pos, why string) { report(pos, "%s", why) })
+	}
 	ast.Inspect(parsed, func(n ast.Node) bool {
 		if delay := doubledDelay(n); delay != nil && mustUseRetry(file) {
 			report(delay.Pos(), "%s grows by hand: take the delay from package retry", types.ExprString(delay))
