@@ -11,24 +11,8 @@
 //   - A client follows the members over HTTP.
 //   - A node of a static network reads it from a file.
 //
-// Members and clients register their collectors in the table. The node keeps its state on disk:
-//
-//	<data_dir>/node.json             identity of the node and its network
-//	<data_dir>/table.json            the last table
-//	<data_dir>/collectors.json       ids and ports that the network assigned to collectors
-//	<data_dir>/ledgers.json          the ledger that belongs to each inbox
-//	<data_dir>/inboxes.json          the path at which each collector last had its inbox open
-//	<data_dir>/directories.json      mount points of the node's directories
-//	<data_dir>/pauses.json           paused queues
-//	<data_dir>/former-outboxes.json  former outboxes that still hold files
-//	<data_dir>/former-collectors.json  names of the collectors that have left the table
-//	<data_dir>/listed-collectors.json  since when each collector in the table has been active
-//	<data_dir>/node-names.json         names of the present and former nodes
-//	<data_dir>/client.json           private key and certificate of a client node; secret
-//	<data_dir>/token                 token for local commands, if a network key is set; secret
-//	<data_dir>/history/              recent file events for trace
-//	<data_dir>/raft/                 a member's raft log and snapshots
-//	<data_dir>/lock                  excludes other processes
+// Members and clients register their collectors in the table. The node keeps its state in its data
+// directory (package datadir). deploy/manual/on-disk.md lists the files.
 //
 // This package only constructs, starts, reloads and closes the parts; DESIGN.md has their
 // order. It contains no file formats or rules of the replicated state. Each part supplies its own handlers

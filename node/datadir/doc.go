@@ -4,7 +4,7 @@
 // Call [Lock] first. Then call [OpenIdentity], and use the returned [Keeper] while the node runs.
 // [Forget] gives a new identity to a node that has left its network. An [Index] is a small file of
 // records, such as those about collectors or directories. The constants name the files in the data
-// directory.
+// directory. deploy/manual/on-disk.md lists them for operators, and a test keeps that list complete.
 //
 // A full or hung disk must not stop deliveries. A [File] limits how long a caller waits for a write,
 // readers of a Keeper or an Index never wait for the disk, and the [Backlog] retries the writes that

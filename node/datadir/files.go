@@ -15,7 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
-// The files and subdirectories of a data directory. Package config names the file with a renewed token.
+// The files and subdirectories of a data directory. Package config names the file with a renewed token, and package
+// notify its own file. Add a new name here, and to the list in deploy/manual/on-disk.md.
 const (
 	IdentityFile = "node.json"   // the node's Identity
 	LockFile     = "lock"        // prevents a second node from using the directory
