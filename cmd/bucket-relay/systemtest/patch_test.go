@@ -228,10 +228,10 @@ func TestKillDuringAPatchLeavesAWholeVersion(t *testing.T) {
 	}
 }
 
-// The sender has a previous version, and a released collector takes over the address.
+// The sender has a previous version, and a collector without patches takes over the address.
 func TestReleasedCollectorGetsWholeVersions(t *testing.T) {
 	tier.Full(t)
-	forEachRelease(t, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, fifthRelease, func(t *testing.T, rel release) {
 		const size = 1 << 20
 		r := newVersionRun(t, asSlowLink)
 		r.begin(versionOf(1, size, ""))
@@ -252,7 +252,7 @@ func TestReleasedCollectorGetsWholeVersions(t *testing.T) {
 
 func TestReleasedSenderReplacesFilesAndIsUpgraded(t *testing.T) {
 	tier.Full(t)
-	forEachRelease(t, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, fifthRelease, func(t *testing.T, rel release) {
 		const size = 1 << 20
 		r := newVersionRun(t)
 		r.up.bin = rel.binary(t)
@@ -264,5 +264,24 @@ func TestReleasedSenderReplacesFilesAndIsUpgraded(t *testing.T) {
 		r.up.startReady()
 		r.wantWhole("the first version after the upgrade", versionOf(2, size, "b"))
 		r.wantCost("the next version", versionOf(2, size, "c"), 1, 2000)
+	})
+}
+
+// A released sender patches a file at a current collector. Then the two nodes swap their versions.
+func TestReleasedAndCurrentNodesExchangePatches(t *testing.T) {
+	tier.Full(t)
+	forEachReleaseSince(t, fifthRelease, func(t *testing.T, rel release) {
+		const size, request = 1 << 20, 2000
+		r := newVersionRun(t, asSlowLink)
+		r.up.bin = rel.binary(t)
+		r.begin(versionOf(1, size, ""))
+		r.wantCost("a change from the released sender", versionOf(1, size, "a"), 1, request)
+		r.up.stop()
+		r.down.stop()
+		r.up.bin, r.down.bin = "", rel.binary(t)
+		r.down.startReady()
+		r.up.startReady()
+		r.wantCost("a change for the released collector", versionOf(1, size, "b"), 1, request)
+		r.wantNoFailure()
 	})
 }

@@ -61,6 +61,7 @@ var archivedBy = map[release]map[string]int{
 	secondRelease: archivedQueues,
 	thirdRelease:  archivedQueues,
 	fourthRelease: archivedQueues,
+	fifthRelease:  archivedQueues,
 }
 
 // archivedQueues has the patterns for an outbox with one directory per queue.
@@ -154,6 +155,9 @@ func makeReleased(t *testing.T, rel release) {
 		}
 	}
 	r.makeNetwork(t)
+	if !rel.isBefore(fifthRelease) {
+		r.makeHub(t)
+	}
 	r.pack()
 }
 
@@ -281,8 +285,8 @@ func (r *releasedRelay) makeNetwork(t *testing.T) {
 	client.kill()
 }
 
-// pack writes the archive: outboxes, inboxes, consumed files, and the network's data directories.
-// It preserves hard links and symbolic links.
+// pack writes the archive: outboxes, inboxes, consumed files, the data directories of the network and
+// the hub, and the hub's other files. It preserves hard links and symbolic links.
 func (r *releasedRelay) pack() {
 	r.t.Helper()
 	var packed bytes.Buffer
@@ -302,7 +306,9 @@ func (r *releasedRelay) pack() {
 		}
 		top, _, _ := strings.Cut(name, string(filepath.Separator))
 		kind, _, _ := strings.Cut(top, "-")
-		if kind != "out" && kind != "in" && kind != "taken" && top != "data-member" && top != "data-client" {
+		isSpool := slices.Contains([]string{"out", "in", "taken"}, kind)
+		isState := slices.Contains([]string{"data-member", "data-client", "data-hub", "data-shop", releasedHubDir}, top)
+		if !isSpool && !isState {
 			return nil
 		}
 		return packEntry(archive, r.dir, name, e, first)

@@ -75,11 +75,11 @@ func TestReleasedVersionTakesOverRetainedFiles(t *testing.T) {
 	}
 }
 
-// Each machine of a chain is upgraded from 0.5.0 and then downgraded, while files are retained on both hops.
+// Each machine of a chain is upgraded from the latest release and then downgraded, while files are retained on both hops.
 func TestReleasedChainChangesVersionWithRetainedFiles(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	old := fourthRelease.binary(t)
+	old := latestRelease.binary(t)
 	c := newChain(t)
 	origin := c.add(c.node("origin", c.outbox("origin", "middle")), nil)
 	middle := c.add(c.node("middle", c.inbox("middle", "middle", acknowledgeProcessed), c.outbox("middle", "end")), origin)

@@ -21,7 +21,10 @@ const (
 	fifthRelease  release = "6de7dee" // 0.6.0
 )
 
-var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease}
+var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease}
+
+// latestRelease is for tests that are too slow to run with each release.
+var latestRelease = releases[len(releases)-1]
 
 // binary returns the path of the release's binary. It skips the test outside a full run, or if there is no binary.
 // BUCKET_RELAY_RELEASED is the path of the binary of 0.2.0. The others are in the same directory.
@@ -36,6 +39,11 @@ func (r release) binary(t testing.TB) string {
 		return first
 	}
 	return filepath.Join(filepath.Dir(first), "released-"+string(r))
+}
+
+// isBefore reports whether r is older than other.
+func (r release) isBefore(other release) bool {
+	return slices.Index(releases, r) < slices.Index(releases, other)
 }
 
 // archive returns the path of the data that the release stored.
@@ -55,6 +63,11 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 // forEachReleaseBefore is like forEachRelease, for behavior that the given release has changed.
 func forEachReleaseBefore(t *testing.T, changed release, test func(*testing.T, release)) {
 	forReleases(t, releases[:slices.Index(releases, changed)], test)
+}
+
+// forEachReleaseSince is like forEachRelease, for a feature that the given release has introduced.
+func forEachReleaseSince(t *testing.T, introduced release, test func(*testing.T, release)) {
+	forReleases(t, releases[slices.Index(releases, introduced):], test)
 }
 
 func forReleases(t *testing.T, some []release, test func(*testing.T, release)) {
