@@ -32,6 +32,8 @@ type Access struct {
 	MayGoOn func(net.Conn) bool
 	// Route opens connections through a proxy or a tunnel. Nil connects directly.
 	Route dial.Route
+	// From is the machine that opens the connections. Nil is the machine on which the process runs.
+	From *dial.Machine
 }
 
 // Check closes conn if it must not be reused. The transport that was about to use it then opens a

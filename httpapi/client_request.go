@@ -47,7 +47,7 @@ func (c *Client) WithLANTimeout(ctx context.Context, timeout time.Duration) (con
 	ctx, cancel := context.WithCancelCause(ctx)
 	start := sync.OnceFunc(func() {
 		timer := time.AfterFunc(timeout, func() {
-			if !dial.Measured(c.hostPort).Distant() {
+			if !c.access.From.Measured(c.hostPort).Distant() {
 				cancel(context.DeadlineExceeded)
 			}
 		})
@@ -67,7 +67,7 @@ func (c *Client) withTimeout(ctx context.Context, wait time.Duration) (context.C
 	if !ok {
 		timeout = responseTimeout
 	}
-	if wait > 0 && !dial.Measured(c.hostPort).Near {
+	if wait > 0 && !c.access.From.Measured(c.hostPort).Near {
 		timeout += distantWaitSlack
 	}
 	return dial.WithResponseTimeout(ctx, wait+timeout)

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/go-sockaddr"
 )
 
 // lookupTimeout limits each DNS lookup.
@@ -67,11 +65,11 @@ func (s *sockets) externalAddress(ctx context.Context, name string, ips []netip.
 		return s.listenAddr.Addr().String(), problem
 	}
 	for _, other := range remote {
-		if ip, err := s.route(other); err == nil && dialable(ip) && !ip.IsLoopback() {
+		if ip, err := s.stack.SourceAddr(other); err == nil && dialable(ip) && !ip.IsLoopback() {
 			return ip.String(), problem
 		}
 	}
-	if ip, err := s.defaultAddress(); err == nil {
+	if ip, err := s.stack.DefaultAddr(); err == nil {
 		return ip.String(), problem
 	}
 	if len(seeds) == 0 {
@@ -114,48 +112,24 @@ func resolveSeed(ctx context.Context, t transport, seed string) ([]netip.AddrPor
 }
 
 // lookup returns the addresses of an IP address or a name, IPv4 first.
-func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
+func lookup(ctx context.Context, stack Stack, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil
 	}
-	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	found, err := stack.Lookup(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	if len(found) == 0 {
 		return nil, fmt.Errorf("lookup %s: no addresses", host)
 	}
-	for i, ip := range found {
-		found[i] = ip.Unmap()
+	ips := make([]netip.Addr, len(found))
+	for i, one := range found {
+		ip, _ := netip.AddrFromSlice(one.IP)
+		ips[i] = ip.Unmap().WithZone(one.Zone)
 	}
-	slices.SortStableFunc(found, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
-	return found, nil
-}
-
-// routeTo returns the source address that this machine uses to reach the given address. It sends no
-// packets.
-func routeTo(other netip.AddrPort) (netip.Addr, error) {
-	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(other))
-	if err != nil {
-		return netip.Addr{}, err
-	}
-	ip := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
-	return ip, conn.Close()
-}
-
-// ownAddress returns the address of the interface with the default route, preferring a private
-// address.
-func ownAddress() (netip.Addr, error) {
-	for _, find := range []func() (string, error){sockaddr.GetPrivateIP, sockaddr.GetPublicIP} {
-		text, err := find()
-		if err != nil {
-			return netip.Addr{}, err
-		}
-		if ip, err := netip.ParseAddr(text); err == nil {
-			return ip, nil
-		}
-	}
-	return netip.Addr{}, errors.New("this machine has no address that other hosts can reach, and advertise is not set")
+	slices.SortStableFunc(ips, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
+	return ips, nil
 }
 
 // dialable reports whether ip identifies a single host.

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"errors"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -33,31 +34,40 @@ func TestLoopbackNameIsNotAdvertised(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			s := &sockets{listenAddr: netip.MustParseAddrPort(strings.Replace(tc.listen, ":", "0.0.0.0", 1) + ":10090")}
-			s.resolve = func(_ context.Context, host string) ([]netip.Addr, error) {
-				if ip, err := netip.ParseAddr(host); err == nil {
-					return []netip.Addr{ip}, nil
-				}
-				var ips []netip.Addr
-				for _, ip := range strings.Fields(names[host]) {
-					ips = append(ips, netip.MustParseAddr(ip))
-				}
-				if ips == nil {
-					return nil, errors.New("no such host")
-				}
-				return ips, nil
-			}
-			give := func(ip string) (netip.Addr, error) {
-				if tc.lost {
-					return netip.Addr{}, errors.New("network is unreachable")
-				}
-				return netip.MustParseAddr(ip), nil
-			}
-			s.defaultAddress = func() (netip.Addr, error) { return give(own) }
-			s.route = func(netip.AddrPort) (netip.Addr, error) { return give(route) }
+			s.stack = routingStack{names: names, own: own, route: route, lost: tc.lost}
 			got, err := advertise(t.Context(), s, tc.name, strings.Fields(tc.seeds))
 			if got != tc.want || (err != nil) != (tc.problem != "") || err != nil && !strings.Contains(err.Error(), tc.problem) {
 				t.Errorf("got %q, %v; want %q, %q", got, err, tc.want, tc.problem)
 			}
 		})
 	}
+}
+
+// routingStack is a Stack that has only names and routes.
+type routingStack struct {
+	Stack
+	names      map[string]string // the addresses of each name, separated by spaces
+	own, route string
+	lost       bool // the machine has no network
+}
+
+func (r routingStack) Lookup(_ context.Context, host string) (ips []net.IPAddr, _ error) {
+	for ip := range strings.FieldsSeq(r.names[host]) {
+		ips = append(ips, net.IPAddr{IP: net.ParseIP(ip)})
+	}
+	if ips == nil {
+		return nil, errors.New("no such host")
+	}
+	return ips, nil
+}
+
+func (r routingStack) Addrs() []netip.Addr                           { return nil }
+func (r routingStack) DefaultAddr() (netip.Addr, error)              { return r.unlessLost(r.own) }
+func (r routingStack) SourceAddr(netip.AddrPort) (netip.Addr, error) { return r.unlessLost(r.route) }
+
+func (r routingStack) unlessLost(ip string) (netip.Addr, error) {
+	if r.lost {
+		return netip.Addr{}, errors.New("network is unreachable")
+	}
+	return netip.MustParseAddr(ip), nil
 }

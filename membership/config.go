@@ -33,12 +33,26 @@ type Config struct {
 	// Seeds are the nodes to join through, as host:port or host. Names are resolved on every
 	// attempt, and all their addresses except this node's own are tried.
 	Seeds []string
+	// Stack opens the sockets and resolves names. It is required.
+	Stack Stack
 	// Security encrypts and authenticates gossip. If it is nil, gossip is sent in plain text.
 	Security Security
 	// Logger receives membership changes and, at debug level, memberlist's log. Nil discards them.
 	Logger *slog.Logger
 
 	transport transport // for tests; nil: sockets
+}
+
+// Stack is the machine's network stack. Package httpapi/dial describes the methods. The result of ListenPacket must
+// also have the methods of [*net.UDPConn] that take or return a [netip.AddrPort], and SetReadBuffer.
+type Stack interface {
+	Dial(ctx context.Context, address string, keepAlive time.Duration) (net.Conn, error)
+	Listen(ctx context.Context, address string, keepAlive time.Duration) (net.Listener, error)
+	ListenPacket(at netip.AddrPort) (net.PacketConn, error)
+	Lookup(ctx context.Context, host string) ([]net.IPAddr, error)
+	Addrs() []netip.Addr
+	SourceAddr(to netip.AddrPort) (netip.Addr, error)
+	DefaultAddr() (netip.Addr, error)
 }
 
 // Security authenticates and encrypts gossip. It must be safe for concurrent use.

@@ -96,7 +96,7 @@ func Open(ctx context.Context, config Config) (*Pool, error) {
 // listen opens the transport and starts memberlist on it.
 func (p *Pool) listen(ctx context.Context) error {
 	if p.transport == nil {
-		s, err := openSockets(ctx, p.config.Listen, p.config.Security, p.log.library())
+		s, err := openSockets(ctx, p.config.Stack, p.config.Listen, p.config.Security, p.log.library())
 		if err != nil {
 			return err
 		}

@@ -14,12 +14,14 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/goleak"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // openOnSockets opens a pool on sockets.
 func openOnSockets(t *testing.T, i int, listen string, change func(*Config)) *Pool {
 	t.Helper()
-	c := Config{Meta: testMeta(i), Listen: listen}
+	c := Config{Meta: testMeta(i), Stack: simnet.Machine(t).Stack(), Listen: listen}
 	if change != nil {
 		change(&c)
 	}
@@ -85,7 +87,7 @@ func TestNodesOnSocketsJoinAndStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitChange(t, a, "the stop", func() bool { return state(a, 2) == StateLeft && member(a, 2).Intent == IntentStop })
-	if _, err := Open(t.Context(), Config{Meta: testMeta(4), Listen: a.Addr()}); err == nil {
+	if _, err := Open(t.Context(), Config{Meta: testMeta(4), Stack: simnet.Machine(t).Stack(), Listen: a.Addr()}); err == nil {
 		t.Error("two pools opened the same port")
 	}
 }
@@ -143,7 +145,7 @@ func TestCloseCutsAStreamThatHangs(t *testing.T) {
 
 func TestOpenRejectsInvalidConfig(t *testing.T) {
 	noLeaks(t)
-	good := Config{Meta: testMeta(1), Listen: "127.0.0.1:0"}
+	good := Config{Meta: testMeta(1), Stack: simnet.Machine(t).Stack(), Listen: "127.0.0.1:0"}
 	for name, c := range map[string]struct {
 		change func(*Config)
 		want   string
@@ -264,7 +266,7 @@ func TestWrongSeedPortIsDistinguishedFromDownSeed(t *testing.T) {
 // openTransport listens on a free port of an address.
 func openTransport(t *testing.T, ip string) *sockets {
 	t.Helper()
-	s, err := openSockets(t.Context(), net.JoinHostPort(ip, "0"), nil, newLogQueue(nil).library())
+	s, err := openSockets(t.Context(), simnet.Machine(t).Stack(), net.JoinHostPort(ip, "0"), nil, newLogQueue(nil).library())
 	if err != nil {
 		t.Skipf("this machine has no %s: %v", ip, err)
 	}
@@ -362,7 +364,7 @@ func (s sealedBy) OpenFrom(packet []byte, _ netip.AddrPort) ([]byte, bool) {
 
 func TestThreatGossipAcceptsAndSendsOnlySealedPackets(t *testing.T) {
 	open := func(security Security) *sockets {
-		s, err := openSockets(t.Context(), "127.0.0.1:0", security, newLogQueue(nil).library())
+		s, err := openSockets(t.Context(), simnet.Machine(t).Stack(), "127.0.0.1:0", security, newLogQueue(nil).library())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,8 @@ type transport interface {
 // sockets is the network transport. It uses one port for packets (UDP) and streams (TCP). Shutdown
 // closes the streams that it dialled, so that an unresponsive peer cannot block shutdown.
 type sockets struct {
-	udp        *net.UDPConn
+	stack      Stack
+	udp        udpSocket
 	tcp        net.Listener
 	security   Security       // or nil
 	listenAddr netip.AddrPort // listen address
@@ -49,33 +50,35 @@ type sockets struct {
 	loops  sync.WaitGroup
 
 	advice sync.Map // host:port → advice, for targets whose last stream got no gossip response
+}
 
-	// DNS and routing lookups. Tests replace them.
-	resolve        func(ctx context.Context, host string) ([]netip.Addr, error)
-	route          func(other netip.AddrPort) (netip.Addr, error)
-	defaultAddress func() (netip.Addr, error)
+// udpSocket has the methods of [*net.UDPConn] that the transport uses.
+type udpSocket interface {
+	ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error)
+	WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error)
+	SetReadBuffer(bytes int) error
+	Close() error
 }
 
 // openSockets listens on host:port.
-func openSockets(ctx context.Context, address string, security Security, logger *log.Logger) (*sockets, error) {
+func openSockets(ctx context.Context, stack Stack, address string, security Security, logger *log.Logger) (*sockets, error) {
 	host, port, err := splitPort(address, -1)
 	if err != nil {
 		return nil, err
 	}
 	ip := netip.IPv4Unspecified()
 	if host != "" {
-		ips, err := lookup(ctx, host)
+		ips, err := lookup(ctx, stack, host)
 		if err != nil {
 			return nil, fmt.Errorf("listen on %s: %w", address, err)
 		}
 		ip = ips[0]
 	}
 	s := &sockets{
-		security: security, logger: logger, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-		resolve: lookup, route: routeTo, defaultAddress: ownAddress,
+		stack: stack, security: security, logger: logger, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 	}
 	for range portTries {
-		if err = s.listen(netip.AddrPortFrom(ip, uint16(port))); err == nil || port != 0 {
+		if err = s.listen(ctx, netip.AddrPortFrom(ip, uint16(port))); err == nil || port != 0 {
 			break
 		}
 	}
@@ -89,21 +92,24 @@ func openSockets(ctx context.Context, address string, security Security, logger 
 }
 
 const (
-	maxPacket     = 64 << 10 // largest UDP payload, in bytes
-	receiveBuffer = 2 << 20  // socket buffer size to request; the same as memberlist's
-	portTries     = 10       // attempts to find a port that is free for both TCP and UDP
+	maxPacket        = 64 << 10 // largest UDP payload, in bytes
+	receiveBuffer    = 2 << 20  // socket buffer size to request; the same as memberlist's
+	defaultKeepAlive = 0        // as in net.Dialer
+	portTries        = 10       // attempts to find a port that is free for both TCP and UDP
 )
 
 // listen opens TCP and UDP sockets on the same address. Port 0 selects a free port.
-func (s *sockets) listen(at netip.AddrPort) error {
-	tcp, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
+func (s *sockets) listen(ctx context.Context, at netip.AddrPort) error {
+	tcp, err := s.stack.Listen(ctx, at.String(), defaultKeepAlive)
 	if err != nil {
 		return err
 	}
 	s.tcp, s.listenAddr = tcp, netip.AddrPortFrom(at.Addr(), uint16(tcp.Addr().(*net.TCPAddr).Port))
-	if s.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.listenAddr)); err != nil {
+	udp, err := s.stack.ListenPacket(s.listenAddr)
+	if err != nil {
 		return errors.Join(err, tcp.Close())
 	}
+	s.udp = udp.(udpSocket)
 	for size := receiveBuffer; size > 0 && s.udp.SetReadBuffer(size) != nil; size /= 2 {
 	}
 	if s.security != nil {
@@ -176,7 +182,9 @@ func (s *sockets) FinalAdvertiseAddr(ip string, _ int) (net.IP, int, error) {
 	case ip != "":
 		own, err = netip.ParseAddr(ip)
 	case own == netip.IPv4Unspecified():
-		own, err = s.defaultAddress()
+		if own, err = s.stack.DefaultAddr(); err != nil {
+			err = fmt.Errorf("%w, and advertise is not set", err)
+		}
 	}
 	if err != nil {
 		return nil, 0, err
@@ -194,11 +202,11 @@ func (s *sockets) StreamCh() <-chan net.Conn { return s.streams }
 func (s *sockets) WriteTo(b []byte, address string) (time.Time, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil { // a host name; gossip itself carries only IP addresses
-		resolved, err := net.ResolveUDPAddr("udp", address)
+		resolved, err := resolveSeed(s.ctx, s, address)
 		if err != nil {
 			return time.Time{}, err
 		}
-		to = resolved.AddrPort()
+		to = resolved[0]
 	}
 	to = unmapAddrPort(to)
 	if s.security != nil {
@@ -222,7 +230,7 @@ func (s *sockets) WriteToAddress(b []byte, addr memberlist.Address) (time.Time, 
 func (s *sockets) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
-	dial := func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", addr) }
+	dial := func(ctx context.Context) (net.Conn, error) { return s.stack.Dial(ctx, addr, defaultKeepAlive) }
 	connect := dial
 	if s.security != nil {
 		connect = func(ctx context.Context) (net.Conn, error) { return s.security.DialMember(ctx, addr, dial) }
@@ -269,7 +277,7 @@ func (s *sockets) Shutdown() error {
 }
 
 func (s *sockets) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
-	return s.resolve(ctx, host)
+	return lookup(ctx, s.stack, host)
 }
 
 func (s *sockets) isOwn(addr netip.AddrPort) bool {
@@ -282,11 +290,7 @@ func (s *sockets) isOwn(addr netip.AddrPort) bool {
 	if addr.Addr().IsLoopback() {
 		return true
 	}
-	mine, err := net.InterfaceAddrs()
-	return err == nil && slices.ContainsFunc(mine, func(a net.Addr) bool {
-		prefix, err := netip.ParsePrefix(a.String())
-		return err == nil && prefix.Addr() == addr.Addr()
-	})
+	return slices.Contains(s.stack.Addrs(), addr.Addr())
 }
 
 func (s *sockets) portAdvice(addr string) string {

@@ -25,7 +25,7 @@ import (
 
 // openAdmin starts the admin API.
 func (n *Node) openAdmin(ctx context.Context) error {
-	ln, err := listen.TCP(ctx, n.cfg.HTTP, listen.DefaultLimits())
+	ln, err := listen.TCP(ctx, n.env.Machine, n.cfg.HTTP, listen.DefaultLimits())
 	if err != nil {
 		return fmt.Errorf("http: %w", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"net"
 	"os"
 	"slices"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
@@ -32,6 +32,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // drainTimeout limits how long Close waits for requests in flight.
@@ -41,6 +42,7 @@ const drainTimeout = 10 * time.Second
 // All methods are safe for concurrent use.
 type Node struct {
 	cfg    config.Config // the configuration at Open
+	env    Environment
 	log    *slog.Logger
 	life   context.Context // context of requests and loops; canceled when Close begins
 	stop   context.CancelFunc
@@ -87,11 +89,23 @@ type Node struct {
 // After an error nothing is open.
 //
 // ctx bounds the start only. version is reported by the API.
-func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logger) (_ *Node, err error) {
+func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logger) (*Node, error) {
+	return Environment{}.Open(ctx, cfg, version, log)
+}
+
+// Environment holds everything for which a node waits, except the clock and the disk. The zero value is the
+// operating system. In another environment, several nodes can share a process and a simulated clock.
+type Environment struct {
+	Machine *dial.Machine // opens all sockets
+	Poller  intake.Poller // decides when the outboxes read their file system events
+}
+
+// Open is like the function [Open], for a node in this environment.
+func (env Environment) Open(ctx context.Context, cfg config.Config, version string, log *slog.Logger) (_ *Node, err error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	n := &Node{cfg: cfg, inForce: cfg, state: status.NewState(version, log), failed: make(chan error, 1)}
+	n := &Node{cfg: cfg, env: env, inForce: cfg, state: status.NewState(version, log), failed: make(chan error, 1)}
 	n.logging = namingHandler{log.Handler(), new(atomic.Pointer[naming.Book])}
 	n.log = slog.New(n.logging)
 	n.reloaded = make(chan struct{}, 1)
@@ -174,7 +188,7 @@ func (n *Node) startLoops() {
 // logWarnings logs the configuration warnings at the start.
 func (n *Node) logWarnings(ctx context.Context) {
 	n.state.SetConfig(n.cfg)
-	n.state.LogWarnings(n.cfg.HiddenListeners(func(host string) ([]string, error) { return net.DefaultResolver.LookupHost(ctx, host) }))
+	n.state.LogWarnings(n.cfg.HiddenListeners(func(host string) ([]string, error) { return n.env.Machine.LookupHost(ctx, host) }))
 	for _, id := range n.network.Abandoned(n.cfg.Collectors) {
 		n.log.Warn("collector has no inbox any more, and senders queue files for it", "collector", id,
 			"remedy", n.viewer().View().Text(message.Format("configure an inbox for its cluster, or run %s", message.RunOnMember("collectors rm", message.CollectorID(id)))))

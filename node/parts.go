@@ -83,7 +83,7 @@ func (n *Node) openParts() (err error) {
 	}
 	n.activity = status.NewRecorder()
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
-		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
+		Machine: n.env.Machine, DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
 		OnMemberName:   n.network.Names().RecordSender,
 		OnOtherNetwork: n.recordOtherNetwork, CheckDirectory: n.checkDirectory,
@@ -93,7 +93,7 @@ func (n *Node) openParts() (err error) {
 	n.outboxes, err = sending.New(n.life, sending.Config{
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
 		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
-		RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory,
+		RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, Poller: n.env.Poller,
 	})
 	return err
 }
@@ -102,7 +102,9 @@ func (n *Node) openParts() (err error) {
 func (n *Node) connectReporting() {
 	name, nodeID, isClient := n.cfg.Name, n.id.Get().NodeID, n.cfg.Kind() == config.KindClient
 	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history, CollectorNames: n.collectorNames})
-	n.notifier = notify.New(notify.Config{Node: name, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Logger: n.log.With("component", "notify")})
+	n.notifier = notify.New(notify.Config{
+		Node: name, Machine: n.env.Machine, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Logger: n.log.With("component", "notify"),
+	})
 	n.notifier.Configure(n.cfg.Notify)
 	n.expected = n.newMonitor()
 	n.reporter = status.NewReporter(status.Config{
@@ -139,7 +141,7 @@ func (n *Node) accessConfig() access.Config {
 	}
 	return access.Config{
 		Name: c.Name, DataDir: c.DataDir, HostNames: names, Static: c.Kind() == config.KindStatic, Servers: c.Network.Servers,
-		Identity: n.id, Settings: accessSettings(c), Logger: n.log,
+		Machine: n.env.Machine, Identity: n.id, Settings: accessSettings(c), Logger: n.log,
 	}
 }
 

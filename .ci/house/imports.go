@@ -30,6 +30,7 @@ var allowedImports = map[string][]string{
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
 	"node/nodetest":          {},
+	"node/nodetest/simnet":   {"httpapi/dial"},
 	"node/keyring":           {},
 	"node/datadir":           {},
 	"node/sendwindow":        {},
@@ -97,7 +98,7 @@ var allowedImports = map[string][]string{
 	"httpapi/patch":    {"=spool"},
 	"httpapi/link":     {"=spool", "fsm"},
 	"httpapi/transfer": {"httpapi", "=spool", "fsm"}, // see httpapi/link/DESIGN.md
-	"httpapi/wiretest": {},
+	"httpapi/wiretest": {"httpapi/dial"},
 }
 
 // reserved lists the only areas that may import a library or its subpackages.

@@ -39,7 +39,7 @@ const useTier = "declare the test's tier with package node/nodetest/tier, so tha
 func isTest(file string) bool { return strings.HasSuffix(file, "_test.go") }
 
 // testHelpers lists the packages that all test code may import.
-var testHelpers = []string{module + "/node/nodetest", module + "/node/nodetest/tier"}
+var testHelpers = []string{module + "/node/nodetest", module + "/node/nodetest/tier", module + "/node/nodetest/simnet"}
 
 // supportsTests reports whether file is a test or belongs to a helper package, such as disktest.
 func supportsTests(file string) bool {

@@ -16,28 +16,17 @@ const (
 	attemptDelay = 250 * time.Millisecond
 )
 
-// lookupFunc resolves a host name, as [net.Resolver.LookupIPAddr] does.
-type lookupFunc func(ctx context.Context, host string) ([]net.IPAddr, error)
-
 // connectFunc opens a connection to one IP address and port.
 type connectFunc func(ctx context.Context, target string) (net.Conn, error)
 
-// Plain opens a TCP connection to the first address of a host that responds. Unlike a [Dialer], it
-// neither limits nor measures the connection. An error is a [*net.OpError].
-func Plain(ctx context.Context, address string) (net.Conn, error) {
-	return connectAny(ctx, net.DefaultResolver.LookupIPAddr, address, func(ctx context.Context, target string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", target)
-	})
-}
-
 // connectAny resolves address, which is host:port, and returns the first connection that succeeds.
-func connectAny(ctx context.Context, lookup lookupFunc, address string, connect connectFunc) (net.Conn, error) {
+func (m *Machine) connectAny(ctx context.Context, address string, connect connectFunc) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if _, notIP := netip.ParseAddr(host); err != nil || host == "" || notIP == nil {
 		return connect(ctx, address) // which also reports a malformed address
 	}
 	limited, cancel := context.WithTimeout(ctx, lookupTimeout)
-	ips, err := lookup(limited, host)
+	ips, err := m.stack.Lookup(limited, host)
 	cancel()
 	if err == nil && len(ips) == 0 {
 		err = &net.DNSError{Err: "no addresses", Name: host, IsNotFound: true}
@@ -46,10 +35,10 @@ func connectAny(ctx context.Context, lookup lookupFunc, address string, connect 
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	var targets []string
-	for _, ip := range inOrder(ips, machine.lastAddr(address)) {
+	for _, ip := range inOrder(ips, m.paths.lastAddr(address)) {
 		targets = append(targets, net.JoinHostPort(ip.String(), port))
 	}
-	return race(ctx, targets, attemptDelay+machine.measured(address).RoundTrip, connect)
+	return race(ctx, targets, attemptDelay+m.paths.measured(address).RoundTrip, connect)
 }
 
 // inOrder returns the addresses in the order in which to try them. The address last comes first, so

@@ -1,7 +1,6 @@
 package dial
 
 import (
-	"context"
 	"net"
 	"net/netip"
 	"strconv"
@@ -21,14 +20,13 @@ func TestSecondAddressIsUsedIfTheFirstIsSilent(t *testing.T) {
 	good := netip.MustParseAddrPort(ln.Addr().String())
 	nodetest.BlackHole(t, "127.0.36.2:"+strconv.Itoa(int(good.Port())))
 	address := "hub.test:" + strconv.Itoa(int(good.Port()))
-	conn, err := Dialer{Timeout: time.Minute}.dial(t.Context(), func(context.Context, string) ([]net.IPAddr, error) {
-		return addrs("127.0.36.2", "127.0.36.3"), nil
-	}, address)
+	from := NewMachine(fixedLookup{ips: addrs("127.0.36.2", "127.0.36.3")})
+	conn, err := Dialer{From: from, Timeout: time.Minute}.Dial(t.Context(), address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	if conn.RemoteAddr().String() != good.String() || machine.lastAddr(address) != good.Addr() {
-		t.Errorf("connected to %v; the next connect begins with %v", conn.RemoteAddr(), machine.lastAddr(address))
+	if conn.RemoteAddr().String() != good.String() || from.paths.lastAddr(address) != good.Addr() {
+		t.Errorf("connected to %v; the next connect begins with %v", conn.RemoteAddr(), from.paths.lastAddr(address))
 	}
 }

@@ -85,11 +85,19 @@ func TestRace(t *testing.T) {
 	}
 }
 
+// fixedLookup is the kernel's stack with one result for every name.
+type fixedLookup struct {
+	kernel
+	ips []net.IPAddr
+	err error
+}
+
+func (f fixedLookup) Lookup(context.Context, string) ([]net.IPAddr, error) { return f.ips, f.err }
+
 func TestFailedLookupIsADialError(t *testing.T) {
 	t.Parallel()
-	_, err := Dialer{}.dial(t.Context(), func(context.Context, string) ([]net.IPAddr, error) {
-		return nil, &net.DNSError{IsNotFound: true}
-	}, "depot.test:1")
+	from := NewMachine(fixedLookup{err: &net.DNSError{IsNotFound: true}})
+	_, err := Dialer{From: from}.Dial(t.Context(), "depot.test:1")
 	if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" || Cause(err) != "name not found" {
 		t.Errorf("%v", err)
 	}

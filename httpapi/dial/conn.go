@@ -274,7 +274,7 @@ func (c *Conn) check() {
 	c.retireOthersLocked(c.busySince)
 	c.stopWatchdogLocked()
 	c.failure = &net.OpError{Op: "write", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: os.ErrDeadlineExceeded}
-	if tcp, ok := c.socket.(*net.TCPConn); ok {
+	if tcp, ok := c.socket.(Socket); ok {
 		_ = tcp.SetLinger(0) // otherwise the kernel would send the stale data when the link returns
 	}
 	_ = c.Conn.Close() // reads and writes report c.failure

@@ -20,6 +20,8 @@ var (
 // Dialer opens TCP connections. It ignores proxy environment variables. A Dialer is safe for
 // concurrent use.
 type Dialer struct {
+	// From is the machine that dials.
+	From *Machine
 	// Timeout limits the TCP handshake on a LAN. It is longer for a distant host, while other
 	// connections to that host fill the link, and after each expiry. With 0, only the context
 	// limits the handshake. It applies to each address of a name. A name lookup has its own limit of 20 s.
@@ -30,26 +32,23 @@ type Dialer struct {
 	Stall time.Duration
 }
 
-// Dial connects to address, which is host:port, and returns a *[Conn]. If the host has several
-// addresses, Dial uses the first that responds. An error is a [*net.OpError].
-func (d Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return d.dial(ctx, net.DefaultResolver.LookupIPAddr, address)
-}
-
 // handshaken is a new connection with the duration of its handshake.
 type handshaken struct {
 	net.Conn
 	took time.Duration
 }
 
-func (d Dialer) dial(ctx context.Context, lookup lookupFunc, address string) (net.Conn, error) {
-	first, err := connectAny(ctx, lookup, address, d.connect)
+// Dial connects to address, which is host:port, and returns a *[Conn]. If the host has several
+// addresses, Dial uses the first that responds. An error is a [*net.OpError].
+func (d Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
+	from := d.From.orLocal()
+	first, err := from.connectAny(ctx, address, d.connect)
 	if err != nil {
 		return nil, err
 	}
 	opened := first.(handshaken)
 	conn := opened.Conn
-	c := newConn(conn, address, opened.took, d.Stall, machine)
+	c := newConn(conn, address, opened.took, d.Stall, &from.paths)
 	keepAlive := nearKeepAlive
 	if !c.near {
 		keepAlive = farKeepAlive
@@ -77,14 +76,15 @@ func (d Dialer) connect(ctx context.Context, target string) (net.Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	to, _ := netip.ParseAddrPort(target) // an address without a host is timed as an unknown host
-	a := &attempt{base: d.Timeout, paths: machine, cancel: cancel, start: time.Now(), to: to, expiries: machine.expiries(to)}
+	from := d.From.orLocal()
+	a := &attempt{base: d.Timeout, paths: &from.paths, cancel: cancel, start: time.Now(), to: to, expiries: from.paths.expiries(to)}
 	if a.base > 0 {
 		a.mu.Lock()
 		a.timer = time.AfterFunc(a.base, a.onTimer)
 		a.mu.Unlock()
 		defer a.end()
 	}
-	conn, err := (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", target)
+	conn, err := from.stack.Dial(ctx, target, NoKeepAlive)
 	if err == nil {
 		return handshaken{conn, time.Since(a.start)}, nil
 	}

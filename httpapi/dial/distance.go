@@ -24,10 +24,6 @@ type Measurement struct {
 // Distant reports whether the peer is known to be beyond the local network.
 func (m Measurement) Distant() bool { return m.RoundTrip > 0 && !m.Near }
 
-// Measured returns the measurement of the path to address, which is a host:port that this process has
-// dialed. It performs no I/O.
-func Measured(address string) Measurement { return machine.measured(address) }
-
 // isNear reports whether a peer with this minimum round trip is on the local network.
 func isNear(peer netip.Addr, least time.Duration) bool {
 	return peer.IsLoopback() || least > 0 && least < nearRoundTrip

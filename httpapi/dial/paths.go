@@ -27,9 +27,6 @@ const (
 	maxRemembered = 8192
 )
 
-// machine is shared by all dialers, so that all outboxes and the admin client agree about a host.
-var machine = new(paths)
-
 // paths remembers what connections have measured. It is safe for concurrent use.
 type paths struct {
 	mu       sync.Mutex // guards the fields below, peer.expiries and peer.path

@@ -39,6 +39,7 @@ func (r Route) Dial(ctx context.Context, d Dialer, address string) (conn net.Con
 
 // Relay describes the part of a connection that is behind an intermediary, such as a proxy.
 type Relay struct {
+	From    *Machine      // the near end
 	Address string        // host:port of the far end
 	Beyond  time.Duration // round trip between the intermediary and the far end
 	Total   time.Duration // round trip of the whole path, if it is known instead of Beyond
@@ -55,9 +56,9 @@ func Through(conn net.Conn, r Relay) *Conn {
 	if lower := Of(conn); lower != nil && lower.relay != nil {
 		r.Beyond += lower.relay.Beyond
 	}
-	socket, now := socketOf(conn), time.Now()
+	socket, known, now := socketOf(conn), &r.From.orLocal().paths, time.Now()
 	c := &Conn{
-		Conn: conn, socket: socket, relay: &r, to: peerOf(socket).Addr(), stall: r.Stall, paths: machine, peer: machine.relayedPeer(r.Address),
+		Conn: conn, socket: socket, relay: &r, to: peerOf(socket).Addr(), stall: r.Stall, paths: known, peer: known.relayedPeer(r.Address),
 		progressAt: now, heardAt: now,
 	}
 	if c.state, c.observed = readSocket(socket); !c.observed {

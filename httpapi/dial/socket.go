@@ -22,6 +22,31 @@ type socketState struct {
 // retransmitTimeout returns about how long TCP waits before it resends a packet (RFC 6298).
 func (s socketState) retransmitTimeout() time.Duration { return s.smoothed + 4*s.variation }
 
+// Progress is the state of a connection, as a [Stack] other than the kernel's reports it.
+type Progress struct {
+	RoundTrip    time.Duration // must be positive
+	Acknowledged uint64        // bytes that the peer has acknowledged
+	SinceAck     time.Duration // time since the last acknowledgement
+	Pending      bool          // written data is not acknowledged yet
+}
+
+// Reporter is a [Socket] that reports its own state. ok is false after Close.
+type Reporter interface {
+	Progress() (p Progress, ok bool)
+}
+
+// readSocket returns the state of a TCP connection. ok is false if the state is not available.
+func readSocket(conn net.Conn) (_ socketState, ok bool) {
+	reporter, reports := conn.(Reporter)
+	if !reports {
+		return readKernel(conn)
+	}
+	p, ok := reporter.Progress()
+	return socketState{
+		least: p.RoundTrip, smoothed: p.RoundTrip, variation: p.RoundTrip / 2, delivered: p.Acknowledged, sinceAck: p.SinceAck, pending: p.Pending,
+	}, ok
+}
+
 // peerOf returns the remote address of a TCP connection, or the zero value for other connections.
 func peerOf(conn net.Conn) netip.AddrPort {
 	tcp, _ := conn.RemoteAddr().(*net.TCPAddr)

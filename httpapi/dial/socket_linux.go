@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readSocket returns the state of a TCP connection. ok is false if the connection is closed or the
+// readKernel returns the state of a TCP connection. ok is false if the connection is closed or the
 // kernel reports too little, as Linux before 4.6 and some emulators do.
-func readSocket(conn net.Conn) (s socketState, ok bool) {
+func readKernel(conn net.Conn) (s socketState, ok bool) {
 	control(conn, func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		if ok = err == nil && info.Min_rtt != 0; !ok {

@@ -4,8 +4,8 @@ package dial
 
 import "net"
 
-// readSocket reports that the state of a connection is not available on this system.
-func readSocket(net.Conn) (socketState, bool) { return socketState{}, false }
+// readKernel reports that the state of a connection is not available on this system.
+func readKernel(net.Conn) (socketState, bool) { return socketState{}, false }
 
 // requestBBR does nothing on this system.
 func requestBBR(net.Conn) {}

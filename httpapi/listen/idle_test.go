@@ -13,7 +13,7 @@ import (
 func TestFullListenerClosesAnIdleConnection(t *testing.T) {
 	t.Parallel()
 	for _, limits := range []Limits{{ConnsPerPeer: 2}, {Conns: 2}} {
-		ln, err := TCP(t.Context(), "127.0.0.1:0", limits)
+		ln, err := TCP(t.Context(), nil, "127.0.0.1:0", limits)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -82,7 +82,7 @@ const (
 // a 503 problem document with the code "busy" and is closed, unless a connection that has been idle
 // for a minute can be closed instead.
 type Listener struct {
-	tcp        *net.TCPListener
+	tcp        net.Listener
 	evictAfter time.Duration
 	limits     Limits
 	wg         sync.WaitGroup // goroutines that reject connections
@@ -96,19 +96,14 @@ type Listener struct {
 	closed    bool // no more goroutines are added to wg
 }
 
-// TCP opens a TCP listener on addr, which is host:port. The port may be 0. All HTTP listeners of
+// TCP opens a TCP listener at addr, which is host:port, on a machine. The port may be 0. All HTTP listeners of
 // a node are created here. ctx applies only to opening the listener.
-func TCP(ctx context.Context, addr string, limits Limits) (*Listener, error) {
+func TCP(ctx context.Context, on *dial.Machine, addr string, limits Limits) (*Listener, error) {
 	// TCP keep-alive is off: its probes would cost idle clients traffic, and the idle timeout
 	// already closes dead connections.
-	lc := net.ListenConfig{KeepAlive: -1}
-	ln, err := lc.Listen(ctx, "tcp", addr)
+	tcp, err := on.Stack().Listen(ctx, addr, dial.NoKeepAlive)
 	if err != nil {
 		return nil, err
-	}
-	tcp, ok := ln.(*net.TCPListener)
-	if !ok {
-		return nil, fmt.Errorf("listen on %s: not TCP but %T", addr, ln)
 	}
 	return &Listener{
 		tcp:        tcp,
@@ -121,7 +116,7 @@ func TCP(ctx context.Context, addr string, limits Limits) (*Listener, error) {
 // Accept waits for the next connection within the limits.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
-		conn, err := l.tcp.AcceptTCP()
+		conn, err := l.tcp.Accept()
 		if err != nil {
 			return nil, err
 		}
@@ -131,7 +126,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if reason == "" {
 			return &countedConn{ServerConn: dial.Accepted(conn), listener: l, peer: peer}, nil
 		}
-		l.reject(conn, reason)
+		l.reject(conn.(dial.Socket), reason)
 	}
 }
 
@@ -192,7 +187,7 @@ func (l *Listener) release(c *countedConn) {
 // reject responds 503 and closes the connection in a goroutine. The goroutine first waits for the
 // request, because clients treat an earlier response as an error. It then waits for the peer to
 // close, because closing with unread data would reset the connection and discard the response.
-func (l *Listener) reject(conn *net.TCPConn, reason string) {
+func (l *Listener) reject(conn dial.Socket, reason string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed || l.rejecting >= maxRejecting {
@@ -211,7 +206,7 @@ func (l *Listener) reject(conn *net.TCPConn, reason string) {
 
 // respondAndDrain waits for the first bytes of a request, writes the response even if none arrive,
 // and reads until the peer closes. Each step has a timeout.
-func respondAndDrain(conn *net.TCPConn, response []byte) {
+func respondAndDrain(conn dial.Socket, response []byte) {
 	extendDeadline := func() { _ = conn.SetDeadline(time.Now().Add(rejectTimeout)) } // a closed connection fails below
 	extendDeadline()
 	_, _ = conn.Read(make([]byte, 4<<10))

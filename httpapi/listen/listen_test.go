@@ -25,7 +25,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ln, err := TCP(t.Context(), "127.0.0.1:0", limits)
+			ln, err := TCP(t.Context(), nil, "127.0.0.1:0", limits)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -72,7 +72,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 // not see the 503.
 func TestRejectionWaitsForTheRequest(t *testing.T) {
 	t.Parallel()
-	ln, err := TCP(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
+	ln, err := TCP(t.Context(), nil, "127.0.0.1:0", Limits{Conns: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func TestRejectionWaitsForTheRequest(t *testing.T) {
 
 func TestListenerCloseWaitsForRejections(t *testing.T) {
 	t.Parallel()
-	ln, err := TCP(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
+	ln, err := TCP(t.Context(), nil, "127.0.0.1:0", Limits{Conns: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,14 +140,14 @@ func TestListenerCloseWaitsForRejections(t *testing.T) {
 
 func TestListenRejectsInvalidAddress(t *testing.T) {
 	t.Parallel()
-	if ln, err := TCP(t.Context(), "127.0.0.1:no", Limits{}); err == nil {
+	if ln, err := TCP(t.Context(), nil, "127.0.0.1:no", Limits{}); err == nil {
 		t.Error("listening", ln.Close())
 	}
 }
 
 func TestSlowHeadersTimeOut(t *testing.T) {
 	t.Parallel()
-	ln, err := TCP(t.Context(), "127.0.0.1:0", Limits{})
+	ln, err := TCP(t.Context(), nil, "127.0.0.1:0", Limits{})
 	if err != nil {
 		t.Fatal(err)
 	}

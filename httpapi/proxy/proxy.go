@@ -107,7 +107,7 @@ func isLoopback(host string) bool {
 // connect opens a connection to address through the proxy.
 func connect(ctx context.Context, d dial.Dialer, via *url.URL, address string) (net.Conn, error) {
 	at := net.JoinHostPort(via.Hostname(), cmp.Or(via.Port(), "80"))
-	conn, err := dial.Dialer{Timeout: d.Timeout}.Dial(ctx, at)
+	conn, err := dial.Dialer{From: d.From, Timeout: d.Timeout}.Dial(ctx, at)
 	if err != nil {
 		return nil, fmt.Errorf("proxy %s is unreachable: %s", at, dial.Cause(err))
 	}
@@ -124,7 +124,7 @@ func connect(ctx context.Context, d dial.Dialer, via *url.URL, address string) (
 	}
 	_ = conn.SetDeadline(time.Time{})
 	beyond := max(0, time.Since(began)-dial.Of(conn).Measure().RoundTrip)
-	return dial.Through(conn, dial.Relay{Address: address, Beyond: beyond, Stall: d.Stall}), nil
+	return dial.Through(conn, dial.Relay{From: d.From, Address: address, Beyond: beyond, Stall: d.Stall}), nil
 }
 
 // request sends CONNECT and reads the response. An error completes a sentence about the proxy.

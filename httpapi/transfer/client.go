@@ -97,7 +97,7 @@ func newClient(cfg ClientConfig, t timeouts) *Client {
 	transport := httpapi.DialConfig{
 		Access: cfg.Access, Timeout: t.dial, Stall: t.stall, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: min(t.expect, t.firstByte),
 	}
-	known := &peers{mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
+	known := &peers{from: cfg.Access.From, mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
 	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, timeouts: t, peers: known, pooled: known.transport(transport)}
 	transport.MaxIdle, transport.Expect = 0, 24*time.Hour
 	c.oneShot, c.oneShotConfig = known.transport(transport), transport
@@ -110,6 +110,11 @@ func (c *Client) Close() { c.pooled.CloseIdleConnections() }
 // WireBytes returns how many bytes the client has sent to and received from host:port, after
 // compression and including TLS. It does not count TCP and IP headers or retransmissions.
 func (c *Client) WireBytes(address string) uint64 { return c.peers.get(address).wireBytes.Load() }
+
+// Measured returns the measurement of the path to a collector. It performs no I/O.
+func (c *Client) Measured(to link.Endpoint) dial.Measurement {
+	return c.access.From.Measured(to.Address)
+}
 
 // KeepsOrder reports whether the collector's last response has confirmed that it supports
 // [spool.Arrival.InOrder] in a batch. Only the response to an offer with InOrder confirms that.
@@ -174,7 +179,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	if offset > 0 {
 		method = http.MethodPatch
 	}
-	if offset > rereadQuickly || offset > 0 && !dial.Measured(to.Address).Distant() {
+	if offset > rereadQuickly || offset > 0 && !c.Measured(to).Distant() {
 		via = c.oneShot // the collector first rereads its partial upload
 	}
 	req := c.newRequest(method, to, o.Name)

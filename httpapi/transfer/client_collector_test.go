@@ -156,7 +156,7 @@ func TestCollectorRejectionsReachTheClient(t *testing.T) {
 // outcome must never be Unknown.
 func TestConnectionLimitIsRefused(t *testing.T) {
 	t.Parallel()
-	ln, err := listen.TCP(t.Context(), "127.0.0.1:0", listen.Limits{ConnsPerPeer: 1})
+	ln, err := listen.TCP(t.Context(), nil, "127.0.0.1:0", listen.Limits{ConnsPerPeer: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,6 +26,7 @@ const (
 
 // peers holds what a Client knows about each address. It is safe for concurrent use.
 type peers struct {
+	from *dial.Machine
 	mode compress.Mode
 	log  *slog.Logger
 
@@ -53,7 +54,7 @@ func (ps *peers) get(address string) *peer {
 		if len(ps.byAddress) >= maxPeers {
 			maps.DeleteFunc(ps.byAddress, func(_ string, p *peer) bool { return time.Since(p.used) > peerIdle })
 		}
-		distant := func() bool { return dial.Measured(address).Distant() }
+		distant := func() bool { return ps.from.Measured(address).Distant() }
 		p = &peer{compression: compress.NewPeer(ps.mode, distant, ps.log.With("address", address))}
 		ps.byAddress[address] = p
 	}

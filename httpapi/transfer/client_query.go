@@ -65,7 +65,7 @@ func (c *Client) Ping(ctx context.Context, to link.Endpoint) error {
 // Connect checks that the collector's address accepts connections. It sends no request, so it is
 // safe for every kind of collector.
 func (c *Client) Connect(ctx context.Context, to link.Endpoint) error {
-	conn, err := c.access.Route.Dial(ctx, dial.Dialer{Timeout: c.timeouts.dial}, to.Address)
+	conn, err := c.access.Route.Dial(ctx, dial.Dialer{From: c.access.From, Timeout: c.timeouts.dial}, to.Address)
 	if err != nil {
 		return unreachable(ctx, to, err)
 	}

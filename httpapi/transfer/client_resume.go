@@ -18,7 +18,7 @@ const rereadQuickly = 8 << 20
 // the collector corrects it, but the correction closes the connection. A distant collector is
 // therefore asked with a HEAD, unless it may be bucket-relay for Node.js.
 func (c *Client) firstOffset(ctx context.Context, to link.Endpoint, o link.Offer) (int64, error) {
-	if mayBeLegacy(to) || !dial.Measured(to.Address).Distant() || o.Size <= resumeAbove {
+	if mayBeLegacy(to) || !c.Measured(to).Distant() || o.Size <= resumeAbove {
 		return 0, nil
 	}
 	req := c.newRequest(http.MethodHead, to, o.Name)

@@ -88,7 +88,7 @@ func connectAt(ctx context.Context, access httpapi.Access, server string, d dial
 	if err != nil {
 		return nil, err
 	}
-	return newStream(conn, dial.Relay{Address: address, Beyond: parseRoundTrip(header.Get(headerRoundTrip)), Stall: d.Stall}).timing, nil
+	return newStream(conn, dial.Relay{From: d.From, Address: address, Beyond: parseRoundTrip(header.Get(headerRoundTrip)), Stall: d.Stall}).timing, nil
 }
 
 // gatewayError says why no gateway has connected.

@@ -63,14 +63,14 @@ func (e *Endpoints) connect(name string) (net.Conn, error) {
 // Dial connects to a listener of this node, so that a site can send to itself without its link. Two
 // goroutines buffer the connection, because both ends of TLS may write at once. They end when either
 // end closes.
-func (e *Endpoints) Dial(name, address string) (net.Conn, error) {
+func (e *Endpoints) Dial(from *dial.Machine, name, address string) (net.Conn, error) {
 	target, err := e.connect(name)
 	if err != nil {
 		return nil, dialError(err)
 	}
 	caller, middle := net.Pipe()
 	go serve(middle, target)
-	return newStream(caller, dial.Relay{Address: address}).timing, nil
+	return newStream(caller, dial.Relay{From: from, Address: address}).timing, nil
 }
 
 type listener struct {

@@ -129,7 +129,7 @@ func (g *Gateway) Connect(w http.ResponseWriter, r *http.Request) {
 	defer done()
 	var target net.Conn
 	whileProcessing(w, func() {
-		target, err = g.open(r.Context(), dial.Dialer{Timeout: connectTimeout, Stall: relayStall}, to, r.URL.Query().Has(queryLocal))
+		target, err = g.open(r.Context(), dial.Dialer{From: g.cfg.Access.From, Timeout: connectTimeout, Stall: relayStall}, to, r.URL.Query().Has(queryLocal))
 	})
 	if err != nil {
 		reject(w, r, err)

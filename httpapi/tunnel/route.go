@@ -103,7 +103,7 @@ func (g *Gateway) open(ctx context.Context, d dial.Dialer, to destination, local
 func (g *Gateway) openSite(ctx context.Context, d dial.Dialer, to destination, local bool) (conn net.Conn, err error) {
 	p, err := g.parked.connect(ctx, to.site, string(to.collector.ID))
 	if err == nil {
-		return newStream(p, dial.Relay{Address: to.address, Total: p.roundTrip, Stall: d.Stall}).timing, nil
+		return newStream(p, dial.Relay{From: d.From, Address: to.address, Total: p.roundTrip, Stall: d.Stall}).timing, nil
 	}
 	if errors.Is(err, errNoEndpoint) {
 		return nil, unreachable("the site is connected, but %v", err)
@@ -175,7 +175,7 @@ func (g *Gateway) verify(ctx context.Context, c fsm.Collector) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
-	conn, err := g.cfg.Access.Secure(ctx, httpapi.AddressOf(c.Node, c.HostPort()), dial.Dialer{Timeout: connectTimeout}.Dial)
+	conn, err := g.cfg.Access.Secure(ctx, httpapi.AddressOf(c.Node, c.HostPort()), dial.Dialer{From: g.cfg.Access.From, Timeout: connectTimeout}.Dial)
 	if err != nil {
 		return "", err
 	}
@@ -202,7 +202,7 @@ func (g *Gateway) Reach(r *http.Request) (httpapi.Reach, error) {
 	if g.cfg.Access.Secure != nil && g.cfg.Authenticates(c.Node) {
 		_, err = g.verify(r.Context(), c)
 	} else {
-		err = dial.Dialer{Timeout: connectTimeout}.Check(r.Context(), to.address)
+		err = dial.Dialer{From: g.cfg.Access.From, Timeout: connectTimeout}.Check(r.Context(), to.address)
 	}
 	return httpapi.Reach{Reachable: err == nil || errors.Is(err, httpapi.ErrTokenOver)}, nil
 }

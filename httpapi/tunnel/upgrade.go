@@ -68,7 +68,7 @@ func (u upgradeRequest) send(ctx context.Context) (net.Conn, http.Header, error)
 	timer := dial.NewStallTimer(responseTimeout, func() { cancel(errSilent) })
 	defer timer.Stop()
 	conn, err := u.access.Secure(ctx, u.server, func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := u.access.Route.Dial(ctx, dial.Dialer{Timeout: u.timeout}, address)
+		conn, err := u.access.Route.Dial(ctx, dial.Dialer{From: u.access.From, Timeout: u.timeout}, address)
 		if err == nil {
 			timer.Start(conn)
 		}

@@ -6,17 +6,19 @@ package wiretest
 import (
 	"bufio"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // Conn is a raw connection to a server. Any error fails the test, and the connection times out
 // after a minute.
 type Conn struct {
-	*net.TCPConn
+	dial.Socket
 	In *bufio.Reader // reads from the server
 	t  testing.TB
 }
@@ -24,15 +26,11 @@ type Conn struct {
 // Dial connects to a server. The connection is closed when the test ends.
 func Dial(t testing.TB, addr string) *Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
+	conn := simnet.Dial(t, addr)
 	if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	return &Conn{conn.(*net.TCPConn), bufio.NewReader(conn), t}
+	return &Conn{conn, bufio.NewReader(conn), t}
 }
 
 // Send writes the lines as a request header, if there are any, and then the body.
@@ -64,7 +62,7 @@ func (c *Conn) ReadResponse() (*http.Response, []byte) {
 // CloseWrite shuts down the sending side of the connection.
 func (c *Conn) CloseWrite() {
 	c.t.Helper()
-	if err := c.TCPConn.CloseWrite(); err != nil {
+	if err := c.Socket.CloseWrite(); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -27,6 +28,7 @@ type Config struct {
 	DataDir string // holds the local token or the client credentials
 	// HostNames are the names and addresses for the node's certificate, besides the machine's own.
 	HostNames []string
+	Machine   *dial.Machine   // on which the node runs
 	Static    bool            // the network is static, so it keeps no token records
 	Servers   []string        // a client node's servers, for messages
 	Identity  *datadir.Keeper // has the backlog of writes; a client node derives its id from its key pair
@@ -73,7 +75,7 @@ func Open(cfg Config) (_ *Control, err error) {
 	c := &Control{cfg: cfg, log: cfg.Logger, localToken: datadir.NewSecretFile(filepath.Join(cfg.DataDir, datadir.TokenFile))}
 	switch security := cfg.Settings.Security; {
 	case security.Keys != nil:
-		c.guard = c.newGuard(keyring.NewMember(security.Keys, hostsOf(cfg.HostNames)))
+		c.guard = c.newGuard(keyring.NewMember(security.Keys, hostsOf(cfg.Machine, cfg.HostNames)))
 		c.guard.UseCertificate(security.HTTPS.Certificate)
 	case security.Token != "":
 		if c.client, err = openClientCredentials(cfg); err != nil {
@@ -235,7 +237,7 @@ func (c *Control) renewLocalToken() {
 }
 
 // hostsOf returns the names and addresses by which clients may reach the node.
-func hostsOf(configured []string) keyring.Hosts {
+func hostsOf(machine *dial.Machine, configured []string) keyring.Hosts {
 	names := append([]string{"localhost"}, configured...)
 	if host, err := os.Hostname(); err == nil {
 		names = append(names, host)
@@ -248,11 +250,8 @@ func hostsOf(configured []string) keyring.Hosts {
 			h.Names = append(h.Names, name)
 		}
 	}
-	addresses, _ := net.InterfaceAddrs() // after an error, the names still work
-	for _, a := range addresses {
-		if ip, _, err := net.ParseCIDR(a.String()); err == nil {
-			h.Addresses = append(h.Addresses, ip)
-		}
+	for _, ip := range machine.Addrs() {
+		h.Addresses = append(h.Addresses, ip.AsSlice())
 	}
 	return h
 }

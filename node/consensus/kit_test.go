@@ -13,7 +13,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
-	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -82,7 +81,7 @@ func (n *nodes) config(id string) Config {
 		MaxVoters:  5,
 		DeadAfter:  72 * time.Hour,
 		NewID:      rand.Text,
-		Network:    wire.TCP{},
+		Network:    nodetest.TCP{},
 		Logger:     slog.New(slog.DiscardHandler),
 	}
 	if os.Getenv("CONSENSUS_LOG") != "" {

@@ -3,7 +3,6 @@ package httplink
 import (
 	"context"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -22,7 +21,7 @@ func (legacyLink) Capabilities() link.Capabilities {
 }
 
 // Path implements link.Link.
-func (l legacyLink) Path() link.Path { return link.Path(dial.Measured(l.to.Address)) }
+func (l legacyLink) Path() link.Path { return link.Path(l.client.Measured(l.to)) }
 
 // Send implements link.Link with one PUT per file.
 func (l legacyLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -43,7 +42,7 @@ func (l *relayLink) Capabilities() link.Capabilities {
 }
 
 // Path implements link.Link.
-func (l *relayLink) Path() link.Path { return link.Path(dial.Measured(l.to.Address)) }
+func (l *relayLink) Path() link.Path { return link.Path(l.client.Measured(l.to)) }
 
 // send chooses the requests for the offers.
 func (l *relayLink) send(ctx context.Context, offers []link.Offer) []spool.Result {

@@ -137,7 +137,7 @@ func (m *Member) absentLoop() {
 
 // probeReachable probes each collector without an interval, and returns the time of the last successful
 // connection to each.
-func probeReachable(ctx context.Context, before map[fsm.CollectorID]time.Time, table fsm.Table, beats map[fsm.CollectorID]fsm.Beat) map[fsm.CollectorID]time.Time {
+func probeReachable(ctx context.Context, from *dial.Machine, before map[fsm.CollectorID]time.Time, table fsm.Table, beats map[fsm.CollectorID]fsm.Beat) map[fsm.CollectorID]time.Time {
 	now := map[fsm.CollectorID]time.Time{}
 	for id, beat := range beats {
 		c, known := table.Collector(id)
@@ -147,7 +147,7 @@ func probeReachable(ctx context.Context, before map[fsm.CollectorID]time.Time, t
 		if at, answered := before[id]; answered {
 			now[id] = at
 		}
-		if (dial.Dialer{Timeout: probeLoopTimeout}).Check(ctx, c.HostPort()) == nil {
+		if (dial.Dialer{From: from, Timeout: probeLoopTimeout}).Check(ctx, c.HostPort()) == nil {
 			now[id] = time.Now()
 		}
 	}
@@ -161,7 +161,7 @@ func (m *Member) probeLoop() {
 		if sleep(m.ctx, probeInterval); m.ctx.Err() != nil {
 			return
 		}
-		answered = probeReachable(m.ctx, answered, m.peer.FSM().View().Table, m.peer.FSM().Beats())
+		answered = probeReachable(m.ctx, m.machine, answered, m.peer.FSM().View().Table, m.peer.FSM().Beats())
 		m.lastReached.Store(answered)
 	}
 }

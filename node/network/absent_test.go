@@ -122,7 +122,7 @@ func TestProbeReachable(t *testing.T) {
 	}
 	port := ln.Addr().(*net.TCPAddr).Port
 	beats := map[fsm.CollectorID]fsm.Beat{"there": {Every: noBeat}, "gone": {Every: noBeat}, "beats": {Every: time.Second}}
-	answered := probeReachable(t.Context(), nil, tableAt(1, col("there", port), col("gone", freePort(t)), col("beats", port)), beats)
+	answered := probeReachable(t.Context(), nil, nil, tableAt(1, col("there", port), col("gone", freePort(t)), col("beats", port)), beats)
 	if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, []fsm.CollectorID{"there"}) {
 		t.Errorf("the reachable collectors are %v", got)
 	}

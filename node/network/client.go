@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -230,7 +231,7 @@ func (c *client) freeID(ctx context.Context, current config.Collector) (kept boo
 			if !one.Alive {
 				return server.DeleteCollector(ctx, string(current.Cluster), one.ID)
 			}
-			kept = one.Port != current.Port && isTaken(ctx, net.JoinHostPort(one.Address, strconv.Itoa(one.Port)))
+			kept = one.Port != current.Port && c.isTaken(ctx, net.JoinHostPort(one.Address, strconv.Itoa(one.Port)))
 		}
 		return nil
 	})
@@ -247,7 +248,7 @@ func (c *client) mayFree(ctx context.Context, current config.Collector) bool {
 	if absent, _ := c.tables.absentees(); !absent[holder.ID].IsZero() {
 		return c.mayDelete()
 	}
-	return !holder.Tunneled() && holder.Port != current.Port && isTaken(ctx, holder.HostPort())
+	return !holder.Tunneled() && holder.Port != current.Port && c.isTaken(ctx, holder.HostPort())
 }
 
 // mayDelete reports whether this node may delete the collector of another node. With an ordinary token, the
@@ -258,8 +259,8 @@ func (c *client) mayDelete() bool {
 }
 
 // isTaken reports whether a local address is in use.
-func isTaken(ctx context.Context, address string) bool {
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
+func (c *client) isTaken(ctx context.Context, address string) bool {
+	l, err := c.machine.Stack().Listen(ctx, address, dial.NoKeepAlive)
 	if err == nil {
 		_ = l.Close() // the listener was only a test
 	}

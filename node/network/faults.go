@@ -210,7 +210,7 @@ func (n *Network) remotePeers() (peers []remotePeer) {
 			return false
 		}
 		if local == nil {
-			local = InterfaceAddrs()
+			local = n.machine.Addrs() // without them, every address but loopback counts as remote
 		}
 		return !slices.Contains(local, ip)
 	}
@@ -228,15 +228,4 @@ func (n *Network) remotePeers() (peers []remotePeer) {
 		}
 	}
 	return peers
-}
-
-// InterfaceAddrs returns the IP addresses of this host.
-func InterfaceAddrs() (ips []netip.Addr) {
-	addrs, _ := net.InterfaceAddrs() // without them, every address but loopback counts as remote
-	for _, a := range addrs {
-		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
-			ips = append(ips, prefix.Addr().Unmap())
-		}
-	}
-	return ips
 }

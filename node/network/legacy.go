@@ -52,7 +52,7 @@ func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (o
 		table, _ := m.tables.get()
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeBudget)
 		defer cancel()
-		if running := probeHost(bounded, legacyAt(table, put)).running(); len(running) > 0 {
+		if running := probeHost(bounded, m.machine, legacyAt(table, put)).running(); len(running) > 0 {
 			return httpapi.Registered{ID: replyID(put, running[0]), Port: running[0].Port}, nil
 		}
 	}
@@ -64,7 +64,7 @@ func (m *Member) registerLegacy(ctx context.Context, request string, put fsm.Col
 	if put.ID != "" {
 		return m.putLegacy(ctx, request, m.measured(put))
 	}
-	host := probeHost(ctx, legacyAt(m.peer.FSM().View().Table, put))
+	host := probeHost(ctx, m.machine, legacyAt(m.peer.FSM().View().Table, put))
 	switch {
 	case len(host.listening) > 0 && put.Port == 0:
 		return m.offerPort(ctx, put, host)
@@ -113,7 +113,7 @@ func (n *Network) Unregister(ctx context.Context, id string) error {
 // removeLegacy runs on the leader. If id is a host alias, the sender is one of the running collectors,
 // because it exits only after the response.
 func (m *Member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
-	switch running := probeHost(ctx, resolveAlias(m.peer.FSM().View().Table, id)).running(); {
+	switch running := probeHost(ctx, m.machine, resolveAlias(m.peer.FSM().View().Table, id)).running(); {
 	case len(running) == 1:
 		id = running[0].ID
 	case len(running) > 1:
@@ -185,7 +185,7 @@ func (h hostProbe) running() []fsm.Collector { return slices.Concat(h.listening,
 
 // probeHost connects to all collectors at once. It sends nothing, because a legacy collector stores
 // every request as a file.
-func probeHost(ctx context.Context, collectors []fsm.Collector) (host hostProbe) {
+func probeHost(ctx context.Context, from *dial.Machine, collectors []fsm.Collector) (host hostProbe) {
 	if deadline, ok := ctx.Deadline(); ok {
 		// The dialer lengthens its timeout for an address that stays silent. Leave half of the time for the commit.
 		var cancel context.CancelFunc
@@ -195,7 +195,7 @@ func probeHost(ctx context.Context, collectors []fsm.Collector) (host hostProbe)
 	errs := make([]error, len(collectors))
 	var wg sync.WaitGroup
 	for i, c := range collectors {
-		wg.Go(func() { errs[i] = dial.Dialer{Timeout: probeTime}.Check(ctx, c.HostPort()) })
+		wg.Go(func() { errs[i] = dial.Dialer{From: from, Timeout: probeTime}.Check(ctx, c.HostPort()) })
 	}
 	wg.Wait()
 	for i, c := range collectors {

@@ -43,7 +43,7 @@ func TestProbeOfALegacyCollectorLeavesTimeForTheCommit(t *testing.T) {
 		deadline := time.Now().Add(probeTime)
 		request, cancel := context.WithDeadline(t.Context(), deadline)
 		defer cancel()
-		host := probeHost(request, collectors)
+		host := probeHost(request, nil, collectors)
 		left := time.Until(deadline)
 		return len(host.unreachable) == 1 && left > 0, fmt.Sprintf("%+v with %s left", host, left)
 	})

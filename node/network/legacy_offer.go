@@ -137,7 +137,7 @@ func (m *Member) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int
 			continue
 		}
 		candidate := fsm.Collector{Address: put.Address, Port: port}
-		if (dial.Dialer{Timeout: watchPace}).Check(ctx, candidate.HostPort()) != nil {
+		if (dial.Dialer{From: m.machine, Timeout: watchPace}).Check(ctx, candidate.HostPort()) != nil {
 			return port, nil
 		}
 		m.offers.release(put.Address, port)
@@ -149,7 +149,9 @@ func (m *Member) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int
 // watchOffer registers the collector of put if its port opens. Otherwise it records a heartbeat.
 func (m *Member) watchOffer(ctx context.Context, put fsm.CollectorPut) error {
 	offered := fsm.Collector{Address: put.Address, Port: put.Port}
-	opened := func() bool { return dial.Dialer{Timeout: probeTime}.Check(ctx, offered.HostPort()) == nil }
+	opened := func() bool {
+		return dial.Dialer{From: m.machine, Timeout: probeTime}.Check(ctx, offered.HostPort()) == nil
+	}
 	if !poll(ctx, listenTime, opened) {
 		err := m.recordHostBeat(ctx, put)
 		if !poll(ctx, watchTime-listenTime, opened) {
@@ -163,7 +165,7 @@ func (m *Member) watchOffer(ctx context.Context, put fsm.CollectorPut) error {
 // recordHostBeat records a heartbeat that some collector of a cluster and host sent without a port.
 func (m *Member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error {
 	put.Port = 0
-	host := probeHost(ctx, legacyAt(m.peer.FSM().View().Table, put))
+	host := probeHost(ctx, m.machine, legacyAt(m.peer.FSM().View().Table, put))
 	beats := m.peer.FSM().Beats()
 	for _, c := range host.stopped {
 		// Other collectors on the host may have prevented measuring this stopped collector's interval. Assign
@@ -213,7 +215,7 @@ func (m *Member) deleteLegacy(ctx context.Context, request string, id fsm.Collec
 // removeWhenStopped removes the first of the collectors that stops listening.
 func (m *Member) removeWhenStopped(ctx context.Context, collectors []fsm.Collector) {
 	var stopped []fsm.Collector
-	if !poll(ctx, watchTime, func() bool { stopped = probeHost(ctx, collectors).stopped; return len(stopped) > 0 }) {
+	if !poll(ctx, watchTime, func() bool { stopped = probeHost(ctx, m.machine, collectors).stopped; return len(stopped) > 0 }) {
 		return
 	}
 	// Several collectors may exit together. Each of their requests removes another one.

@@ -21,7 +21,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
-	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
@@ -87,7 +86,7 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 		Dir: filepath.Join(cfg.DataDir, datadir.RaftDir), Listen: cfg.Raft, Advertise: cfg.Advertised(cfg.Raft),
 		Expect: expected(cfg), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
 		Contested: m.contenders.recorder(time.Now()),
-		Members:   view, Ask: m.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{guard: s.guard}, Logger: log.With("component", "raft"),
+		Members:   view, Ask: m.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{s.machine, s.guard}, Logger: log.With("component", "raft"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
@@ -111,23 +110,23 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 
 // raftNetwork restricts raft's connections to members.
 type raftNetwork struct {
-	wire.TCP
-	guard *keyring.Guard
+	machine *dial.Machine
+	guard   *keyring.Guard
 }
 
 // Listen implements wire.Network.
 func (n raftNetwork) Listen(ctx context.Context, address string) (net.Listener, error) {
-	ln, err := n.TCP.Listen(ctx, address)
+	ln, err := n.machine.Stack().Listen(ctx, address, dial.DefaultKeepAlive)
 	if err != nil {
 		return nil, err
 	}
 	return n.guard.ListenMembers(ln), nil
 }
 
-// Dial implements wire.Network. It does not use wire.TCP, which would spend raft's short timeout on the
+// Dial implements wire.Network. It does not use the stack directly, which would spend raft's short timeout on the
 // first address of a name.
 func (n raftNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return n.guard.DialMember(ctx, address, func(ctx context.Context) (net.Conn, error) { return dial.Plain(ctx, address) })
+	return n.guard.DialMember(ctx, address, func(ctx context.Context) (net.Conn, error) { return n.machine.Plain(ctx, address) })
 }
 
 func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) error {
@@ -144,7 +143,7 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 			Expect: expected(m.cfg), HasState: st.HasState, Role: membership.Role(st.Role), Level: commandLevel, Keys: m.guard.KeyNames(),
 		},
 		Listen: m.cfg.Gossip, Advertise: m.cfg.Advertised(m.cfg.Gossip), Seeds: m.cfg.Network.Join, Logger: log,
-		NextGeneration: m.id.NextGeneration,
+		NextGeneration: m.id.NextGeneration, Stack: m.machine.Stack(),
 	}
 	if m.guard != nil {
 		gossip.Security = m.guard

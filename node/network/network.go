@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
@@ -50,6 +51,7 @@ type deps struct {
 	host    Host
 	log     *slog.Logger
 	tables  *tableStore
+	machine *dial.Machine
 	clients *clientPool
 	guard   *keyring.Guard   // nil without a network key
 	beats   *site.Heartbeats // nil unless the node is a client
@@ -108,7 +110,8 @@ const (
 // static configuration. Nothing runs until Open is called.
 func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, guard *keyring.Guard, access httpapi.Access) (_ *Network, err error) {
 	n := &Network{deps: deps{
-		cfg: cfg, id: id, host: host, log: log, tables: newTableStore(cfg.Table), clients: newClientPool(access), guard: guard, resumed: new(broadcast),
+		cfg: cfg, id: id, host: host, log: log, tables: newTableStore(cfg.Table), guard: guard, resumed: new(broadcast),
+		machine: access.From, clients: newClientPool(access),
 	}, gone: make(chan struct{})}
 	if cfg.Kind() == config.KindClient {
 		n.beats = site.NewHeartbeats(cfg.Network.Heartbeat)

@@ -70,7 +70,7 @@ func TestFormatsFollowTheServices(t *testing.T) {
 			requests <- r.Header.Get("Content-Type") + " " + r.URL.RawQuery + " " + string(body)
 		}))
 		hook := config.Webhook{URL: config.Secret(server.URL + "/hook?a=1"), Format: format}
-		if f := post(t.Context(), newTransport(""), hook, Message{Node: "n1", Events: events}, nil); f != nil {
+		if f := post(t.Context(), newTransport(nil, ""), hook, Message{Node: "n1", Events: events}, nil); f != nil {
 			t.Fatal(f)
 		}
 		if got := <-requests; got != want {
@@ -144,7 +144,7 @@ func TestDenialOfAProxyIsNamed(t *testing.T) {
 		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(c.status) }))
 		address := proxy.Listener.Addr().String()
 		hook := config.Webhook{URL: config.Secret(c.scheme + "://" + address + "/SECRET")}
-		f := post(t.Context(), newTransport("http://"+c.user+address), hook, Message{}, nil)
+		f := post(t.Context(), newTransport(nil, "http://"+c.user+address), hook, Message{}, nil)
 		if f == nil || !strings.HasPrefix(f.cause, "proxy "+address+" "+c.want) || strings.Contains(f.cause, "SECRET") || f.permanent != (c.status < 500) {
 			t.Errorf("%+v: got %#v", c, f)
 		}
@@ -154,7 +154,7 @@ func TestDenialOfAProxyIsNamed(t *testing.T) {
 
 func TestUnparsableProxyVariableIsNamed(t *testing.T) {
 	t.Setenv("HTTPS_PROXY", "http://u:SECRET%zz@127.0.0.1:1")
-	transport := newTransport("").(*http.Transport)
+	transport := newTransport(nil, "").(*http.Transport)
 	transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
 		return nil, errors.New("the test opens no connection")
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/status"
@@ -14,7 +15,8 @@ import (
 
 // Config configures a Notifier. All fields but Proxy are required.
 type Config struct {
-	Node    string // the node's name
+	Node    string        // the node's name
+	Machine *dial.Machine // posts the messages
 	DataDir string
 	Proxy   string // the setting network.proxy
 	Logger  *slog.Logger
@@ -34,7 +36,7 @@ type Notifier struct {
 
 // New returns a Notifier without webhooks.
 func New(cfg Config) *Notifier {
-	return &Notifier{cfg: cfg, transport: newTransport(cfg.Proxy), changed: make(chan struct{}, 1)}
+	return &Notifier{cfg: cfg, transport: newTransport(cfg.Machine, cfg.Proxy), changed: make(chan struct{}, 1)}
 }
 
 // Configure replaces the webhooks, without waiting. A new webhook is told about all current problems.

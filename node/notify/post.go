@@ -35,7 +35,7 @@ func (f *failure) Error() string { return f.cause }
 // Neither result contains a part of the URL.
 func Try(ctx context.Context, hook config.Webhook, node, proxy string) (response string, err error) {
 	m := Message{Node: node, Time: time.Now(), Events: []Event{}}
-	if f := post(ctx, newTransport(proxy), hook, m, &response); f != nil {
+	if f := post(ctx, newTransport(nil, proxy), hook, m, &response); f != nil {
 		return response, f
 	}
 	return response, nil

@@ -14,7 +14,7 @@ import (
 
 // newTransport returns the transport for webhooks. setting is the value of network.proxy. Without a URL
 // there, the usual environment variables apply.
-func newTransport(setting string) http.RoundTripper {
+func newTransport(from *dial.Machine, setting string) http.RoundTripper {
 	choose := proxy.FromEnvironment
 	if via, err := url.Parse(setting); err == nil && via.Host != "" {
 		choose = func(r *http.Request) (*url.URL, error) {
@@ -24,7 +24,7 @@ func newTransport(setting string) http.RoundTripper {
 			return via, nil
 		}
 	}
-	connect := func(ctx context.Context, _, address string) (net.Conn, error) { return dial.Plain(ctx, address) }
+	connect := func(ctx context.Context, _, address string) (net.Conn, error) { return from.Plain(ctx, address) }
 	return &http.Transport{Proxy: choose, DialContext: connect, OnProxyConnectResponse: checkTunnel, DisableKeepAlives: true} // messages are rare
 }
 

@@ -16,7 +16,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
-	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -72,7 +71,7 @@ func mustPeer(t *testing.T, dataDir string, others ...voters.Member) *consensus.
 	peer, err := consensus.Open(t.Context(), consensus.Config{
 		NodeID: "id-1", Name: "n1", Dir: filepath.Join(dataDir, "raft"), Listen: "127.0.0.1:0", Expect: 1,
 		Multiplier: 1, MaxVoters: 5, DeadAfter: time.Hour, Members: seen, NewID: datadir.NewID,
-		Logger: slog.New(slog.DiscardHandler), Network: wire.TCP{},
+		Logger: slog.New(slog.DiscardHandler), Network: nodetest.TCP{},
 	})
 	if err != nil {
 		t.Fatal(err)

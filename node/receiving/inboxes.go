@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/access"
@@ -43,8 +44,9 @@ type Network interface {
 	Registrations() []network.Registration
 }
 
-// Config configures Inboxes. All fields but Backlog, Guard, Tunnels, NodeNames, OnMemberName and History are required.
+// Config configures Inboxes. All fields but Machine, Backlog, Guard, Tunnels, NodeNames, OnMemberName and History are required.
 type Config struct {
+	Machine   *dial.Machine // opens the ports
 	DataDir   string
 	Backlog   *datadir.Backlog // holds the writes that a full data directory rejects
 	NodeID    string
@@ -220,7 +222,7 @@ func (r *role) recordingContact(allow httpapi.Authorize) httpapi.Authorize {
 // listen opens the port of a collector and records a failure for ListenErr. A port that is in use
 // is not recorded, because the registrar then asks for another one.
 func (in *Inboxes) listen(ctx context.Context, c config.Collector) (*listen.Listener, error) {
-	ln, err := listen.TCP(ctx, net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), listen.DefaultLimits())
+	ln, err := listen.TCP(ctx, in.cfg.Machine, net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), listen.DefaultLimits())
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if delete(in.unbound, c.Spool); err != nil && !errors.Is(err, syscall.EADDRINUSE) {

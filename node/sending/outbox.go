@@ -61,6 +61,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 		Config: intake.Config{
 			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
 			Subdirectories: c.Subdirectories, Ordered: c.Ordered, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.signal,
+			Poller: o.poller,
 		},
 	})
 	if err != nil {

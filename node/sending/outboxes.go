@@ -24,6 +24,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // Network is the part of the node's network that the outboxes use.
@@ -61,6 +62,8 @@ type Config struct {
 	Logger    *slog.Logger
 	// CheckDirectory, if not nil, returns why an outbox or archive must not be opened.
 	CheckDirectory func(path string) error
+	// Poller, if not nil, decides when the outboxes read their file system events.
+	Poller intake.Poller
 	// RetainingHere returns the collectors of this node that acknowledge processed files.
 	RetainingHere func() map[fsm.CollectorID]bool
 }
@@ -80,6 +83,7 @@ type Outboxes struct {
 	network  Network
 	names    nameCache
 	access   httpapi.Access
+	poller   intake.Poller             // may be nil
 	maySend  func(cluster string) bool // may be nil
 	common   delivery.Config           // settings that all uploaders share
 	pauses   *pauses
@@ -125,9 +129,10 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Outboxes), waiting: map[string]formerRecord{}, waitingErr: map[string]error{},
 		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies, retainingHere: cfg.RetainingHere, checkDirectory: cfg.CheckDirectory,
+		poller: cfg.Poller,
 	}
 	o.common = delivery.Config{
-		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(network.InterfaceAddrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
+		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(cfg.Access.From.Addrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
 	}
 	maps.Copy(o.waiting, saved.All())
 	return o, nil

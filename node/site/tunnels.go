@@ -88,7 +88,7 @@ func (t *Tunnels) route(ctx context.Context, d dial.Dialer, address string) (net
 	if node, _ := tunnel.SiteOf(address); node == t.cfg.NodeID {
 		table, _ := t.cfg.Network.Table()
 		if c, listed := tunnel.CollectorAt(table, address); listed {
-			return t.endpoints.Dial(string(c.ID), address)
+			return t.endpoints.Dial(d.From, string(c.ID), address)
 		}
 	}
 	return t.dialer.Dial(ctx, d, address)

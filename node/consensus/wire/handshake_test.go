@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestHandshakeRoundTrips(t *testing.T) {
@@ -84,7 +86,7 @@ func TestHandshakeReply(t *testing.T) {
 func streams(t *testing.T, theirNetwork string) (listener, dialler *stream) {
 	t.Helper()
 	open := func(id, network string) *stream {
-		cfg := Config{NodeID: id, Listen: "127.0.0.1:0", Network: TCP{}, NetworkID: func() string { return network }, Multiplier: 1, Logger: slog.New(slog.DiscardHandler)}
+		cfg := Config{NodeID: id, Listen: "127.0.0.1:0", Network: nodetest.TCP{}, NetworkID: func() string { return network }, Multiplier: 1, Logger: slog.New(slog.DiscardHandler)}
 		s, err := listen(t.Context(), cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -173,7 +175,7 @@ func TestSilentDiallerIsDisconnected(t *testing.T) {
 	listener, _ := streams(t, "net")
 	done := make(chan struct{})
 	go func() { defer close(done); echo(listener) }()
-	c, err := TCP{}.Dial(t.Context(), listener.addr.String())
+	c, err := nodetest.TCP{}.Dial(t.Context(), listener.addr.String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +190,7 @@ func TestSilentDiallerIsDisconnected(t *testing.T) {
 }
 
 func TestAdvertisedNameIsNotResolved(t *testing.T) {
-	s, err := listen(t.Context(), Config{NodeID: "n1", Listen: "127.0.0.1:0", Advertise: "n1.example", Network: TCP{}, Multiplier: 1})
+	s, err := listen(t.Context(), Config{NodeID: "n1", Listen: "127.0.0.1:0", Advertise: "n1.example", Network: nodetest.TCP{}, Multiplier: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,16 +11,3 @@ type Network interface {
 	Listen(ctx context.Context, address string) (net.Listener, error)
 	Dial(ctx context.Context, address string) (net.Conn, error)
 }
-
-// TCP is a Network that uses plain TCP.
-type TCP struct{}
-
-// Listen implements Network.
-func (TCP) Listen(ctx context.Context, address string) (net.Listener, error) {
-	return new(net.ListenConfig).Listen(ctx, "tcp", address)
-}
-
-// Dial implements Network. It resolves the host name on every call.
-func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
-}

@@ -1,6 +1,7 @@
 package intake
 
 import (
+	"context"
 	"regexp"
 	"time"
 )
@@ -51,6 +52,8 @@ type Config struct {
 	Ordered bool
 	// Watch enables file system events on Linux. Without events, only Rescan finds files.
 	Watch bool
+	// Poller decides when the events are read. The default is as soon as the kernel signals them.
+	Poller Poller
 	// Scheduled takes files only after ScanOnSchedule. Other passes count them.
 	Scheduled bool
 	// Ignore matches entries that are neither taken nor counted; see Ignores. It may be nil.
@@ -61,6 +64,10 @@ type Config struct {
 	// Bounds limits memory use and the work of one Find. The zero value selects DefaultBounds.
 	Bounds Bounds
 }
+
+// Poller calls read whenever file system events may be pending, and returns when ctx ends. read does not
+// wait for events.
+type Poller func(ctx context.Context, read func())
 
 // Bounds limits the memory of a Finder and the work of one Find.
 type Bounds struct {

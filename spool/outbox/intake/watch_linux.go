@@ -2,6 +2,7 @@ package intake
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -29,6 +30,7 @@ type watcher struct {
 	events *os.File
 	conn   syscall.RawConn
 	mask   uint32
+	stop   func() // ends the Poller
 	wg     sync.WaitGroup
 
 	mu  sync.Mutex // serializes reads of the inotify queue, so that events stay in order
@@ -57,6 +59,12 @@ func (f *Finder) watchWith(trackOpens bool) {
 		return
 	}
 	f.watch = w
+	ctx, stop := context.WithCancel(context.Background())
+	w.stop = stop
+	if poll := f.cfg.Poller; poll != nil {
+		w.wg.Go(func() { poll(ctx, w.drain) })
+		return
+	}
 	w.wg.Go(w.watchLoop)
 }
 
@@ -247,6 +255,7 @@ func track(opens *openFiles, name string, mask, cookie uint32) {
 }
 
 func (w *watcher) close() error {
+	w.stop()
 	err := w.events.Close()
 	w.wg.Wait()
 	return err

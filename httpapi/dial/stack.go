@@ -1,0 +1,105 @@
+package dial
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/hashicorp/go-sockaddr"
+)
+
+// The values for the parameter keepAlive of a [Stack], as in [net.Dialer].
+const (
+	DefaultKeepAlive time.Duration = 0
+	NoKeepAlive      time.Duration = -1
+)
+
+// Stack is a machine's network stack. A node reaches the network only through it. Its errors and addresses have
+// the types that package net uses. A Stack is safe for concurrent use.
+type Stack interface {
+	// Dial opens a TCP connection to host:port, and returns a [Socket].
+	Dial(ctx context.Context, address string, keepAlive time.Duration) (net.Conn, error)
+	// Listen opens a TCP listener that returns each connection as a [Socket]. Port 0 selects a free port.
+	Listen(ctx context.Context, address string, keepAlive time.Duration) (net.Listener, error)
+	// ListenPacket opens a UDP socket.
+	ListenPacket(at netip.AddrPort) (net.PacketConn, error)
+	// Lookup returns the addresses of a name or an IP address.
+	Lookup(ctx context.Context, host string) ([]net.IPAddr, error)
+	// Addrs returns the addresses of all interfaces, or nil if they cannot be listed.
+	Addrs() []netip.Addr
+	// SourceAddr returns the address from which the machine reaches another one. It sends no packets.
+	SourceAddr(to netip.AddrPort) (netip.Addr, error)
+	// DefaultAddr returns the address of the interface with the default route, preferring a private address.
+	DefaultAddr() (netip.Addr, error)
+}
+
+// Socket is a TCP connection of a [Stack], such as a [*net.TCPConn].
+type Socket interface {
+	net.Conn
+	CloseWrite() error
+	SetLinger(seconds int) error
+}
+
+// kernel is the Stack of the operating system.
+type kernel struct{}
+
+// Dial implements [Stack].
+func (kernel) Dial(ctx context.Context, address string, keepAlive time.Duration) (net.Conn, error) {
+	return (&net.Dialer{KeepAlive: keepAlive}).DialContext(ctx, "tcp", address)
+}
+
+// Listen implements [Stack].
+func (kernel) Listen(ctx context.Context, address string, keepAlive time.Duration) (net.Listener, error) {
+	return (&net.ListenConfig{KeepAlive: keepAlive}).Listen(ctx, "tcp", address)
+}
+
+// ListenPacket implements [Stack].
+func (kernel) ListenPacket(at netip.AddrPort) (net.PacketConn, error) {
+	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(at))
+	if err != nil {
+		return nil, err
+	}
+	return conn, nil
+}
+
+// Lookup implements [Stack].
+func (kernel) Lookup(ctx context.Context, host string) ([]net.IPAddr, error) {
+	return net.DefaultResolver.LookupIPAddr(ctx, host)
+}
+
+// Addrs implements [Stack].
+func (kernel) Addrs() (ips []netip.Addr) {
+	addrs, _ := net.InterfaceAddrs()
+	for _, a := range addrs {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			ips = append(ips, prefix.Addr().Unmap())
+		}
+	}
+	return ips
+}
+
+// SourceAddr implements [Stack].
+func (kernel) SourceAddr(to netip.AddrPort) (netip.Addr, error) {
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	ip := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+	return ip, conn.Close()
+}
+
+// DefaultAddr implements [Stack].
+func (kernel) DefaultAddr() (netip.Addr, error) {
+	for _, find := range []func() (string, error){sockaddr.GetPrivateIP, sockaddr.GetPublicIP} {
+		text, err := find()
+		if err != nil {
+			return netip.Addr{}, err
+		}
+		if ip, err := netip.ParseAddr(text); err == nil {
+			return ip, nil
+		}
+	}
+	return netip.Addr{}, errors.New("this machine has no address that other hosts can reach")
+}
