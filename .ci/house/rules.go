@@ -28,6 +28,7 @@ var bans = []ban{
 		"write files through spool/disk, which makes them durable"},
 	{"golang.org/x/sys/unix", []string{"Rename*", "Link*", "Symlink*"}, mustUseDisk,
 		"write files through spool/disk, which makes them durable"},
+	{"net", socketCalls, mustUseMachine, useMachine},
 	{"os", []string{"Exit"}, belowMain, "only main ends the process"},
 	{"log", []string{"Fatal*", "Panic*"}, func(string) bool { return true }, "return the error"},
 	{"time", []string{"Now", "Since", "Until", "NewTimer", "NewTicker", "After*"}, isPure,
@@ -112,6 +113,9 @@ func checkFile(file string, src []byte) ([]string, error) {
 		if text, ok := n.(*ast.BasicLit); ok && text.Value == `"BUCKET_RELAY_FULL"` && !within(file, "node/nodetest/tier") {
 			report(text.Pos(), "BUCKET_RELAY_FULL: %s", useTier)
 		}
+		if omitsMachine(n) && mustUseMachine(file) {
+			report(n.Pos(), "the field From is missing: %s", useMachine)
+		}
 		if why := badWording(file, n); why != "" {
 			report(n.Pos(), "%s", why)
 		}
@@ -137,10 +141,11 @@ func localName(spec *ast.ImportSpec, imported string) string {
 }
 
 // inBubble reports whether a call is a sleep in a file that uses
-// testing/synctest, where sleeping takes no real time. A helper that runs in a bubble
+// testing/synctest or simnet, where sleeping takes no real time. A helper that runs in a bubble
 // cannot be recognized, so the whole file is exempt.
 func inBubble(imports map[string]string, pkg, name string) bool {
-	return pkg == "time" && name == "Sleep" && imports["synctest"] == "testing/synctest"
+	isSimulated := imports["synctest"] == "testing/synctest" || imports["simnet"] == module+"/node/nodetest/simnet"
+	return pkg == "time" && name == "Sleep" && isSimulated
 }
 
 // badCall returns why a file may not use pkg.name, or "" if it may.

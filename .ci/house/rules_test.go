@@ -54,6 +54,8 @@ func TestCheckFindsViolations(t *testing.T) {
 			`package bench; import "os"; var f = os.Rename`, "os.Rename"},
 		"a raw rename": {"spool/outbox.go",
 			`package spool; import "golang.org/x/sys/unix"; var f = unix.Renameat2`, "unix.Renameat2"},
+		"a socket outside the machine":  {"node/a.go", `package node; import "net"; var d net.Dialer`, "net.Dialer: use the node's dial.Machine"},
+		"a dialer without a machine":    {"httpapi/a.go", `package httpapi; var d = dial.Dialer{Timeout: 1}`, "From is missing"},
 		"a delay that doubles in place": {"node/a.go", `package node; func f() { delay *= 2 }`, "delay grows by hand"},
 		"a doubled field":               {"spool/a.go", `package spool; func f() { s.backoff = min(max(2*s.backoff, a), b) }`, "s.backoff grows by hand"},
 		"a shifted delay":               {"node/a.go", `package node; var d = minBackoff << n`, "minBackoff grows by hand"},

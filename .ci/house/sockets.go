@@ -1,0 +1,35 @@
+package main
+
+import (
+	"go/ast"
+	"go/types"
+	"slices"
+)
+
+// socketCalls are the names in package net that reach the kernel's network.
+var socketCalls = []string{
+	"Dial*", "Listen", "ListenConfig", "ListenPacket", "ListenTCP", "ListenUDP", "Lookup*", "Resolve*", "DefaultResolver", "Interface*",
+}
+
+const useMachine = "use the node's dial.Machine, so that the node also runs on a simulated network"
+
+// mustUseMachine reports whether a file is a part of a running node.
+func mustUseMachine(file string) bool {
+	isNode := within(file, "node") || within(file, "httpapi") || within(file, "membership")
+	isKernel := file == "httpapi/dial/stack.go"
+	isCheck := file == "node/config/listeners.go" // tests the ports for a command, before a node starts
+	isHelper := supportsTests(file) || within(file, "node/nodetest")
+	return isNode && !isKernel && !isCheck && !isHelper
+}
+
+// omitsMachine reports whether n is a dial.Dialer or a dial.Relay without the field From, which would use the kernel.
+func omitsMachine(n ast.Node) bool {
+	literal, ok := n.(*ast.CompositeLit)
+	if !ok || literal.Type == nil || !slices.Contains([]string{"dial.Dialer", "dial.Relay"}, types.ExprString(literal.Type)) {
+		return false
+	}
+	return !slices.ContainsFunc(literal.Elts, func(e ast.Expr) bool {
+		field, ok := e.(*ast.KeyValueExpr)
+		return ok && types.ExprString(field.Key) == "From"
+	})
+}
