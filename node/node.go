@@ -49,8 +49,9 @@ type Node struct {
 	loops  sync.WaitGroup
 	failed chan error // capacity 1: a fatal error
 
-	closing  sync.Once
-	closeErr error // set by closing
+	closing  diskguard.Mutex // held during Close; guards the fields below
+	isClosed bool
+	closeErr error
 
 	reloaded chan struct{} // capacity 1: wakes rightsLoop after a reload
 
@@ -78,9 +79,9 @@ type Node struct {
 	overview *query.Overview
 	admin    *access.Server
 
-	reading   sync.Mutex    // held for a whole reload, even on a hung disk; acquired before reloading
-	reloading sync.Mutex    // held during Open and while a configuration is applied; acquired before the parts' locks
-	inForce   config.Config // the configuration in effect; guarded by reloading
+	reading   diskguard.Mutex // held for a whole reload, even on a hung disk; acquired before reloading
+	reloading diskguard.Mutex // held during Open and while a configuration is applied; acquired before the parts' locks
+	inForce   config.Config   // the configuration in effect; guarded by reloading
 }
 
 // Open starts a node. It returns when crash recovery is complete and every listener is open.
@@ -243,7 +244,11 @@ func (n *Node) Close() error { return n.closeWithin(drainTimeout) }
 
 // closeWithin closes the node once. timeout limits the wait for requests in flight.
 func (n *Node) closeWithin(timeout time.Duration) error {
-	n.closing.Do(func() { n.closeErr = n.closeAll(timeout) })
+	n.closing.Lock()
+	defer n.closing.Unlock()
+	if !n.isClosed {
+		n.isClosed, n.closeErr = true, n.closeAll(timeout)
+	}
 	return n.closeErr
 }
 
@@ -252,8 +257,7 @@ func (n *Node) closeAll(timeout time.Duration) error {
 	defer cancel()
 	n.state.SetPhase(status.Stopping)
 	n.stop()
-	n.reloading.Lock()
-	//lint:ignore SA2001 waits for a running reload; later reloads see that life has ended
+	n.reloading.Lock() // waits for a running reload; later reloads see that life has ended
 	n.reloading.Unlock()
 	n.loops.Wait()
 	var errs []error

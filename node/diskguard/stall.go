@@ -28,7 +28,7 @@ var ErrStalled = errors.New("the disk does not respond")
 // Task runs one function at a time in the background. The zero value is ready to use. Safe for
 // concurrent use.
 type Task struct {
-	mu   sync.Mutex    // held while a caller waits
+	mu   Mutex         // held while a caller waits
 	done chan struct{} // closed when the last function has returned; nil before the first
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,7 +36,7 @@ type role struct {
 	check     diskguard.Task // runs checkLocked
 	retention retention      // used only with `acknowledge: processed`
 
-	checking sync.Mutex                   // held while the inbox may be replaced or closed
+	checking diskguard.Mutex              // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
 	closed   bool                         // guarded by checking
 	each     eachWatcher

@@ -98,7 +98,7 @@ type Outboxes struct {
 	checkDirectory func(path string) error         // may be nil
 	flushed        atomic.Bool                     // Flush has left nothing to send
 
-	changing sync.Mutex              // held while roles are opened or closed
+	changing diskguard.Mutex         // held while roles are opened or closed
 	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
 
 	routing sync.Mutex // held while routes are given to the uploaders, so that the newest win
