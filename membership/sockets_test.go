@@ -194,7 +194,7 @@ func TestOwnAddressIsSkippedAsSeed(t *testing.T) {
 
 func TestIsOwn(t *testing.T) {
 	bound := &sockets{listenAddr: netip.MustParseAddrPort("127.0.0.1:10090")}
-	every := &sockets{listenAddr: netip.MustParseAddrPort("0.0.0.0:10090")}
+	every := &sockets{stack: simnet.Machine(t).Stack(), listenAddr: netip.MustParseAddrPort("0.0.0.0:10090")}
 	for addr, want := range map[string][2]bool{
 		"127.0.0.1:10090": {true, true},
 		"127.0.0.2:10090": {false, true},

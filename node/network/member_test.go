@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // threeNodes is a network of three nodes in this process. The second runs collector c1.
@@ -313,7 +314,7 @@ func openWithFakeLeader(t *testing.T, leader *fakeServer) *testNode {
 			NodeID: datadir.NewID(), NetworkID: "", Name: "leader", Generation: 1, HTTPPort: port, RaftPort: freePort(t),
 			HasState: true, Role: membership.Role(httpapi.RoleLeader), Level: commandLevel,
 		},
-		Listen: "127.0.0.1:0",
+		Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 func TestCollectorsOfUnreachableNodesAreDown(t *testing.T) {
@@ -97,7 +98,8 @@ func TestMembershipViewShowsThisNodeUntilThereIsGossip(t *testing.T) {
 		t.Errorf("before gossip is open: %+v", got)
 	}
 	pool, err := membership.Open(t.Context(), membership.Config{
-		Meta: membership.Meta{NodeID: datadir.NewID(), Name: "n", Generation: 3, HTTPPort: 1, RaftPort: 2, Level: commandLevel}, Listen: "127.0.0.1:0",
+		Meta:   membership.Meta{NodeID: datadir.NewID(), Name: "n", Generation: 3, HTTPPort: 1, RaftPort: 2, Level: commandLevel},
+		Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),
 	})
 	if err != nil {
 		t.Fatal(err)
