@@ -26,8 +26,9 @@ type Pool struct {
 	log       *logQueue
 	transport transport
 
-	// listMu guards list, and is taken before mu. Only joinLoop replaces list, so it reads list without the lock.
-	listMu        sync.Mutex
+	// listLock guards list, and is taken before mu. It has capacity 1, and is held while a broadcast waits.
+	// Only joinLoop replaces list, so it reads list without the lock.
+	listLock      chan struct{}
 	list          *memberlist.Memberlist
 	failedAddress netip.AddrPort // the last address that followName could not advertise; owned by joinLoop
 
@@ -75,7 +76,7 @@ func Open(ctx context.Context, config Config) (*Pool, error) {
 	}
 	p := &Pool{
 		config: config, name: config.Meta.gossipName(), log: newLogQueue(config.Logger), transport: config.transport,
-		dirty: make(chan struct{}, 1), changed: make(chan struct{}),
+		listLock: make(chan struct{}, 1), dirty: make(chan struct{}, 1), changed: make(chan struct{}),
 		table: newTable(Member{Meta: config.Meta, State: StateAlive, Since: time.Now()}),
 		meta:  meta, refused: make(refusals),
 	}
@@ -243,9 +244,9 @@ func (p *Pool) updateLoop() {
 // broadcastMeta broadcasts this node's metadata and then waits for updateInterval, so that further
 // changes are batched.
 func (p *Pool) broadcastMeta() {
-	p.listMu.Lock()
+	p.listLock <- struct{}{}
 	_ = p.list.UpdateNode(time.Millisecond) // on timeout, the broadcast continues in the background
-	p.listMu.Unlock()
+	<-p.listLock
 	timer := time.NewTimer(updateInterval)
 	defer timer.Stop()
 	select {

@@ -34,15 +34,16 @@ type portOffers struct {
 	jobs chan func(context.Context) // unbuffered, read by loop
 
 	// turn orders the removal of a legacy collector and the heartbeats that are recorded for it in the
-	// background. It is held across a proposal. Without it, a heartbeat could register the collector again.
-	turn sync.Mutex
+	// background. Without it, a heartbeat could register the collector again. It is a lock of capacity 1,
+	// and is held across a proposal.
+	turn chan struct{}
 
 	mu    sync.Mutex
 	ports map[string]map[int]bool // by address
 }
 
 func newPortOffers() *portOffers {
-	return &portOffers{jobs: make(chan func(context.Context)), ports: map[string]map[int]bool{}}
+	return &portOffers{jobs: make(chan func(context.Context)), turn: make(chan struct{}, 1), ports: map[string]map[int]bool{}}
 }
 
 // loop runs the jobs of start until ctx ends, and waits for them.
@@ -195,8 +196,8 @@ func (m *Member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error
 
 // refreshLegacy commits a registration, unless the collector was removed while its port was probed.
 func (m *Member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error {
-	m.offers.turn.Lock()
-	defer m.offers.turn.Unlock()
+	m.offers.turn <- struct{}{}
+	defer func() { <-m.offers.turn }()
 	if _, found := m.peer.FSM().Collector(put.ID); !found {
 		return nil
 	}
@@ -206,8 +207,8 @@ func (m *Member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error 
 
 // deleteLegacy commits the removal of a collector. An empty request id is generated.
 func (m *Member) deleteLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
-	m.offers.turn.Lock()
-	defer m.offers.turn.Unlock()
+	m.offers.turn <- struct{}{}
+	defer func() { <-m.offers.turn }()
 	_, err := m.propose(ctx, fsm.Command{ReqID: request, Body: fsm.CollectorDelete{ID: id}})
 	return err
 }
