@@ -18,6 +18,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // Request sends a request with the given Host to a handler, and validates the response against
@@ -89,12 +90,12 @@ var timeField = regexp.MustCompile(`"time":"[0-9TZ:.-]{20,30}"`)
 // WithoutTime replaces the node's time in a JSON document with "now".
 func WithoutTime(document string) string { return timeField.ReplaceAllString(document, `"time":"now"`) }
 
-// NewClient serves h until the test ends and returns a client for it.
+// NewClient serves h until the test ends and returns a client for it. In [simnet.Test], both use the
+// simulated network.
 func NewClient(t *testing.T, h http.Handler) *httpapi.Client {
 	t.Helper()
-	srv := httptest.NewServer(Validate(t, h))
-	t.Cleanup(srv.Close)
-	c, err := httpapi.NewClient(srv.URL)
+	srv := simnet.Serve(t, Validate(t, h))
+	c, err := httpapi.NewClientWith(httpapi.Access{From: simnet.Machine(t)}, srv.URL)
 	if err != nil {
 		t.Fatal(err)
 	}

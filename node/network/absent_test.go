@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // watchFixture is a heartbeatWatch with its heartbeats and a manual clock.
@@ -112,69 +113,57 @@ func TestCollectorWithoutHeartbeatsStays(t *testing.T) {
 
 func TestProbeReachable(t *testing.T) {
 	t.Parallel()
-	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = ln.Close() }()
-	col := func(id string, port int) fsm.Collector {
-		return fsm.Collector{ID: fsm.CollectorID(id), Cluster: "c", Address: "127.0.0.1", Port: port, External: true}
-	}
-	port := ln.Addr().(*net.TCPAddr).Port
-	beats := map[fsm.CollectorID]fsm.Beat{"there": {Every: noBeat}, "gone": {Every: noBeat}, "beats": {Every: time.Second}}
-	answered := probeReachable(t.Context(), nil, nil, tableAt(1, col("there", port), col("gone", freePort(t)), col("beats", port)), beats)
-	if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, []fsm.CollectorID{"there"}) {
-		t.Errorf("the reachable collectors are %v", got)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		ln := simnet.Listen(t, "127.0.0.1:0")
+		col := func(id string, port int) fsm.Collector {
+			return fsm.Collector{ID: fsm.CollectorID(id), Cluster: "c", Address: "127.0.0.1", Port: port, External: true}
+		}
+		port := ln.Addr().(*net.TCPAddr).Port
+		beats := map[fsm.CollectorID]fsm.Beat{"there": {Every: noBeat}, "gone": {Every: noBeat}, "beats": {Every: time.Second}}
+		answered := probeReachable(t.Context(), simnet.Machine(t), nil, tableAt(1, col("there", port), col("gone", unusedPort), col("beats", port)), beats)
+		if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, []fsm.CollectorID{"there"}) {
+			t.Errorf("the reachable collectors are %v", got)
+		}
+	})
 }
 
 // A silent external collector stays in the table. Members and client nodes report it as absent, and
 // omit it from the table for legacy uploaders.
 func TestSilentCollectorStaysInTheTable(t *testing.T) {
 	t.Parallel()
-	gossip := fmt.Sprintf("127.0.0.1:%d", freePort(t))
-	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", gossip, "heartbeat: 1s", "")))
-	client := mustOpen(t, mustLoadFile(t, clientFile(t, n.Addr())))
-	var apis []*httpapi.Client
-	for _, addr := range []string{n.Addr(), client.Addr()} {
-		c, err := httpapi.NewClient(addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(c.Close)
-		apis = append(apis, c)
-	}
-	register := func() (bool, string) {
-		for range 3 { // two heartbeats determine the interval
-			_, err := apis[0].Register(t.Context(), httpapi.LegacyRegistration{Cluster: "c", ID: "guest", Address: "127.0.0.1", Port: 9})
-			if err != nil {
-				return false, fmt.Sprint(err)
+	simnet.Test(t, func(t *testing.T) {
+		n := mustOpenAlone(t)
+		client := mustOpen(t, mustLoadFile(t, clientFile(t, n.Addr())))
+		apis := []*httpapi.Client{n.mustConnect(), client.mustConnect()}
+		register := func() {
+			for range 3 { // two heartbeats determine the interval
+				_, err := apis[0].Register(t.Context(), httpapi.LegacyRegistration{Cluster: "c", ID: "guest", Address: "127.0.0.1", Port: unusedPort})
+				if err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
-		return true, ""
-	}
-	await := func(what string, absent bool) {
-		t.Helper()
-		for i, c := range apis {
-			eventually(t, fmt.Sprint(what, " at ", i), func() (bool, string) {
-				if !absent { // without further heartbeats, a slow node could miss the collector's presence
-					if ok, state := register(); !ok {
-						return false, state
-					}
-				}
-				table, err := c.Clusters(t.Context(), 0, 0)
-				old, err2 := c.LegacyClusters(t.Context())
-				state := fmt.Sprintf("%+v %+v %v %v", table, old, err, err2)
-				ms := table.Clusters["c"].Collectors
-				_, named := old["c"]
-				return len(ms) == 1 && ms[0].State == fsm.StateActive && ms[0].Alive != absent &&
-					ms[0].AbsentSince.IsZero() != absent && named != absent, state
-			})
+		await := func(what string, absent bool) {
+			t.Helper()
+			for i, c := range apis {
+				eventually(t, fmt.Sprint(what, " at ", i), func() (bool, string) {
+					table, err := c.Clusters(t.Context(), 0, 0)
+					old, err2 := c.LegacyClusters(t.Context())
+					state := fmt.Sprintf("%+v %+v %v %v", table, old, err, err2)
+					ms := table.Clusters["c"].Collectors
+					_, named := old["c"]
+					return len(ms) == 1 && ms[0].State == fsm.StateActive && ms[0].Alive != absent &&
+						ms[0].AbsentSince.IsZero() != absent && named != absent, state
+				})
+			}
 		}
-	}
-	await("it is there", false)
-	await("it is absent", true)
-	await("it is back", false)
+		register()
+		await("it is there", false)
+		time.Sleep(missedBeats * n.cfg.Network.Heartbeat)
+		await("it is absent", true)
+		register()
+		await("it is back", false)
+	})
 }
 
 // clientFile writes the configuration of a client of one server.

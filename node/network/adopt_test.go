@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 const lostNetwork = "00000000-0000-4000-8000-000000000002"
@@ -29,62 +30,67 @@ func wantAdoption(t *testing.T, n *testNode, force bool, status int, text string
 
 func TestMemberWithSitesAdoptsOnlyByForce(t *testing.T) {
 	t.Parallel()
-	const token = "0123456789abcdef"
-	n := mustOpenAlone(t)
-	eventually(t, "a network id", func() (bool, string) { return n.ID() != "", "" })
-	wantAdoption(t, n, false, http.StatusOK, lostNetwork)
+	simnet.Test(t, func(t *testing.T) {
+		const token = "0123456789abcdef"
+		n := mustOpenAlone(t)
+		eventually(t, "a network id", func() (bool, string) { return n.ID() != "", "" })
+		wantAdoption(t, n, false, http.StatusOK, lostNetwork)
 
-	// The member lists the site, but has seen no poll, as after a restart.
-	if err := n.mustRecords().PutToken(t.Context(), httpapi.Token{ID: token, Scopes: []string{"send:c"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}); err != nil {
-		t.Fatal(err)
-	}
-	n.RecordContact(httpapi.SiteContact{NodeID: "offline", Proven: true, Caller: httpapi.Caller{Token: token}, Every: time.Minute})
-	wantAdoption(t, n, false, http.StatusConflict, "afterwards: offline;")
+		// The member lists the site, but has seen no poll, as after a restart.
+		if err := n.mustRecords().PutToken(t.Context(), httpapi.Token{ID: token, Scopes: []string{"send:c"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}); err != nil {
+			t.Fatal(err)
+		}
+		n.RecordContact(httpapi.SiteContact{NodeID: "offline", Proven: true, Caller: httpapi.Caller{Token: token}, Every: time.Minute})
+		wantAdoption(t, n, false, http.StatusConflict, "afterwards: offline;")
 
-	visit := fleet.Visit{Token: fsm.Token{ID: "online", Scopes: []string{"send:c"}, ExpiresMS: 1 << 60}, Grant: fsm.Grant{Site: "online"}, Network: n.ID()}
-	if err := n.mustMember().Orphans().CheckVisit(visit); err != nil {
-		t.Fatal(err)
-	}
-	wantAdoption(t, n, false, http.StatusConflict, "afterwards: online, offline;")
-	wantAdoption(t, n, true, http.StatusOK, lostNetwork)
+		visit := fleet.Visit{Token: fsm.Token{ID: "online", Scopes: []string{"send:c"}, ExpiresMS: 1 << 60}, Grant: fsm.Grant{Site: "online"}, Network: n.ID()}
+		if err := n.mustMember().Orphans().CheckVisit(visit); err != nil {
+			t.Fatal(err)
+		}
+		wantAdoption(t, n, false, http.StatusConflict, "afterwards: online, offline;")
+		wantAdoption(t, n, true, http.StatusOK, lostNetwork)
+	})
 }
 
 // The dry run must fail, because the command restores its snapshot after it.
 func TestNetworkWithOtherMembersNeverAdopts(t *testing.T) {
 	t.Parallel()
-	gossip := fmt.Sprintf("127.0.0.1:%d", freePort(t))
-	first := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", gossip, "bootstrap_expect: 1", "")))
-	eventually(t, "a network id", func() (bool, string) { return first.ID() != "", "" })
-	second := mustOpen(t, mustLoadFile(t, memberFile(t, "n2", "127.0.0.1:0", "join: [ "+gossip+" ]", "")))
-	m, _ := first.parts()
-	eventually(t, "a nonvoter", func() (bool, string) { return len(m.peer.Servers()) == 2, fmt.Sprint(m.peer.Servers()) })
-	wantAdoption(t, first, true, http.StatusConflict, "only a network with one member")
+	simnet.Test(t, func(t *testing.T) {
+		first := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", seed, "bootstrap_expect: 1", "")))
+		eventually(t, "a network id", func() (bool, string) { return first.ID() != "", "" })
+		second := mustOpen(t, mustLoadFile(t, memberFile(t, "n2", "127.0.0.1:0", "join: [ "+seed+" ]", "")))
+		m, _ := first.parts()
+		eventually(t, "a nonvoter", func() (bool, string) { return len(m.peer.Servers()) == 2, fmt.Sprint(m.peer.Servers()) })
+		wantAdoption(t, first, true, http.StatusConflict, "only a network with one member")
 
-	if err := second.Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "n2 to be unreachable", func() (bool, string) {
-		all := m.pool.Members()
-		return !slices.ContainsFunc(all, func(one membership.Member) bool { return one.NodeID == second.id.Get().NodeID && one.Reachable() }), fmt.Sprint(all)
+		if err := second.Close(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "n2 to be unreachable", func() (bool, string) {
+			all := m.pool.Members()
+			return !slices.ContainsFunc(all, func(one membership.Member) bool { return one.NodeID == second.id.Get().NodeID && one.Reachable() }), fmt.Sprint(all)
+		})
+		wantAdoption(t, first, true, http.StatusConflict, "only a network with one member")
 	})
-	wantAdoption(t, first, true, http.StatusConflict, "only a network with one member")
 }
 
 func TestAdoptionWithdrawsTheRightsOfEarlierTokens(t *testing.T) {
 	t.Parallel()
-	const token = "0123456789abcdef"
-	n, scopes := mustOpenAlone(t), []string{"send:sales"}
-	eventually(t, "a network id", func() (bool, string) { return n.ID() != "", "" })
-	err := n.mustMember().Orphans().CheckVisit(fleet.Visit{
-		Token: fsm.Token{ID: token, Scopes: scopes, ExpiresMS: time.Now().Add(time.Hour).UnixMilli()},
-		Grant: fsm.Grant{Token: token, Site: "shop", Scopes: scopes, Revision: 2, LifetimeMS: 1e6}, Network: n.ID(),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "a grant that limits earlier tokens", func() (bool, string) {
-		body := apitest.MustRead(t, apitest.RequestWithBody(n.confirming(), http.MethodPost, "/v1/sites/adopt", "{}", nil))
-		grant, _ := n.mustMember().View().Table.Grant(token)
-		return len(grant.Withdrawn) == 1 && len(grant.Scopes) == 1, fmt.Sprint(grant, body)
+	simnet.Test(t, func(t *testing.T) {
+		const token = "0123456789abcdef"
+		n, scopes := mustOpenAlone(t), []string{"send:sales"}
+		eventually(t, "a network id", func() (bool, string) { return n.ID() != "", "" })
+		err := n.mustMember().Orphans().CheckVisit(fleet.Visit{
+			Token: fsm.Token{ID: token, Scopes: scopes, ExpiresMS: time.Now().Add(time.Hour).UnixMilli()},
+			Grant: fsm.Grant{Token: token, Site: "shop", Scopes: scopes, Revision: 2, LifetimeMS: 1e6}, Network: n.ID(),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a grant that limits earlier tokens", func() (bool, string) {
+			body := apitest.MustRead(t, apitest.RequestWithBody(n.confirming(), http.MethodPost, "/v1/sites/adopt", "{}", nil))
+			grant, _ := n.mustMember().View().Table.Grant(token)
+			return len(grant.Withdrawn) == 1 && len(grant.Scopes) == 1, fmt.Sprint(grant, body)
+		})
 	})
 }

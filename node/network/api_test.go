@@ -11,13 +11,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 func (f *threeNodes) testRegistrations(t *testing.T) {
 	ctx := t.Context()
 	n3 := f.nodes[2].Status().NodeID
 	external := func(address string, port int) httpapi.Registration {
-		return httpapi.Registration{Address: address, Port: port, External: true, Heartbeat: "10m"}
+		return httpapi.Registration{Address: address, Port: port, External: true, Heartbeat: "10s"}
 	}
 	for i, c := range f.clients {
 		id := fmt.Sprint("ext", i)
@@ -73,7 +74,7 @@ func (f *threeNodes) testIndexOfChanges(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			resp, err := http.DefaultClient.Do(req)
+			resp, err := simnet.Client(t).Do(req)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -103,94 +104,104 @@ func (s slowRegistry) PutCollector(ctx context.Context, cluster, id string, reg 
 // A load balancer sends the tagged poll to an older member.
 func TestClientFallsBackToTheOlderPoll(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 7)
-	server.handler = func(w http.ResponseWriter, _ *http.Request) bool {
-		w.Header().Set("Relay-Tag", "t")
-		return false
-	}
-	c := clientOf(t, server)
-	eventually(t, "a long poll", func() (bool, string) { return server.count("GET /v1/clusters") == 2, "" })
-	if n := server.count("POST /v1/watch"); n != 1 || c.follower.status() != "" {
-		t.Errorf("%d tagged polls and the status %q, want 1 and no error", n, c.follower.status())
-	}
-	server.set(func(f *fakeServer) { f.table = tableAt(8) })
-	awaitIndex(t, c.tables, 8)
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 7)
+		server.handler = func(w http.ResponseWriter, _ *http.Request) bool {
+			w.Header().Set("Relay-Tag", "t")
+			return false
+		}
+		c := clientOf(t, server)
+		eventually(t, "a long poll", func() (bool, string) { return server.count("GET /v1/clusters") == 2, "" })
+		if n := server.count("POST /v1/watch"); n != 1 || c.follower.status() != "" {
+			t.Errorf("%d tagged polls and the status %q, want 1 and no error", n, c.follower.status())
+		}
+		server.set(func(f *fakeServer) { f.table = tableAt(8) })
+		awaitIndex(t, c.tables, 8)
+	})
 }
 
 // After a long outage only the follower sends requests. A reload ends its backoff, and its success
 // resumes the others.
 func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 7)
-	var accepted atomic.Bool
-	server.handler = func(w http.ResponseWriter, r *http.Request) bool {
-		if !accepted.Load() {
-			httpapi.WriteProblem(w, r, httpapi.ErrNoToken)
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 7)
+		var accepted atomic.Bool
+		server.handler = func(w http.ResponseWriter, r *http.Request) bool {
+			if !accepted.Load() {
+				httpapi.WriteProblem(w, r, httpapi.ErrNoToken)
+			}
+			return !accepted.Load()
 		}
-		return !accepted.Load()
-	}
-	d := deps{
-		names: new(naming.Book), id: identityIn(t, "ours"), host: &testNode{t: t}, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler),
-		clients: newClientPool(httpapi.Access{}), beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
-	}
-	d.cfg.Network.Servers = []string{server.url}
-	c := newClient(d)
-	c.follower.failed = 1
-	for range 1000 {
-		c.follower.outage.Record(httpapi.ErrNoToken, 0, 1)
-		c.follower.backoff.Next(retry.Rejected)
-	}
-	c.start()
-	t.Cleanup(func() { c.close(); c.clients.close() })
-	eventually(t, "the outage is recorded", func() (bool, string) { return c.follower.outage.Err() != nil, c.follower.status() })
-	if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); !errors.Is(err, httpapi.ErrNoToken) || server.count("") != 1 {
-		t.Errorf("got %v after %d requests, want the follower's error and no further request", err, server.count(""))
-	}
-	accepted.Store(true)
-	resumed := c.resumed.next()
-	c.follower.restart()
-	awaitIndex(t, c.tables, 7)
-	<-resumed
+		d := deps{
+			names: new(naming.Book), id: identityIn(t, "ours"), host: &testNode{t: t}, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler),
+			clients: newClientPool(accessOf(t)), beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
+		}
+		d.cfg.Network.Servers = []string{server.url}
+		c := newClient(d)
+		c.follower.failed = 1
+		for range 1000 {
+			c.follower.outage.Record(httpapi.ErrNoToken, 0, 1)
+			c.follower.backoff.Next(retry.Rejected)
+		}
+		c.start()
+		t.Cleanup(func() { c.close(); c.clients.close() })
+		eventually(t, "the outage is recorded", func() (bool, string) { return c.follower.outage.Err() != nil, c.follower.status() })
+		if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); !errors.Is(err, httpapi.ErrNoToken) || server.count("") != 1 {
+			t.Errorf("got %v after %d requests, want the follower's error and no further request", err, server.count(""))
+		}
+		accepted.Store(true)
+		resumed := c.resumed.next()
+		c.follower.restart()
+		awaitIndex(t, c.tables, 7)
+		<-resumed
+	})
 }
 
 // A wider token shows more clusters at the same index.
 func TestClientAcceptsAnotherViewOfTheSameTable(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 7)
-	c := clientOf(t, server)
-	awaitIndex(t, c.tables, 7)
-	server.set(func(f *fakeServer) {
-		f.handler = func(w http.ResponseWriter, r *http.Request) bool {
-			if r.URL.RawQuery != "" && len(c.tables.newest().Clusters) == 2 {
-				return false
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 7)
+		c := clientOf(t, server)
+		awaitIndex(t, c.tables, 7)
+		server.set(func(f *fakeServer) {
+			f.handler = func(w http.ResponseWriter, r *http.Request) bool {
+				if r.URL.RawQuery != "" && len(c.tables.newest().Clusters) == 2 {
+					return false
+				}
+				return json.NewEncoder(w).Encode(httpapi.Clusters{Index: 7, NetworkID: "ours", Clusters: map[string]httpapi.Cluster{"c": {}, "d": {}}}) == nil
 			}
-			return json.NewEncoder(w).Encode(httpapi.Clusters{Index: 7, NetworkID: "ours", Clusters: map[string]httpapi.Cluster{"c": {}, "d": {}}}) == nil
-		}
+		})
+		(&Network{client: c}).Reconnect()
+		eventually(t, "the second cluster", func() (bool, string) { return len(c.tables.newest().Clusters) == 2, fmt.Sprint(c.tables.newest()) })
 	})
-	(&Network{client: c}).Reconnect()
-	eventually(t, "the second cluster", func() (bool, string) { return len(c.tables.newest().Clusters) == 2, fmt.Sprint(c.tables.newest()) })
 }
 
 func TestClientThatStartsOfflineSaysSo(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 7)
-	server.close()
-	c := clientOf(t, server)
-	eventually(t, "the reason", func() (bool, string) {
-		return strings.HasPrefix(c.follower.status(), "no server has responded yet: cannot reach"), c.follower.status()
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 7)
+		server.close()
+		c := clientOf(t, server)
+		eventually(t, "the reason", func() (bool, string) {
+			return strings.HasPrefix(c.follower.status(), "no server has responded yet: cannot reach"), c.follower.status()
+		})
+		if got := (&Network{deps: c.deps, client: c}).AwaitingTable(); got != "no server has responded yet" {
+			t.Errorf("got %q", got)
+		}
 	})
-	if got := (&Network{deps: c.deps, client: c}).AwaitingTable(); got != "no server has responded yet" {
-		t.Errorf("got %q", got)
-	}
 }
 
 // The first certificate restarts the follower, which may just have received its first table.
 func TestFollowerKeepsASuccessThatCoincidesWithARestart(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 9)
-	_, status := startFollower(t, func(f *follower) { f.wait, f.onNative = time.Hour, func(string) { f.restart() } }, server)
-	eventually(t, "a long poll", func() (bool, string) { return server.count("GET /v1/clusters") == 2, "" })
-	if status() != "" {
-		t.Errorf("the status is %q", status())
-	}
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 9)
+		_, status := startFollower(t, func(f *follower) { f.onNative = func(string) { f.restart() } }, server)
+		eventually(t, "a long poll", func() (bool, string) { return server.count("GET /v1/clusters") == 2, "" })
+		if status() != "" {
+			t.Errorf("the status is %q", status())
+		}
+	})
 }

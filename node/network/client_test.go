@@ -22,6 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
@@ -33,13 +34,13 @@ func clientOf(t *testing.T, servers ...*fakeServer) *client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := config.Config{Network: config.Network{Heartbeat: time.Second}}
+	cfg := config.Config{Network: config.Network{Heartbeat: 10 * time.Second}}
 	for _, s := range servers {
 		cfg.Network.Servers = append(cfg.Network.Servers, s.url)
 	}
 	log := slog.New(slog.DiscardHandler)
-	c := openClient(deps{names: new(naming.Book), cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log, clients: newClientPool(httpapi.Access{}),
-		beats: site.NewHeartbeats(cfg.Network.Heartbeat), resumed: new(broadcast)})
+	c := openClient(deps{names: new(naming.Book), cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log,
+		machine: simnet.Machine(t), clients: newClientPool(accessOf(t)), beats: site.NewHeartbeats(cfg.Network.Heartbeat), resumed: new(broadcast)})
 	t.Cleanup(c.clients.close)
 	t.Cleanup(c.close)
 	return c
@@ -63,88 +64,98 @@ func registrations(got chan<- string) func(w http.ResponseWriter, r *http.Reques
 
 func TestClientFollowsAndRegistersAtAnotherServerWhenOneDies(t *testing.T) {
 	t.Parallel()
-	a, b := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
-	got := make(chan string, 10)
-	a.handler, b.handler = registrations(got), registrations(got)
-	c := clientOf(t, a, b)
-	awaitIndex(t, c.tables, 7)
-	for range 2 {
-		if r, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); err != nil || r.Port != 10100 || r.Index != 9 {
-			t.Errorf("unexpected result: %+v %v", r, err)
+	simnet.Test(t, func(t *testing.T) {
+		a, b := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
+		got := make(chan string, 10)
+		a.handler, b.handler = registrations(got), registrations(got)
+		c := clientOf(t, a, b)
+		awaitIndex(t, c.tables, 7)
+		for range 2 {
+			if r, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); err != nil || r.Port != 10100 || r.Index != 9 {
+				t.Errorf("unexpected result: %+v %v", r, err)
+			}
+			if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
+				t.Error(request)
+			}
 		}
-		if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
-			t.Error(request)
+		a.close()
+		b.set(func(f *fakeServer) { f.table = tableAt(8) })
+		awaitIndex(t, c.tables, 8)
+		for range 2 {
+			if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); err != nil {
+				t.Error(err)
+			}
 		}
-	}
-	a.close()
-	b.set(func(f *fakeServer) { f.table = tableAt(8) })
-	awaitIndex(t, c.tables, 8)
-	for range 2 {
-		if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); err != nil {
+		if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, effective: config.Collector{ID: "c1"}}}); err != nil {
 			t.Error(err)
 		}
-	}
-	if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, effective: config.Collector{ID: "c1"}}}); err != nil {
-		t.Error(err)
-	}
+	})
 }
 
 // A server that accepts connections but never responds, like a suspended process, must not use up
 // the time of the other servers.
 func TestClientRegistersDespiteSilentServer(t *testing.T) {
 	t.Parallel()
-	silent, good := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
-	got := make(chan string, 10)
-	silent.handler, good.handler = silence, registrations(got)
-	c := clientOf(t, silent, good)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // each server gets half
-	defer cancel()
-	if _, err := c.PutCollector(ctx, "c", "c1", httpapi.Registration{}); err != nil {
-		t.Error(err)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		silent, good := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
+		got := make(chan string, 10)
+		silent.handler, good.handler = silence, registrations(got)
+		c := clientOf(t, silent, good)
+		const limit = 10 * time.Second // each server gets half
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		began := time.Now()
+		if _, err := c.PutCollector(ctx, "c", "c1", httpapi.Registration{}); err != nil || time.Since(began) > limit/2 {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+	})
 }
 
 func TestClientStopsAtFirstRejection(t *testing.T) {
 	t.Parallel()
-	a, b := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
-	refuse := func(w http.ResponseWriter, r *http.Request) bool {
-		if r.Method != http.MethodPut {
-			return false
+	simnet.Test(t, func(t *testing.T) {
+		a, b := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
+		refuse := func(w http.ResponseWriter, r *http.Request) bool {
+			if r.Method != http.MethodPut {
+				return false
+			}
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusConflict)
+			_, _ = w.Write([]byte(`{"type":"about:blank","title":"T","status":409,"code":"conflict","detail":"is another's"}`))
+			return true
 		}
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(http.StatusConflict)
-		_, _ = w.Write([]byte(`{"type":"about:blank","title":"T","status":409,"code":"conflict","detail":"is another's"}`))
-		return true
-	}
-	a.handler, b.handler = refuse, refuse
-	c := clientOf(t, a, b)
-	if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); !errors.Is(err, httpapi.ErrConflict) {
-		t.Error(err)
-	}
-	if n := a.count("PUT") + b.count("PUT"); n != 1 {
-		t.Errorf("the request was sent %d times, want 1", n)
-	}
+		a.handler, b.handler = refuse, refuse
+		c := clientOf(t, a, b)
+		if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); !errors.Is(err, httpapi.ErrConflict) {
+			t.Error(err)
+		}
+		if n := a.count("PUT") + b.count("PUT"); n != 1 {
+			t.Errorf("the request was sent %d times, want 1", n)
+		}
+	})
 }
 
 func TestClientStaysInItsFirstNetwork(t *testing.T) {
 	t.Parallel()
-	ours := newFakeServer(t, "ours", 7)
-	c := clientOf(t, ours)
-	awaitIndex(t, c.tables, 7)
-	if id := c.id.Get().NetworkID; id != "ours" {
-		t.Fatalf("the client is in network %q", id)
-	}
-	ours.set(func(f *fakeServer) { f.network, f.table = "theirs", tableAt(100) })
-	c.close()
-	again := openClient(c.deps)
-	defer again.close()
-	eventually(t, "the client reports the other network", func() (bool, string) {
-		reason := again.follower.status()
-		return strings.Contains(reason, "to another network (theirs)") && strings.Contains(reason, datadir.IdentityFile), reason
+	simnet.Test(t, func(t *testing.T) {
+		ours := newFakeServer(t, "ours", 7)
+		c := clientOf(t, ours)
+		awaitIndex(t, c.tables, 7)
+		if id := c.id.Get().NetworkID; id != "ours" {
+			t.Fatalf("the client is in network %q", id)
+		}
+		ours.set(func(f *fakeServer) { f.network, f.table = "theirs", tableAt(100) })
+		c.close()
+		again := openClient(c.deps)
+		defer again.close()
+		eventually(t, "the client reports the other network", func() (bool, string) {
+			reason := again.follower.status()
+			return strings.Contains(reason, "to another network (theirs)") && strings.Contains(reason, datadir.IdentityFile), reason
+		})
+		if again.tables.index() != 7 {
+			t.Error("the client accepted the table of another network")
+		}
 	})
-	if again.tables.index() != 7 {
-		t.Error("the client accepted the table of another network")
-	}
 }
 
 // legacyHandler simulates the network server of bucket-relay for Node.js.
@@ -168,30 +179,32 @@ func legacyHandler(got chan<- string, clusters string) func(w http.ResponseWrite
 
 func TestClientOfLegacyServer(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "", 0)
-	got := make(chan string, 10)
-	const first = `{"c":{"i":{"address":"127.0.0.1","port":"10100"}}}`
-	server.handler = legacyHandler(got, first)
-	c := clientOf(t, server)
-	awaitIndex(t, c.tables, 1)
-	eventually(t, "the status is clear", func() (bool, string) { return c.follower.status() == "", c.follower.status() })
-	r, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{Address: "127.0.0.1", Port: 10101, Node: "n"})
-	if err != nil || r != (httpapi.Registered{ID: "c1", Port: 10101}) {
-		t.Errorf("unexpected result: %+v %v", r, err)
-	}
-	if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, effective: config.Collector{ID: "c1"}}}); err != nil {
-		t.Error(err)
-	}
-	if a, b := <-got, <-got; a != "/register?address=127.0.0.1&cluster=c&id=c1&port=10101" || b != "/remove?id=c1" {
-		t.Errorf("the server received %s and %s", a, b)
-	}
-	polls := server.count("GET /clusters")
-	eventually(t, "another poll", func() (bool, string) { return server.count("GET /clusters") > polls, "" })
-	if c.tables.index() != 1 {
-		t.Error("an unchanged table got a new index")
-	}
-	server.set(func(f *fakeServer) { f.handler = legacyHandler(got, `{"c":{}}`) })
-	awaitIndex(t, c.tables, 2)
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "", 0)
+		got := make(chan string, 10)
+		const first = `{"c":{"i":{"address":"127.0.0.1","port":"10100"}}}`
+		server.handler = legacyHandler(got, first)
+		c := clientOf(t, server)
+		awaitIndex(t, c.tables, 1)
+		eventually(t, "the status is clear", func() (bool, string) { return c.follower.status() == "", c.follower.status() })
+		r, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{Address: "127.0.0.1", Port: 10101, Node: "n"})
+		if err != nil || r != (httpapi.Registered{ID: "c1", Port: 10101}) {
+			t.Errorf("unexpected result: %+v %v", r, err)
+		}
+		if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, effective: config.Collector{ID: "c1"}}}); err != nil {
+			t.Error(err)
+		}
+		if a, b := <-got, <-got; a != "/register?address=127.0.0.1&cluster=c&id=c1&port=10101" || b != "/remove?id=c1" {
+			t.Errorf("the server received %s and %s", a, b)
+		}
+		polls := server.count("GET /clusters")
+		eventually(t, "another poll", func() (bool, string) { return server.count("GET /clusters") > polls, "" })
+		if c.tables.index() != 1 {
+			t.Error("an unchanged table got a new index")
+		}
+		server.set(func(f *fakeServer) { f.handler = legacyHandler(got, `{"c":{}}`) })
+		awaitIndex(t, c.tables, 2)
+	})
 }
 
 // The legacy server keeps its table in memory, so it lists no collectors after a restart.
@@ -238,8 +251,7 @@ func TestClientRejectsTableFromOutsideItsNetwork(t *testing.T) {
 		"a legacy server": func(f *fakeServer) { f.handler = legacyHandler(nil, `{}`) },
 		"a static node":   func(f *fakeServer) { f.network, f.table = "", tableAt(100) },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			server := newFakeServer(t, "ours", 7)
 			c := clientOf(t, server)
 			awaitIndex(t, c.tables, 7)
@@ -261,23 +273,25 @@ func TestClientRejectsTableFromOutsideItsNetwork(t *testing.T) {
 // index is lower, and must register through the new API.
 func TestClientNoticesLegacyServerReplaced(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 3)
-	got := make(chan string, 10)
-	server.handler = legacyHandler(got, `{"c":{}}`)
-	c := clientOf(t, server)
-	c.tables.replace(tableAt(500))
-	eventually(t, "a poll", func() (bool, string) { return server.count("GET /clusters") > 0, "" })
-	server.set(func(f *fakeServer) { f.handler = registrations(got) })
-	awaitIndex(t, c.tables, 3)
-	if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); err != nil {
-		t.Fatal(err)
-	}
-	if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
-		t.Error(request)
-	}
-	if again := openTableStore(filepath.Dir(c.tables.path), c.log); again.index() > 3 {
-		t.Errorf("on disk the table has the index %d", again.index())
-	}
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 3)
+		got := make(chan string, 10)
+		server.handler = legacyHandler(got, `{"c":{}}`)
+		c := clientOf(t, server)
+		c.tables.replace(tableAt(500))
+		eventually(t, "a poll", func() (bool, string) { return server.count("GET /clusters") > 0, "" })
+		server.set(func(f *fakeServer) { f.handler = registrations(got) })
+		awaitIndex(t, c.tables, 3)
+		if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); err != nil {
+			t.Fatal(err)
+		}
+		if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
+			t.Error(request)
+		}
+		if again := openTableStore(filepath.Dir(c.tables.path), c.log); again.index() > 3 {
+			t.Errorf("on disk the table has the index %d", again.index())
+		}
+	})
 }
 
 func TestClientPoolKeepsConnections(t *testing.T) {
@@ -298,117 +312,126 @@ func TestClientPoolKeepsConnections(t *testing.T) {
 
 func TestClientLeaveRemovesItsCollectors(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 7)
-	got := make(chan string, 10)
-	server.handler = registrations(got)
-	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(dir, "in"), 0o750); err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(dir, "relay.yaml")
-	mustWrite(t, file, fmt.Sprintf(`
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 7)
+		got := make(chan string, 10)
+		server.handler = registrations(got)
+		dir := t.TempDir()
+		if err := os.MkdirAll(filepath.Join(dir, "in"), 0o750); err != nil {
+			t.Fatal(err)
+		}
+		file := filepath.Join(dir, "relay.yaml")
+		mustWrite(t, file, fmt.Sprintf(`
 name: n1
 data_dir: %[1]s/data
 http: 127.0.0.1:0
-network: { servers: [ %[2]s ], heartbeat: 1s }
+network: { servers: [ %[2]s ] }
 collectors:
-  - { cluster: c, id: c1, port: %[3]d, address: 127.0.0.1, spool: %[1]s/in }
-`, dir, server.url, freePort(t)))
-	n := mustOpen(t, mustLoadFile(t, file))
-	if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
-		t.Fatal(request)
-	}
-	if _, err := apitest.NewClient(t, n.server.Handler).Health(t.Context()); !errors.Is(err, httpapi.ErrClientOnly) || !strings.Contains(err.Error(), server.url) {
-		t.Errorf("health: %v", err)
-	}
-	was := n.Status().NodeID
-	if err := n.Leave(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	var requests []string
-	for len(got) > 0 {
-		requests = append(requests, <-got)
-	}
-	if i := slices.Index(requests, "DELETE /v1/clusters/c/collectors/c1"); i < 0 || i != len(requests)-1 {
-		t.Errorf("the deletion is not the last request: %q", requests)
-	}
-	<-n.Gone()
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if id, err := datadir.ReadIdentity(filepath.Join(dir, "data", datadir.IdentityFile)); err != nil || id.NodeID == was || id.NetworkID != "" {
-		t.Errorf("the identity after leaving is %+v, %v", id, err)
-	}
+  - { cluster: c, id: c1, port: 10100, address: 127.0.0.1, spool: %[1]s/in }
+`, dir, server.url))
+		n := mustOpen(t, mustLoadFile(t, file))
+		if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
+			t.Fatal(request)
+		}
+		if _, err := apitest.NewClient(t, n.server.Handler).Health(t.Context()); !errors.Is(err, httpapi.ErrClientOnly) || !strings.Contains(err.Error(), server.url) {
+			t.Errorf("health: %v", err)
+		}
+		was := n.Status().NodeID
+		if err := n.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		var requests []string
+		for len(got) > 0 {
+			requests = append(requests, <-got)
+		}
+		if i := slices.Index(requests, "DELETE /v1/clusters/c/collectors/c1"); i < 0 || i != len(requests)-1 {
+			t.Errorf("the deletion is not the last request: %q", requests)
+		}
+		<-n.Gone()
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if id, err := datadir.ReadIdentity(filepath.Join(dir, "data", datadir.IdentityFile)); err != nil || id.NodeID == was || id.NetworkID != "" {
+			t.Errorf("the identity after leaving is %+v, %v", id, err)
+		}
+	})
 }
 
 // A report that is sent while the collectors are being removed could list the site again.
 func TestLeavingClientEndsItsReportsFirst(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 7)
-	c := clientOf(t, server)
-	awaitIndex(t, c.tables, 7)
-	server.set(func(f *fakeServer) {
-		f.handler = func(w http.ResponseWriter, r *http.Request) bool {
-			if r.Method != http.MethodDelete {
-				return false
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 7)
+		c := clientOf(t, server)
+		awaitIndex(t, c.tables, 7)
+		server.set(func(f *fakeServer) {
+			f.handler = func(w http.ResponseWriter, r *http.Request) bool {
+				if r.Method != http.MethodDelete {
+					return false
+				}
+				if !c.follower.poller.Left.Load() {
+					t.Error("the node still sends reports")
+				}
+				httpapi.WriteProblem(w, r, httpapi.ErrConflict)
+				return true
 			}
-			if !c.follower.poller.Left.Load() {
-				t.Error("the node still sends reports")
-			}
-			httpapi.WriteProblem(w, r, httpapi.ErrConflict)
-			return true
+		})
+		collector := config.Collector{Cluster: "c", ID: "c1"}
+		if err := c.leave(t.Context(), []*registrar{{cfg: collector, effective: collector}}); !errors.Is(err, httpapi.ErrConflict) {
+			t.Fatalf("got %v", err)
+		}
+		if c.follower.poller.Left.Load() {
+			t.Error("the reports do not resume after a failure")
 		}
 	})
-	collector := config.Collector{Cluster: "c", ID: "c1"}
-	if err := c.leave(t.Context(), []*registrar{{cfg: collector, effective: collector}}); !errors.Is(err, httpapi.ErrConflict) {
-		t.Fatalf("got %v", err)
-	}
-	if c.follower.poller.Left.Load() {
-		t.Error("the reports do not resume after a failure")
-	}
 }
 
 // A client node reports a leader if its server does, and no leader while no server responds.
 func TestClientKnowsWhetherThereIsALeader(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 7)
-	var leads atomic.Bool
-	leads.Store(true)
-	server.handler = func(w http.ResponseWriter, _ *http.Request) bool {
-		current := leads.Load()
-		table := httpapi.NewClusters(tableAt(7), nil)
-		table.NetworkID, table.HasLeader = "ours", &current
-		return json.NewEncoder(w).Encode(table) == nil
-	}
-	c := clientOf(t, server)
-	n := &Network{client: c}
-	numbers := func(want bool) {
-		t.Helper()
-		eventually(t, fmt.Sprintf("a leader: %v", want), func() (bool, string) {
-			got, known := n.NetworkNumbers()
-			return known && got.Client && got.HasLeader == want, fmt.Sprintf("%+v %v", got, known)
-		})
-	}
-	numbers(true)
-	leads.Store(false)
-	numbers(false)
-	leads.Store(true)
-	numbers(true)
-	server.close()
-	numbers(false)
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 7)
+		var leads atomic.Bool
+		leads.Store(true)
+		server.handler = func(w http.ResponseWriter, r *http.Request) bool {
+			sleep(r.Context(), time.Second) // otherwise the polls would stop the simulated clock
+			current := leads.Load()
+			table := httpapi.NewClusters(tableAt(7), nil)
+			table.NetworkID, table.HasLeader = "ours", &current
+			return json.NewEncoder(w).Encode(table) == nil
+		}
+		c := clientOf(t, server)
+		n := &Network{client: c}
+		numbers := func(want bool) {
+			t.Helper()
+			eventually(t, fmt.Sprintf("a leader: %v", want), func() (bool, string) {
+				got, known := n.NetworkNumbers()
+				return known && got.Client && got.HasLeader == want, fmt.Sprintf("%+v %v", got, known)
+			})
+		}
+		numbers(true)
+		leads.Store(false)
+		numbers(false)
+		leads.Store(true)
+		numbers(true)
+		server.close()
+		numbers(false)
+	})
 }
 
 func TestClientExplainsACollectorsPortAmongItsServers(t *testing.T) {
 	t.Parallel()
-	server := newFakeServer(t, "ours", 7)
-	server.set(func(f *fakeServer) {
-		f.handler = func(w http.ResponseWriter, r *http.Request) bool {
-			_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
-			return true
-		}
-	})
-	c := clientOf(t, server)
-	eventually(t, "the client names the server", func() (bool, string) {
-		return strings.Contains(c.follower.status(), strings.TrimPrefix(server.url, "http://")+" may be a collector's port"), c.follower.status()
+	simnet.Test(t, func(t *testing.T) {
+		server := newFakeServer(t, "ours", 7)
+		server.set(func(f *fakeServer) {
+			f.handler = func(w http.ResponseWriter, r *http.Request) bool {
+				_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
+				return true
+			}
+		})
+		c := clientOf(t, server)
+		eventually(t, "the client names the server", func() (bool, string) {
+			return strings.Contains(c.follower.status(), strings.TrimPrefix(server.url, "http://")+" may be a collector's port"), c.follower.status()
+		})
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // awaitClusters waits until a node's table has these clusters. Each value is the mode, the key
@@ -43,34 +44,36 @@ func TestCompareClusterNamesTheSettingsAndTheCommand(t *testing.T) {
 
 func TestConfiguredClustersAreCreatedButNeverChanged(t *testing.T) {
 	t.Parallel()
-	file := memberFile(t, "n1", "127.0.0.1:0", "", `
+	simnet.Test(t, func(t *testing.T) {
+		file := memberFile(t, "n1", "127.0.0.1:0", "", `
 clusters: { orders: { mode: one }, events: { mode: key, key: '^(a)' } }
 collectors: [ { cluster: orders, spool: DIR/in } ]
 `)
-	n := mustOpen(t, mustLoadFile(t, file))
-	awaitClusters(t, n, map[fsm.ClusterName]string{"orders": "one  1", "events": "key ^(a) 0"})
-	if err := n.PutCluster(t.Context(), "orders", httpapi.ClusterSpec{Mode: fsm.ModeAll}); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+		n := mustOpen(t, mustLoadFile(t, file))
+		awaitClusters(t, n, map[fsm.ClusterName]string{"orders": "one  1", "events": "key ^(a) 0"})
+		if err := n.PutCluster(t.Context(), "orders", httpapi.ClusterSpec{Mode: fsm.ModeAll}); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
 
-	var log nodetest.Log
-	n = mustOpen(t, mustLoadFile(t, file), slog.New(slog.NewTextHandler(&log, nil)))
-	eventually(t, "a warning about the different mode", func() (bool, string) { return log.Has("already exists with different settings"), "" })
-	awaitClusters(t, n, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0"})
+		var log nodetest.Log
+		n = mustOpen(t, mustLoadFile(t, file), slog.New(slog.NewTextHandler(&log, nil)))
+		eventually(t, "a warning about the different mode", func() (bool, string) { return log.Has("already exists with different settings"), "" })
+		awaitClusters(t, n, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0"})
 
-	long := &clusterCreator{registry: n, log: n.log, want: []fsm.Cluster{
-		{Name: "long", Mode: fsm.ModeKey, Key: regexp.MustCompile(strings.Repeat("x", 2000))},
-	}}
-	if long.loop(t.Context()); !log.Has("rejected a configured cluster") {
-		t.Error("the rejected cluster was not logged")
-	}
+		long := &clusterCreator{registry: n, log: n.log, want: []fsm.Cluster{
+			{Name: "long", Mode: fsm.ModeKey, Key: regexp.MustCompile(strings.Repeat("x", 2000))},
+		}}
+		if long.loop(t.Context()); !log.Has("rejected a configured cluster") {
+			t.Error("the rejected cluster was not logged")
+		}
 
-	client := mustOpen(t, mustLoadFile(t, memberFile(t, "n2", "127.0.0.1:0", "servers: [ 'http://"+n.Addr()+"' ]", `
+		client := mustOpen(t, mustLoadFile(t, memberFile(t, "n2", "127.0.0.1:0", "servers: [ 'http://"+n.Addr()+"' ]", `
 clusters: { orders: { mode: one }, more: { mode: one } }
 collectors: [ { cluster: more, spool: DIR/in } ]
 `)))
-	awaitClusters(t, client, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0", "more": "one  1"})
+		awaitClusters(t, client, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0", "more": "one  1"})
+	})
 }

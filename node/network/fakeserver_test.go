@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // fakeServer implements the part of a node's admin API that a client uses. If handler returns true,
@@ -34,7 +34,7 @@ type fakeServer struct {
 func newFakeServer(t *testing.T, network string, index uint64) *fakeServer {
 	t.Helper()
 	f := &fakeServer{t: t, network: network, table: tableAt(index), changed: make(chan struct{}), done: make(chan struct{})}
-	server := httptest.NewServer(f)
+	server := simnet.Serve(t, f)
 	f.url = server.URL
 	f.close = sync.OnceFunc(func() {
 		close(f.done)
@@ -118,6 +118,12 @@ func (f *fakeServer) count(request string) (n int) {
 		}
 	}
 	return n
+}
+
+// isTableRequest reports whether r asks for the table without a wait. A handler that responded to long polls
+// at once would keep the client busy, and stop the simulated clock.
+func isTableRequest(r *http.Request) bool {
+	return r.URL.Path == "/v1/clusters" && !r.URL.Query().Has("wait")
 }
 
 // page returns a handler that responds with an HTML page and the given status.

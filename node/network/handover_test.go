@@ -18,7 +18,7 @@ func (f *threeNodes) testHandover(t *testing.T) {
 	ctx, via := t.Context(), f.clients[f.follower()]
 	leader, _ := f.nodes[f.leader()].parts()
 	put := func(node string) error {
-		_, err := via.PutCollector(ctx, "h", "h1", httpapi.Registration{Node: node, Address: "127.0.0.1", External: true, Heartbeat: "1h"})
+		_, err := via.PutCollector(ctx, "h", "h1", httpapi.Registration{Node: node, Address: "127.0.0.1", External: true, Heartbeat: "10s"})
 		return err
 	}
 	wantOwner := func(step string, err error, want string) {

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // A node that has lost its data directory derives the same collector ids again, so that it receives
@@ -129,98 +130,101 @@ func TestRegistrarLeavesLiveNodesIDAlone(t *testing.T) {
 // in use.
 func TestLocalNodeWithSameNameKeepsItsID(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	s := newFakeServer(t, "ours", 7)
-	s.handler = func(w http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Path != "/v1/clusters" {
-			return false
+	simnet.Test(t, func(t *testing.T) {
+		l := simnet.Listen(t, "127.0.0.1:0")
+		port := l.Addr().(*net.TCPAddr).Port
+		s := newFakeServer(t, "ours", 7)
+		s.handler = func(w http.ResponseWriter, r *http.Request) bool {
+			if !isTableRequest(r) {
+				return false
+			}
+			one := fsm.Collector{ID: "a", Cluster: "c", Node: "old", Address: "127.0.0.1", Port: port, State: fsm.StateActive, External: true}
+			doc := httpapi.NewClusters(tableAt(7, one), func(fsm.Collector) bool { return true })
+			doc.NetworkID = "ours"
+			return json.NewEncoder(w).Encode(doc) == nil
 		}
-		one := fsm.Collector{ID: "a", Cluster: "c", Node: "old", Address: "127.0.0.1", Port: port, State: fsm.StateActive, External: true}
-		doc := httpapi.NewClusters(tableAt(7, one), func(fsm.Collector) bool { return true })
-		doc.NetworkID = "ours"
-		return json.NewEncoder(w).Encode(doc) == nil
-	}
-	c := clientOf(t, s)
-	for _, own := range []int{0, port} {
-		if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: own}); err != nil || kept != (own == 0) {
-			t.Errorf("own port %d: kept %v, %v", own, kept, err)
+		c := clientOf(t, s)
+		for _, own := range []int{0, port} {
+			if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: own}); err != nil || kept != (own == 0) {
+				t.Errorf("own port %d: kept %v, %v", own, kept, err)
+			}
 		}
-	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c"}); err != nil || kept {
-		t.Errorf("the holder's port is free: kept %v, %v", kept, err)
-	}
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c"}); err != nil || kept {
+			t.Errorf("the holder's port is free: kept %v, %v", kept, err)
+		}
+	})
 }
 
 // A server keeps absent collectors in the table. A client node removes an absent collector that has
 // its id, and no other collector.
 func TestClientRemovesAbsentHolderOfItsID(t *testing.T) {
 	t.Parallel()
-	for _, alive := range []bool{true, false} {
-		old := fsm.Collector{ID: "a", Cluster: "c", Node: "old", Address: "127.0.0.1", Port: 10100, State: fsm.StateActive, External: true}
-		other := old
-		other.ID, other.Port = "b", 10101
-		s := newFakeServer(t, "ours", 7)
-		var mu sync.Mutex
-		var dropped []string
-		s.handler = func(w http.ResponseWriter, r *http.Request) bool {
-			if r.Method == http.MethodDelete {
-				mu.Lock()
-				defer mu.Unlock()
-				dropped = append(dropped, r.URL.Path)
-				w.WriteHeader(http.StatusNoContent)
-				return true
+	simnet.Test(t, func(t *testing.T) {
+		for _, alive := range []bool{true, false} {
+			old := fsm.Collector{ID: "a", Cluster: "c", Node: "old", Address: "127.0.0.1", Port: 10100, State: fsm.StateActive, External: true}
+			other := old
+			other.ID, other.Port = "b", 10101
+			s := newFakeServer(t, "ours", 7)
+			var mu sync.Mutex
+			var dropped []string
+			s.handler = func(w http.ResponseWriter, r *http.Request) bool {
+				if r.Method == http.MethodDelete {
+					mu.Lock()
+					defer mu.Unlock()
+					dropped = append(dropped, r.URL.Path)
+					w.WriteHeader(http.StatusNoContent)
+					return true
+				}
+				if !isTableRequest(r) {
+					return false
+				}
+				doc := httpapi.NewClusters(tableAt(7, old, other), nil)
+				if !alive {
+					doc.MarkAbsent(map[fsm.CollectorID]time.Time{"a": time.Unix(1, 0), "b": time.Unix(1, 0)}, 1)
+				}
+				doc.NetworkID = "ours"
+				return json.NewEncoder(w).Encode(doc) == nil
 			}
-			if r.URL.Path != "/v1/clusters" {
-				return false
+			if kept, err := clientOf(t, s).freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: old.Port}); err != nil || kept {
+				t.Error(kept, err)
 			}
-			doc := httpapi.NewClusters(tableAt(7, old, other), nil)
-			if !alive {
-				doc.MarkAbsent(map[fsm.CollectorID]time.Time{"a": time.Unix(1, 0), "b": time.Unix(1, 0)}, 1)
+			mu.Lock()
+			if want := !alive; (len(dropped) == 1 && dropped[0] == "/v1/clusters/c/collectors/a") != want {
+				t.Errorf("alive %v: dropped %v", alive, dropped)
 			}
-			doc.NetworkID = "ours"
-			return json.NewEncoder(w).Encode(doc) == nil
+			mu.Unlock()
 		}
-		if kept, err := clientOf(t, s).freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: old.Port}); err != nil || kept {
-			t.Error(kept, err)
-		}
-		mu.Lock()
-		if want := !alive; (len(dropped) == 1 && dropped[0] == "/v1/clusters/c/collectors/a") != want {
-			t.Errorf("alive %v: dropped %v", alive, dropped)
-		}
-		mu.Unlock()
-	}
+	})
 }
 
 // An operator hands a collector to a wiped site while that site tries to free the id. The site must not
 // delete the collector, whether it sees the table from before or from after the handover.
 func TestClientNeverDeletesACollectorThatItWasJustGiven(t *testing.T) {
 	t.Parallel()
-	const oldSite, newSite = "2a6f09c1-b97a-831a-987e-5f357f665e0c", "2a6f09c1-b97a-831a-987e-5f357f665e0d"
-	for self, holder := range map[string]string{newSite: oldSite, "tokenless": "tokenless"} {
-		s := newFakeServer(t, "ours", 7)
-		s.handler = func(w http.ResponseWriter, r *http.Request) bool {
-			if r.Method == http.MethodDelete {
-				t.Errorf("%s has deleted the collector", self)
+	simnet.Test(t, func(t *testing.T) {
+		const oldSite, newSite = "2a6f09c1-b97a-831a-987e-5f357f665e0c", "2a6f09c1-b97a-831a-987e-5f357f665e0d"
+		for self, holder := range map[string]string{newSite: oldSite, "tokenless": "tokenless"} {
+			s := newFakeServer(t, "ours", 7)
+			s.handler = func(w http.ResponseWriter, r *http.Request) bool {
+				if r.Method == http.MethodDelete {
+					t.Errorf("%s has deleted the collector", self)
+				}
+				listed := fsm.Collector{ID: "a", Cluster: "c", Node: holder, Address: "127.0.0.1", Port: 10100, State: fsm.StateActive, External: true}
+				doc := httpapi.NewClusters(tableAt(7, listed), nil)
+				doc.MarkAbsent(map[fsm.CollectorID]time.Time{"a": time.Unix(1, 0)}, 1)
+				doc.NetworkID = "ours"
+				return isTableRequest(r) && json.NewEncoder(w).Encode(doc) == nil
 			}
-			listed := fsm.Collector{ID: "a", Cluster: "c", Node: holder, Address: "127.0.0.1", Port: 10100, State: fsm.StateActive, External: true}
-			doc := httpapi.NewClusters(tableAt(7, listed), nil)
-			doc.MarkAbsent(map[fsm.CollectorID]time.Time{"a": time.Unix(1, 0)}, 1)
-			doc.NetworkID = "ours"
-			return r.URL.Path == "/v1/clusters" && json.NewEncoder(w).Encode(doc) == nil
+			c := clientOf(t, s)
+			if err := c.id.Become(self); err != nil {
+				t.Fatal(err)
+			}
+			if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: 10100}); err != nil || kept {
+				t.Error(kept, err)
+			}
 		}
-		c := clientOf(t, s)
-		if err := c.id.Become(self); err != nil {
-			t.Fatal(err)
-		}
-		if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: 10100}); err != nil || kept {
-			t.Error(kept, err)
-		}
-	}
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"net"
@@ -25,21 +24,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 var (
 	eventually = nodetest.Eventually
-	freePort   = nodetest.FreePort
 	mustWrite  = nodetest.MustWrite
 )
 
-func TestMain(m *testing.M) {
-	// Most tests wait for elections and heartbeats, so run more of them than there are CPUs.
-	if err := flag.Set("test.parallel", "12"); err != nil {
-		panic(err)
-	}
-	m.Run()
-}
+// seed is the gossip address of a test's first member. Nothing listens at the port unusedPort.
+const (
+	seed       = "127.0.0.1:10090"
+	unusedPort = 9
+)
 
 // testNode is a minimal Host. It serves the admin API, and its collectors do nothing.
 type testNode struct {
@@ -127,7 +124,21 @@ func tokenRecords(n *Network) admin.Handlers {
 	return open.Tokens().Handlers()
 }
 
-// mustOpen opens a node and closes it when the test ends.
+// accessOf returns the access of a node or a client on the test's machine.
+func accessOf(t *testing.T) httpapi.Access { return httpapi.Access{From: simnet.Machine(t)} }
+
+// mustConnect returns a client for the node's admin API.
+func (n *testNode) mustConnect() *httpapi.Client {
+	n.t.Helper()
+	c, err := httpapi.NewClientWith(accessOf(n.t), n.Addr())
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(c.Close)
+	return c
+}
+
+// mustOpen opens a node and closes it when the test ends. Call it in [simnet.Test].
 func mustOpen(t *testing.T, cfg config.Config, logs ...*slog.Logger) *testNode {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
@@ -144,10 +155,9 @@ func mustOpen(t *testing.T, cfg config.Config, logs ...*slog.Logger) *testNode {
 	id, err := datadir.OpenIdentity(cfg.DataDir, cfg.Name)
 	must(err)
 	n := &testNode{t: t}
-	n.Network, err = New(cfg, id, n, log, nil, httpapi.Access{})
+	n.Network, err = New(cfg, id, n, log, nil, accessOf(t))
 	must(err)
-	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", cfg.HTTP)
-	must(err)
+	ln := simnet.Listen(t, cfg.HTTP)
 	n.addr = ln.Addr().String()
 	n.server = &http.Server{Handler: admin.New(admin.Config{Logger: log, Reject: legacy.Reject},
 		n.Handlers(), n.siteHandlers(), legacy.Handlers(n, n.isStatic()), tokenRecords(n.Network), statusAndTable(n.Status, tables.Config{Network: n, Static: n.isStatic(), RecordContact: n.RecordContact}),

@@ -10,81 +10,78 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 func TestOnlyVoterGivesASlowCommitMoreTime(t *testing.T) {
 	t.Parallel()
-	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1", "")))
-	eventually(t, "a leader", func() (bool, string) { st := n.Status(); return st.Ready && st.Leader != "", fmt.Sprintf("%+v", st) })
-	m, _ := n.parts()
-	slowCommit := func(ctx context.Context) error {
-		sleep(ctx, writeBudget+leaderCheckInterval)
-		return ctx.Err()
-	}
-	if err := m.atLeader(t.Context(), "slow", slowCommit, nil); err != nil {
-		t.Errorf("a slow commit failed: %v", err)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		n := mustOpenAlone(t)
+		m, _ := n.parts()
+		slowCommit := func(ctx context.Context) error {
+			sleep(ctx, writeBudget+leaderCheckInterval)
+			return ctx.Err()
+		}
+		if err := m.atLeader(t.Context(), "slow", slowCommit, nil); err != nil {
+			t.Errorf("a slow commit failed: %v", err)
+		}
 
-	err := m.atLeader(t.Context(), "late", func(context.Context) error { return context.DeadlineExceeded }, nil)
-	if !errors.Is(err, httpapi.ErrNoQuorum) || !strings.Contains(err.Error(), "n1 is the only voter") {
-		t.Errorf("after a timeout: got %v, want ErrNoQuorum with the node's name", err)
-	}
+		err := m.atLeader(t.Context(), "late", func(context.Context) error { return context.DeadlineExceeded }, nil)
+		if !errors.Is(err, httpapi.ErrNoQuorum) || !strings.Contains(err.Error(), "n1 is the only voter") {
+			t.Errorf("after a timeout: got %v, want ErrNoQuorum with the node's name", err)
+		}
 
-	attempts := 0
-	err = m.atLeader(t.Context(), "lost", func(context.Context) error { attempts++; return errNoLeader }, nil)
-	if most := int(writeBudget/leaderCheckInterval) + 1; !errors.Is(err, httpapi.ErrNoLeader) || attempts > most {
-		t.Errorf("without a leader: got %v after %d attempts, want ErrNoLeader after at most %d", err, attempts, most)
-	}
+		attempts := 0
+		err = m.atLeader(t.Context(), "lost", func(context.Context) error { attempts++; return errNoLeader }, nil)
+		if most := int(writeBudget/leaderCheckInterval) + 1; !errors.Is(err, httpapi.ErrNoLeader) || attempts > most {
+			t.Errorf("without a leader: got %v after %d attempts, want ErrNoLeader after at most %d", err, attempts, most)
+		}
+	})
 }
 
 // A restarted member can win an election before it has replayed its log.
 func TestNewLeaderAnswersFromItsWholeLog(t *testing.T) {
 	t.Parallel()
-	cfg := mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1", ""))
-	n := mustOpen(t, cfg)
-	for round := range 6 {
-		token := httpapi.Token{ID: fmt.Sprintf("%016x", round), Scopes: []string{"read"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
-		eventually(t, "the token's record", func() (bool, string) {
-			err := n.mustRecords().PutToken(t.Context(), token)
-			m, _ := n.parts()
-			return m.View().HasToken(token.ID), fmt.Sprint(err) // an attempt that timed out may have been committed
-		})
-		if err := n.Close(); err != nil {
-			t.Fatal(err)
-		}
-		n = mustOpen(t, cfg)
-		m, _ := n.parts()
-		for changed := m.peer.Changed(); m.peer.Status().Role != consensus.RoleLeader; changed = m.peer.Changed() {
-			<-changed
-		}
-		request := func() error { return n.mustRecords().RevokeToken(t.Context(), token.ID) }
-		if round%2 == 1 {
-			request = func() error {
-				return m.atLeader(t.Context(), "read", func(context.Context) error {
-					if !m.peer.FSM().View().HasToken(token.ID) {
-						return httpapi.ErrNotFound
-					}
-					return nil
-				}, nil)
+	simnet.Test(t, func(t *testing.T) {
+		n := mustOpenAlone(t)
+		for round := range 6 {
+			token := httpapi.Token{ID: fmt.Sprintf("%016x", round), Scopes: []string{"read"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
+			if err := n.mustRecords().PutToken(t.Context(), token); err != nil {
+				t.Fatal(err)
 			}
-		}
-		eventually(t, "a response", func() (bool, string) {
-			err := request()
-			if errors.Is(err, httpapi.ErrNotFound) {
+			if err := n.Close(); err != nil {
+				t.Fatal(err)
+			}
+			n = mustOpen(t, n.cfg)
+			m, _ := n.parts()
+			for changed := m.peer.Changed(); m.peer.Status().Role != consensus.RoleLeader; changed = m.peer.Changed() {
+				<-changed
+			}
+			request := func() error { return n.mustRecords().RevokeToken(t.Context(), token.ID) }
+			if round%2 == 1 {
+				request = func() error {
+					return m.atLeader(t.Context(), "read", func(context.Context) error {
+						if !m.peer.FSM().View().HasToken(token.ID) {
+							return httpapi.ErrNotFound
+						}
+						return nil
+					}, nil)
+				}
+			}
+			if err := request(); err != nil {
 				t.Errorf("round %d: %v", round, err)
 			}
-			return err == nil, fmt.Sprint(err)
-		})
-	}
+		}
+	})
 }
 
 // A stopping leader cancels the requests in flight, and responds that it is unavailable.
 func TestForwardedWriteIsRetriedWhenTheLeaderStops(t *testing.T) {
 	t.Parallel()
-	gossip := fmt.Sprintf("127.0.0.1:%d", freePort(t))
-	mustOpen(t, mustLoadFile(t, memberFile(t, "n1", gossip, "bootstrap_expect: 1", "")))
-	m := mustOpen(t, mustLoadFile(t, memberFile(t, "n2", "127.0.0.1:0", "join: [ "+gossip+" ]", ""))).mustMember()
-	eventually(t, "a second attempt", func() (bool, string) {
+	simnet.Test(t, func(t *testing.T) {
+		mustOpen(t, mustLoadFile(t, memberFile(t, "n1", seed, "bootstrap_expect: 1", "")))
+		m := mustOpen(t, mustLoadFile(t, memberFile(t, "n2", "127.0.0.1:0", "join: [ "+seed+" ]", ""))).mustMember()
+		eventually(t, "the leader is known", func() (bool, string) { return m.leaderName() == "n1", m.leaderName() })
 		attempts := 0
 		err := m.atLeader(t.Context(), "write", nil, func(context.Context, *httpapi.Client) error {
 			if attempts++; attempts == 1 {
@@ -92,9 +89,8 @@ func TestForwardedWriteIsRetriedWhenTheLeaderStops(t *testing.T) {
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, httpapi.ErrNoLeader) {
-			t.Fatalf("got %v after %d attempts, want a retry", err, attempts)
+		if err != nil || attempts != 2 {
+			t.Errorf("got %v after %d attempts, want one retry", err, attempts)
 		}
-		return err == nil, fmt.Sprint(err)
 	})
 }

@@ -35,21 +35,16 @@ func newThreeNodes(t *testing.T) *threeNodes {
 	f := &threeNodes{t: t}
 	var gossip []string
 	for i := range 3 {
-		gossip = append(gossip, fmt.Sprintf("127.0.201.%d:%d", i+1, freePort(t)))
+		gossip = append(gossip, fmt.Sprintf("127.0.201.%d:%d", i+1, membership.DefaultPort))
 	}
-	network := fmt.Sprintf("bootstrap_expect: 3, raft_multiplier: 4, join: [ %s ]", strings.Join(gossip, ", ")) // tolerates a busy machine
+	network := fmt.Sprintf("bootstrap_expect: 3, join: [ %s ]", strings.Join(gossip, ", "))
 	for i, g := range gossip {
 		more := ""
 		if i == 1 {
 			more = "collectors: [ { cluster: c, id: c1, address: 127.0.201.2, spool: DIR/in } ]\n"
 		}
 		n := mustOpen(t, mustLoadFile(t, memberFile(t, fmt.Sprint("n", i+1), g, network, more)))
-		c, err := httpapi.NewClient(n.Addr())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(c.Close)
-		f.nodes, f.clients = append(f.nodes, n), append(f.clients, c)
+		f.nodes, f.clients = append(f.nodes, n), append(f.clients, n.mustConnect())
 	}
 	for _, n := range f.nodes {
 		eventually(t, "ready", func() (bool, string) { st := n.Status(); return st.Ready && st.Leader != "", fmt.Sprintf("%+v", st) })
@@ -77,17 +72,20 @@ func (f *threeNodes) follower() int { return (f.leader() + 1) % 3 }
 
 func TestNetworkOfThree(t *testing.T) {
 	t.Parallel()
-	f := newThreeNodes(t)
-	t.Run("accepts writes on any node", f.testWrites)
-	t.Run("accepts registrations of known nodes", f.testRegistrations)
-	t.Run("returns the index of a change", f.testIndexOfChanges)
-	t.Run("reports members and health", f.testReports)
-	t.Run("drains", f.testDrain)
-	t.Run("transfers leadership", f.testTransfer)
-	t.Run("restores a snapshot", f.testSnapshot)
-	t.Run("records the token of a collector", f.testTokens)
-	t.Run("hands collectors over", f.testHandover)
-	t.Run("removes nodes", f.testRemoveAndLeave)
+	for name, test := range map[string]func(*threeNodes, *testing.T){
+		"accepts writes on any node":           (*threeNodes).testWrites,
+		"accepts registrations of known nodes": (*threeNodes).testRegistrations,
+		"returns the index of a change":        (*threeNodes).testIndexOfChanges,
+		"reports members and health":           (*threeNodes).testReports,
+		"drains":                               (*threeNodes).testDrain,
+		"transfers leadership":                 (*threeNodes).testTransfer,
+		"restores a snapshot":                  (*threeNodes).testSnapshot,
+		"records the token of a collector":     (*threeNodes).testTokens,
+		"hands collectors over":                (*threeNodes).testHandover,
+		"removes nodes":                        (*threeNodes).testRemoveAndLeave,
+	} {
+		simnet.Run(t, name, func(t *testing.T) { test(newThreeNodes(t), t) })
+	}
 }
 
 func (f *threeNodes) testWrites(t *testing.T) {
@@ -98,12 +96,7 @@ func (f *threeNodes) testWrites(t *testing.T) {
 			t.Fatalf("through node %d: %v", i, err)
 		}
 		for j, other := range f.clients { // every node must return the write at once
-			var table httpapi.Clusters
-			var err error
-			eventually(t, "a response of the leader", func() (bool, string) { // it may time out on a busy machine
-				table, err = other.ClustersConsistent(ctx)
-				return !errors.Is(err, httpapi.ErrNoLeader), fmt.Sprint(err)
-			})
+			table, err := other.ClustersConsistent(ctx)
 			if err != nil || table.Clusters[name].Mode != fsm.ModeOne {
 				t.Errorf("written through %d, read through %d: %+v %v", i, j, table, err)
 			}
@@ -133,7 +126,7 @@ func (f *threeNodes) testTokens(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	reg := httpapi.Registration{Node: "far", Address: "127.0.201.9", Port: 1, External: true, Heartbeat: "1h", Token: "others"}
+	reg := httpapi.Registration{Node: "far", Address: "127.0.201.9", Port: 1, External: true, Heartbeat: "10s", Token: "others"}
 	eventually(t, "the token's collector", func() (bool, string) { // the token's record may not have arrived yet
 		if _, err := at.PutCollector(context.WithValue(t.Context(), shownKey{}, "shown"), "c", "far", reg); err != nil {
 			t.Fatal(err)
@@ -311,7 +304,7 @@ func openWithFakeLeader(t *testing.T, leader *fakeServer) *testNode {
 	}
 	pool, err := membership.Open(t.Context(), membership.Config{
 		Meta: membership.Meta{
-			NodeID: datadir.NewID(), NetworkID: "", Name: "leader", Generation: 1, HTTPPort: port, RaftPort: freePort(t),
+			NodeID: datadir.NewID(), NetworkID: "", Name: "leader", Generation: 1, HTTPPort: port, RaftPort: unusedPort,
 			HasState: true, Role: membership.Role(httpapi.RoleLeader), Level: commandLevel,
 		},
 		Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),
@@ -342,7 +335,7 @@ func send(t *testing.T, n *testNode, id string) (*http.Response, time.Duration) 
 		req.Header.Set("Relay-Forwarded", id)
 	}
 	began := time.Now()
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := simnet.Client(t).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,65 +343,63 @@ func send(t *testing.T, n *testNode, id string) (*http.Response, time.Duration) 
 	return resp, time.Since(began)
 }
 
-// responseLimit is a generous limit for a response that the node delays for less than a second. It
-// is below the 30 s that an API client would wait for a silent leader.
-const responseLimit = 10 * time.Second
-
 // A write is forwarded to the leader under the same request ID on every attempt. A write that was
 // already forwarded is not forwarded again.
 func TestWriteIsForwardedUnderOneID(t *testing.T) {
 	t.Parallel()
-	leader := newFakeServer(t, "", 7)
-	var passedOn atomic.Int64
-	var seen sync.Map // request IDs
-	leader.handler = func(w http.ResponseWriter, r *http.Request) bool {
-		if r.Method != http.MethodPut {
-			return false
-		}
-		passedOn.Add(1)
-		id := r.Header.Get("Relay-Forwarded")
-		if _, again := seen.LoadOrStore(id, true); again && id != "" {
-			w.WriteHeader(http.StatusNoContent)
+	simnet.Test(t, func(t *testing.T) {
+		leader := newFakeServer(t, "", 7)
+		var passedOn atomic.Int64
+		var seen sync.Map // request IDs
+		leader.handler = func(w http.ResponseWriter, r *http.Request) bool {
+			if r.Method != http.MethodPut {
+				return false
+			}
+			passedOn.Add(1)
+			id := r.Header.Get("Relay-Forwarded")
+			if _, again := seen.LoadOrStore(id, true); again && id != "" {
+				w.WriteHeader(http.StatusNoContent)
+				return true
+			}
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = w.Write([]byte(`{"type":"about:blank","title":"T","status":503,"code":"no-leader"}`))
 			return true
 		}
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(http.StatusServiceUnavailable)
-		_, _ = w.Write([]byte(`{"type":"about:blank","title":"T","status":503,"code":"no-leader"}`))
-		return true
-	}
-	n := openWithFakeLeader(t, leader)
-	// On a busy machine, the write budget may run out after the first attempt.
-	eventually(t, "a repeated request ID", func() (bool, string) {
-		resp, _ := send(t, n, "")
-		return resp.StatusCode/100 == 2, fmt.Sprintf("status %d after %d forwarded requests", resp.StatusCode, passedOn.Load())
+		n := openWithFakeLeader(t, leader)
+		if resp, took := send(t, n, ""); resp.StatusCode/100 != 2 || passedOn.Load() != 2 || took != leaderCheckInterval {
+			t.Errorf("status %d after %v and %d forwarded requests, want a success after one retry", resp.StatusCode, took, passedOn.Load())
+		}
+		before := passedOn.Load()
+		resp, took := send(t, n, "r-1")
+		if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" || took != writeBudget {
+			t.Errorf("forwarded request to a follower: %d after %v, Retry-After %q", resp.StatusCode, took, resp.Header.Get("Retry-After"))
+		}
+		if passedOn.Load() > before {
+			t.Error("the request was forwarded a second time")
+		}
 	})
-	before := passedOn.Load()
-	resp, took := send(t, n, "r-1")
-	if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" || took > responseLimit {
-		t.Errorf("forwarded request to a follower: %d after %v, Retry-After %q", resp.StatusCode, took, resp.Header.Get("Retry-After"))
-	}
-	if passedOn.Load() > before {
-		t.Error("the request was forwarded a second time")
-	}
 }
 
 func TestWriteWithoutALeaderFailsQuickly(t *testing.T) {
 	t.Parallel()
-	leader := newFakeServer(t, "", 7)
-	leader.handler = silence
-	n := openWithFakeLeader(t, leader)
-	resp, took := send(t, n, "")
-	if resp.StatusCode != http.StatusServiceUnavailable || took > responseLimit {
-		t.Errorf("silent leader: %d after %v", resp.StatusCode, took)
-	}
-	alone := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", fmt.Sprintf("join: [ 127.0.0.1:%d ]", freePort(t)), "")))
-	if resp, took = send(t, alone, ""); resp.StatusCode != http.StatusServiceUnavailable || took > responseLimit {
-		t.Errorf("no leader: %d after %v", resp.StatusCode, took)
-	}
-	h, err := alone.mustMember().Health(t.Context())
-	if err != nil || h.Healthy || len(h.Warnings) != 1 || len(h.Nodes) != 1 || h.Leader != "" {
-		t.Errorf("health of an isolated node: %+v %v", h, err)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		leader := newFakeServer(t, "", 7)
+		leader.handler = silence
+		n := openWithFakeLeader(t, leader)
+		resp, took := send(t, n, "")
+		if resp.StatusCode != http.StatusServiceUnavailable || took != writeBudget {
+			t.Errorf("silent leader: %d after %v", resp.StatusCode, took)
+		}
+		alone := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", fmt.Sprintf("join: [ 127.0.0.1:%d ]", unusedPort), "")))
+		if resp, took = send(t, alone, ""); resp.StatusCode != http.StatusServiceUnavailable || took != writeBudget {
+			t.Errorf("no leader: %d after %v", resp.StatusCode, took)
+		}
+		h, err := alone.mustMember().Health(t.Context())
+		if err != nil || h.Healthy || len(h.Warnings) != 1 || len(h.Nodes) != 1 || h.Leader != "" {
+			t.Errorf("health of an isolated node: %+v %v", h, err)
+		}
+	})
 }
 
 func TestInternalErrorsMapToAPIErrors(t *testing.T) {

@@ -91,26 +91,29 @@ func TestOnlyOneLeaveRunsAtATime(t *testing.T) {
 }
 
 func TestMembershipViewShowsThisNodeUntilThereIsGossip(t *testing.T) {
-	self := voters.Member{ID: "n", Alive: true}
-	s := newMembershipView(self)
-	changed := s.Changed()
-	if got := s.Members(); len(got) != 1 || got[0] != self {
-		t.Errorf("before gossip is open: %+v", got)
-	}
-	pool, err := membership.Open(t.Context(), membership.Config{
-		Meta:   membership.Meta{NodeID: datadir.NewID(), Name: "n", Generation: 3, HTTPPort: 1, RaftPort: 2, Level: commandLevel},
-		Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		self := voters.Member{ID: "n", Alive: true}
+		s := newMembershipView(self)
+		changed := s.Changed()
+		if got := s.Members(); len(got) != 1 || got[0] != self {
+			t.Errorf("before gossip is open: %+v", got)
+		}
+		pool, err := membership.Open(t.Context(), membership.Config{
+			Meta:   membership.Meta{NodeID: datadir.NewID(), Name: "n", Generation: 3, HTTPPort: 1, RaftPort: 2, Level: commandLevel},
+			Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = pool.Close(t.Context()) }()
+		s.attach(pool)
+		<-changed
+		got := s.Members()
+		if len(got) != 1 || got[0].Generation != 3 || !got[0].Alive || got[0].Raft != "127.0.0.1:2" || got[0].HTTP != "127.0.0.1:1" {
+			t.Errorf("with gossip: %+v", got)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = pool.Close(t.Context()) }()
-	s.attach(pool)
-	<-changed
-	got := s.Members()
-	if len(got) != 1 || got[0].Generation != 3 || !got[0].Alive || got[0].Raft != "127.0.0.1:2" || got[0].HTTP != "127.0.0.1:1" {
-		t.Errorf("with gossip: %+v", got)
-	}
 }
 
 func TestStoppingOrLeavingMembersDoNotCountAsAlive(t *testing.T) {
@@ -137,29 +140,31 @@ func TestStoppingOrLeavingMembersDoNotCountAsAlive(t *testing.T) {
 // from raft. The network's first table replaces it, however low its index is.
 func TestMemberAcceptsTheFirstTableOfItsNetwork(t *testing.T) {
 	t.Parallel()
-	file := memberFile(t, "n1", "127.0.0.1:0", "", "")
-	data := filepath.Join(filepath.Dir(file), "data")
-	raw, err := fsm.EncodeTable(tableAt(500_000))
-	if err == nil {
-		err = os.MkdirAll(data, 0o750)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	mustWrite(t, filepath.Join(data, datadir.TableFile), string(raw))
-	n := mustOpen(t, mustLoadFile(t, file))
-	if table := n.now(); len(table.Clusters) > 1 {
-		t.Errorf("unexpected initial table %+v", table)
-	}
-	eventually(t, "a leader with a network id", func() (bool, string) {
-		return n.Status().Role == httpapi.RoleLeader && n.ID() != "", fmt.Sprintf("%+v", n.Status())
-	})
-	if err := n.PutCluster(t.Context(), "mine", httpapi.ClusterSpec{Mode: fsm.ModeOne}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the table of the network", func() (bool, string) {
-		table := n.now()
-		_, mine := table.Clusters["mine"]
-		return mine && table.Index < 500_000, fmt.Sprintf("%+v", table)
+	simnet.Test(t, func(t *testing.T) {
+		file := memberFile(t, "n1", "127.0.0.1:0", "", "")
+		data := filepath.Join(filepath.Dir(file), "data")
+		raw, err := fsm.EncodeTable(tableAt(500_000))
+		if err == nil {
+			err = os.MkdirAll(data, 0o750)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustWrite(t, filepath.Join(data, datadir.TableFile), string(raw))
+		n := mustOpen(t, mustLoadFile(t, file))
+		if table := n.now(); len(table.Clusters) > 1 {
+			t.Errorf("unexpected initial table %+v", table)
+		}
+		eventually(t, "a leader with a network id", func() (bool, string) {
+			return n.Status().Role == httpapi.RoleLeader && n.ID() != "", fmt.Sprintf("%+v", n.Status())
+		})
+		if err := n.PutCluster(t.Context(), "mine", httpapi.ClusterSpec{Mode: fsm.ModeOne}); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the table of the network", func() (bool, string) {
+			table := n.now()
+			_, mine := table.Clusters["mine"]
+			return mine && table.Index < 500_000, fmt.Sprintf("%+v", table)
+		})
 	})
 }

@@ -22,22 +22,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
-
-// pipeListener accepts the connections that are sent to it, until it is closed.
-type pipeListener chan net.Conn
-
-func (l pipeListener) Accept() (net.Conn, error) {
-	if conn, ok := <-l; ok {
-		return conn, nil
-	}
-	return nil, net.ErrClosed
-}
-
-func (l pipeListener) Close() error   { close(l); return nil }
-func (l pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
 
 // newRoute returns a route that adds the cost of its traffic to bytes.
 type newRoute func(t *testing.T, bytes *atomic.Int64) dial.Route
@@ -71,16 +59,10 @@ func conflictingRoute(t *testing.T, bytes *atomic.Int64) dial.Route {
 // routeTo leads to a server with the given handler, and counts the cost of each connection.
 func routeTo(t *testing.T, bytes *atomic.Int64, handler http.HandlerFunc) dial.Route {
 	const keepAlivesUntilClosed = 5
-	conns := make(pipeListener)
-	server := &http.Server{Handler: handler}
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(conns) })
-	t.Cleanup(func() { _ = server.Close(); serving.Wait() })
-	return func(context.Context, dial.Dialer, string) (net.Conn, error) {
+	server := simnet.Serve(t, handler).Listener.Addr().String()
+	return func(ctx context.Context, _ dial.Dialer, _ string) (net.Conn, error) {
 		bytes.Add(nodetest.HandshakeBytes + keepAlivesUntilClosed*nodetest.KeepAliveBytes)
-		near, far := net.Pipe()
-		conns <- far
-		return near, nil
+		return simnet.Machine(t).Plain(ctx, server)
 	}
 }
 
@@ -108,16 +90,14 @@ func mixedRoute(first, others newRoute) newRoute {
 	}
 }
 
-// plainAccess lets tunnels use a route without TLS.
-func plainAccess(route dial.Route) httpapi.Access {
-	return httpapi.Access{Route: route, Secure: func(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
-		return dial(ctx, address)
-	}}
+// withoutTLS is the function Secure of an access whose tunnels need no certificates.
+func withoutTLS(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
+	return dial(ctx, address)
 }
 
 // runSite opens the tunnels of a site, and connects to a collector as a queue does. It returns when ctx ends.
 func runSite(ctx context.Context, n *Network, servers []string, route dial.Route) {
-	access := plainAccess(route)
+	access := httpapi.Access{Route: route, Secure: withoutTLS}
 	var site sync.WaitGroup
 	defer site.Wait()
 	site.Go(func() { tunnel.NewSite(tunnel.SiteConfig{Servers: servers, Access: access, Outage: n.Outage}).Run(ctx) })
@@ -139,7 +119,7 @@ func dailyBytes(t *testing.T, open newRoute, hasTunnel bool) int64 {
 	route, servers := open(t, &bytes), []string{"http://one.test:10088", "http://two.test:10088"}
 	client := openClient(deps{
 		names: new(naming.Book), cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log),
-		log: log, clients: newClientPool(httpapi.Access{Route: route}), beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
+		log: log, machine: simnet.Machine(t), clients: newClientPool(httpapi.Access{Route: route}), beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
 	})
 	r := registrarIn(t, dir, 0, nil, newTableStore(fsm.Table{}))
 	r.network, r.beats = client, client.beats
@@ -172,7 +152,7 @@ func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
 		for _, hasTunnel := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, tunnel %t", name, hasTunnel), func(t *testing.T) {
 				t.Parallel()
-				synctest.Test(t, func(t *testing.T) {
+				simnet.Test(t, func(t *testing.T) {
 					bytes := dailyBytes(t, route, hasTunnel)
 					if t.Logf("%d bytes", bytes); bytes > limit || bytes == 0 {
 						t.Errorf("want attempts of at most %d bytes", limit)
@@ -185,7 +165,7 @@ func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
 
 func TestDailyBytesOfAClientWithALastingConflict(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
 		const limit = 4_000_000 // a request for the table with each registration would exceed it
 		bytes := dailyBytes(t, conflictingRoute, false)
 		if t.Logf("%d bytes", bytes); bytes > limit || bytes == 0 {
@@ -218,7 +198,7 @@ func TestMeteredDelaysOfThePollAndTheTunnel(t *testing.T) {
 			}).follower.follow(ctx, func() bool { return true })
 		},
 		"tunnel": func(ctx context.Context, route dial.Route) {
-			tunnel.NewSite(tunnel.SiteConfig{Servers: servers, Access: plainAccess(route)}).Run(ctx)
+			tunnel.NewSite(tunnel.SiteConfig{Servers: servers, Access: httpapi.Access{Route: route, Secure: withoutTLS}}).Run(ctx)
 		},
 	} {
 		delay, limit := lastDelay(t, run), retry.Rejected.Limit()

@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // mustOpenAlone returns a member that is the leader of its own network.
@@ -50,94 +51,100 @@ func wantStatus(t *testing.T, h http.Handler, call string, status int) string {
 
 func TestClientChangesTheTable(t *testing.T) {
 	t.Parallel()
-	n := mustOpenAlone(t)
-	c, ctx := apitest.NewClient(t, n.confirming()), t.Context()
-	want := func(err error, state fsm.State) {
-		t.Helper()
-		cluster, getErr := c.Cluster(ctx, "c")
-		if err := errors.Join(err, getErr); err != nil || cluster.Mode != fsm.ModeOne || cluster.Failover() != "never" ||
-			len(cluster.Collectors) != 1 || cluster.Collectors[0].State != state {
-			t.Fatalf("got %+v, %v, want a collector that is %s", cluster, err, state)
+	simnet.Test(t, func(t *testing.T) {
+		n := mustOpenAlone(t)
+		c, ctx := apitest.NewClient(t, n.confirming()), t.Context()
+		want := func(err error, state fsm.State) {
+			t.Helper()
+			cluster, getErr := c.Cluster(ctx, "c")
+			if err := errors.Join(err, getErr); err != nil || cluster.Mode != fsm.ModeOne || cluster.Failover() != "never" ||
+				len(cluster.Collectors) != 1 || cluster.Collectors[0].State != state {
+				t.Fatalf("got %+v, %v, want a collector that is %s", cluster, err, state)
+			}
 		}
-	}
-	err := c.SetCluster(ctx, "c", httpapi.ClusterSpec{Mode: fsm.ModeOne, FailoverAfter: "never"})
-	got, putErr := c.PutCollector(ctx, "c", "c:1", httpapi.Registration{Address: "127.0.0.1", PortStart: 7, SkipPorts: []int{7}, External: true})
-	want(errors.Join(err, putErr), fsm.StateActive)
-	apitest.Check(t, httpapi.Registered{ID: "c:1", Port: 8, Index: n.now().Index}, got, nil)
-	want(c.Drain(ctx, "c:1"), fsm.StateDraining)
-	want(c.Undrain(ctx, "c:1"), fsm.StateActive)
-	wantStatus(t, n.confirming(), "POST /v1/clusters/c/collectors/c:1/drain?undo=false", 204)
-	want(nil, fsm.StateDraining)
-	if err := errors.Join(c.DeleteCollector(ctx, "", "c:1"), c.DeleteCluster(ctx, "c"), n.Confirm(ctx)); err != nil || len(n.now().Clusters) > 0 {
-		t.Errorf("got %v and the table %+v", err, n.now())
-	}
-	for _, err := range []error{c.Drain(ctx, "c:1"), c.DeleteCollector(ctx, "", "c:1"), c.RemoveMember(ctx, "a/../b ?"), c.TransferLeadership(ctx, "n2")} {
-		if !errors.Is(err, httpapi.ErrNotFound) {
-			t.Errorf("got %v, want ErrNotFound", err)
+		err := c.SetCluster(ctx, "c", httpapi.ClusterSpec{Mode: fsm.ModeOne, FailoverAfter: "never"})
+		got, putErr := c.PutCollector(ctx, "c", "c:1", httpapi.Registration{Address: "127.0.0.1", PortStart: 7, SkipPorts: []int{7}, External: true})
+		want(errors.Join(err, putErr), fsm.StateActive)
+		apitest.Check(t, httpapi.Registered{ID: "c:1", Port: 8, Index: n.now().Index}, got, nil)
+		want(c.Drain(ctx, "c:1"), fsm.StateDraining)
+		want(c.Undrain(ctx, "c:1"), fsm.StateActive)
+		wantStatus(t, n.confirming(), "POST /v1/clusters/c/collectors/c:1/drain?undo=false", 204)
+		want(nil, fsm.StateDraining)
+		if err := errors.Join(c.DeleteCollector(ctx, "", "c:1"), c.DeleteCluster(ctx, "c"), n.Confirm(ctx)); err != nil || len(n.now().Clusters) > 0 {
+			t.Errorf("got %v and the table %+v", err, n.now())
 		}
-	}
-	members, err := c.Members(ctx)
-	health, healthErr := c.Health(ctx)
-	sites, sitesErr := c.Sites(ctx)
-	probed, probeErr := c.Probe(ctx, httpapi.Probe{From: "id2", Expect: 3, Members: []string{"id2"}, Version: 1})
-	if err := errors.Join(err, healthErr, sitesErr, probeErr); err != nil || len(members.Members) != 1 || health.Leader != "n1" || sites.Sites == nil || probed.OK {
-		t.Errorf("got %+v, %+v, %+v, %+v, %v", members, health, sites, probed, err)
-	}
+		for _, err := range []error{c.Drain(ctx, "c:1"), c.DeleteCollector(ctx, "", "c:1"), c.RemoveMember(ctx, "a/../b ?"), c.TransferLeadership(ctx, "n2")} {
+			if !errors.Is(err, httpapi.ErrNotFound) {
+				t.Errorf("got %v, want ErrNotFound", err)
+			}
+		}
+		members, err := c.Members(ctx)
+		health, healthErr := c.Health(ctx)
+		sites, sitesErr := c.Sites(ctx)
+		probed, probeErr := c.Probe(ctx, httpapi.Probe{From: "id2", Expect: 3, Members: []string{"id2"}, Version: 1})
+		if err := errors.Join(err, healthErr, sitesErr, probeErr); err != nil || len(members.Members) != 1 || health.Leader != "n1" || sites.Sites == nil || probed.OK {
+			t.Errorf("got %+v, %+v, %+v, %+v, %v", members, health, sites, probed, err)
+		}
+	})
 }
 
 func TestPutAcceptsTheResultOfGet(t *testing.T) {
 	t.Parallel()
-	h := mustOpenAlone(t).confirming()
-	wantStatus(t, h, `PUT /v1/clusters/c {"mode":"one"}`, 204)
-	wantStatus(t, h, `PUT /v1/clusters/c/collectors/i {"address":"127.0.0.1","port":2,"external":true}`, 200)
-	wantStatus(t, h, "POST /v1/clusters/c/collectors/i/drain", 204)
-	document := wantStatus(t, h, "GET /v1/clusters/c", 200)
-	var c struct{ Collectors []json.RawMessage }
-	if err := json.Unmarshal([]byte(document), &c); err != nil {
-		t.Fatal(err)
-	}
-	wantStatus(t, h, "PUT /v1/clusters/c "+document, 204)
-	wantStatus(t, h, "PUT /v1/clusters/c "+strings.Replace(document, `"alive":true`, `"alive":false,"absent_since":"2026-07-01T12:00:00Z"`, 1), 204)
-	wantStatus(t, h, "PUT /v1/clusters/c/collectors/i "+string(c.Collectors[0]), 200)
-	// A read-only field that differs from the table is rejected, not ignored.
-	for _, call := range []string{
-		`c {"mode":"one","collectors":[]}`,
-		"c " + strings.Replace(document, `"port":2`, `"port":3`, 1),
-		"new " + document,
-		`c/collectors/i {"address":"127.0.0.1","external":true,"state":"active"}`,
-		`c/collectors/c9 {"id":"i","address":"127.0.0.1","external":true}`,
-	} {
-		wantStatus(t, h, "PUT /v1/clusters/"+call, 409)
-	}
-	apitest.Check(t, document, wantStatus(t, h, "GET /v1/clusters/c", 200), nil)
+	simnet.Test(t, func(t *testing.T) {
+		h := mustOpenAlone(t).confirming()
+		wantStatus(t, h, `PUT /v1/clusters/c {"mode":"one"}`, 204)
+		wantStatus(t, h, `PUT /v1/clusters/c/collectors/i {"address":"127.0.0.1","port":2,"external":true}`, 200)
+		wantStatus(t, h, "POST /v1/clusters/c/collectors/i/drain", 204)
+		document := wantStatus(t, h, "GET /v1/clusters/c", 200)
+		var c struct{ Collectors []json.RawMessage }
+		if err := json.Unmarshal([]byte(document), &c); err != nil {
+			t.Fatal(err)
+		}
+		wantStatus(t, h, "PUT /v1/clusters/c "+document, 204)
+		wantStatus(t, h, "PUT /v1/clusters/c "+strings.Replace(document, `"alive":true`, `"alive":false,"absent_since":"2026-07-01T12:00:00Z"`, 1), 204)
+		wantStatus(t, h, "PUT /v1/clusters/c/collectors/i "+string(c.Collectors[0]), 200)
+		// A read-only field that differs from the table is rejected, not ignored.
+		for _, call := range []string{
+			`c {"mode":"one","collectors":[]}`,
+			"c " + strings.Replace(document, `"port":2`, `"port":3`, 1),
+			"new " + document,
+			`c/collectors/i {"address":"127.0.0.1","external":true,"state":"active"}`,
+			`c/collectors/c9 {"id":"i","address":"127.0.0.1","external":true}`,
+		} {
+			wantStatus(t, h, "PUT /v1/clusters/"+call, 409)
+		}
+		apitest.Check(t, document, wantStatus(t, h, "GET /v1/clusters/c", 200), nil)
+	})
 }
 
 func TestThreatClientNodeChangesOnlyWhatIsItsOwn(t *testing.T) {
 	t.Parallel()
-	n := mustOpenAlone(t)
-	put := func(path, node string, port int, external bool) string {
-		return fmt.Sprintf(`PUT /v1/clusters/%s {"node":%q,"address":"127.0.0.1","port":%d,"external":%t}`, path, node, port, external)
-	}
-	self := n.Status().NodeID
-	for _, call := range []string{put("a/collectors/theirs", "them", 1, true), put("a/collectors/members", self, 2, false), put("b/collectors/hidden", "them", 3, true)} {
-		wantStatus(t, n.confirming(), call, 200)
-	}
-	h := admin.New(admin.Config{Authorize: func(_ *http.Request, right httpapi.Right, of string) error {
-		if !slices.Contains([]string{"follow", "follow a", "collect a", "node me", "node " + self}, strings.TrimSpace(string(right)+" "+of)) {
-			return httpapi.ErrForbidden
+	simnet.Test(t, func(t *testing.T) {
+		n := mustOpenAlone(t)
+		put := func(path, node string, port int, external bool) string {
+			return fmt.Sprintf(`PUT /v1/clusters/%s {"node":%q,"address":"127.0.0.1","port":%d,"external":%t}`, path, node, port, external)
 		}
-		return nil
-	}}, n.Handlers(), n.siteHandlers())
-	wantStatus(t, h, put("a/collectors/mine", "me", 4, true), 200)
-	for _, call := range []string{
-		put("a/collectors/new", "them", 5, true), put("a/collectors/new", "", 5, true), put("a/collectors/new", "me", 5, false),
-		"DELETE /v1/clusters/a/collectors/theirs", "DELETE /v1/clusters/a/collectors/members",
-		"POST /v1/sites/them/leave", "DELETE /v1/sites/them", "POST /v1/internal/sites",
-	} {
-		wantStatus(t, h, call, 403)
-	}
-	wantStatus(t, h, "DELETE /v1/clusters/a/collectors/hidden", 404)
-	wantStatus(t, h, "DELETE /v1/clusters/a/collectors/mine", 204)
+		self := n.Status().NodeID
+		for _, call := range []string{put("a/collectors/theirs", "them", 1, true), put("a/collectors/members", self, 2, false), put("b/collectors/hidden", "them", 3, true)} {
+			wantStatus(t, n.confirming(), call, 200)
+		}
+		h := admin.New(admin.Config{Authorize: func(_ *http.Request, right httpapi.Right, of string) error {
+			if !slices.Contains([]string{"follow", "follow a", "collect a", "node me", "node " + self}, strings.TrimSpace(string(right)+" "+of)) {
+				return httpapi.ErrForbidden
+			}
+			return nil
+		}}, n.Handlers(), n.siteHandlers())
+		wantStatus(t, h, put("a/collectors/mine", "me", 4, true), 200)
+		for _, call := range []string{
+			put("a/collectors/new", "them", 5, true), put("a/collectors/new", "", 5, true), put("a/collectors/new", "me", 5, false),
+			"DELETE /v1/clusters/a/collectors/theirs", "DELETE /v1/clusters/a/collectors/members",
+			"POST /v1/sites/them/leave", "DELETE /v1/sites/them", "POST /v1/internal/sites",
+		} {
+			wantStatus(t, h, call, 403)
+		}
+		wantStatus(t, h, "DELETE /v1/clusters/a/collectors/hidden", 404)
+		wantStatus(t, h, "DELETE /v1/clusters/a/collectors/mine", 204)
+	})
 }
 
 // The network is not open, so a request that reached it would fail with another code.

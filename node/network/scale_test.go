@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
@@ -30,8 +31,7 @@ func (v voterStub) Status() httpapi.Status {
 
 func newVoterStub(t *testing.T) voterStub {
 	v := voterStub{Network: &Network{deps: deps{id: &datadir.Keeper{}, tables: newTableStore(fsm.Table{})}}}
-	v.server = httptest.NewServer(admin.New(admin.Config{}, statusAndTable(v.Status, tables.Config{Network: v, Static: true})))
-	t.Cleanup(v.server.Close)
+	v.server = simnet.Serve(t, admin.New(admin.Config{}, statusAndTable(v.Status, tables.Config{Network: v, Static: true})))
 	return v
 }
 
@@ -75,7 +75,13 @@ func mustSee(t *testing.T, followers []*tableStore, index uint64, since time.Tim
 
 // Package consensus tests how a change reaches the voters, and that followers add no raft traffic.
 func TestFollowersSeeEveryChange(t *testing.T) {
-	mustPropagate(t, tier.Sample(t, 45, 195))
+	t.Parallel()
+	followers := tier.Sample(t, 45, 195)
+	simnet.Test(t, func(t *testing.T) {
+		if slowest, _ := mustPropagate(t, followers); slowest > 0 {
+			t.Errorf("a change waited for %s although all voters were running", slowest)
+		}
+	})
 }
 
 // If a node's voter dies at the moment of a change, the node switches to another voter at once.
@@ -119,7 +125,7 @@ func mustPropagate(t *testing.T, n int) (slowest, afterFailure time.Duration) {
 	followers := make([]*tableStore, n)
 	for i := range followers {
 		followers[i] = newTableStore(fsm.Table{})
-		f := newFollower(deps{tables: followers[i], log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{})},
+		f := newFollower(deps{tables: followers[i], log: slog.New(slog.DiscardHandler), clients: newClientPool(accessOf(t))},
 			func() []string { return addrs }, func(string) error { return nil })
 		loops.Go(func() {
 			defer f.clients.close()

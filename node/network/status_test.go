@@ -2,26 +2,33 @@ package network
 
 import (
 	"errors"
-	"runtime"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
 // The first leader assigns the network id just after its election. An invitation needs that id.
 func TestReadyMemberHasANetworkID(t *testing.T) {
 	t.Parallel()
-	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1", "")))
-	deadline := time.Now().Add(time.Minute)
-	st := n.Status()
-	for ; !st.Ready && time.Now().Before(deadline); st = n.Status() {
-		runtime.Gosched() // a pause would miss the moment between the two steps
-	}
-	if !st.Ready || st.NetworkID == "" {
-		t.Errorf("ready: %t (%s), network id: %q", st.Ready, st.Reason, st.NetworkID)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1", "")))
+		peer, limit := n.mustMember().peer, time.After(time.Minute)
+		changed, st := peer.Changed(), n.Status()
+		for !st.Ready {
+			select {
+			case <-changed: // a poll would miss the moment between the two steps
+			case <-limit:
+				t.Fatalf("not ready: %s", st.Reason)
+			}
+			changed, st = peer.Changed(), n.Status()
+		}
+		if st.NetworkID == "" {
+			t.Error("the member is ready without a network id")
+		}
+	})
 }
 
 func TestUnsentRegistrationHasItsOwnRemedy(t *testing.T) {

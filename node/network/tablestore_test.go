@@ -44,25 +44,28 @@ func TestTableStoreAcceptsOnlyNewerTables(t *testing.T) {
 }
 
 func TestTableIsSavedForTheNextStart(t *testing.T) {
-	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-	a := openTableStore(dir, log)
-	if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 0 {
-		t.Errorf("first start: %+v", table)
-	}
-	stop := make(chan struct{})
-	var wg sync.WaitGroup
-	wg.Go(func() { a.saveLoop(stop) })
-	a.offer(tableAt(7, fsm.Collector{ID: "c1", Cluster: "c", Node: "n", Address: "127.0.0.1", Port: 10100, State: fsm.StateActive}))
-	eventually(t, "the file", func() (bool, string) {
-		again := openTableStore(dir, log)
-		return again.index() == 7, ""
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+		a := openTableStore(dir, log)
+		if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 0 {
+			t.Errorf("first start: %+v", table)
+		}
+		stop := make(chan struct{})
+		var wg sync.WaitGroup
+		wg.Go(func() { a.saveLoop(stop) })
+		a.offer(tableAt(7, fsm.Collector{ID: "c1", Cluster: "c", Node: "n", Address: "127.0.0.1", Port: 10100, State: fsm.StateActive}))
+		eventually(t, "the file", func() (bool, string) {
+			again := openTableStore(dir, log)
+			return again.index() == 7, ""
+		})
+		close(stop)
+		wg.Wait()
+		table, _ := openTableStore(dir, log).get()
+		if c, ok := table.Collector("c1"); !ok || c.Port != 10100 {
+			t.Errorf("read again: %+v", table)
+		}
 	})
-	close(stop)
-	wg.Wait()
-	table, _ := openTableStore(dir, log).get()
-	if c, ok := table.Collector("c1"); !ok || c.Port != 10100 {
-		t.Errorf("read again: %+v", table)
-	}
 }
 
 func TestCorruptTableIsIgnoredWithAWarning(t *testing.T) {
@@ -78,21 +81,24 @@ func TestCorruptTableIsIgnoredWithAWarning(t *testing.T) {
 }
 
 func TestFailedTableSaveIsLoggedOnce(t *testing.T) {
-	var logged nodetest.Log
-	a := openTableStore(filepath.Join(t.TempDir(), "gone"), slog.New(slog.NewTextHandler(&logged, nil)))
-	stop := make(chan struct{})
-	var wg sync.WaitGroup
-	wg.Go(func() { a.saveLoop(stop) })
-	for i := range uint64(20) {
-		a.offer(tableAt(i + 1))
-		eventually(t, "the loop picks up the change", func() (bool, string) { return len(a.dirty) == 0, "" })
-	}
-	eventually(t, "the failure is logged", func() (bool, string) { return logged.Count("cannot save the table") > 0, "" })
-	close(stop)
-	wg.Wait()
-	if n := logged.Count("cannot save the table"); n != 1 {
-		t.Errorf("logged %d times, want 1", n)
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var logged nodetest.Log
+		a := openTableStore(filepath.Join(t.TempDir(), "gone"), slog.New(slog.NewTextHandler(&logged, nil)))
+		stop := make(chan struct{})
+		var wg sync.WaitGroup
+		wg.Go(func() { a.saveLoop(stop) })
+		for i := range uint64(20) {
+			a.offer(tableAt(i + 1))
+			eventually(t, "the loop picks up the change", func() (bool, string) { return len(a.dirty) == 0, "" })
+		}
+		eventually(t, "the failure is logged", func() (bool, string) { return logged.Count("cannot save the table") > 0, "" })
+		close(stop)
+		wg.Wait()
+		if n := logged.Count("cannot save the table"); n != 1 {
+			t.Errorf("logged %d times, want 1", n)
+		}
+	})
 }
 
 func TestInvalidAssignmentsAreAnError(t *testing.T) {
