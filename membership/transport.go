@@ -202,6 +202,9 @@ func (s *sockets) StreamCh() <-chan net.Conn { return s.streams }
 func (s *sockets) WriteTo(b []byte, address string) (time.Time, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil { // a host name; gossip itself carries only IP addresses
+		if _, _, err := net.SplitHostPort(address); err != nil { // only a seed has a default port
+			return time.Time{}, err
+		}
 		resolved, err := resolveSeed(s.ctx, s, address)
 		if err != nil {
 			return time.Time{}, err
