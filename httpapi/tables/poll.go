@@ -117,9 +117,15 @@ func (p *poll) refresh(maxAge time.Duration) error {
 
 // waitWhile refreshes the view after each change of the table while keepWaiting returns true, for at
 // most wait. It returns ErrBusy if it would have to wait and too many polls are already waiting.
+//
+// A node that stops cancels its requests. The polls that are waiting then get a normal response. Later polls get
+// ErrUnavailable, because their callers would repeat a successful poll without a pause.
 func (p *poll) waitWhile(wait time.Duration, keepWaiting func() bool) error {
 	if wait <= 0 || !keepWaiting() {
 		return nil
+	}
+	if p.r.Context().Err() != nil {
+		return httpapi.Problemf(httpapi.ErrUnavailable, "the node is stopping; use another node")
 	}
 	defer p.server.waiting.Add(-1)
 	if p.server.waiting.Add(1) > MaxPolls {

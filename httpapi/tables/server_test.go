@@ -103,6 +103,22 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 	})
 }
 
+// A caller repeats a successful poll at once.
+func TestStoppingNodeRejectsNewLongPolls(t *testing.T) {
+	t.Parallel()
+	h := admin.New(admin.Config{}, newFakeNetwork(1).server().Handlers())
+	stopping, stop := context.WithCancel(t.Context())
+	stop()
+	for query, want := range map[string]int{"?index=7&wait=60s": 503, "?index=6&wait=60s": 200, "": 200} {
+		r := httptest.NewRequestWithContext(stopping, "GET", "/v1/clusters"+query, nil)
+		r.Host = "localhost"
+		w := httptest.NewRecorder()
+		if h.ServeHTTP(w, r); w.Code != want {
+			t.Errorf("%q: got %d, want %d", query, w.Code, want)
+		}
+	}
+}
+
 func TestPollWaitsHaveJitter(t *testing.T) {
 	t.Parallel()
 	seen := map[time.Duration]bool{}
