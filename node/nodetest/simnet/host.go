@@ -22,10 +22,11 @@ type Host struct {
 	machine *dial.Machine
 
 	// The network's mutex guards the fields below.
-	delay     time.Duration
-	listeners ports[*listener]
-	packets   ports[*packetConn]
-	ephemeral int // the number of ports that the host has chosen
+	delay      time.Duration
+	localDelay time.Duration
+	listeners  ports[*listener]
+	packets    ports[*packetConn]
+	ephemeral  int // the number of ports that the host has chosen
 }
 
 var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
@@ -44,6 +45,14 @@ func (h *Host) SetDelay(d time.Duration) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	h.delay = d
+}
+
+// SetLocalDelay sets the time that a packet takes inside the host. The default is 0, so a request and its response
+// happen at the same time.
+func (h *Host) SetLocalDelay(d time.Duration) {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	h.localDelay = d
 }
 
 // Lookup implements [dial.Stack]. It takes no time, and works during a cut.

@@ -124,7 +124,7 @@ func (e endpoint) isAt(place string, crosses bool) bool {
 // delayLocked returns the time that a packet takes from one host to another.
 func delayLocked(from, to *Host) time.Duration {
 	if from == to {
-		return 0
+		return from.localDelay
 	}
 	return from.delay + to.delay
 }

@@ -2,6 +2,7 @@ package simnet
 
 import (
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -41,6 +42,20 @@ func wantSilence(t *testing.T, c net.Conn) {
 	must(t, c.SetReadDeadline(time.Now().Add(time.Hour)))
 	wantErr(t, readErr(c), os.ErrDeadlineExceeded)
 	must(t, c.SetReadDeadline(time.Time{}))
+}
+
+func TestLocalDelayAppliesInsideAHost(t *testing.T) {
+	Test(t, func(t *testing.T) {
+		Of(t).Host(DefaultHost).SetLocalDelay(time.Millisecond)
+		ln := Listen(t, "127.0.0.1:0")
+		client, server := Dial(t, ln.Addr().String()), mustAccept(t, ln)
+		wantDuration(t, time.Millisecond, func() {
+			must(t, client.Close())
+			if err := readErr(server); !errors.Is(err, io.EOF) {
+				t.Errorf("got %v, want EOF", err)
+			}
+		})
+	})
 }
 
 func TestHostsHaveTheirOwnLoopbackAndAddress(t *testing.T) {
