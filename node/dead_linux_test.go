@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -54,53 +55,59 @@ func readCalls(t *testing.T) (calls int) {
 	return calls
 }
 
+// The test is not parallel, because it counts the reads of the whole process.
 func TestOneDeadLetterIsHandledWithoutReadingAll(t *testing.T) {
-	const files = 2000
-	n := nodeWithDeadLetters(t, files, "x")
-	before := readCalls(t)
-	page, err := clientOf(t, n).ListDead(t.Context(), httpapi.DeadFilter{}, "", 2)
-	if err != nil || len(page.Dead) != 2 || page.Total != files || page.Dead[0].Code != "test" {
-		t.Fatalf("first page: %+v, %v", page, err)
-	}
-	for f, total := range map[*httpapi.DeadFilter]int{{Name: "f7"}: 1, {Collector: "y"}: 0} {
-		if list, err := clientOf(t, n).ListDead(t.Context(), *f, "", 10); err != nil || list.Total != total {
-			t.Errorf("%+v: %+v, %v", f, list, err)
+	simnet.Test(t, func(t *testing.T) {
+		const files = 2000
+		n := nodeWithDeadLetters(t, files, "x")
+		before := readCalls(t)
+		page, err := clientOf(t, n).ListDead(t.Context(), httpapi.DeadFilter{}, "", 2)
+		if err != nil || len(page.Dead) != 2 || page.Total != files || page.Dead[0].Code != "test" {
+			t.Fatalf("first page: %+v, %v", page, err)
 		}
-	}
-	if done, err := clientOf(t, n).RetryDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{page.Dead[0].ID}}); err != nil || done.Files != 1 {
-		t.Errorf("retry: %+v, %v", done, err)
-	}
-	if done, err := clientOf(t, n).RemoveDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{page.Dead[1].ID}}); err != nil || done.Files != 1 {
-		t.Errorf("remove: %+v, %v", done, err)
-	}
-	if reads := readCalls(t) - before; reads >= files {
-		t.Errorf("%d reads with %d dead letters", reads, files)
-	}
+		for f, total := range map[*httpapi.DeadFilter]int{{Name: "f7"}: 1, {Collector: "y"}: 0} {
+			if list, err := clientOf(t, n).ListDead(t.Context(), *f, "", 10); err != nil || list.Total != total {
+				t.Errorf("%+v: %+v, %v", f, list, err)
+			}
+		}
+		if done, err := clientOf(t, n).RetryDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{page.Dead[0].ID}}); err != nil || done.Files != 1 {
+			t.Errorf("retry: %+v, %v", done, err)
+		}
+		if done, err := clientOf(t, n).RemoveDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{page.Dead[1].ID}}); err != nil || done.Files != 1 {
+			t.Errorf("remove: %+v, %v", done, err)
+		}
+		if reads := readCalls(t) - before; reads >= files {
+			t.Errorf("%d reads with %d dead letters", reads, files)
+		}
+	})
 }
 
 func TestPagesListEachDeadLetterOnce(t *testing.T) {
-	const files = 20
-	n := nodeWithDeadLetters(t, files, "x", "y")
-	for _, f := range []httpapi.DeadFilter{{}, {Code: "test"}} {
-		for _, limit := range []int{2, 3, 7, 2 * files, 100} {
-			var names []string
-			for after, more := "", true; more; {
-				page, err := clientOf(t, n).ListDead(t.Context(), f, after, limit)
-				if err != nil || len(page.Dead) > limit || after == "" && page.Total != 2*files {
-					t.Fatalf("%+v, limit %d: %+v, %v", f, limit, page, err)
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		const files = 20
+		n := nodeWithDeadLetters(t, files, "x", "y")
+		for _, f := range []httpapi.DeadFilter{{}, {Code: "test"}} {
+			for _, limit := range []int{2, 3, 7, 2 * files, 100} {
+				var names []string
+				for after, more := "", true; more; {
+					page, err := clientOf(t, n).ListDead(t.Context(), f, after, limit)
+					if err != nil || len(page.Dead) > limit || after == "" && page.Total != 2*files {
+						t.Fatalf("%+v, limit %d: %+v, %v", f, limit, page, err)
+					}
+					for _, d := range page.Dead {
+						names = append(names, d.Name)
+					}
+					after, more = page.Next, page.More
 				}
-				for _, d := range page.Dead {
-					names = append(names, d.Name)
+				var want []string
+				for i := range 2 * files {
+					want = append(want, fmt.Sprint("f", i/2))
 				}
-				after, more = page.Next, page.More
-			}
-			var want []string
-			for i := range 2 * files {
-				want = append(want, fmt.Sprint("f", i/2))
-			}
-			if !slices.Equal(names, want) {
-				t.Errorf("%+v, limit %d: %v", f, limit, names)
+				if !slices.Equal(names, want) {
+					t.Errorf("%+v, limit %d: %v", f, limit, names)
+				}
 			}
 		}
-	}
+	})
 }

@@ -15,7 +15,6 @@ import (
 )
 
 func TestNodeNamesTheFileInFrontOfABlockedKey(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
 	in := filepath.Join(dir, "in")

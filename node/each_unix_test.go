@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
@@ -132,15 +133,18 @@ func TestBlockedEachIsStuck(t *testing.T) {
 
 // An unreadable journal in one inbox does not fail the list of dead letters.
 func TestUnreadableJournalOfEachIsReported(t *testing.T) {
-	dir := t.TempDir()
-	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-	ours := filepath.Join(dir, "in", ".relay", "each")
-	if err := errors.Join(os.Mkdir(ours, 0o750), os.WriteFile(filepath.Join(ours, "id"), []byte("bucket-relay each 9 x\n"), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	n.inboxes.Check(t.Context())
-	awaitCondition(t, n, httpapi.KindInbox, "stuck", "has a format that this version", "")
-	if list, err := clientOf(t, n).ListDead(t.Context(), httpapi.DeadFilter{}, "", 10); err != nil || len(list.Dead) != 0 {
-		t.Errorf("%+v, %v", list, err)
-	}
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
+		ours := filepath.Join(dir, "in", ".relay", "each")
+		if err := errors.Join(os.Mkdir(ours, 0o750), os.WriteFile(filepath.Join(ours, "id"), []byte("bucket-relay each 9 x\n"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		n.inboxes.Check(t.Context())
+		awaitCondition(t, n, httpapi.KindInbox, "stuck", "has a format that this version", "")
+		if list, err := clientOf(t, n).ListDead(t.Context(), httpapi.DeadFilter{}, "", 10); err != nil || len(list.Dead) != 0 {
+			t.Errorf("%+v, %v", list, err)
+		}
+	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -86,19 +87,21 @@ func (r *twoRelays) reloadFails(want int) {
 
 func TestDamagedLedgerStopsOnlyItsInbox(t *testing.T) {
 	t.Parallel()
-	r := newTwoRelays(t)
-	r.must(r.Close())
-	r.must(os.Truncate(r.path("a-in/.relay/ledger.db"), 9000))
-	r.start()
-	r.reports("a-in", httpapi.StatusStuck, "ledger is corrupt", "remove "+r.path("a-in/.relay/ledger-id"))
-	r.relays("b", "1")
-	r.reloadFails(1)
-	r.must(os.Remove(r.path("a-in/.relay/ledger-id")))
-	r.reloadFails(0)
-	r.relays("a", "2")
-	if warnings := strings.Join(r.Status().Warnings, "\n"); !strings.Contains(warnings, "published again") {
-		t.Errorf("warnings: %q", warnings)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		r := newTwoRelays(t)
+		r.must(r.Close())
+		r.must(os.Truncate(r.path("a-in/.relay/ledger.db"), 9000))
+		r.start()
+		r.reports("a-in", httpapi.StatusStuck, "ledger is corrupt", "remove "+r.path("a-in/.relay/ledger-id"))
+		r.relays("b", "1")
+		r.reloadFails(1)
+		r.must(os.Remove(r.path("a-in/.relay/ledger-id")))
+		r.reloadFails(0)
+		r.relays("a", "2")
+		if warnings := strings.Join(r.Status().Warnings, "\n"); !strings.Contains(warnings, "published again") {
+			t.Errorf("warnings: %q", warnings)
+		}
+	})
 }
 
 func TestKnownDirectoryThatIsMissingAtTheStartIsAwaited(t *testing.T) {
@@ -106,20 +109,22 @@ func TestKnownDirectoryThatIsMissingAtTheStartIsAwaited(t *testing.T) {
 	for _, name := range []string{"a-in", "a-out"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newTwoRelays(t)
-			r.must(r.Close())
-			r.must(os.Rename(r.path(name), r.path("away")))
-			r.start()
-			r.reports(name, httpapi.StatusStuck, "no such file", "mount, restore or create")
-			if why := r.reporter.Blocked(); !strings.Contains(why, name) {
-				t.Errorf("the readiness probe says %q", why)
-			}
-			r.relays("b", "1")
-			r.reloadFails(1)
-			r.must(os.Rename(r.path("away"), r.path(name)))
-			r.inboxes.Check(t.Context())
-			r.outboxes.Check()
-			r.relays("a", "2")
+			simnet.Test(t, func(t *testing.T) {
+				r := newTwoRelays(t)
+				r.must(r.Close())
+				r.must(os.Rename(r.path(name), r.path("away")))
+				r.start()
+				r.reports(name, httpapi.StatusStuck, "no such file", "mount, restore or create")
+				if why := r.reporter.Blocked(); !strings.Contains(why, name) {
+					t.Errorf("the readiness probe says %q", why)
+				}
+				r.relays("b", "1")
+				r.reloadFails(1)
+				r.must(os.Rename(r.path("away"), r.path(name)))
+				r.inboxes.Check(t.Context())
+				r.outboxes.Check()
+				r.relays("a", "2")
+			})
 		})
 	}
 }
@@ -131,23 +136,25 @@ func TestEmptyMountPointIsNotUsed(t *testing.T) {
 	for _, name := range []string{"a-in", "a-out"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newTwoRelays(t)
-			r.must(r.Close())
-			resolved, err := filepath.EvalSymlinks(r.path(name))
-			r.must(err)
-			saved := mustIndex[datadir.Directory](t, r.path("data"), datadir.DirectoriesFile, "directories")
-			r.must(saved.Put(map[string]datadir.Directory{r.path(name): {Mount: resolved, ID: saved.Get(r.path(name)).ID}}))
-			r.must(os.Rename(r.path(name), r.path("away")))
-			r.must(os.Mkdir(r.path(name), 0o750))
-			for range 2 { // a restart does not forget the mount
-				r.start()
-				r.reports(name, httpapi.StatusWaiting, "is not mounted", "mount it")
+			simnet.Test(t, func(t *testing.T) {
+				r := newTwoRelays(t)
 				r.must(r.Close())
-			}
-			r.must(os.Remove(r.path(name))) // fails unless it is still empty
-			r.must(os.Rename(r.path("away"), r.path(name)))
-			r.start() // the id shows that this is the same directory, although nothing is mounted
-			r.relays("a", "1")
+				resolved, err := filepath.EvalSymlinks(r.path(name))
+				r.must(err)
+				saved := mustIndex[datadir.Directory](t, r.path("data"), datadir.DirectoriesFile, "directories")
+				r.must(saved.Put(map[string]datadir.Directory{r.path(name): {Mount: resolved, ID: saved.Get(r.path(name)).ID}}))
+				r.must(os.Rename(r.path(name), r.path("away")))
+				r.must(os.Mkdir(r.path(name), 0o750))
+				for range 2 { // a restart does not forget the mount
+					r.start()
+					r.reports(name, httpapi.StatusWaiting, "is not mounted", "mount it")
+					r.must(r.Close())
+				}
+				r.must(os.Remove(r.path(name))) // fails unless it is still empty
+				r.must(os.Rename(r.path("away"), r.path(name)))
+				r.start() // the id shows that this is the same directory, although nothing is mounted
+				r.relays("a", "1")
+			})
 		})
 	}
 }
@@ -163,44 +170,50 @@ func stall(m *disk.Monitor) (release func()) {
 
 func TestHungDiskStopsOnlyItsSpool(t *testing.T) {
 	t.Parallel()
-	r := newTwoRelays(t)
-	for name, m := range map[string]*disk.Monitor{"a-in": r.inboxes.Monitor(r.path("a-in")), "a-out": r.outboxes.Monitor(r.path("a-out"))} {
-		release := stall(m)
-		r.reports(name, httpapi.StatusStuck, "the disk does not respond", "kernel log")
-		if why := r.reporter.Blocked(); !strings.Contains(why, name) {
-			t.Errorf("the readiness probe says %q", why)
+	simnet.Test(t, func(t *testing.T) {
+		r := newTwoRelays(t)
+		for name, m := range map[string]*disk.Monitor{"a-in": r.inboxes.Monitor(r.path("a-in")), "a-out": r.outboxes.Monitor(r.path("a-out"))} {
+			release := stall(m)
+			r.reports(name, httpapi.StatusStuck, "the disk does not respond", "kernel log")
+			if why := r.reporter.Blocked(); !strings.Contains(why, name) {
+				t.Errorf("the readiness probe says %q", why)
+			}
+			r.relays("b", name+".txt")
+			release()
+			r.reports(name, httpapi.StatusOK, "", "")
 		}
-		r.relays("b", name+".txt")
-		release()
-		r.reports(name, httpapi.StatusOK, "", "")
-	}
+	})
 }
 
 func TestHungInboxRejectsNewUploads(t *testing.T) {
 	t.Parallel()
-	r := newTwoRelays(t)
-	release := stall(r.inboxes.Monitor(r.path("a-in")))
-	r.reports("a-in", httpapi.StatusStuck, "the disk does not respond", "")
-	nodetest.MustWrite(t, r.path("a-out/file"), "text")
-	nodetest.Eventually(t, "the upload is rejected", func() (bool, string) {
-		reason := r.Spools().Spools[0].Reason
-		return strings.Contains(reason, "(unavailable)"), reason
+	simnet.Test(t, func(t *testing.T) {
+		r := newTwoRelays(t)
+		release := stall(r.inboxes.Monitor(r.path("a-in")))
+		r.reports("a-in", httpapi.StatusStuck, "the disk does not respond", "")
+		nodetest.MustWrite(t, r.path("a-out/file"), "text")
+		nodetest.Eventually(t, "the upload is rejected", func() (bool, string) {
+			reason := r.Spools().Spools[0].Reason
+			return strings.Contains(reason, "(unavailable)"), reason
+		})
+		release()
+		awaitFile(t, r.Node, r.path("a-in/file"), "text")
 	})
-	release()
-	awaitFile(t, r.Node, r.path("a-in/file"), "text")
 }
 
 // A member opens a new inbox only after the network has assigned its port.
 func TestReloadOfAMemberReportsAnInboxThatDoesNotOpen(t *testing.T) {
 	t.Parallel()
-	r := &twoRelays{t: t, dir: t.TempDir()}
-	const member = "name: n1\ndata_dir: data\nhttp: 127.0.0.1:0\nraft: 127.0.0.1:0\ngossip: 127.0.0.1:0\n"
-	nodetest.MustWrite(t, r.path("relay.yaml"), member)
-	r.start()
-	nodetest.Eventually(t, "the node is ready", func() (bool, string) { return r.Status().Ready, r.Status().Reason })
-	r.must(os.MkdirAll(r.path("in/.relay"), 0o750))
-	r.must(os.Chmod(r.path("in/.relay"), 0o777))
-	nodetest.MustWrite(t, r.path("relay.yaml"), member+"collectors: [ { spool: in, id: in, cluster: c } ]\n")
-	r.reloadFails(1)
-	r.reports("in", httpapi.StatusStuck, "is world-writable", "chmod o-w")
+	simnet.Test(t, func(t *testing.T) {
+		r := &twoRelays{t: t, dir: t.TempDir()}
+		const member = "name: n1\ndata_dir: data\nhttp: 127.0.0.1:0\nraft: 127.0.0.1:0\ngossip: 127.0.0.1:0\n"
+		nodetest.MustWrite(t, r.path("relay.yaml"), member)
+		r.start()
+		nodetest.Eventually(t, "the node is ready", func() (bool, string) { return r.Status().Ready, r.Status().Reason })
+		r.must(os.MkdirAll(r.path("in/.relay"), 0o750))
+		r.must(os.Chmod(r.path("in/.relay"), 0o777))
+		nodetest.MustWrite(t, r.path("relay.yaml"), member+"collectors: [ { spool: in, id: in, cluster: c } ]\n")
+		r.reloadFails(1)
+		r.reports("in", httpapi.StatusStuck, "is world-writable", "chmod o-w")
+	})
 }

@@ -1,7 +1,7 @@
 package node
 
 import (
-	"flag"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -17,13 +18,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
+// Tests that open a node run in simulated time, unless they need the kernel's ports or start a process. The helpers
+// serve both kinds.
+//
+// A test that starts a process must not be parallel. Until it executes its program, a child process keeps the files of
+// all tests open and locked, and no simulated timeout outlasts that.
 func TestMain(m *testing.M) {
-	// Most tests wait for the node's periodic checks, so run more of them than there are CPUs.
-	if err := flag.Set("test.parallel", "16"); err != nil {
-		panic(err)
-	}
 	goleak.VerifyTestMain(m)
 }
 
@@ -75,9 +78,20 @@ func mustLoadFile(t *testing.T, file string) config.Config {
 	return cfg
 }
 
+// environmentOf returns the environment for the nodes of a test: its default host in [simnet.Test], and otherwise the
+// operating system.
+func environmentOf(t *testing.T) Environment {
+	if simnet.Of(t) == nil {
+		return Environment{}
+	}
+	host := simnet.Of(t).Host(simnet.DefaultHost)
+	host.SetLocalDelay(10 * time.Microsecond) // a trace sorts its steps by time
+	return Environment{Machine: host.Machine(), Poller: simnet.Poll}
+}
+
 func mustOpen(t *testing.T, cfg config.Config) *Node {
 	t.Helper()
-	n, err := Open(t.Context(), cfg, "test", nil)
+	n, err := environmentOf(t).Open(t.Context(), cfg, "test", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +106,7 @@ func mustOpen(t *testing.T, cfg config.Config) *Node {
 // clientOf returns a client for the admin API of a node without a network key.
 func clientOf(t *testing.T, n *Node) *httpapi.Client {
 	t.Helper()
-	c, err := httpapi.NewClient(n.Addr())
+	c, err := httpapi.NewClientWith(httpapi.Access{From: simnet.Machine(t)}, n.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,11 +135,13 @@ func mustIndex[E comparable](t *testing.T, dataDir, file, field string) *datadir
 	return index
 }
 
-// mustDrop renames a file into the outbox dir/out, as a producer does.
+// mustDrop renames a file into the outbox dir/out, as a producer does. The modification time comes from the
+// test's clock, which may be simulated.
 func mustDrop(t *testing.T, dir, name, content string) {
 	t.Helper()
-	nodetest.MustWrite(t, filepath.Join(dir, "x"), content)
-	if err := os.Rename(filepath.Join(dir, "x"), filepath.Join(dir, "out", name)); err != nil {
+	staged, now := filepath.Join(dir, "x"), time.Now()
+	nodetest.MustWrite(t, staged, content)
+	if err := errors.Join(os.Chtimes(staged, now, now), os.Rename(staged, filepath.Join(dir, "out", name))); err != nil {
 		t.Fatal(err)
 	}
 }

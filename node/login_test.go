@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // loginClient is a browser with cookies.
@@ -59,78 +60,80 @@ func (c loginClient) logIn(link string) (string, *http.Cookie) {
 
 func TestThreatSessionGrantsOnlyThePage(t *testing.T) {
 	t.Parallel()
-	n, log := closedNode(t, func(*config.Config) {})
-	c := newLoginClient(t, n)
-	c.want(401, "POST /v1/login-links", "", "")
-	c.want(403, "POST /v1/login-links", "Bearer "+n.sign(time.Now(), "send:c"), "")
-	c.want(401, "GET /", "", "")
-	link := c.link(n.sign(time.Now(), keyring.ScopeAdmin))
-	session, cookie := c.logIn(link)
-	c.want(403, "POST /page/session", "", link)
+	simnet.Test(t, func(t *testing.T) {
+		n, log := closedNode(t, func(*config.Config) {})
+		c := newLoginClient(t, n)
+		c.want(401, "POST /v1/login-links", "", "")
+		c.want(403, "POST /v1/login-links", "Bearer "+n.sign(time.Now(), "send:c"), "")
+		c.want(401, "GET /", "", "")
+		link := c.link(n.sign(time.Now(), keyring.ScopeAdmin))
+		session, cookie := c.logIn(link)
+		c.want(403, "POST /page/session", "", link)
 
-	// Other ports of the host receive the cookie, so it must grant no data and no change.
-	c.want(200, "GET /", "", "")
-	c.want(200, "GET /page/page.js", "", "")
-	for _, request := range []string{"GET /page/network.json", "GET /page/network.jso%6e", "GET /v1/dead", "POST /v1/pause"} {
-		c.want(401, request, "", "")
-		c.want(401, request, "Session "+cookie.Value, "")
-	}
+		// Other ports of the host receive the cookie, so it must grant no data and no change.
+		c.want(200, "GET /", "", "")
+		c.want(200, "GET /page/page.js", "", "")
+		for _, request := range []string{"GET /page/network.json", "GET /page/network.jso%6e", "GET /v1/dead", "POST /v1/pause"} {
+			c.want(401, request, "", "")
+			c.want(401, request, "Session "+cookie.Value, "")
+		}
 
-	c.want(200, "GET /page/network.json", session, "")
-	c.want(200, "POST /v1/pause", session, `{"kind":"outbox","name":"out"}`)
-	for _, request := range []string{"POST /v1/tokens", "POST /v1/certificate", "POST /v1/login-links", "POST /v1/reload", "GET /v1/snapshot"} {
-		c.want(403, request, session, "")
-	}
-	if resp, _ := fetch(t, c.client, "PUT", "https://"+n.Table().Clusters["c"].Collectors[0].HostPort()+"/a", session, "text"); resp.StatusCode != 401 {
-		t.Errorf("a collector answers a session with status %d", resp.StatusCode)
-	}
+		c.want(200, "GET /page/network.json", session, "")
+		c.want(200, "POST /v1/pause", session, `{"kind":"outbox","name":"out"}`)
+		for _, request := range []string{"POST /v1/tokens", "POST /v1/certificate", "POST /v1/login-links", "POST /v1/reload", "GET /v1/snapshot"} {
+			c.want(403, request, session, "")
+		}
+		if resp, _ := fetch(t, c.client, "PUT", "https://"+n.Table().Clusters["c"].Collectors[0].HostPort()+"/a", session, "text"); resp.StatusCode != 401 {
+			t.Errorf("a collector answers a session with status %d", resp.StatusCode)
+		}
 
-	c.want(204, "DELETE /page/session", session, "")
-	if resp, _ := c.want(401, "GET /page/network.json", session, ""); resp.Header.Get("WWW-Authenticate") != "" {
-		t.Error("an ended session makes the browser ask for a password")
-	}
-	if log.Has(strings.TrimPrefix(session, "Session ")) || log.Has(cookie.Value) || !log.Has("page session started") {
-		t.Error("the log has a secret, or lacks the login")
-	}
+		c.want(204, "DELETE /page/session", session, "")
+		if resp, _ := c.want(401, "GET /page/network.json", session, ""); resp.Header.Get("WWW-Authenticate") != "" {
+			t.Error("an ended session makes the browser ask for a password")
+		}
+		if log.Has(strings.TrimPrefix(session, "Session ")) || log.Has(cookie.Value) || !log.Has("page session started") {
+			t.Error("the log has a secret, or lacks the login")
+		}
+	})
 }
 
 func TestThreatSessionDependsOnItsToken(t *testing.T) {
 	t.Parallel()
-	n, _ := closedNode(t, func(*config.Config) {})
-	c, token := newLoginClient(t, n), n.sign(time.Now(), keyring.ScopeRead)
-	session, _ := c.logIn(c.link(token))
-	c.want(200, "GET /page/network.json", session, "")
-	c.want(403, "POST /v1/pause", session, `{"kind":"outbox","name":"out"}`)
-	c.want(403, "POST /v1/login-links?invite", "Bearer "+token, "")
+	simnet.Test(t, func(t *testing.T) {
+		n, _ := closedNode(t, func(*config.Config) {})
+		c, token := newLoginClient(t, n), n.sign(time.Now(), keyring.ScopeRead)
+		session, _ := c.logIn(c.link(token))
+		c.want(200, "GET /page/network.json", session, "")
+		c.want(403, "POST /v1/pause", session, `{"kind":"outbox","name":"out"}`)
+		c.want(403, "POST /v1/login-links?invite", "Bearer "+token, "")
 
-	exposed := c.link(token)
-	if resp, _ := fetch(t, c.client, "POST", "http://"+n.Addr()+"/page/session", "", exposed); resp.StatusCode != 403 {
-		t.Errorf("status %d for a link without encryption", resp.StatusCode)
-	}
-	c.want(403, "POST /page/session", "", exposed)
+		exposed := c.link(token)
+		if resp, _ := fetch(t, c.client, "POST", "http://"+n.Addr()+"/page/session", "", exposed); resp.StatusCode != 403 {
+			t.Errorf("status %d for a link without encryption", resp.StatusCode)
+		}
+		c.want(403, "POST /page/session", "", exposed)
 
-	unused := c.link(token)
-	n.withKeys(keyring.NewKey(time.Now()))
-	jar := c.client.Jar
-	c = newLoginClient(t, n) // trusts the new authority
-	c.client.Jar = jar
-	c.want(401, "GET /page/network.json", session, "")
-	c.want(403, "POST /page/session", "", unused)
-	if resp, _ := c.want(401, "GET /", "", ""); resp.Header.Get("WWW-Authenticate") == "" {
-		t.Error("a cookie that is no longer valid keeps the browser from asking for a token")
-	}
+		unused := c.link(token)
+		n.withKeys(keyring.NewKey(time.Now()))
+		jar := c.client.Jar
+		c = newLoginClient(t, n) // trusts the new authority
+		c.client.Jar = jar
+		c.want(401, "GET /page/network.json", session, "")
+		c.want(403, "POST /page/session", "", unused)
+		if resp, _ := c.want(401, "GET /", "", ""); resp.Header.Get("WWW-Authenticate") == "" {
+			t.Error("a cookie that is no longer valid keeps the browser from asking for a token")
+		}
+	})
 }
 
 func TestOpenNetworkNeedsNoLoginLink(t *testing.T) {
 	t.Parallel()
-	client, err := httpapi.NewClient(mustOpen(t, relayConfig(t, t.TempDir(), "nil")).Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	if link, err := client.NewLoginLink(t.Context()); err != nil || link != (httpapi.LoginLink{}) {
-		t.Errorf("%+v, %v", link, err)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		client := clientOf(t, mustOpen(t, relayConfig(t, t.TempDir(), "nil")))
+		if link, err := client.NewLoginLink(t.Context()); err != nil || link != (httpapi.LoginLink{}) {
+			t.Errorf("%+v, %v", link, err)
+		}
+	})
 }
 
 func TestPublicAddress(t *testing.T) {

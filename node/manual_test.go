@@ -58,7 +58,6 @@ func lossyProxy(t *testing.T, server string) (addr string, lost *atomic.Bool) {
 // node.
 func TestCurlLinesOfTheManual(t *testing.T) {
 	tier.Full(t)
-	t.Parallel()
 	for _, tool := range []string{"sh", "curl", "openssl", "base64"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skip(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
@@ -26,7 +27,7 @@ type movingNode struct {
 	dir      string
 	network  string // the settings that connect it to its network
 	settings string // further settings of each inbox
-	ports    [2]int // of the inboxes; configured, because parallel tests would compete for assigned ports
+	ports    [2]int // of the inboxes
 	log      nodetest.Log
 }
 
@@ -75,7 +76,7 @@ func (m *movingNode) stop() {
 func (m *movingNode) restart(inboxes ...string) {
 	m.stop()
 	var err error
-	if m.Node, err = Open(m.t.Context(), m.configure(inboxes...), "test", slog.New(slog.NewTextHandler(&m.log, nil))); err != nil {
+	if m.Node, err = environmentOf(m.t).Open(m.t.Context(), m.configure(inboxes...), "test", slog.New(slog.NewTextHandler(&m.log, nil))); err != nil {
 		m.t.Fatal(err)
 	}
 	m.t.Cleanup(m.stop)
@@ -102,8 +103,7 @@ func (m *movingNode) awaitCollectors(count int) (all []fsm.Collector) {
 
 // put uploads a file under its name as the idempotency key, and returns the status of the response.
 func (m *movingNode) put(c fsm.Collector, name string) int {
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	status, _ := putWithKey(m.t, client, "http://"+c.HostPort()+"/"+name, "", `"`+name+`"`, "text")
+	status, _ := putWithKey(m.t, simnet.Client(m.t), "http://"+c.HostPort()+"/"+name, "", `"`+name+`"`, "text")
 	return status
 }
 
@@ -160,21 +160,23 @@ func TestMovedInboxKeepsItsCollector(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMovingNode(t, c.site, c.settings)
-			before := m.awaitCollectors(1)[0]
-			if status := m.put(before, "first"); status != http.StatusCreated {
-				t.Fatalf("status %d", status)
-			}
-			c.move(t, m)
-			mustDrop(t, m.dir, "second", "text")
-			awaitFile(t, m.Node, m.path("new", "second"), "text")
-			if after := m.awaitCollectors(1)[0]; after.ID != before.ID {
-				t.Fatalf("the collector was %+v, and is %+v", before, after)
-			}
-			status := m.put(before, "first") // as a sender that missed its receipt does
-			if again, _ := filepath.Glob(m.path("new", "first*")); status >= 300 || len(again) > 0 {
-				t.Errorf("the repeated upload got status %d and published %v", status, again)
-			}
+			simnet.Test(t, func(t *testing.T) {
+				m := newMovingNode(t, c.site, c.settings)
+				before := m.awaitCollectors(1)[0]
+				if status := m.put(before, "first"); status != http.StatusCreated {
+					t.Fatalf("status %d", status)
+				}
+				c.move(t, m)
+				mustDrop(t, m.dir, "second", "text")
+				awaitFile(t, m.Node, m.path("new", "second"), "text")
+				if after := m.awaitCollectors(1)[0]; after.ID != before.ID {
+					t.Fatalf("the collector was %+v, and is %+v", before, after)
+				}
+				status := m.put(before, "first") // as a sender that missed its receipt does
+				if again, _ := filepath.Glob(m.path("new", "first*")); status >= 300 || len(again) > 0 {
+					t.Errorf("the repeated upload got status %d and published %v", status, again)
+				}
+			})
 		})
 	}
 }
@@ -182,81 +184,87 @@ func TestMovedInboxKeepsItsCollector(t *testing.T) {
 // The path of a new inbox derives the id that the moved inbox has kept.
 func TestNewInboxAtAVacatedPathGetsItsOwnCollector(t *testing.T) {
 	t.Parallel()
-	m := newMovingNode(t, false, "")
-	id := m.awaitCollectors(1)[0].ID
-	m.reload("new")
-	m.reload("new", "old")
-	m.awaitCollectors(2)
-	nodetest.Eventually(t, "the uploader has the new table", func() (bool, string) {
-		targets := m.Spools().Spools[0].Targets
-		return len(targets) == 2, fmt.Sprintf("%+v", targets)
+	simnet.Test(t, func(t *testing.T) {
+		m := newMovingNode(t, false, "")
+		id := m.awaitCollectors(1)[0].ID
+		m.reload("new")
+		m.reload("new", "old")
+		m.awaitCollectors(2)
+		nodetest.Eventually(t, "the uploader has the new table", func() (bool, string) {
+			targets := m.Spools().Spools[0].Targets
+			return len(targets) == 2, fmt.Sprintf("%+v", targets)
+		})
+		mustDrop(t, m.dir, "a", "text")
+		awaitFile(t, m.Node, m.path("new", "a"), "text")
+		awaitFile(t, m.Node, m.path("old", "a"), "text")
+		if got := mustIndex[string](t, m.path("data"), datadir.InboxesFile, "inboxes").Get(string(id)); got != m.path("new") {
+			t.Errorf("collector %s has the inbox %s", id, got)
+		}
 	})
-	mustDrop(t, m.dir, "a", "text")
-	awaitFile(t, m.Node, m.path("new", "a"), "text")
-	awaitFile(t, m.Node, m.path("old", "a"), "text")
-	if got := mustIndex[string](t, m.path("data"), datadir.InboxesFile, "inboxes").Get(string(id)); got != m.path("new") {
-		t.Errorf("collector %s has the inbox %s", id, got)
-	}
 }
 
 // The directory that an inbox has left still has its ledger. That ledger must neither give the next
 // inbox there a new collector, nor make it acknowledge files that only the first inbox has published.
 func TestInboxMovesToTheFormerDirectoryOfAnother(t *testing.T) {
 	t.Parallel()
-	m := newMovingNode(t, false, "")
-	m.reload("old", "second")
-	all := m.awaitCollectors(2)
-	second := all[slices.IndexFunc(all, func(c fsm.Collector) bool { return c.Port == m.ports[1] })]
-	m.put(second, "first")
-	m.reload("new", "second")
+	simnet.Test(t, func(t *testing.T) {
+		m := newMovingNode(t, false, "")
+		m.reload("old", "second")
+		all := m.awaitCollectors(2)
+		second := all[slices.IndexFunc(all, func(c fsm.Collector) bool { return c.Port == m.ports[1] })]
+		m.put(second, "first")
+		m.reload("new", "second")
 
-	done := m.reload("new", "old")
-	if text := strings.Join(done.Changed, "\n"); !strings.Contains(text, "("+string(second.ID)+") moved") {
-		t.Fatalf("the reload reports %q", text)
-	}
-	if failed := strings.Join(done.Failed, "\n"); !strings.Contains(failed, ".relay/ledger*") {
-		t.Fatalf("the reload does not reject the other ledger: %q", failed)
-	}
-	ledger, _ := filepath.Glob(m.path("old", ".relay", "ledger*"))
-	for _, path := range ledger {
-		if err := os.Remove(path); err != nil {
-			t.Fatal(err)
+		done := m.reload("new", "old")
+		if text := strings.Join(done.Changed, "\n"); !strings.Contains(text, "("+string(second.ID)+") moved") {
+			t.Fatalf("the reload reports %q", text)
 		}
-	}
-	mustDrop(t, m.dir, "a", "text")
-	m.reload("new", "old")
-	awaitFile(t, m.Node, m.path("old", "a"), "text")
-	m.awaitCollectors(2)
-	status := m.put(second, "first") // as a sender that missed its receipt does
-	if again, _ := filepath.Glob(m.path("old", "first*")); status >= 300 || len(again) > 0 {
-		t.Errorf("the repeated upload got status %d and published %v", status, again)
-	}
+		if failed := strings.Join(done.Failed, "\n"); !strings.Contains(failed, ".relay/ledger*") {
+			t.Fatalf("the reload does not reject the other ledger: %q", failed)
+		}
+		ledger, _ := filepath.Glob(m.path("old", ".relay", "ledger*"))
+		for _, path := range ledger {
+			if err := os.Remove(path); err != nil {
+				t.Fatal(err)
+			}
+		}
+		mustDrop(t, m.dir, "a", "text")
+		m.reload("new", "old")
+		awaitFile(t, m.Node, m.path("old", "a"), "text")
+		m.awaitCollectors(2)
+		status := m.put(second, "first") // as a sender that missed its receipt does
+		if again, _ := filepath.Glob(m.path("old", "first*")); status >= 300 || len(again) > 0 {
+			t.Errorf("the repeated upload got status %d and published %v", status, again)
+		}
+	})
 }
 
 func TestMovedInboxWaitsForItsFormerLedger(t *testing.T) {
 	t.Parallel()
-	m := newMovingNode(t, false, ", numbered: true")
-	c := m.awaitCollectors(1)[0]
-	m.put(c, "first")
-	m.reload()
-	other, err := inbox.Open(t.Context(), inbox.Config{Dir: m.path("old"), Numbered: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if failed := strings.Join(m.reload("new").Failed, "\n"); !strings.Contains(failed, "former directory") || !strings.Contains(failed, m.path("old")) {
-		t.Errorf("the reload reports %q", failed)
-	}
-	if status := m.put(c, "first"); status != http.StatusServiceUnavailable {
-		t.Errorf("status %d without the former ledger", status)
-	}
-	if err := other.Close(); err != nil {
-		t.Fatal(err)
-	}
-	m.restart("new") // imports the ledger
-	m.restart("new") // must not forget the last number
-	m.put(c, "first")
-	m.put(c, "second")
-	if got, _ := filepath.Glob(m.path("new", "0*")); len(got) != 1 || !strings.Contains(filepath.Base(got[0]), "02") || !strings.HasSuffix(got[0], "second") {
-		t.Errorf("the new inbox has %v, want the second file with number 2", got)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		m := newMovingNode(t, false, ", numbered: true")
+		c := m.awaitCollectors(1)[0]
+		m.put(c, "first")
+		m.reload()
+		other, err := inbox.Open(t.Context(), inbox.Config{Dir: m.path("old"), Numbered: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if failed := strings.Join(m.reload("new").Failed, "\n"); !strings.Contains(failed, "former directory") || !strings.Contains(failed, m.path("old")) {
+			t.Errorf("the reload reports %q", failed)
+		}
+		if status := m.put(c, "first"); status != http.StatusServiceUnavailable {
+			t.Errorf("status %d without the former ledger", status)
+		}
+		if err := other.Close(); err != nil {
+			t.Fatal(err)
+		}
+		m.restart("new") // imports the ledger
+		m.restart("new") // must not forget the last number
+		m.put(c, "first")
+		m.put(c, "second")
+		if got, _ := filepath.Glob(m.path("new", "0*")); len(got) != 1 || !strings.Contains(filepath.Base(got[0]), "02") || !strings.HasSuffix(got[0], "second") {
+			t.Errorf("the new inbox has %v, want the second file with number 2", got)
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -100,17 +101,18 @@ func (p retainingPair) processA() {
 
 func TestReplacedInboxOfARunningNodeIsRefilled(t *testing.T) {
 	t.Parallel()
-	p := newRetainingPair(t)
-	in := p.collector.path("in")
-	p.sender.must(errors.Join(os.Rename(in, in+".old"), removeInUse(t, in+".old"), os.Mkdir(in, 0o750)))
-	p.collector.inboxes.Check(t.Context())
-	p.awaitFiles("a", "b")
-	p.awaitRetained(2)
-	p.processA()
+	simnet.Test(t, func(t *testing.T) {
+		p := newRetainingPair(t)
+		in := p.collector.path("in")
+		p.sender.must(errors.Join(os.Rename(in, in+".old"), removeInUse(t, in+".old"), os.Mkdir(in, 0o750)))
+		p.collector.inboxes.Check(t.Context())
+		p.awaitFiles("a", "b")
+		p.awaitRetained(2)
+		p.processA()
+	})
 }
 
 func TestRetriedLostOutputIsDeliveredAgain(t *testing.T) {
-	t.Parallel()
 	p := newRetainingPair(t)
 	next := p.collector.path("next")
 	p.sender.must(os.MkdirAll(next+"/.relay/queues", 0o750)) // looks like the outbox of a node
@@ -143,7 +145,6 @@ func TestRetriedLostOutputIsDeliveredAgain(t *testing.T) {
 }
 
 func TestChangedInputIsDeliveredAgain(t *testing.T) {
-	t.Parallel()
 	p := newRetainingPair(t)
 	script := `cd "$0"; test $RELAY_NAME = b && exit; test -e id || { echo $RELAY_FILE_ID >id; echo x >"$1"; exit 65; }; ` +
 		`test $RELAY_FILE_ID = "$(cat id)" && echo "$(cat "$1") $RELAY_POSSIBLE_DUPLICATE" >new && mv new result`
@@ -161,7 +162,6 @@ func TestChangedInputIsDeliveredAgain(t *testing.T) {
 }
 
 func TestFileThatHasLostItsTagStaysRetainedAfterAFailure(t *testing.T) {
-	t.Parallel()
 	p := newRetainingPair(t)
 	p.sender.must(syscall.Removexattr(p.collector.path("in/a"), "user.bucket-relay.hops"))
 	ctx, stop := context.WithCancel(t.Context())
@@ -187,66 +187,66 @@ func TestReloadSaysThatSendersRefillAMovedInbox(t *testing.T) {
 
 func TestRebootedCollectorGetsNoDuplicates(t *testing.T) {
 	t.Parallel()
-	p := newRetainingPair(t)
-	p.collector.must(p.collector.Close())
-	p.collector.start()
-	p.processA()
-	if counts := p.collector.Spools().Spools[0].Inbox; counts.Published+counts.Duplicates != 0 {
-		t.Errorf("the sender repeated files: %+v", counts)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		p := newRetainingPair(t)
+		p.collector.must(p.collector.Close())
+		p.collector.start()
+		p.processA()
+		if counts := p.collector.Spools().Spools[0].Inbox; counts.Published+counts.Duplicates != 0 {
+			t.Errorf("the sender repeated files: %+v", counts)
+		}
+	})
 }
 
 func TestHungOrMissingInboxFailsQueries(t *testing.T) {
 	t.Parallel()
-	p := newRetainingPair(t)
-	in, inboxes := p.collector.path("in"), p.collector.inboxes
-	wantUnavailable := func(why string) {
-		t.Helper()
-		client := transfer.NewClient(transfer.ClientConfig{})
-		defer client.Close()
-		nodetest.Eventually(t, "a response", func() (bool, string) {
+	simnet.Test(t, func(t *testing.T) {
+		p := newRetainingPair(t)
+		in, inboxes := p.collector.path("in"), p.collector.inboxes
+		wantUnavailable := func(why string) {
+			t.Helper()
+			client := transfer.NewClient(transfer.ClientConfig{Access: httpapi.Access{From: simnet.Machine(t)}})
+			defer client.Close()
 			states, err := client.Ask(t.Context(), link.Endpoint{Address: inboxes.Statuses()[0].Address}, "c", []string{"a"})
-			e, ok := errors.AsType[*link.Error](err)
-			if ok && e.Status == 0 { // a connection can time out on a busy machine
-				return false, err.Error()
-			}
-			if !ok || e.Status != http.StatusServiceUnavailable {
+			if e, ok := errors.AsType[*link.Error](err); !ok || e.Status != http.StatusServiceUnavailable {
 				t.Errorf("%s: got %v, %v", why, states, err)
 			}
-			return true, ""
-		})
-	}
-	release := stall(inboxes.Monitor(in))
-	wantUnavailable("hung")
-	release()
-	p.sender.must(os.Rename(in, in+".away"))
-	wantUnavailable("missing")
-	p.sender.must(os.Rename(in+".away", in))
-	p.processA()
+		}
+		release := stall(inboxes.Monitor(in))
+		wantUnavailable("hung")
+		release()
+		p.sender.must(os.Rename(in, in+".away"))
+		wantUnavailable("missing")
+		p.sender.must(os.Rename(in+".away", in))
+		p.processA()
+	})
 }
 
 func TestReloadTurnsAcknowledgeOffAndOn(t *testing.T) {
 	t.Parallel()
-	p := newRetainingPair(t)
-	p.configure(config.AcknowledgePublished)
-	p.collector.reloadFails(0)
-	p.awaitRetained(0)
-	p.configure(config.AcknowledgeProcessed)
-	p.collector.reloadFails(0)
-	p.send("c")
-	p.awaitRetained(1)
-	p.wantOnly("a b c")
+	simnet.Test(t, func(t *testing.T) {
+		p := newRetainingPair(t)
+		p.configure(config.AcknowledgePublished)
+		p.collector.reloadFails(0)
+		p.awaitRetained(0)
+		p.configure(config.AcknowledgeProcessed)
+		p.collector.reloadFails(0)
+		p.send("c")
+		p.awaitRetained(1)
+		p.wantOnly("a b c")
+	})
 }
 
 // A member opens its collector after the table has listed it.
 func TestOutboxRecognizesARetainingCollectorThatOpensLater(t *testing.T) {
 	t.Parallel()
-	r := &twoRelays{t: t, dir: t.TempDir()}
-	if !config.SupportsProcessed(r.dir) {
-		t.Skip("the file system has no extended attributes")
-	}
-	r.must(errors.Join(os.Mkdir(r.path("a-out"), 0o750), os.Mkdir(r.path("a-in"), 0o750)))
-	nodetest.MustWrite(t, r.path("relay.yaml"), `
+	simnet.Test(t, func(t *testing.T) {
+		r := &twoRelays{t: t, dir: t.TempDir()}
+		if !config.SupportsProcessed(r.dir) {
+			t.Skip("the file system has no extended attributes")
+		}
+		r.must(errors.Join(os.Mkdir(r.path("a-out"), 0o750), os.Mkdir(r.path("a-in"), 0o750)))
+		nodetest.MustWrite(t, r.path("relay.yaml"), `
 name: n1
 data_dir: data
 http: 127.0.0.1:0
@@ -255,26 +255,29 @@ gossip: 127.0.0.1:0
 uploaders: [ { spool: a-out, nexthop: '"a"' } ]
 collectors: [ { spool: a-in, cluster: a, acknowledge: processed } ]
 `+fmt.Sprintf("network: { collector_port_start: %d }\n", nodetest.FreePort(t)))
-	r.start()
-	r.relays("a", "1")
-	nodetest.Eventually(t, "the outbox knows that the collector is on its node", func() (bool, string) {
-		targets := r.Spools().Spools[0].Targets
-		return len(targets) == 1 && strings.Contains(targets[0].Unprotected, "runs on this node"), fmt.Sprintf("%+v", targets)
+		r.start()
+		r.relays("a", "1")
+		nodetest.Eventually(t, "the outbox knows that the collector is on its node", func() (bool, string) {
+			targets := r.Spools().Spools[0].Targets
+			return len(targets) == 1 && strings.Contains(targets[0].Unprotected, "runs on this node"), fmt.Sprintf("%+v", targets)
+		})
 	})
 }
 
 // Only the node's own records show that the first directory was away, because it is replaced while the node is stopped.
 func TestInboxThatReturnsEmptiedIsRefilled(t *testing.T) {
 	t.Parallel()
-	p := newRetainingPair(t)
-	in := p.collector.path("in")
-	p.sender.must(p.collector.Close())
-	p.sender.must(errors.Join(os.Rename(in, in+".first"), os.Mkdir(in, 0o750)))
-	p.collector.start()
-	p.sender.must(p.collector.Close())
-	p.sender.must(errors.Join(os.Remove(in+".first/a"), os.RemoveAll(in), os.Rename(in+".first", in)))
-	p.collector.start()
-	p.awaitFiles("a", "b")
-	p.awaitRetained(2)
-	p.processA()
+	simnet.Test(t, func(t *testing.T) {
+		p := newRetainingPair(t)
+		in := p.collector.path("in")
+		p.sender.must(p.collector.Close())
+		p.sender.must(errors.Join(os.Rename(in, in+".first"), os.Mkdir(in, 0o750)))
+		p.collector.start()
+		p.sender.must(p.collector.Close())
+		p.sender.must(errors.Join(os.Remove(in+".first/a"), os.RemoveAll(in), os.Rename(in+".first", in)))
+		p.collector.start()
+		p.awaitFiles("a", "b")
+		p.awaitRetained(2)
+		p.processA()
+	})
 }

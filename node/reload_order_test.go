@@ -14,57 +14,49 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
-
-// waitBriefly waits until finished is closed or 200 ms have passed. Tests call it for an operation
-// that should be blocked. If a bug lets the operation proceed, it has time to finish.
-func waitBriefly(finished <-chan struct{}) {
-	select {
-	case <-finished:
-	case <-time.After(200 * time.Millisecond):
-	}
-}
 
 func TestConcurrentReloadsApplyTheNewestFileLast(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	relayConfig(t, dir, "[ { match: '', cluster: c } ]")
-	file := filepath.Join(dir, "relay.yaml")
-	var held atomic.Bool
-	reads, proceed := make(chan struct{}), make(chan struct{})
-	opened := false
-	cfg, err := Load(file, func(variable string) string {
-		if opened && variable == "BUCKET_RELAY_HTTP" && held.CompareAndSwap(false, true) { // Load has read the file by now
-			close(reads)
-			<-proceed
-		}
-		return ""
-	}, config.Overrides{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := mustOpen(t, cfg)
-	opened = true
-	var both sync.WaitGroup
-	reload := func(finished chan struct{}) {
-		both.Go(func() {
-			defer close(finished)
-			if _, err := n.reloadFile(httpapi.ReloadRequest{}); err != nil {
-				t.Error(err)
+	simnet.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		relayConfig(t, dir, "[ { match: '', cluster: c } ]")
+		file := filepath.Join(dir, "relay.yaml")
+		var held atomic.Bool
+		reads, proceed := make(chan struct{}), make(chan struct{})
+		opened := false
+		cfg, err := Load(file, func(variable string) string {
+			if opened && variable == "BUCKET_RELAY_HTTP" && held.CompareAndSwap(false, true) { // Load has read the file by now
+				close(reads)
+				<-proceed
 			}
-		})
-	}
-	reload(make(chan struct{}))
-	<-reads
-	withRules(t, dir, "[ { match: '', cluster: newest } ]")
-	second := make(chan struct{})
-	reload(second)
-	waitBriefly(second)
-	close(proceed)
-	both.Wait()
-	if u := n.outboxes.Configuration()[0]; !strings.Contains(u.Nexthop.String(), "newest") {
-		t.Errorf("the older rules are in effect: %s", u.Nexthop)
-	}
+			return ""
+		}, config.Overrides{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := mustOpen(t, cfg)
+		opened = true
+		var both sync.WaitGroup
+		reload := func() {
+			both.Go(func() {
+				if _, err := n.reloadFile(httpapi.ReloadRequest{}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		reload()
+		<-reads
+		withRules(t, dir, "[ { match: '', cluster: newest } ]")
+		reload()
+		time.Sleep(time.Second) // if a bug lets the second reload proceed, it finishes
+		close(proceed)
+		both.Wait()
+		if u := n.outboxes.Configuration()[0]; !strings.Contains(u.Nexthop.String(), "newest") {
+			t.Errorf("the older rules are in effect: %s", u.Nexthop)
+		}
+	})
 }
 
 // onMessage calls do for each message of the log.
@@ -82,39 +74,41 @@ func (h onMessage) Handle(_ context.Context, r slog.Record) error {
 
 func TestReloadWaitsForTheStart(t *testing.T) {
 	t.Parallel()
-	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
-	cfg.HTTP = fmt.Sprintf("127.0.0.1:%d", nodetest.FreePort(t))
-	var mu sync.Mutex
-	var order []string
-	reloaded := make(chan struct{})
-	n, err := Open(t.Context(), cfg, "test", slog.New(onMessage{slog.DiscardHandler, func(message string) {
-		switch message {
-		case "ready", "configuration reloaded":
-			mu.Lock()
-			defer mu.Unlock()
-			order = append(order, message)
-		case "uploading":
-			go func() {
-				defer close(reloaded)
-				c, err := httpapi.NewClient(cfg.HTTP)
-				if err == nil {
-					_, err = c.Reload(t.Context())
-				}
-				if err != nil {
-					t.Error(err)
-				}
-			}()
-			waitBriefly(reloaded)
+	simnet.Test(t, func(t *testing.T) {
+		cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
+		cfg.HTTP = fmt.Sprintf("127.0.0.1:%d", nodetest.FreePort(t))
+		var mu sync.Mutex
+		var order []string
+		reloaded := make(chan struct{})
+		n, err := environmentOf(t).Open(t.Context(), cfg, "test", slog.New(onMessage{slog.DiscardHandler, func(message string) {
+			switch message {
+			case "ready", "configuration reloaded":
+				mu.Lock()
+				defer mu.Unlock()
+				order = append(order, message)
+			case "uploading":
+				go func() {
+					defer close(reloaded)
+					c, err := httpapi.NewClientWith(httpapi.Access{From: simnet.Machine(t)}, cfg.HTTP)
+					if err == nil {
+						_, err = c.Reload(t.Context())
+					}
+					if err != nil {
+						t.Error(err)
+					}
+				}()
+				time.Sleep(time.Second) // if a bug lets the reload proceed, it finishes
+			}
+		}}))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	<-reloaded
-	if err := n.Close(); err != nil {
-		t.Error(err)
-	}
-	if got := strings.Join(order, ", "); got != "ready, configuration reloaded" {
-		t.Error(got)
-	}
+		<-reloaded
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+		if got := strings.Join(order, ", "); got != "ready, configuration reloaded" {
+			t.Error(got)
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // replaceDir moves a directory away and creates an empty one at its path.
@@ -62,18 +63,20 @@ func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir := t.TempDir()
-			n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-			nodetest.MustWrite(t, filepath.Join(dir, "out", "before"), "1")
-			awaitFile(t, n, filepath.Join(dir, "in", "before"), "1")
-			if err := change(t, dir); err != nil {
-				t.Fatal(err)
-			}
-			nodetest.MustWrite(t, filepath.Join(dir, "out", "after"), "2")
-			awaitFile(t, n, filepath.Join(dir, "in", "after"), "2")
-			nodetest.Eventually(t, "both spools run and the outbox is empty", func() (bool, string) {
-				s := n.Spools().Spools
-				return len(s) == 2 && s[0].State == "" && s[1].State == "" && s[0].Queued+s[0].InFlight == 0, fmt.Sprintf("%+v", s)
+			simnet.Test(t, func(t *testing.T) {
+				dir := t.TempDir()
+				n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
+				nodetest.MustWrite(t, filepath.Join(dir, "out", "before"), "1")
+				awaitFile(t, n, filepath.Join(dir, "in", "before"), "1")
+				if err := change(t, dir); err != nil {
+					t.Fatal(err)
+				}
+				nodetest.MustWrite(t, filepath.Join(dir, "out", "after"), "2")
+				awaitFile(t, n, filepath.Join(dir, "in", "after"), "2")
+				nodetest.Eventually(t, "both spools run and the outbox is empty", func() (bool, string) {
+					s := n.Spools().Spools
+					return len(s) == 2 && s[0].State == "" && s[1].State == "" && s[0].Queued+s[0].InFlight == 0, fmt.Sprintf("%+v", s)
+				})
 			})
 		})
 	}
@@ -82,50 +85,54 @@ func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 // A producer may still have the old directory open. Files that cannot be sent from there are reported.
 func TestFilesInAReplacedOutboxAreSent(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	n := mustOpen(t, relayConfig(t, dir, "[ { match: '^stays', cluster: nobody }, { match: '', cluster: c } ]"))
-	if err := replaceDir(dir + "/out"); err != nil {
-		t.Fatal(err)
-	}
-	old := filepath.Join(dir, "out.old")
-	nodetest.MustWrite(t, filepath.Join(old, "late"), "1")
-	nodetest.MustWrite(t, filepath.Join(old, "stays"), "2")
-	awaitFile(t, n, filepath.Join(dir, "in", "late"), "1")
-	nodetest.MustWrite(t, filepath.Join(dir, "out", "new"), "3")
-	awaitFile(t, n, filepath.Join(dir, "in", "new"), "3")
-	former := func() (s httpapi.Spool, found bool) {
-		i := slices.IndexFunc(n.Spools().Spools, func(s httpapi.Spool) bool { return s.Name == "out (replaced)" })
-		if i < 0 {
-			return s, false
+	simnet.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n := mustOpen(t, relayConfig(t, dir, "[ { match: '^stays', cluster: nobody }, { match: '', cluster: c } ]"))
+		if err := replaceDir(dir + "/out"); err != nil {
+			t.Fatal(err)
 		}
-		return n.Spools().Spools[i], true
-	}
-	nodetest.Eventually(t, "the remaining file is reported", func() (bool, string) {
-		s, found := former()
-		return found && s.Queued == 1 && len(s.Waiting) == 1, fmt.Sprintf("%+v", s)
-	})
-	if err := os.Remove(filepath.Join(old, "stays")); err != nil {
-		t.Fatal(err)
-	}
-	nodetest.Eventually(t, "the empty former outbox is closed", func() (bool, string) {
-		s, found := former()
-		return !found, fmt.Sprintf("%+v", s)
+		old := filepath.Join(dir, "out.old")
+		nodetest.MustWrite(t, filepath.Join(old, "late"), "1")
+		nodetest.MustWrite(t, filepath.Join(old, "stays"), "2")
+		awaitFile(t, n, filepath.Join(dir, "in", "late"), "1")
+		nodetest.MustWrite(t, filepath.Join(dir, "out", "new"), "3")
+		awaitFile(t, n, filepath.Join(dir, "in", "new"), "3")
+		former := func() (s httpapi.Spool, found bool) {
+			i := slices.IndexFunc(n.Spools().Spools, func(s httpapi.Spool) bool { return s.Name == "out (replaced)" })
+			if i < 0 {
+				return s, false
+			}
+			return n.Spools().Spools[i], true
+		}
+		nodetest.Eventually(t, "the remaining file is reported", func() (bool, string) {
+			s, found := former()
+			return found && s.Queued == 1 && len(s.Waiting) == 1, fmt.Sprintf("%+v", s)
+		})
+		if err := os.Remove(filepath.Join(old, "stays")); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.Eventually(t, "the empty former outbox is closed", func() (bool, string) {
+			s, found := former()
+			return !found, fmt.Sprintf("%+v", s)
+		})
 	})
 }
 
 func TestMissingOutboxIsReported(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-	if err := os.Rename(filepath.Join(dir, "out"), filepath.Join(dir, "gone")); err != nil {
-		t.Fatal(err)
-	}
-	state := func() string { return n.Spools().Spools[0].State }
-	nodetest.Eventually(t, "the missing outbox is reported", func() (bool, string) { return state() != "", "" })
-	if err := os.Rename(filepath.Join(dir, "gone"), filepath.Join(dir, "out")); err != nil {
-		t.Fatal(err)
-	}
-	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
-	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
-	nodetest.Eventually(t, "the outbox runs again", func() (bool, string) { return state() == "", state() })
+	simnet.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
+		if err := os.Rename(filepath.Join(dir, "out"), filepath.Join(dir, "gone")); err != nil {
+			t.Fatal(err)
+		}
+		state := func() string { return n.Spools().Spools[0].State }
+		nodetest.Eventually(t, "the missing outbox is reported", func() (bool, string) { return state() != "", "" })
+		if err := os.Rename(filepath.Join(dir, "gone"), filepath.Join(dir, "out")); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
+		awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
+		nodetest.Eventually(t, "the outbox runs again", func() (bool, string) { return state() == "", state() })
+	})
 }

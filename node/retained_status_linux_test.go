@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // openRetainingRelay opens a node that relays to its own collector with `acknowledge: processed`.
@@ -40,30 +40,32 @@ func awaitSpools(t *testing.T, n *Node, what string, ok func(out, in httpapi.Spo
 
 func TestSpoolsShowRetainedAndUnprotectedFiles(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	n := openRetainingRelay(t, dir)
-	mustDrop(t, dir, "a", "12345")
-	awaitSpools(t, n, "a retained file that is no backlog", func(out, in httpapi.Spool) bool {
-		target := out.Targets[0]
-		return out.Retained.Files == 1 && out.Retained.Bytes == 5 && out.Queued+out.InFlight == 0 && out.OldestS == 0 && out.Status == httpapi.StatusOK &&
-			target.Retained.Files == 1 && strings.Contains(target.Unprotected, "one machine") && in.Inbox.Acknowledge == "processed"
-	})
-	if q := n.reporter.Queues().Queues[0]; q.Retained.Files != 1 || q.Files != 0 || *q.LateS != 0 {
-		t.Errorf("the queue: %+v", q)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n := openRetainingRelay(t, dir)
+		mustDrop(t, dir, "a", "12345")
+		awaitSpools(t, n, "a retained file that is no backlog", func(out, in httpapi.Spool) bool {
+			target := out.Targets[0]
+			return out.Retained.Files == 1 && out.Retained.Bytes == 5 && out.Queued+out.InFlight == 0 && out.OldestS == 0 && out.Status == httpapi.StatusOK &&
+				target.Retained.Files == 1 && strings.Contains(target.Unprotected, "one machine") && in.Inbox.Acknowledge == "processed"
+		})
+		if q := n.reporter.Queues().Queues[0]; q.Retained.Files != 1 || q.Files != 0 || *q.LateS != 0 {
+			t.Errorf("the queue: %+v", q)
+		}
 
-	if err := os.Remove(filepath.Join(dir, "in", "a")); err != nil {
-		t.Fatal(err)
-	}
-	awaitSpools(t, n, "a processed file", func(out, _ httpapi.Spool) bool {
-		return out.Retained == httpapi.Retained{} && out.Targets[0].Processed == 1
-	})
+		if err := os.Remove(filepath.Join(dir, "in", "a")); err != nil {
+			t.Fatal(err)
+		}
+		awaitSpools(t, n, "a processed file", func(out, _ httpapi.Spool) bool {
+			return out.Retained == httpapi.Retained{} && out.Targets[0].Processed == 1
+		})
 
-	// The next file of the outbox carries the watermark of the first. The collector must have seen the query.
-	mustDrop(t, dir, "b", "b")
-	awaitFile(t, n, filepath.Join(dir, "in", "b"), "b")
-	if status, body := putWithKey(t, http.DefaultClient, "http://"+n.Spools().Spools[1].Inbox.Address+"/c", "", "key", "c"); status >= 300 {
-		t.Fatal(status, body)
-	}
-	awaitSpools(t, n, "one unprotected file", func(_, in httpapi.Spool) bool { return in.Inbox.Published == 3 && in.Inbox.Unprotected.Files == 1 })
+		// The next file of the outbox carries the watermark of the first. The collector must have seen the query.
+		mustDrop(t, dir, "b", "b")
+		awaitFile(t, n, filepath.Join(dir, "in", "b"), "b")
+		if status, body := putWithKey(t, simnet.Client(t), "http://"+n.Spools().Spools[1].Inbox.Address+"/c", "", "key", "c"); status >= 300 {
+			t.Fatal(status, body)
+		}
+		awaitSpools(t, n, "one unprotected file", func(_, in httpapi.Spool) bool { return in.Inbox.Published == 3 && in.Inbox.Unprotected.Files == 1 })
+	})
 }

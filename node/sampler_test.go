@@ -5,7 +5,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
@@ -65,21 +65,19 @@ func (healthyParts) InboxCondition(fsm.CollectorID, time.Time) spool.Condition {
 
 func TestStatusIsComputedOncePerInterval(t *testing.T) {
 	t.Parallel()
-	var log, received nodetest.Log
-	hooks := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "STUCK outbox out") {
-			_, _ = io.WriteString(&received, r.URL.Path+"\n") // a Log does not fail
-		}
-		w.Header().Set("Connection", "close") // an idle connection would stop the simulated clock
-	}))
-	defer hooks.Close()
-	synctest.Test(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
+		var log, received nodetest.Log
+		hooks := simnet.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "STUCK outbox out") {
+				_, _ = io.WriteString(&received, r.URL.Path+"\n") // a Log does not fail
+			}
+		}))
 		outbox := &countedOutbox{}
 		n := &Node{log: slog.New(slog.NewTextHandler(&log, nil)), activity: status.NewRecorder()}
 		n.life, n.stop = context.WithCancel(t.Context())
 		n.state = status.NewState("test", n.log)
 		n.state.SetPhase(status.Running)
-		n.notifier = notify.New(notify.Config{Node: "n1", DataDir: t.TempDir(), Logger: n.log})
+		n.notifier = notify.New(notify.Config{Node: "n1", Machine: simnet.Machine(t), DataDir: t.TempDir(), Logger: n.log})
 		n.notifier.Configure([]config.Webhook{{URL: config.Secret(hooks.URL + "/first")}, {URL: config.Secret(hooks.URL + "/second")}})
 		n.reporter = status.NewReporter(status.Config{
 			State: n.state, Network: healthyParts{}, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: outbox, Inboxes: &receiving.Inboxes{}, Webhooks: n.notifier,

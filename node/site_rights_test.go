@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // rightsHub is the only member of a closed network. It collects for the clusters sales and alarms.
@@ -129,122 +130,130 @@ func (h *rightsHub) statusWith(token, cluster string) int {
 
 func TestSiteFollowsItsRightsAcrossRestarts(t *testing.T) {
 	t.Parallel()
-	h, shop := mustOpenRightsHub(t), []string{"shop-*"}
-	first := h.mustInvite(httpapi.TokenRequest{Site: "shop-1", Scopes: []string{"send:sales", "collect:prices"}, Valid: "1h", Renew: true})
-	dir := h.mustPrepareSite(first.Text, "{ cluster: prices, spool: in }")
-	site := h.mustStartSite(dir)
-	h.awaitRights("shop-1", httpapi.RightsCurrent)
-	nodetest.Eventually(t, "the site's collector", func() (bool, string) {
-		return len(h.Table().Clusters["prices"].Collectors) == 1, fmt.Sprint(site.Status())
+	simnet.Test(t, func(t *testing.T) {
+		h, shop := mustOpenRightsHub(t), []string{"shop-*"}
+		first := h.mustInvite(httpapi.TokenRequest{Site: "shop-1", Scopes: []string{"send:sales", "collect:prices"}, Valid: "1h", Renew: true})
+		dir := h.mustPrepareSite(first.Text, "{ cluster: prices, spool: in }")
+		site := h.mustStartSite(dir)
+		h.awaitRights("shop-1", httpapi.RightsCurrent)
+		nodetest.Eventually(t, "the site's collector", func() (bool, string) {
+			return len(h.Table().Clusters["prices"].Collectors) == 1, fmt.Sprint(site.Status())
+		})
+
+		// A dry run changes nothing, and a new right reaches the running site.
+		index := h.Table().Index
+		if h.mustSet(httpapi.SiteChange{Sites: shop, Send: []string{"alarms"}, DryRun: true}); h.Table().Index != index {
+			t.Error("a dry run changed the table")
+		}
+		h.mustSet(httpapi.SiteChange{Sites: shop, Send: []string{"alarms"}, Options: map[string][]string{"prices": {"replace"}}})
+		h.awaitRights("shop-1", httpapi.RightsCurrent)
+		mustDrop(t, dir, "alarms.csv", "fire")
+		awaitFile(t, site, filepath.Join(h.dir, "in2", "alarms.csv"), "fire")
+		if own, _ := site.access.OwnToken(); own.ID != first.ID || !slices.Equal(own.Options["prices"], []string{"replace"}) {
+			t.Errorf("the site's token is %+v", own)
+		}
+
+		// A withdrawn right ends while the site is offline, and the site catches up.
+		if err := site.Close(); err != nil {
+			t.Fatal(err)
+		}
+		changed := h.mustSet(httpapi.SiteChange{Sites: shop, StopSend: []string{"sales"}, StopCollect: []string{"prices"}})
+		if left := h.Table().Clusters["prices"].Collectors; len(left) > 0 || len(changed.RemovedCollectors) != 1 {
+			t.Errorf("collectors %v remain after %+v", left, changed)
+		}
+		if status := h.statusWith(first.Text, "sales"); status != http.StatusForbidden {
+			t.Errorf("the old token gets %d for a withdrawn cluster", status)
+		}
+		h.awaitRights("shop-1", httpapi.RightsPending)
+		if stored := mustLoadFile(t, filepath.Join(dir, "relay.yaml")).Security.Token; string(stored) == first.Text {
+			t.Error("the site would start with its first token")
+		}
+		site = h.mustStartSite(dir)
+		h.awaitRights("shop-1", httpapi.RightsCurrent)
+
+		// One revocation covers the renewed token, and a new token in the token file wins.
+		renewed, err := os.ReadFile(filepath.Join(dir, "data", config.RenewedTokenFile))
+		if err = errors.Join(err, h.admin.RevokeToken(t.Context(), first.ID)); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.Eventually(t, "the rejection of the renewed token", func() (bool, string) {
+			status := h.statusWith(strings.TrimSpace(string(renewed)), "alarms")
+			return status == http.StatusUnauthorized, fmt.Sprint(status)
+		})
+		second := h.mustInvite(httpapi.TokenRequest{Site: "shop-1", Scopes: []string{"send:sales"}, Valid: "1h"})
+		if err := datadir.WriteSecret(filepath.Join(dir, "secret"), second.Text); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := site.ReloadFile(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		mustDrop(t, dir, "sales.csv", "42")
+		awaitFile(t, site, filepath.Join(h.dir, "in", "sales.csv"), "42")
 	})
-
-	// A dry run changes nothing, and a new right reaches the running site.
-	index := h.Table().Index
-	if h.mustSet(httpapi.SiteChange{Sites: shop, Send: []string{"alarms"}, DryRun: true}); h.Table().Index != index {
-		t.Error("a dry run changed the table")
-	}
-	h.mustSet(httpapi.SiteChange{Sites: shop, Send: []string{"alarms"}, Options: map[string][]string{"prices": {"replace"}}})
-	h.awaitRights("shop-1", httpapi.RightsCurrent)
-	mustDrop(t, dir, "alarms.csv", "fire")
-	awaitFile(t, site, filepath.Join(h.dir, "in2", "alarms.csv"), "fire")
-	if own, _ := site.access.OwnToken(); own.ID != first.ID || !slices.Equal(own.Options["prices"], []string{"replace"}) {
-		t.Errorf("the site's token is %+v", own)
-	}
-
-	// A withdrawn right ends while the site is offline, and the site catches up.
-	if err := site.Close(); err != nil {
-		t.Fatal(err)
-	}
-	changed := h.mustSet(httpapi.SiteChange{Sites: shop, StopSend: []string{"sales"}, StopCollect: []string{"prices"}})
-	if left := h.Table().Clusters["prices"].Collectors; len(left) > 0 || len(changed.RemovedCollectors) != 1 {
-		t.Errorf("collectors %v remain after %+v", left, changed)
-	}
-	if status := h.statusWith(first.Text, "sales"); status != http.StatusForbidden {
-		t.Errorf("the old token gets %d for a withdrawn cluster", status)
-	}
-	h.awaitRights("shop-1", httpapi.RightsPending)
-	if stored := mustLoadFile(t, filepath.Join(dir, "relay.yaml")).Security.Token; string(stored) == first.Text {
-		t.Error("the site would start with its first token")
-	}
-	site = h.mustStartSite(dir)
-	h.awaitRights("shop-1", httpapi.RightsCurrent)
-
-	// One revocation covers the renewed token, and a new token in the token file wins.
-	renewed, err := os.ReadFile(filepath.Join(dir, "data", config.RenewedTokenFile))
-	if err = errors.Join(err, h.admin.RevokeToken(t.Context(), first.ID)); err != nil {
-		t.Fatal(err)
-	}
-	nodetest.Eventually(t, "the rejection of the renewed token", func() (bool, string) {
-		status := h.statusWith(strings.TrimSpace(string(renewed)), "alarms")
-		return status == http.StatusUnauthorized, fmt.Sprint(status)
-	})
-	second := h.mustInvite(httpapi.TokenRequest{Site: "shop-1", Scopes: []string{"send:sales"}, Valid: "1h"})
-	if err := datadir.WriteSecret(filepath.Join(dir, "secret"), second.Text); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := site.ReloadFile(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	mustDrop(t, dir, "sales.csv", "42")
-	awaitFile(t, site, filepath.Join(h.dir, "in", "sales.csv"), "42")
 }
 
 func TestSiteWithAnOlderTokenIsSwitchedToRenewal(t *testing.T) {
 	t.Parallel()
-	h, now := mustOpenRightsHub(t), time.Now().Truncate(time.Second)
-	old := keyring.Token{Holder: "shop-1", Scopes: []string{"send:sales"}, Made: now, Expires: now.Add(time.Hour)}
-	text := h.access.Guard().Ring().Sign(&old, keyring.KeyID{})
-	if err := access.NewRecords(mustMember(t, h.network)).PutToken(t.Context(), httpapi.Token{ID: old.ID, Scopes: old.Scopes, Made: old.Made, Expires: old.Expires}); err != nil {
-		t.Fatal(err)
-	}
-	h.mustStartSite(h.mustPrepareSite(text, ""))
-	h.awaitRights("shop-1", httpapi.RightsCurrent)
+	simnet.Test(t, func(t *testing.T) {
+		h, now := mustOpenRightsHub(t), time.Now().Truncate(time.Second)
+		old := keyring.Token{Holder: "shop-1", Scopes: []string{"send:sales"}, Made: now, Expires: now.Add(time.Hour)}
+		text := h.access.Guard().Ring().Sign(&old, keyring.KeyID{})
+		if err := access.NewRecords(mustMember(t, h.network)).PutToken(t.Context(), httpapi.Token{ID: old.ID, Scopes: old.Scopes, Made: old.Made, Expires: old.Expires}); err != nil {
+			t.Fatal(err)
+		}
+		h.mustStartSite(h.mustPrepareSite(text, ""))
+		h.awaitRights("shop-1", httpapi.RightsCurrent)
 
-	h.mustSet(httpapi.SiteChange{Sites: []string{"shop-1"}, Send: []string{"alarms"}})
-	if got := h.awaitRights("shop-1", httpapi.RightsCurrent); got.Rights.Renews || !got.TokenExpires.Equal(old.Expires) {
-		t.Errorf("new rights moved the expiry from %v to %v", old.Expires, got.TokenExpires)
-	}
-	h.mustSet(httpapi.SiteChange{Sites: []string{"shop-1"}, Renew: true})
-	if got := h.awaitRights("shop-1", httpapi.RightsCurrent); !got.Rights.Renews || got.TokenExpires.Before(now.AddDate(0, 11, 0)) {
-		t.Errorf("the token expires at %v, with %+v", got.TokenExpires, got.Rights)
-	}
+		h.mustSet(httpapi.SiteChange{Sites: []string{"shop-1"}, Send: []string{"alarms"}})
+		if got := h.awaitRights("shop-1", httpapi.RightsCurrent); got.Rights.Renews || !got.TokenExpires.Equal(old.Expires) {
+			t.Errorf("new rights moved the expiry from %v to %v", old.Expires, got.TokenExpires)
+		}
+		h.mustSet(httpapi.SiteChange{Sites: []string{"shop-1"}, Renew: true})
+		if got := h.awaitRights("shop-1", httpapi.RightsCurrent); !got.Rights.Renews || got.TokenExpires.Before(now.AddDate(0, 11, 0)) {
+			t.Errorf("the token expires at %v, with %+v", got.TokenExpires, got.Rights)
+		}
+	})
 }
 
 // Between sites, a sender presents only its certificate, and no member sees the request.
 func TestSiteSendsToAnotherSiteWithANewRight(t *testing.T) {
 	t.Parallel()
-	h := mustOpenRightsHub(t)
-	to := h.mustPrepareSite(h.mustInvite(httpapi.TokenRequest{Site: "depot", Scopes: []string{"collect:prices"}, Valid: "1h"}).Text, "{ cluster: prices, spool: in }")
-	token := h.mustInvite(httpapi.TokenRequest{Site: "office", Scopes: []string{"send:sales"}, Valid: "1h"})
-	from := h.mustPrepareSite(token.Text, "")
-	depot, office := h.mustStartSite(to), h.mustStartSite(from)
-	h.mustSet(httpapi.SiteChange{Sites: []string{"office"}, Send: []string{"prices"}})
-	mustDrop(t, from, "prices.csv", "9")
-	awaitFile(t, office, filepath.Join(to, "in", "prices.csv"), "9")
-	if grants := depot.Table().Grants; len(grants) > 0 {
-		t.Errorf("a site knows the rights of others: %+v", grants)
-	}
-	h.mustSet(httpapi.SiteChange{Sites: []string{"office"}, StopSend: []string{"prices"}})
-	nodetest.Eventually(t, "the withdrawal at the receiver", func() (bool, string) {
-		grant, listed := depot.Table().Grant(token.ID)
-		return listed && !grant.Allows("send:prices"), fmt.Sprint(depot.Table())
+	simnet.Test(t, func(t *testing.T) {
+		h := mustOpenRightsHub(t)
+		to := h.mustPrepareSite(h.mustInvite(httpapi.TokenRequest{Site: "depot", Scopes: []string{"collect:prices"}, Valid: "1h"}).Text, "{ cluster: prices, spool: in }")
+		token := h.mustInvite(httpapi.TokenRequest{Site: "office", Scopes: []string{"send:sales"}, Valid: "1h"})
+		from := h.mustPrepareSite(token.Text, "")
+		depot, office := h.mustStartSite(to), h.mustStartSite(from)
+		h.mustSet(httpapi.SiteChange{Sites: []string{"office"}, Send: []string{"prices"}})
+		mustDrop(t, from, "prices.csv", "9")
+		awaitFile(t, office, filepath.Join(to, "in", "prices.csv"), "9")
+		if grants := depot.Table().Grants; len(grants) > 0 {
+			t.Errorf("a site knows the rights of others: %+v", grants)
+		}
+		h.mustSet(httpapi.SiteChange{Sites: []string{"office"}, StopSend: []string{"prices"}})
+		nodetest.Eventually(t, "the withdrawal at the receiver", func() (bool, string) {
+			grant, listed := depot.Table().Grant(token.ID)
+			return listed && !grant.Allows("send:prices"), fmt.Sprint(depot.Table())
+		})
 	})
 }
 
 // The first renewal is due after five seconds.
 func TestTokenRenewsItselfWithoutRaftWrites(t *testing.T) {
 	t.Parallel()
-	h := mustOpenRightsHub(t)
-	first := h.mustInvite(httpapi.TokenRequest{Site: "shop-1", Scopes: []string{"send:sales"}, Valid: "1m", Renew: true})
-	before := h.mustApplied()
-	h.mustStartSite(h.mustPrepareSite(first.Text, ""))
-	nodetest.Eventually(t, "a renewal", func() (bool, string) {
-		sites := h.network.Sites()
-		return len(sites) == 1 && sites[0].Token == first.ID && sites[0].TokenExpires.After(first.Expires), fmt.Sprintf("%+v", sites)
+	simnet.Test(t, func(t *testing.T) {
+		h := mustOpenRightsHub(t)
+		first := h.mustInvite(httpapi.TokenRequest{Site: "shop-1", Scopes: []string{"send:sales"}, Valid: "1m", Renew: true})
+		before := h.mustApplied()
+		h.mustStartSite(h.mustPrepareSite(first.Text, ""))
+		nodetest.Eventually(t, "a renewal", func() (bool, string) {
+			sites := h.network.Sites()
+			return len(sites) == 1 && sites[0].Token == first.ID && sites[0].TokenExpires.After(first.Expires), fmt.Sprintf("%+v", sites)
+		})
+		if after := h.mustApplied(); after != before {
+			t.Errorf("the index of the last command rose from %d to %d", before, after)
+		}
 	})
-	if after := h.mustApplied(); after != before {
-		t.Errorf("the index of the last command rose from %d to %d", before, after)
-	}
 }
 
 // mustApplied returns the raft index of the last command.
