@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -107,26 +108,28 @@ func TestDamagedStatesAreNeverAccepted(t *testing.T) {
 
 func TestLargestQueryAndResponseAreWithinTheLimits(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	in.states = func(keys []string) (states []spool.Processing, _ error) {
-		for _, key := range keys {
-			states = append(states, spool.Processing{State: spool.ProcessingFailed, Reason: "\nü" + key})
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		in.states = func(keys []string) (states []spool.Processing, _ error) {
+			for _, key := range keys {
+				states = append(states, spool.Processing{State: spool.ProcessingFailed, Reason: "\nü" + key})
+			}
+			return states, nil
 		}
-		return states, nil
-	}
-	keys := make([]string, link.MaxAsk)
-	for i := range keys {
-		keys[i] = fmt.Sprintf("%-*d", maxKeyBytes, i)
-	}
-	states, err := newTestClient(t).Ask(t.Context(), link.Endpoint{Address: serveCollector(t, in, nil).addr}, "", keys)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, s := range states {
-		if want := ("??" + keys[i])[:maxReasonBytes]; s.Reason != want {
-			t.Fatalf("file %d has the reason %q, want %q", i, s.Reason, want)
+		keys := make([]string, link.MaxAsk)
+		for i := range keys {
+			keys[i] = fmt.Sprintf("%-*d", maxKeyBytes, i)
 		}
-	}
+		states, err := newTestClient(t).Ask(t.Context(), link.Endpoint{Address: serveCollector(t, in, nil).addr}, "", keys)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, s := range states {
+			if want := ("??" + keys[i])[:maxReasonBytes]; s.Reason != want {
+				t.Fatalf("file %d has the reason %q, want %q", i, s.Reason, want)
+			}
+		}
+	})
 }
 
 func FuzzQuery(f *testing.F) {
@@ -175,7 +178,7 @@ func BenchmarkQueryBytes(b *testing.B) {
 		interval time.Duration
 	}{{1, time.Second}, {link.MaxAsk, 20 * time.Microsecond}, {link.MaxAsk, time.Millisecond}, {link.MaxAsk, time.Second}, {link.MaxAsk, time.Minute}} {
 		b.Run(fmt.Sprintf("files=%d/every=%v", c.files, c.interval), func(b *testing.B) {
-			client, keys := newBusyMachineClient(ClientConfig{Compress: "never"}), idsEvery(c.files, c.interval)
+			client, keys := NewClient(ClientConfig{Compress: "never"}), idsEvery(c.files, c.interval)
 			defer client.Close()
 			for b.Loop() {
 				if _, err := client.Ask(b.Context(), to, "cluster1", keys); err != nil {

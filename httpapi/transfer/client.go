@@ -78,12 +78,11 @@ type ClientConfig struct {
 // A Client follows no redirects and uses no proxy. Every error is a [*link.Error]. It is safe for
 // concurrent use.
 type Client struct {
-	nodeID   string
-	name     string
-	access   httpapi.Access
-	timeouts timeouts
-	peers    *peers
-	pooled   *http.Transport // reuses connections
+	nodeID string
+	name   string
+	access httpapi.Access
+	peers  *peers
+	pooled *http.Transport // reuses connections
 	// oneShot opens a new connection for each request, and waits for 100 Continue until the request
 	// itself times out.
 	oneShot       *http.Transport
@@ -91,14 +90,12 @@ type Client struct {
 }
 
 // NewClient returns a client without connecting.
-func NewClient(cfg ClientConfig) *Client { return newClient(cfg, defaultTimeouts) }
-
-func newClient(cfg ClientConfig, t timeouts) *Client {
+func NewClient(cfg ClientConfig) *Client {
 	transport := httpapi.DialConfig{
-		Access: cfg.Access, Timeout: t.dial, Stall: t.stall, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: min(t.expect, t.firstByte),
+		Access: cfg.Access, Timeout: dialTimeout, Stall: stallTimeout, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: continueTimeout,
 	}
 	known := &peers{from: cfg.Access.From, mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
-	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, timeouts: t, peers: known, pooled: known.transport(transport)}
+	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, peers: known, pooled: known.transport(transport)}
 	transport.MaxIdle, transport.Expect = 0, 24*time.Hour
 	c.oneShot, c.oneShotConfig = known.transport(transport), transport
 	return c
@@ -197,7 +194,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	if offset > 0 || o.Unchanged != nil { // a chunked body has no Content-Length
 		h.Set(headerLength, formatCount(o.Size))
 	}
-	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: c.timeouts.response(o.Size), access: c.access, peer: c.peers.get(to.Address)}
+	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: receiptTimeout(o.Size), access: c.access, peer: c.peers.get(to.Address)}
 	x.mayResume, x.noReplay = offset == 0, target != ""
 	if paced, ok := o.Body.(link.PacedBody); ok {
 		x.maxRead = paced.MaxRead()

@@ -37,7 +37,7 @@ func (c *Client) Ask(ctx context.Context, to link.Endpoint, cluster string, keys
 		return nil, badOffer(err)
 	}
 	query := encodeQuery(sorted)
-	resp, body, err := c.sendQuery(ctx, to, cluster, query, c.timeouts.firstByte+time.Duration(len(keys))*perPart)
+	resp, body, err := c.sendQuery(ctx, to, cluster, query, firstByteTimeout+time.Duration(len(keys))*perPart)
 	if err != nil {
 		return nil, err
 	}

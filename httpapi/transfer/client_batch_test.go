@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -79,72 +80,78 @@ func validResult(_ int, m link.Offer, name string, body []byte) spool.Result {
 
 func TestBatchDeliversEveryFile(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ n, size int }{{1, 0}, {3, 10}, {40, 1 << 10}, {300, 1 << 10}, {5, 1 << 20}} {
-		results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), offers(c.n, c.size))
-		if err != nil || len(results) != c.n {
-			t.Fatalf("%d × %d: %d results, %v", c.n, c.size, len(results), err)
-		}
-		for i, r := range results {
-			if r.Err != nil || r.Receipt.Name != fmt.Sprintf("file %d.json", i) {
-				t.Errorf("%d × %d: file %d: %+v", c.n, c.size, i, r)
+	simnet.Test(t, func(t *testing.T) {
+		for _, c := range []struct{ n, size int }{{1, 0}, {3, 10}, {40, 1 << 10}, {300, 1 << 10}, {5, 1 << 20}} {
+			results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), offers(c.n, c.size))
+			if err != nil || len(results) != c.n {
+				t.Fatalf("%d × %d: %d results, %v", c.n, c.size, len(results), err)
+			}
+			for i, r := range results {
+				if r.Err != nil || r.Receipt.Name != fmt.Sprintf("file %d.json", i) {
+					t.Errorf("%d × %d: file %d: %+v", c.n, c.size, i, r)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestBatchSendsRepeatedWatermarksOnce(t *testing.T) {
 	t.Parallel()
-	all := offers(4, 1)
-	for i := range all {
-		all[i].Settled = []spool.Watermark{{Epoch: 1, Seq: 5}}
-	}
-	all[2].Settled = []spool.Watermark{{Epoch: 2, Seq: 6}}
-	var got []string
-	to := serveBatches(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
-		got = append(got, formatMarks(m.Settled))
-		return validResult(i, m, name, body)
+	simnet.Test(t, func(t *testing.T) {
+		all := offers(4, 1)
+		for i := range all {
+			all[i].Settled = []spool.Watermark{{Epoch: 1, Seq: 5}}
+		}
+		all[2].Settled = []spool.Watermark{{Epoch: 2, Seq: 6}}
+		var got []string
+		to := serveBatches(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
+			got = append(got, formatMarks(m.Settled))
+			return validResult(i, m, name, body)
+		})
+		if _, err := newTestClient(t).PutBatch(t.Context(), to, all); err != nil {
+			t.Fatal(err)
+		}
+		want := []string{"0000000000000001=5", "", "0000000000000002=6", "0000000000000001=5"}
+		if !slices.Equal(got, want) {
+			t.Errorf("got marks %q, want %q", got, want)
+		}
 	})
-	if _, err := newTestClient(t).PutBatch(t.Context(), to, all); err != nil {
-		t.Fatal(err)
-	}
-	want := []string{"0000000000000001=5", "", "0000000000000002=6", "0000000000000001=5"}
-	if !slices.Equal(got, want) {
-		t.Errorf("got marks %q, want %q", got, want)
-	}
 }
 
 func TestBatchHasAnOutcomePerFile(t *testing.T) {
 	t.Parallel()
-	all := offers(6, 1)
-	to := serveBatches(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
-		a := validResult(i, m, name, body)
-		switch i {
-		case 1:
-			return spool.Result{Err: httpapi.ProblemOf(spool.ErrNameTaken)}
-		case 2:
-			a.Receipt.SHA256 = spool.Digest{}
-		case 3:
-			return spool.Result{Err: httpapi.ProblemOf(spool.ErrFull)}
-		case 4:
-			a.Receipt = spool.Receipt{ID: m.Key, Duplicate: true, Settled: true}
+	simnet.Test(t, func(t *testing.T) {
+		all := offers(6, 1)
+		to := serveBatches(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
+			a := validResult(i, m, name, body)
+			switch i {
+			case 1:
+				return spool.Result{Err: httpapi.ProblemOf(spool.ErrNameTaken)}
+			case 2:
+				a.Receipt.SHA256 = spool.Digest{}
+			case 3:
+				return spool.Result{Err: httpapi.ProblemOf(spool.ErrFull)}
+			case 4:
+				a.Receipt = spool.Receipt{ID: m.Key, Duplicate: true, Settled: true}
+			}
+			return a
+		})
+		results, err := newTestClient(t).PutBatch(t.Context(), to, all)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return a
+		for _, i := range []int{0, 5} {
+			if results[i].Err != nil {
+				t.Errorf("file %d failed because of another file: %v", i, results[i].Err)
+			}
+		}
+		wantLinkError(t, results[1].Err, link.Permanent, "name-taken")
+		wantLinkError(t, results[2].Err, link.Unknown, link.CodeBadReceipt)
+		if e := mustLinkError(t, results[3].Err, link.Refused, "full"); e.RetryAfter == 0 {
+			t.Error("RetryAfter is not set")
+		}
+		wantLinkError(t, results[4].Err, link.Settled, link.CodeSettled)
 	})
-	results, err := newTestClient(t).PutBatch(t.Context(), to, all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, i := range []int{0, 5} {
-		if results[i].Err != nil {
-			t.Errorf("file %d failed because of another file: %v", i, results[i].Err)
-		}
-	}
-	wantLinkError(t, results[1].Err, link.Permanent, "name-taken")
-	wantLinkError(t, results[2].Err, link.Unknown, link.CodeBadReceipt)
-	if e := mustLinkError(t, results[3].Err, link.Refused, "full"); e.RetryAfter == 0 {
-		t.Error("RetryAfter is not set")
-	}
-	wantLinkError(t, results[4].Err, link.Settled, link.CodeSettled)
 }
 
 func TestTruncatedOrWrongBatchResults(t *testing.T) {
@@ -168,8 +175,7 @@ func TestTruncatedOrWrongBatchResults(t *testing.T) {
 		"unexpected status":  {lines[0] + `{"status":302}` + "\n", 1, link.CodeBadReceipt},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			to := respondingWith(t, 200, map[string]string{"Content-Type": resultsType}, []byte(c.body))
 			results, err := newTestClient(t).PutBatch(t.Context(), to, all)
 			if name != "wrong order" {
@@ -212,8 +218,7 @@ func TestWholeBatchIsRejected(t *testing.T) {
 		"proxy":             {503, "text/plain", nil, link.Unknown, httpapi.CodeNoProblem},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			to := respondingWith(t, c.status, map[string]string{"Content-Type": c.typ}, c.body)
 			results, err := newTestClient(t).PutBatch(t.Context(), to, all)
 			wantLinkError(t, err, c.outcome, c.code)
@@ -226,52 +231,58 @@ func TestWholeBatchIsRejected(t *testing.T) {
 
 func TestInterruptedBatchRefusesUnsentFiles(t *testing.T) {
 	t.Parallel()
-	all := offers(64, 1<<20)
-	w := newRawServer(t, func(c *rawConn) {
-		_, _ = c.readHead()
-		c.respond(100, nil)
-		_, _ = io.CopyN(io.Discard, c.br, 3<<20)
-		c.reset()
-	})
-	within(t, time.Minute, func() {
-		results, err := newTestClient(t).PutBatch(t.Context(), w.endpoint(), all)
-		wantLinkError(t, err, link.Unknown, link.CodeCut)
-		wantLinkError(t, results[0].Err, link.Unknown, link.CodeCut)
-		wantLinkError(t, results[2].Err, link.Unknown, link.CodeCut)
-		wantLinkError(t, results[63].Err, link.Refused, link.CodeCut)
+	simnet.Test(t, func(t *testing.T) {
+		all := offers(64, 1<<20)
+		w := newRawServer(t, func(c *rawConn) {
+			_, _ = c.readHead()
+			c.respond(100, nil)
+			_, _ = io.CopyN(io.Discard, c.br, 3<<20)
+			c.reset()
+		})
+		within(t, time.Minute, func() {
+			results, err := newTestClient(t).PutBatch(t.Context(), w.endpoint(), all)
+			wantLinkError(t, err, link.Unknown, link.CodeCut)
+			wantLinkError(t, results[0].Err, link.Unknown, link.CodeCut)
+			wantLinkError(t, results[2].Err, link.Unknown, link.CodeCut)
+			wantLinkError(t, results[63].Err, link.Refused, link.CodeCut)
+		})
 	})
 }
 
 func TestBatchToClosedPortIsRefused(t *testing.T) {
 	t.Parallel()
-	w := newRawServer(t, func(*rawConn) {})
-	to := w.endpoint()
-	w.close()
-	results, err := newTestClient(t).PutBatch(t.Context(), to, offers(2, 1))
-	wantLinkError(t, err, link.Refused, link.CodeUnreachable)
-	wantLinkError(t, results[1].Err, link.Refused, link.CodeUnreachable)
+	simnet.Test(t, func(t *testing.T) {
+		w := newRawServer(t, func(*rawConn) {})
+		to := w.endpoint()
+		w.close()
+		results, err := newTestClient(t).PutBatch(t.Context(), to, offers(2, 1))
+		wantLinkError(t, err, link.Refused, link.CodeUnreachable)
+		wantLinkError(t, results[1].Err, link.Refused, link.CodeUnreachable)
+	})
 }
 
 func TestBatchIsResentAfterADeadConnection(t *testing.T) {
 	t.Parallel()
-	all := offers(3, 1)
-	next := serveBatches(t, validResult)
-	w := newRawServer(t, func(c *rawConn) {
-		serveOnce(t, c, all[0])
-		_ = c.readWhole()
-	}, func(c *rawConn) { proxyTo(c, next) })
-	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.endpoint(), all[0]); err != nil {
-		t.Fatal(err)
-	}
-	results, err := s.PutBatch(t.Context(), w.endpoint(), all)
-	if err != nil || results[2].Err != nil {
-		t.Fatalf("got %+v, %v", results, err)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		all := offers(3, 1)
+		next := serveBatches(t, validResult)
+		w := newRawServer(t, func(c *rawConn) {
+			serveOnce(t, c, all[0])
+			_ = c.readWhole()
+		}, func(c *rawConn) { proxyTo(t, c, next) })
+		s := newTestClient(t)
+		if _, err := s.Put(t.Context(), w.endpoint(), all[0]); err != nil {
+			t.Fatal(err)
+		}
+		results, err := s.PutBatch(t.Context(), w.endpoint(), all)
+		if err != nil || results[2].Err != nil {
+			t.Fatalf("got %+v, %v", results, err)
+		}
+	})
 }
 
 // proxyTo forwards one request and its response.
-func proxyTo(c *rawConn, to link.Endpoint) {
+func proxyTo(t *testing.T, c *rawConn, to link.Endpoint) {
 	r, err := c.readHead()
 	if err != nil {
 		return
@@ -281,7 +292,7 @@ func proxyTo(c *rawConn, to link.Endpoint) {
 		return
 	}
 	req.Header, req.ContentLength = r.Header, r.ContentLength
-	resp, err := http.DefaultTransport.RoundTrip(req)
+	resp, err := simnet.Client(t).Transport.RoundTrip(req)
 	if err != nil {
 		return
 	}
@@ -292,48 +303,54 @@ func proxyTo(c *rawConn, to link.Endpoint) {
 // The caller then sends the files individually, which reveals the file at fault.
 func TestInvalidBatchIsNotSent(t *testing.T) {
 	t.Parallel()
-	large, nameless := offerOf("a", nil), offerOf("", nil)
-	large.Size, large.Body = maxBatchPartBytes+1, zeros{}
-	for _, o := range []link.Offer{large, nameless, streamedOffer(bytesOf(expectAbove+1), nil)} {
-		results, err := newTestClient(t).PutBatch(t.Context(), closedEndpoint(t), append(offers(1, 1), o))
-		wantLinkError(t, err, link.Refused, link.CodeNoBatch)
-		wantLinkError(t, results[0].Err, link.Refused, link.CodeNoBatch)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		large, nameless := offerOf("a", nil), offerOf("", nil)
+		large.Size, large.Body = maxBatchPartBytes+1, zeros{}
+		for _, o := range []link.Offer{large, nameless, streamedOffer(bytesOf(expectAbove+1), nil)} {
+			results, err := newTestClient(t).PutBatch(t.Context(), closedEndpoint(t), append(offers(1, 1), o))
+			wantLinkError(t, err, link.Refused, link.CodeNoBatch)
+			wantLinkError(t, results[0].Err, link.Refused, link.CodeNoBatch)
+		}
+	})
 }
 
 // An unreadable file aborts the request. The files before it may have arrived. The next attempt
 // finds out which file is unreadable.
 func TestBatchWithAFileThatCannotBeRead(t *testing.T) {
 	t.Parallel()
-	for size, want := range map[int]link.Outcome{1: link.Refused, 1 << 20: link.Unknown} {
-		all := offers(3, size)
-		all[1].Body = failingReader{}
-		results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), all)
-		if e := mustLinkError(t, err, want, link.CodeCut); !errors.Is(e, os.ErrPermission) {
-			t.Errorf("cause %v, want the reader's", e.Err)
+	simnet.Test(t, func(t *testing.T) {
+		for size, want := range map[int]link.Outcome{1: link.Refused, 1 << 20: link.Unknown} {
+			all := offers(3, size)
+			all[1].Body = failingReader{}
+			results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), all)
+			if e := mustLinkError(t, err, want, link.CodeCut); !errors.Is(e, os.ErrPermission) {
+				t.Errorf("cause %v, want the reader's", e.Err)
+			}
+			wantLinkError(t, results[0].Err, want, link.CodeCut)
+			wantLinkError(t, results[2].Err, link.Refused, link.CodeCut)
 		}
-		wantLinkError(t, results[0].Err, want, link.CodeCut)
-		wantLinkError(t, results[2].Err, link.Refused, link.CodeCut)
-	}
+	})
 }
 
 // A file's content must survive the multipart framing, even if it resembles a delimiter.
 func TestBatchCarriesAnyBytes(t *testing.T) {
 	t.Parallel()
-	contents := [][]byte{
-		[]byte("\r\n--"), []byte("--\r\n\r\n"), {}, []byte("\n"), bytes.Repeat([]byte("\r\n--"), 5000), {0},
-	}
-	all := offers(len(contents), 0)
-	for i, c := range contents {
-		all[i].Body, all[i].Size, all[i].Digest = bytes.NewReader(c), int64(len(c)), offerOf("", c).Digest
-	}
-	results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, r := range results {
-		if r.Err != nil {
-			t.Errorf("file %d: %v", i, r.Err)
+	simnet.Test(t, func(t *testing.T) {
+		contents := [][]byte{
+			[]byte("\r\n--"), []byte("--\r\n\r\n"), {}, []byte("\n"), bytes.Repeat([]byte("\r\n--"), 5000), {0},
 		}
-	}
+		all := offers(len(contents), 0)
+		for i, c := range contents {
+			all[i].Body, all[i].Size, all[i].Digest = bytes.NewReader(c), int64(len(c)), offerOf("", c).Digest
+		}
+		results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), all)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, r := range results {
+			if r.Err != nil {
+				t.Errorf("file %d: %v", i, r.Err)
+			}
+		}
+	})
 }

@@ -3,7 +3,6 @@ package transfer
 import (
 	"bytes"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -20,77 +20,82 @@ import (
 
 func TestClientDeliversToCollector(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
-	s := newTestClient(t)
-	for i, size := range []int{0, 1, expectAbove, expectAbove + 1, 5 << 20} {
-		content := bytesOf(size)
-		o := offerOf(fmt.Sprintf("file %%%d ü.json", i), content)
-		o.Key, o.Cluster, o.MTime = fmt.Sprintf("%s%x", testID, i), "cluster1", time.Now()
-		for _, duplicate := range []bool{false, true} {
-			r, err := s.Put(t.Context(), to, o)
-			if err != nil || r.Duplicate != duplicate {
-				t.Fatalf("%d bytes: got %+v, %v, want a receipt, duplicate %v", size, r, err, duplicate)
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+		s := newTestClient(t)
+		for i, size := range []int{0, 1, expectAbove, expectAbove + 1, 5 << 20} {
+			content := bytesOf(size)
+			o := offerOf(fmt.Sprintf("file %%%d ü.json", i), content)
+			o.Key, o.Cluster, o.MTime = fmt.Sprintf("%s%x", testID, i), "cluster1", time.Now()
+			for _, duplicate := range []bool{false, true} {
+				r, err := s.Put(t.Context(), to, o)
+				if err != nil || r.Duplicate != duplicate {
+					t.Fatalf("%d bytes: got %+v, %v, want a receipt, duplicate %v", size, r, err, duplicate)
+				}
+			}
+			if got, ok := in.file(o.Name); !ok || got != string(content) {
+				t.Errorf("%d bytes: arrived as %d bytes (%v)", size, len(got), ok)
 			}
 		}
-		if got, ok := in.file(o.Name); !ok || got != string(content) {
-			t.Errorf("%d bytes: arrived as %d bytes (%v)", size, len(got), ok)
-		}
-	}
+	})
 }
 
 func TestClientDeliversBatchesToCollector(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
-	s := newTestClient(t)
-	all := offers(300, 1<<10)
-	for _, duplicate := range []bool{false, true} {
-		results, err := s.PutBatch(t.Context(), to, all)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, r := range results {
-			if r.Err != nil || r.Receipt.Duplicate != duplicate {
-				t.Fatalf("file %d: %+v, want a receipt, duplicate %v", i, r, duplicate)
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+		s := newTestClient(t)
+		all := offers(300, 1<<10)
+		for _, duplicate := range []bool{false, true} {
+			results, err := s.PutBatch(t.Context(), to, all)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i, r := range results {
+				if r.Err != nil || r.Receipt.Duplicate != duplicate {
+					t.Fatalf("file %d: %+v, want a receipt, duplicate %v", i, r, duplicate)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestClientResumesAtCollector(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
-	content := bytesOf(8 << 20)
-	o := offerOf("big", content)
-	o.Body = failingReader{good: 5 << 20}
-	_, err := newTestClient(t).Put(t.Context(), to, o)
-	wantLinkError(t, err, link.Transient, link.CodeSource)
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+		content := bytesOf(8 << 20)
+		o := offerOf("big", content)
+		o.Body = failingReader{good: 5 << 20}
+		_, err := newTestClient(t).Put(t.Context(), to, o)
+		wantLinkError(t, err, link.Transient, link.CodeSource)
 
-	kept := waitForKept(t, in, o.Key)
-	reads := &countingReader{r: bytes.NewReader(content)}
-	o.Body, o.Resume = reads, true
-	o.Digest = offerOf("big", zeroTo(content, kept)).Digest
-	if _, err := newTestClient(t).Put(t.Context(), to, o); err != nil {
-		t.Fatal(err)
-	}
-	if got, _ := in.file("big"); got != string(zeroTo(content, kept)) {
-		t.Error("the file arrived with different content")
-	}
-	// If 100 Continue times out, the first PUT sends some bytes too.
-	if n := reads.n.Load(); n > int64(len(content)-kept)+1<<20 {
-		t.Errorf("%d bytes were sent again, of which %d were missing", n, len(content)-kept)
-	}
-	if r, err := newTestClient(t).Put(t.Context(), to, o); err != nil || !r.Duplicate {
-		t.Errorf("resuming a published file: %+v, %v", r, err)
-	}
-	// Without a partial upload, a resumed offer is an ordinary PUT.
-	o2 := offerOf("new", content)
-	o2.Key, o2.Resume = testID+"2", true
-	if _, err := newTestClient(t).Put(t.Context(), to, o2); err != nil {
-		t.Fatal(err)
-	}
+		kept := waitForKept(t, in, o.Key)
+		reads := &countingReader{r: bytes.NewReader(content)}
+		o.Body, o.Resume = reads, true
+		o.Digest = offerOf("big", zeroTo(content, kept)).Digest
+		if _, err := newTestClient(t).Put(t.Context(), to, o); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := in.file("big"); got != string(zeroTo(content, kept)) {
+			t.Error("the file arrived with different content")
+		}
+		if n := reads.n.Load(); n != int64(len(content)-kept) {
+			t.Errorf("%d bytes were sent again, of which %d were missing", n, len(content)-kept)
+		}
+		if r, err := newTestClient(t).Put(t.Context(), to, o); err != nil || !r.Duplicate {
+			t.Errorf("resuming a published file: %+v, %v", r, err)
+		}
+		// Without a partial upload, a resumed offer is an ordinary PUT.
+		o2 := offerOf("new", content)
+		o2.Key, o2.Resume = testID+"2", true
+		if _, err := newTestClient(t).Put(t.Context(), to, o2); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // zeroTo returns a copy of content whose first n bytes are zero, as failingReader sent them.
@@ -133,8 +138,7 @@ func TestCollectorRejectionsReachTheClient(t *testing.T) {
 		"hops":          {nil, func(o *link.Offer) { o.Hops = strings.Repeat("n,", maxHops) + "n" }, link.Permanent, "too-many-hops"},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			in := newFakeInbox(t)
 			if c.begin != nil {
 				in.begin = func(spool.Arrival) error { return c.begin }
@@ -156,30 +160,28 @@ func TestCollectorRejectionsReachTheClient(t *testing.T) {
 // outcome must never be Unknown.
 func TestConnectionLimitIsRefused(t *testing.T) {
 	t.Parallel()
-	ln, err := listen.TCP(t.Context(), nil, "127.0.0.1:0", listen.Limits{ConnsPerPeer: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv := listen.NewServer(http.NotFoundHandler(), listen.Limits{ReadHeaderTimeout: time.Hour}, nil)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = srv.Serve(ln)
-	}()
-	t.Cleanup(func() {
-		_ = srv.Close()
-		<-done
-	})
-	conn, err := net.Dial("tcp", ln.Addr().String()) // occupies the only allowed connection
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close() }()
-	s := newTestClient(t)
-	for range 20 {
-		_, err := s.Put(t.Context(), link.Endpoint{Address: ln.Addr().String()}, offerOf("a", []byte("x")))
-		if e := asLinkError(t, err); e.Outcome != link.Refused {
-			t.Fatalf("got %v (%v), want refused", e, e.Outcome)
+	simnet.Test(t, func(t *testing.T) {
+		ln, err := listen.TCP(t.Context(), simnet.Machine(t), "127.0.0.1:0", listen.Limits{ConnsPerPeer: 1})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		srv := listen.NewServer(http.NotFoundHandler(), listen.Limits{}, nil)
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			_ = srv.Serve(ln)
+		}()
+		t.Cleanup(func() {
+			_ = srv.Close()
+			<-done
+		})
+		simnet.Dial(t, ln.Addr().String()) // occupies the only allowed connection
+		s := newTestClient(t)
+		for range 20 {
+			_, err := s.Put(t.Context(), link.Endpoint{Address: ln.Addr().String()}, offerOf("a", []byte("x")))
+			if e := asLinkError(t, err); e.Outcome != link.Refused {
+				t.Fatalf("got %v (%v), want refused", e, e.Outcome)
+			}
+		}
+	})
 }

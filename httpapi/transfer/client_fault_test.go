@@ -6,17 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -95,8 +97,7 @@ func TestErrorResponsesOnTheWire(t *testing.T) {
 		"endless document": {500, nil, bytes.Repeat([]byte("x"), 1<<20), link.Unknown, "http", 0},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			to := respondingWith(t, c.status, c.header, c.body)
 			_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", []byte("x")))
 			e := mustLinkError(t, err, c.outcome, c.code)
@@ -109,29 +110,33 @@ func TestErrorResponsesOnTheWire(t *testing.T) {
 
 func TestFullCollectorRejectsBeforeTheBody(t *testing.T) {
 	t.Parallel()
-	to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) { _ = httpapi.WriteProblem(w, r, spool.ErrFull) })
-	reads := &countingReader{r: zeros{}}
-	_, err := newTestClient(t).Put(t.Context(), to, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: reads})
-	wantLinkError(t, err, link.Refused, "full")
-	if n := reads.n.Load(); n != 0 {
-		t.Errorf("%d bytes of the body were sent", n)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) { _ = httpapi.WriteProblem(w, r, spool.ErrFull) })
+		reads := &countingReader{r: zeros{}}
+		_, err := newTestClient(t).Put(t.Context(), to, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: reads})
+		wantLinkError(t, err, link.Refused, "full")
+		if n := reads.n.Load(); n != 0 {
+			t.Errorf("%d bytes of the body were sent", n)
+		}
+	})
 }
 
 func TestClosedPortIsRefused(t *testing.T) {
 	t.Parallel()
-	w := newRawServer(t, func(*rawConn) {})
-	to := w.endpoint()
-	w.close()
-	for _, size := range []int{0, 10, 1 << 20} {
-		_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", bytesOf(size)))
-		e := mustLinkError(t, err, link.Refused, link.CodeUnreachable)
-		if want := "unreachable: " + syscall.ECONNREFUSED.Error() + " (" + to.Address + ")"; runtime.GOOS != "windows" && e.Error() != want {
-			t.Errorf("got the text %q, want %q", e, want)
+	simnet.Test(t, func(t *testing.T) {
+		w := newRawServer(t, func(*rawConn) {})
+		to := w.endpoint()
+		w.close()
+		for _, size := range []int{0, 10, 1 << 20} {
+			_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", bytesOf(size)))
+			e := mustLinkError(t, err, link.Refused, link.CodeUnreachable)
+			if want := "unreachable: " + syscall.ECONNREFUSED.Error() + " (" + to.Address + ")"; e.Error() != want {
+				t.Errorf("got the text %q, want %q", e, want)
+			}
 		}
-	}
-	_, err := newTestClient(t).Put(t.Context(), link.Endpoint{Address: "127.0.0.1:99999"}, offerOf("a", nil))
-	wantLinkError(t, err, link.Refused, link.CodeUnreachable)
+		_, err := newTestClient(t).Put(t.Context(), link.Endpoint{Address: "127.0.0.1:99999"}, offerOf("a", nil))
+		wantLinkError(t, err, link.Refused, link.CodeUnreachable)
+	})
 }
 
 func TestBrokenConnections(t *testing.T) {
@@ -186,8 +191,7 @@ func TestBrokenConnections(t *testing.T) {
 		}, link.Unknown, httpapi.CodeNoProblem},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			w := newRawServer(t, c.script)
 			within(t, time.Minute, func() {
 				_, err := newTestClient(t).Put(t.Context(), w.endpoint(), c.offer)
@@ -209,38 +213,48 @@ func TestResponseTimeouts(t *testing.T) {
 		"truncated response":     {"HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n{", link.CodeBadReceipt},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				s := newPipedClient(t, nil, func(conn *rawConn) {
-					_ = conn.readWhole()
-					_, _ = io.WriteString(conn, c.response)
-					conn.untilClosed()
-				})
-				_, err := s.Put(t.Context(), piped, o)
-				e := mustLinkError(t, err, link.Unknown, c.code)
-				if want := "no-answer: no response for 5s (peer)"; c.code == link.CodeNoAnswer && e.Error() != want {
-					t.Errorf("got the text %q, want %q", e, want)
-				}
+		simnet.Run(t, name, func(t *testing.T) {
+			w := newRawServer(t, func(conn *rawConn) {
+				_ = conn.readWhole()
+				_, _ = io.WriteString(conn, c.response)
+				conn.untilClosed()
 			})
+			start := time.Now()
+			_, err := newTestClient(t).Put(t.Context(), w.endpoint(), o)
+			e := mustLinkError(t, err, link.Unknown, c.code)
+			if want := "no-answer: no response for 5s (" + w.endpoint().Address + ")"; c.code == link.CodeNoAnswer && e.Error() != want {
+				t.Errorf("got the text %q, want %q", e, want)
+			}
+			wantElapsed(t, start, receiptTimeout(o.Size))
+			w.wantAccepted(t, 1)
 		})
 	}
 }
 
+func TestBlackHoleCostsTheDialTimeout(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		to, start := closedEndpoint(t), time.Now()
+		simnet.Of(t).Isolate(to.Address)
+		_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", []byte("x")))
+		wantLinkError(t, err, link.Refused, link.CodeUnreachable)
+		wantElapsed(t, start, dialTimeout)
+	})
+}
+
 func TestCollectorThatStopsReadingTimesOut(t *testing.T) {
 	t.Parallel()
-	over := make(chan struct{})
-	w := newRawServer(t, func(c *rawConn) {
-		if _, err := c.readHead(); err == nil {
-			c.respond(100, nil)
-			<-over
-		}
-	})
-	t.Cleanup(func() { close(over) }) // runs before the server's cleanup waits for the script
-	within(t, time.Minute, func() {
-		s := newTestClient(t, func(p *timeouts) { p.stall = 100 * time.Millisecond })
-		_, err := s.Put(t.Context(), w.endpoint(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
+	simnet.Test(t, func(t *testing.T) {
+		w := newRawServer(t, func(c *rawConn) {
+			if _, err := c.readHead(); err == nil {
+				c.respond(100, nil)
+				<-t.Context().Done()
+			}
+		})
+		start := time.Now()
+		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
 		wantLinkError(t, err, link.Unknown, link.CodeStalled)
+		wantElapsed(t, start, stallTimeout)
 	})
 }
 
@@ -268,15 +282,34 @@ func (r *slowReader) ReadAt(p []byte, off int64) (int, error) {
 
 func TestSlowLocalDiskDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
 		o := offerOf("a", make([]byte, expectAbove+64<<10*2))
-		o.Body = &slowReader{pause: 600 * time.Millisecond}
-		s := newPipedClient(t, func(p *timeouts) { p.firstByte, p.diskRate = 500*time.Millisecond, 1<<40 },
-			func(c *rawConn) { serveOnce(t, c, o) })
-		if _, err := s.Put(t.Context(), piped, o); err != nil {
+		o.Body = &slowReader{pause: receiptTimeout(o.Size) + stallTimeout}
+		w := newRawServer(t, func(c *rawConn) { serveOnce(t, c, o) })
+		if _, err := newTestClient(t).Put(t.Context(), w.endpoint(), o); err != nil {
 			t.Error(err)
 		}
+		w.wantAccepted(t, 1)
 	})
+}
+
+// slowConn takes 900 ms to write each 16 KiB. It hides the [dial.Conn], whose progress would restart the response timeout.
+type slowConn struct{ net.Conn }
+
+func dialSlowly(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
+	conn, err := d.Dial(ctx, address)
+	return slowConn{conn}, err
+}
+
+func (c slowConn) Write(p []byte) (sent int, _ error) {
+	for piece := range slices.Chunk(p, 16<<10) {
+		<-time.After(900 * time.Millisecond)
+		n, err := c.Conn.Write(piece)
+		if sent += n; err != nil {
+			return sent, err
+		}
+	}
+	return sent, nil
 }
 
 // On a slow network, the last bytes are written long after they were read. The response timeout must
@@ -285,30 +318,30 @@ func TestSlowLocalDiskDoesNotTimeOut(t *testing.T) {
 func TestSlowNetworkDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
 	for size := 2 * expectAbove; size <= 4*expectAbove; size += 8 << 10 {
-		for _, repeated := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
-				first, o := offerOf("a", bytesOf(1)), offerOf("b", bytesOf(size))
-				slow := func(c *rawConn) {
-					head, err := c.readHead()
-					c.respond(100, nil)
-					for ; err == nil; _, err = io.CopyN(io.Discard, head.Body, 16<<10) {
-						<-time.After(900 * time.Millisecond)
+		first, o := offerOf("a", bytesOf(1)), offerOf("b", bytesOf(size))
+		for repeated, connections := range map[bool]int{false: 1, true: 2} {
+			simnet.Test(t, func(t *testing.T) {
+				receive := func(c *rawConn) {
+					if head, err := c.readHead(); err == nil {
+						c.respond(100, nil)
+						_, _ = io.Copy(io.Discard, head.Body)
+						c.respond(201, mustJSON(t, receiptOf(o)))
 					}
-					c.respond(201, mustJSON(t, receiptOf(o)))
 				}
-				s := newPipedClient(t, func(p *timeouts) { p.firstByte, p.diskRate = 5*time.Second, 1<<40 }, func(c *rawConn) {
+				w := newRawServer(t, func(c *rawConn) {
 					if serveOnce(t, c, first); repeated {
 						_, _ = c.readHead()
 						return
 					}
-					slow(c)
-				}, slow)
+					receive(c)
+				}, receive)
+				s := newClientWith(t, ClientConfig{Access: httpapi.Access{Route: dialSlowly}})
 				for _, o := range []link.Offer{first, o} {
-					if _, err := s.Put(t.Context(), piped, o); err != nil {
+					if _, err := s.Put(t.Context(), w.endpoint(), o); err != nil {
 						t.Errorf("%d bytes, repeated %v: %v", o.Size, repeated, err)
 					}
-					<-time.After(time.Second) // let the collector's script finish
 				}
+				w.wantAccepted(t, connections)
 			})
 		}
 	}
@@ -316,76 +349,87 @@ func TestSlowNetworkDoesNotTimeOut(t *testing.T) {
 
 func TestPutWaitsForItsLastRead(t *testing.T) {
 	t.Parallel()
-	w := newRawServer(t, func(c *rawConn) {
-		if _, err := c.readHead(); err != nil {
-			return
-		}
-		c.respond(100, nil)
-		if _, err := io.CopyN(io.Discard, c.br, 64<<10); err == nil {
-			c.respond(507, nil) // while the client waits for its disk
-			c.untilClosed()
-		}
-	})
-	file := &slowReader{pause: 100 * time.Millisecond}
-	_, err := newTestClient(t).Put(t.Context(), w.endpoint(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: file})
-	if n := file.reading.Load(); n != 0 {
-		t.Error("the file was being read when Put returned")
-	}
-	wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
-}
-
-func TestStalledResponseDuringTheBodyTimesOut(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newPipedClient(t, func(p *timeouts) { p.diskRate = 1 << 60 }, func(c *rawConn) {
+	simnet.Test(t, func(t *testing.T) {
+		w := newRawServer(t, func(c *rawConn) {
 			if _, err := c.readHead(); err != nil {
 				return
 			}
-			_, _ = io.WriteString(c, "HTTP/1.1 100 X\r\n\r\nHTTP/1.1 507 X\r\nContent-Length: 10\r\n\r\n")
-			c.untilClosed()
+			c.respond(100, nil)
+			if _, err := io.CopyN(io.Discard, c.br, 64<<10); err == nil {
+				c.respond(507, nil) // while the client waits for its disk
+				c.untilClosed()
+			}
 		})
-		body := &slowReader{pause: 100 * time.Millisecond} // otherwise the fake clock would never advance
-		within(t, time.Minute, func() {
-			_, err := s.Put(t.Context(), piped, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 50, Digest: &spool.Digest{}}, Body: body})
-			wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
+		file := &slowReader{pause: 100 * time.Millisecond}
+		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: file})
+		if n := file.reading.Load(); n != 0 {
+			t.Error("the file was being read when Put returned")
+		}
+		wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
+	})
+}
+
+// Once the response has begun, a slow local disk no longer suspends the response timeout.
+func TestStalledResponseDuringTheBodyTimesOut(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newRawServer(t, func(c *rawConn) {
+			if _, err := c.readHead(); err != nil {
+				return
+			}
+			c.respond(100, nil)
+			if _, err := c.br.Peek(1); err == nil {
+				_, _ = io.WriteString(c, "HTTP/1.1 507 X\r\nContent-Length: 10\r\n\r\n")
+				c.untilClosed()
+			}
 		})
+		const size = 1 << 30
+		body, start := &slowReader{pause: 2 * receiptTimeout(size)}, time.Now()
+		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: size, Digest: &spool.Digest{}}, Body: body})
+		wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
+		wantElapsed(t, start, body.pause) // Put waits for the read in progress
+		w.wantAccepted(t, 1)
 	})
 }
 
 func TestEndlessResponseIsNotRead(t *testing.T) {
 	t.Parallel()
-	const plenty = 64 << 20
-	written := make(chan int64, 1)
-	w := newRawServer(t, func(c *rawConn) {
-		_ = c.readWhole()
-		_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\n\r\n")
-		n, _ := io.CopyN(c, endless{}, plenty)
-		written <- n
+	simnet.Test(t, func(t *testing.T) {
+		const plenty = 64 << 20
+		written := make(chan int64, 1)
+		w := newRawServer(t, func(c *rawConn) {
+			_ = c.readWhole()
+			_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\n\r\n")
+			n, _ := io.CopyN(c, endless{}, plenty)
+			written <- n
+		})
+		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), offerOf("a", []byte("x")))
+		wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
+		if n := <-written; n == plenty {
+			t.Errorf("the client read all %d bytes of the response", n)
+		}
 	})
-	_, err := newTestClient(t).Put(t.Context(), w.endpoint(), offerOf("a", []byte("x")))
-	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
-	if n := <-written; n == plenty {
-		t.Errorf("the client read all %d bytes of the response", n)
-	}
 }
 
 func TestCanceledContext(t *testing.T) {
 	t.Parallel()
-	arrived := make(chan struct{})
-	w := newRawServer(t, func(c *rawConn) {
-		_ = c.readWhole()
-		close(arrived)
-		c.untilClosed()
+	simnet.Test(t, func(t *testing.T) {
+		arrived := make(chan struct{})
+		w := newRawServer(t, func(c *rawConn) {
+			_ = c.readWhole()
+			close(arrived)
+			c.untilClosed()
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			<-arrived
+			cancel()
+		}()
+		_, err := newTestClient(t).Put(ctx, w.endpoint(), offerOf("a", []byte("x")))
+		wantLinkError(t, err, link.Unknown, link.CodeCanceled)
+		_, err = newTestClient(t).Put(ctx, w.endpoint(), offerOf("a", []byte("x")))
+		wantLinkError(t, err, link.Refused, link.CodeCanceled)
 	})
-	ctx, cancel := context.WithCancel(t.Context())
-	go func() {
-		<-arrived
-		cancel()
-	}()
-	_, err := newTestClient(t).Put(ctx, w.endpoint(), offerOf("a", []byte("x")))
-	wantLinkError(t, err, link.Unknown, link.CodeCanceled)
-	_, err = newTestClient(t).Put(ctx, w.endpoint(), offerOf("a", []byte("x")))
-	wantLinkError(t, err, link.Refused, link.CodeCanceled)
 }
 
 // serveOnce responds to one request with a receipt and leaves the connection open.
@@ -398,8 +442,7 @@ func serveOnce(t *testing.T, c *rawConn, o link.Offer) {
 func TestDeadIdleConnectionIsRetried(t *testing.T) {
 	t.Parallel()
 	for name, size := range map[string]int{"empty": 0, "small": 100, "announced": 4 << 20} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			first, second := offerOf("a", []byte("x")), offerOf("b", bytesOf(size))
 			w := newRawServer(t, func(c *rawConn) {
 				serveOnce(t, c, first)
@@ -421,80 +464,84 @@ func TestDeadIdleConnectionIsRetried(t *testing.T) {
 					t.Fatalf("%s: %v", o.Name, err)
 				}
 			}
-			if n := w.accepted(); n != 2 {
-				t.Errorf("%d connections, want 2", n)
-			}
+			w.wantAccepted(t, 2)
 		})
 	}
 }
 
 func TestRetryToAClosedPortStaysUnknown(t *testing.T) {
 	t.Parallel()
-	o := offerOf("a", []byte("x"))
-	var w *rawServer
-	w = newRawServer(t, func(c *rawConn) {
-		serveOnce(t, c, o)
-		_ = c.readWhole() // the client must assume that the file was published
-		_ = w.ln.Close()
+	simnet.Test(t, func(t *testing.T) {
+		o := offerOf("a", []byte("x"))
+		var w *rawServer
+		w = newRawServer(t, func(c *rawConn) {
+			serveOnce(t, c, o)
+			_ = c.readWhole() // the client must assume that the file was published
+			_ = w.ln.Close()
+		})
+		s := newTestClient(t)
+		if _, err := s.Put(t.Context(), w.endpoint(), o); err != nil {
+			t.Fatal(err)
+		}
+		_, err := s.Put(t.Context(), w.endpoint(), o)
+		wantLinkError(t, err, link.Unknown, link.CodeUnreachable)
 	})
-	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.endpoint(), o); err != nil {
-		t.Fatal(err)
-	}
-	_, err := s.Put(t.Context(), w.endpoint(), o)
-	wantLinkError(t, err, link.Unknown, link.CodeUnreachable)
 }
 
 func TestLargeBodyIsNotResentAutomatically(t *testing.T) {
 	t.Parallel()
-	first, big := offerOf("a", []byte("x")), offerOf("b", bytesOf(8<<20))
-	w := newRawServer(t, func(c *rawConn) {
-		serveOnce(t, c, first)
-		if _, err := c.readHead(); err == nil { // send no 100 Continue, so that the client sees no response at all
-			_, _ = io.CopyN(io.Discard, c.br, 1<<20)
-			c.reset()
+	simnet.Test(t, func(t *testing.T) {
+		first, big := offerOf("a", []byte("x")), offerOf("b", bytesOf(8<<20))
+		w := newRawServer(t, func(c *rawConn) {
+			serveOnce(t, c, first)
+			if _, err := c.readHead(); err == nil { // send no 100 Continue, so that the client sees no response at all
+				_, _ = io.CopyN(io.Discard, c.br, 1<<20)
+				c.reset()
+			}
+		}, func(c *rawConn) {
+			t.Error("the body was sent again from its beginning, where it should have been resumed")
+		})
+		s := newTestClient(t)
+		if _, err := s.Put(t.Context(), w.endpoint(), first); err != nil {
+			t.Fatal(err)
 		}
-	}, func(c *rawConn) {
-		t.Error("the body was sent again from its beginning, where it should have been resumed")
+		_, err := s.Put(t.Context(), w.endpoint(), big)
+		wantLinkError(t, err, link.Unknown, link.CodeCut)
 	})
-	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.endpoint(), first); err != nil {
-		t.Fatal(err)
-	}
-	_, err := s.Put(t.Context(), w.endpoint(), big)
-	wantLinkError(t, err, link.Unknown, link.CodeCut)
 }
 
 func TestHungCollectorDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	silent := newRawServer(t, func(c *rawConn) { c.untilClosed() })
-	o := offerOf("a", []byte("x"))
-	healthy := respondingWith(t, 201, nil, mustJSON(t, receiptOf(o)))
-	s := newTestClient(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	var stuck atomic.Int32
-	done := make(chan struct{})
-	for range 40 {
-		stuck.Add(1)
-		go func() {
-			_, _ = s.Put(ctx, silent.endpoint(), o)
-			if stuck.Add(-1) == 0 {
-				close(done)
-			}
-		}()
-	}
-	within(t, time.Minute, func() {
-		for range 20 {
-			if _, err := s.Put(t.Context(), healthy, o); err != nil {
-				t.Errorf("healthy: %v", err)
-			}
+	simnet.Test(t, func(t *testing.T) {
+		silent := newRawServer(t, func(c *rawConn) { c.untilClosed() })
+		o := offerOf("a", []byte("x"))
+		healthy := respondingWith(t, 201, nil, mustJSON(t, receiptOf(o)))
+		s := newTestClient(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		var stuck atomic.Int32
+		done := make(chan struct{})
+		for range 40 {
+			stuck.Add(1)
+			go func() {
+				_, _ = s.Put(ctx, silent.endpoint(), o)
+				if stuck.Add(-1) == 0 {
+					close(done)
+				}
+			}()
 		}
+		within(t, time.Minute, func() {
+			for range 20 {
+				if _, err := s.Put(t.Context(), healthy, o); err != nil {
+					t.Errorf("healthy: %v", err)
+				}
+			}
+		})
+		if stuck.Load() == 0 {
+			t.Error("no request was still blocked, so the test proves nothing")
+		}
+		cancel()
+		<-done
 	})
-	if stuck.Load() == 0 {
-		t.Error("no request was still blocked, so the test proves nothing")
-	}
-	cancel()
-	<-done
 }
 
 func TestTransportUsesNoProxy(t *testing.T) {
@@ -509,44 +556,46 @@ func TestTransportUsesNoProxy(t *testing.T) {
 // restart, the file must not go to another collector as if it had never arrived.
 func TestRejectionOfARetriedRequestIsUnknown(t *testing.T) {
 	t.Parallel()
-	o := offerOf("a", []byte("text"))
-	put := func(s *Client, to link.Endpoint) error {
-		_, err := s.Put(t.Context(), to, o)
-		return err
-	}
-	putBatch := func(s *Client, to link.Endpoint) error {
-		results, _ := s.PutBatch(t.Context(), to, []link.Offer{o})
-		return results[0].Err
-	}
-	busy := func(c *rawConn) {
-		c.respond(http.StatusServiceUnavailable, mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)))
-	}
-	for name, c := range map[string]struct {
-		send     func(*Client, link.Endpoint) error
-		response func(*rawConn)
-	}{
-		"503":           {put, busy},
-		"404":           {put, func(c *rawConn) { c.respond(http.StatusNotFound, nil) }},
-		"503 for batch": {putBatch, busy},
-		"503 in a line": {putBatch, func(c *rawConn) {
-			line := encodeResults([]spool.Result{{Err: spool.ErrUnavailable}})
-			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", resultsType, len(line), line)
-		}},
-	} {
-		w := newRawServer(t, func(conn *rawConn) {
-			_ = conn.readWhole()
-			c.response(conn)
-			_ = conn.readWhole()
-		}, func(conn *rawConn) {
-			_ = conn.readWhole()
-			c.response(conn)
-		})
-		s := newTestClient(t)
-		for try := range 2 {
-			e, _ := errors.AsType[*link.Error](c.send(s, w.endpoint()))
-			if repeated := w.accepted() == 2; e == nil || (e.Outcome == link.Unknown) != repeated {
-				t.Errorf("%s, request %d, repeated %v: %+v", name, try, repeated, e)
+	simnet.Test(t, func(t *testing.T) {
+		o := offerOf("a", []byte("text"))
+		put := func(s *Client, to link.Endpoint) error {
+			_, err := s.Put(t.Context(), to, o)
+			return err
+		}
+		putBatch := func(s *Client, to link.Endpoint) error {
+			results, _ := s.PutBatch(t.Context(), to, []link.Offer{o})
+			return results[0].Err
+		}
+		busy := func(c *rawConn) {
+			c.respond(http.StatusServiceUnavailable, mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)))
+		}
+		for name, c := range map[string]struct {
+			send     func(*Client, link.Endpoint) error
+			response func(*rawConn)
+		}{
+			"503":           {put, busy},
+			"404":           {put, func(c *rawConn) { c.respond(http.StatusNotFound, nil) }},
+			"503 for batch": {putBatch, busy},
+			"503 in a line": {putBatch, func(c *rawConn) {
+				line := encodeResults([]spool.Result{{Err: spool.ErrUnavailable}})
+				_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", resultsType, len(line), line)
+			}},
+		} {
+			w := newRawServer(t, func(conn *rawConn) {
+				_ = conn.readWhole()
+				c.response(conn)
+				_ = conn.readWhole()
+			}, func(conn *rawConn) {
+				_ = conn.readWhole()
+				c.response(conn)
+			})
+			s := newTestClient(t)
+			for try := range 2 {
+				e, _ := errors.AsType[*link.Error](c.send(s, w.endpoint()))
+				if repeated := w.accepted() == 2; e == nil || (e.Outcome == link.Unknown) != repeated {
+					t.Errorf("%s, request %d, repeated %v: %+v", name, try, repeated, e)
+				}
 			}
 		}
-	}
+	})
 }

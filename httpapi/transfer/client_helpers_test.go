@@ -3,7 +3,6 @@ package transfer
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -11,12 +10,13 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -53,67 +53,21 @@ func mustJSON(t *testing.T, v any) []byte {
 	return b
 }
 
-// newBusyMachineClient returns a client with the default timeouts, modified by changes, except that a dial may take
-// ten seconds.
-func newBusyMachineClient(cfg ClientConfig, changes ...func(p *timeouts)) *Client {
-	p := defaultTimeouts
-	p.dial = 10 * time.Second
-	for _, change := range changes {
-		change(&p)
-	}
-	return newClient(cfg, p)
-}
+// newTestClient returns a client on the test's machine. It is closed when the test ends.
+func newTestClient(t *testing.T) *Client { return newClientWith(t, ClientConfig{}) }
 
-// newTestClient returns a client from newBusyMachineClient that is closed when the test ends.
-func newTestClient(t *testing.T, changes ...func(p *timeouts)) *Client {
-	t.Helper()
-	s := newBusyMachineClient(ClientConfig{}, changes...)
-	t.Cleanup(s.Close)
-	return s
+// newClientWith is newTestClient with a configuration.
+func newClientWith(t *testing.T, cfg ClientConfig) *Client {
+	cfg.Access.From = simnet.Machine(t)
+	c := NewClient(cfg)
+	t.Cleanup(c.Close)
+	return c
 }
-
-// newPipedClient returns a client for a synctest bubble, where a busy machine cannot cause a
-// timeout. Each connection is a pipe to the next script, regardless of the endpoint. A further
-// connection fails the test.
-func newPipedClient(t *testing.T, change func(p *timeouts), scripts ...func(c *rawConn)) *Client {
-	t.Helper()
-	if change == nil {
-		change = func(*timeouts) {}
-	}
-	s := newTestClient(t, change)
-	next := make(chan func(c *rawConn), len(scripts))
-	for _, script := range scripts {
-		next <- script
-	}
-	dial := func(context.Context, string, string) (net.Conn, error) {
-		near, far := net.Pipe()
-		select {
-		case script := <-next:
-			go func() {
-				defer func() { _ = far.Close() }()
-				script(&rawConn{far, bufio.NewReader(far)})
-			}()
-		default:
-			t.Errorf("more than %d connections", len(scripts))
-			_ = far.Close()
-		}
-		return near, nil
-	}
-	for _, transport := range []*http.Transport{s.pooled, s.oneShot} {
-		transport.DialContext = dial
-	}
-	return s
-}
-
-// piped is the endpoint to use with newPipedClient. It is never dialed.
-var piped = link.Endpoint{Address: "peer"}
 
 // serveFunc starts a server with the handler h.
 func serveFunc(t *testing.T, h http.HandlerFunc) link.Endpoint {
 	t.Helper()
-	srv := httptest.NewServer(h)
-	t.Cleanup(srv.Close)
-	return link.Endpoint{Address: srv.Listener.Addr().String()}
+	return link.Endpoint{Address: simnet.Serve(t, h).Listener.Addr().String()}
 }
 
 // respondingWith starts a server that reads the whole body and sends a fixed response.
@@ -147,11 +101,7 @@ type rawConn struct {
 
 func newRawServer(t *testing.T, scripts ...func(c *rawConn)) *rawServer {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := &rawServer{ln: ln, scripts: scripts}
+	w := &rawServer{ln: simnet.Listen(t, "127.0.0.1:0"), scripts: scripts}
 	w.wg.Go(w.acceptLoop)
 	t.Cleanup(w.close)
 	return w
@@ -181,6 +131,14 @@ func (w *rawServer) accepted() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.conns)
+}
+
+// wantAccepted checks the number of connections so far.
+func (w *rawServer) wantAccepted(t *testing.T, want int) {
+	t.Helper()
+	if n := w.accepted(); n != want {
+		t.Errorf("%d connections, want %d", n, want)
+	}
 }
 
 func (w *rawServer) close() {
@@ -216,7 +174,7 @@ func (c *rawConn) untilClosed() { _, _ = io.Copy(io.Discard, c.br) }
 
 // reset closes the connection with a TCP reset.
 func (c *rawConn) reset() {
-	_ = c.Conn.(*net.TCPConn).SetLinger(0)
+	_ = c.Conn.(dial.Socket).SetLinger(0)
 	_ = c.Close()
 }
 
@@ -257,6 +215,14 @@ func within(t *testing.T, d time.Duration, f func()) {
 	case <-done:
 	case <-time.After(d):
 		t.Fatalf("still running after %v", d)
+	}
+}
+
+// wantElapsed checks the simulated time that has passed since start.
+func wantElapsed(t *testing.T, start time.Time, want time.Duration) {
+	t.Helper()
+	if got := time.Since(start); got != want {
+		t.Errorf("%v have passed, want %v", got, want)
 	}
 }
 

@@ -31,7 +31,7 @@ func (c *Client) putPatched(ctx context.Context, to link.Endpoint, o link.Offer,
 	}
 	size, work := o.Patch.Size-start, o.Patch.BaseSize+o.Size
 	x := &exchange{
-		body: io.NewSectionReader(o.Body, start, size), size: size, timeout: c.timeouts.response(work),
+		body: io.NewSectionReader(o.Body, start, size), size: size, timeout: receiptTimeout(work),
 		access: c.access, peer: c.peers.get(to.Address), mayResume: true,
 	}
 	if paced, ok := o.Body.(link.PacedBody); ok {
@@ -41,7 +41,7 @@ func (c *Client) putPatched(ctx context.Context, to link.Endpoint, o link.Offer,
 	if size > socketBytes && work > 2*rereadQuickly {
 		// The collector reads nothing while it verifies the base or copies from it. That is not a stalled link.
 		patient := c.oneShotConfig
-		patient.Stall = c.timeouts.response(o.Size)
+		patient.Stall = receiptTimeout(o.Size)
 		via = c.peers.transport(patient)
 	}
 	var r spool.Receipt

@@ -7,23 +7,25 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // A collector stops reading a patch for as long as it copies from a large base.
 func TestLongCopyIsNotAStalledLink(t *testing.T) {
 	t.Parallel()
-	const stall = 100 * time.Millisecond
-	o := offerOf("log", make([]byte, 16<<20))
-	o.Patch = &link.Patch{BaseSize: 1 << 30, Size: o.Size, Locate: func(int64) (int64, error) { return 0, nil }}
-	o.Size += o.Patch.BaseSize
-	receipt := mustJSON(t, receiptOf(o))
-	to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.CopyN(io.Discard, r.Body, 1)
-		<-time.After(8 * stall)
-		_, _ = io.Copy(io.Discard, r.Body)
-		_, _ = w.Write(receipt)
+	simnet.Test(t, func(t *testing.T) {
+		o := offerOf("log", make([]byte, 4*simnet.BufferBytes))
+		o.Patch = &link.Patch{BaseSize: 1 << 30, Size: o.Size, Locate: func(int64) (int64, error) { return 0, nil }}
+		o.Size += o.Patch.BaseSize
+		receipt := mustJSON(t, receiptOf(o))
+		to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.CopyN(io.Discard, r.Body, 1)
+			<-time.After(8 * stallTimeout)
+			_, _ = io.Copy(io.Discard, r.Body)
+			_, _ = w.Write(receipt)
+		})
+		if _, err := newTestClient(t).Put(t.Context(), to, o); err != nil {
+			t.Fatal(err)
+		}
 	})
-	if _, err := newTestClient(t, func(p *timeouts) { p.stall = stall }).Put(t.Context(), to, o); err != nil {
-		t.Fatal(err)
-	}
 }

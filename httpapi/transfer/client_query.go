@@ -30,7 +30,7 @@ type Identity struct {
 
 // Identify asks a collector what it is. The request is safe for every kind of collector.
 func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, error) {
-	resp, body, err := fetch(ctx, c.oneShot, c.newRequest(methodWho, to, ""), to, c.timeouts.firstByte)
+	resp, body, err := fetch(ctx, c.oneShot, c.newRequest(methodWho, to, ""), to, firstByteTimeout)
 	if err != nil {
 		return Identity{}, err
 	}
@@ -65,7 +65,7 @@ func (c *Client) Ping(ctx context.Context, to link.Endpoint) error {
 // Connect checks that the collector's address accepts connections. It sends no request, so it is
 // safe for every kind of collector.
 func (c *Client) Connect(ctx context.Context, to link.Endpoint) error {
-	conn, err := c.access.Route.Dial(ctx, dial.Dialer{From: c.access.From, Timeout: c.timeouts.dial}, to.Address)
+	conn, err := c.access.Route.Dial(ctx, dial.Dialer{From: c.access.From, Timeout: dialTimeout}, to.Address)
 	if err != nil {
 		return unreachable(ctx, to, err)
 	}
@@ -88,7 +88,7 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 	last := marks[len(marks)-1]
 	req.Header.Set(headerKey, formatKey(spool.ID{Spool: outbox, Epoch: last.Epoch, Seq: last.Seq}.String()))
 	req.Header.Set(headerSettled, formatMarks(marks))
-	limited, cancel := dial.WithResponseTimeout(ctx, c.timeouts.firstByte)
+	limited, cancel := dial.WithResponseTimeout(ctx, firstByteTimeout)
 	defer cancel()
 	resp, err := roundTrip(c.pooled, req.WithContext(limited))
 	if err != nil {

@@ -23,7 +23,7 @@ func (c *Client) firstOffset(ctx context.Context, to link.Endpoint, o link.Offer
 	}
 	req := c.newRequest(http.MethodHead, to, o.Name)
 	req.Header.Set(headerKey, formatKey(o.Key))
-	limited, cancel := dial.WithResponseTimeout(ctx, c.timeouts.firstByte)
+	limited, cancel := dial.WithResponseTimeout(ctx, firstByteTimeout)
 	defer cancel()
 	limited = httptrace.WithClientTrace(limited, &httptrace.ClientTrace{
 		GotConn: func(conn httptrace.GotConnInfo) { c.peers.get(to.Address).checkConn(conn, c.access) }, // the request names a file

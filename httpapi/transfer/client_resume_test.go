@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -114,8 +114,7 @@ func TestResume(t *testing.T) {
 		"upload discarded meanwhile":  {uploadState{have: content[:mid], forgets: true}, []string{"PUT 0", "PATCH 1048576", "PUT 0"}},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			h := &resumingCollector{t: t, offer: offer, uploadState: c.h}
 			h.have = bytes.Clone(c.h.have)
 			r, err := newTestClient(t).Put(t.Context(), serveFunc(t, h.ServeHTTP), offer)
@@ -163,8 +162,7 @@ func TestResumeOutcomes(t *testing.T) {
 		}, link.Unknown, link.CodeCut},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			w := newRawServer(t, c.scripts...)
 			within(t, time.Minute, func() {
 				_, err := newTestClient(t).Put(t.Context(), w.endpoint(), offer)
@@ -176,18 +174,24 @@ func TestResumeOutcomes(t *testing.T) {
 
 func TestResumeTimesOutWithout100Continue(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
 		offer := offerOf("big", bytesOf(1<<20))
 		offer.Resume = true
-		s := newPipedClient(t, nil,
+		patched := make(chan time.Time, 1)
+		w := newRawServer(t,
 			func(c *rawConn) {
 				_, _ = c.readHead()
 				_, _ = io.WriteString(c, offsetTenResponse)
 				c.untilClosed()
 			},
-			func(c *rawConn) { c.untilClosed() })
-		_, err := s.Put(t.Context(), piped, offer)
+			func(c *rawConn) {
+				patched <- time.Now()
+				c.untilClosed()
+			})
+		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), offer)
 		wantLinkError(t, err, link.Refused, link.CodeNoAnswer)
+		wantElapsed(t, <-patched, receiptTimeout(offer.Size))
+		w.wantAccepted(t, 2)
 	})
 }
 
@@ -195,35 +199,37 @@ func TestResumeTimesOutWithout100Continue(t *testing.T) {
 // larger file. That must not count as a stall.
 func TestResumeWaitsFor100Continue(t *testing.T) {
 	t.Parallel()
-	offer := offerOf("big", bytesOf(8<<20))
-	offer.Resume = true
-	asked := make(chan struct{})
-	w := newRawServer(t,
-		func(c *rawConn) {
-			_, _ = c.readHead()
-			_, _ = io.WriteString(c, offsetTenResponse)
-			c.untilClosed()
-		},
-		func(c *rawConn) {
-			r, err := c.readHead()
-			if err != nil {
-				return
+	simnet.Test(t, func(t *testing.T) {
+		offer := offerOf("big", bytesOf(8<<20))
+		offer.Resume = true
+		asked := make(chan struct{})
+		w := newRawServer(t,
+			func(c *rawConn) {
+				_, _ = c.readHead()
+				_, _ = io.WriteString(c, offsetTenResponse)
+				c.untilClosed()
+			},
+			func(c *rawConn) {
+				r, err := c.readHead()
+				if err != nil {
+					return
+				}
+				// Wait longer than an ordinary PUT would. No body may arrive in that time.
+				_ = c.SetReadDeadline(time.Now().Add(continueTimeout + 200*time.Millisecond))
+				if _, err := c.br.Peek(1); err == nil {
+					t.Error("the body was sent before 100 Continue")
+				}
+				_ = c.SetReadDeadline(time.Time{})
+				close(asked)
+				c.respond(100, nil)
+				_, _ = io.Copy(io.Discard, r.Body)
+				c.respond(201, mustJSON(t, receiptOf(offer)))
+			})
+		within(t, time.Minute, func() {
+			if _, err := newTestClient(t).Put(t.Context(), w.endpoint(), offer); err != nil {
+				t.Error(err)
 			}
-			// Wait longer than an ordinary PUT would. No body may arrive in that time.
-			_ = c.SetReadDeadline(time.Now().Add(continueTimeout + 200*time.Millisecond))
-			if _, err := c.br.Peek(1); err == nil {
-				t.Error("the body was sent before 100 Continue")
-			}
-			_ = c.SetReadDeadline(time.Time{})
-			close(asked)
-			c.respond(100, nil)
-			_, _ = io.Copy(io.Discard, r.Body)
-			c.respond(201, mustJSON(t, receiptOf(offer)))
+			<-asked
 		})
-	within(t, time.Minute, func() {
-		if _, err := newTestClient(t).Put(t.Context(), w.endpoint(), offer); err != nil {
-			t.Error(err)
-		}
-		<-asked
 	})
 }

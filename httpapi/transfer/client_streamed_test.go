@@ -9,10 +9,10 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -25,95 +25,101 @@ func streamedOffer(content []byte, err error) link.Offer {
 
 func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	s := newTestClient(t)
-	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
-	content := bytesOf(5<<20 + 3)
-	o := streamedOffer(content, nil)
-	reads := &countingReader{r: bytes.NewReader(content)}
-	o.Body = reads
-	r, err := s.Put(t.Context(), to, o)
-	if err != nil || r.Duplicate {
-		t.Fatalf("%+v, %v", r, err)
-	}
-	if got, _ := in.file("big"); got != string(content) {
-		t.Error("the file arrived with different content")
-	}
-	if n := reads.n.Load(); n != o.Size {
-		t.Errorf("%d bytes were read of %d", n, o.Size)
-	}
-	a := in.arrivals[0]
-	if a.Digest != nil || a.Size != o.Size {
-		t.Errorf("announced as %+v, want the size before the body and the digest after it", a)
-	}
-	if want := *offerOf("", content).Digest; *in.stagings[0].a.Digest != want {
-		t.Errorf("the inbox got the digest %x, want %x", *in.stagings[0].a.Digest, want)
-	}
-	// The body of a duplicate is not sent, but its receipt is still verified.
-	if r, err := s.Put(t.Context(), to, o); err != nil || !r.Duplicate {
-		t.Errorf("duplicate: %+v, %v", r, err)
-	}
-	o.Body = bytes.NewReader(append([]byte("x"), content[1:]...))
-	_, err = s.Put(t.Context(), to, o)
-	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		s := newTestClient(t)
+		to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+		content := bytesOf(5<<20 + 3)
+		o := streamedOffer(content, nil)
+		reads := &countingReader{r: bytes.NewReader(content)}
+		o.Body = reads
+		r, err := s.Put(t.Context(), to, o)
+		if err != nil || r.Duplicate {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		if got, _ := in.file("big"); got != string(content) {
+			t.Error("the file arrived with different content")
+		}
+		if n := reads.n.Load(); n != o.Size {
+			t.Errorf("%d bytes were read of %d", n, o.Size)
+		}
+		a := in.arrivals[0]
+		if a.Digest != nil || a.Size != o.Size {
+			t.Errorf("announced as %+v, want the size before the body and the digest after it", a)
+		}
+		if want := *offerOf("", content).Digest; *in.stagings[0].a.Digest != want {
+			t.Errorf("the inbox got the digest %x, want %x", *in.stagings[0].a.Digest, want)
+		}
+		// The body of a duplicate is not sent, but its receipt is still verified.
+		if r, err := s.Put(t.Context(), to, o); err != nil || !r.Duplicate {
+			t.Errorf("duplicate: %+v, %v", r, err)
+		}
+		o.Body = bytes.NewReader(append([]byte("x"), content[1:]...))
+		_, err = s.Put(t.Context(), to, o)
+		wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
+	})
 }
 
 // If the file changed while it was read, the body gets no trailer and no terminating chunk, so no
 // collector publishes it.
 func TestStreamedFileThatChangedIsNotPublished(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
-	changed := errors.New("changed")
-	o := streamedOffer(bytesOf(1<<20), changed)
-	_, err := newTestClient(t).Put(t.Context(), to, o)
-	wantLinkError(t, err, link.Transient, link.CodeSource)
-	if !errors.Is(err, changed) {
-		t.Errorf("%v does not wrap the cause", err)
-	}
-	waitForKept(t, in, o.Key)
-	if got, ok := in.file("big"); ok {
-		t.Errorf("published, %d bytes", len(got))
-	}
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+		changed := errors.New("changed")
+		o := streamedOffer(bytesOf(1<<20), changed)
+		_, err := newTestClient(t).Put(t.Context(), to, o)
+		wantLinkError(t, err, link.Transient, link.CodeSource)
+		if !errors.Is(err, changed) {
+			t.Errorf("%v does not wrap the cause", err)
+		}
+		waitForKept(t, in, o.Key)
+		if got, ok := in.file("big"); ok {
+			t.Errorf("published, %d bytes", len(got))
+		}
+	})
 }
 
 // If the collector has closed an idle connection, the retry starts at the first byte with a new
 // hash.
 func TestStreamedFileOnADeadConnection(t *testing.T) {
 	t.Parallel()
-	o := streamedOffer(bytesOf(1<<20), nil)
-	var got spool.Digest
-	w := newRawServer(t, func(c *rawConn) {
-		if c.readWhole() == nil { // the first, small file
-			small := offerOf("small", []byte("x"))
-			c.respond(http.StatusCreated, mustJSON(t, receiptOf(small)))
-			_, _ = c.readHead()
-			c.reset()
+	simnet.Test(t, func(t *testing.T) {
+		o := streamedOffer(bytesOf(1<<20), nil)
+		var got spool.Digest
+		w := newRawServer(t, func(c *rawConn) {
+			if c.readWhole() == nil { // the first, small file
+				small := offerOf("small", []byte("x"))
+				c.respond(http.StatusCreated, mustJSON(t, receiptOf(small)))
+				_, _ = c.readHead()
+				c.reset()
+			}
+		}, func(c *rawConn) {
+			r, err := c.readHead()
+			if err != nil {
+				return
+			}
+			_, _ = fmt.Fprint(c, "HTTP/1.1 100 Continue\r\n\r\n")
+			content, _ := io.ReadAll(r.Body)
+			whole := offerOf("big", content)
+			d, err := parseDigest(r.Trailer.Get(headerDigest))
+			if err == nil {
+				got = *d
+			}
+			c.respond(http.StatusCreated, mustJSON(t, receiptOf(whole)))
+		})
+		s := newTestClient(t)
+		if _, err := s.Put(t.Context(), w.endpoint(), offerOf("small", []byte("x"))); err != nil {
+			t.Fatal(err)
 		}
-	}, func(c *rawConn) {
-		r, err := c.readHead()
-		if err != nil {
-			return
+		if _, err := s.Put(t.Context(), w.endpoint(), o); err != nil {
+			t.Fatal(err)
 		}
-		_, _ = fmt.Fprint(c, "HTTP/1.1 100 Continue\r\n\r\n")
-		content, _ := io.ReadAll(r.Body)
-		whole := offerOf("big", content)
-		d, err := parseDigest(r.Trailer.Get(headerDigest))
-		if err == nil {
-			got = *d
+		if want := *offerOf("", bytesOf(1<<20)).Digest; got != want {
+			t.Errorf("digest %x, want %x", got, want)
 		}
-		c.respond(http.StatusCreated, mustJSON(t, receiptOf(whole)))
 	})
-	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.endpoint(), offerOf("small", []byte("x"))); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Put(t.Context(), w.endpoint(), o); err != nil {
-		t.Fatal(err)
-	}
-	if want := *offerOf("", bytesOf(1<<20)).Digest; got != want {
-		t.Errorf("digest %x, want %x", got, want)
-	}
 }
 
 func TestTrailers(t *testing.T) {
@@ -138,8 +144,7 @@ func TestTrailers(t *testing.T) {
 		{"promised in a trailer that was not announced", "", headerDigest + ": " + right, "?1", 400, "short-body"},
 		{"not promised", "", "X: y", "?0", 201, ""},
 	} {
-		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, tc.name, func(t *testing.T) {
 			in := newFakeInbox(t)
 			c := wiretest.Dial(t, serveCollector(t, in, nil).addr)
 			head := []string{"PUT /a HTTP/1.1", "Host: x", "Transfer-Encoding: chunked", headerKey + `: "k"`}
@@ -169,34 +174,36 @@ func TestTrailers(t *testing.T) {
 // attempt has the digest in a header and does not resend the body.
 func TestStreamedFileThroughAProxyWithoutTrailers(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	target, err := url.Parse(serveCollector(t, in, nil).url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.SetURL(target)
-		r.Out.Trailer = nil
-	}}
-	to := serveFunc(t, proxy.ServeHTTP)
-	s := newTestClient(t, func(p *timeouts) { p.expect, p.firstByte = time.Minute, time.Minute }) // for a busy machine
-	content := bytesOf(1 << 20)
-	o := streamedOffer(content, nil)
-	_, err = s.Put(t.Context(), to, o)
-	wantLinkError(t, err, link.Transient, "short-body")
-	if got, ok := in.file("big"); ok {
-		t.Fatalf("published without its digest, %d bytes", len(got))
-	}
-	again := offerOf("big", content)
-	reads := &countingReader{r: again.Body}
-	again.Resume, again.Body = true, reads
-	if r, err := s.Put(t.Context(), to, again); err != nil || r.Duplicate {
-		t.Fatalf("again: %+v, %v", r, err)
-	}
-	if got, _ := in.file("big"); got != string(content) {
-		t.Error("the file arrived with different content")
-	}
-	if n := reads.n.Load(); n != 0 {
-		t.Errorf("%d bytes were sent twice", n)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		target, err := url.Parse(serveCollector(t, in, nil).url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		proxy := &httputil.ReverseProxy{Transport: simnet.Client(t).Transport, Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(target)
+			r.Out.Trailer = nil
+		}}
+		to := serveFunc(t, proxy.ServeHTTP)
+		s := newTestClient(t)
+		content := bytesOf(1 << 20)
+		o := streamedOffer(content, nil)
+		_, err = s.Put(t.Context(), to, o)
+		wantLinkError(t, err, link.Transient, "short-body")
+		if got, ok := in.file("big"); ok {
+			t.Fatalf("published without its digest, %d bytes", len(got))
+		}
+		again := offerOf("big", content)
+		reads := &countingReader{r: again.Body}
+		again.Resume, again.Body = true, reads
+		if r, err := s.Put(t.Context(), to, again); err != nil || r.Duplicate {
+			t.Fatalf("again: %+v, %v", r, err)
+		}
+		if got, _ := in.file("big"); got != string(content) {
+			t.Error("the file arrived with different content")
+		}
+		if n := reads.n.Load(); n != 0 {
+			t.Errorf("%d bytes were sent twice", n)
+		}
+	})
 }

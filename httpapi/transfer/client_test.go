@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -29,14 +29,12 @@ func TestPutSendsTheFileWithItsHeaders(t *testing.T) {
 		"~x", "a:b@c", `back\slash`, strings.Repeat("n", 200),
 	}
 	for _, name := range names {
-		t.Run(fmt.Sprintf("%.20s", name), func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, fmt.Sprintf("%.20s", name), func(t *testing.T) {
 			checkPutOnWire(t, name, []byte("content"))
 		})
 	}
 	for _, size := range []int{0, 1, expectAbove, expectAbove + 1, 3 << 20} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, fmt.Sprint(size), func(t *testing.T) {
 			checkPutOnWire(t, "a.json", bytesOf(size))
 		})
 	}
@@ -85,36 +83,40 @@ func checkPutOnWire(t *testing.T, name string, content []byte) {
 
 func TestMalformedHopsAreReplaced(t *testing.T) {
 	t.Parallel()
-	o := offerOf("a", []byte("x"))
-	o.Hops = "what\r\nEvil: 1"
-	to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
-		if got := r.Header.Get(headerHops); got != "n3" || r.Header.Get("Evil") != "" {
-			t.Errorf("got hops %q, Evil %q", got, r.Header.Get("Evil"))
+	simnet.Test(t, func(t *testing.T) {
+		o := offerOf("a", []byte("x"))
+		o.Hops = "what\r\nEvil: 1"
+		to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
+			if got := r.Header.Get(headerHops); got != "n3" || r.Header.Get("Evil") != "" {
+				t.Errorf("got hops %q, Evil %q", got, r.Header.Get("Evil"))
+			}
+			_, _ = w.Write(mustJSON(t, receiptOf(o)))
+		})
+		s := newTestClient(t)
+		s.nodeID = "n3"
+		if _, err := s.Put(t.Context(), to, o); err != nil {
+			t.Fatal(err)
 		}
-		_, _ = w.Write(mustJSON(t, receiptOf(o)))
 	})
-	s := newTestClient(t)
-	s.nodeID = "n3"
-	if _, err := s.Put(t.Context(), to, o); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func TestBodyOfADuplicateIsNotSent(t *testing.T) {
 	t.Parallel()
-	o := offerOf("big", bytesOf(8<<20))
-	to := serveFunc(t, func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write(mustJSON(t, receiptOf(o))) // 200 without reading the body
+	simnet.Test(t, func(t *testing.T) {
+		o := offerOf("big", bytesOf(8<<20))
+		to := serveFunc(t, func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = w.Write(mustJSON(t, receiptOf(o))) // 200 without reading the body
+		})
+		reads := &countingReader{r: bytes.NewReader(bytesOf(8 << 20))}
+		o.Body = reads
+		r, err := newTestClient(t).Put(t.Context(), to, o)
+		if err != nil || !r.Duplicate {
+			t.Fatalf("got %+v, %v, want a receipt of a duplicate", r, err)
+		}
+		if n := reads.n.Load(); n != 0 {
+			t.Errorf("%d bytes of the body were sent", n)
+		}
 	})
-	reads := &countingReader{r: bytes.NewReader(bytesOf(8 << 20))}
-	o.Body = reads
-	r, err := newTestClient(t).Put(t.Context(), to, o)
-	if err != nil || !r.Duplicate {
-		t.Fatalf("got %+v, %v, want a receipt of a duplicate", r, err)
-	}
-	if n := reads.n.Load(); n != 0 {
-		t.Errorf("%d bytes of the body were sent", n)
-	}
 }
 
 func TestMismatchedReceiptIsUnknown(t *testing.T) {
@@ -146,8 +148,7 @@ func TestMismatchedReceiptIsUnknown(t *testing.T) {
 		"success as string": {200, []byte(`"success"`)},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			_, err := newTestClient(t).Put(t.Context(), respondingWith(t, c.status, nil, c.body), o)
 			if e := mustLinkError(t, err, link.Unknown, link.CodeBadReceipt); e.Status != c.status {
 				t.Errorf("got status %d, want %d", e.Status, c.status)
@@ -158,134 +159,148 @@ func TestMismatchedReceiptIsUnknown(t *testing.T) {
 
 func TestLegacyCollectorIsRecognizedByItsResponse(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int{0, 7, 1 << 20} {
-		o := offerOf("a.json", bytesOf(size))
-		r, err := newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, []byte("success")), o)
-		if err != nil || !r.Legacy || r.ID != o.Key {
-			t.Fatalf("%d bytes: got %+v, %v, want a legacy receipt", size, r, err)
+	simnet.Test(t, func(t *testing.T) {
+		for _, size := range []int{0, 7, 1 << 20} {
+			o := offerOf("a.json", bytesOf(size))
+			r, err := newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, []byte("success")), o)
+			if err != nil || !r.Legacy || r.ID != o.Key {
+				t.Fatalf("%d bytes: got %+v, %v, want a legacy receipt", size, r, err)
+			}
 		}
-	}
+	})
 }
 
 func TestSuccessBeforeTheBodyIsUnknown(t *testing.T) {
 	t.Parallel()
-	w := newRawServer(t, func(c *rawConn) {
-		if _, err := c.readHead(); err == nil {
-			c.respond(200, []byte("success"))
-			c.untilClosed()
-		}
-	})
-	// The file is larger than the socket buffers, so it cannot have been sent.
-	o := link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}}
-	within(t, time.Minute, func() {
-		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), o)
-		wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
+	simnet.Test(t, func(t *testing.T) {
+		w := newRawServer(t, func(c *rawConn) {
+			if _, err := c.readHead(); err == nil {
+				c.respond(200, []byte("success"))
+				c.untilClosed()
+			}
+		})
+		// The file is larger than the socket buffers, so it cannot have been sent.
+		o := link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}}
+		within(t, time.Minute, func() {
+			_, err := newTestClient(t).Put(t.Context(), w.endpoint(), o)
+			wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
+		})
 	})
 }
 
 func TestSettledReceiptHasItsOwnOutcome(t *testing.T) {
 	t.Parallel()
-	o := offerOf("a.json", []byte("content"))
-	settled := mustJSON(t, spool.Receipt{ID: testID, Name: "a.json", Collector: "c1", Durability: DurabilityGroup, Settled: true})
-	_, err := newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, settled), o)
-	wantLinkError(t, err, link.Settled, link.CodeSettled)
-	o.Key = "another.id"
-	_, err = newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, settled), o)
-	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
+	simnet.Test(t, func(t *testing.T) {
+		o := offerOf("a.json", []byte("content"))
+		settled := mustJSON(t, spool.Receipt{ID: testID, Name: "a.json", Collector: "c1", Durability: DurabilityGroup, Settled: true})
+		_, err := newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, settled), o)
+		wantLinkError(t, err, link.Settled, link.CodeSettled)
+		o.Key = "another.id"
+		_, err = newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, settled), o)
+		wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
+	})
 }
 
 func TestBodyIsNotReadAfterPutReturns(t *testing.T) {
 	t.Parallel()
-	o := offerOf("a.json", nil)
-	w := newRawServer(t, func(c *rawConn) {
-		if _, err := c.readHead(); err != nil {
-			return
-		}
-		c.respond(100, nil)
-		if _, err := io.CopyN(io.Discard, c.br, 1<<20); err == nil {
-			c.respond(507, nil)
-			c.untilClosed()
+	simnet.Test(t, func(t *testing.T) {
+		o := offerOf("a.json", nil)
+		w := newRawServer(t, func(c *rawConn) {
+			if _, err := c.readHead(); err != nil {
+				return
+			}
+			c.respond(100, nil)
+			if _, err := io.CopyN(io.Discard, c.br, 1<<20); err == nil {
+				c.respond(507, nil)
+				c.untilClosed()
+			}
+		})
+		file := &closableReader{r: zeros{}}
+		o.Size, o.Body = 1<<30, file
+		within(t, time.Minute, func() {
+			_, err := newTestClient(t).Put(t.Context(), w.endpoint(), o)
+			file.closed.Store(true)
+			wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
+		})
+		w.close()
+		if file.late.Load() {
+			t.Error("the file was read after Put had returned")
 		}
 	})
-	file := &closableReader{r: zeros{}}
-	o.Size, o.Body = 1<<30, file
-	within(t, time.Minute, func() {
-		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), o)
-		file.closed.Store(true)
-		wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
-	})
-	w.close()
-	if file.late.Load() {
-		t.Error("the file was read after Put had returned")
-	}
 }
 
 func TestUnreadableSourceIsALocalError(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int64{10, expectAbove + 10, 4 << 20} {
-		to := respondingWith(t, 201, nil, []byte("{}"))
-		broken := offerOf("a", bytesOf(int(size)))
-		broken.Body = failingReader{good: size / 2}
-		_, err := newTestClient(t).Put(t.Context(), to, broken)
-		if e := mustLinkError(t, err, link.Transient, link.CodeSource); !errors.Is(e, os.ErrPermission) {
-			t.Errorf("%d bytes: cause %v, want the reader's", size, e.Err)
+	simnet.Test(t, func(t *testing.T) {
+		for _, size := range []int64{10, expectAbove + 10, 4 << 20} {
+			to := respondingWith(t, 201, nil, []byte("{}"))
+			broken := offerOf("a", bytesOf(int(size)))
+			broken.Body = failingReader{good: size / 2}
+			_, err := newTestClient(t).Put(t.Context(), to, broken)
+			if e := mustLinkError(t, err, link.Transient, link.CodeSource); !errors.Is(e, os.ErrPermission) {
+				t.Errorf("%d bytes: cause %v, want the reader's", size, e.Err)
+			}
+			short := offerOf("a", bytesOf(int(size)))
+			short.Body = bytes.NewReader(bytesOf(int(size) - 1))
+			_, err = newTestClient(t).Put(t.Context(), to, short)
+			wantLinkError(t, err, link.Transient, link.CodeSource)
 		}
-		short := offerOf("a", bytesOf(int(size)))
-		short.Body = bytes.NewReader(bytesOf(int(size) - 1))
-		_, err = newTestClient(t).Put(t.Context(), to, short)
-		wantLinkError(t, err, link.Transient, link.CodeSource)
-	}
+	})
 }
 
 func TestInvalidOffersArePermanent(t *testing.T) {
 	t.Parallel()
-	good := offerOf("a", []byte("x"))
-	for name, change := range map[string]func(o *link.Offer){
-		"no id":                func(o *link.Offer) { o.Key = "" },
-		"long id":              func(o *link.Offer) { o.Key = strings.Repeat("i", 129) },
-		"id with a line break": func(o *link.Offer) { o.Key = "a\r\nb" },
-		"no name":              func(o *link.Offer) { o.Name = "" },
-		"no body":              func(o *link.Offer) { o.Body = nil },
-		"size":                 func(o *link.Offer) { o.Size = -1 },
-	} {
-		o := good
-		change(&o)
-		_, err := newTestClient(t).Put(t.Context(), closedEndpoint(t), o)
-		if e, ok := errors.AsType[*link.Error](err); !ok || e.Outcome != link.Permanent || e.Code != link.CodeBadOffer {
-			t.Errorf("%s: got %v, want a bad offer", name, err)
+	simnet.Test(t, func(t *testing.T) {
+		good := offerOf("a", []byte("x"))
+		for name, change := range map[string]func(o *link.Offer){
+			"no id":                func(o *link.Offer) { o.Key = "" },
+			"long id":              func(o *link.Offer) { o.Key = strings.Repeat("i", 129) },
+			"id with a line break": func(o *link.Offer) { o.Key = "a\r\nb" },
+			"no name":              func(o *link.Offer) { o.Name = "" },
+			"no body":              func(o *link.Offer) { o.Body = nil },
+			"size":                 func(o *link.Offer) { o.Size = -1 },
+		} {
+			o := good
+			change(&o)
+			_, err := newTestClient(t).Put(t.Context(), closedEndpoint(t), o)
+			if e, ok := errors.AsType[*link.Error](err); !ok || e.Outcome != link.Permanent || e.Code != link.CodeBadOffer {
+				t.Errorf("%s: got %v, want a bad offer", name, err)
+			}
 		}
-	}
+	})
 }
 
 func TestConcurrentPutsLeakNoGoroutines(t *testing.T) {
-	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(r.Body)
-		if err != nil {
-			t.Error(err)
-		}
-		name, _ := unescapeName(r.URL.EscapedPath())
-		o := offerOf(name, body)
-		o.Key = strings.Trim(r.Header.Get(headerKey), `"`)
-		w.WriteHeader(http.StatusCreated)
-		_, _ = w.Write(mustJSON(t, receiptOf(o)))
-	}))
-	defer srv.Close()
-	s := newBusyMachineClient(ClientConfig{MaxIdle: 4})
-	defer s.Close()
-	var wg sync.WaitGroup
-	for i := range 8 {
-		wg.Go(func() {
-			for j := range 10 {
-				o := offerOf(fmt.Sprintf("f%d-%d", i, j), bytesOf(j*20<<10))
-				o.Key = fmt.Sprintf("id.%d.%d", i, j)
-				if _, err := s.Put(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}, o); err != nil {
-					t.Errorf("%s: %v", o.Name, err)
-				}
+	simnet.Test(t, func(t *testing.T) {
+		defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+		srv := simnet.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, err := io.ReadAll(r.Body)
+			if err != nil {
+				t.Error(err)
 			}
-		})
-	}
-	wg.Wait()
+			name, _ := unescapeName(r.URL.EscapedPath())
+			o := offerOf(name, body)
+			o.Key = strings.Trim(r.Header.Get(headerKey), `"`)
+			w.WriteHeader(http.StatusCreated)
+			_, _ = w.Write(mustJSON(t, receiptOf(o)))
+		}))
+		defer srv.Close()
+		s := newClientWith(t, ClientConfig{MaxIdle: 4})
+		defer s.Close()
+		var wg sync.WaitGroup
+		for i := range 8 {
+			wg.Go(func() {
+				for j := range 10 {
+					o := offerOf(fmt.Sprintf("f%d-%d", i, j), bytesOf(j*20<<10))
+					o.Key = fmt.Sprintf("id.%d.%d", i, j)
+					if _, err := s.Put(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}, o); err != nil {
+						t.Errorf("%s: %v", o.Name, err)
+					}
+				}
+			})
+		}
+		wg.Wait()
+	})
 }
 
 // countingReader counts the bytes that are read.

@@ -106,12 +106,11 @@ type CollectorConfig struct {
 // has disconnected. A Collector is an http.Handler and is safe for concurrent use. It has no
 // background goroutines and needs no Close.
 type Collector struct {
-	cfg         CollectorConfig
-	origin      *http.CrossOriginProtection
-	bodyTimeout time.Duration // bodyTimeout, except in tests
-	slots       chan struct{} // semaphore for batch parts that are staged but not yet published
-	large       chan struct{} // semaphore for bodies that use large buffers
-	uploads     uploads
+	cfg     CollectorConfig
+	origin  *http.CrossOriginProtection
+	slots   chan struct{} // semaphore for batch parts that are staged but not yet published
+	large   chan struct{} // semaphore for bodies that use large buffers
+	uploads uploads
 
 	mu     sync.Mutex
 	warned map[string]time.Time // time of the last warning, by problem code; guarded by mu
@@ -124,14 +123,14 @@ func NewCollector(cfg CollectorConfig) *Collector {
 		slots = min(slots, max(1, cfg.MaxOpenFiles/4))
 	}
 	return &Collector{
-		cfg: cfg, origin: http.NewCrossOriginProtection(), bodyTimeout: bodyTimeout,
+		cfg: cfg, origin: http.NewCrossOriginProtection(),
 		slots: make(chan struct{}, slots), large: make(chan struct{}, maxLarge), warned: map[string]time.Time{},
 	}
 }
 
 // ServeHTTP implements [http.Handler].
 func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body := listen.PaceBody(w, r, c.bodyTimeout, dial.MinProgress)
+	body := listen.PaceBody(w, r, bodyTimeout, dial.MinProgress)
 	ctx, upload := c.uploads.start(r.Context(), body)
 	defer upload.end()
 	w.Header().Set("X-Content-Type-Options", "nosniff")

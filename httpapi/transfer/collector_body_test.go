@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -64,28 +65,30 @@ func (d *smallDisk) Write(p []byte) (int, error) {
 // Large bodies arrive even if there are more than maxLarge of them, and each connection can then
 // serve another request.
 func TestConcurrentLargeBodiesArrive(t *testing.T) {
-	in := newFakeInbox(t)
-	s := serveCollector(t, in, nil)
-	content := string(bytesOf(largeFrom + 5))
-	conns := make([]*wiretest.Conn, maxLarge+2)
-	for i := range conns {
-		conns[i] = wiretest.Dial(t, s.addr)
-	}
-	for _, round := range []string{"a", "b"} {
-		for i, c := range conns {
-			c.Send(content[:largeFrom/2], fmt.Sprintf("PUT /%s%d HTTP/1.1", round, i), "Host: x", fmt.Sprintf("Content-Length: %d", len(content)))
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		s := serveCollector(t, in, nil)
+		content := string(bytesOf(largeFrom + 5))
+		conns := make([]*wiretest.Conn, maxLarge+2)
+		for i := range conns {
+			conns[i] = wiretest.Dial(t, s.addr)
 		}
-		for _, c := range conns {
-			c.Send(content[largeFrom/2:])
-		}
-		for i, c := range conns {
-			resp, _ := c.ReadResponse()
-			got, _ := in.file(fmt.Sprintf("%s%d", round, i))
-			if resp.StatusCode != http.StatusCreated || got != content {
-				t.Errorf("file %s%d: status %d, %d bytes", round, i, resp.StatusCode, len(got))
+		for _, round := range []string{"a", "b"} {
+			for i, c := range conns {
+				c.Send(content[:largeFrom/2], fmt.Sprintf("PUT /%s%d HTTP/1.1", round, i), "Host: x", fmt.Sprintf("Content-Length: %d", len(content)))
+			}
+			for _, c := range conns {
+				c.Send(content[largeFrom/2:])
+			}
+			for i, c := range conns {
+				resp, _ := c.ReadResponse()
+				got, _ := in.file(fmt.Sprintf("%s%d", round, i))
+				if resp.StatusCode != http.StatusCreated || got != content {
+					t.Errorf("file %s%d: status %d, %d bytes", round, i, resp.StatusCode, len(got))
+				}
 			}
 		}
-	}
+	})
 }
 
 // Aligned writes let the inbox bypass the page cache, also for a resumed upload.

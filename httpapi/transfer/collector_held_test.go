@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // Released senders may send a small file as a chunked body and hold back the terminating chunk until
@@ -25,6 +26,7 @@ func startHeldPut(t *testing.T, content []byte, viaProxy bool) (*fakeInbox, *wir
 	addr := serveCollector(t, in, nil).addr
 	if viaProxy {
 		proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
+		proxy.Transport = simnet.Client(t).Transport
 		proxy.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 		addr = serveFunc(t, proxy.ServeHTTP).Address
 	}
@@ -49,30 +51,34 @@ func startHeldPut(t *testing.T, content []byte, viaProxy bool) (*fakeInbox, *wir
 
 func TestHeldBodyIsPublishedAfterItsTerminatingChunk(t *testing.T) {
 	t.Parallel()
-	for _, viaProxy := range []bool{false, true} {
-		for _, size := range []int{1, expectAbove} {
-			content := bytesOf(size)
-			in, c := startHeldPut(t, content, viaProxy)
-			c.Send("0\r\n\r\n")
-			resp, body := c.ReadResponse()
-			wantReceipt(t, resp.StatusCode, body, http.StatusCreated, testID, "a", string(content))
-			if got, _ := in.file("a"); got != string(content) {
-				t.Errorf("%d bytes arrived as %d", size, len(got))
+	simnet.Test(t, func(t *testing.T) {
+		for _, viaProxy := range []bool{false, true} {
+			for _, size := range []int{1, expectAbove} {
+				content := bytesOf(size)
+				in, c := startHeldPut(t, content, viaProxy)
+				c.Send("0\r\n\r\n")
+				resp, body := c.ReadResponse()
+				wantReceipt(t, resp.StatusCode, body, http.StatusCreated, testID, "a", string(content))
+				if got, _ := in.file("a"); got != string(content) {
+					t.Errorf("%d bytes arrived as %d", size, len(got))
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestHeldBodyIsNotPublishedIfTheSenderDisconnects(t *testing.T) {
 	t.Parallel()
-	for _, viaProxy := range []bool{false, true} {
-		in, c := startHeldPut(t, []byte("text"), viaProxy)
-		if err := c.Close(); err != nil {
-			t.Fatal(err)
+	simnet.Test(t, func(t *testing.T) {
+		for _, viaProxy := range []bool{false, true} {
+			in, c := startHeldPut(t, []byte("text"), viaProxy)
+			if err := c.Close(); err != nil {
+				t.Fatal(err)
+			}
+			waitForKept(t, in, testID)
+			if _, published := in.file("a"); published {
+				t.Error("the file was published without its terminating chunk")
+			}
 		}
-		waitForKept(t, in, testID)
-		if _, published := in.file("a"); published {
-			t.Error("the file was published without its terminating chunk")
-		}
-	}
+	})
 }

@@ -8,13 +8,12 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/listen"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -236,7 +235,7 @@ func (s *fakeStaging) Publish() (spool.Receipt, error) {
 	return r, nil
 }
 
-// collectorServer is a Collector on a real socket.
+// collectorServer is a Collector that listens on the test's machine.
 type collectorServer struct {
 	t    testing.TB
 	addr string
@@ -244,15 +243,12 @@ type collectorServer struct {
 	http *http.Client
 }
 
-// newTestCollector returns a collector for in. A body may stall for a minute, to allow for a busy
-// machine. Tests of stalls set a shorter bodyTimeout.
+// newTestCollector returns a collector for in.
 func newTestCollector(in Inbox) *Collector {
-	c := NewCollector(CollectorConfig{
+	return NewCollector(CollectorConfig{
 		ID: "c1", Cluster: "cluster1", NodeID: "n1", Inbox: func() Inbox { return in },
 		Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler),
 	})
-	c.bodyTimeout = time.Minute
-	return c
 }
 
 // serveCollector starts a collector for in, after it has applied change unless that is nil.
@@ -267,11 +263,10 @@ func serveCollector(t testing.TB, in Inbox, change func(*Collector)) *collectorS
 
 func serveHandler(t testing.TB, h http.Handler) *collectorServer {
 	t.Helper()
-	srv := httptest.NewUnstartedServer(nil)
+	srv := simnet.NewServer(t, nil)
 	srv.Config = listen.NewServer(h, listen.Limits{}, nil)
 	srv.Start()
-	t.Cleanup(srv.Close)
-	return &collectorServer{t, srv.Listener.Addr().String(), srv.URL, srv.Client()}
+	return &collectorServer{t, srv.Listener.Addr().String(), srv.URL, simnet.Client(t)}
 }
 
 // do sends a request, checks the response against openapi.yaml, and returns its status, headers and

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // A collector that has taken over an address must reject the files for the previous collector.
@@ -23,8 +24,7 @@ func TestOnlyTheIntendedCollectorAcceptsAFile(t *testing.T) {
 		"a node without a network": {"", "net", "c1", "unavailable"},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			in := newFakeInbox(t)
 			srv := serveCollector(t, in, func(col *Collector) { col.cfg.Network, col.cfg.Former = func() string { return c.own }, "c0" })
 			to, s := link.Endpoint{Address: srv.addr, Network: c.network, Collector: c.collector}, newTestClient(t)

@@ -18,47 +18,49 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestPutDelivers(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	s := serveCollector(t, in, nil)
-	digest := spool.Digest(sha256.Sum256([]byte("hello")))
-	mtime := time.Date(2026, 7, 1, 12, 0, 0, 123456789, time.UTC)
-	m := link.Offer{
-		Arrival: spool.Arrival{Key: testID, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true}, Cluster: "cluster1",
-		Settled: []spool.Watermark{{Epoch: 0xc0ffee, Seq: 7}},
-	}
-	h := http.Header{}
-	offerHeaders{Offer: m}.each(h.Set)
-	var pairs []string
-	for k := range h {
-		pairs = append(pairs, k, h.Get(k))
-	}
-	status, _, body := s.do("PUT", escapeName("ein Wort ü.txt"), strings.NewReader("hello"), pairs...)
-	wantReceipt(t, status, body, 201, testID, "ein Wort ü.txt", "hello")
-	want := spool.Arrival{
-		Key: testID, Name: "ein Wort ü.txt", Size: 5, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true, Unbatched: true,
-	}
-	if diff := cmp.Diff(want, in.arrivals[0]); diff != "" {
-		t.Errorf("arrival (-want +got):\n%s", diff)
-	}
-	id, _ := spool.ParseID(testID)
-	if diff := cmp.Diff(m.Settled, in.marks[id.Spool]); diff != "" {
-		t.Errorf("marks (-want +got):\n%s", diff)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		s := serveCollector(t, in, nil)
+		digest := spool.Digest(sha256.Sum256([]byte("hello")))
+		mtime := time.Date(2026, 7, 1, 12, 0, 0, 123456789, time.UTC)
+		m := link.Offer{
+			Arrival: spool.Arrival{Key: testID, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true}, Cluster: "cluster1",
+			Settled: []spool.Watermark{{Epoch: 0xc0ffee, Seq: 7}},
+		}
+		h := http.Header{}
+		offerHeaders{Offer: m}.each(h.Set)
+		var pairs []string
+		for k := range h {
+			pairs = append(pairs, k, h.Get(k))
+		}
+		status, _, body := s.do("PUT", escapeName("ein Wort ü.txt"), strings.NewReader("hello"), pairs...)
+		wantReceipt(t, status, body, 201, testID, "ein Wort ü.txt", "hello")
+		want := spool.Arrival{
+			Key: testID, Name: "ein Wort ü.txt", Size: 5, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true, Unbatched: true,
+		}
+		if diff := cmp.Diff(want, in.arrivals[0]); diff != "" {
+			t.Errorf("arrival (-want +got):\n%s", diff)
+		}
+		id, _ := spool.ParseID(testID)
+		if diff := cmp.Diff(m.Settled, in.marks[id.Spool]); diff != "" {
+			t.Errorf("marks (-want +got):\n%s", diff)
+		}
 
-	status, _, body = s.do("PUT", escapeName("ein Wort ü.txt"), strings.NewReader("hello"), pairs...)
-	wantReceipt(t, status, body, 200, testID, "ein Wort ü.txt", "hello")
+		status, _, body = s.do("PUT", escapeName("ein Wort ü.txt"), strings.NewReader("hello"), pairs...)
+		wantReceipt(t, status, body, 200, testID, "ein Wort ü.txt", "hello")
+	})
 }
 
 func TestPlainPut(t *testing.T) {
 	t.Parallel()
 	for name, body := range map[string]string{"small": "hello", "empty": "", "large": strings.Repeat("0123456789", 100_000)} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			in := newFakeInbox(t)
 			s := serveCollector(t, in, nil)
 			status, _, response := s.do("PUT", "/known%20size", strings.NewReader(body))
@@ -78,20 +80,22 @@ func TestPlainPut(t *testing.T) {
 // The Node.js uploader closes the connection without reading the response.
 func TestLegacyUploaderDisconnectsBeforeTheResponse(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	done := make(chan struct{})
-	in.publish = func(spool.Arrival) error { close(done); return nil }
-	s := serveCollector(t, in, nil)
-	c := wiretest.Dial(t, s.addr)
-	c.Send("hello", "PUT /a.json HTTP/1.1", "Host: "+s.addr, "Connection: close", "Content-Length: 5")
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case <-done:
-	case <-time.After(time.Minute):
-		t.Fatal("the file was not published")
-	}
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		done := make(chan struct{})
+		in.publish = func(spool.Arrival) error { close(done); return nil }
+		s := serveCollector(t, in, nil)
+		c := wiretest.Dial(t, s.addr)
+		c.Send("hello", "PUT /a.json HTTP/1.1", "Host: "+s.addr, "Connection: close", "Content-Length: 5")
+		if err := c.Close(); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case <-done:
+		case <-time.After(time.Minute):
+			t.Fatal("the file was not published")
+		}
+	})
 }
 
 func TestRejectedRequests(t *testing.T) {
@@ -138,8 +142,7 @@ func TestRejectedRequests(t *testing.T) {
 			"Content-Type", "multipart/mixed; boundary=b", "Relay-Cluster", "cluster2",
 		}, 409, "wrong-cluster", true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, name, func(t *testing.T) {
 			in := newFakeInbox(t)
 			in.limit = 10
 			s := serveCollector(t, in, nil)
@@ -184,8 +187,7 @@ func TestInboxErrorsBecomeProblems(t *testing.T) {
 		{errors.Join(spool.ErrIO, spool.ErrInDoubt), 500, "in-doubt", true},
 		{errors.New("/srv/secret: no such file"), 500, "internal", false},
 	} {
-		t.Run(tc.code, func(t *testing.T) {
-			t.Parallel()
+		simnet.Run(t, tc.code, func(t *testing.T) {
 			in := newFakeInbox(t)
 			wrapped := fmt.Errorf("stage /srv/secret: %w", tc.err)
 			in.begin = func(a spool.Arrival) error {
@@ -225,95 +227,107 @@ func revealsDetail(err error) bool {
 
 func TestAllowHeaderListsTheMethods(t *testing.T) {
 	t.Parallel()
-	s := serveCollector(t, newFakeInbox(t), nil)
-	for path, want := range map[string]string{"/": "GET, HEAD, POST", "/a": "HEAD, PATCH, PUT"} {
-		if _, h, _ := s.do("DELETE", path, nil); h.Get("Allow") != want {
-			t.Errorf("%s: Allow %q, want %q", path, h.Get("Allow"), want)
+	simnet.Test(t, func(t *testing.T) {
+		s := serveCollector(t, newFakeInbox(t), nil)
+		for path, want := range map[string]string{"/": "GET, HEAD, POST", "/a": "HEAD, PATCH, PUT"} {
+			if _, h, _ := s.do("DELETE", path, nil); h.Get("Allow") != want {
+				t.Errorf("%s: Allow %q, want %q", path, h.Get("Allow"), want)
+			}
 		}
-	}
+	})
 }
 
 func TestRootDescribesTheCollector(t *testing.T) {
 	t.Parallel()
-	s := serveCollector(t, newFakeInbox(t), nil)
-	status, _, body := s.do("GET", "/", nil)
-	if status != 200 || !strings.Contains(string(body), "collector c1") || bytes.Count(body, []byte("\n")) != 1 {
-		t.Errorf("%d %q", status, body)
-	}
-	if status, _, _ := s.do("HEAD", "/", nil); status != 200 {
-		t.Errorf("HEAD: %d", status)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		s := serveCollector(t, newFakeInbox(t), nil)
+		status, _, body := s.do("GET", "/", nil)
+		if status != 200 || !strings.Contains(string(body), "collector c1") || bytes.Count(body, []byte("\n")) != 1 {
+			t.Errorf("%d %q", status, body)
+		}
+		if status, _, _ := s.do("HEAD", "/", nil); status != 200 {
+			t.Errorf("HEAD: %d", status)
+		}
+	})
 }
 
 func TestSettledDuplicate(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	in.begin = func(a spool.Arrival) error {
-		return &spool.SettledError{ID: a.Key}
-	}
-	s := serveCollector(t, in, nil)
-	status, _, body := s.do("PUT", "/a", strings.NewReader("x"), "Idempotency-Key", testID)
-	r, err := parseReceipt(status, body)
-	if err != nil || status != 200 || !r.Settled || r.ID != testID || r.Name != "a" || r.Collector != "c1" {
-		t.Errorf("%d %+v %v", status, r, err)
-	}
-	if err := matchReceipt(r, link.Offer{Arrival: spool.Arrival{Key: testID, Size: 1}}); err != nil {
-		t.Error(err)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		in.begin = func(a spool.Arrival) error {
+			return &spool.SettledError{ID: a.Key}
+		}
+		s := serveCollector(t, in, nil)
+		status, _, body := s.do("PUT", "/a", strings.NewReader("x"), "Idempotency-Key", testID)
+		r, err := parseReceipt(status, body)
+		if err != nil || status != 200 || !r.Settled || r.ID != testID || r.Name != "a" || r.Collector != "c1" {
+			t.Errorf("%d %+v %v", status, r, err)
+		}
+		if err := matchReceipt(r, link.Offer{Arrival: spool.Arrival{Key: testID, Size: 1}}); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestTooLargeWithoutDeclaredSize(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	in.limit = 10
-	s := serveCollector(t, in, nil)
-	status, _, body := s.do("PUT", "/a", io.MultiReader(strings.NewReader("0123456789+")))
-	wantProblem(t, status, body, 413, "too-large")
-	if diff := cmp.Diff([]string{"drop"}, in.endings()); diff != "" {
-		t.Error(diff)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		in.limit = 10
+		s := serveCollector(t, in, nil)
+		status, _, body := s.do("PUT", "/a", io.MultiReader(strings.NewReader("0123456789+")))
+		wantProblem(t, status, body, 413, "too-large")
+		if diff := cmp.Diff([]string{"drop"}, in.endings()); diff != "" {
+			t.Error(diff)
+		}
+	})
 }
 
 func TestPanicReleasesTheStagedFile(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t) // checks that the staging ended
-	in.write = func([]byte) error { panic("write") }
-	s := serveCollector(t, in, nil)
-	c := wiretest.Dial(t, s.addr)
-	c.Send("hello", "PUT /a HTTP/1.1", "Host: x", "Content-Length: 5")
-	if _, err := c.In.ReadByte(); err == nil {
-		t.Error("got a response, want a closed connection")
-	}
-	status, _, body := s.do("GET", "/", nil)
-	if status != 200 {
-		t.Errorf("the server failed after the panic: %d %s", status, body)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t) // checks that the staging ended
+		in.write = func([]byte) error { panic("write") }
+		s := serveCollector(t, in, nil)
+		c := wiretest.Dial(t, s.addr)
+		c.Send("hello", "PUT /a HTTP/1.1", "Host: x", "Content-Length: 5")
+		if _, err := c.In.ReadByte(); err == nil {
+			t.Error("got a response, want a closed connection")
+		}
+		status, _, body := s.do("GET", "/", nil)
+		if status != 200 {
+			t.Errorf("the server failed after the panic: %d %s", status, body)
+		}
+	})
 }
 
 func TestWarningsAreRareAndNameTheRequest(t *testing.T) {
 	t.Parallel()
-	var log bytes.Buffer
-	in := newFakeInbox(t)
-	in.begin = func(a spool.Arrival) error {
-		return map[string]error{"full": spool.ErrFull, "way": spool.ErrInFlight}[a.Name]
-	}
-	c := newTestCollector(in)
-	c.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	s := serveHandler(t, c)
-	_, _, body := s.do("PUT", "/full", strings.NewReader("x"))
-	p := wantProblem(t, 507, body, 507, "full")
-	for range 3 {
+	simnet.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		in := newFakeInbox(t)
+		in.begin = func(a spool.Arrival) error {
+			return map[string]error{"full": spool.ErrFull, "way": spool.ErrInFlight}[a.Name]
+		}
+		c := newTestCollector(in)
+		c.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		s := serveHandler(t, c)
+		_, _, body := s.do("PUT", "/full", strings.NewReader("x"))
+		p := wantProblem(t, 507, body, 507, "full")
+		for range 3 {
+			s.do("PUT", "/full", strings.NewReader("x"))
+			s.do("PUT", "/way", strings.NewReader("x"), "Idempotency-Key", "k")
+		}
+		if got := strings.Count(log.String(), "\n"); got != 1 || !strings.Contains(log.String(), p.RequestID) {
+			t.Errorf("%d lines, want one with request id %s:\n%s", got, p.RequestID, log.String())
+		}
+		<-time.After(warningPause)
 		s.do("PUT", "/full", strings.NewReader("x"))
-		s.do("PUT", "/way", strings.NewReader("x"), "Idempotency-Key", "k")
-	}
-	if got := strings.Count(log.String(), "\n"); got != 1 || !strings.Contains(log.String(), p.RequestID) {
-		t.Errorf("%d lines, want one with request id %s:\n%s", got, p.RequestID, log.String())
-	}
-	c.warned["full"] = time.Now().Add(-warningPause)
-	s.do("PUT", "/full", strings.NewReader("x"))
-	if got := strings.Count(log.String(), "\n"); got != 2 {
-		t.Errorf("%d lines after a minute", got)
-	}
+		if got := strings.Count(log.String(), "\n"); got != 2 {
+			t.Errorf("%d lines after a minute", got)
+		}
+	})
 }
 
 func TestContradictorySizes(t *testing.T) {
@@ -375,22 +389,26 @@ func TestThreatUnauthorizedRequestHasNoEffect(t *testing.T) {
 
 func TestHeaderErrorsDescribeTheExpectedFormat(t *testing.T) {
 	t.Parallel()
-	s := serveCollector(t, newFakeInbox(t), nil)
-	for _, name := range []string{
-		headerKey, headerDigest, headerMTime, headerSettled, headerDigestFollows, headerPossibleDuplicate, headerOffset, headerLength, headerComplete,
-	} {
-		status, _, body := s.do("PUT", "/a", nil, name, "a b")
-		if p := wantProblem(t, status, body, 400, "bad-header"); headerFormats[name] == "" || p.Detail != name+": want "+headerFormats[name] {
-			t.Errorf("%s: %s", name, p.Detail)
+	simnet.Test(t, func(t *testing.T) {
+		s := serveCollector(t, newFakeInbox(t), nil)
+		for _, name := range []string{
+			headerKey, headerDigest, headerMTime, headerSettled, headerDigestFollows, headerPossibleDuplicate, headerOffset, headerLength, headerComplete,
+		} {
+			status, _, body := s.do("PUT", "/a", nil, name, "a b")
+			if p := wantProblem(t, status, body, 400, "bad-header"); headerFormats[name] == "" || p.Detail != name+": want "+headerFormats[name] {
+				t.Errorf("%s: %s", name, p.Detail)
+			}
 		}
-	}
+	})
 }
 
 func TestSlashInNameIsRejectedWithARemedy(t *testing.T) {
 	t.Parallel()
-	status, h, response := serveCollector(t, newFakeInbox(t), nil).do("PUT", "/sub/a.json", strings.NewReader("x"))
-	wantProblem(t, status, response, 422, "bad-name")
-	if !strings.Contains(string(response), "subdirectories: true") || h.Get(headerSubdirectories) != "" {
-		t.Errorf("got %s with the headers %v, want the remedy and no %s", response, h, headerSubdirectories)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		status, h, response := serveCollector(t, newFakeInbox(t), nil).do("PUT", "/sub/a.json", strings.NewReader("x"))
+		wantProblem(t, status, response, 422, "bad-name")
+		if !strings.Contains(string(response), "subdirectories: true") || h.Get(headerSubdirectories) != "" {
+			t.Errorf("got %s with the headers %v, want the remedy and no %s", response, h, headerSubdirectories)
+		}
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -103,19 +104,21 @@ func publishedResults(offers []link.Offer) (results []spool.Result) {
 
 func TestCorruptedGroupIsNotPublished(t *testing.T) {
 	t.Parallel()
-	in, offers := newFakeInbox(t), numberedOffers(2*maxGroupFiles, 20)
-	body := bytes.Replace(compactBody(t, offers), fmt.Appendf(nil, "%020d", 5), fmt.Appendf(nil, "%020d", 6), 1)
-	_, _, response := serveCollector(t, in, nil).do("POST", "/", bytes.NewReader(body), "Content-Type", compactType)
-	results, err := decodeCompactResults(bytes.NewReader(response), offers)
-	if err != nil || len(results) != len(offers) {
-		t.Fatalf("got %d results, %v", len(results), err)
-	}
-	for i, o := range offers {
-		_, published := in.file(o.Name)
-		if intact := i >= maxGroupFiles; published != intact || (results[i].Err == nil) != intact {
-			t.Errorf("%s: published is %v, and the error is %v", o.Name, published, results[i].Err)
+	simnet.Test(t, func(t *testing.T) {
+		in, offers := newFakeInbox(t), numberedOffers(2*maxGroupFiles, 20)
+		body := bytes.Replace(compactBody(t, offers), fmt.Appendf(nil, "%020d", 5), fmt.Appendf(nil, "%020d", 6), 1)
+		_, _, response := serveCollector(t, in, nil).do("POST", "/", bytes.NewReader(body), "Content-Type", compactType)
+		results, err := decodeCompactResults(bytes.NewReader(response), offers)
+		if err != nil || len(results) != len(offers) {
+			t.Fatalf("got %d results, %v", len(results), err)
 		}
-	}
+		for i, o := range offers {
+			_, published := in.file(o.Name)
+			if intact := i >= maxGroupFiles; published != intact || (results[i].Err == nil) != intact {
+				t.Errorf("%s: published is %v, and the error is %v", o.Name, published, results[i].Err)
+			}
+		}
+	})
 }
 
 func TestTruncatedCompactBatchYieldsOnlyCompleteGroups(t *testing.T) {
@@ -189,25 +192,27 @@ func TestCompactReceiptMustCoverEveryFile(t *testing.T) {
 
 func TestRejectedCompactBatchIsSentAsMultipart(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	collector, rejected := newTestCollector(in), atomic.Int32{}
-	to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Content-Type") == compactType {
-			rejected.Add(1)
-			http.Error(w, "the proxy forbids this type", http.StatusForbidden)
-			return
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		collector, rejected := newTestCollector(in), atomic.Int32{}
+		to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("Content-Type") == compactType {
+				rejected.Add(1)
+				http.Error(w, "the proxy forbids this type", http.StatusForbidden)
+				return
+			}
+			collector.ServeHTTP(w, r)
+		})
+		c := newTestClient(t)
+		for offers := range slices.Chunk(numberedOffers(6, 5), 2) {
+			if results, err := c.PutBatch(t.Context(), to, offers); err != nil || results[0].Err != nil || results[1].Err != nil {
+				t.Fatalf("got %+v, %v", results, err)
+			}
 		}
-		collector.ServeHTTP(w, r)
+		if rejected.Load() != 1 {
+			t.Errorf("%d compact batches were tried, want 1", rejected.Load())
+		}
 	})
-	c := newTestClient(t)
-	for offers := range slices.Chunk(numberedOffers(6, 5), 2) {
-		if results, err := c.PutBatch(t.Context(), to, offers); err != nil || results[0].Err != nil || results[1].Err != nil {
-			t.Fatalf("got %+v, %v", results, err)
-		}
-	}
-	if rejected.Load() != 1 {
-		t.Errorf("%d compact batches were tried, want 1", rejected.Load())
-	}
 }
 
 func FuzzCompactReader(f *testing.F) {
@@ -273,7 +278,7 @@ func BenchmarkBatch(b *testing.B) {
 	for _, size := range []int{268, 1 << 10, 2 << 10, 16 << 10} {
 		for _, format := range []string{"multipart", "compact"} {
 			b.Run(fmt.Sprintf("%dB/%s", size, format), func(b *testing.B) {
-				c, offers := newBusyMachineClient(ClientConfig{}), numberedOffers(512, size)
+				c, offers := NewClient(ClientConfig{}), numberedOffers(512, size)
 				defer c.Close()
 				c.peers.get(to.Address).compact.Store(true)
 				c.peers.get(to.Address).compactRejected.Store(format == "multipart")

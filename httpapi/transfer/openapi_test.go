@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -26,25 +27,27 @@ var document = sync.OnceValue(func() *wiretest.API {
 // all other tests.
 func TestOpenAPIHasThePortOfACollector(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	s := serveCollector(t, in, nil)
-	served := []string{}
-	for _, path := range []string{"/", "/{name}"} {
-		for _, method := range []string{"GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"} {
-			status, _, _ := s.do(method, strings.Trim(path, "{}"), nil)
-			named := path == "/" && (method == "PUT" || method == "HEAD") // PUT / is a file without a name, and HEAD / is implied by GET /
-			if status != http.StatusMethodNotAllowed && !named {
-				served = append(served, method+" "+path)
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		s := serveCollector(t, in, nil)
+		served := []string{}
+		for _, path := range []string{"/", "/{name}"} {
+			for _, method := range []string{"GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"} {
+				status, _, _ := s.do(method, strings.Trim(path, "{}"), nil)
+				named := path == "/" && (method == "PUT" || method == "HEAD") // PUT / is a file without a name, and HEAD / is implied by GET /
+				if status != http.StatusMethodNotAllowed && !named {
+					served = append(served, method+" "+path)
+				}
 			}
 		}
-	}
-	slices.Sort(served)
-	if described := slices.Sorted(maps.Keys(document().Operations)); !slices.Equal(served, described) {
-		t.Errorf("the collector serves %v, but openapi.yaml describes %v", served, described)
-	}
-	if err := document().CompareType("Receipt", reflect.TypeFor[spool.Receipt](), false); err != nil {
-		t.Error(err)
-	}
+		slices.Sort(served)
+		if described := slices.Sorted(maps.Keys(document().Operations)); !slices.Equal(served, described) {
+			t.Errorf("the collector serves %v, but openapi.yaml describes %v", served, described)
+		}
+		if err := document().CompareType("Receipt", reflect.TypeFor[spool.Receipt](), false); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // openapi.yaml documents exactly the headers that the collector reads.
