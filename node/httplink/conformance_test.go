@@ -1,46 +1,38 @@
 package httplink
 
 import (
-	"context"
-	"net"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/linktest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// newBusyMachinePool returns a pool with a long connect timeout. A busy machine can exceed the default, and these
-// tests have no uploader that retries.
-func newBusyMachinePool(cfg Config) *Pool {
-	cfg.Access.Route = func(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
-		d.Timeout = time.Minute
-		return d.Dial(ctx, address)
-	}
-	return NewPool(cfg)
-}
-
-func newTestPool(t *testing.T) *Pool {
-	t.Helper()
-	p := newBusyMachinePool(Config{NodeID: "n1"})
+// newPoolWith returns a pool on the test's machine. It is closed when the test ends.
+func newPoolWith(t *testing.T, cfg Config) *Pool {
+	cfg.Access.From = simnet.Machine(t)
+	p := NewPool(cfg)
 	t.Cleanup(p.Close)
 	return p
 }
 
+func newTestPool(t *testing.T) *Pool { return newPoolWith(t, Config{NodeID: "n1"}) }
+
+func newTestOpener(t *testing.T) link.Opener { return newTestPool(t).Open }
+
 func TestConformanceWithRelayCollector(t *testing.T) {
-	linktest.Run(t, newTestPool(t).Open, linktest.StartCollector)
+	linktest.Run(t, newTestOpener, linktest.StartCollector)
 }
 
 func TestConformanceWithAcknowledgingCollector(t *testing.T) {
-	linktest.Run(t, newTestPool(t).Open, linktest.StartAcknowledgingCollector)
+	linktest.Run(t, newTestOpener, linktest.StartAcknowledgingCollector)
 }
 
 // In a static network the endpoint has no ids, so the link must allow for a Node.js collector.
 func TestConformanceWithoutIDs(t *testing.T) {
-	linktest.Run(t, newTestPool(t).Open, func(t *testing.T) *linktest.Collector {
+	linktest.Run(t, newTestOpener, func(t *testing.T) *linktest.Collector {
 		c := linktest.StartCollector(t)
 		c.Endpoint = link.Endpoint{Address: c.Endpoint.Address}
 		return c
@@ -48,16 +40,20 @@ func TestConformanceWithoutIDs(t *testing.T) {
 }
 
 func TestConformanceWithLegacyCollector(t *testing.T) {
-	linktest.Run(t, newTestPool(t).Open, linktest.StartLegacyCollector)
+	linktest.Run(t, newTestOpener, linktest.StartLegacyCollector)
 }
 
 func TestConformanceOfLegacyLink(t *testing.T) {
-	p := newTestPool(t)
-	linktest.Run(t, func(to link.Endpoint) link.Link { return legacyLink{p.client, to} }, linktest.StartLegacyCollector)
+	linktest.Run(t, func(t *testing.T) link.Opener {
+		p := newTestPool(t)
+		return func(to link.Endpoint) link.Link { return legacyLink{p.client, to} }
+	}, linktest.StartLegacyCollector)
 }
 
 func TestConformanceWithRateLimit(t *testing.T) {
-	linktest.Run(t, link.NewRateLimit(1<<30).Wrap(newTestPool(t).Open), linktest.StartCollector)
+	linktest.Run(t, func(t *testing.T) link.Opener {
+		return link.NewRateLimit(1 << 30).Wrap(newTestOpener(t))
+	}, linktest.StartCollector)
 }
 
 func TestConformanceWithCompression(t *testing.T) {
@@ -69,9 +65,9 @@ func TestConformanceWithCompression(t *testing.T) {
 			if name == "acknowledging" || name == "legacy" { // the quick tier tests these collectors only without compression
 				tier.Full(t)
 			}
-			p := newBusyMachinePool(Config{NodeID: "n1", Compress: compress.Always})
-			t.Cleanup(p.Close)
-			linktest.Run(t, p.Open, start)
+			linktest.Run(t, func(t *testing.T) link.Opener {
+				return newPoolWith(t, Config{NodeID: "n1", Compress: compress.Always}).Open
+			}, start)
 		})
 	}
 }

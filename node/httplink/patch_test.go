@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/patch"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
@@ -58,9 +58,7 @@ func newPatchBed(t *testing.T, proof spool.Proof, cfg inbox.Config) *patchBed {
 }
 
 func (b *patchBed) serve(h http.Handler) {
-	server := httptest.NewServer(h)
-	b.t.Cleanup(server.Close)
-	b.address = server.Listener.Addr().String()
+	b.address = simnet.Serve(b.t, h).Listener.Addr().String()
 }
 
 func (b *patchBed) must(err error) {
@@ -71,7 +69,7 @@ func (b *patchBed) must(err error) {
 }
 
 func (b *patchBed) send(sender string, o link.Offer) spool.Result {
-	pool := newBusyMachinePool(Config{Name: sender})
+	pool := newPoolWith(b.t, Config{Name: sender})
 	defer pool.Close()
 	return pool.Open(link.Endpoint{Address: b.address}).Send(b.t.Context(), []link.Offer{o})[0]
 }
@@ -109,14 +107,16 @@ func (b *patchBed) wantRejected(r spool.Result) {
 }
 
 func TestPatchGetsTheReceiptOfItsFileOnce(t *testing.T) {
-	b := newPatchBed(t, spool.ProofMember, inbox.Config{})
-	o, _ := b.patched(b.whole(b.next))
-	for _, repeated := range []bool{false, true} { // the retry finds its base replaced
-		if r := b.send("lyon", o); r.Err != nil || r.Receipt.SHA256 != *o.Digest || r.Receipt.Duplicate != repeated || !r.Receipt.WantsPatches {
-			t.Fatalf("the result is %+v", r)
+	simnet.Test(t, func(t *testing.T) {
+		b := newPatchBed(t, spool.ProofMember, inbox.Config{})
+		o, _ := b.patched(b.whole(b.next))
+		for _, repeated := range []bool{false, true} { // the retry finds its base replaced
+			if r := b.send("lyon", o); r.Err != nil || r.Receipt.SHA256 != *o.Digest || r.Receipt.Duplicate != repeated || !r.Receipt.WantsPatches {
+				t.Fatalf("the result is %+v", r)
+			}
+			b.wantContent(b.next)
 		}
-		b.wantContent(b.next)
-	}
+	})
 }
 
 func TestUnusablePatchAsksForTheWholeFile(t *testing.T) {
@@ -133,7 +133,7 @@ func TestUnusablePatchAsksForTheWholeFile(t *testing.T) {
 			*o, _ = b.patched(*o)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		simnet.Run(t, name, func(t *testing.T) {
 			b := newPatchBed(t, spool.ProofMember, inbox.Config{})
 			o, stored := b.patched(b.whole(b.next))
 			harm(b, &o, stored)
@@ -152,21 +152,23 @@ func TestUnusablePatchAsksForTheWholeFile(t *testing.T) {
 func TestPatchCannotReadAnotherSendersFile(t *testing.T) {
 	hasTags := inbox.CheckTags(t.TempDir()) == nil
 	for _, bySender := range []bool{false, true} {
-		b := newPatchBed(t, spool.ProofToken, inbox.Config{BySender: bySender})
-		o, _ := b.patched(b.whole(b.next))
-		b.wantRejected(b.send("nice", o))
-		b.wantContent(b.old)
-		if hasTags || bySender {
-			b.must(b.send("lyon", o).Err)
-		}
+		simnet.Run(t, fmt.Sprint("by sender ", bySender), func(t *testing.T) {
+			b := newPatchBed(t, spool.ProofToken, inbox.Config{BySender: bySender})
+			o, _ := b.patched(b.whole(b.next))
+			b.wantRejected(b.send("nice", o))
+			b.wantContent(b.old)
+			if hasTags || bySender {
+				b.must(b.send("lyon", o).Err)
+			}
+		})
 	}
-	t.Run("a local file", func(t *testing.T) {
+	simnet.Run(t, "a local file", func(t *testing.T) {
 		b := newPatchBed(t, spool.ProofToken, inbox.Config{})
 		b.must(errors.Join(os.Remove(b.path), os.WriteFile(b.path, b.old, 0o600)))
 		o, _ := b.patched(b.whole(b.next))
 		b.wantRejected(b.send("lyon", o))
 	})
-	t.Run("senders without credentials", func(t *testing.T) {
+	simnet.Run(t, "senders without credentials", func(t *testing.T) {
 		b := newPatchBed(t, spool.ProofNone, inbox.Config{})
 		o, _ := b.patched(b.whole(b.next))
 		b.wantRejected(b.send("lyon", o))
@@ -174,40 +176,46 @@ func TestPatchCannotReadAnotherSendersFile(t *testing.T) {
 }
 
 func TestPatchCannotReadWhatIsWrittenAfterItsProof(t *testing.T) {
-	b := newPatchBed(t, spool.ProofMember, inbox.Config{})
-	base, err := b.inbox.OpenBase(spool.Arrival{Name: "prices", From: "lyon"})
-	b.must(err)
-	defer func() { b.must(base.Close()) }()
-	b.must(os.WriteFile(b.path, []byte("confidential"), 0o600))
-	if n, err := base.ReadAt(make([]byte, 1), 0); n != 0 || err == nil {
-		t.Errorf("read %d bytes of the new content, %v", n, err)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		b := newPatchBed(t, spool.ProofMember, inbox.Config{})
+		base, err := b.inbox.OpenBase(spool.Arrival{Name: "prices", From: "lyon"})
+		b.must(err)
+		defer func() { b.must(base.Close()) }()
+		b.must(os.WriteFile(b.path, []byte("confidential"), 0o600))
+		if n, err := base.ReadAt(make([]byte, 1), 0); n != 0 || err == nil {
+			t.Errorf("read %d bytes of the new content, %v", n, err)
+		}
+	})
 }
 
 func TestPatchCannotExpandPastTheSizeLimit(t *testing.T) {
-	b := newPatchBed(t, spool.ProofMember, inbox.Config{MaxFileBytes: 2 << 20})
-	o, _ := b.patched(b.whole(bytes.Repeat(b.old, 3)))
-	if err := b.send("lyon", o).Err; err == nil || link.ErrorOf(err).Code != "too-large" {
-		t.Fatal(err)
-	}
-	o.Size = 2 << 20
-	b.wantRejected(b.send("lyon", o))
-	b.wantContent(b.old)
+	simnet.Test(t, func(t *testing.T) {
+		b := newPatchBed(t, spool.ProofMember, inbox.Config{MaxFileBytes: 2 << 20})
+		o, _ := b.patched(b.whole(bytes.Repeat(b.old, 3)))
+		if err := b.send("lyon", o).Err; err == nil || link.ErrorOf(err).Code != "too-large" {
+			t.Fatal(err)
+		}
+		o.Size = 2 << 20
+		b.wantRejected(b.send("lyon", o))
+		b.wantContent(b.old)
+	})
 }
 
 func TestServerThatRejectsTheMethodAsksForTheWholeFile(t *testing.T) {
-	b := newPatchBed(t, spool.ProofMember, inbox.Config{})
-	o, _ := b.patched(b.whole(b.old))
-	for _, status := range []int{200, 400, 403, 405, 415, 501} {
-		b.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if !strings.HasPrefix(r.Method, "RELAY-") {
-				t.Errorf("the Node.js collector would store a %s as the file", r.Method)
+	simnet.Test(t, func(t *testing.T) {
+		b := newPatchBed(t, spool.ProofMember, inbox.Config{})
+		o, _ := b.patched(b.whole(b.old))
+		for _, status := range []int{200, 400, 403, 405, 415, 501} {
+			b.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if !strings.HasPrefix(r.Method, "RELAY-") {
+					t.Errorf("the Node.js collector would store a %s as the file", r.Method)
+				}
+				w.WriteHeader(status)
+				_, _ = io.WriteString(w, "success")
+			}))
+			if err := b.send("lyon", o).Err; err == nil || link.ErrorOf(err).Code != link.CodePatchRejected {
+				t.Errorf("status %d: %v", status, err)
 			}
-			w.WriteHeader(status)
-			_, _ = io.WriteString(w, "success")
-		}))
-		if err := b.send("lyon", o).Err; err == nil || link.ErrorOf(err).Code != link.CodePatchRejected {
-			t.Errorf("status %d: %v", status, err)
 		}
-	}
+	})
 }

@@ -6,17 +6,16 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 func TestFileIsNotSentAgainWhileTheTokenIsRejected(t *testing.T) {
 	t.Parallel()
 	for code, rejection := range map[string]error{link.CodeNoToken: httpapi.ErrNoToken, link.CodeForbidden: httpapi.ErrForbidden} {
-		t.Run(code, func(t *testing.T) {
+		simnet.Run(t, code, func(t *testing.T) {
 			s := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) { httpapi.WriteProblem(w, r, rejection) })
 			s.Collector = "c"
-			pool := newBusyMachinePool(Config{})
-			defer pool.Close()
-			l := pool.Open(s.Endpoint)
+			l := newPoolWith(t, Config{}).Open(s.Endpoint)
 			for range 3 {
 				wantCodes(t, l, []string{"a"}, code)
 			}

@@ -5,7 +5,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/linktest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
@@ -37,13 +37,12 @@ func newSwitchable(t *testing.T, h http.HandlerFunc) *switchable {
 	t.Helper()
 	s := new(switchable)
 	s.handler.Store(&h)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := simnet.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		s.requests = append(s.requests, r.Method+" "+r.RequestURI)
 		s.mu.Unlock()
 		(*s.handler.Load())(w, r)
 	}))
-	t.Cleanup(server.Close)
 	s.Address = server.Listener.Addr().String()
 	return s
 }
@@ -121,45 +120,54 @@ func TestNoNodeMatchesTheAddressFormat(t *testing.T) {
 
 func TestFilesAreDeliveredIntoSubdirectories(t *testing.T) {
 	t.Parallel()
-	relay, dir := relayHandler(t, true)
-	c := newSwitchable(t, relay)
-	l := newTestPool(t).Open(c.Endpoint)
-	names := []string{"2026/12/a %b.json", "2026/12/b", "c", "invoice\u200f.pdf"}
-	wantCodes(t, l, names[:1], "")
-	wantCodes(t, l, names[1:], "", "", "")
-	c.wantRequests(t, "RELAY-WHO /", "PUT /2026/12/a%20%25b.json", "POST /")
-	wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Subdirectories: true, ExtendedNames: true})
-	for _, name := range names {
-		if content, err := os.ReadFile(filepath.Join(dir, name)); err != nil || sha256.Sum256(content) != *linktest.NewOffer(name, 3).Digest {
-			t.Errorf("%s: got %q, %v", name, content, err)
+	simnet.Test(t, func(t *testing.T) {
+		relay, dir := relayHandler(t, true)
+		c := newSwitchable(t, relay)
+		l := newTestPool(t).Open(c.Endpoint)
+		names := []string{"2026/12/a %b.json", "2026/12/b", "c", "invoice\u200f.pdf"}
+		wantCodes(t, l, names[:1], "")
+		wantCodes(t, l, names[1:], "", "", "")
+		c.wantRequests(t, "RELAY-WHO /", "PUT /2026/12/a%20%25b.json", "POST /")
+		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Subdirectories: true, ExtendedNames: true})
+		for _, name := range names {
+			if content, err := os.ReadFile(filepath.Join(dir, name)); err != nil || sha256.Sum256(content) != *linktest.NewOffer(name, 3).Digest {
+				t.Errorf("%s: got %q, %v", name, content, err)
+			}
 		}
-	}
+	})
 }
 
 func TestUnsupportedNamesAreNotSent(t *testing.T) {
 	t.Parallel()
-	relay, _ := relayHandler(t, false)
-	olderRelease := func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == "RELAY-WHO" {
-			_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
-			return
-		}
-		relay(w, r)
+	current := func(t *testing.T) http.HandlerFunc {
+		relay, _ := relayHandler(t, false)
+		return relay
 	}
+	olderRelease := func(t *testing.T) http.HandlerFunc {
+		relay := current(t)
+		return func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == "RELAY-WHO" {
+				_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
+				return
+			}
+			relay(w, r)
+		}
+	}
+	legacy := func(*testing.T) http.HandlerFunc { return legacyHandler }
 	long, marked := strings.Repeat("注", 80)+".csv", "invoice\u200f.pdf"
 	for kind, tc := range map[string]struct {
-		handler http.HandlerFunc
+		handler func(*testing.T) http.HandlerFunc
 		codes   map[string]string // by name
 	}{
-		"without subdirectories": {relay, map[string]string{"sub/a": link.CodeNoSubdirectories}},
+		"without subdirectories": {current, map[string]string{"sub/a": link.CodeNoSubdirectories}},
 		"older release":          {olderRelease, map[string]string{long: link.CodeNoExtendedNames, marked: link.CodeNoExtendedNames}},
-		"Node.js": {legacyHandler, map[string]string{
+		"Node.js": {legacy, map[string]string{
 			"sub/a": link.CodeNoSubdirectories, long: link.CodeLegacyName, marked: link.CodeLegacyName,
 			strings.Repeat("注", 30): link.CodeLegacyName, // 90 bytes, but 270 with escapes
 		}},
 	} {
-		t.Run(kind, func(t *testing.T) {
-			c := newSwitchable(t, tc.handler)
+		simnet.Run(t, kind, func(t *testing.T) {
+			c := newSwitchable(t, tc.handler(t))
 			l := newTestPool(t).Open(c.Endpoint)
 			sendAll := func() {
 				for name, code := range tc.codes {
@@ -179,97 +187,109 @@ func TestUnsupportedNamesAreNotSent(t *testing.T) {
 
 func TestSupportedNamesAreQueriedAgainAfterTheTTL(t *testing.T) {
 	t.Parallel()
-	c := newSwitchable(t, legacyHandler)
-	l := newTestPool(t).Open(c.Endpoint)
-	wantCodes(t, l, []string{"sub/a"}, link.CodeNoSubdirectories)
-	relay, _ := relayHandler(t, true)
-	c.set(relay)
-	l.(*relayLink).identifiedAt = time.Now().Add(-identityTTL)
-	wantCodes(t, l, []string{"sub/a"}, "")
+	simnet.Test(t, func(t *testing.T) {
+		c := newSwitchable(t, legacyHandler)
+		l := newTestPool(t).Open(c.Endpoint)
+		wantCodes(t, l, []string{"sub/a"}, link.CodeNoSubdirectories)
+		relay, _ := relayHandler(t, true)
+		c.set(relay)
+		<-time.After(identityTTL)
+		wantCodes(t, l, []string{"sub/a"}, "")
+	})
 }
 
 func TestFailedQueryAffectsOnlyNamesAtRisk(t *testing.T) {
 	t.Parallel()
-	relay, _ := relayHandler(t, true)
-	c := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == "RELAY-WHO" {
-			panic(http.ErrAbortHandler)
-		}
-		relay(w, r)
+	simnet.Test(t, func(t *testing.T) {
+		relay, _ := relayHandler(t, true)
+		c := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == "RELAY-WHO" {
+				panic(http.ErrAbortHandler)
+			}
+			relay(w, r)
+		})
+		l := newTestPool(t).Open(c.Endpoint)
+		wantCodes(t, l, []string{"a"}, "")
+		wantCodes(t, l, []string{"b", "sub/c", "d"}, "", link.CodeUnreachable, "")
 	})
-	l := newTestPool(t).Open(c.Endpoint)
-	wantCodes(t, l, []string{"a"}, "")
-	wantCodes(t, l, []string{"b", "sub/c", "d"}, "", link.CodeUnreachable, "")
 }
 
 // The wrong protocol would store "a%41" as "aA" or "a%2541".
 func TestNameSurvivesAReplacedCollector(t *testing.T) {
 	t.Parallel()
-	relay, _ := relayHandler(t, false)
-	c := newSwitchable(t, legacyHandler)
-	l := newTestPool(t).Open(c.Endpoint)
-	for range 2 {
-		c.set(legacyHandler)
-		wantCodes(t, l, []string{"a%41"}, "")
-		wantCapabilities(t, l, link.Capabilities{Known: true, Legacy: true})
-		c.set(relay)
-		wantCodes(t, l, []string{"a%41"}, "")
-		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, ExtendedNames: true})
-		c.wantRequests(t, "RELAY-WHO /", "PUT /a%41", "RELAY-WHO /", "PUT /a%2541")
-	}
+	simnet.Test(t, func(t *testing.T) {
+		relay, _ := relayHandler(t, false)
+		c := newSwitchable(t, legacyHandler)
+		l := newTestPool(t).Open(c.Endpoint)
+		for range 2 {
+			c.set(legacyHandler)
+			wantCodes(t, l, []string{"a%41"}, "")
+			wantCapabilities(t, l, link.Capabilities{Known: true, Legacy: true})
+			c.set(relay)
+			wantCodes(t, l, []string{"a%41"}, "")
+			wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, ExtendedNames: true})
+			c.wantRequests(t, "RELAY-WHO /", "PUT /a%41", "RELAY-WHO /", "PUT /a%2541")
+		}
+	})
 }
 
 func TestReceiptRevealsAReplacedCollector(t *testing.T) {
 	t.Parallel()
-	relay, _ := relayHandler(t, false)
-	c := newSwitchable(t, legacyHandler)
-	l := newTestPool(t).Open(c.Endpoint)
-	wantCapabilities(t, l, link.Capabilities{})
-	wantCodes(t, l, []string{"a"}, "")
-	wantCapabilities(t, l, link.Capabilities{Known: true, Legacy: true})
-	c.set(relay)
-	wantCodes(t, l, []string{"b"}, "")
-	wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true})
-	c.wantRequests(t, "PUT /a", "PUT /b")
+	simnet.Test(t, func(t *testing.T) {
+		relay, _ := relayHandler(t, false)
+		c := newSwitchable(t, legacyHandler)
+		l := newTestPool(t).Open(c.Endpoint)
+		wantCapabilities(t, l, link.Capabilities{})
+		wantCodes(t, l, []string{"a"}, "")
+		wantCapabilities(t, l, link.Capabilities{Known: true, Legacy: true})
+		c.set(relay)
+		wantCodes(t, l, []string{"b"}, "")
+		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true})
+		c.wantRequests(t, "PUT /a", "PUT /b")
+	})
 }
 
 func TestRejectedBatchIsNotTriedAgain(t *testing.T) {
 	t.Parallel()
-	relay, _ := relayHandler(t, false)
-	c := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPost {
-			http.Error(w, "the proxy forbids POST", http.StatusMethodNotAllowed)
-			return
-		}
-		relay(w, r)
+	simnet.Test(t, func(t *testing.T) {
+		relay, _ := relayHandler(t, false)
+		c := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				http.Error(w, "the proxy forbids POST", http.StatusMethodNotAllowed)
+				return
+			}
+			relay(w, r)
+		})
+		l := newTestPool(t).Open(c.Endpoint)
+		wantCodes(t, l, []string{"a"}, "")
+		wantCodes(t, l, []string{"b", "c"}, link.CodeNoBatch, link.CodeNoBatch)
+		wantCapabilities(t, l, link.Capabilities{})
+		wantCodes(t, l, []string{"b", "c"}, "", "")
+		wantCapabilities(t, l, link.Capabilities{Known: true})
+		c.wantRequests(t, "PUT /a", "POST /", "PUT /b", "PUT /c")
 	})
-	l := newTestPool(t).Open(c.Endpoint)
-	wantCodes(t, l, []string{"a"}, "")
-	wantCodes(t, l, []string{"b", "c"}, link.CodeNoBatch, link.CodeNoBatch)
-	wantCapabilities(t, l, link.Capabilities{})
-	wantCodes(t, l, []string{"b", "c"}, "", "")
-	wantCapabilities(t, l, link.Capabilities{Known: true})
-	c.wantRequests(t, "PUT /a", "POST /", "PUT /b", "PUT /c")
 }
 
 // A TCP connection proves nothing about a hung process, so a probe is a request wherever that is safe.
 func TestProbeSendsARequestUnlessTheCollectorMayBeLegacy(t *testing.T) {
 	t.Parallel()
-	relay, _ := relayHandler(t, false)
-	c := newSwitchable(t, relay)
-	probe := func(l link.Link, want ...string) {
-		t.Helper()
-		if err := l.Probe(t.Context()); err != nil {
-			t.Error(err)
+	simnet.Test(t, func(t *testing.T) {
+		relay, _ := relayHandler(t, false)
+		c := newSwitchable(t, relay)
+		probe := func(l link.Link, want ...string) {
+			t.Helper()
+			if err := l.Probe(t.Context()); err != nil {
+				t.Error(err)
+			}
+			c.wantRequests(t, want...)
 		}
-		c.wantRequests(t, want...)
-	}
-	p := newTestPool(t)
-	probe(p.Open(link.Endpoint{Address: c.Address, Collector: "c1"}), "GET /")
-	probe(p.Open(link.Endpoint{Address: c.Address, Node: "client"}), "GET /")
-	probe(p.Open(link.Endpoint{Address: c.Address, Node: link.NoNode}))
-	l := p.Open(c.Endpoint)
-	probe(l)
-	wantCodes(t, l, []string{"a"}, "")
-	probe(l, "PUT /a", "GET /")
+		p := newTestPool(t)
+		probe(p.Open(link.Endpoint{Address: c.Address, Collector: "c1"}), "GET /")
+		probe(p.Open(link.Endpoint{Address: c.Address, Node: "client"}), "GET /")
+		probe(p.Open(link.Endpoint{Address: c.Address, Node: link.NoNode}))
+		l := p.Open(c.Endpoint)
+		probe(l)
+		wantCodes(t, l, []string{"a"}, "")
+		probe(l, "PUT /a", "GET /")
+	})
 }

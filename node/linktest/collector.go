@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
@@ -133,11 +134,7 @@ func startCollector(t *testing.T, acknowledgeProcessed bool, wrap func(net.Liste
 
 func newCollector(t *testing.T) *Collector {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = ln.Close() })
+	ln := simnet.Listen(t, "127.0.0.1:0")
 	return &Collector{Endpoint: link.Endpoint{Address: ln.Addr().String()}, dir: disktest.MemDir(t), listener: &faultyListener{Listener: ln}}
 }
 

@@ -2,6 +2,6 @@
 //
 // [Run] checks one implementation against one kind of [Collector]. [StartCollector] runs the real
 // collector endpoint with a real inbox, and [StartLegacyCollector] runs a server that behaves like
-// the collector of bucket-relay for Node.js. Both listen on the loopback interface, and both can
-// lose or withhold their responses.
+// the collector of bucket-relay for Node.js. Both listen on the loopback interface of
+// [simnet.Machine], and both can lose or withhold their responses.
 package linktest

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // Fault is a failure that occurs after a collector has processed a request.
@@ -40,7 +42,7 @@ func (l *faultyListener) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 	l.conns = append(l.conns, conn)
-	return &faultyConn{conn.(*net.TCPConn), &l.fault}, nil
+	return &faultyConn{conn.(dial.Socket), &l.fault}, nil
 }
 
 // stop closes the listener and all its connections.
@@ -55,7 +57,7 @@ func (l *faultyListener) stop() {
 }
 
 type faultyConn struct {
-	*net.TCPConn
+	dial.Socket
 	fault *atomic.Int32
 }
 
@@ -64,7 +66,7 @@ type faultyConn struct {
 func (c *faultyConn) Write(p []byte) (int, error) {
 	fault := Fault(c.fault.Load())
 	if fault == NoFault || bytes.HasPrefix(p, []byte("HTTP/1.1 100 ")) || bytes.HasPrefix(p, []byte("HTTP/1.1 400 ")) {
-		return c.TCPConn.Write(p)
+		return c.Socket.Write(p)
 	}
 	if fault == Disconnect {
 		_ = c.Close()

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"slices"
 	"testing"
 
@@ -41,9 +40,6 @@ func (f *fixture) send(offers ...link.Offer) []spool.Result {
 	f.Helper()
 	before := slices.Clone(offers)
 	results := f.link.Send(f.Context(), offers)
-	for retries := 0; retries < 5 && neverConnected(results); retries++ {
-		results = f.link.Send(f.Context(), offers)
-	}
 	if len(results) != len(offers) {
 		f.Fatalf("Send returned %d results for %d offers", len(results), len(offers))
 	}
@@ -53,15 +49,6 @@ func (f *fixture) send(offers ...link.Offer) []spool.Result {
 		}
 	}
 	return results
-}
-
-// neverConnected reports whether all results are connect timeouts. No test causes them, but a busy
-// machine can pause the process for longer than that timeout.
-func neverConnected(results []spool.Result) bool {
-	return len(results) > 0 && !slices.ContainsFunc(results, func(r spool.Result) bool {
-		op, ok := errors.AsType[*net.OpError](r.Err)
-		return !ok || op.Op != "dial" || !op.Timeout()
-	})
 }
 
 // mustDeliver sends the offers and requires a receipt for each.

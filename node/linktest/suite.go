@@ -11,15 +11,16 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // largeFile is a size at which a link may wait for the collector before it sends the body.
 const largeFile = 1 << 20
 
-// Run checks that the links from open keep the promises of [link.Link]. Each subtest calls start for
-// a new collector and opens a new link to it.
-func Run(t *testing.T, open link.Opener, start func(*testing.T) *Collector) {
+// Run checks that links keep the promises of [link.Link]. Each subtest runs in simulated time on its own
+// network. It calls start for a new collector, and newOpener for links that dial from [simnet.Machine].
+func Run(t *testing.T, newOpener func(*testing.T) link.Opener, start func(*testing.T) *Collector) {
 	for name, test := range map[string]func(*fixture){
 		"delivers files of any size":              testSizes,
 		"keeps names":                             testNames,
@@ -49,8 +50,10 @@ func Run(t *testing.T, open link.Opener, start func(*testing.T) *Collector) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := start(t)
-			test(&fixture{T: t, open: open, collector: c, link: open(c.Endpoint), want: map[string]string{}})
+			simnet.Test(t, func(t *testing.T) {
+				c, open := start(t), newOpener(t)
+				test(&fixture{T: t, open: open, collector: c, link: open(c.Endpoint), want: map[string]string{}})
+			})
 		})
 	}
 }
