@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 // encodeFor encodes a message without sending it.
@@ -52,32 +53,33 @@ func TestURLSelectsTheFormat(t *testing.T) {
 }
 
 func TestFormatsFollowTheServices(t *testing.T) {
-	events := []Event{{Status: StatusStuck, Kind: "inbox", Name: "*a*{{b}}", Reason: "why", Remedy: "fix"}}
-	const text = `"Bucket-Relay on ` + "`n1`: 1 stuck\\n```\\nSTUCK inbox *a*{{b}}: why\\n  remedy: fix\\n```\""
-	paragraph := `{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":%s}]}`
-	for format, want := range map[config.WebhookFormat]string{
-		config.FormatSlack:      `application/json a=1 {"text":` + text + `}`,
-		config.FormatMattermost: `application/json a=1 {"text":` + text + `}`,
-		config.FormatDiscord:    `application/json a=1&wait=true {"content":` + text + `,"allowed_mentions":{"parse":[]}}`,
-		config.FormatNtfy:       "text/plain; charset=utf-8 a=1 Bucket-Relay on 'n1': 1 stuck\nSTUCK inbox *a*{{b}}: why\n  remedy: fix",
-		config.FormatTeams: `application/json a=1 {"type":"message","attachments":[{"contentType":"application/vnd.microsoft.card.adaptive","contentUrl":null,` +
-			`"content":{"$schema":"http://adaptivecards.io/schemas/adaptive-card.json","type":"AdaptiveCard","version":"1.2","body":[` +
-			fmt.Sprintf(paragraph+","+paragraph+","+paragraph, `"Bucket-Relay on 'n1': 1 stuck","weight":"bolder"`, `"STUCK inbox *a*{｛b}}: why"`, `"remedy: fix"`) + `]}}]}`,
-	} {
-		requests := make(chan string, 1)
-		server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			body, _ := io.ReadAll(r.Body) // a truncated body fails the comparison
-			requests <- r.Header.Get("Content-Type") + " " + r.URL.RawQuery + " " + string(body)
-		}))
-		hook := config.Webhook{URL: config.Secret(server.URL + "/hook?a=1"), Format: format}
-		if f := post(t.Context(), newTransport(nil, ""), hook, Message{Node: "n1", Events: events}, nil); f != nil {
-			t.Fatal(f)
+	simnet.Test(t, func(t *testing.T) {
+		events := []Event{{Status: StatusStuck, Kind: "inbox", Name: "*a*{{b}}", Reason: "why", Remedy: "fix"}}
+		const text = `"Bucket-Relay on ` + "`n1`: 1 stuck\\n```\\nSTUCK inbox *a*{{b}}: why\\n  remedy: fix\\n```\""
+		paragraph := `{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":%s}]}`
+		for format, want := range map[config.WebhookFormat]string{
+			config.FormatSlack:      `application/json a=1 {"text":` + text + `}`,
+			config.FormatMattermost: `application/json a=1 {"text":` + text + `}`,
+			config.FormatDiscord:    `application/json a=1&wait=true {"content":` + text + `,"allowed_mentions":{"parse":[]}}`,
+			config.FormatNtfy:       "text/plain; charset=utf-8 a=1 Bucket-Relay on 'n1': 1 stuck\nSTUCK inbox *a*{{b}}: why\n  remedy: fix",
+			config.FormatTeams: `application/json a=1 {"type":"message","attachments":[{"contentType":"application/vnd.microsoft.card.adaptive","contentUrl":null,` +
+				`"content":{"$schema":"http://adaptivecards.io/schemas/adaptive-card.json","type":"AdaptiveCard","version":"1.2","body":[` +
+				fmt.Sprintf(paragraph+","+paragraph+","+paragraph, `"Bucket-Relay on 'n1': 1 stuck","weight":"bolder"`, `"STUCK inbox *a*{｛b}}: why"`, `"remedy: fix"`) + `]}}]}`,
+		} {
+			requests := make(chan string, 1)
+			server := simnet.Serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				body, _ := io.ReadAll(r.Body) // a truncated body fails the comparison
+				requests <- r.Header.Get("Content-Type") + " " + r.URL.RawQuery + " " + string(body)
+			}))
+			hook := config.Webhook{URL: config.Secret(server.URL + "/hook?a=1"), Format: format}
+			if f := post(t.Context(), newTransport(simnet.Machine(t), ""), hook, Message{Node: "n1", Events: events}, nil); f != nil {
+				t.Fatal(f)
+			}
+			if got := <-requests; got != want {
+				t.Errorf("%s: got\n%s\nwant\n%s", format, got, want)
+			}
 		}
-		if got := <-requests; got != want {
-			t.Errorf("%s: got\n%s\nwant\n%s", format, got, want)
-		}
-		server.Close()
-	}
+	})
 }
 
 func TestWorkflowURLKeepsTheDefaultFields(t *testing.T) {
@@ -129,27 +131,28 @@ func TestExcerptHidesEveryPartOfTheURL(t *testing.T) {
 }
 
 func TestDenialOfAProxyIsNamed(t *testing.T) {
-	for _, c := range []struct {
-		scheme, user string
-		status       int
-		want         string
-	}{
-		{"https", "", 407, "denied the connection: it requires a user name and password (HTTP 407)"},
-		{"https", "u:SECRET@", 407, "denied the connection: it rejected the user name or password (HTTP 407)"},
-		{"https", "", 403, "denied the connection: it does not allow the webhook's host (HTTP 403)"},
-		{"https", "", 503, "cannot connect to the webhook's host (HTTP 503)"},
-		{"http", "", 407, "denied the connection: it requires a user name and password (HTTP 407)"},
-		{"http", "", 403, "or the webhook responded with 403 Forbidden"},
-	} {
-		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(c.status) }))
-		address := proxy.Listener.Addr().String()
-		hook := config.Webhook{URL: config.Secret(c.scheme + "://" + address + "/SECRET")}
-		f := post(t.Context(), newTransport(nil, "http://"+c.user+address), hook, Message{}, nil)
-		if f == nil || !strings.HasPrefix(f.cause, "proxy "+address+" "+c.want) || strings.Contains(f.cause, "SECRET") || f.permanent != (c.status < 500) {
-			t.Errorf("%+v: got %#v", c, f)
+	simnet.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			scheme, user string
+			status       int
+			want         string
+		}{
+			{"https", "", 407, "denied the connection: it requires a user name and password (HTTP 407)"},
+			{"https", "u:SECRET@", 407, "denied the connection: it rejected the user name or password (HTTP 407)"},
+			{"https", "", 403, "denied the connection: it does not allow the webhook's host (HTTP 403)"},
+			{"https", "", 503, "cannot connect to the webhook's host (HTTP 503)"},
+			{"http", "", 407, "denied the connection: it requires a user name and password (HTTP 407)"},
+			{"http", "", 403, "or the webhook responded with 403 Forbidden"},
+		} {
+			proxy := simnet.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(c.status) }))
+			address := proxy.Listener.Addr().String()
+			hook := config.Webhook{URL: config.Secret(c.scheme + "://" + address + "/SECRET")}
+			f := post(t.Context(), newTransport(simnet.Machine(t), "http://"+c.user+address), hook, Message{}, nil)
+			if f == nil || !strings.HasPrefix(f.cause, "proxy "+address+" "+c.want) || strings.Contains(f.cause, "SECRET") || f.permanent != (c.status < 500) {
+				t.Errorf("%+v: got %#v", c, f)
+			}
 		}
-		proxy.Close()
-	}
+	})
 }
 
 func TestUnparsableProxyVariableIsNamed(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
@@ -34,8 +35,13 @@ func (f *failure) Error() string { return f.cause }
 // the start of the response body, also with an error, because some services report errors only there.
 // Neither result contains a part of the URL.
 func Try(ctx context.Context, hook config.Webhook, node, proxy string) (response string, err error) {
+	return tryFrom(ctx, nil, hook, node, proxy)
+}
+
+// tryFrom is Try on a given machine.
+func tryFrom(ctx context.Context, from *dial.Machine, hook config.Webhook, node, proxy string) (response string, err error) {
 	m := Message{Node: node, Time: time.Now(), Events: []Event{}}
-	if f := post(ctx, newTransport(nil, proxy), hook, m, &response); f != nil {
+	if f := post(ctx, newTransport(from, proxy), hook, m, &response); f != nil {
 		return response, f
 	}
 	return response, nil

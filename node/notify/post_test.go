@@ -6,14 +6,13 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 func summarize(node string, events []Event) string {
@@ -41,56 +40,57 @@ func TestTextStatesTheStatusOnce(t *testing.T) {
 }
 
 func TestFailuresNameTheCauseButNotTheURL(t *testing.T) {
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Query().Get("do") {
-		case "redirect":
-			http.Redirect(w, r, "/SECRET?do=followed", http.StatusTemporaryRedirect)
-		case "followed":
-			t.Error("the redirect was followed")
-		case "abort":
-			panic(http.ErrAbortHandler)
-		default:
-			http.Error(w, "no hook "+r.URL.Path, http.StatusNotFound)
+	simnet.Test(t, func(t *testing.T) {
+		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Query().Get("do") {
+			case "redirect":
+				http.Redirect(w, r, "/SECRET?do=followed", http.StatusTemporaryRedirect)
+			case "followed":
+				t.Error("the redirect was followed")
+			case "abort":
+				panic(http.ErrAbortHandler)
+			default:
+				http.Error(w, "no hook "+r.URL.Path, http.StatusNotFound)
+			}
+		})
+		server, secure := simnet.Serve(t, handler), simnet.NewServer(t, handler)
+		secure.Config.ErrorLog = log.New(io.Discard, "", 0)
+		secure.StartTLS()
+		for address, want := range map[string]string{
+			server.URL + "/SECRET":                                      "404 Not Found",
+			server.URL + "/SECRET?do=redirect":                          "307 Temporary Redirect",
+			server.URL + "/SECRET?do=abort":                             "closed without a response",
+			secure.URL + "/SECRET":                                      "TLS certificate",
+			strings.Replace(server.URL, "http", "https", 1) + "/SECRET": "does not use TLS",
+			"http://127.0.0.1:1/SECRET":                                 "refused",
+		} {
+			_, err := tryFrom(t.Context(), simnet.Machine(t), config.Webhook{URL: config.Secret(address)}, "n1", "")
+			got := fmt.Sprint(err)
+			if !strings.Contains(got, want) || strings.Contains(got, "SECRET") || strings.Contains(got, "127.0.0.1") {
+				t.Errorf("%s: got %q, want %q", address, got, want)
+			}
+		}
+		unresolved := &url.Error{Op: "Post", URL: "SECRET", Err: &net.DNSError{Name: "SECRET", Err: "no such host"}}
+		if got := connectionFailure(unresolved).Error(); got != "the host name cannot be resolved" {
+			t.Errorf("got %q", got)
 		}
 	})
-	server, secure := httptest.NewServer(handler), httptest.NewUnstartedServer(handler)
-	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
-	secure.StartTLS()
-	defer server.Close()
-	defer secure.Close()
-	for address, want := range map[string]string{
-		server.URL + "/SECRET":                                          "404 Not Found",
-		server.URL + "/SECRET?do=redirect":                              "307 Temporary Redirect",
-		server.URL + "/SECRET?do=abort":                                 "closed without a response",
-		secure.URL + "/SECRET":                                          "TLS certificate",
-		strings.Replace(server.URL, "http", "https", 1) + "/SECRET":     "does not use TLS",
-		fmt.Sprintf("http://127.0.0.1:%d/SECRET", nodetest.FreePort(t)): "refused",
-	} {
-		_, err := Try(t.Context(), config.Webhook{URL: config.Secret(address)}, "n1", "")
-		got := fmt.Sprint(err)
-		if !strings.Contains(got, want) || strings.Contains(got, "SECRET") || strings.Contains(got, "127.0.0.1") {
-			t.Errorf("%s: got %q, want %q", address, got, want)
-		}
-	}
-	unresolved := &url.Error{Op: "Post", URL: "SECRET", Err: &net.DNSError{Name: "SECRET", Err: "no such host"}}
-	if got := connectionFailure(unresolved).Error(); got != "the host name cannot be resolved" {
-		t.Errorf("got %q", got)
-	}
 }
 
 func TestTextOnlyThroughAProxy(t *testing.T) {
-	requests := make(chan string, 1)
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body) // a truncated body fails the comparison
-		requests <- strings.Join([]string{r.Method, r.RequestURI, r.Header.Get("Content-Type"), string(body)}, " ")
-	}))
-	defer server.Close()
-	if _, err := Try(t.Context(), config.Webhook{URL: config.Secret(server.URL + "/hook"), TextOnly: true}, "n1", server.URL); err != nil {
-		t.Fatal(err)
-	}
-	// Only a request to a proxy has an absolute URL.
-	want := "POST " + server.URL + "/hook application/json {\"text\":\"Bucket-Relay on `n1`: this is a test. Notifications reach this webhook.\"}"
-	if got := <-requests; got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
+	simnet.Test(t, func(t *testing.T) {
+		requests := make(chan string, 1)
+		server := simnet.Serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body) // a truncated body fails the comparison
+			requests <- strings.Join([]string{r.Method, r.RequestURI, r.Header.Get("Content-Type"), string(body)}, " ")
+		}))
+		if _, err := tryFrom(t.Context(), simnet.Machine(t), config.Webhook{URL: config.Secret(server.URL + "/hook"), TextOnly: true}, "n1", server.URL); err != nil {
+			t.Fatal(err)
+		}
+		// Only a request to a proxy has an absolute URL.
+		want := "POST " + server.URL + "/hook application/json {\"text\":\"Bucket-Relay on `n1`: this is a test. Notifications reach this webhook.\"}"
+		if got := <-requests; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
 }
