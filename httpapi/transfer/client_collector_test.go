@@ -67,9 +67,9 @@ func TestClientResumesAtCollector(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
 		in := newFakeInbox(t)
 		to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
-		content := bytesOf(8 << 20)
+		content := bytesOf(2 << 20)
 		o := offerOf("big", content)
-		o.Body = failingReader{good: 5 << 20}
+		o.Body = failingReader{good: 1 << 20}
 		_, err := newTestClient(t).Put(t.Context(), to, o)
 		wantLinkError(t, err, link.Transient, link.CodeSource)
 

@@ -274,7 +274,7 @@ func (r *slowReader) ReadAt(p []byte, off int64) (int, error) {
 	r.reading.Add(1)
 	defer r.reading.Add(-1)
 	if off > 0 {
-		<-time.After(r.pause)
+		time.Sleep(r.pause)
 	}
 	clear(p)
 	return len(p), nil
@@ -303,7 +303,7 @@ func dialSlowly(ctx context.Context, d dial.Dialer, address string) (net.Conn, e
 
 func (c slowConn) Write(p []byte) (sent int, _ error) {
 	for piece := range slices.Chunk(p, 16<<10) {
-		<-time.After(900 * time.Millisecond)
+		time.Sleep(900 * time.Millisecond)
 		n, err := c.Conn.Write(piece)
 		if sent += n; err != nil {
 			return sent, err
@@ -491,7 +491,7 @@ func TestRetryToAClosedPortStaysUnknown(t *testing.T) {
 func TestLargeBodyIsNotResentAutomatically(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		first, big := offerOf("a", []byte("x")), offerOf("b", bytesOf(8<<20))
+		first, big := offerOf("a", []byte("x")), offerOf("b", bytesOf(2<<20))
 		w := newRawServer(t, func(c *rawConn) {
 			serveOnce(t, c, first)
 			if _, err := c.readHead(); err == nil { // send no 100 Continue, so that the client sees no response at all

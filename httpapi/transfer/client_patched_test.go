@@ -20,7 +20,7 @@ func TestLongCopyIsNotAStalledLink(t *testing.T) {
 		receipt := mustJSON(t, receiptOf(o))
 		to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.CopyN(io.Discard, r.Body, 1)
-			<-time.After(8 * stallTimeout)
+			time.Sleep(8 * stallTimeout)
 			_, _ = io.Copy(io.Discard, r.Body)
 			_, _ = w.Write(receipt)
 		})

@@ -200,7 +200,7 @@ func TestResumeTimesOutWithout100Continue(t *testing.T) {
 func TestResumeWaitsFor100Continue(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		offer := offerOf("big", bytesOf(8<<20))
+		offer := offerOf("big", bytesOf(1<<20))
 		offer.Resume = true
 		asked := make(chan struct{})
 		w := newRawServer(t,

@@ -103,11 +103,11 @@ func TestMalformedHopsAreReplaced(t *testing.T) {
 func TestBodyOfADuplicateIsNotSent(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		o := offerOf("big", bytesOf(8<<20))
+		o := offerOf("big", bytesOf(1<<20))
 		to := serveFunc(t, func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(mustJSON(t, receiptOf(o))) // 200 without reading the body
 		})
-		reads := &countingReader{r: bytes.NewReader(bytesOf(8 << 20))}
+		reads := &countingReader{r: o.Body}
 		o.Body = reads
 		r, err := newTestClient(t).Put(t.Context(), to, o)
 		if err != nil || !r.Duplicate {
@@ -176,7 +176,7 @@ func TestSuccessBeforeTheBodyIsUnknown(t *testing.T) {
 		w := newRawServer(t, func(c *rawConn) {
 			if _, err := c.readHead(); err == nil {
 				c.respond(200, []byte("success"))
-				c.untilClosed()
+				<-t.Context().Done()
 			}
 		})
 		// The file is larger than the socket buffers, so it cannot have been sent.
@@ -212,6 +212,7 @@ func TestBodyIsNotReadAfterPutReturns(t *testing.T) {
 			c.respond(100, nil)
 			if _, err := io.CopyN(io.Discard, c.br, 1<<20); err == nil {
 				c.respond(507, nil)
+				time.Sleep(time.Millisecond) // otherwise the body would flow until the client has read the response
 				c.untilClosed()
 			}
 		})

@@ -332,7 +332,7 @@ func TestBatchOfTooManyParts(t *testing.T) {
 func TestPartlyProcessedBatchGetsItsResponse(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		rest := strings.Repeat("x", 16<<20)
+		rest := strings.Repeat("x", 8*simnet.BufferBytes)
 		one := "Content-Location: /f\r\n\r\n1"
 		for what, tc := range map[string]struct {
 			batch string

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -16,6 +15,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
+
+// maxReserved limits the bytes that a fakeInbox allocates for a file before they arrive.
+const maxReserved = 16 << 20
 
 // fakeInbox is an in-memory inbox. It keeps partial files of any size, and fails the test if a
 // staged file is never published, kept or dropped.
@@ -94,7 +96,7 @@ func (in *fakeInbox) open(a spool.Arrival, have []byte) (spool.Staging, error) {
 			return nil, err
 		}
 	}
-	s := &fakeStaging{in: in, a: a, data: bytes.Clone(have)}
+	s := &fakeStaging{in: in, a: a, data: append(make([]byte, 0, min(max(a.Size, 0), maxReserved)), have...)}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.stagings = append(in.stagings, s)

@@ -322,7 +322,7 @@ func TestWarningsAreRareAndNameTheRequest(t *testing.T) {
 		if got := strings.Count(log.String(), "\n"); got != 1 || !strings.Contains(log.String(), p.RequestID) {
 			t.Errorf("%d lines, want one with request id %s:\n%s", got, p.RequestID, log.String())
 		}
-		<-time.After(warningPause)
+		time.Sleep(warningPause)
 		s.do("PUT", "/full", strings.NewReader("x"))
 		if got := strings.Count(log.String(), "\n"); got != 2 {
 			t.Errorf("%d lines after a minute", got)

@@ -20,7 +20,7 @@ func TestRetryTakesOverAStalledUpload(t *testing.T) {
 		s := serveCollector(t, in, nil)
 		wiretest.Dial(t, s.addr).Send("hello", "PUT /a HTTP/1.1", "Host: x", "Idempotency-Key: k", "Content-Length: 10")
 		nodetest.Eventually(t, "the upload begins", func() (bool, string) { return len(in.endings()) == 1, "" })
-		<-time.After(takeoverAfter)
+		time.Sleep(takeoverAfter)
 		start := time.Now()
 		if status, h, _ := s.do(http.MethodHead, "/a", nil, headerKey, "k"); h.Get(headerOffset) != "5" {
 			t.Errorf("got %d with the offset %q, want the 5 bytes that were received", status, h.Get(headerOffset))
@@ -37,7 +37,7 @@ func TestRetryTakesOverAStalledBatch(t *testing.T) {
 		wiretest.Dial(t, s.addr).Send("--b\r\nContent-Location: /a\r\nIdempotency-Key: k\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\n"+strings.Repeat("x", 2*maxPartHeader),
 			"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000000")
 		nodetest.Eventually(t, "both parts begin", func() (bool, string) { return len(in.endings()) == 2, "" })
-		<-time.After(takeoverAfter)
+		time.Sleep(takeoverAfter)
 		start := time.Now()
 		if status, _, _ := s.do(http.MethodHead, "/a", nil, headerKey, "k"); status != http.StatusOK {
 			t.Errorf("got %d, want 200 for the complete part", status)

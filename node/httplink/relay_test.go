@@ -193,7 +193,7 @@ func TestSupportedNamesAreQueriedAgainAfterTheTTL(t *testing.T) {
 		wantCodes(t, l, []string{"sub/a"}, link.CodeNoSubdirectories)
 		relay, _ := relayHandler(t, true)
 		c.set(relay)
-		<-time.After(identityTTL)
+		time.Sleep(identityTTL)
 		wantCodes(t, l, []string{"sub/a"}, "")
 	})
 }

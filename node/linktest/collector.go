@@ -148,13 +148,13 @@ func (c *Collector) SetFault(f Fault) { c.listener.fault.Store(int32(f)) }
 func (c *Collector) Requests() int { return int(c.requests.Load()) }
 
 // Files returns the content of every published file by name.
-func (c *Collector) Files(t *testing.T) map[string]string {
+func (c *Collector) Files(t *testing.T) map[string][]byte {
 	t.Helper()
 	entries, err := os.ReadDir(c.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := map[string]string{}
+	files := map[string][]byte{}
 	for _, e := range entries {
 		if e.IsDir() || strings.HasSuffix(e.Name(), ".tmp") {
 			continue
@@ -163,7 +163,7 @@ func (c *Collector) Files(t *testing.T) map[string]string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		files[e.Name()] = string(content)
+		files[e.Name()] = content
 	}
 	return files
 }

@@ -21,7 +21,7 @@ type fixture struct {
 	open      link.Opener
 	collector *Collector
 	link      link.Link
-	want      map[string]string // the files that the collector should have
+	want      map[string][]byte // the files that the collector should have
 }
 
 // NewOffer returns an offer of size bytes. Its content and idempotency key are derived from the name.
@@ -81,11 +81,11 @@ func (f *fixture) mustFail(err error, outcome link.Outcome, code string) *link.E
 // expect records that the collector should have the file.
 func (f *fixture) expect(o link.Offer) {
 	f.Helper()
-	content, err := io.ReadAll(io.NewSectionReader(o.Body, 0, o.Size))
-	if err != nil {
+	content := make([]byte, o.Size)
+	if _, err := io.ReadFull(io.NewSectionReader(o.Body, 0, o.Size), content); err != nil {
 		f.Fatal(err)
 	}
-	f.want[o.Name] = string(content)
+	f.want[o.Name] = content
 }
 
 // checkFiles waits until the collector has exactly the expected files.
@@ -93,7 +93,7 @@ func (f *fixture) checkFiles() {
 	f.Helper()
 	nodetest.Eventually(f, fmt.Sprintf("the files %q", slices.Sorted(maps.Keys(f.want))), func() (bool, string) {
 		got := f.collector.Files(f.T)
-		return maps.Equal(got, f.want), fmt.Sprintf("%q", slices.Sorted(maps.Keys(got)))
+		return maps.EqualFunc(got, f.want, bytes.Equal), fmt.Sprintf("%q", slices.Sorted(maps.Keys(got)))
 	})
 }
 

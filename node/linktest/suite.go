@@ -52,7 +52,7 @@ func Run(t *testing.T, newOpener func(*testing.T) link.Opener, start func(*testi
 			t.Parallel()
 			simnet.Test(t, func(t *testing.T) {
 				c, open := start(t), newOpener(t)
-				test(&fixture{T: t, open: open, collector: c, link: open(c.Endpoint), want: map[string]string{}})
+				test(&fixture{T: t, open: open, collector: c, link: open(c.Endpoint), want: map[string][]byte{}})
 			})
 		})
 	}
