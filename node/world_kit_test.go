@@ -186,3 +186,12 @@ func (r *resident) wantEmptyInbox() {
 		r.world.t.Errorf("the inbox of %s has %v, %v", r.name, files, err)
 	}
 }
+
+// awaitEmptyOutbox waits until no file is queued or in flight.
+func (r *resident) awaitEmptyOutbox() {
+	r.world.t.Helper()
+	nodetest.Eventually(r.world.t, "the outbox of "+r.name+" is empty", func() (bool, string) {
+		spools := r.Spools().Spools
+		return !slices.ContainsFunc(spools, func(s httpapi.Spool) bool { return s.Queued+s.InFlight > 0 }), fmt.Sprintf("%+v", spools)
+	})
+}

@@ -1,10 +1,14 @@
 package node
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 func TestFilesFlowWhileTheLeaderIsCutOff(t *testing.T) {
@@ -32,4 +36,71 @@ func TestFilesFlowWhileTheLeaderIsCutOff(t *testing.T) {
 		w.awaitLeader(w.members...)
 		w.awaitOK(append(w.members, shop)...)
 	})
+}
+
+// The credentials of members and sites must outlast a closure, or be renewed after it.
+func TestNetworkResumesAfterAWeekWithoutPower(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newWorld(t, "n1", "n2", "n3")
+		shop := w.addSite("shop")
+		all := append(slices.Clone(w.members), shop)
+		w.awaitOK(all...)
+		for _, r := range all {
+			r.stop()
+		}
+		shop.send(w.members[0], "up")
+		w.members[1].send(shop, "down")
+
+		time.Sleep(7 * 24 * time.Hour)
+		for _, r := range slices.Backward(all) {
+			r.start()
+		}
+		w.members[0].await("up")
+		shop.await("down")
+		w.awaitLeader(w.members...)
+		w.awaitOK(all...)
+	})
+}
+
+func TestFilesArriveOnceThroughRandomFaults(t *testing.T) {
+	t.Parallel()
+	for seed := range tier.Sample[uint64](t, 1, 4) {
+		simnet.Run(t, fmt.Sprint(seed), func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			w := newWorld(t, "n1", "n2", "n3")
+			all := append(slices.Clone(w.members), w.addSite("shop"))
+			w.awaitOK(all...)
+			pick := func() *resident { return all[random.IntN(len(all))] }
+			faults := []func(*resident){
+				func(r *resident) { w.Isolate(r.name) },
+				func(r *resident) { w.Cut(r.name, pick().name) },
+				func(r *resident) { w.Reset(r.name, simnet.Anywhere) },
+				func(r *resident) { w.Host(r.name).SetDelay(time.Duration(random.IntN(40)) * time.Millisecond) },
+				func(r *resident) { r.stop(); r.start() },
+				func(*resident) { w.Heal() },
+			}
+			var receivers []*resident // by the label of the file
+			for step := range 20 {
+				receivers = append(receivers, pick())
+				pick().send(receivers[step], fmt.Sprint(step))
+				time.Sleep(time.Duration(random.IntN(200)) * time.Millisecond) // the fault may hit the transfer
+				faults[random.IntN(len(faults))](pick())
+				time.Sleep(time.Duration(random.IntN(5000)) * time.Millisecond)
+			}
+
+			w.Heal()
+			for label, r := range receivers {
+				r.await(fmt.Sprint(label))
+			}
+			w.awaitLeader(w.members...)
+			w.awaitOK(all...)
+			for _, r := range all {
+				r.awaitEmptyOutbox()
+			}
+			for _, r := range all {
+				r.wantEmptyInbox()
+			}
+		})
+	}
 }
