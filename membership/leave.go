@@ -62,8 +62,8 @@ func (p *Pool) announceAndLeave(ctx context.Context, intent Intent) error {
 		}
 	})
 	<-p.updated // wait for updateLoop to end, or its broadcast could replace the final messages
-	p.listLock <- struct{}{}
-	defer func() { <-p.listLock }()
+	p.listMu.Lock()
+	defer p.listMu.Unlock()
 	if err := p.list.UpdateNode(timeLeft(ctx, announceTimeout)); err != nil {
 		p.log.add(slog.LevelDebug, "timed out announcing the intent to stop or leave", slog.Any("err", err))
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 // Pool is this node's connection to the gossip network. It is safe for concurrent use.
@@ -26,9 +28,8 @@ type Pool struct {
 	log       *logQueue
 	transport transport
 
-	// listLock guards list, and is taken before mu. It has capacity 1, and is held while a broadcast waits.
-	// Only joinLoop replaces list, so it reads list without the lock.
-	listLock      chan struct{}
+	// listMu guards list, and is taken before mu. Only joinLoop replaces list, so it reads list without the lock.
+	listMu        longlock.Mutex
 	list          *memberlist.Memberlist
 	failedAddress netip.AddrPort // the last address that followName could not advertise; owned by joinLoop
 
@@ -76,7 +77,7 @@ func Open(ctx context.Context, config Config) (*Pool, error) {
 	}
 	p := &Pool{
 		config: config, name: config.Meta.gossipName(), log: newLogQueue(config.Logger), transport: config.transport,
-		listLock: make(chan struct{}, 1), dirty: make(chan struct{}, 1), changed: make(chan struct{}),
+		dirty: make(chan struct{}, 1), changed: make(chan struct{}),
 		table: newTable(Member{Meta: config.Meta, State: StateAlive, Since: time.Now()}),
 		meta:  meta, refused: make(refusals),
 	}
@@ -244,9 +245,9 @@ func (p *Pool) updateLoop() {
 // broadcastMeta broadcasts this node's metadata and then waits for updateInterval, so that further
 // changes are batched.
 func (p *Pool) broadcastMeta() {
-	p.listLock <- struct{}{}
+	p.listMu.Lock()
 	_ = p.list.UpdateNode(time.Millisecond) // on timeout, the broadcast continues in the background
-	<-p.listLock
+	p.listMu.Unlock()
 	timer := time.NewTimer(updateInterval)
 	defer timer.Stop()
 	select {

@@ -61,8 +61,8 @@ func (p *Pool) restartAt(addr netip.AddrPort) error {
 	if err != nil {
 		return err
 	}
-	p.listLock <- struct{}{}
-	defer func() { <-p.listLock }()
+	p.listMu.Lock()
+	defer p.listMu.Unlock()
 	if err := p.loops.Err(); err != nil { // the node is announcing its stop with the present instance
 		return err
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -49,7 +50,7 @@ type Node struct {
 	loops  sync.WaitGroup
 	failed chan error // capacity 1: a fatal error
 
-	closing  diskguard.Mutex // held during Close; guards the fields below
+	closing  longlock.Mutex // held during Close; guards the fields below
 	isClosed bool
 	closeErr error
 
@@ -79,9 +80,9 @@ type Node struct {
 	overview *query.Overview
 	admin    *access.Server
 
-	reading   diskguard.Mutex // held for a whole reload, even on a hung disk; acquired before reloading
-	reloading diskguard.Mutex // held during Open and while a configuration is applied; acquired before the parts' locks
-	inForce   config.Config   // the configuration in effect; guarded by reloading
+	reading   longlock.Mutex // held for a whole reload, even on a hung disk; acquired before reloading
+	reloading longlock.Mutex // held during Open and while a configuration is applied; acquired before the parts' locks
+	inForce   config.Config  // the configuration in effect; guarded by reloading
 }
 
 // Open starts a node. It returns when crash recovery is complete and every listener is open.

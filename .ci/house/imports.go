@@ -74,6 +74,7 @@ var allowedImports = map[string][]string{
 	},
 
 	"spool/retry":           {},
+	"spool/longlock":        {},
 	"spool/safepath":        {},
 	"spool/userdb":          {},
 	"spool/message":         {},
@@ -133,6 +134,9 @@ func areaOf(file string) string {
 func badImport(area, imported string) string {
 	if ours, ok := strings.CutPrefix(imported, module+"/"); ok {
 		if ours == "spool/retry" && area != "fsm" { // the one owner of retry delays; fsm has no randomness
+			return ""
+		}
+		if ours == "spool/longlock" && area != "fsm" { // a replacement for sync.Mutex
 			return ""
 		}
 		if (ours == "spool/safepath" || ours == "spool/userdb") && area != "fsm" { // the owners of root's rule for links, and of user lookups

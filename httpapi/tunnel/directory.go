@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 const (
@@ -29,7 +30,7 @@ type directory struct {
 // listing is the list of the sites that have a tunnel to one member.
 type listing struct {
 	client   *httpapi.Client
-	fetching sync.Mutex // held during a request, so that concurrent searches share it
+	fetching longlock.Mutex // held during a request, so that concurrent searches share it
 
 	mu        sync.Mutex // guards the fields below
 	known     httpapi.Tunnels

@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 // The messages on a parked connection; see the package comment.
@@ -49,7 +50,7 @@ type parked struct {
 	closed    chan struct{}
 	close     func()
 
-	mu    sync.Mutex // orders the writes, so that no response to a ping follows the request
+	mu    longlock.Mutex // orders the writes, so that no response to a ping follows the request
 	taken bool
 }
 

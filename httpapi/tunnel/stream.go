@@ -5,11 +5,11 @@ import (
 	"errors"
 	"io"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 const (
@@ -84,8 +84,8 @@ type relay struct {
 	caller, target net.Conn
 	silence        *time.Timer
 	progress       *time.Timer
-	unreported     atomic.Bool // bytes have arrived since the last frame, and the timer "progress" runs
-	writing        sync.Mutex  // held while a frame is written
+	unreported     atomic.Bool    // bytes have arrived since the last frame, and the timer "progress" runs
+	writing        longlock.Mutex // held while a frame is written
 }
 
 // serve relays between caller and target until one of them closes, and then closes both. The caller

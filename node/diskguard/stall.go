@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 // The limits for waiting on one outbox or inbox.
@@ -28,8 +29,8 @@ var ErrStalled = errors.New("the disk does not respond")
 // Task runs one function at a time in the background. The zero value is ready to use. Safe for
 // concurrent use.
 type Task struct {
-	mu   Mutex         // held while a caller waits
-	done chan struct{} // closed when the last function has returned; nil before the first
+	mu   longlock.Mutex // held while a caller waits
+	done chan struct{}  // closed when the last function has returned; nil before the first
 }
 
 // Run calls fn in a new goroutine and reports whether it returned within timeout. If the previous

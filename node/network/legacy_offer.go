@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 const (
@@ -34,16 +35,15 @@ type portOffers struct {
 	jobs chan func(context.Context) // unbuffered, read by loop
 
 	// turn orders the removal of a legacy collector and the heartbeats that are recorded for it in the
-	// background. Without it, a heartbeat could register the collector again. It is a lock of capacity 1,
-	// and is held across a proposal.
-	turn chan struct{}
+	// background. It is held across a proposal. Without it, a heartbeat could register the collector again.
+	turn longlock.Mutex
 
 	mu    sync.Mutex
 	ports map[string]map[int]bool // by address
 }
 
 func newPortOffers() *portOffers {
-	return &portOffers{jobs: make(chan func(context.Context)), turn: make(chan struct{}, 1), ports: map[string]map[int]bool{}}
+	return &portOffers{jobs: make(chan func(context.Context)), ports: map[string]map[int]bool{}}
 }
 
 // loop runs the jobs of start until ctx ends, and waits for them.
@@ -196,8 +196,8 @@ func (m *Member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error
 
 // refreshLegacy commits a registration, unless the collector was removed while its port was probed.
 func (m *Member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error {
-	m.offers.turn <- struct{}{}
-	defer func() { <-m.offers.turn }()
+	m.offers.turn.Lock()
+	defer m.offers.turn.Unlock()
 	if _, found := m.peer.FSM().Collector(put.ID); !found {
 		return nil
 	}
@@ -207,8 +207,8 @@ func (m *Member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error 
 
 // deleteLegacy commits the removal of a collector. An empty request id is generated.
 func (m *Member) deleteLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
-	m.offers.turn <- struct{}{}
-	defer func() { <-m.offers.turn }()
+	m.offers.turn.Lock()
+	defer m.offers.turn.Unlock()
 	_, err := m.propose(ctx, fsm.Command{ReqID: request, Body: fsm.CollectorDelete{ID: id}})
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 // role is one running collector: an inbox and its HTTP endpoint.
@@ -36,7 +37,7 @@ type role struct {
 	check     diskguard.Task // runs checkLocked
 	retention retention      // used only with `acknowledge: processed`
 
-	checking diskguard.Mutex              // held while the inbox may be replaced or closed
+	checking longlock.Mutex               // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
 	closed   bool                         // guarded by checking
 	each     eachWatcher

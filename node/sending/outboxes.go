@@ -24,6 +24,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -98,7 +99,7 @@ type Outboxes struct {
 	checkDirectory func(path string) error         // may be nil
 	flushed        atomic.Bool                     // Flush has left nothing to send
 
-	changing diskguard.Mutex         // held while roles are opened or closed
+	changing longlock.Mutex          // held while roles are opened or closed
 	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
 
 	routing sync.Mutex // held while routes are given to the uploaders, so that the newest win

@@ -30,7 +30,7 @@
 //
 //   - A wait for a real socket, pipe or process stops the clock.
 //   - So does a wait for a [sync.Mutex]. The test hangs if the holder of that mutex needs time to pass. A lock that is
-//     held across a timeout or a request must therefore be a channel.
+//     held across a timeout or a request must therefore be a longlock.Mutex.
 //   - The disk is real and takes no simulated time. The kernel gives files the real time; see [os.Chtimes].
 //   - Call t.Run, t.Parallel and package tier outside of Test.
 package simnet
