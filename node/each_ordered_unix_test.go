@@ -15,9 +15,7 @@ import (
 )
 
 func TestNodeNamesTheFileInFrontOfABlockedKey(t *testing.T) {
-	dir := t.TempDir()
-	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-	in := filepath.Join(dir, "in")
+	n, in := mustOpenForEach(t)
 	for _, name := range []string{".relay/" + spool.NumberedMarker, "000000000001.17-created", "000000000002.17-cancelled"} {
 		nodetest.MustWrite(t, filepath.Join(in, name), "")
 	}

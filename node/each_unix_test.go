@@ -5,6 +5,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,11 +19,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
+// mustOpenForEach opens a node and waits for its inbox. In real time, Open may return before the inbox is open.
+func mustOpenForEach(t *testing.T) (n *Node, inbox string) {
+	t.Helper()
+	dir := t.TempDir()
+	n = mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
+	awaitCondition(t, n, httpapi.KindInbox, "ok", "", "")
+	return n, filepath.Join(dir, "in")
+}
+
 // The node lists, retries and removes the dead letters even while `bucket-relay each` is not running.
 func TestNodeManagesTheDeadLettersOfEach(t *testing.T) {
-	dir := t.TempDir()
-	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-	in := filepath.Join(dir, "in")
+	n, in := mustOpenForEach(t)
 	run := func(script string, files int) {
 		t.Helper()
 		ctx, enough := context.WithCancel(t.Context())
@@ -87,15 +95,14 @@ func TestNodeManagesTheDeadLettersOfEach(t *testing.T) {
 	}
 	defer func() { _ = lock.Close() }()
 	n.inboxes.Check(t.Context())
-	if s := mustTrace(t, n, name, "retried", "tried").Steps[1]; s.Next == nil || s.Remedy != "" {
-		t.Errorf("%+v", s)
-	}
+	nodetest.Eventually(t, "the time of the next attempt", func() (bool, string) {
+		s := mustTrace(t, n, name, "retried", "tried").Steps[1]
+		return s.Next != nil && s.Remedy == "", fmt.Sprintf("%+v", s)
+	})
 }
 
 func TestLeftoversOfACommandAreReported(t *testing.T) {
-	dir := t.TempDir()
-	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-	in := filepath.Join(dir, "in")
+	n, in := mustOpenForEach(t)
 	nodetest.MustWrite(t, filepath.Join(in, "a.json"), "1")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -109,9 +116,7 @@ func TestLeftoversOfACommandAreReported(t *testing.T) {
 }
 
 func TestBlockedEachIsStuck(t *testing.T) {
-	dir := t.TempDir()
-	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-	in := filepath.Join(dir, "in")
+	n, in := mustOpenForEach(t)
 	nodetest.MustWrite(t, filepath.Join(in, "a.json"), "1")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/notify"
+	"github.com/bucket-relay/bucket-relay/node/status"
 )
 
 // Three members and three sites run in this process. The last window has closed an hour ago.
@@ -65,12 +66,12 @@ func TestMissingFileIsReportedAcrossALeaderChange(t *testing.T) {
 			mustDrop(t, shops[shop-1], name, "x")
 			awaitFile(t, members[0], filepath.Join(inbox, name), "x")
 		}
-		// await takes samples, so that the members need not wait for the next one.
 		await := func(what string, nodes []*Node, done func(httpapi.Status) bool) {
 			t.Helper()
 			for _, n := range nodes {
 				nodetest.Eventually(t, what, func() (bool, string) {
-					st := n.reporter.Sampler().Sample().Status
+					time.Sleep(status.Interval / 5)
+					st := n.reporter.Sampler().Latest().Status
 					return done(st), fmt.Sprintf("%+v", st)
 				})
 			}

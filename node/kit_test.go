@@ -116,13 +116,20 @@ func clientOf(t *testing.T, n *Node) *httpapi.Client {
 
 func awaitFile(t *testing.T, n *Node, path, content string) {
 	t.Helper()
+	arrived := false
+	defer func() { // a report costs too much for each poll
+		if !arrived {
+			t.Logf("spools: %+v", n.Spools())
+		}
+	}()
 	nodetest.Eventually(t, path, func() (bool, string) {
 		got, err := os.ReadFile(path)
 		if err == nil && string(got) != content {
 			t.Fatalf("%s has %q, want %q", path, got, content)
 		}
-		return err == nil, fmt.Sprintf("%+v", n.Spools())
+		return err == nil, fmt.Sprint(err)
 	})
+	arrived = true
 }
 
 // mustIndex reads a state file of a node.

@@ -8,6 +8,7 @@ import (
 	"testing"
 )
 
+// Obstacles asks the kernel about ports, so the test runs in real time.
 func TestObstaclesIncludeUnavailableAddresses(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), `'"c"'`)

@@ -74,7 +74,8 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 	}
 	dir, home := t.TempDir(), t.TempDir()
 	cfg := relayConfig(t, dir, "nil")
-	mustOpen(t, cfg)
+	n := mustOpen(t, cfg)
+	nodetest.Eventually(t, "the inbox is open", func() (bool, string) { return n.reporter.Blocked() == "", n.reporter.Blocked() })
 	to, lost := lossyProxy(t, fmt.Sprintf("127.0.0.1:%d", cfg.Collectors[0].Port))
 	nodetest.MustWrite(t, filepath.Join(home, ".curlrc"), fmt.Sprintf("connect-to = \"n1:10100:%s\"\nnoproxy = \"*\"\nretry-delay = 1\n", to))
 	run := func(script string) string {

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/trace"
 )
 
 // A paused outbox still claims new files, and every status reports the pause.
@@ -95,16 +96,21 @@ func TestPauseExpires(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-		now := time.Now()
+		const pause = 20 * time.Second
 		for kind, name := range map[string]string{httpapi.PauseCollector: "c1", httpapi.PauseQueue: "c@c1"} {
-			if _, err := clientOf(t, n).Pause(t.Context(), httpapi.PauseChange{Kind: kind, Name: name, For: "301ms"}); err != nil {
+			if _, err := clientOf(t, n).Pause(t.Context(), httpapi.PauseChange{Kind: kind, Name: name, For: pause.String()}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
+		time.Sleep(pause - time.Millisecond)
+		if trace.FileExists(filepath.Join(dir, "in"), "a") {
+			t.Error("the file was sent during the pause")
+		}
+		expired := time.Now()
 		awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
-		if took := time.Since(now); took < 300*time.Millisecond {
-			t.Errorf("sent after %s", took)
+		if took := time.Since(expired); took > 100*time.Millisecond {
+			t.Errorf("sent %s after the pause", took)
 		}
 		nodetest.Eventually(t, "the expired pauses are removed", func() (bool, string) {
 			raw, err := os.ReadFile(filepath.Join(dir, "data", datadir.PausesFile))

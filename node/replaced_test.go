@@ -19,8 +19,7 @@ func replaceDir(dir string) error {
 	return errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750))
 }
 
-// removeInUse removes a directory of a running node. It retries, because the node may create files meanwhile. The
-// node also recreates its directories if the removal takes more than a second.
+// removeInUse removes a directory of a running node. It retries, because the node may create files meanwhile.
 func removeInUse(t *testing.T, dir string) (err error) {
 	t.Helper()
 	nodetest.Eventually(t, "the removal of "+dir, func() (bool, string) {

@@ -23,7 +23,7 @@ func TestSweepRemovesExpiredFilesFromTheArchive(t *testing.T) {
 		if err := os.Mkdir(archive, 0o750); err != nil {
 			t.Fatal(err)
 		}
-		cfg.Uploaders[0].Archive, cfg.Uploaders[0].Keep = archive, 1
+		cfg.Uploaders[0].Archive, cfg.Uploaders[0].Keep = archive, time.Hour
 		n := mustOpen(t, cfg)
 		mustDrop(t, dir, "a", "hello")
 		awaitFile(t, n, filepath.Join(archive, "a"), "hello")
