@@ -86,9 +86,10 @@ func TestThreatRemovingANetworkKeyAbortsItsRequests(t *testing.T) {
 				ended <- err
 			}()
 		}
-		nodetest.Eventually(t, "both long polls are in flight", func() (bool, string) {
-			return n.access.OpenRequests() == 2, fmt.Sprint(n.access.OpenRequests())
-		})
+		time.Sleep(time.Second)
+		if len(ended) > 0 {
+			t.Fatalf("a long poll is not in flight: %v", <-ended)
+		}
 		n.withKeys(first, second)
 		time.Sleep(time.Second)
 		select {

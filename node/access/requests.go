@@ -97,10 +97,3 @@ func (s *openRequests) abort(match func(r *http.Request, open openRequest) bool)
 
 // TokenID returns the id of the token that authorized the request of ctx, or "" if it had none.
 func TokenID(ctx context.Context) string { return peerOf(ctx).token.ID }
-
-// OpenRequests returns the number of authenticated requests in flight.
-func (c *Control) OpenRequests() int {
-	c.requests.mu.Lock()
-	defer c.requests.mu.Unlock()
-	return len(c.requests.open)
-}
