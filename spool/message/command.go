@@ -50,6 +50,18 @@ func (c Command) With(flag string, value ...Subject) Command {
 	return c
 }
 
+// AsRoot returns the command as one that needs root.
+func (c Command) AsRoot() Command {
+	c.Root = true
+	return c
+}
+
+// Mention returns the command as a subject, which reads the same at every place. It is for a command that runs on any
+// machine, or on one that only the sentence can describe, such as "its new device". Prefer a step.
+func (c Command) Mention() Subject {
+	return Subject{Kind: KindCommand, ID: c.Name, Name: "`" + renderer{}.commandLine(c) + "`"}
+}
+
 // Queue returns the queue that is the command's first argument, or "".
 func (c Command) Queue() string {
 	if len(c.Args) == 0 || c.Args[0].Kind != KindQueue {
@@ -79,7 +91,9 @@ func (c Command) readsConfig() bool {
 }
 
 // usesAPI reports whether the command sends requests to a running node, and so needs the token of a member.
-func (c Command) usesAPI() bool { return c.Name != "fetch" && c.Name != "queue unpack" }
+func (c Command) usesAPI() bool {
+	return c.Name != "fetch" && c.Name != "import" && c.Name != "queue unpack"
+}
 
 // ShellWord quotes a word for a POSIX shell, if that is necessary.
 func ShellWord(word string) string {

@@ -9,5 +9,7 @@
 // A [Detail] holds the two texts of a condition, and travels with it between nodes. [Place.Render] is the only
 // function that decides how they read. No code needs to match or rewrite the result.
 //
+// Errors are data too. [Errorf] builds an error with a Text, and [OfError] and [Explain] return the Text of any error.
+//
 // All values are immutable after their construction. The package does no I/O.
 package message

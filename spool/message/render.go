@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Detail is the structure of a condition's reason and remedy. Version 0.5.0 and older omit it.
+// Detail is the structure of a condition's reason and remedy, or of one sentence, which is then the reason. Version
+// 0.5.0 and older omit it.
 type Detail struct {
 	Node  string `json:"node,omitempty"`  // name of the node that has the problem, or has observed it
 	Site  bool   `json:"site,omitempty"`  // that node is a site
@@ -19,6 +20,15 @@ type Detail struct {
 	// Remedy has the parts of the remedy. It may be omitted if they are only words.
 	Remedy Text `json:"remedy,omitempty"`
 }
+
+// MapSteps is [Text.MapSteps] for the reason and the remedy.
+func (d Detail) MapSteps(f func(Command) Command) Detail {
+	d.Reason, d.Remedy = d.Reason.MapSteps(f), d.Remedy.MapSteps(f)
+	return d
+}
+
+// Origin returns the place that has rendered d first, as far as d describes it.
+func (d Detail) Origin() Place { return Place{Node: d.Node, Member: !d.Site, Service: d.Sudo} }
 
 // Names translates the ids of collectors. See httpapi.CollectorNames.
 type Names interface {
@@ -69,15 +79,14 @@ func (p Place) Text(t Text) string {
 // adopt records what other nodes must know to render a Detail of p.
 func (p Place) adopt(d Detail) Detail {
 	d.Node, d.Site, d.Sudo = p.Node, !p.Member, p.Service && p.Member
-	d.Remedy = d.Remedy.MapSteps(func(c Command) Command {
+	return d.MapSteps(func(c Command) Command {
 		if c.readsConfig() && p.ConfigFile != "" {
 			c.Args = slices.Concat([]Subject{Word("--config"), Word(p.ConfigFile)}, c.Args)
-			c.Root = p.Service // the file names secrets
+			c.Root = c.Root || p.Service // the file names secrets
 		}
 		c.Forwardable = c.isLocal() && c.hasNodeFlag() && (p.Member || p.Accepts != nil && p.Accepts(c))
 		return c
 	})
-	return d
 }
 
 // renderer renders the texts of one node for a reader.

@@ -15,12 +15,15 @@ const (
 	KindSite      Kind = "site"
 	KindNode      Kind = "node" // the node that has the problem
 	KindPath      Kind = "path"
+	KindOutboxDir Kind = "outbox-dir" // an outbox, identified by its path
+	KindInboxDir  Kind = "inbox-dir"  // an inbox, identified by its path
+	KindCommand   Kind = "command"    // see Command.Mention
 )
 
 // Subject is something that a reason or remedy names, or an argument of a command.
 type Subject struct {
-	// Kind is collector, inbox, queue, outbox, cluster, site, node, expect or path. An argument that the operator must choose
-	// has the kind choice, and any other argument has none.
+	// Kind is collector, inbox, queue, outbox, cluster, site, node, expect, path, outbox-dir, inbox-dir or command.
+	// An argument that the operator must choose has the kind choice, and any other argument has none.
 	Kind Kind   `json:"kind,omitempty"`
 	ID   string `json:"id,omitempty"`   // the id of a collector, inbox or queue; otherwise the name or the word
 	Name string `json:"name,omitempty"` // what people read or type instead of the id, if that is known
@@ -57,6 +60,17 @@ func Site(name string) Subject { return Subject{Kind: KindSite, ID: name} }
 
 // Path returns the subject for a file or directory.
 func Path(path string) Subject { return Subject{Kind: KindPath, ID: path} }
+
+// PathAfter is like Path, for a phrase that ends with the path, such as "open PATH". See [Text.Within].
+func PathAfter(words, path string) Subject {
+	return Subject{Kind: KindPath, ID: path, Name: words + " " + path}
+}
+
+// OutboxDir returns the subject for the outbox at a path.
+func OutboxDir(path string) Subject { return Subject{Kind: KindOutboxDir, ID: path} }
+
+// InboxDir returns the subject for the inbox at a path.
+func InboxDir(path string) Subject { return Subject{Kind: KindInboxDir, ID: path} }
 
 // ThisNode returns the subject that reads "this node" there, and as the node's name elsewhere.
 func ThisNode() Subject { return Subject{Kind: KindNode} }
