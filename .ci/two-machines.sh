@@ -129,7 +129,7 @@ edited_by_hand() {
     sudo sed -i "/^uploaders:/a\\  - { spool: $HOME/edited, nexthop: [ { match: ., cluster: files } ], after: { archive: /data/sent } }" /etc/bucket-relay/relay.yaml'
   says b "$check" '/data/sent is read-only in the sandbox'
   says b "$check" 'edited is hidden by the sandbox'
-  says b 'sudo bucket-relay reload' 'edited is hidden by the sandbox of the systemd service; open it for the service with: sudo bucket-relay add'
+  says b 'sudo bucket-relay reload' 'edited is hidden by the sandbox of the systemd service; open it for the service with'
   on b 'sudo bucket-relay add; echo edited >edited/edited'
   retry on b 'cat /srv/B/edited /data/sent/edited'
 }

@@ -6,6 +6,8 @@ import (
 	"path"
 	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // DeadList is the response to GET /v1/dead: a page of dead letters, ordered by outbox and then by
@@ -80,6 +82,8 @@ type DeadChanged struct {
 	Failed int      `json:"failed,omitempty"` // number of files that are still dead letters, and of unknown ids
 	// Errors maps each failed id to an error message.
 	Errors map[string]string `json:"errors,omitempty"`
+	// Structures has the structure of the error messages.
+	Structures Structures `json:"structures,omitempty"`
 	// Cut reports that IDs and Errors were truncated at 200,000 entries. The numbers in Files and
 	// Failed still count all files.
 	//
@@ -109,7 +113,19 @@ func (c *DeadChanged) Fail(id string, err error) {
 	}
 	p := AdminProblem(OrUnavailable(err))
 	reason := strings.ReplaceAll(cmp.Or(p.Detail, p.Title), "\n", ": ") // joined errors have a line each
-	c.Errors[id] = fmt.Sprintf("%.200s (%s)", reason, p.Code)
+	c.Errors[id] = c.Structures.Add(message.Format("%s (%s)", p.Structures.Text(fmt.Sprintf("%.200s", reason)), p.Code))
+}
+
+// Render makes the error messages read as they should on this node.
+func (c *DeadChanged) Render(r Renderer) {
+	ids, sentences := make([]string, 0, len(c.Errors)), make([]string, 0, len(c.Errors))
+	for id, sentence := range c.Errors {
+		ids, sentences = append(ids, id), append(sentences, sentence)
+	}
+	c.Structures = c.Structures.Render(r, sentences)
+	for i, id := range ids {
+		c.Errors[id] = sentences[i]
+	}
 }
 
 func (c *DeadChanged) belowLimit() bool {

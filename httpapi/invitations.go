@@ -31,6 +31,8 @@ type SiteInvitation struct {
 	TokenID    string   `json:"token_id,omitempty"`
 	Servers    []string `json:"servers"`            // https URLs
 	Warnings   []string `json:"warnings,omitempty"` // what may keep the site from working
+	// Structures has the structure of the warnings.
+	Structures Structures `json:"structures,omitempty"`
 	// Replaces describes the device that a request with Replace locks out.
 	Replaces *RevokedSite `json:"replaces,omitempty"`
 }

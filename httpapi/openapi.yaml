@@ -1361,7 +1361,7 @@ components:
         alive: { type: boolean, description: 'ignored' }
         absent_since: { type: string, format: date-time, description: 'ignored' }
     ConditionDetail:
-      description: 'The structure of a condition''s reason and remedy. Version 0.5.0 and older omit it.'
+      description: 'The structure of a condition''s reason and remedy, or of one sentence, which is then the reason. Version 0.5.0 and older omit it.'
       type: object
       properties:
         node: { type: string, description: 'name of the node that has the problem, or has observed it' }
@@ -1380,6 +1380,7 @@ components:
         ids: { type: array, items: { type: string }, description: 'The ids that these files had as dead letters.' }
         failed: { type: integer, description: 'number of files that are still dead letters, and of unknown ids' }
         errors: { type: object, additionalProperties: { type: string }, description: 'Maps each failed id to an error message.' }
+        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the error messages.' }
         cut: { type: boolean, description: 'Reports that `ids` and `errors` were truncated at 200,000 entries. The numbers in `files` and `failed` still count all files.' }
         more: { type: boolean, description: 'Reports that the node could not process all files at once. Repeat the request.' }
     DeadFile:
@@ -1837,6 +1838,7 @@ components:
         request_id: { type: string, description: 'identifies the cause in the node''s log' }
         retry_after_s: { type: integer, format: int64, description: 'seconds to wait before a retry' }
         mistakes: { type: array, items: { type: string }, description: 'Lists the errors in a rejected configuration, each with its location and a remedy.' }
+        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the detail and the mistakes.' }
     Queue:
       description: 'Describes the files in one outbox that wait for one collector, or for any collector of a cluster.'
       type: object
@@ -1952,6 +1954,7 @@ components:
         restart: { type: array, items: { type: string }, description: 'settings that take effect after a restart' }
         failed: { type: array, items: { type: string }, description: 'Describes the outboxes and inboxes that do not run as configured. After the cause is fixed, another reload is enough.' }
         warnings: { type: array, items: { type: string }, description: 'Describes the settings that are valid but probably not intended.' }
+        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the changes, failures and warnings. A subject of the kind outbox-dir or inbox-dir identifies the outbox or inbox that a sentence is about.' }
         lockout: { $ref: '#/components/schemas/KeyDependents' }
         cancelled: { type: boolean, description: 'Set if nothing was changed, because the request has asked to avoid that lockout.' }
     RemedyStep:
@@ -2164,6 +2167,7 @@ components:
         token_id: { type: string }
         servers: { type: array, items: { type: string }, description: 'https URLs' }
         warnings: { type: array, items: { type: string }, description: 'what may keep the site from working' }
+        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the warnings.' }
         replaces: { $ref: '#/components/schemas/RevokedSite' }
     SiteList:
       description: 'The response to GET /v1/sites.'
@@ -2374,6 +2378,7 @@ components:
         uptime_s: { type: number }
         insecure: { type: boolean, description: 'the node listens beyond loopback without a network key' }
         warnings: { type: array, items: { type: string }, description: 'human-readable sentences' }
+        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the warnings.' }
         plain_clients: { type: array, items: { $ref: '#/components/schemas/PlainClient' }, description: 'The clients that connected without encryption since the node started, most recent first.' }
         plain_requests: { type: integer, format: int64, description: 'Counts the requests that arrived without encryption. Only a node with a network key reports it.' }
         https: { $ref: '#/components/schemas/Certificate' }
@@ -2459,7 +2464,7 @@ components:
       description: 'Something that a reason or remedy names, or an argument of a command.'
       type: object
       properties:
-        kind: { type: string, description: 'Collector, inbox, queue, outbox, cluster, site, node, expect or path. An argument that the operator must choose has the kind choice, and any other argument has none.' }
+        kind: { type: string, description: 'Collector, inbox, queue, outbox, cluster, site, node, expect, path, outbox-dir, inbox-dir or command. An argument that the operator must choose has the kind choice, and any other argument has none.' }
         id: { type: string, description: 'the id of a collector, inbox or queue; otherwise the name or the word' }
         name: { type: string, description: 'what people read or type instead of the id, if that is known' }
     TableChange:

@@ -9,12 +9,14 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -44,7 +46,8 @@ type Problem struct {
 	Detail     string // describes this occurrence; contains no paths or secrets
 	RequestID  string // identifies the cause in the log of the responding node
 	RetryAfter time.Duration
-	Mistakes   []string // errors in a rejected configuration, each with its location and a remedy
+	Mistakes   []string   // errors in a rejected configuration, each with its location and a remedy
+	Structures Structures // of Detail and Mistakes
 }
 
 // Error returns the status, code and message.
@@ -64,6 +67,22 @@ func (p *Problem) Unwrap() error {
 		}
 	}
 	return nil
+}
+
+// Render makes Detail and Mistakes read as they should on this node. It modifies nothing that copies of p share.
+func (p *Problem) Render(r Renderer) {
+	detail := []string{p.Detail}
+	p.Mistakes = slices.Clone(p.Mistakes)
+	p.Structures = p.Structures.Render(r, detail, p.Mistakes)
+	p.Detail = detail[0]
+}
+
+// add returns the sentence for a text, and records its structure unless the sentence had to be truncated.
+func (p *Problem) add(t message.Text) string {
+	if sentence := t.String(); truncate(sentence) != sentence {
+		return truncate(sentence)
+	}
+	return p.Structures.Add(t)
 }
 
 // problemKind maps one sentinel to its response.
@@ -156,7 +175,7 @@ func problemOf(err error) *Problem {
 func newProblem(k problemKind, err error) *Problem {
 	p := &Problem{Type: problemURN + k.code, Title: k.title, Status: k.status, Code: k.code, RetryAfter: k.retry}
 	if k.detail {
-		p.Detail = truncate(trimSentinel(err, k.err))
+		p.Detail = p.add(trimSentinel(err, k.err))
 	} else if errors.Is(k.err, spool.ErrIO) {
 		p.Detail = systemCause(err)
 	}
@@ -177,23 +196,26 @@ func systemCause(err error) string {
 
 // trimSentinel returns the text of err without the leading text of its sentinel, which the code and
 // title already convey. The text of a bare sentinel is kept.
-func trimSentinel(err, sentinel error) string {
-	text := err.Error()
-	for sentinel != nil && strings.HasPrefix(text, sentinel.Error()+": ") {
-		text = text[len(sentinel.Error())+2:]
+func trimSentinel(err, sentinel error) message.Text {
+	text := slices.Clone(message.OfError(err))
+	if sentinel == nil || len(text) == 0 {
+		return text
+	}
+	for prefix := sentinel.Error() + ": "; strings.HasPrefix(text[0].Words, prefix); {
+		text[0].Words = text[0].Words[len(prefix):]
 	}
 	return text
 }
 
 // Mistaken returns the error for a rejected configuration, with a list of its problems.
-func Mistaken(mistakes ...string) error {
+func Mistaken(mistakes ...message.Text) error {
 	const maxListed = 100
 	p := Problemf(ErrInvalid, "the configuration has errors; the previous configuration stays in effect")
 	for _, m := range mistakes[:min(len(mistakes), maxListed)] {
-		p.Mistakes = append(p.Mistakes, truncate(m))
+		p.Mistakes = append(p.Mistakes, p.add(m))
 	}
 	if more := len(mistakes) - maxListed; more > 0 {
-		p.Mistakes = append(p.Mistakes, fmt.Sprintf("and %d more; `bucket-relay check` lists them all", more))
+		p.Mistakes = append(p.Mistakes, p.add(message.Format("and %d more; %s lists them all", more, message.Run("check"))))
 	}
 	return p
 }
@@ -255,13 +277,15 @@ type problemJSON struct {
 
 	// Mistakes lists the errors in a rejected configuration, each with its location and a remedy.
 	Mistakes []string `json:"mistakes,omitempty"`
+	// Structures has the structure of the detail and the mistakes.
+	Structures Structures `json:"structures,omitempty"`
 }
 
 // MarshalJSON encodes the problem, with RetryAfter rounded up to whole seconds.
 func (p *Problem) MarshalJSON() ([]byte, error) { return json.Marshal(p.wire()) }
 
 func (p *Problem) wire() problemJSON {
-	return problemJSON{p.Type, p.Title, p.Status, p.Code, p.Detail, p.RequestID, wholeSeconds(p.RetryAfter), p.Mistakes}
+	return problemJSON{p.Type, p.Title, p.Status, p.Code, p.Detail, p.RequestID, wholeSeconds(p.RetryAfter), p.Mistakes, p.Structures.withOrigin()}
 }
 
 // UnmarshalJSON decodes a problem document. It truncates long fields and caps RetryAfter.
@@ -273,6 +297,7 @@ func (p *Problem) UnmarshalJSON(b []byte) error {
 	*p = Problem{
 		Type: truncate(j.Type), Title: truncate(j.Title), Status: j.Status, Code: truncate(j.Code),
 		Detail: truncate(j.Detail), RequestID: truncate(j.RequestID), RetryAfter: retryAfter(j.RetryAfterS), Mistakes: j.Mistakes,
+		Structures: j.Structures.withOrigin(),
 	}
 	return nil
 }
@@ -297,10 +322,11 @@ func ReadProblem(status int, h http.Header, body []byte) *Problem {
 	return &p
 }
 
-// Problemf returns the problem for sentinel, with a formatted detail.
+// Problemf returns the problem for sentinel, with a detail that [message.Format] formats.
 func Problemf(sentinel error, format string, args ...any) *Problem {
 	p := problemOf(sentinel)
-	p.Detail = truncate(fmt.Sprintf(format, args...))
+	p.Structures = nil // they describe the sentinel's text
+	p.Detail = p.add(message.Format(format, args...))
 	return p
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // AdminProblem is like [ProblemOf] for the admin API, whose callers are operators. It also explains the
@@ -28,7 +29,7 @@ func AdminProblem(err error) *Problem {
 	case errors.Is(err, context.Canceled):
 		return p
 	case errors.Is(p, ErrUnavailable), unknown && isPeerFailure(err):
-		return Problemf(ErrUnavailable, "%s", withoutPath(err))
+		return Problemf(ErrUnavailable, "%s", unavailableText(err))
 	case errors.Is(p, spool.ErrFull), unknown && (errors.Is(cause, syscall.ENOSPC) || errors.Is(cause, syscall.EDQUOT)):
 		return Problemf(spool.ErrFull, "a disk of the node is full: %s; free some space and repeat the request", withoutPath(err))
 	case errors.Is(p, spool.ErrIO), unknown && cause != nil:
@@ -62,6 +63,15 @@ func diskCause(err error) error {
 		return errno
 	}
 	return nil
+}
+
+// unavailableText is like withoutPath, but keeps the structure of a message from which nothing must be removed.
+func unavailableText(err error) message.Text {
+	text, safe := trimSentinel(err, ErrUnavailable), withoutPath(err)
+	if text.String() != safe {
+		return message.Of(safe)
+	}
+	return text
 }
 
 // withoutPath returns the first line of the text of err, without the path of a failed file operation and

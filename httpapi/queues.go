@@ -116,7 +116,7 @@ func (c QueueChange) Check() error {
 		return Problemf(ErrInvalid, "to %.100q: %s; omit it to route the files by the rules again", c.To, want)
 	}
 	if c.To == c.Queue {
-		return Problemf(ErrInvalid, "cannot move queue %s to itself", c.To)
+		return Problemf(ErrInvalid, "cannot move queue %s to itself", message.Queue(c.To))
 	}
 	return nil
 }

@@ -25,7 +25,12 @@ func AwaitsDevice(table fsm.Table, site, token string) bool {
 // a second invitation, which would revoke the first.
 func LockedOutRemedy(table fsm.Table, site, token string) message.Text {
 	if AwaitsDevice(table, site, token) {
-		return message.Format("pass the new invitation for %s to `sudo bucket-relay join --start` on its new device", message.Site(site))
+		return message.Format("pass the new invitation for %s to %s on its new device", message.Site(site), message.Run("join").With("--start").AsRoot().Mention())
 	}
-	return message.Format("to put the site back in service, run %s", message.RunOnMember("invite", message.Site(site)).With("--replace"))
+	return message.Format("to put the site back in service, run %s", ReplaceCommand(site))
+}
+
+// ReplaceCommand returns the command that invites the next device of a site.
+func ReplaceCommand(site string) message.Command {
+	return message.RunOnMember("invite", message.Site(site)).With("--replace")
 }

@@ -110,7 +110,7 @@ func (s SiteState) bounded() SiteState {
 	s.Files, s.Dead = min(max(s.Files, 0), maxSiteFiles), min(max(s.Dead, 0), maxSiteFiles)
 	s.OldestS, s.SinceS = min(max(s.OldestS, 0), maxSiteAgeS), min(max(s.SinceS, 0), maxSiteAgeS)
 	s.Reason, s.Remedy = boundedText(s.Reason, maxSiteText), boundedText(s.Remedy, maxSiteText)
-	s.Code, s.Detail = spool.Code(boundedText(string(s.Code), maxSiteName)), boundedDetail(s.Detail)
+	s.Code, s.Detail = spool.Code(boundedText(string(s.Code), maxSiteName)), BoundedDetail(s.Detail)
 	s.Retained = s.Retained.bounded()
 	return s
 }
@@ -124,9 +124,9 @@ func (s SiteState) Condition(reported time.Time) spool.Condition {
 	return c
 }
 
-// boundedDetail returns the structure of a site's condition. If it is too large or has control characters, the
+// BoundedDetail returns the structure of a site's condition or sentence. If it is too large or has control characters, the
 // result has no parts, so that members show the bounded reason and remedy instead.
-func boundedDetail(d *message.Detail) *message.Detail {
+func BoundedDetail(d *message.Detail) *message.Detail {
 	if d == nil {
 		return nil
 	}

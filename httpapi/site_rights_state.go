@@ -1,13 +1,22 @@
 package httpapi
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
 
 // The steps that a site needs before it follows the centre.
 const (
-	NoteUpgrade  = "too old for renewed tokens, new rights and inbox options; upgrade bucket-relay there"
-	NoteBaseDir  = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
-	NoteOptedOut = "opted out with 'managed: false'; a new cluster needs 'bucket-relay add' there"
+	NoteUpgrade = "too old for renewed tokens, new rights and inbox options; upgrade bucket-relay there"
+	NoteBaseDir = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
 )
+
+// NoteOptedOut is the note for a site that has opted out of its management.
+func NoteOptedOut() string {
+	return fmt.Sprintf("opted out with 'managed: false'; a new cluster needs %s there", message.Run("add").Mention())
+}
 
 // RightsState returns one word that says whether the site follows the centre, and a note if it needs a step or
 // lags behind. The word is "-" for a site whose rights the network does not manage.
@@ -22,11 +31,11 @@ func (s Site) RightsState() (word, note string) {
 		return "pending", "not caught up with 'sites set' yet; that happens at the next contact"
 	case len(s.Overridden) > 0 && len(s.Unopened) == 0:
 		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") +
-			" differs from the options of 'sites set', and wins; change its options there with 'bucket-relay add'"
+			" differs from the options of 'sites set', and wins; change its options there with " + message.Run("add").Mention().String()
 	case s.Managed == ManagedToken:
 		return "no-base-dir", NoteBaseDir
 	case s.Managed == ManagedOff && len(s.Unopened) > 0:
-		return "opted-out", NoteOptedOut
+		return "opted-out", NoteOptedOut()
 	case s.Managed == ManagedOff:
 		return "opted-out", ""
 	case len(s.Unopened) > 0: // the site's status has the cause

@@ -35,6 +35,8 @@ type Status struct {
 	UptimeS   float64  `json:"uptime_s"`
 	Insecure  bool     `json:"insecure"`           // the node listens beyond loopback without a network key
 	Warnings  []string `json:"warnings,omitempty"` // human-readable sentences
+	// Structures has the structure of the warnings.
+	Structures Structures `json:"structures,omitempty"`
 
 	Doors
 	Tunnels []TunnelStatus `json:"tunnels,omitempty"` // one for each server of a node with network.tunnel
@@ -51,6 +53,11 @@ type Status struct {
 	Expectations []Expectation `json:"expectations,omitempty"`
 
 	Standing
+}
+
+// Warn adds one of this node's warnings.
+func (s *Status) Warn(warning message.Text) {
+	s.Warnings = append(s.Warnings, s.Structures.Add(warning))
 }
 
 // Standing is the worst condition among a node's spools and its network membership. Older nodes
@@ -90,6 +97,9 @@ type Reloaded struct {
 	Failed []string `json:"failed,omitempty"`
 	// Warnings describes the settings that are valid but probably not intended.
 	Warnings []string `json:"warnings,omitempty"`
+	// Structures has the structure of the changes, failures and warnings. A subject of the kind outbox-dir or inbox-dir
+	// identifies the outbox or inbox that a sentence is about.
+	Structures Structures `json:"structures,omitempty"`
 	// Lockout has the sites and tokens that depend on a network key that the reload removes.
 	Lockout *KeyDependents `json:"lockout,omitempty"`
 	// Cancelled is set if nothing was changed, because the request has asked to avoid that lockout.

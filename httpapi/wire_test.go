@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // TestWireForm pins the JSON that other programs rely on.
@@ -91,7 +92,7 @@ func TestWireForm(t *testing.T) {
 func TestLongListOfMistakesIsCut(t *testing.T) {
 	t.Parallel()
 	c := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		WriteProblem(w, r, Mistaken(slices.Repeat([]string{"relay.yaml:1:1: no such key; remove it"}, 102)...))
+		WriteProblem(w, r, Mistaken(slices.Repeat([]message.Text{message.Of("relay.yaml:1:1: no such key; remove it")}, 102)...))
 	}))
 	_, err := c.Reload(t.Context())
 	p, ok := errors.AsType[*Problem](err)

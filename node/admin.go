@@ -39,7 +39,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		authorize = n.access.LocalOnly(ln.Addr())
 	}
 	n.admin = access.NewServer(n.life, admin.New(admin.Config{
-		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, NameQueues: n.overview.NameQueues, Reject: legacy.Reject,
+		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, NameQueues: n.overview.NameQueues, RendererOf: n.overview.RendererOf, Reject: legacy.Reject,
 		Page: page.New(page.Config{Place: n.cfg.Place(), Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,
 		Logger: n.log.With("component", "admin"),
 	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...), n.log)
@@ -50,7 +50,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 // remoteAdmin returns the admin API that a site offers to members through its tunnel.
 func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 	table := tables.New(tables.Config{Network: n.network, Static: true})
-	return admin.New(admin.Config{Authorize: authorize, At: n.overview.At, Logger: n.log.With("component", "admin")},
+	return admin.New(admin.Config{Authorize: authorize, At: n.overview.At, RendererOf: n.overview.RendererOf, Logger: n.log.With("component", "admin")},
 		append(n.localHandlers(), table.Handlers())...)
 }
 

@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // applyUnlessLockout applies a configuration, and reports the sites and tokens whose network key it removes. If there
@@ -17,7 +18,7 @@ func (n *Node) applyUnlessLockout(next config.Config, req httpapi.ReloadRequest)
 	}
 	if lockout != nil && len(lockout.Sites)+len(lockout.Tokens) > 0 {
 		n.log.Warn("the reload removes a network key that sites or tokens depend on", "sites", len(lockout.Sites), "tokens", len(lockout.Tokens),
-			"remedy", "to admit them again, put the line back into the key file, reload, and run `bucket-relay key status`")
+			"remedy", n.cfg.Place().Text(message.Format("to admit them again, put the line back into the key file, reload, and run %s", message.Run("key status"))))
 	}
 	done, err := n.apply(next)
 	done.Lockout = lockout

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -57,7 +58,7 @@ func (n *Node) applyRights() (complete bool) {
 	}
 	failed := n.reloadRoles(was, next).Failed
 	n.state.SetFailures(failed)
-	n.log.Info("outboxes and inboxes follow the site's rights", "changes", strings.Join(changes, "; "))
+	n.log.Info("outboxes and inboxes follow the site's rights", "changes", strings.Join(message.Strings(changes), "; "))
 	return complete && len(failed) == 0
 }
 

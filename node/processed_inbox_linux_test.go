@@ -14,7 +14,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
@@ -179,7 +178,7 @@ func TestFileThatHasLostItsTagStaysRetainedAfterAFailure(t *testing.T) {
 func TestReloadSaysThatSendersRefillAMovedInbox(t *testing.T) {
 	move := network.Move{Collector: "in", From: "/old", To: "/new"}
 	for setting, want := range map[config.Acknowledge]bool{config.AcknowledgePublished: false, config.AcknowledgeProcessed: true} {
-		if text := describeMove(display.View{}, move, []config.Collector{{Spool: "/new", Acknowledge: setting}}); strings.Contains(text, "retain") != want {
+		if text := describeMove(move, []config.Collector{{Spool: "/new", Acknowledge: setting}}).String(); strings.Contains(text, "retain") != want {
 			t.Errorf("%s: %s", setting, text)
 		}
 	}

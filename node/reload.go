@@ -15,7 +15,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -47,7 +46,7 @@ func (n *Node) reloadWith(ctx context.Context, req httpapi.ReloadRequest) (httpa
 	case o := <-ended:
 		return o.done, o.err
 	case <-ctx.Done():
-		return httpapi.Reloaded{}, fmt.Errorf("%w: the reload is still running; see the log or `bucket-relay status` for its result", httpapi.ErrUnavailable)
+		return httpapi.Reloaded{}, message.Errorf("%w: the reload is still running; see the log or %s for its result", httpapi.ErrUnavailable, message.Run("status"))
 	}
 }
 
@@ -74,12 +73,12 @@ func (n *Node) reloadFile(req httpapi.ReloadRequest) (httpapi.Reloaded, error) {
 	problems, ok := errors.AsType[config.Problems](err)
 	if !ok {
 		n.log.Error("configuration not reloaded; the previous one stays in effect", "err", err)
-		return httpapi.Reloaded{}, httpapi.Mistaken(err.Error())
+		return httpapi.Reloaded{}, httpapi.Mistaken(message.OfError(err))
 	}
-	var messages []string
+	var messages []message.Text
 	for _, p := range problems {
 		n.log.Error("error in the configuration", "at", p.Place(), "problem", p.Message, "remedy", p.Remedy)
-		messages = append(messages, p.String())
+		messages = append(messages, p.Text())
 	}
 	n.log.Error("configuration not reloaded; the previous one stays in effect", "mistakes", len(problems))
 	return httpapi.Reloaded{}, httpapi.Mistaken(messages...)
@@ -122,22 +121,31 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	case n.reloaded <- struct{}{}:
 	default:
 	}
-	done := httpapi.Reloaded{Changed: append(config.Differences(was, n.inForce), roles.Left...)}
-	for _, f := range roles.Failed {
-		done.Failed = append(done.Failed, f.Reason)
-	}
-	done.Failed = append(done.Failed, roles.Retried...)
 	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // failed outboxes and inboxes need no restart
-	done.Restart = config.Differences(n.inForce, next)
-	for _, w := range n.state.Config().Warnings {
-		done.Warnings = append(done.Warnings, w.String())
-	}
+	done := n.describeReload(config.Differences(was, n.inForce), roles)
+	done.Restart = message.Strings(config.Differences(n.inForce, next))
 	n.state.Reloaded(done.Restart, roles.Failed)
 	n.log.Info("configuration reloaded", "changes", strings.Join(done.Changed, "; "), "index", n.Table().Index)
 	if len(done.Restart) > 0 {
 		n.log.Warn("some changes need a restart", "changes", strings.Join(done.Restart, "; "))
 	}
 	return done, nil
+}
+
+// describeReload returns the changes, failures and warnings of a reload, as they read on this node.
+func (n *Node) describeReload(changes []message.Text, roles sending.Reloaded) (done httpapi.Reloaded) {
+	var failures, warnings []message.Text
+	for _, f := range roles.Failed {
+		failures = append(failures, f.Reason)
+	}
+	for _, w := range n.state.Config().Warnings {
+		warnings = append(warnings, w.Text())
+	}
+	done.Changed = done.Structures.AddAll(slices.Concat(changes, roles.Left))
+	done.Failed = done.Structures.AddAll(slices.Concat(failures, roles.Retried))
+	done.Warnings = done.Structures.AddAll(warnings)
+	done.Structures = done.Structures.Render(n.viewer().View(), done.Changed, done.Failed, done.Warnings)
+	return done
 }
 
 // reloadRoles applies the new outboxes and inboxes. It closes all removed ones before it opens any,
@@ -153,15 +161,14 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	moves, moveErr := n.followMoves(before, slices.Concat(stay, next.Collectors))
 	done := n.outboxes.Reload(next.Uploaders, func() {
 		if moveErr != nil {
-			n.inForce.Collectors, unopened = stay, []health.Failure{{Cause: "moves", Reason: fmt.Sprintf("new and changed inboxes cannot be opened: %v", moveErr)}}
+			n.inForce.Collectors, unopened = stay, []health.Failure{{Cause: "moves", Reason: message.Format("new and changed inboxes cannot be opened: %v", moveErr)}}
 			return
 		}
 		n.inForce.Collectors, unopened = n.inboxes.OpenAdded(n.life, stay, next.Collectors)
 	})
-	view := n.viewer().View()
 	for _, m := range moves {
 		orphans = slices.DeleteFunc(orphans, func(id fsm.CollectorID) bool { return id == m.Collector })
-		done.Left = append(done.Left, describeMove(view, m, next.Collectors))
+		done.Left = append(done.Left, describeMove(m, next.Collectors))
 	}
 	n.inForce.Uploaders = n.outboxes.Configuration()
 	done.Failed = slices.Concat(unclosed, unopened, done.Failed)
@@ -170,8 +177,8 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	n.saveMounts()
 	if n.cfg.Kind() != config.KindStatic {
 		for _, id := range orphans {
-			done.Left = append(done.Left, view.Text(message.Format("collector %s stays in the table, and senders queue files for it until you run %s",
-				message.CollectorID(id), message.RunOnMember("collectors rm", message.CollectorID(id)))))
+			done.Left = append(done.Left, message.Format("collector %s stays in the table, and senders queue files for it until you run %s",
+				message.CollectorID(id), message.RunOnMember("collectors rm", message.CollectorID(id))))
 		}
 	}
 	return done
@@ -183,10 +190,10 @@ func (n *Node) followMoves(before []string, after []config.Collector) ([]network
 }
 
 // describeMove explains what happens to the unread files of an inbox that has moved.
-func describeMove(view display.View, m network.Move, collectors []config.Collector) string {
-	text := view.Text(message.Format("collector %s moved from %s to %s and keeps its queues; unread files were not moved", message.CollectorID(m.Collector), m.From, m.To))
+func describeMove(m network.Move, collectors []config.Collector) message.Text {
+	text := message.Format("collector %s moved from %s to %s and keeps its queues; unread files were not moved", message.CollectorID(m.Collector), m.From, m.To)
 	if slices.ContainsFunc(collectors, func(c config.Collector) bool { return c.Spool == m.To && c.Acknowledge == config.AcknowledgeProcessed }) {
-		text += "; senders deliver the files that they retain again, so move only the files that do not arrive in the new directory, such as those from curl"
+		return message.Format("%s; senders deliver the files that they retain again, so move only the files that do not arrive in the new directory, such as those from curl", text)
 	}
 	return text
 }

@@ -3,6 +3,8 @@ package spool
 import (
 	"errors"
 	"fmt"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Errors of names and ids.
@@ -72,3 +74,41 @@ var (
 	// ErrUnknown is returned when the inbox has no record of an idempotency key.
 	ErrUnknown = errors.New("unknown item")
 )
+
+// RemedyError is an error that says what an operator must do about it. [message.Explain] returns the cause and the
+// remedy separately, also through errors that wrap it.
+type RemedyError struct {
+	Err    error
+	Remedy message.Text
+}
+
+// Error returns the cause and the remedy, separated by a semicolon.
+func (e *RemedyError) Error() string { return message.OfError(e).String() }
+
+// Unwrap returns the cause.
+func (e *RemedyError) Unwrap() error { return e.Err }
+
+// Explain implements [message.Explainer].
+func (e *RemedyError) Explain() (reason, remedy message.Text) {
+	return message.OfError(e.Err), e.Remedy
+}
+
+// ErrorAt returns an error with the message "subject path: cause" that wraps cause. The cause is shortened by
+// [message.Text.Within]. A remedy keeps its whole paths, because it may be a command.
+func ErrorAt(subject, path string, cause error) error {
+	return &errorAt{subject: subject, path: path, cause: cause}
+}
+
+type errorAt struct {
+	subject, path string
+	cause         error
+}
+
+func (e *errorAt) Error() string { return message.OfError(e).String() }
+
+func (e *errorAt) Unwrap() error { return e.cause }
+
+func (e *errorAt) Explain() (reason, remedy message.Text) {
+	reason, remedy = message.Explain(e.cause)
+	return message.Format("%s: %s", message.PathAfter(e.subject, e.path), reason.Within(e.path)), remedy
+}

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -16,12 +15,5 @@ func TestDeadLettersNameTheirCollectorOrInbox(t *testing.T) {
 	}})
 	if got := f.runAt(t, "dead", "ls").out; !strings.Contains(got, " out           prices on shop-4: too large\n") || !strings.Contains(got, " sales on hq   exit code 65\n") {
 		t.Errorf("got\n%s", got)
-	}
-}
-
-func TestErrorOfANodeNamesTheQueue(t *testing.T) {
-	err := lookup.WithLabel(&httpapi.Problem{Detail: "queue prices@p-1 has no file to skip"}, "prices@p-1", "prices on shop-4")
-	if !strings.HasSuffix(err.Error(), ": queue prices on shop-4 has no file to skip") {
-		t.Errorf("got %v", err)
 	}
 }

@@ -26,9 +26,14 @@ func TestReloadPrintsWarnings(t *testing.T) {
 
 func TestReloadNamesInboxesByClusterAndNode(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
-		"POST /v1/reload": {`{"changed":["inbox /a was added","inbox /b was added","inbox /c: min_free"],"restart":[]}`},
+		"POST /v1/reload": {`{"changed":["inbox /a was added","inbox /b was added","inbox /c: min_free","outbox /a was removed"],"restart":[],"structures":{
+			"inbox /a was added":{"node":"hub","reason":[{"words":"inbox "},{"subject":{"kind":"inbox-dir","id":"/a"}},{"words":" was added"}]},
+			"inbox /b was added":{"node":"hub","reason":[{"words":"inbox "},{"subject":{"kind":"inbox-dir","id":"/b"}},{"words":" was added"}]},
+			"inbox /c: min_free":{"node":"hub","reason":[{"words":"inbox "},{"subject":{"kind":"inbox-dir","id":"/c"}},{"words":": min_free"}]},
+			"outbox /a was removed":{"node":"hub","reason":[{"words":"outbox "},{"subject":{"kind":"outbox-dir","id":"/a"}},{"words":" was removed"}]}}}`},
 		"GET /v1/spools": {`{"spools":[{"kind":"inbox","path":"/a","name":"stock-0123456789ab","collector_name":"stock on hub"},
 			{"kind":"inbox","path":"/b","name":"news-0123456789ab"},{"kind":"inbox","path":"/c","name":"orders_1"}]}`},
 	})
-	f.runAt(t, "reload").check(t, 0, "changed: inbox stock on hub was added", "changed: inbox /b was added", "changed: inbox orders_1: min_free")
+	f.runAt(t, "reload").check(t, 0, "changed: inbox stock on hub was added", "changed: inbox /b was added", "changed: inbox orders_1: min_free",
+		"changed: outbox /a was removed")
 }

@@ -33,8 +33,19 @@ func (s *server) guard(rt Route, h Handler) http.Handler {
 			return
 		}
 		// Only the received request still shows whether it came from a session, which gets no challenge.
-		s.logFailure(r, httpapi.WriteProblem(w, received, httpapi.AdminProblem(err)), err)
+		s.logFailure(r, httpapi.WriteProblem(w, received, s.problemOf(rt, err)), err)
 	})
+}
+
+// problemOf returns the response for an error, as it reads on this node.
+func (s *server) problemOf(rt Route, err error) *httpapi.Problem {
+	p := httpapi.AdminProblem(err)
+	if isAnonymous := rt.Right == httpapi.RightNone || p.Status == http.StatusUnauthorized; isAnonymous {
+		p.Render(verbatim{}) // the structure would describe the node
+		return p
+	}
+	p.Render(s.cfg.RendererOf(""))
+	return p
 }
 
 // admit checks the session, host, origin and rights of a request, and limits its body.

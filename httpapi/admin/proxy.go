@@ -3,6 +3,7 @@ package admin
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -40,7 +41,11 @@ func (s *server) proxyByNode(serve Handler) Handler {
 		if r.Method == http.MethodPost {
 			r.ChangeLog().Info("request forwarded", "path", u.Path, "node", node)
 		}
-		return c.Proxy(w, r.Request, node)
+		err = c.Proxy(w, r.Request, node)
+		if p, rejected := errors.AsType[*httpapi.Problem](err); rejected {
+			p.Render(s.cfg.RendererOf(node))
+		}
+		return err
 	}
 }
 
@@ -86,6 +91,26 @@ func (s *server) nameQueues(serve Handler) Handler {
 		}
 		s.cfg.NameQueues(node, list.Queues)
 		return WriteJSON(w, list)
+	}
+}
+
+// renderDeadErrors renders the error messages in a DeadChanged from another node.
+func (s *server) renderDeadErrors(serve Handler) Handler {
+	return func(w http.ResponseWriter, r *Request) error {
+		node := r.URL.Query().Get("node")
+		if node == "" {
+			return serve(w, r)
+		}
+		full := &bufferedResponse{header: http.Header{}}
+		if err := serve(full, r); err != nil {
+			return err
+		}
+		var done httpapi.DeadChanged
+		if err := json.Unmarshal(full.body.Bytes(), &done); err != nil {
+			return fmt.Errorf("%w: incomplete result of the change, which may have taken effect", httpapi.ErrUnavailable)
+		}
+		done.Render(s.cfg.RendererOf(node))
+		return WriteJSON(w, done)
 	}
 }
 

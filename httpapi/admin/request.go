@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Request is a request to the admin API, with the means to parse it and to check the caller's rights.
@@ -29,6 +30,9 @@ func (r *Request) ChangeLog() *slog.Logger { return r.cfg.Logger.With("peer", r.
 
 // Logger returns the logger of the admin API.
 func (r *Request) Logger() *slog.Logger { return r.cfg.Logger }
+
+// Renderer returns the renderer for the sentences in a successful response. The server renders errors itself.
+func (r *Request) Renderer() httpapi.Renderer { return r.cfg.RendererOf("") }
 
 // Caller returns the credentials of the request.
 func (r *Request) Caller() httpapi.Caller {
@@ -50,7 +54,8 @@ func (r *Request) AuthorizeOwner(id, node string, external bool) error {
 		external && node != "" && r.Authorize(httpapi.RightNode, node) == nil {
 		return nil
 	}
-	return httpapi.Problemf(httpapi.ErrForbidden, "collector %s belongs to node %q, and only that node may change it; if the node is gone, run `bucket-relay collectors rm %[1]s`", id, node)
+	return httpapi.Problemf(httpapi.ErrForbidden, "collector %s belongs to node %q, and only that node may change it; if the node is gone, run %s",
+		id, node, message.RunOnMember("collectors rm", message.Word(id)))
 }
 
 // Visible filters the table to the clusters that the caller may see. It fails if the caller's token became

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // WriteText responds with one line of text.
@@ -130,4 +131,11 @@ func compress(body []byte) []byte {
 	_, _ = zw.Write(body) // writes to memory cannot fail
 	_ = zw.Close()
 	return out.Bytes()
+}
+
+// verbatim is the renderer of a server that does not know its node. It keeps the sentences and omits their structure.
+type verbatim struct{}
+
+func (verbatim) Sentence(sentence string, _ message.Detail) (string, message.Detail) {
+	return sentence, message.Detail{}
 }

@@ -22,6 +22,7 @@ type trait uint8
 const (
 	consensus trait = 1 << iota // without a handler, the response says that the network is static
 	proxied                     // ?node=NAME sends the request to that node; only for GET and POST
+	itemized                    // the response is a DeadChanged, whose errors from another node are rendered for this node
 	redacted                    // the response is a DeadList, and only operators see the output of commands
 	named                       // the response is a QueueList, and passes through Config.NameQueues if it is from another node
 	// forPage lets a session of the web page use the route. No such route may return a token, a
@@ -52,8 +53,8 @@ var api = []Route{
 	{"POST /v1/resume?node", httpapi.RightOperate, proxied | forPage},
 
 	{"GET /v1/dead?spool&collector&cluster&code&name&before&after&limit&node", httpapi.RightRead, proxied | redacted | forPage},
-	{"POST /v1/dead/retry?node", httpapi.RightOperate, proxied | forPage},
-	{"POST /v1/dead/remove?node", httpapi.RightOperate, proxied | forPage},
+	{"POST /v1/dead/retry?node", httpapi.RightOperate, proxied | itemized | forPage},
+	{"POST /v1/dead/remove?node", httpapi.RightOperate, proxied | itemized | forPage},
 	{"DELETE /v1/dead/{id}", httpapi.RightOperate, 0},
 	{"POST /v1/dead/{id}/retry", httpapi.RightOperate, 0},
 

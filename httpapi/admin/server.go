@@ -50,6 +50,8 @@ type Config struct {
 	At func(ctx context.Context, node string, change bool) (*httpapi.Client, error)
 	// NameQueues adds this node's names of collectors to the queues that another node has listed.
 	NameQueues func(node string, queues []httpapi.Queue)
+	// RendererOf returns the renderer for the sentences of the node with the given id or name, or of this node for "".
+	RendererOf func(node string) httpapi.Renderer
 	// Logger gets a line for every request that changes something; nil discards.
 	Logger *slog.Logger
 }
@@ -77,6 +79,9 @@ type server struct {
 func New(cfg Config, parts ...Handlers) http.Handler {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.RendererOf == nil {
+		cfg.RendererOf = func(string) httpapi.Renderer { return verbatim{} }
 	}
 	s := &server{cfg: cfg, isOwnHost: allowHosts(cfg.Hosts), origin: http.NewCrossOriginProtection()}
 	mux := s.mux(merge(append(slices.Clip(parts), s.handlers())))
@@ -177,6 +182,9 @@ func (s *server) withTraits(rt Route, h Handler) Handler {
 	}
 	if rt.has(named) && s.cfg.NameQueues != nil {
 		h = s.nameQueues(h)
+	}
+	if rt.has(itemized) {
+		h = s.renderDeadErrors(h)
 	}
 	if rt.has(redacted) {
 		h = hideOutput(h)

@@ -9,13 +9,16 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
 	// cookiePrefix makes browsers accept the cookie only over HTTPS, and send it to no other host.
 	cookiePrefix = "__Host-bucket-relay-"
-	remedyLogin  = "run `bucket-relay page` on the node for a new link"
 )
+
+// remedyLogin is read in a browser, which may be on any machine.
+var remedyLogin = message.Format("run %s on the node for a new link", message.Run("page").Mention())
 
 // Sessions creates the login links of one node and starts their sessions. Safe for concurrent use.
 type Sessions struct {
@@ -117,7 +120,7 @@ func (s *Sessions) Resolve(r *http.Request, rt admin.Route) (*http.Request, erro
 		return r, httpapi.Problemf(httpapi.ErrNoToken, "the session has ended; %s", remedyLogin)
 	}
 	if rt.Invites() && !g.mayInvite {
-		return r, httpapi.Problemf(httpapi.ErrForbidden, "this session may not invite sites; log in with a link from `bucket-relay page --invite`")
+		return r, httpapi.Problemf(httpapi.ErrForbidden, "this session may not invite sites; log in with a link from %s", message.Run("page").With("--invite").Mention())
 	}
 	if !rt.AllowsSession() && !rt.Invites() {
 		return r, httpapi.Problemf(httpapi.ErrForbidden, "a session of the web page does not permit this request; use a token")

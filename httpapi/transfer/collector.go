@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -274,8 +275,9 @@ func (c *Collector) checkTo(r *http.Request) error {
 // checkName rejects a name with a slash unless subdirectories are enabled.
 func (c *Collector) checkName(name string) error {
 	if !c.cfg.Subdirectories && strings.Contains(name, "/") {
-		return fmt.Errorf("%w: the name contains a slash, which this collector accepts only with `subdirectories: true`; "+
-			"run `bucket-relay add --collect %s --subdirectories` on its node", spool.ErrName, cmp.Or(c.cfg.Cluster, "CLUSTER"))
+		add := message.Run("add").With("--collect", message.Word(cmp.Or(c.cfg.Cluster, "CLUSTER"))).With("--subdirectories")
+		return message.Errorf("%w: the name contains a slash, which this collector accepts only with `subdirectories: true`; "+
+			"run %s on its node", spool.ErrName, add.Mention())
 	}
 	return nil
 }

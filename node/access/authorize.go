@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Authorize decides whether a request is allowed. It implements [httpapi.Authorize].
@@ -70,27 +71,30 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 		return nil
 	}
 	if !slices.ContainsFunc(scopesFor(right, cluster), token.May) && (cluster != "" || right != httpapi.RightFollow) {
-		return fmt.Errorf("%w: the scopes of token %s (%s) do not permit this request; %s",
+		return message.Errorf("%w: the scopes of token %s (%s) do not permit this request; %s",
 			httpapi.ErrForbidden, token.ID, strings.Join(token.Scopes, ", "), neededScope(right, cluster))
 	}
 	return nil
 }
 
 // neededScope says which scopes grant a right. It names admin only if no narrower scope does.
-func neededScope(right httpapi.Right, cluster string) string {
+func neededScope(right httpapi.Right, cluster string) message.Text {
 	scopes := scopesFor(right, cluster)
 	if len(scopes) == 0 {
-		return "no scope does, because the request is reserved for nodes"
+		return message.Of("no scope does, because the request is reserved for nodes")
 	}
 	if len(scopes) > 1 {
 		scopes = scopes[1:]
 	}
 	text := "it needs the scope " + strings.Join(scopes, " or ")
 	if right == httpapi.RightRead || right == httpapi.RightOperate { // a node's status has its own remedy for the other rights
-		text += "; use a member's own token, or create a token with `bucket-relay token new` on a member"
+		return message.Format("%s; use a member's own token, or create a token with %s on a member", text, newToken())
 	}
-	return text
+	return message.Of(text)
 }
+
+// newToken mentions the command that creates a token. The caller that lacks a token may be on any machine.
+func newToken() message.Subject { return message.Run("token new").Mention() }
 
 // scopesFor returns the token scopes that each grant a right, starting with admin.
 func scopesFor(right httpapi.Right, cluster string) []string {
@@ -125,9 +129,9 @@ func (c *Control) authorizePlain(r *http.Request, right httpapi.Right) error {
 		return fmt.Errorf("%w: your address is in plain_from, but this request needs a token", httpapi.ErrForbidden)
 	}
 	if r.TLS == nil {
-		return fmt.Errorf("%w: this node requires https:// and a token; create one with `bucket-relay token new`", httpapi.ErrNoToken)
+		return message.Errorf("%w: this node requires https:// and a token; create one with %s", httpapi.ErrNoToken, newToken())
 	}
-	return fmt.Errorf("%w: create one with `bucket-relay token new`", httpapi.ErrNoToken)
+	return message.Errorf("%w: create one with %s", httpapi.ErrNoToken, newToken())
 }
 
 // countPlain counts a request once, however many rights it needs.
@@ -211,8 +215,8 @@ func (c *Control) AuthorizeForward(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: a client node does not forward changes; send the request to node %s directly", httpapi.ErrClientOnly, node)
 	}
 	if c.guard != nil && peerOf(ctx).caller == "" {
-		return fmt.Errorf("%w: this node forwards changes only for callers with a token; create one with `bucket-relay token new`, or send the request to node %s directly",
-			httpapi.ErrNoToken, node)
+		return message.Errorf("%w: this node forwards changes only for callers with a token; create one with %s, or send the request to node %s directly",
+			httpapi.ErrNoToken, newToken(), node)
 	}
 	return nil
 }

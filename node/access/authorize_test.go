@@ -150,7 +150,7 @@ func TestRejectionNamesTheNeededScope(t *testing.T) {
 	for right, want := range map[httpapi.Right]string{
 		httpapi.RightDeliver: "the scope send:c", httpapi.RightRead: "the scope read" + newToken, httpapi.RightOperate: "the scope admin" + newToken, httpapi.RightNode: "for nodes",
 	} {
-		if got := neededScope(right, "c"); !strings.HasSuffix(got, want) {
+		if got := neededScope(right, "c").String(); !strings.HasSuffix(got, want) {
 			t.Errorf("right %v: got %q, want %q", right, got, want)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // invitedLifetime is the lifetime of each token of an invited site.
@@ -94,7 +95,9 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 		return out, err
 	}
 	if !token.Renews {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("a member is too old to renew tokens; after its upgrade, run `bucket-relay sites set %s --renew`", req.Name))
+		renew := message.RunOnMember("sites set", message.Site(req.Name)).With("--renew")
+		out.Warnings = append(out.Warnings, out.Structures.Add(message.Format("a member is too old to renew tokens; after its upgrade, run %s", renew)))
+		out.Structures = out.Structures.Render(r.Renderer(), out.Warnings)
 	}
 	inv := siteInvitation{
 		Name: req.Name, Servers: out.Servers, Send: directoriesFor(req.Send), Collect: directoriesFor(req.Collect),
@@ -142,10 +145,10 @@ func (in Invitations) checkUnused(name string, members []httpapi.Member) error {
 	}
 	sites := in.Network.Sites()
 	if i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }); i >= 0 {
-		return httpapi.Problemf(httpapi.ErrConflict, "a site named %s exists; choose another name, or run `bucket-relay invite %[1]s --replace` for its new device", sites[i].Name)
+		return httpapi.Problemf(httpapi.ErrConflict, "a site named %s exists; choose another name, or run %s for its new device", sites[i].Name, httpapi.ReplaceCommand(sites[i].Name))
 	}
 	if table, _ := in.Network.Table(); httpapi.AwaitsDevice(table, name, "") {
-		return httpapi.Problemf(httpapi.ErrConflict, "an earlier invitation for %s is still valid; choose another name, or run `bucket-relay invite %[1]s --replace`, which cancels it", name)
+		return httpapi.Problemf(httpapi.ErrConflict, "an earlier invitation for %s is still valid; choose another name, or run %s, which cancels it", name, httpapi.ReplaceCommand(name))
 	}
 	return nil
 }

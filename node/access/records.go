@@ -3,13 +3,13 @@ package access
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Member is a running member of the network, which has the replicated state. See network.Member.
@@ -79,7 +79,7 @@ func (rs Records) RevokeToken(ctx context.Context, id string) error {
 		return err
 	}
 	if !slices.ContainsFunc(all.Tokens, func(t httpapi.Token) bool { return t.ID == id }) {
-		return fmt.Errorf("%w: there is no record of a token %.100q; 'bucket-relay token ls' lists the recorded tokens", httpapi.ErrNotFound, id)
+		return message.Errorf("%w: there is no record of a token %.100q; %s lists the recorded tokens", httpapi.ErrNotFound, id, message.RunOnMember("token ls"))
 	}
 	return rs.RevokeListed(ctx, id)
 }

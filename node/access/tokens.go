@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Tokens signs tokens and certificates, and serves the token API on every kind of node.
@@ -26,7 +27,7 @@ func (c *Control) Tokens() Tokens {
 	return Tokens{guard: c.guard, network: c.network, static: c.cfg.Static, servers: c.cfg.Servers}
 }
 
-var errNoKey = fmt.Errorf("%w: this node has no network key, which tokens require; see `bucket-relay key --help`", httpapi.ErrNotFound)
+var errNoKey = message.Errorf("%w: this node has no network key, which tokens require; see %s", httpapi.ErrNotFound, message.Run("key").With("--help").Mention())
 
 // Ring returns the network keys that sign tokens, or why this node has none.
 func (t Tokens) Ring() (*keyring.Ring, error) {

@@ -15,7 +15,7 @@ func (c Config) checkArchives(ps *Problems) {
 			continue
 		}
 		if err, ok := errors.AsType[*spool.RemedyError](outbox.CheckArchive(u.path)); ok {
-			ps.add(u.at, err.Remedy, "%v", err.Err)
+			ps.addText(u.at, err.Remedy, "%v", err.Err)
 			ps.markFaults(len(*ps)-1, u.path)
 		}
 	}

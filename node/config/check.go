@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Remedies that several checks share.
@@ -41,7 +42,7 @@ func (c Config) check() Problems {
 func (c Config) FindWarnings() Problems {
 	ps := &Problems{}
 	if len(c.Uploaders) == 0 && len(c.Collectors) == 0 && c.Managed.BaseDir == "" {
-		ps.add(position{file: c.File}, "add an outbox or inbox with `bucket-relay add`", "no uploaders or collectors are configured")
+		ps.addText(position{file: c.File}, message.Format("add an outbox or inbox with %s", message.Run("add")), "no uploaders or collectors are configured")
 	}
 	c.pathWarnings(ps)
 	c.networkWarnings(ps)

@@ -202,7 +202,7 @@ func checkAcknowledge(k checker, col Collector) {
 			"acknowledge: processed contradicts on_conflict: replace: a file that is replaced before it is read would count as processed")
 	}
 	if err, ok := errors.AsType[*spool.RemedyError](inbox.CheckTags(col.Spool)); ok {
-		k.problem("acknowledge", err.Remedy, "%v", err.Err)
+		k.problem("acknowledge", err.Remedy.String(), "%v", err.Err)
 	}
 }
 

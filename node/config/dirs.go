@@ -181,7 +181,7 @@ func (c Config) knownDirectories() map[string]bool {
 // checkInboxFileSystem rejects an inbox on a network or FUSE file system.
 func checkInboxFileSystem(ps *Problems, u directory) {
 	if err, ok := errors.AsType[*spool.RemedyError](inbox.CheckFileSystem(u.path)); ok {
-		ps.add(u.at, err.Remedy, "%v", err.Err)
+		ps.addText(u.at, err.Remedy, "%v", err.Err)
 	}
 }
 

@@ -65,7 +65,7 @@ func (c Config) CheckDirectory(path string) error {
 	c.checkArchives(&ps)
 	for _, p := range ps {
 		if slices.Contains(p.stops[:], path) {
-			return &spool.RemedyError{Err: errors.New(p.Message), Remedy: p.Remedy}
+			return &spool.RemedyError{Err: errors.New(p.Message), Remedy: p.RemedyText()}
 		}
 	}
 	return nil

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/goccy/go-yaml/ast"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // HTTPS is the operator's own certificate, for clients such as browsers and curl that do not know
@@ -112,14 +114,14 @@ func (c Config) certificateWarnings(ps *Problems) {
 	if cert == nil {
 		return
 	}
-	renew := "renew it if you have not already, then run " + adminCommand("reload")
+	renew := message.Format("renew it if you have not already, then run %s", adminCommand(message.Run("reload")))
 	leaf, now, at := cert.Leaf, time.Now(), c.at("https.cert")
 	names, expiry := strings.Join(CertificateNames(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
 	switch soon := min(expiryWarningPeriod, leaf.NotAfter.Sub(leaf.NotBefore)/6); {
 	case now.After(leaf.NotAfter):
-		ps.add(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, expiry)
+		ps.addText(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, expiry)
 	case now.Add(soon).After(leaf.NotAfter):
-		ps.add(at, renew, "the certificate for %s expires on %s", names, expiry)
+		ps.addText(at, renew, "the certificate for %s expires on %s", names, expiry)
 	case now.Before(leaf.NotBefore):
 		ps.add(at, "check this machine's clock", "the certificate for %s is not valid until %s, so browsers and curl reject it",
 			names, leaf.NotBefore.Format(time.DateOnly))
@@ -129,7 +131,7 @@ func (c Config) certificateWarnings(ps *Problems) {
 	}
 	for _, name := range c.HTTPNames {
 		if strings.Contains(name, ".") && leaf.VerifyHostname(name) != nil { // no authority signs a name without a dot
-			ps.add(at, "get a certificate that includes this name, or give the output of "+adminCommand("key ca")+" to the clients that use the name",
+			ps.addText(at, message.Format("get a certificate that includes this name, or give the output of %s to the clients that use the name", adminCommand(message.Run("key ca"))),
 				"the certificate for %s does not cover %s from http_names, so the node presents the network's certificate for that name", names, name)
 		}
 	}

@@ -175,7 +175,7 @@ func TestCertificateErrors(t *testing.T) {
 
 	writeCertificate(t, dir, leaf.pem(), good)
 	for network, want := range map[string]string{
-		"{ static: static.yaml }":          "https needs a network key: |; create a network key with 'bucket-relay key new'",
+		"{ static: static.yaml }":          "https needs a network key: |; create a network key with `bucket-relay key new`",
 		"{ servers: [ http://n1:10088 ] }": "a site, which gets its certificate from the members; remove https here",
 	} {
 		_, err := loadText(t, dir, "https: { cert: cert.pem, key: key.pem }\nnetwork: "+network+"\n")

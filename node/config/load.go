@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Overrides holds the settings from flags. A nil field means that the flag was not given. A flag
@@ -180,7 +181,7 @@ func (c *Config) readFile(r *reader) {
 		return
 	}
 	if isJavaScript(c.File) {
-		r.problems.add(position{file: c.File}, remedyImport(c.File), "is a JavaScript configuration of bucket-relay for Node.js")
+		r.problems.addText(position{file: c.File}, remedyImport(c.File), "is a JavaScript configuration of bucket-relay for Node.js")
 		return
 	}
 	fileReader{reader: r, base: filepath.Dir(c.File), c: c}.read(r.document(data))
@@ -199,8 +200,8 @@ func cause(err error) error {
 func isJavaScript(path string) bool { return strings.EqualFold(filepath.Ext(path), ".js") }
 
 // remedyImport returns a remedy with the command that imports a JavaScript configuration.
-func remedyImport(path string) string {
-	return "convert it with: bucket-relay import " + ShellWord(path)
+func remedyImport(path string) message.Text {
+	return message.Format("convert it with %s", message.Run("import", message.Path(path)))
 }
 
 // loadTable reads the static file, if there is one, and completes the collectors from it.

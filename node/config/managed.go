@@ -168,8 +168,8 @@ func (c *derivation) addInbox(cluster fsm.ClusterName) {
 	if !ok {
 		return
 	}
-	if message, remedy := c.unsupported(cluster, path, options); message != "" {
-		c.refuse(keyring.ScopeCollect+string(cluster), message, remedy)
+	if reason, remedy := c.unsupported(cluster, path, options); reason != "" {
+		c.refuse(keyring.ScopeCollect+string(cluster), reason, remedy)
 		return
 	}
 	col := defaultCollector().withOptions(options)
@@ -187,15 +187,15 @@ func (c *derivation) addInbox(cluster fsm.ClusterName) {
 
 // unsupported returns why a managed inbox cannot have its options, or "". Such an inbox stays closed, so that
 // files wait at their senders instead of arriving without an option that the operator relies on.
-func (c *derivation) unsupported(cluster fsm.ClusterName, path string, options []string) (reason, remedy string) {
-	turnOff := func(option string) string {
-		return c.Place().Text(message.Format("run %s", message.RunOnMember("sites set", message.Site(c.token.Holder)).With("--collect", message.Word(string(cluster)+",no-"+option))))
+func (c *derivation) unsupported(cluster fsm.ClusterName, path string, options []string) (reason string, remedy message.Text) {
+	turnOff := func(option string) message.Text {
+		return message.Format("run %s", message.RunOnMember("sites set", message.Site(c.token.Holder)).With("--collect", message.Word(string(cluster)+",no-"+option)))
 	}
 	if name, found := UnknownOption(options); found {
-		return "this version does not know the option " + quote(name), "upgrade bucket-relay at the site, or " + turnOff(name)
+		return "this version does not know the option " + quote(name), message.Format("upgrade bucket-relay at the site, or %s", turnOff(name))
 	}
 	if !slices.Contains(options, OptionProcessed) {
-		return "", ""
+		return "", nil
 	}
 	existing := path // a new directory will be on the file system of its parent
 	for existing != c.Managed.BaseDir && existing != filepath.Dir(existing) && !exists(existing) {
@@ -203,9 +203,9 @@ func (c *derivation) unsupported(cluster fsm.ClusterName, path string, options [
 	}
 	if inbox.CheckTags(existing) != nil {
 		return "the option processed needs extended attributes, which are not available in " + path,
-			turnOff(OptionProcessed) + ", or put that directory on a Linux file system that has them, such as ext4, XFS or btrfs"
+			message.Format("%s, or put that directory on a Linux file system that has them, such as ext4, XFS or btrfs", turnOff(OptionProcessed))
 	}
-	return "", ""
+	return "", nil
 }
 
 func containsAll(list, wanted []string) bool {
@@ -225,14 +225,14 @@ func (c *derivation) reserve(role string, cluster fsm.ClusterName) (path string,
 	}
 	// An identifier has no separator and no leading dot. Windows also reserves some names, and drops a final dot.
 	if name := string(cluster); fsm.CheckIdent(name) != nil || !filepath.IsLocal(name) || os.PathSeparator != '/' && strings.HasSuffix(name, ".") {
-		c.refuse(scope, fmt.Sprintf("%s is not a valid name for a directory", quote(name)), "use another cluster")
+		c.refuse(scope, fmt.Sprintf("%s is not a valid name for a directory", quote(name)), message.Of("use another cluster"))
 		return "", false
 	}
 	path = filepath.Join(c.Managed.BaseDir, parent, string(cluster))
 	u := locate(resolve(path))
 	u.role, u.path, u.recursive = role, path, c.subdirectories
-	if message, remedy := c.unusable(u, c.taken); message != "" {
-		c.refuse(scope, message, remedy)
+	if reason, remedy := c.unusable(u, c.taken); reason != "" {
+		c.refuse(scope, reason, remedy)
 		return "", false
 	}
 	c.taken = append(c.taken, u)
@@ -240,17 +240,17 @@ func (c *derivation) reserve(role string, cluster fsm.ClusterName) (path string,
 }
 
 // unusable returns why a managed directory must not be opened, or "".
-func (c Config) unusable(u directory, taken []directory) (message, remedy string) {
-	const ownEntry = "at the site, give the cluster another directory with `bucket-relay add`"
+func (c Config) unusable(u directory, taken []directory) (reason string, remedy message.Text) {
+	ownEntry := message.Format("at the site, give the cluster another directory with %s", message.Run("add").Mention())
 	if info, err := os.Lstat(u.path); err == nil && !info.IsDir() { // a symbolic link could lead anywhere
-		return u.path + " is a symbolic link or a file", "at the site, move it away"
+		return u.path + " is a symbolic link or a file", message.Of("at the site, move it away")
 	}
 	for _, v := range taken {
-		if message, _ := collision(u, v); message != "" {
-			return message, ownEntry
+		if reason, _ := collision(u, v); reason != "" {
+			return reason, ownEntry
 		}
-		if message, _ := collision(v, u); message != "" {
-			return message, ownEntry
+		if reason, _ := collision(v, u); reason != "" {
+			return reason, ownEntry
 		}
 		if v.role == roleDataDir && within(u, v) && !within(locate(resolve(c.Managed.BaseDir)), v) {
 			return u.path + " is inside data_dir", ownEntry
@@ -266,19 +266,19 @@ func (c Config) unusable(u directory, taken []directory) (message, remedy string
 		checkInboxFileSystem(&ps, u)
 	}
 	if len(ps) > 0 {
-		return ps[0].Message, ps[0].Remedy
+		return ps[0].Message, ps[0].RemedyText()
 	}
-	return "", ""
+	return "", nil
 }
 
-func (c *Config) refuse(scope, message, remedy string) {
+func (c *Config) refuse(scope, reason string, remedy message.Text) {
 	kind := "outbox"
 	if strings.HasPrefix(scope, keyring.ScopeCollect) {
 		kind = "inbox"
 	}
 	_, cluster, _ := strings.Cut(scope, ":")
 	var ps Problems
-	ps.add(c.at("managed.base_dir"), remedy, "cannot open an %s for cluster %s: %s", kind, cluster, message)
+	ps.addText(c.at("managed.base_dir"), remedy, "cannot open an %s for cluster %s: %s", kind, cluster, reason)
 	c.Unmet = append(slices.Clip(c.Unmet), Unmet{Scope: scope, Problem: ps[0]})
 }
 
@@ -296,10 +296,10 @@ func (c Config) CreateManaged() Config {
 		}
 		err := c.createManaged(path, known)
 		if errors.Is(err, errBaseMissing) {
-			c.refuse(scope, err.Error(), "at the site, mount or restore "+ShellWord(c.Managed.BaseDir))
+			c.refuse(scope, err.Error(), message.Of("at the site, mount or restore "+ShellWord(c.Managed.BaseDir)))
 		} else if err != nil {
-			c.refuse(scope, err.Error(), "at the site, let the node's user create directories in "+ShellWord(filepath.Dir(path))+
-				", as with `sudo bucket-relay add`")
+			c.refuse(scope, err.Error(), message.Format("at the site, let the node's user create directories in %s, as with %s",
+				ShellWord(filepath.Dir(path)), message.Run("add").AsRoot().Mention()))
 		}
 		return err != nil
 	}
@@ -369,7 +369,8 @@ func makeShared(path string) error {
 func (c Config) managedWarnings(ps *Problems) {
 	for i, col := range c.source.listed {
 		if !slices.Contains(c.Collectors, col) {
-			ps.add(c.at(fmt.Sprintf("collectors[%d].cluster", i)), "to open it, run "+adminCommand("sites set "+c.Name+" --collect "+string(col.Cluster))+" on a member",
+			permit := message.RunOnMember("sites set", message.Site(c.Name)).With("--collect", message.Cluster(col.Cluster))
+			ps.addText(c.at(fmt.Sprintf("collectors[%d].cluster", i)), message.Format("to open it, run %s", adminCommand(permit)),
 				"the inbox %s is closed, because this site has no right to collect for cluster %s", col.Spool, col.Cluster)
 		}
 	}
@@ -395,7 +396,8 @@ func (c Config) checkManagedAccess(ps *Problems, view serviceView, user, subject
 			continue
 		}
 		if err := view.checkWritable(tested); err != nil {
-			ps.add(c.at("managed.base_dir"), "give it to the user "+user+", as with: sudo bucket-relay add --config "+ShellWord(c.File),
+			add := message.Run("add").With("--config", message.Path(c.File)).AsRoot()
+			ps.addText(c.at("managed.base_dir"), message.Format("give it to the user %s, as with %s", user, add.Mention()),
 				"%s cannot create the directories of new clusters in %s: %v", subject, dir, cause(err))
 			(*ps)[len(*ps)-1].Inaccessible = dir
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // ObstaclesFor returns what would keep a node with this configuration from working on this machine
@@ -51,7 +52,7 @@ func (c Config) checkAccess(ps *Problems, view serviceView, user, subject, hint 
 		}
 		for _, path := range managedPaths(u) {
 			if err := view.checkWritable(path); err != nil {
-				ps.add(u.at, accessRemedy(user, u)+"; "+hint, "%s: %s cannot read and write %s: %v", u.role, subject, path, cause(err))
+				ps.addText(u.at, message.Format("%s; %s", accessRemedy(user, u), hint), "%s: %s cannot read and write %s: %v", u.role, subject, path, cause(err))
 				(*ps)[len(*ps)-1].Inaccessible = u.path
 				break // the other paths most likely have the same cause
 			}
@@ -61,11 +62,11 @@ func (c Config) checkAccess(ps *Problems, view serviceView, user, subject, hint 
 
 // accessRemedy returns the command that lets a user work in a directory. The data directory has secrets, so
 // it is not shared.
-func accessRemedy(user string, u directory) string {
+func accessRemedy(user string, u directory) message.Text {
 	if u.role == roleDataDir || runtime.GOOS != "linux" {
-		return "give the user access"
+		return message.Of("give the user access")
 	}
-	return "give the user access with `sudo bucket-relay grant " + ShellWord(user) + " " + ShellWord(u.path) + "`"
+	return message.Format("give the user access with %s", message.Grant(user, u.path))
 }
 
 // checkFiles tests whether the calling thread may read the files that Load has read.

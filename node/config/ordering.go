@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -18,7 +19,7 @@ func checkOrdered(k checker, u Uploader) {
 		}
 	}
 	if u.MaxAge != 0 {
-		k.problem("max_age", "remove max_age; `bucket-relay queue skip` gives up on a file that blocks its queue",
+		k.problem("max_age", fmt.Sprintf("remove max_age; %s gives up on a file that blocks its queue", message.Run("queue skip").Mention()),
 			"max_age contradicts ordered: later files would be delivered without a file that has expired")
 	}
 	if u.Subdirectories {
@@ -41,7 +42,8 @@ func checkNumbered(k checker, col Collector) {
 			"subdirectories contradicts numbered: files in different directories cannot be sorted by name")
 	}
 	if col.BySender {
-		k.problem("by_sender", "remove by_sender; `bucket-relay each --ordered --by-sender` tells the senders of a numbered inbox apart",
+		each := message.Run("each").With("--ordered").With("--by-sender")
+		k.problem("by_sender", fmt.Sprintf("remove by_sender; %s tells the senders of a numbered inbox apart", each.Mention()),
 			"by_sender contradicts numbered: files in different directories cannot be sorted by name")
 	}
 	if col.OnConflict == "reject" || col.OnConflict == "replace" {

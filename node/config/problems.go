@@ -25,16 +25,28 @@ type Problem struct {
 	// Inaccessible is the configured directory if the problem is that a user cannot use it.
 	Inaccessible string
 
-	stops [2]string // the directories that a fault stops; empty for other problems. See faults.go.
+	stops  [2]string     // the directories that a fault stops; empty for other problems. See faults.go.
+	remedy *message.Text // the structure of Remedy, or nil; a pointer keeps Problem comparable
 }
 
 // String formats the problem as "FILE:LINE:COL: MESSAGE; REMEDY", omitting unknown parts.
-func (p Problem) String() string {
+func (p Problem) String() string { return p.Text().String() }
+
+// Text is like String, but keeps the structure of the remedy.
+func (p Problem) Text() message.Text {
 	at := p.Place()
 	if at != "" {
 		at += ": "
 	}
-	return at + p.Message + "; " + p.Remedy
+	return message.Format("%s%s; %s", at, p.Message, p.RemedyText())
+}
+
+// RemedyText returns the remedy with its structure.
+func (p Problem) RemedyText() message.Text {
+	if p.remedy == nil || p.remedy.String() != p.Remedy { // Remedy may have been replaced or escaped
+		return message.Of(p.Remedy)
+	}
+	return *p.remedy
 }
 
 // Place returns the file, with the line and column if they are known.
@@ -78,6 +90,14 @@ func (ps *Problems) add(at position, remedy, format string, args ...any) {
 		File: at.file, Line: max(at.line, 0), Col: max(at.col, 0),
 		Message: escapeControls(fmt.Sprintf(format, args...)), Remedy: escapeControls(remedy),
 	})
+}
+
+// addText is like add, for a remedy that may have commands.
+func (ps *Problems) addText(at position, remedy message.Text, format string, args ...any) {
+	ps.add(at, remedy.String(), format, args...)
+	if !remedy.IsPlain() {
+		(*ps)[len(*ps)-1].remedy = &remedy
+	}
 }
 
 // escapeControls escapes control characters, so that a value from the configuration cannot break a

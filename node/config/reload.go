@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // InForce returns the effective configuration after a reload. Reloadable settings come from the
@@ -51,18 +52,21 @@ func (c Config) Again() (Config, error) {
 
 // Differences lists the settings that differ between two configurations, by their names in the file
 // and in a fixed order. Outboxes and inboxes are matched by path, so their order does not matter.
-func Differences(before, after Config) []string {
+func Differences(before, after Config) (all []message.Text) {
 	if !reflect.DeepEqual(before.Network, after.Network) {
 		before.Table = after.Table // a table change is part of the network change
 	}
-	return slices.Concat(changedSettings(before, after), SpoolDifferences(before, after))
+	for _, name := range changedSettings(before, after) {
+		all = append(all, message.Of(name))
+	}
+	return append(all, SpoolDifferences(before, after)...)
 }
 
 // SpoolDifferences is the part of [Differences] that concerns outboxes and inboxes.
-func SpoolDifferences(before, after Config) []string {
+func SpoolDifferences(before, after Config) []message.Text {
 	return slices.Concat(
-		spoolDifferences("outbox", before.Uploaders, after.Uploaders, func(u Uploader) string { return u.Spool }),
-		spoolDifferences("inbox", before.Collectors, after.Collectors, func(c Collector) string { return c.Spool }))
+		spoolDifferences("outbox", message.OutboxDir, before.Uploaders, after.Uploaders, func(u Uploader) string { return u.Spool }),
+		spoolDifferences("inbox", message.InboxDir, before.Collectors, after.Collectors, func(c Collector) string { return c.Spool }))
 }
 
 // SameButRules reports whether two outboxes differ only in nexthop, filter and final_names. A reload
@@ -144,21 +148,21 @@ func patternText(e *regexp.Regexp) any {
 }
 
 // spoolDifferences lists removed, changed and new outboxes or inboxes, matched by path.
-func spoolDifferences[T Uploader | Collector](kind string, before, after []T, pathOf func(T) string) (all []string) {
+func spoolDifferences[T Uploader | Collector](kind string, dir func(string) message.Subject, before, after []T, pathOf func(T) string) (all []message.Text) {
 	find := func(in []T, one T) int {
 		return slices.IndexFunc(in, func(other T) bool { return pathOf(other) == pathOf(one) })
 	}
 	for _, one := range before {
 		i := find(after, one)
 		if i < 0 {
-			all = append(all, fmt.Sprintf("%s %s was removed", kind, pathOf(one)))
+			all = append(all, message.Format("%s %s was removed", kind, dir(pathOf(one))))
 		} else if names := changedSettings(one, after[i]); len(names) > 0 {
-			all = append(all, fmt.Sprintf("%s %s: %s", kind, pathOf(one), strings.Join(names, ", ")))
+			all = append(all, message.Format("%s %s: %s", kind, dir(pathOf(one)), strings.Join(names, ", ")))
 		}
 	}
 	for _, one := range after {
 		if find(before, one) < 0 {
-			all = append(all, fmt.Sprintf("%s %s was added", kind, pathOf(one)))
+			all = append(all, message.Format("%s %s was added", kind, dir(pathOf(one))))
 		}
 	}
 	return all

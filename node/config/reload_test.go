@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 func TestReloadListsSettingsThatNeedARestart(t *testing.T) {
@@ -53,7 +55,9 @@ func TestUnchangedClustersNeedNoRestart(t *testing.T) {
 }
 
 // needsRestart lists the changed settings that a reload cannot apply.
-func needsRestart(running, next Config) []string { return Differences(InForce(running, next), next) }
+func needsRestart(running, next Config) []string {
+	return message.Strings(Differences(InForce(running, next), next))
+}
 
 // Without a tag, a reload would report a setting by the name of its Go field.
 func TestEverySettingHasItsName(t *testing.T) {

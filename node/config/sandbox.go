@@ -6,10 +6,11 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/node/config/unit"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
-const remedySandbox = "open it for the service with: sudo bucket-relay add"
+var remedySandbox = message.Format("open it for the service with %s", message.Run("add").AsRoot())
 
 // InUnit returns a configuration whose [Config.ObstaclesFor] judges directories as a systemd service sees them.
 // u may be nil.
@@ -60,7 +61,7 @@ func (v serviceView) checkOpened(ps *Problems, u directory) bool {
 	case v.unit.Hides(u.path) || v.unit.Hides(u.resolved):
 		reportHidden(ps, u)
 	case v.unit.IsReadOnly(u.resolved):
-		ps.add(u.at, remedySandbox, "%s %s is read-only in the sandbox of the systemd service", u.role, u.path)
+		ps.addText(u.at, remedySandbox, "%s %s is read-only in the sandbox of the systemd service", u.role, u.path)
 	default:
 		return true
 	}
@@ -68,5 +69,5 @@ func (v serviceView) checkOpened(ps *Problems, u directory) bool {
 }
 
 func reportHidden(ps *Problems, u directory) {
-	ps.add(u.at, remedySandbox, "%s %s is hidden by the sandbox of the systemd service", u.role, u.path)
+	ps.addText(u.at, remedySandbox, "%s %s is hidden by the sandbox of the systemd service", u.role, u.path)
 }

@@ -1,17 +1,17 @@
 package config
 
 import (
-	"errors"
+	"fmt"
 	"io/fs"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Security configures authentication and TLS. A node without a network key or token accepts every
@@ -41,21 +41,17 @@ func (c *Config) loadKeys() (ps Problems) {
 	if path == "" {
 		return nil
 	}
-	text, ps := c.readSecret("network.key_file", path, "create one network key with 'bucket-relay key new' and copy it to all members")
+	text, ps := c.readSecret("network.key_file", path, fmt.Sprintf("create one network key with %s and copy it to all members", keyring.NewKeyCommand()))
 	if len(ps) > 0 {
 		return ps
 	}
 	var err error
 	if c.Security.Keys, err = keyring.ParseRing(string(text)); err != nil {
-		ps.add(c.at("network.key_file"), "copy the file from another member, or create the first network key with 'bucket-relay key new'", "network.key_file: %s: %v", path, withoutRemedy(err))
+		reason, _ := message.Explain(err)
+		remedy := message.Format("copy the file from another member, or create the first network key with %s", keyring.NewKeyCommand())
+		ps.addText(c.at("network.key_file"), remedy, "network.key_file: %s: %s", path, reason)
 	}
 	return ps
-}
-
-// withoutRemedy strips the advice from an error message, for a problem that has its own remedy.
-func withoutRemedy(err error) error {
-	message, _, _ := strings.Cut(err.Error(), "; ")
-	return errors.New(message)
 }
 
 // hasPrivateMode reports whether only its owner can access a file. Group access is allowed if root owns
@@ -99,10 +95,10 @@ func (c Config) checkSecurity(ps *Problems) {
 	if at := c.at("https"); c.Security.HTTPS != (HTTPS{}) && c.Kind() == KindClient {
 		ps.add(at, "remove https here and set it on the members", "https cannot be set on a site, which gets its certificate from the members")
 	} else if c.Security.HTTPS != (HTTPS{}) && c.Security.KeyFile == "" {
-		ps.add(at, "create a network key with 'bucket-relay key new' and set network.key_file",
+		ps.addText(at, message.Format("create a network key with %s and set network.key_file", keyring.NewKeyCommand()),
 			"https needs a network key: without it, anyone who can reach the node has full access, even over TLS")
 	}
 	if c.Security.KeyFile != "" && c.Kind() == KindClient {
-		ps.add(c.at("network.key_file"), "set network.token_file instead, with a token from "+adminCommand("token new"), "network.key_file cannot be set on a site")
+		ps.addText(c.at("network.key_file"), message.Format("set network.token_file instead, with a token from %s", newTokenCommand()), "network.key_file cannot be set on a site")
 	}
 }

@@ -44,7 +44,7 @@ func loadStatic(path string) (fsm.Table, Problems) {
 		return s.table, s.problems
 	}
 	if isJavaScript(path) {
-		s.problems.add(position{file: path}, remedyImport(path), "is a JavaScript static network file of bucket-relay for Node.js")
+		s.problems.addText(position{file: path}, remedyImport(path), "is a JavaScript static network file of bucket-relay for Node.js")
 		return s.table, s.problems
 	}
 	doc := s.document(data)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // StartedBySudo reports whether the operator has put sudo in front of this program, and so needs it for the
@@ -18,13 +19,16 @@ func StartedBySudo() bool {
 // operatorUsesSudo is also true in the service, because no operator logs in as its user.
 func operatorUsesSudo() bool { return StartedBySudo() || spool.UserName() == "bucket-relay" }
 
-// adminCommand returns a command that needs a member's token, in quotation marks. The nodes of a network are
+// adminCommand completes a command that needs a member's token. The nodes of a network are
 // usually installed alike, so this machine decides about sudo.
-func adminCommand(args string) string {
-	if operatorUsesSudo() {
-		return "'sudo bucket-relay " + args + "'"
-	}
-	return "'bucket-relay " + args + "'"
+func adminCommand(c message.Command) message.Command {
+	c.Root = operatorUsesSudo()
+	return c
+}
+
+// newTokenCommand mentions the command that creates a token.
+func newTokenCommand(args ...message.Subject) message.Subject {
+	return adminCommand(message.Run("token new", args...)).Mention()
 }
 
 // sudoFor returns "sudo " if the operator needs it to change or create a path, and otherwise "".

@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Secret is a string that is hidden in logs and errors.
@@ -68,7 +69,7 @@ func (c *Config) loadToken() (ps Problems) {
 		c.Security.TokenFile = ""
 		return ps
 	}
-	remedyToken := "run " + adminCommand("token new") + " on a member and save the token in this file"
+	remedyToken := fmt.Sprintf("run %s on a member and save the token in this file", newTokenCommand())
 	text, ps := c.readSecret(key, path, remedyToken)
 	if len(ps) > 0 {
 		return ps
@@ -113,25 +114,25 @@ func (c Config) tokenWarnings(ps *Problems) {
 			}
 			nexthop := fmt.Sprintf("uploaders[%d].nexthop", i)
 			rule := slices.IndexFunc(u.Nexthop.List(), func(r routing.Rule) bool { return slices.Contains(r.Clusters, name) })
-			ps.add(c.at(fmt.Sprintf("%s[%d].cluster", nexthop, rule), nexthop), c.remedyScope("--send", name),
+			ps.addText(c.at(fmt.Sprintf("%s[%d].cluster", nexthop, rule), nexthop), c.remedyScope("--send", name),
 				"this node's token does not permit sending to cluster %s, so its files will wait in the outbox", name)
 		}
 	}
 	for i, col := range c.Collectors {
 		if !token.MayCollect(string(col.Cluster)) {
-			ps.add(c.at(fmt.Sprintf("collectors[%d].cluster", i)), c.remedyScope("--collect", col.Cluster),
+			ps.addText(c.at(fmt.Sprintf("collectors[%d].cluster", i)), c.remedyScope("--collect", col.Cluster),
 				"this node's token does not permit collecting for cluster %s, so the inbox will receive no files", col.Cluster)
 		}
 	}
 }
 
 // remedyScope says how to get a token with another scope. flag is the flag of 'token new' that adds it.
-func (c Config) remedyScope(flag string, cluster fsm.ClusterName) string {
+func (c Config) remedyScope(flag string, cluster fsm.ClusterName) message.Text {
 	if remedies := c.TokenRemedies(); remedies.Site != "" {
-		return "correct the cluster, or " + remedies.Scope(flag, cluster).String()
+		return message.Format("correct the cluster, or %s", remedies.Scope(flag, cluster))
 	}
-	return fmt.Sprintf("correct the cluster, or run %s on a member with the other scopes that this node needs, "+
-		"save the token in network.token_file and reload", adminCommand("token new "+flag+" "+string(cluster)))
+	return message.Format("correct the cluster, or run %s on a member with the other scopes that this node needs, "+
+		"save the token in network.token_file and reload", newTokenCommand(message.Word(flag), message.Cluster(cluster)))
 }
 
 // checkScheme requires https for a client node with a token, and http for one without.
@@ -141,7 +142,7 @@ func (c Config) checkScheme(scheme, server string) (problem, remedy string) {
 		return fmt.Sprintf("servers: %s would send the token unencrypted", quote(server)), "use " + strings.Replace(server, "http://", "https://", 1)
 	case !hasToken && scheme == "https":
 		return fmt.Sprintf("servers: %s needs a token, but network.token_file is not set", quote(server)),
-			"set it to a file with a token from " + adminCommand("token new") + ", or use http:// if the members have no network key"
+			fmt.Sprintf("set it to a file with a token from %s, or use http:// if the members have no network key", newTokenCommand())
 	}
 	return "", ""
 }

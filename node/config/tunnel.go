@@ -16,7 +16,7 @@ func (c Config) checkTunnel(k checker) {
 	case n.Tunnel && c.Kind() != KindClient:
 		k.problem("tunnel", "remove it, or set network.servers to make this a site", "network.tunnel applies only to sites")
 	case n.Tunnel && c.Security.TokenFile == "":
-		k.problem("tunnel", "set network.token_file to a file with a token from "+adminCommand("token new"), "network.tunnel needs a token")
+		k.problem("tunnel", fmt.Sprintf("set network.token_file to a file with a token from %s", newTokenCommand()), "network.tunnel needs a token")
 	case n.RemoteAdmin && !n.Tunnel:
 		k.problem("remote_admin", "set network.tunnel to true, or remove remote_admin", "network.remote_admin needs network.tunnel")
 	}

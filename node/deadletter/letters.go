@@ -3,7 +3,6 @@ package deadletter
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,11 +10,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 var (
-	errUnknownID       = fmt.Errorf("%w: no dead letter has this id; `bucket-relay dead ls` lists the ids", httpapi.ErrNotFound)
+	errUnknownID       = message.Errorf("%w: no dead letter has this id; %s lists the ids", httpapi.ErrNotFound, message.Run("dead ls"))
 	errMayBeIncomplete = httpapi.Problemf(httpapi.ErrConflict, "the download may be incomplete; check it, and retry it by its id or with --code")
 )
 
@@ -90,7 +90,7 @@ func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history
 	var done httpapi.DeadChanged
 	stores := l.stores(f.Spool, selectorOf(f))
 	if f.Spool != "" && len(stores) == 0 {
-		return done, fmt.Errorf("%w: the node has no open outbox or inbox named %.100q; `bucket-relay dead ls` shows the names", httpapi.ErrInvalid, f.Spool)
+		return done, message.Errorf("%w: the node has no open outbox or inbox named %.100q; %s shows the names", httpapi.ErrInvalid, f.Spool, message.Run("dead ls"))
 	}
 	picks, flush := recording(l.cfg.History, kind, f.Matcher())
 	defer flush()

@@ -100,6 +100,7 @@ func serveMany(action string, change func(context.Context, httpapi.DeadFilter) (
 		if err != nil {
 			return httpapi.OrUnavailable(err)
 		}
+		done.Render(r.Renderer())
 		return admin.WriteJSON(w, done)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -147,13 +148,13 @@ func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	cl, known := u.router.Table.Clusters[fsm.ClusterName(cluster)]
 	switch {
 	case !ok || !known:
-		return false, targetError("the destination cluster " + cluster + " does not exist; `bucket-relay clusters` lists the names")
+		return false, targetError("the destination cluster %s does not exist; %s lists the names", cluster, message.Run("clusters"))
 	case collector == "" && u.outbox.Ordered():
 		return false, targetError("the files of an ordered outbox cannot go to any collector of a cluster; name a collector, or omit the destination")
 	case collector == "":
 		return false, nil
 	case !slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return string(c.ID) == collector }):
-		return false, targetError("collector " + collector + " is not in cluster " + cluster + "; `bucket-relay collectors --wide` lists the names and ids")
+		return false, targetError("collector %s is not in cluster %s; %s lists the names and ids", collector, cluster, message.Run("collectors").With("--wide"))
 	}
 	return routing.IsAll(cl.Mode), nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -28,7 +29,7 @@ func (e *differingError) Error() string {
 		fate = "the collector has received the file intact"
 	case spool.ProcessingUnknown:
 		fate = "the collector does not have the delivered file; its producer must supply it again, " +
-			"unless `bucket-relay trace` shows that it was processed or that another collector has it"
+			fmt.Sprintf("unless %s shows that it was processed or that another collector has it", message.Run("trace").Mention())
 	}
 	return fmt.Sprintf("%v; %s", e.cause, fate)
 }

@@ -2,6 +2,8 @@ package delivery
 
 import (
 	"errors"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Errors of the methods that change queues.
@@ -14,20 +16,24 @@ var (
 	ErrNotSkipped = errors.New("nothing was skipped")
 )
 
-// targetError is an ErrTarget whose text needs no prefix.
-type targetError string
+// changeError is one of the errors above with a text that needs no prefix.
+type changeError struct {
+	kind error
+	text message.Text
+}
 
-// Error returns the text.
-func (e targetError) Error() string { return string(e) }
+// targetError returns an ErrTarget. The arguments are those of [message.Format].
+func targetError(format string, args ...any) error {
+	return &changeError{ErrTarget, message.Format(format, args...)}
+}
 
-// Unwrap returns ErrTarget.
-func (targetError) Unwrap() error { return ErrTarget }
+// skipError returns an ErrNotSkipped. The arguments are those of [message.Format].
+func skipError(format string, args ...any) error {
+	return &changeError{ErrNotSkipped, message.Format(format, args...)}
+}
 
-// skipError is an ErrNotSkipped whose text needs no prefix.
-type skipError string
+func (e *changeError) Error() string { return e.text.String() }
 
-// Error returns the text.
-func (e skipError) Error() string { return string(e) }
+func (e *changeError) Unwrap() error { return e.kind }
 
-// Unwrap returns ErrNotSkipped.
-func (skipError) Unwrap() error { return ErrNotSkipped }
+func (e *changeError) Explain() (reason, remedy message.Text) { return e.text, nil }

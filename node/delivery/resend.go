@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
@@ -35,7 +36,7 @@ func (u *Uploader) NewResend(to string, ignoreRules bool) (*Resend, error) {
 	if to != "" && !strings.Contains(to, "@") {
 		cluster, ok := u.clusterOf(fsm.CollectorID(to))
 		if !ok {
-			return nil, targetError("collector " + to + " is not registered; `bucket-relay collectors --wide` lists the names and ids")
+			return nil, targetError("collector %s is not registered; %s lists the names and ids", to, message.Run("collectors").With("--wide"))
 		}
 		to = outbox.QueueName(string(cluster), to)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // codeSkipped is the code of a dead letter that an operator has taken from an ordered queue.
@@ -32,7 +33,7 @@ func (u *Uploader) Skip(ctx context.Context, queue, name string, dryRun bool) (S
 	}
 	q := h.queue
 	if q == nil || !u.outbox.Ordered() {
-		return Skipped{}, skipError(fmt.Sprintf("queue %s is not ordered, so no file holds back others", queue))
+		return Skipped{}, skipError("queue %s is not ordered, so no file holds back others", message.Queue(queue))
 	}
 	first, err := q.fileToSkip(name)
 	skipped := Skipped{ID: first.item.ID, Name: first.item.Name, Reason: first.reason}
@@ -47,7 +48,7 @@ func (u *Uploader) Skip(ctx context.Context, queue, name string, dryRun bool) (S
 	items, err := h.files.Dequeue(ctx, 1)
 	if err != nil || len(items) == 0 || items[0].ID != skipped.ID {
 		h.files.Return(items...)
-		return Skipped{}, cmp.Or(err, error(skipError(fmt.Sprintf("%s has left queue %s meanwhile", skipped.Name, queue))))
+		return Skipped{}, cmp.Or(err, skipError("%s has left queue %s meanwhile", skipped.Name, message.Queue(queue)))
 	}
 	f := newFile(items[0], time.Now())
 	f.code, f.reason = codeSkipped, "skipped by an operator"
@@ -73,11 +74,11 @@ func (q *queue) fileToSkip(name string) (file, error) {
 	first, ok := q.firstLocked()
 	switch {
 	case !ok:
-		return file{}, skipError(fmt.Sprintf("queue %s has no file to skip", q.name))
+		return file{}, skipError("queue %s has no file to skip", message.Queue(q.name))
 	case name != "" && name != first.item.Name:
-		return file{}, skipError(fmt.Sprintf("the first file of queue %s is %s, and only that file can be skipped", q.name, first.item.Name))
+		return file{}, skipError("the first file of queue %s is %s, and only that file can be skipped", message.Queue(q.name), first.item.Name)
 	case name == "" && !first.blocks:
-		return file{}, skipError(fmt.Sprintf("no rejected file blocks queue %s; to skip its first file anyway, name it: %s", q.name, first.item.Name))
+		return file{}, skipError("no rejected file blocks queue %s; to skip its first file anyway, name it: %s", message.Queue(q.name), first.item.Name)
 	}
 	return first, nil
 }

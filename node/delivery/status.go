@@ -237,7 +237,7 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 // Condition reports whether files can be claimed from the outbox.
 func (u *Uploader) Condition() spool.Condition {
 	if err := u.claimErr.Load(); err != nil {
-		return spool.Stuck(spool.CodeDisk, "cannot claim files from the outbox: "+(*err).Error(), diskRemedy(u.outbox))
+		return spool.Stuck(spool.CodeDisk, message.Format("cannot claim files from the outbox: %v", *err), diskRemedy(u.outbox))
 	}
 	return healthy
 }

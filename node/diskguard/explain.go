@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // ErrOpening is the state of an outbox or inbox until the first attempt to open it has ended.
@@ -22,7 +22,7 @@ var ErrOpening = errors.New("the directory is still being opened")
 func ErrorIssue(s health.Subject, path string, err error, started time.Time) health.Issue {
 	c := Explain(path, err)
 	if errors.Is(err, ErrOpening) || errors.Is(err, errNotMounted) && time.Since(started) < mountTime {
-		return s.Issue("opening", spool.Waiting(spool.CodeNotReady, c.Reason, c.Remedy))
+		return s.Issue("opening", spool.Waiting(spool.CodeNotReady, c.ReasonText(), c.RemedyText()))
 	}
 	return s.Issue("state", c)
 }
@@ -36,11 +36,11 @@ func StallIssue(s health.Subject, dirs string) health.Issue {
 
 // Explain returns the stuck condition for an error of the outbox or inbox at path.
 func Explain(path string, err error) spool.Condition {
-	text := strings.ReplaceAll(err.Error(), "\n", "; ")
-	if known, ok := errors.AsType[*spool.RemedyError](err); ok {
-		return spool.Stuck(spool.CodeDisk, known.WithoutRemedy(text), known.Remedy)
+	reason, remedy := message.Explain(err)
+	if len(remedy) == 0 {
+		remedy = message.Of(remedyFor(path, err))
 	}
-	return spool.Stuck(spool.CodeDisk, text, remedyFor(path, err))
+	return spool.Stuck(spool.CodeDisk, reason.OneLine(), remedy)
 }
 
 func remedyFor(path string, err error) string {
@@ -52,7 +52,7 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, disk.ErrLink):
 		return "restore the directory, or restart the node to follow the symbolic link"
 	case errors.Is(err, syscall.EROFS):
-		return "under systemd, open the directory for the service with `sudo bucket-relay add`; if its file system is read-only, remount it read-write"
+		return fmt.Sprintf("under systemd, open the directory for the service with %s; if its file system is read-only, remount it read-write", message.Run("add").AsRoot().Mention())
 	case errors.Is(err, fs.ErrPermission):
 		return permissionRemedy(path, err)
 	case errors.Is(err, syscall.EDQUOT):

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // mountTime is how long after the start an unmounted file system has the status waiting, because
@@ -157,8 +158,8 @@ func (m *Mounts) check(path string) error {
 
 func (m *Mounts) notMounted(path, mountPoint string) error {
 	return &spool.RemedyError{
-		Err: fmt.Errorf("the file system of %s %w at %s", path, errNotMounted, mountPoint),
-		Remedy: fmt.Sprintf("mount it, and the node continues automatically; if that file system was removed permanently, "+
+		Err: message.Errorf("the file system of %s %w at %s", message.Path(path), errNotMounted, mountPoint),
+		Remedy: message.Format("mount it, and the node continues automatically; if that file system was removed permanently, "+
 			"stop the node, remove %s and start it again", m.file),
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // networkIDForm is the only form of a network id that gossip accepts.
@@ -70,7 +71,7 @@ func planAdoption(req httpapi.SiteAdoption, orphans []visitor, own string) (out 
 	}
 	if out.Network != own {
 		if out.Replaces = own; !networkIDForm.MatchString(out.Network) {
-			return out, httpapi.Problemf(httpapi.ErrInvalid, "network %.100q: want the id that `bucket-relay status` shows on a site", out.Network)
+			return out, httpapi.Problemf(httpapi.ErrInvalid, "network %.100q: want the id that %s shows on a site", out.Network, message.Run("status").Mention())
 		}
 		if err := checkStated(orphans, out.Network, own); err != nil && !req.Force {
 			return out, err
@@ -90,7 +91,7 @@ func planAdoption(req httpapi.SiteAdoption, orphans []visitor, own string) (out 
 
 // statedNetwork returns the id of the network that the orphans belong to.
 func statedNetwork(orphans []visitor, own string) (string, error) {
-	const remedy = "give --snapshot FILE, or --network with the id that `bucket-relay status` shows on any site"
+	remedy := message.Format("give --snapshot FILE, or --network with the id that %s shows on any site", message.Run("status").Mention())
 	var foreign visitor
 	for _, v := range orphans {
 		if !v.isForeign(own) {

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"cmp"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -269,8 +271,9 @@ func (b *Book) hasRoomLocked(node string, caller httpapi.Caller) bool {
 	}
 	if !room && !b.isFull {
 		b.isFull = true
-		b.log.Warn("reports of a site are dropped, because the network or its token has too many sites; remove retired sites with `bucket-relay sites rm`",
-			"node", node, "site", caller.Site, "token", caller.Token, "limit", maxSites, "limit_per_named_token", maxPerNamedToken)
+		b.log.Warn("reports of a site are dropped, because the network or its token has too many sites",
+			"node", node, "site", caller.Site, "token", caller.Token, "limit", maxSites, "limit_per_named_token", maxPerNamedToken,
+			"remedy", fmt.Sprintf("remove retired sites with %s", message.Run("sites rm")))
 	}
 	return room
 }

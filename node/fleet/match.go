@@ -1,12 +1,12 @@
 package fleet
 
 import (
-	"fmt"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // selector has the words that select a site.
@@ -37,7 +37,7 @@ func matchSites(sites []selector, arg string) (found []int, byName bool, err err
 		}
 	}
 	if len(found) == 0 {
-		return nil, false, fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrNotFound, arg)
+		return nil, false, message.Errorf("%w: the network has no site %.120q; %s lists the sites", httpapi.ErrNotFound, arg, message.RunOnMember("sites"))
 	}
 	return found, false, nil
 }

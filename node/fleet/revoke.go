@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Holder is a name with all devices and tokens that have it. It has no device if its invitation is unused.
@@ -133,8 +134,8 @@ func (h Holders) checkRevocable(holder Holder, selected map[string]Holder) error
 			return isSelected
 		})
 		if len(others) > 0 && !token.Revoked {
-			return httpapi.Problemf(httpapi.ErrConflict, "site %s shares its token with %d more, such as %s; to lock them all out, run `bucket-relay token revoke %s`",
-				holder.Name, len(others), others[0], token.ID)
+			return httpapi.Problemf(httpapi.ErrConflict, "site %s shares its token with %d more, such as %s; to lock them all out, run %s",
+				holder.Name, len(others), others[0], message.RunOnMember("token revoke", message.Word(token.ID)))
 		}
 	}
 	return nil
@@ -187,7 +188,8 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 	grant.Scopes = req.Scopes
 	req.Options = holder.withOwnOptions(grant.ActiveOptions().Edited(r.Options, nil), grant)
 	if err := config.CheckInboxOptions(req.Options); err != nil {
-		return req, httpapi.Problemf(httpapi.ErrInvalid, "%v; the new device keeps the site's options, so omit this one and change it with `bucket-relay sites set %s`", err, holder.Name)
+		return req, httpapi.Problemf(httpapi.ErrInvalid, "%v; the new device keeps the site's options, so omit this one and change it with %s",
+			err, message.RunOnMember("sites set", message.Site(holder.Name)))
 	}
 	switch left := time.UnixMilli(grant.ExpiresMS).Sub(now).Truncate(time.Second); {
 	case r.Valid != "":

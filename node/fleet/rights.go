@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 func (a Admin) serveRights(w http.ResponseWriter, r *admin.Request, change httpapi.SiteChange) error {
@@ -82,7 +83,7 @@ func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Toke
 	add := func(g fsm.Grant) *rightsHolder {
 		h := holder(g.Site)
 		if byID[g.Token].Revoked {
-			h.obstacle = fmt.Sprintf("it is revoked; run `bucket-relay invite %s --replace`, and then repeat this change", h.name)
+			h.obstacle = fmt.Sprintf("it is revoked; run %s, and then repeat this change", httpapi.ReplaceCommand(h.name).Mention())
 		} else if !slices.ContainsFunc(h.grants, g.Equal) {
 			h.grants = append(h.grants, g)
 		}
@@ -99,7 +100,8 @@ func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Toke
 			h.inContact = h.inContact || !s.Silent && !byID[g.Token].Revoked
 		} else {
 			h = holder(s.Name)
-			h.obstacle = "it has no token in its own name; give it one with `bucket-relay invite`, and `bucket-relay join --renew` at the site"
+			h.obstacle = fmt.Sprintf("it has no token in its own name; give it one with %s, and %s at the site",
+				message.Run("invite").Mention(), message.Run("join").With("--renew").Mention())
 		}
 		h.aliases = append(h.aliases, s.Name, s.NodeID)
 	}
@@ -173,7 +175,7 @@ func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (sit
 	site = httpapi.SiteChanged{Name: h.name, Silent: !h.inContact}
 	live := slices.DeleteFunc(slices.Clone(h.grants), func(g fsm.Grant) bool { return !g.Renews() && g.ExpiresMS < now.UnixMilli() })
 	if len(live) == 0 {
-		site.Skipped = cmp.Or(h.obstacle, fmt.Sprintf("its token has expired; run `bucket-relay invite %s --replace`, and then repeat this change", h.name))
+		site.Skipped = cmp.Or(h.obstacle, fmt.Sprintf("its token has expired; run %s, and then repeat this change", httpapi.ReplaceCommand(h.name).Mention()))
 		return site, nil
 	}
 	site.Before = httpapi.RightsOf(live[0])

@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // defaultLifetime is the lifetime of an invitation's token unless an operator chooses another.
@@ -78,7 +79,7 @@ func scopesOf(send, collect []string) (scopes []string) {
 func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
 	g.Scopes = edited(g.Scopes, c.add, c.remove)
 	if len(g.Scopes) == 0 {
-		return g, fmt.Errorf("it would have no right left; to lock it out, run `bucket-relay sites revoke %s`", g.Site)
+		return g, message.Errorf("it would have no right left; to lock it out, run %s", message.Run("sites revoke", message.Site(g.Site)))
 	}
 	if i := slices.IndexFunc(c.remove, g.Allows); i >= 0 {
 		return g, fmt.Errorf("it has %s through the cluster '*'; withdraw '*' and name the clusters that it keeps", c.remove[i])
@@ -91,7 +92,7 @@ func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
 		g.Subdirectories = *c.Subdirectories
 	}
 	if c.Renew && g.HardLimit && !byName {
-		return g, fmt.Errorf("its token has a chosen expiry; to lift that limit, run `bucket-relay sites set %s --renew`", g.Site)
+		return g, message.Errorf("its token has a chosen expiry; to lift that limit, run %s", message.Run("sites set", message.Site(g.Site)).With("--renew"))
 	}
 	if c.Renew {
 		g.LifetimeMS = cmp.Or(c.lifetime.Truncate(time.Second).Milliseconds(), g.LifetimeMS, defaultLifetime.Milliseconds())

@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Collectors changes the table through the leader.
@@ -69,7 +70,7 @@ func (a Admin) serveRemoveSite(w http.ResponseWriter, r *admin.Request, force bo
 func parseLeavingSite(r *admin.Request) (string, error) {
 	id := r.PathValue("site")
 	if r.Authorize(httpapi.RightNode, id) != nil {
-		return "", httpapi.Problemf(httpapi.ErrForbidden, "only node %.100q may announce that it leaves; if the site is gone, run `bucket-relay sites rm`", id)
+		return "", httpapi.Problemf(httpapi.ErrForbidden, "only node %.100q may announce that it leaves; if the site is gone, run %s", id, message.RunOnMember("sites rm"))
 	}
 	return id, nil
 }
@@ -114,13 +115,13 @@ func (t *Tracker) remove(ctx context.Context, network Collectors, name string, f
 	sites := t.List()
 	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == name || strings.EqualFold(s.Name, name) })
 	if i < 0 {
-		return fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrNotFound, name)
+		return message.Errorf("%w: the network has no site %.120q; %s lists the sites", httpapi.ErrNotFound, name, message.RunOnMember("sites"))
 	}
 	site := sites[i]
 	table, _ := t.cfg.Table()
 	if !force && !site.Silent && !site.Revoked {
-		return fmt.Errorf("%w: site %s was in contact %v ago and would return; first run `bucket-relay sites revoke %[2]s`, or add --force if you have stopped it",
-			httpapi.ErrConflict, site.Name, time.Since(site.LastContact).Round(time.Second))
+		return message.Errorf("%w: site %s was in contact %v ago and would return; first run %s, or add --force if you have stopped it",
+			httpapi.ErrConflict, site.Name, time.Since(site.LastContact).Round(time.Second), message.RunOnMember("sites revoke", message.Site(site.Name)))
 	}
 	for _, id := range site.Collectors {
 		c, listed := table.Collector(fsm.CollectorID(id))

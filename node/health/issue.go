@@ -78,10 +78,7 @@ func (i Issue) ForNode() spool.Condition {
 	if i.Kind == KindNode || i.Kind == KindFleet {
 		return i.Condition
 	}
-	reason := i.ReasonText()
-	if reason.IsPlain() { // an error of the operating system may repeat the path
-		reason = message.Of(spool.WithoutPath(i.Reason, i.Name))
-	}
+	reason := i.ReasonText().Within(i.Name) // an outbox without a name is called by its path
 	i.SetReason("%s %s: %s", i.Kind, message.Subject{Kind: message.Kind(i.Kind), ID: i.Name}, reason)
 	return i.Condition
 }
@@ -89,7 +86,7 @@ func (i Issue) ForNode() spool.Condition {
 // Failure is a change that a reload could not make.
 type Failure struct {
 	Cause  string // names the change, and does not depend on the wording
-	Reason string
+	Reason message.Text
 }
 
 // Worst returns the first of the most severe issues. If there are none, the result has status ok.

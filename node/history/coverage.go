@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // wantedCoverage is the period that a history should cover, unless Config.Keep is shorter.
@@ -33,10 +35,10 @@ func (u *usage) coverage(limit int64, now time.Time) time.Duration {
 }
 
 // Shortfall returns a warning if the size limit keeps the history from covering a week, or Config.Keep if that
-// is shorter. Otherwise it returns "". It logs the first of consecutive warnings, and never waits for the disk.
-func (l *Log) Shortfall() string {
+// is shorter. Otherwise it returns nil. It logs the first of consecutive warnings, and never waits for the disk.
+func (l *Log) Shortfall() message.Text {
 	if l == nil {
-		return ""
+		return nil
 	}
 	wanted, limit := wantedCoverage, l.files.limit
 	if l.keep > 0 {
@@ -45,14 +47,15 @@ func (l *Log) Shortfall() string {
 	u := l.files.usage.Load()
 	if u == nil || u.coverage(limit, time.Now()) >= wanted {
 		l.files.isShort.Store(false)
-		return ""
+		return nil
 	}
 	covered := max(u.coverage(limit, u.at), time.Minute) // the text changes only with a new segment
 	needed := float64(limit) * float64(wanted) / float64(covered) * (minSegments + 2) / minSegments
-	warning := fmt.Sprintf("at the recent rate, the file history covers only %s, so `bucket-relay history` and `trace` lose older events; "+
-		"to cover %s, set history_size to %s and restart the node", roughPeriod(covered), roughPeriod(wanted), sizeSetting(needed))
+	warning := message.Format("at the recent rate, the file history covers only %s, so %s and %s lose older events; "+
+		"to cover %s, set history_size to %s and restart the node", roughPeriod(covered),
+		message.Run("history").Mention(), message.Run("trace").Mention(), roughPeriod(wanted), sizeSetting(needed))
 	if !l.files.isShort.Swap(true) {
-		l.log.Warn("the file history is too small", "reason", warning)
+		l.log.Warn("the file history is too small", "reason", warning.String())
 	}
 	return warning
 }

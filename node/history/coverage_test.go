@@ -38,7 +38,7 @@ func TestShortfall(t *testing.T) {
 			dir := t.TempDir()
 			mustWritePeriod(t, dir, c.period)
 			l, _ := mustOpen(t, dir, c.limit, func(cfg *Config) { cfg.Keep = c.keep })
-			got := l.Shortfall()
+			got := l.Shortfall().String()
 			if c.want == nil && got != "" {
 				t.Errorf("unexpected warning: %s", got)
 			}
@@ -59,12 +59,12 @@ func TestShortfallAppearsWhileWritingAndEndsWithTheLoad(t *testing.T) {
 	if err := l.flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if first := l.Shortfall(); first == "" || l.Shortfall() != first || logged.Count("history is too small") != 1 {
+	if first := l.Shortfall().String(); first == "" || l.Shortfall().String() != first || logged.Count("history is too small") != 1 {
 		t.Fatalf("want one stable warning and one log line, got %q and %d", first, logged.Count("history is too small"))
 	}
 	u := *l.files.usage.Load()
 	u.since, u.at = u.since.Add(-wantedCoverage), u.at.Add(-wantedCoverage)
-	if l.files.usage.Store(&u); l.Shortfall() != "" {
-		t.Errorf("the warning outlasts a quiet week: %s", l.Shortfall())
+	if l.files.usage.Store(&u); l.Shortfall().String() != "" {
+		t.Errorf("the warning outlasts a quiet week: %s", l.Shortfall().String())
 	}
 }

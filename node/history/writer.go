@@ -2,10 +2,12 @@ package history
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -33,7 +35,8 @@ func (l *Log) start(lossCause string) {
 
 // reportGap logs a gap of an earlier run, and adds it to the pending gap.
 func (l *Log) reportGap(g Gap) {
-	l.log.Warn("the file history may lack events; `bucket-relay history` reports this period as a gap", "from", g.From.UTC(), "until", g.Until.UTC(), "reason", g.Cause)
+	l.log.Warn("the file history may lack events", "from", g.From.UTC(), "until", g.Until.UTC(), "reason", g.Cause,
+		"remedy", fmt.Sprintf("%s reports this period as a gap", message.Run("history")))
 	l.addPending(g)
 }
 

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Errors of Accept and Dial.
@@ -21,7 +23,7 @@ var (
 	ErrOtherKey = errors.New("the peer has a different network key")
 	// ErrUntrusted is returned when a client such as a browser or curl does not trust this node's
 	// CA.
-	ErrUntrusted = errors.New("the client does not trust this node's certificate; give it the output of 'bucket-relay key ca', for example with curl --cacert")
+	ErrUntrusted = message.Errorf("the client does not trust this node's certificate; give it the output of %s, for example with curl --cacert", message.Run("key ca").Mention())
 	// ErrPeerHasNoKey is returned when a non-member connects to a listener for members.
 	ErrPeerHasNoKey = errors.New("the peer has no network key")
 	// ErrRevoked is returned for a client node whose certificate was issued for a revoked token.

@@ -12,15 +12,21 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Errors of ParseKey and ParseRing. They never include the input.
 var (
 	// ErrNoKey is returned for text that does not contain a network key.
-	ErrNoKey = errors.New("no network key found; create one with 'bucket-relay key new'")
+	ErrNoKey error = &spool.RemedyError{Err: errors.New("no network key found"), Remedy: message.Format("create one with %s", NewKeyCommand())}
 	// ErrMistyped is returned for a network key with a wrong or missing character.
-	ErrMistyped = errors.New("a character of the network key is wrong or missing; copy it again")
+	ErrMistyped error = &spool.RemedyError{Err: errors.New("a character of the network key is wrong or missing"), Remedy: message.Of("copy it again")}
 )
+
+// NewKeyCommand mentions the command that creates a network key on any machine.
+func NewKeyCommand() message.Subject { return message.Run("key new").Mention() }
 
 // Key is a network key, the shared secret of a network. Any node that has it is a member.
 type Key struct {

@@ -13,12 +13,14 @@ import (
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Errors of token verification. Their messages are safe to show to the client that sent the token.
 var (
 	// ErrToken is returned for a malformed or tampered token.
-	ErrToken = errors.New("not a valid token; create one with 'bucket-relay token new'")
+	ErrToken = message.Errorf("not a valid token; create one with %s", message.Run("token new").Mention())
 	// ErrTokenKey is returned when the token was signed with an unknown or removed network key.
 	ErrTokenKey = errors.New("the token belongs to another network, or the network key that signed it was removed")
 	// ErrTokenExpired is returned for an expired token.

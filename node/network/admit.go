@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // PutCollector registers a collector, and gives it a port if it has none.
@@ -120,8 +121,8 @@ func (m *Member) checkCluster(b fsm.CollectorPut) error {
 		strings.EqualFold(old.Address, b.Address) && (b.Port == 0 || b.Port == old.Port) {
 		return nil
 	}
-	return fmt.Errorf("%w: collector id %s belongs to %s in cluster %s; choose another id, or first run `bucket-relay collectors rm %[2]s`",
-		httpapi.ErrConflict, b.ID, old.HostPort(), old.Cluster)
+	return message.Errorf("%w: collector id %s belongs to %s in cluster %s; choose another id, or first run %s",
+		httpapi.ErrConflict, b.ID, old.HostPort(), old.Cluster, message.RunOnMember("collectors rm", message.Word(string(b.ID))))
 }
 
 // checkTunnel validates a registration with the address of a tunnel. The first one in a network is

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -87,7 +88,7 @@ func (m *clusterCreator) loop(ctx context.Context) {
 // compareCluster lists the settings in which the network's cluster differs from the configured
 // one, and the command that applies the configured values.
 func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, remedy string) {
-	spec, command := specOf(want), "bucket-relay cluster set "+string(want.Name)
+	spec, command := specOf(want), message.RunOnMember("cluster set", message.Cluster(want.Name))
 	var found []string
 	add := func(setting, current, configured string) {
 		found = append(found, fmt.Sprintf("%s is %s, configured %s", setting, cmp.Or(current, "unset"), cmp.Or(configured, "unset")))
@@ -99,9 +100,9 @@ func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, 
 		add("key", actual.Key, spec.Key)
 	}
 	if len(found) > 0 {
-		command += " --mode " + string(spec.Mode)
+		command = command.With("--mode", message.Word(string(spec.Mode)))
 		if spec.Key != "" {
-			command += " --key '" + strings.ReplaceAll(spec.Key, "'", `'\''`) + "'"
+			command = command.With("--key", message.Word(spec.Key))
 		}
 	}
 	if actual.FailoverAfter != spec.FailoverAfter {
@@ -110,9 +111,9 @@ func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, 
 			current = fsm.NeverText
 		}
 		add("failover_after", current, configured)
-		command += " --failover-after " + configured
+		command = command.With("--failover-after", message.Word(configured))
 	}
-	return strings.Join(found, "; "), "the configuration only creates clusters; to apply it, run `" + command + "`"
+	return strings.Join(found, "; "), fmt.Sprintf("the configuration only creates clusters; to apply it, run %s", command)
 }
 
 // clusterNow implements registry.

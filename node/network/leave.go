@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -51,7 +52,7 @@ func (m *Member) RemoveMember(ctx context.Context, node string) error {
 	if slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
 		return one.NodeID == id && one.Reachable() && one.Intent != membership.IntentLeave
 	}) {
-		return fmt.Errorf("%w: node %s is alive and would rejoin; run `bucket-relay leave` on that node instead", httpapi.ErrConflict, node)
+		return message.Errorf("%w: node %s is alive and would rejoin; run %s on that node instead", httpapi.ErrConflict, node, message.Run("leave").Mention())
 	}
 	name := m.peer.DisplayName(id) // unknown after the removal
 	err = m.longAtLeader(ctx,

@@ -25,6 +25,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // commandLevel is the highest version of the replicated commands that this program understands. It
@@ -232,7 +233,7 @@ func (m *Member) remedy() string {
 		return ""
 	}
 	return "start " + strings.Join(missing, ", ") + "; files are still delivered using the last known table, but the network accepts no changes; " +
-		"if the nodes are permanently lost, see `bucket-relay recover --help`"
+		fmt.Sprintf("if the nodes are permanently lost, see %s", message.Run("recover").With("--help").Mention())
 }
 
 // leader returns the leader according to raft, or according to gossip if raft knows no leader.

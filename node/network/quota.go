@@ -1,13 +1,13 @@
 package network
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -38,17 +38,17 @@ func (q *quota) admit(state *fsm.FSM, put fsm.CollectorPut, site string) (done f
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	ofNode, ofToken := q.countLocked(state.View().Table, put)
-	const remedy = "remove unused collectors with `bucket-relay collectors rm`, or "
+	remedy := message.Format("remove unused collectors with %s", message.RunOnMember("collectors rm"))
 	switch {
 	case isClient && ofNode >= maxSiteCollectors:
-		return nil, fmt.Errorf("%w: this node has reached the limit of %d collectors for a client node; "+remedy+"move some to another site",
-			httpapi.ErrForbidden, maxSiteCollectors)
+		return nil, message.Errorf("%w: this node has reached the limit of %d collectors for a client node; %s, or move some to another site",
+			httpapi.ErrForbidden, maxSiteCollectors, remedy)
 	case put.Token != "" && site != "" && ofToken >= maxSiteCollectors:
-		return nil, fmt.Errorf("%w: token %s of site %s has reached the limit of %d collectors; "+remedy+"give each machine its own invitation",
-			httpapi.ErrForbidden, put.Token, site, maxSiteCollectors)
+		return nil, message.Errorf("%w: token %s of site %s has reached the limit of %d collectors; %s, or give each machine its own invitation",
+			httpapi.ErrForbidden, put.Token, site, maxSiteCollectors, remedy)
 	case put.Token != "" && ofToken >= maxTokenCollectors:
-		return nil, fmt.Errorf("%w: token %s has reached the limit of %d collectors; "+remedy+"use another token",
-			httpapi.ErrForbidden, put.Token, maxTokenCollectors)
+		return nil, message.Errorf("%w: token %s has reached the limit of %d collectors; %s, or use another token",
+			httpapi.ErrForbidden, put.Token, maxTokenCollectors, remedy)
 	}
 	q.pending = append(q.pending, &put)
 	return func() {

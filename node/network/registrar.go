@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -232,7 +233,8 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 		r.skipPort()
 		return 0, errors.Join(err, r.close(ctx))
 	case errors.Is(err, httpapi.ErrConflict) && known.Former != "":
-		return 0, fmt.Errorf("%w; this collector's id was %s before; once no files are queued for that id, run `bucket-relay collectors rm %[2]s`", err, known.Former)
+		return 0, message.Errorf("%w; this collector's id was %s before; once no files are queued for that id, run %s",
+			err, known.Former, message.RunOnMember("collectors rm", message.Word(string(known.Former))))
 	case errors.Is(err, httpapi.ErrConflict) && r.cfg.ID == "":
 		// If freeID cannot free the id, an operator must. The error names the id's owner.
 		if kept, _ := r.network.freeID(ctx, r.effective); kept && known.Port == 0 {

@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -11,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // ReportWith sets the source of a client node's reports. Call it before Open. Without it, the
@@ -91,6 +93,6 @@ func (c *client) leaveSites(ctx context.Context) {
 		return server.LeaveSites(ctx, c.id.Get().NodeID)
 	})
 	if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member has no list
-		c.log.Warn("cannot remove this node from the list of sites; run `bucket-relay sites rm` on a member", "err", err)
+		c.log.Warn("cannot remove this node from the list of sites", "err", err, "remedy", fmt.Sprintf("run %s", message.RunOnMember("sites rm")))
 	}
 }

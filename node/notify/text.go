@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -52,7 +54,7 @@ func newSummary(node string, events []Event, maxBytes int) summary {
 	}
 	s := summary{node: node, totals: strings.Join(totals, ", "), block: block.String()}
 	if omitted > 0 {
-		s.omitted = fmt.Sprintf("%d more are not shown. `bucket-relay spools --all` lists all problems.", omitted)
+		s.omitted = fmt.Sprintf("%d more are not shown. %s lists all problems.", omitted, message.Run("spools").With("--all").Mention())
 	}
 	return s
 }

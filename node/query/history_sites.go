@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // maxUnnamedSites is the number of collecting sites up to which a history queries them without being
@@ -84,7 +85,7 @@ func (h *History) namedSites(collecting []network.Other, names []string) (named 
 		switch {
 		case name == httpapi.AllSites:
 		case !listed:
-			unknown = append(unknown, httpapi.HistoryNode{Name: name, Gap: "the network has no such site; `bucket-relay sites` lists the sites"})
+			unknown = append(unknown, httpapi.HistoryNode{Name: name, Gap: fmt.Sprintf("the network has no such site; %s lists the sites", message.Run("sites"))})
 		case !hasNode(named, other.NodeID):
 			named = append(named, other)
 		}

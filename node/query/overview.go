@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Network knows the other nodes and the table.
@@ -101,6 +102,14 @@ func (o *Overview) viewOf(own display.View, node string, sites []httpapi.Site) d
 	return own.Of(node)
 }
 
+// RendererOf returns the renderer for the sentences of the node with a name or id, or of this node for "".
+func (o *Overview) RendererOf(node string) httpapi.Renderer {
+	if node == "" {
+		return o.cfg.Viewer.View()
+	}
+	return o.viewOf(o.cfg.Viewer.View(), node, o.Sites())
+}
+
 // At returns a client for the node with the given id or name, or nil for this node. It returns ErrNotFound
 // for an unknown node, and ErrUnavailable for a node that cannot be queried. For a change, it returns
 // ErrClientOnly or ErrNoToken if this node must not make the change on the caller's behalf.
@@ -124,5 +133,6 @@ func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.C
 	if i >= 0 {
 		return nil, fmt.Errorf("%w: node %s: %s", httpapi.ErrUnavailable, node, others[i].Why)
 	}
-	return nil, fmt.Errorf("%w: this node knows no member or site %.120q; run the command on a member, where `members` and `sites` list the names", httpapi.ErrNotFound, node)
+	return nil, message.Errorf("%w: this node knows no member or site %.120q; run the command on a member, where %s and %s list the names",
+		httpapi.ErrNotFound, node, message.Run("members").Mention(), message.Run("sites").Mention())
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Trace returns the history of the selected files. It fails only if q names a site that this node cannot
@@ -27,7 +28,7 @@ func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Tra
 	case o.cfg.IsClient:
 		return httpapi.Trace{}, fmt.Errorf("%w: only members can query sites", httpapi.ErrClientOnly)
 	case !found:
-		return httpapi.Trace{}, fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrInvalid, q.Site)
+		return httpapi.Trace{}, message.Errorf("%w: the network has no site %.120q; %s lists the sites", httpapi.ErrInvalid, q.Site, message.RunOnMember("sites"))
 	}
 	return o.traceAll(ctx, q.Name, q.Before, site.NodeID), nil
 }

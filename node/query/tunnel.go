@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -97,7 +98,7 @@ func (o *Overview) whyNotQueried(s httpapi.Site, named bool, queried int) string
 
 // noTunnel says that no member can query a site.
 func noTunnel(s httpapi.Site) string {
-	return strings.TrimSuffix("the site cannot be queried from here; run `bucket-relay trace` on its machine, "+s.Address, ", ")
+	return strings.TrimSuffix(fmt.Sprintf("the site cannot be queried from here; run %s on its machine, %s", message.Run("trace").Mention(), s.Address), ", ")
 }
 
 // traceSite returns the entry and the trace of one site, under the site's own name whatever it reports.
@@ -114,7 +115,7 @@ func (o *Overview) traceSite(ctx context.Context, q httpapi.TraceQuery, site htt
 		node.Error = resp.failure()
 	}
 	if errors.Is(resp.err, httpapi.ErrUnreachable) {
-		node.Error = "the site is offline or has no tunnel; if it is running, run `bucket-relay trace` on its machine"
+		node.Error = fmt.Sprintf("the site is offline or has no tunnel; if it is running, run %s on its machine", message.Run("trace").Mention())
 	}
 	for i := range resp.value.Steps {
 		resp.value.Steps[i].Node = site.Name

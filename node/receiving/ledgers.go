@@ -2,7 +2,6 @@ package receiving
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // checkLedger rejects an inbox that belongs to another collector of this node. The collectors of a
@@ -27,8 +27,8 @@ func (in *Inboxes) checkLedger(c config.Collector) error {
 		return nil
 	}
 	return &spool.RemedyError{
-		Err: fmt.Errorf("%s was the inbox of collector %s", c.Spool, owner),
-		Remedy: fmt.Sprintf("restore the previous directory or collector id, or remove %s/.relay/ledger* "+
+		Err: message.Errorf("%s was the inbox of collector %s", message.Path(c.Spool), owner),
+		Remedy: message.Format("restore the previous directory or collector id, or remove %s/.relay/ledger* "+
 			"to start a new ledger: files that were delivered before may then be published again", c.Spool),
 	}
 }

@@ -3,7 +3,6 @@ package receiving
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -11,7 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // CloseRemoved closes the inboxes that were removed or changed. was and next are the old and the
@@ -64,12 +63,12 @@ func hasPath(all []config.Collector, path string) bool {
 
 // RetryUnopened retries the inboxes that are not open and describes the remaining failures. A new
 // collector opens its inbox when the network has assigned its port, so the call waits for that.
-func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []string) {
+func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []message.Text) {
 	deadline := time.Now().Add(diskguard.ReloadWait)
 	for _, c := range want {
 		r := in.awaitRole(c.Spool, deadline)
 		if r == nil {
-			lines = append(lines, fmt.Sprintf("inbox %s is not open yet: %s", c.Spool, in.notListeningReason(c.Spool)))
+			lines = append(lines, message.Format("inbox %s is not open yet: %s", message.InboxDir(c.Spool), in.notListeningReason(c.Spool)))
 			continue
 		}
 		if r.stopReason() != "" {
@@ -79,7 +78,7 @@ func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []string) {
 			continue
 		}
 		if issues := r.blockers(); len(issues) > 0 {
-			lines = append(lines, fmt.Sprintf("cannot open inbox %s: %s; %s", c.Spool, spool.WithoutPath(issues[0].Reason, c.Spool), issues[0].Remedy))
+			lines = append(lines, message.Format("cannot open inbox %s: %s; %s", message.InboxDir(c.Spool), issues[0].ReasonText().Within(c.Spool), issues[0].RemedyText()))
 		}
 	}
 	return lines
@@ -101,13 +100,13 @@ func (in *Inboxes) awaitRole(path string, deadline time.Time) *role {
 }
 
 // notListeningReason returns why the collector of the inbox at path is not listening.
-func (in *Inboxes) notListeningReason(path string) string {
+func (in *Inboxes) notListeningReason(path string) message.Text {
 	for _, r := range in.cfg.Network.Registrations() {
 		if r.Spool == path && !r.OK() {
-			return r.Reason
+			return r.ReasonText()
 		}
 	}
-	return diskguard.ErrOpening.Error()
+	return message.OfError(diskguard.ErrOpening)
 }
 
 // drop closes an inbox and returns the id of its collector, or "" if it was not open. Requests in
@@ -133,5 +132,5 @@ func (in *Inboxes) drop(ctx context.Context, c config.Collector) (id fsm.Collect
 
 func (in *Inboxes) logFailure(c config.Collector, wanted string, err error) health.Failure {
 	in.log.Error("cannot apply the configuration to an inbox", "path", c.Spool, "wanted", wanted, "err", err)
-	return health.Failure{Cause: "inbox " + c.Spool, Reason: fmt.Sprintf("inbox %s cannot be %s: %v", c.Spool, wanted, err)}
+	return health.Failure{Cause: "inbox " + c.Spool, Reason: message.Format("inbox %s cannot be %s: %v", message.InboxDir(c.Spool), wanted, err)}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Handlers returns the handlers of the admin API that change outboxes.
@@ -125,5 +126,5 @@ func (o *Outboxes) outboxOf(name string) (*role, error) {
 
 // unknownOutbox returns the error for a name that no outbox has.
 func unknownOutbox(name string) error {
-	return fmt.Errorf("%w: the node has no outbox named %s; `bucket-relay spools` lists the names", httpapi.ErrNotFound, name)
+	return message.Errorf("%w: the node has no outbox named %s; %s lists the names", httpapi.ErrNotFound, name, message.Run("spools"))
 }

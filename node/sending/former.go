@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -118,7 +119,7 @@ func (o *Outboxes) missingFormer(key string, p formerRecord) error {
 	}
 	return &spool.RemedyError{
 		Err: errors.New("that directory cannot be found: a mount hides it, or it was unmounted, moved or removed"),
-		Remedy: fmt.Sprintf("make it visible at %s again until its files are sent, for example by unmounting the file system that hides it; "+
+		Remedy: message.Format("make it visible at %s again until its files are sent, for example by unmounting the file system that hides it; "+
 			"to abandon the files, stop the node, delete the entry %q from %s and start the node", cmp.Or(p.Path, key), key, o.saved.File()),
 	}
 }

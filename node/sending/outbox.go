@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -37,7 +38,7 @@ type role struct {
 	removed    time.Time                       // when its directories were first found missing; guarded by Outboxes.changing
 	moved      time.Time                       // when it became a former outbox
 	former     bool                            // another directory is at the path, and this one is being drained
-	awayReason atomic.Pointer[string]          // why the outbox is not at its path; nil while it is
+	awayReason atomic.Pointer[message.Text]    // why the outbox is not at its path; nil while it is
 	space      atomic.Pointer[diskguard.Space] // free space of its disk; nil before the first sample
 	fetchers   atomic.Pointer[fetcherSample]   // nil before the first sample
 	fetchDead  atomic.Int64                    // the dead letters of the fetchers
@@ -109,9 +110,8 @@ func (r *role) setAway(err error) {
 	case err == nil && was != nil:
 		r.awayReason.Store(nil)
 		r.log.Debug("outbox is at its path again")
-	case err != nil && (was == nil || *was != err.Error()):
-		reason := err.Error()
-		r.awayReason.Store(&reason)
+	case err != nil && (was == nil || was.String() != message.OfError(err).String()):
+		r.awayReason.Store(new(message.OfError(err)))
 		r.log.Debug("cannot claim files from the outbox", "err", err)
 	}
 }

@@ -137,7 +137,7 @@ func (p *pauses) remove(kind, name string) error {
 		left[pauseKey(one.Kind, one.Name)] = one
 	}
 	if _, is := left[pauseKey(kind, name)]; !is {
-		return fmt.Errorf("%w: %s %s is not paused", httpapi.ErrNotFound, kind, name)
+		return message.Errorf("%w: %s %s is not paused", httpapi.ErrNotFound, kind, message.Subject{Kind: message.Kind(kind), ID: name})
 	}
 	delete(left, pauseKey(kind, name))
 	return p.saved.Replace(left)
@@ -205,7 +205,7 @@ func (o *Outboxes) servePause(w http.ResponseWriter, r *admin.Request) error {
 		p.Until = time.Now().UTC().Add(d).Truncate(time.Millisecond)
 	}
 	if !o.canPause(p) {
-		return httpapi.Problemf(httpapi.ErrNotFound, "this node has no %s %s; `bucket-relay spools` and `bucket-relay queue ls` show the names", p.Kind, p.Name)
+		return httpapi.Problemf(httpapi.ErrNotFound, "%s has no %s %s; %s and %s show the names", message.ThisNode(), p.Kind, p.Name, message.Run("spools"), message.Run("queue ls"))
 	}
 	if err := o.pauses.add(p); err != nil {
 		return err

@@ -9,14 +9,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Reloaded describes what a reload could not do.
 type Reloaded struct {
-	Left    []string         // files that stay in removed outboxes
+	Left    []message.Text   // files that stay in removed outboxes
 	Failed  []health.Failure // failures that need an operator
-	Retried []string         // outboxes that are not open, which Check retries
+	Retried []message.Text   // outboxes that are not open, which Check retries
 }
 
 // Reload applies a new list of outboxes. New rules and filters apply in place. An outbox with other
@@ -31,7 +31,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	isOld := func(c config.Uploader) bool { return indexOf(was, c.Spool) >= 0 }
 	o.routing.Lock() // route must not see the new names without their pauses
 	if err := o.pauses.rename(newNames(was, next)); err != nil {
-		done.Failed = append(done.Failed, health.Failure{Cause: "pauses", Reason: fmt.Sprintf("cannot keep the pauses of renamed outboxes (%v); pause them again", err)})
+		done.Failed = append(done.Failed, health.Failure{Cause: "pauses", Reason: message.Format("cannot keep the pauses of renamed outboxes (%v); pause them again", err)})
 	}
 	o.locked(func() {
 		o.cfg = slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool { return !isOld(c) })
@@ -57,7 +57,8 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	}
 	o.route()
 	for _, s := range o.pendingStatuses() {
-		done.Retried = append(done.Retried, fmt.Sprintf("cannot open outbox %s: %s; %s", s.Path, spool.WithoutPath(s.Issues[0].Reason, s.Path), s.Issues[0].Remedy))
+		done.Retried = append(done.Retried, message.Format("cannot open outbox %s: %s; %s",
+			message.OutboxDir(s.Path), s.Issues[0].ReasonText().Within(s.Path), s.Issues[0].RemedyText()))
 	}
 	return done
 }
@@ -78,7 +79,7 @@ func newNames(was, next []config.Uploader) map[string]string {
 }
 
 // drop closes an outbox that was removed from the configuration, and describes any files left in it.
-func (o *Outboxes) drop(r *role) []string {
+func (o *Outboxes) drop(r *role) []message.Text {
 	o.rescans.Remove(o.scans[r.cfg.Spool])
 	delete(o.scans, r.cfg.Spool)
 	path := r.path()
@@ -93,14 +94,14 @@ func (o *Outboxes) drop(r *role) []string {
 	} else {
 		o.closeAndRemove(r)
 	}
-	var warnings []string
+	var warnings []message.Text
 	if files := st.Unclaimed + st.Claimed + st.Dead - countIntended(st); files > 0 {
 		r.log.Warn("outbox was removed from the configuration but still has unsent files", "path", path, "files", files)
-		warnings = append(warnings, fmt.Sprintf("unsent files that stay in %s until it is configured as an outbox again: %d", path, files))
+		warnings = append(warnings, message.Format("unsent files that stay in %s until it is configured as an outbox again: %d", path, files))
 	}
 	if st.Retained > 0 {
 		r.log.Warn("outbox was removed from the configuration but still retains files", "path", path, "files", st.Retained)
-		warnings = append(warnings, fmt.Sprintf("delivered and not processed files that stay in %s until it is configured as an outbox again: %d", path, st.Retained))
+		warnings = append(warnings, message.Format("delivered and not processed files that stay in %s until it is configured as an outbox again: %d", path, st.Retained))
 	}
 	return warnings
 }
@@ -120,7 +121,7 @@ func (o *Outboxes) closeChanged(c config.Uploader) {
 
 // reopen opens an outbox that closeChanged has closed. It returns a description of any failure, and
 // Check retries.
-func (o *Outboxes) reopen(c config.Uploader) (failed []string) {
+func (o *Outboxes) reopen(c config.Uploader) (failed []message.Text) {
 	r := o.at(c.Spool)
 	if r == nil {
 		return nil
@@ -128,7 +129,8 @@ func (o *Outboxes) reopen(c config.Uploader) (failed []string) {
 	next, err := o.openMounted(c)
 	if err != nil {
 		r.setAway(fmt.Errorf("cannot open the outbox with its new settings: %w", err))
-		return []string{fmt.Sprintf("cannot open outbox %s with its new settings: %s; the node keeps retrying", c.Spool, spool.WithoutPath(err.Error(), c.Spool))}
+		return []message.Text{message.Format("cannot open outbox %s with its new settings: %s; the node keeps retrying",
+			message.OutboxDir(c.Spool), message.OfError(err).Within(c.Spool))}
 	}
 	o.replace(r, next, nil)
 	return nil

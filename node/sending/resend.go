@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -116,12 +117,13 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 
 // withArchive returns the named outbox, or all outboxes that have an archive.
 func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
-	const remedy = "only archived files can be resent; to archive future files, run `bucket-relay add --send CLUSTER --archive DIRECTORY` on the sender"
+	add := message.Run("add").With("--send", message.Choice("CLUSTER")).With("--archive", message.Choice("DIRECTORY"))
+	remedy := message.Format("only archived files can be resent; to archive future files, run %s on the sender", add.Mention())
 	for _, r := range o.all() {
 		switch {
 		case r.former || name != "" && r.name != name:
 		case r.cfg.Archive == "" && name != "":
-			return nil, fmt.Errorf("%w: outbox %s has no archive; %s", httpapi.ErrInvalid, name, remedy)
+			return nil, message.Errorf("%w: outbox %s has no archive; %s", httpapi.ErrInvalid, name, remedy)
 		case r.cfg.Archive == "":
 		case slices.ContainsFunc(roles, func(other *role) bool { return other.cfg.Archive == r.cfg.Archive }):
 			return nil, fmt.Errorf("%w: several outboxes share the archive %s; specify the outbox whose rules apply", httpapi.ErrInvalid, r.cfg.Archive)
@@ -131,7 +133,7 @@ func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	}
 	for _, c := range o.Configuration() {
 		if c.Archive != "" && (name == "" || name == c.Name) && o.at(c.Spool) == nil {
-			return nil, fmt.Errorf("%w: outbox %s is not open; `bucket-relay spools` shows why", httpapi.ErrUnavailable, c.Name)
+			return nil, message.Errorf("%w: outbox %s is not open; %s shows why", httpapi.ErrUnavailable, c.Name, message.Run("spools"))
 		}
 	}
 	switch {
@@ -140,7 +142,7 @@ func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	case name != "":
 		return nil, unknownOutbox(name)
 	}
-	return nil, fmt.Errorf("%w: no outbox of this node has an archive, and the command must run against the sending node; %s", httpapi.ErrInvalid, remedy)
+	return nil, message.Errorf("%w: no outbox of %s has an archive, and the command must run against the sending node; %s", httpapi.ErrInvalid, message.ThisNode(), remedy)
 }
 
 // resendTally counts the files of a resend. It implements delivery.ResendProgress.

@@ -71,7 +71,7 @@ func (o *Outboxes) Blocked() string {
 			return fmt.Sprintf("outbox %s: %v", r.name, diskguard.ErrStalled)
 		}
 		if c := r.claimCondition(); !c.OK() {
-			return fmt.Sprintf("outbox %s: %s", r.name, spool.WithoutPath(c.Reason, r.name))
+			return fmt.Sprintf("outbox %s: %s", r.name, c.ReasonText().Within(r.name))
 		}
 		if r.outbox.Stats().Full {
 			return fmt.Sprintf("outbox %s: the disk is full", r.name)

@@ -59,8 +59,8 @@ func (t *Tunnels) checkStranded(queue string) error {
 	table, _ := t.cfg.Network.Table()
 	switch name := t.cfg.Node.Name; {
 	case !t.cfg.Access.MaySend(cluster): // the site's table then lacks the cluster, even if it has collectors
-		return fmt.Errorf("%w: site %s may not send to cluster %s, and keeps the files until that right returns; run `bucket-relay sites set %[2]s --send %[3]s`",
-			httpapi.ErrForbidden, name, cluster)
+		return message.Errorf("%w: site %s may not send to cluster %s, and keeps the files until that right returns; run %s",
+			httpapi.ErrForbidden, name, cluster, message.RunOnMember("sites set", message.Site(name)).With("--send", message.Cluster(cluster)))
 	case table.Index == 0 || !httpapi.IsStranded(table, httpapi.CollectorNames{}, queue):
 		return fmt.Errorf("%w: site %s lets members change only a queue whose collector has left the table; remove the collector first, or run the command on the site",
 			httpapi.ErrForbidden, name)

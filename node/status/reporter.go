@@ -204,14 +204,14 @@ func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes 
 	}
 	for _, s := range inboxes {
 		issues = append(issues, s.Issues...)
-		about := func(text string) string {
-			return view.Text(message.Format("collector %s: %s", message.Inbox(s.Collector.ID), text))
+		about := func(text string) message.Text {
+			return message.Format("collector %s: %s", message.Inbox(s.Collector.ID), text)
 		}
 		if s.Stopped != "" {
-			st.Reason = cmp.Or(st.Reason, about(s.Stopped))
+			st.Reason = cmp.Or(st.Reason, view.Text(about(s.Stopped)))
 		}
 		for _, warning := range s.Warnings {
-			st.Warnings = append(st.Warnings, about(warning))
+			st.Warn(about(warning))
 		}
 	}
 	if i := slices.IndexFunc(outboxes, func(s sending.Status) bool { return s.Pending }); i >= 0 {
@@ -229,7 +229,7 @@ func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes 
 		}
 	}
 	issues = append(r.withNetworkFault(issues), r.cfg.State.issues(r.node, r.cfg.DataDir)...)
-	issues = append(issues, r.webhookIssues(view, &st)...)
+	issues = append(issues, r.webhookIssues(&st)...)
 	if r.cfg.Expectations != nil {
 		issues = append(issues, r.cfg.Expectations.Report(&st, r.sampler.withSince)...)
 	}
@@ -244,14 +244,14 @@ func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes 
 
 // webhookIssues returns the issues of failing webhooks. It also adds them to the status as warnings,
 // because the problem that a webhook cannot report hides them from the node's condition.
-func (r *Reporter) webhookIssues(view display.View, st *httpapi.Status) []health.Issue {
+func (r *Reporter) webhookIssues(st *httpapi.Status) []health.Issue {
 	if r.cfg.Webhooks == nil {
 		return nil
 	}
 	issues := r.cfg.Webhooks.Issues()
 	st.FailingWebhooks = len(issues)
 	for _, issue := range issues {
-		st.Warnings = append(st.Warnings, issue.Reason+"; "+view.Text(issue.RemedyText()))
+		st.Warn(message.Format("%s; %s", issue.ReasonText(), issue.RemedyText()))
 	}
 	return issues
 }
@@ -267,13 +267,13 @@ func (r *Reporter) basicStatus() httpapi.Status {
 		st.Warnings = append(st.Warnings, "cannot open the file history, so no events are recorded: "+err.Error()+"; repair that directory and restart the node")
 	}
 	if reason := r.cfg.History.Fault(); reason != "" {
-		st.Warnings = append(st.Warnings, "cannot write the file history, so `bucket-relay history` and `trace` will miss events: "+reason)
+		st.Warn(message.Format("cannot write the file history, so %s and %s will miss events: %s", message.Run("history").Mention(), message.Run("trace").Mention(), reason))
 	}
 	if reason := r.cfg.History.Damage(); reason != "" {
 		st.Warnings = append(st.Warnings, "cannot read a part of the file history: "+reason+"; repair that file or remove it")
 	}
-	if warning := r.cfg.History.Shortfall(); warning != "" {
-		st.Warnings = append(st.Warnings, warning)
+	if warning := r.cfg.History.Shortfall(); warning != nil {
+		st.Warn(warning)
 	}
 	if guard := r.cfg.Access.Guard(); guard != nil {
 		setListeners(&st, guard)

@@ -170,7 +170,7 @@ func (s *State) fill(st *httpapi.Status) {
 	st.Version, st.UptimeS, st.Disk = s.version, time.Since(s.started).Seconds(), diskOf(s.space)
 	st.Loading = httpapi.Loading{Loaded: s.loaded.UTC(), NotReloaded: s.loadErr, NeedsRestart: s.restart}
 	for _, w := range s.cfg.Warnings {
-		st.Warnings = append(st.Warnings, w.String())
+		st.Warn(w.Text())
 	}
 }
 
@@ -192,7 +192,7 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 	}
 	for _, u := range s.cfg.Unmet {
 		if u.Failed() {
-			all = append(all, node.Issue("managed: "+u.Scope, spool.Stuck(spool.CodeConfiguration, u.Problem.Message, u.Problem.Remedy)))
+			all = append(all, node.Issue("managed: "+u.Scope, spool.Stuck(spool.CodeConfiguration, u.Problem.Message, u.Problem.RemedyText())))
 		}
 	}
 	for _, f := range s.failures {

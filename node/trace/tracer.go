@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -71,8 +72,8 @@ func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpa
 	}
 	errs := []error{err}
 	if !found.Continue.IsZero() {
-		errs = append(errs, fmt.Errorf("its history is too large for one search, which reached back to %s UTC; `bucket-relay trace` can continue it",
-			found.Continue.UTC().Format(time.DateTime)))
+		errs = append(errs, fmt.Errorf("its history is too large for one search, which reached back to %s UTC; %s can continue it",
+			found.Continue.UTC().Format(time.DateTime), message.Run("trace").Mention()))
 	}
 	for _, l := range t.cfg.Locators {
 		errs = append(errs, l.Locate(ctx, s))
@@ -122,7 +123,7 @@ func describeGaps(gaps []history.Gap) string {
 	}
 	text := slices.MaxFunc(gaps, func(a, b history.Gap) int { return a.From.Compare(b.From) }).String()
 	if len(gaps) > 1 {
-		text += "; `bucket-relay history` lists its earlier gaps"
+		text += fmt.Sprintf("; %s lists its earlier gaps", message.Run("history").Mention())
 	}
 	return text
 }
@@ -136,15 +137,17 @@ func (t *Tracer) unknownSenders(s *Search, present map[string]string) (all []htt
 			continue
 		}
 		known[e.Peer] = true
+		trace := message.Run("trace").Mention()
 		if name := s.names[e.Peer]; name != "" {
-			all = append(all, httpapi.TracedNode{Name: name, NodeID: e.Peer, Error: "sent the file from a machine that this node no longer lists; if that machine still exists, run `bucket-relay trace` on it"})
+			why := fmt.Sprintf("sent the file from a machine that this node no longer lists; if that machine still exists, run %s on it", trace)
+			all = append(all, httpapi.TracedNode{Name: name, NodeID: e.Peer, Error: why})
 			continue
 		}
 		where := "on its machine"
 		if host := t.cfg.SenderAddress(e.Peer); host != "" {
 			where += ", " + host
 		}
-		all = append(all, httpapi.TracedNode{Name: e.SenderName(s.names), NodeID: e.Peer, Error: "sent the file but cannot be queried from this node; run `bucket-relay trace` " + where})
+		all = append(all, httpapi.TracedNode{Name: e.SenderName(s.names), NodeID: e.Peer, Error: fmt.Sprintf("sent the file but cannot be queried from this node; run %s %s", trace, where)})
 	}
 	return all
 }

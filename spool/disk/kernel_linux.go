@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // explainRename turns the error of a rename into a *spool.RemedyError if the kernel lacks renameat2. All newer
@@ -18,7 +19,7 @@ func explainRename(err error) error {
 	}
 	return &spool.RemedyError{
 		Err:    fmt.Errorf("the kernel (Linux %s) does not provide the system call renameat2: %w", kernelRelease(), err),
-		Remedy: "use Linux 3.15 or later; in a container or sandbox, also allow renameat2 in its system call filter",
+		Remedy: message.Of("use Linux 3.15 or later; in a container or sandbox, also allow renameat2 in its system call filter"),
 	}
 }
 

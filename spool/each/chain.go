@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -276,7 +277,7 @@ func (c *chain) recordLoss(f *followed, n note) error {
 	}
 	if !c.isLossReported {
 		c.isLossReported = true
-		c.reportError(fmt.Errorf("%q is a dead letter, and `bucket-relay dead ls` lists any others: %s", n.path, whyOutputLost.Reason))
+		c.reportError(message.Errorf("%q is a dead letter, and %s lists any others: %s", n.path, message.Run("dead ls"), whyOutputLost.Reason))
 	}
 	return c.store.addPlaceholder(spool.TrackingTag+string(f.id), n.path, whyOutputLost)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -50,8 +51,8 @@ func checkNumbered(root *disk.Tree) error {
 			"--by-sender and $RELAY_SENDER still tell the senders apart", root.Path())
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("--ordered needs a numbered inbox, and %s is not numbered: set `numbered: true` on its collector, "+
-			"and wait until `bucket-relay spools` shows the inbox as ok", root.Path())
+		return message.Errorf("--ordered needs a numbered inbox, and %s is not numbered: set `numbered: true` on its collector, "+
+			"and wait until %s shows the inbox as ok", root.Path(), message.Run("spools"))
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -111,7 +112,7 @@ func (f *fetcher) moveIntoOutbox(files []dueFile) error {
 		}
 	}
 	if err := origins.close(); err != nil {
-		f.warnOnce(originsName, fmt.Errorf("`trace` will not show where some files came from: %w", err))
+		f.warnOnce(originsName, message.Errorf("%s will not show where some files came from: %w", message.Run("trace"), err))
 	}
 	err = cmp.Or(err, f.store.Root.Sync())
 	for _, r := range moved { // even after an error, because recovery will not see these files

@@ -82,7 +82,7 @@ func (s *store) checkFileSystem() error {
 func rejectInbox(dir string) error {
 	exists := func(name string) bool { _, err := os.Lstat(filepath.Join(dir, ".relay", name)); return err == nil }
 	if exists("ledger.db") && !exists("queues") {
-		return fmt.Errorf("%s is an inbox: --out must name an outbox, which `bucket-relay spools` lists", dir)
+		return message.Errorf("%s is an inbox: --out must name an outbox, which %s lists", dir, message.Run("spools"))
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func outboxError(path string, err error) error {
 		err = fmt.Errorf("%w: --out must name an existing outbox", err)
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w: run this command as the node's user, or give its user access with %s", err, message.Grant(spool.UserName(), path))
+		err = message.Errorf("%w: run this command as the node's user, or give its user access with %s", err, message.Grant(spool.UserName(), path))
 	}
 	return spool.ErrorAt("outbox", path, err)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -84,8 +85,8 @@ func CheckFileSystem(path string) error {
 		return nil
 	}
 	return &spool.RemedyError{
-		Err:    fmt.Errorf("%w: the inbox %s is on %s, where files could be lost or duplicated after a crash", spool.ErrUnsafe, path, fsys.Name),
-		Remedy: "put the inbox on a local file system; `bucket-relay each` can copy its files to the share",
+		Err:    message.Errorf("%w: %s is on %s, where files could be lost or duplicated after a crash", spool.ErrUnsafe, message.PathAfter("the inbox", path), fsys.Name),
+		Remedy: message.Of("put the inbox on a local file system; `bucket-relay each` can copy its files to the share"),
 	}
 }
 
@@ -114,7 +115,7 @@ func checkNotWorldWritable(d disk.Dir) error {
 		return err
 	}
 	if runtime.GOOS != "windows" && st.Mode&0o002 != 0 {
-		return &spool.RemedyError{Err: fmt.Errorf("%w: %s is world-writable", spool.ErrUnsafe, d.Path()), Remedy: "chmod o-w " + d.Path()}
+		return &spool.RemedyError{Err: message.Errorf("%w: %s is world-writable", spool.ErrUnsafe, message.Path(d.Path())), Remedy: message.Of("chmod o-w " + d.Path())}
 	}
 	return nil
 }
@@ -191,8 +192,8 @@ func (d *dirs) checkInPlace() error {
 	switch {
 	case errors.Is(err, disk.ErrReplaced) && d.unmounted():
 		return &spool.RemedyError{
-			Err:    fmt.Errorf("the file system of the inbox %s is not mounted any more", d.path),
-			Remedy: "mount it again; the inbox then continues without a restart",
+			Err:    message.Errorf("the file system of %s is not mounted any more", message.PathAfter("the inbox", d.path)),
+			Remedy: message.Of("mount it again; the inbox then continues without a restart"),
 		}
 	case errors.Is(err, disk.ErrReplaced):
 		return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Follow checks the inbox's path and disk, and returns the inbox to use from now on.
@@ -45,7 +46,7 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 	if err != nil {
 		cause := fmt.Errorf("cannot use the directory that replaced the inbox: %w", err)
 		if errors.Is(err, spool.ErrLocked) { // it may be another inbox of this node that was moved
-			cause = &spool.RemedyError{Err: cause, Remedy: "restore the previous directory"}
+			cause = &spool.RemedyError{Err: cause, Remedy: message.Of("restore the previous directory")}
 		}
 		in.setCause(cause)
 		return in, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -49,8 +50,8 @@ func prepareLedger(relay disk.Dir, mustExist bool, setAside func(from disk.Dir, 
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && mustExist:
 		err = &spool.RemedyError{
-			Err:    fmt.Errorf("%w: %s: %w", ErrLedgerLost, relay.Path(), errLedgerIDGone),
-			Remedy: "restore the file, or restart the node to start a new ledger: files that were delivered before may then be published again",
+			Err:    message.Errorf("%w: %s: %w", ErrLedgerLost, message.Path(relay.Path()), errLedgerIDGone),
+			Remedy: message.Of("restore the file, or restart the node to start a new ledger: files that were delivered before may then be published again"),
 		}
 	case errors.Is(err, fs.ErrNotExist):
 		made, err = makeLedger(relay, setAside)
@@ -82,7 +83,7 @@ func ledgerError(kind error, relay disk.Dir, what string) error {
 	if errors.Is(kind, ErrLedgerCorrupt) {
 		first = "check the disk, then "
 	}
-	return &spool.RemedyError{Err: fmt.Errorf("%w: %s: %s", kind, relay.Path(), what), Remedy: first + fmt.Sprintf(ledgerRemedy, relay.Path())}
+	return &spool.RemedyError{Err: message.Errorf("%w: %s: %s", kind, message.Path(relay.Path()), what), Remedy: message.Of(first + fmt.Sprintf(ledgerRemedy, relay.Path()))}
 }
 
 // makeLedger handles a missing ledger-id and reports whether it created a ledger. An empty
@@ -264,7 +265,7 @@ func readAll(tx *bbolt.Tx) (id spool.SpoolID, rows int, err error) {
 	if len(version) != 1 || version[0] != ledgerVersion {
 		return id, 0, &spool.RemedyError{
 			Err:    fmt.Errorf("%w: found version %d, but this program supports version %d", ErrLedgerVersion, firstByte(version), ledgerVersion),
-			Remedy: "run the newer version of bucket-relay that wrote the ledger",
+			Remedy: message.Of("run the newer version of bucket-relay that wrote the ledger"),
 		}
 	}
 	if copy(id[:], meta.Get(metaID)) != len(id) {

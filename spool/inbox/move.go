@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // OpenMoved is like Open for an inbox that was last open at formerDir. It completes the interrupted
@@ -55,7 +56,7 @@ func FormerDirError(formerDir string, cause error) error {
 	}
 	return &spool.RemedyError{
 		Err: fmt.Errorf("cannot import the record of delivered files from the inbox's former directory: %s", cause.Error()),
-		Remedy: fmt.Sprintf("let the node read and write %s until the inbox is open (under systemd, keep it in ReadWritePaths), "+
+		Remedy: message.Format("let the node read and write %s until the inbox is open (under systemd, keep it in ReadWritePaths), "+
 			"or rename or unmount that directory to continue without the record: files that were delivered before may then be published again", formerDir),
 	}
 }

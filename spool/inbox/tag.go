@@ -3,11 +3,11 @@ package inbox
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"strconv"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // errTagNotStored is returned for a file whose file system has ignored its tag.
@@ -75,7 +75,7 @@ func CheckTags(path string) error {
 		return nil
 	}
 	return &spool.RemedyError{
-		Err:    fmt.Errorf("%w: `acknowledge: processed` needs extended attributes, which are not available in the inbox %s", spool.ErrUnsafe, path),
-		Remedy: "put the inbox on a Linux file system that has them, such as ext4, XFS or btrfs, or remove `acknowledge`",
+		Err:    message.Errorf("%w: `acknowledge: processed` needs extended attributes, which are not available in %s", spool.ErrUnsafe, message.PathAfter("the inbox", path)),
+		Remedy: message.Of("put the inbox on a Linux file system that has them, such as ext4, XFS or btrfs, or remove `acknowledge`"),
 	}
 }

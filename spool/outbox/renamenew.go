@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // NFS and most FUSE file systems have no rename that fails when the new name is taken. A hard link
@@ -95,7 +96,7 @@ func probeRenameNew(d disk.Dir, name string) (supported bool, err error) {
 		return false, &spool.RemedyError{
 			Err: fmt.Errorf("%w: the file system of the archive %s supports neither renaming without overwriting nor hard links (%s), "+
 				"so an archived file could be overwritten", spool.ErrUnsafe, d.Path(), disk.RootCauseText(err)),
-			Remedy: "put the archive on a local file system or on NFS",
+			Remedy: message.Of("put the archive on a local file system or on NFS"),
 		}
 	}
 	return false, errors.Join(err, clean())

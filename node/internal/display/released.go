@@ -11,8 +11,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// This file reads the sentences that version 0.5.0 and older report and store. Their wording is fixed. No other code
-// finds a name or a command in a sentence.
+// This file reads the sentences that version 0.5.0 and older report and store, and the errors of version 0.6.0 and
+// older. Their wording is fixed. No other code finds a name or a command in a sentence.
 
 const identText = `[A-Za-z0-9](?:[\w.:-]*[\w-])?` // punctuation at the end belongs to the sentence
 
@@ -25,6 +25,10 @@ var (
 	// localCommand matches a command that acts on the node that runs it.
 	localCommand = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile("bucket-relay (check|dead|each|fetch|grant|notify|queue|reload|resume|route)[ `]")
+	})
+	// listingCommand matches a command that an error suggests for a list of the node's own names. The group is its name.
+	listingCommand = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile("`bucket-relay (dead ls|queue ls|spools)`")
 	})
 	// queueCommand matches a command that moves or drops a queue. The groups are its name, the queue and the other
 	// arguments. It does not match a command with a quoted argument.
@@ -71,6 +75,23 @@ func (v View) released(c spool.Condition) spool.Condition {
 	}
 	c.Detail = &message.Detail{Node: v.source.name, Site: v.source.isSite, Local: localCommand().MatchString(c.Remedy), Remedy: v.withQueueStep(c.Remedy)}
 	return c.At(v.viewer.Place)
+}
+
+// releasedSentence converts the listing commands in another node's sentence to steps. Every site lets members list its
+// dead letters and queues.
+func (v View) releasedSentence(sentence string) message.Detail {
+	const maxSteps = 2
+	var text message.Text
+	end := 0
+	for _, m := range listingCommand().FindAllStringSubmatchIndex(sentence, maxSteps) {
+		step := message.Run(sentence[m[2]:m[3]])
+		step.Forwardable = step.Name != "spools"
+		text, end = message.Format("%s%s%s", text, sentence[end:m[0]], step), m[1]
+	}
+	if end == 0 {
+		return message.Detail{}
+	}
+	return message.Detail{Node: v.source.name, Reason: message.Format("%s%s", text, sentence[end:])}
 }
 
 // withQueueStep converts the command for a queue to a step. A managed site lets members run it for a stranded queue.

@@ -70,18 +70,45 @@ func (v View) Condition(c spool.Condition) spool.Condition {
 	case c.Detail == nil && v.source.name != "":
 		return v.released(c)
 	case c.Detail != nil && c.Detail.Site && v.source.isSite: // otherwise a member has observed it
-		d := *c.Detail
-		d.Node, c.Detail = v.source.name, &d
-		d.Remedy = d.Remedy.MapSteps(func(step message.Command) message.Command {
-			step.Forwardable = step.Forwardable && !v.source.revoked // a revoked site has no tunnel
-			return step
-		})
+		c.Detail = new(v.source.ofSite(*c.Detail))
 	}
 	return c.At(v.viewer.Place)
 }
 
-// Status renders the conditions in a node's status.
+// ofSite corrects what a site says about itself in a structure.
+func (s source) ofSite(d message.Detail) message.Detail {
+	d.Node = s.name
+	return d.MapSteps(func(step message.Command) message.Command {
+		step.Forwardable = step.Forwardable && !s.revoked // a revoked site has no tunnel
+		return step
+	})
+}
+
+// maxGrowth limits how many times longer a site's sentence may become by its structure. One response can repeat a
+// sentence very often.
+const maxGrowth = 4
+
+// Sentence renders an error message, a warning or a line of a reload's result. It implements httpapi.Renderer.
+func (v View) Sentence(sentence string, d message.Detail) (string, message.Detail) {
+	if v.source.name != "" && d.Node == "" {
+		d = v.releasedSentence(sentence)
+	}
+	if v.source.isSite {
+		d = v.source.ofSite(*httpapi.BoundedDetail(&message.Detail{Reason: d.Reason}))
+	}
+	if len(d.Reason) == 0 {
+		return sentence, message.Detail{}
+	}
+	rendered, _, d := v.viewer.Place.Render(d)
+	if v.source.isSite && len(rendered) > maxGrowth*len(sentence) {
+		return sentence, message.Detail{}
+	}
+	return rendered, d
+}
+
+// Status renders the conditions and warnings in a node's status.
 func (v View) Status(st *httpapi.Status) {
+	st.Structures = st.Structures.Render(v, st.Warnings)
 	v.render(st)
 	for i := range st.Expectations {
 		v.render(&st.Expectations[i])

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // maxAge limits how long the tables are cached. The kernel signals a mount or unmount at once, but not the
@@ -111,13 +112,13 @@ func (v *View) Check(path string) error {
 		return nil
 	case !now.host.hasDevice(own.device):
 		return &spool.RemedyError{
-			Err:    fmt.Errorf("the host has unmounted the disk of %s", path),
-			Remedy: "mount the same disk again; to release it or to use another disk, " + v.restart(),
+			Err:    message.Errorf("the host has unmounted the disk of %s", message.Path(path)),
+			Remedy: message.Of("mount the same disk again; to release it or to use another disk, " + v.restart()),
 		}
 	case at != first.locate(dir):
 		return &spool.RemedyError{
 			Err:    fmt.Errorf("the host has another disk or directory at %s than the service's sandbox", path),
-			Remedy: "mount or restore the intended directory, then " + v.restart(),
+			Remedy: message.Of("mount or restore the intended directory, then " + v.restart()),
 		}
 	}
 	return nil
@@ -145,8 +146,8 @@ func (v *View) CheckVisible(path string) error {
 		return err
 	}
 	return &spool.RemedyError{
-		Err:    fmt.Errorf("%s was missing when the service started, or its sandbox hides the directory", path),
-		Remedy: "mount or create it, then " + v.restart() + "; if it stays hidden, open it for the service with `sudo bucket-relay add`",
+		Err:    message.Errorf("%s was missing when the service started, or its sandbox hides the directory", message.Path(path)),
+		Remedy: message.Format("mount or create it, then %s; if it stays hidden, open it for the service with %s", v.restart(), message.Run("add").AsRoot().Mention()),
 	}
 }
 

@@ -85,13 +85,3 @@ func WithCollectorHint(c *cli.Call, err error) error {
 	}
 	return err
 }
-
-// WithLabel replaces a collector's id or a queue's name in a node's error with the name that commands show.
-func WithLabel(err error, id, label string) error {
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
-		for _, kind := range []string{"collector ", "queue "} {
-			p.Detail = strings.Replace(p.Detail, kind+id, kind+label, 1)
-		}
-	}
-	return err
-}

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // NewReload returns the command reload.
@@ -57,10 +58,10 @@ only in the log.`,
 			return cli.Usage(cli.ErrShown)
 		}
 		return cli.FailUnless(len(done.Failed) == 0, cli.Show(c, done, err, func(w io.Writer, done httpapi.Reloaded) {
-			if len(done.Changed)+len(done.Failed) > 0 {
+			if len(done.Structures) > 0 {
 				spools, _ := c.Node.Spools(ctx) // without the names, the paths stay
-				nameSpools(done.Changed, spools.Spools)
-				nameSpools(done.Failed, spools.Spools)
+				nameSpools(done.Changed, done.Structures, spools.Spools)
+				nameSpools(done.Failed, done.Structures, spools.Spools)
 			}
 			for _, warning := range done.Warnings {
 				fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(warning))
@@ -99,20 +100,38 @@ func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Relo
 	return c.Node.Reload(ctx)
 }
 
-// nameSpools replaces the paths of outboxes and inboxes in lines by their names. An inbox without a name keeps
-// its path, unless the operator has chosen its id.
-func nameSpools(lines []string, spools []httpapi.Spool) {
+// nameSpools renders the lines about outboxes and inboxes again, with names instead of paths. Version 0.6.0 and older
+// send no structure, so their lines keep the paths.
+func nameSpools(lines []string, structures httpapi.Structures, spools []httpapi.Spool) {
+	names := map[message.Subject]string{}
 	for _, s := range spools {
-		cluster := s.Name[:max(0, strings.LastIndex(s.Name, "-"))] // if the id is derived
-		if s.CollectorName == "" && s.Kind == httpapi.KindInbox && httpapi.IsDerivedID(cluster, s.Name) {
-			continue
+		dir, name := message.OutboxDir(s.Path), s.Name
+		if s.Kind == httpapi.KindInbox {
+			dir, name = message.InboxDir(s.Path), inboxName(s)
 		}
-		for _, next := range []string{":", " was added"} { // so that /out does not match /out2
-			for i, line := range lines {
-				lines[i] = strings.Replace(line, fmt.Sprintf("%s %s%s", s.Kind, s.Path, next), fmt.Sprintf("%s %s%s", s.Kind, httpapi.ShortName(cmp.Or(s.CollectorName, s.Name)), next), 1)
+		names[dir] = name
+	}
+	for i, line := range lines {
+		d, isNamed := structures[line], false
+		d.Reason = d.Reason.MapSubjects(func(s message.Subject) message.Subject {
+			if name := names[s]; name != "" {
+				s.Name, isNamed = name, true
 			}
+			return s
+		})
+		if isNamed {
+			lines[i], _, _ = d.Origin().Render(d)
 		}
 	}
+}
+
+// inboxName returns the name of an inbox's collector, or else an id that the operator has chosen, or "".
+func inboxName(s httpapi.Spool) string {
+	cluster := s.Name[:max(0, strings.LastIndex(s.Name, "-"))] // if the id is derived
+	if s.CollectorName == "" && httpapi.IsDerivedID(cluster, s.Name) {
+		return ""
+	}
+	return cmp.Or(s.CollectorName, s.Name)
 }
 
 func printReloaded(w io.Writer, done httpapi.Reloaded) {

@@ -191,7 +191,7 @@ resumes sending the queued files. 'bucket-relay status' lists the active pauses.
 			return err
 		}
 		if err := c.Node.At(*node).Resume(ctx, c.Args[0], name); err != nil {
-			return lookup.WithLabel(err, name, pauseLabel(known, c.Args[0], name))
+			return err
 		}
 		return c.DoneWith("resumed", name, pauseLabel(known, c.Args[0], name), c.Args[0]+" %s resumed")
 	})

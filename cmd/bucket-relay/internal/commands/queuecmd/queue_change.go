@@ -134,7 +134,7 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 	}
 	found, err := q.act(c.Node.QueuesAt(q.node), ctx, change)
 	if err != nil {
-		return lookup.WithLabel(err, queue.Queue, httpapi.ShortName(queue.Label()))
+		return err
 	}
 	what := q.describe(ctx, c, queue, found, known.QueueLabel(change.To))
 	q.warn(c, queue, found)

@@ -48,7 +48,7 @@ collector's id or the cluster alone is enough if it matches only one queue.`,
 			skip.Name = c.Args[1]
 		}
 		skipped, err := c.Node.At(*node).SkipInQueue(ctx, skip)
-		return cli.Show(c, skipped, lookup.WithLabel(err, queue.Queue, httpapi.ShortName(queue.Label())), func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(c, w, s, queue, *dryRun) })
+		return cli.Show(c, skipped, err, func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(c, w, s, queue, *dryRun) })
 	})
 }
 

@@ -16,10 +16,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/edit"
 	"github.com/bucket-relay/bucket-relay/node/config/unit"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // changeFlags holds the flags that add and close share.
@@ -150,7 +152,7 @@ func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Chan
 	for _, col := range change.Next.ListedCollectors() {
 		if change.Lacks(keyring.ScopeCollect + string(col.Cluster)) { // the other end's command is still to come
 			out.Waiting = append(out.Waiting, col.Spool)
-			out.Failed = slices.DeleteFunc(out.Failed, func(line string) bool { return strings.Contains(line, " "+col.Spool+" ") })
+			out.Failed = slices.DeleteFunc(out.Failed, func(line string) bool { return isAboutInbox(update.Reloaded, line, col.Spool) })
 		}
 	}
 	out.Changed = len(update.Reloaded.Changed) > 0
@@ -158,6 +160,14 @@ func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Chan
 		fmt.Fprintf(c.Stderr, "warning: an earlier edit needs a restart: %s\n", setting)
 	}
 	return out, err
+}
+
+// isAboutInbox reports whether a failure of a reload concerns the inbox at path.
+func isAboutInbox(done httpapi.Reloaded, failure, path string) bool {
+	if len(done.Structures) == 0 {
+		return isAboutInboxInReleased(failure, path)
+	}
+	return done.Structures.Text(failure).Has(message.InboxDir(path))
 }
 
 func secretName(isMember bool) string {

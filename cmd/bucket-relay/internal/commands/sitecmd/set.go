@@ -287,7 +287,7 @@ func changeNotes(c *cli.Call, s httpapi.SiteChanged, site httpapi.Site) (notes [
 	case gains && site.Managed == httpapi.ManagedToken:
 		notes = append(notes, httpapi.NoteBaseDir)
 	case gains && site.Managed == httpapi.ManagedOff:
-		notes = append(notes, httpapi.NoteOptedOut)
+		notes = append(notes, httpapi.NoteOptedOut())
 	case site.Managed != httpapi.ManagedAll && !config.OptionsByCluster(s.Before.Options).Equal(s.After.Options):
 		notes = append(notes, "lists its inboxes in its own configuration, which wins over an option; make the same change there")
 	case s.Silent:
