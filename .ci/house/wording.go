@@ -8,10 +8,11 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
-// This file keeps programs independent of the wording of reasons and remedies.
+// This file keeps programs independent of the wording of reasons and remedies, and keeps commands out of plain strings.
 
 const useStructure = "do not match the text of a reason or remedy; use the condition's code or detail"
 
@@ -23,6 +24,37 @@ var (
 	conditionField = regexp.MustCompile(`\.Remedy$|\b(c|i|issue|fault|[cC]ondition)\.Reason$`)
 	scriptMatch    = regexp.MustCompile(`\b(reason|remedy|why)\??\.(includes|startsWith|endsWith|indexOf|match|replace|search|split)|\.(test|exec)\([\w.?]*\b(reason|remedy|why)\)`)
 )
+
+const useCommand = "do not spell a command in a string; use message.Run or its relatives in message.Format or message.Errorf"
+
+var (
+	// spelledCommand matches a command in quotation marks, one after a colon or a verb, and a quoted one without the
+	// program's name.
+	spelledCommand = regexp.MustCompile("[`'](sudo )?bucket-relay |(sudo|[Rr]un|:) bucket-relay |^(sudo )?bucket-relay ($|%)|" +
+		"bucket-relay (add|check|close|cluster|collectors|dead|drain|grant|history|import|init|invite|join|key|leave|members|queue|reload|resume|sites|spools|status|token|trace)\\b|" +
+		"`(dead|queue|sites|token|collectors) [a-z]|`(history|members|sites|spools|trace)`")
+	// sidecarName matches the names of the programs that run beside a node. They are nouns, and no steps: only the
+	// operator knows their arguments.
+	sidecarName = regexp.MustCompile("`bucket-relay (each|each --ordered|fetch)`")
+)
+
+// withoutStructure lists the files whose texts cannot have structure, with the reasons.
+var withoutStructure = map[string]string{
+	"httpapi/metrics/families.go":      "the help of a metric is constant text in Prometheus's format",
+	"node/keyring/ca.go":               "the name of a certificate authority only looks like the start of a command",
+	"spool/each/lost.go":               "a dead letter stores its reason as a sentence",
+	"spool/outbox/version1/claimed.go": "the text is a file for the operators of older versions",
+	"spool/remote/sftp/upload.go":      "a dead letter stores its reason as a sentence",
+}
+
+// spellsCommand reports whether a literal below cmd has a command as plain text. Only the command line knows its reader.
+func spellsCommand(file string, literal *ast.BasicLit) bool {
+	if within(file, "cmd") || withoutStructure[file] != "" || literal.Kind != token.STRING {
+		return false
+	}
+	text, _ := strconv.Unquote(literal.Value) // the parser has accepted it
+	return spelledCommand.MatchString(sidecarName.ReplaceAllString(text, ""))
+}
 
 // conditionAreas create conditions. An assignment there would leave a condition's Detail with the former text.
 var conditionAreas = []string{"node/delivery", "node/diskguard", "node/expect", "node/fleet", "node/health", "node/receiving", "node/sending", "node/site"}
@@ -36,6 +68,10 @@ func badWording(file string, n ast.Node) string {
 		return ""
 	}
 	switch n := n.(type) {
+	case *ast.BasicLit:
+		if spellsCommand(file, n) {
+			return useCommand
+		}
 	case *ast.CallExpr:
 		if fun, ok := n.Fun.(*ast.SelectorExpr); ok && matcherName.MatchString(fun.Sel.Name) && len(n.Args) > 0 && isSentence(n.Args[0]) {
 			return useStructure
