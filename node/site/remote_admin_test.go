@@ -56,7 +56,7 @@ func TestThreatSiteServesItsAdminAPIOnlyToMembers(t *testing.T) {
 		"another site": {otherSite, http.StatusForbidden},
 		"token holder": {tokenHolder, http.StatusForbidden},
 	} {
-		open := func(context.Context) (net.Conn, error) { return site.endpoints.Dial(tunnel.AdminName, "site:80") }
+		open := func(context.Context) (net.Conn, error) { return site.endpoints.Dial(nil, tunnel.AdminName, "site:80") }
 		transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			return c.identity.Dial(ctx, address, name, false, open)
 		}}
