@@ -101,6 +101,9 @@ func (f *Finder) Close() error {
 	if f.timer != nil {
 		f.timer.Stop()
 	}
+	if f.pass != nil {
+		f.endPass()
+	}
 	if f.order != nil && f.order.pass != nil {
 		f.order.pass.closeListing()
 	}
