@@ -126,7 +126,7 @@ func lookup(ctx context.Context, stack Stack, host string) ([]netip.Addr, error)
 	ips := make([]netip.Addr, len(found))
 	for i, one := range found {
 		ip, _ := netip.AddrFromSlice(one.IP)
-		ips[i] = ip.Unmap().WithZone(one.Zone)
+		ips[i] = ip.Unmap()
 	}
 	slices.SortStableFunc(ips, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
 	return ips, nil
