@@ -258,7 +258,8 @@ func (n *Node) closeAll(timeout time.Duration) error {
 	defer cancel()
 	n.state.SetPhase(status.Stopping)
 	n.stop()
-	n.reloading.Lock() // waits for a running reload; later reloads see that life has ended
+	n.reloading.Lock()
+	//lint:ignore SA2001 waits for a running reload; later reloads see that life has ended
 	n.reloading.Unlock()
 	n.loops.Wait()
 	var errs []error

@@ -44,7 +44,7 @@ func OfError(err error) Text {
 // Explain returns the message of an error with its structure. The first remedy of an [Explainer] in the chain is
 // returned separately. The paths of failed file operations are subjects.
 func Explain(err error) (reason, remedy Text) {
-	switch e := err.(type) { //nolint:errorlint // each level of the chain contributes its own words
+	switch e := any(err).(type) { // errors.As would skip levels of the chain, and each level has its own words
 	case Explainer:
 		return e.Explain()
 	case *fs.PathError:
