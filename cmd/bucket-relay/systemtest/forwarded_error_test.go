@@ -30,7 +30,8 @@ func TestErrorOfAForwardedCommandNamesItsNode(t *testing.T) {
 		{hub, "dead retry " + unknownID + " --site shop-1", "`bucket-relay dead ls --site shop-1` lists the ids"},
 		{hub, "dead rm " + unknownID + " --yes --site shop-1", "`bucket-relay dead ls --site shop-1` lists the ids"},
 		{hub, "dead retry --all --outbox other --site shop-1", "`bucket-relay dead ls --site shop-1` shows the names"},
-		{hub, "queue move c@c1 --to other@ --site shop-1", "`bucket-relay clusters` on shop-1 lists the names"},
+		{hub, "queue move c@c1 --to other@ --site shop-1", "`bucket-relay clusters` lists the names"},
+		{hub, "queue drop other --yes --site shop-1", "bucket-relay queue ls --site shop-1"},
 		{hub, "queue skip c@c1 --site shop-1", "queue c on hub is not ordered"},
 		{hub, "resume collector c1 --site shop-1", "collector c on hub is not paused"},
 	} {

@@ -52,3 +52,14 @@ func quoteCommand(line string) string {
 	}
 	return "'" + line + "'"
 }
+
+// SuggestForNode is like [Call.Suggest], for a command that must also select the same node and outbox as this call.
+// The call must have the flags --node, --site and --outbox.
+func (c *Call) SuggestForNode(args ...string) string {
+	for _, name := range []string{"node", "site", "outbox"} {
+		if flag := c.Cmd.Flag(name); flag.Changed {
+			args = append(args, "--"+name, flag.Value.String())
+		}
+	}
+	return c.Suggest(args...)
+}

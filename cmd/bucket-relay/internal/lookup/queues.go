@@ -38,7 +38,8 @@ func Queues(ctx context.Context, c *httpapi.Client, site, outbox string) (httpap
 
 // FindQueue finds a queue by its full name, its cluster, or the id or name of its collector. site and outbox
 // are as for Queues.
-func FindQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string) (httpapi.Queue, error) {
+func FindQueue(ctx context.Context, call *cli.Call, site, outbox, name string) (httpapi.Queue, error) {
+	c := call.Node
 	list, err := Queues(ctx, c, site, outbox)
 	if err != nil {
 		return httpapi.Queue{}, err
@@ -62,7 +63,7 @@ func FindQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string
 	switch {
 	case len(found) == 0:
 		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; %s lists the queues, and --node or --site selects another node",
-			name, QueueOwner(ctx, c, site), cli.Suggest("queue", "ls"))
+			name, QueueOwner(ctx, c, site), call.SuggestForNode("queue", "ls"))
 	case len(found) > 1:
 		return httpapi.Queue{}, cli.Usage(fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",
 			len(found), console.Printable(httpapi.ShortName(found[0].Label())), console.Printable(found[0].Spool)))

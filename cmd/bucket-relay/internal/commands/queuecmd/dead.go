@@ -235,7 +235,7 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 		case !*all && isFiltered(*filter):
 			return cli.Usage(errors.New("filter flags require --all"))
 		case !*all && len(c.Args) == 0:
-			return cli.Usage(errors.New("give the ids from " + suggestForNode(c, "dead", "ls") + ", or --all"))
+			return cli.Usage(errors.New("give the ids from " + c.SuggestForNode("dead", "ls") + ", or --all"))
 		}
 		if err := completeFilter(ctx, c, filter); err != nil {
 			return err

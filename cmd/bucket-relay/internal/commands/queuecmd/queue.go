@@ -95,16 +95,6 @@ func nodeFlag(cmd *cobra.Command) *string {
 	return node
 }
 
-// suggestForNode is c.Suggest for a command that must select the same node and outbox as the call.
-func suggestForNode(c *cli.Call, args ...string) string {
-	for _, name := range []string{"node", "site", "outbox"} {
-		if flag := c.Cmd.Flag(name); flag.Changed {
-			args = append(args, "--"+name, flag.Value.String())
-		}
-	}
-	return c.Suggest(args...)
-}
-
 func printQueues(w io.Writer, list httpapi.QueueList, wide bool) {
 	queues := list.Queues
 	slices.SortStableFunc(queues, func(a, b httpapi.Queue) int {

@@ -114,7 +114,7 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be affected, and change nothing")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		q.node = *node
-		queue, err := lookup.FindQueue(ctx, c.Node, q.node, *outbox, c.Args[0])
+		queue, err := lookup.FindQueue(ctx, c, q.node, *outbox, c.Args[0])
 		if err != nil {
 			return err
 		}
@@ -203,7 +203,7 @@ func (q *queueChange) warn(c *cli.Call, queue httpapi.Queue, found httpapi.Queue
 		}
 	}
 	if !q.confirmed && found.Files > 0 {
-		fmt.Fprintf(w, "if another collector needs these files, use %s with --to instead\n", suggestForNode(c, "queue", "move", c.Args[0]))
+		fmt.Fprintf(w, "if another collector needs these files, use %s with --to instead\n", c.SuggestForNode("queue", "move", c.Args[0]))
 	}
 }
 

@@ -36,7 +36,7 @@ collector's id or the cluster alone is enough if it matches only one queue.`,
 	node := nodeFlag(cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "show which file would be skipped, and change nothing")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		queue, err := lookup.FindQueue(ctx, c.Node, *node, *outbox, c.Args[0])
+		queue, err := lookup.FindQueue(ctx, c, *node, *outbox, c.Args[0])
 		if err != nil {
 			return err
 		}
@@ -61,5 +61,5 @@ func printSkipped(c *cli.Call, w io.Writer, s httpapi.QueueSkipped, queue httpap
 		fmt.Fprintf(w, "this would skip %s\n", file)
 		return
 	}
-	fmt.Fprintf(w, "skipped %s\nit is now a dead letter; see %s\n", file, suggestForNode(c, "dead", "ls"))
+	fmt.Fprintf(w, "skipped %s\nit is now a dead letter; see %s\n", file, c.SuggestForNode("dead", "ls"))
 }
