@@ -22,12 +22,12 @@ type changeError struct {
 	text message.Text
 }
 
-// targetError returns an ErrTarget. The arguments are those of [message.Format].
+// targetError returns an ErrTarget. It formats like [message.Format].
 func targetError(format string, args ...any) error {
 	return &changeError{ErrTarget, message.Format(format, args...)}
 }
 
-// skipError returns an ErrNotSkipped. The arguments are those of [message.Format].
+// skipError returns an ErrNotSkipped. It formats like [message.Format].
 func skipError(format string, args ...any) error {
 	return &changeError{ErrNotSkipped, message.Format(format, args...)}
 }

@@ -45,7 +45,7 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, stream b
 	}
 	tag := src.Tag()
 	f.hasReceipt = src.HasReceipt()
-	hasOwnReceipt := f.hasReceipt && !f.item.Shared() // the receipt of a shared file may be that of another queue
+	hasOwnReceipt := f.hasReceipt && !f.item.Shared() // the receipt of a shared file may belong to another queue
 	o.Arrival = spool.Arrival{
 		Key: f.item.ID.String(), Name: f.item.Name, Size: src.Size(), MTime: f.item.MTime, Hops: spool.HopsOf(tag),
 		PossibleDuplicate: f.duplicate || hasOwnReceipt || spool.PossibleDuplicate(tag),

@@ -76,7 +76,7 @@ func (a *address) isWithdrawn() bool { return a.role() == roleFallback || a.role
 // isOnlyAnnounced reports whether a member names the address, and the site's file does not.
 func (a *address) isOnlyAnnounced() bool { return a.role() == roleUnproven || a.role() == roleProven }
 
-// extendsServers reports whether the site may use the address in addition to those of network.servers.
+// extendsServers reports whether the site may use the address in addition to network.servers.
 func (a *address) extendsServers() bool { return a.role() == roleProven || a.role() == roleFallback }
 
 // needsNoTest reports whether the address has passed a test and still works. It then gets only the daily test.

@@ -86,7 +86,7 @@ func (c *packetConn) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error
 	return len(b), nil
 }
 
-// receiveLocked passes a packet to the socket at e, if there is one and it has room.
+// receiveLocked passes a packet to the socket at e, unless there is none or its buffer is full.
 func (e endpoint) receiveLocked(p packet) {
 	if c, listens := e.host.packets.find(e.at); listens && len(c.received) < maxPackets {
 		c.received = append(c.received, p)
