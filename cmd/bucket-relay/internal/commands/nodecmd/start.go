@@ -157,6 +157,9 @@ func start(ctx context.Context, cfg config.Config, version string, flush time.Du
 		deadline <- time.Now().Add(flush)
 		time.AfterFunc(flush, cancel)
 	})
+	if ctx.Err() != nil && flush == 0 {
+		cancel() // the node could open before the function above runs
+	}
 
 	n, err := node.Open(opening, cfg, version, log)
 	if opening.Err() != nil && errors.Is(err, context.Canceled) {
