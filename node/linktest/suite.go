@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
@@ -202,6 +203,7 @@ func testLostResponse(f *fixture) {
 		}
 		f.collector.SetFault(Disconnect)
 		results := f.send(offers...)
+		synctest.Wait() // the collector rejects a retry until it has finished with the request
 		published := f.collector.Files(f.T)
 		for i, r := range results {
 			outcome := link.Refused
