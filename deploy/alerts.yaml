@@ -19,6 +19,24 @@ groups:
           summary: The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} is stuck and needs an operator.
           manual: deploy/manual/metrics.md#relaystuck
 
+      # These two cover the rest of the list of problems. Every member lists those of the network, and the aggregation
+      # gives one alert for each.
+      - alert: RelayCritical
+        expr: relay_problems{severity="critical", kind="node"} or max by (job, kind, code) (relay_problems{severity="critical", kind=~"member|network|cluster|fleet"})
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The {{ $labels.kind }} {{ $labels.instance }} has the problem {{ $labels.code }} and needs an operator.
+          manual: deploy/manual/metrics.md#relaycritical
+
+      - alert: RelayWarning
+        expr: relay_problems{severity="warning", kind=~"node|outbox|inbox"} or max by (job, kind, code) (relay_problems{severity="warning", kind=~"member|network|cluster|fleet"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.kind }} {{ $labels.instance }} has the warning {{ $labels.code }}.
+          manual: deploy/manual/metrics.md#relaywarning
+
       # Nodes of version 0.3.0 and older have only relay_queue_oldest_seconds.
       - alert: RelayFilesLate
         expr: (relay_queue_late_seconds or relay_queue_oldest_seconds) > 900

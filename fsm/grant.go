@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,8 +22,14 @@ type Grant struct {
 	Options        InboxOptions `json:"options,omitempty"`        // of the site's inboxes, including withdrawn ones
 	Subdirectories bool         `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 
+	// SendOptions has the settings of the site's outboxes, including withdrawn ones. It needs [LevelSendOptions].
+	SendOptions SendOptions `json:"send_options,omitempty"`
+
 	// Approvals has the devices that may move to a new network key. Only [ApprovalPut] changes it.
 	Approvals []Approval `json:"approvals,omitempty"`
+
+	// Decisions is empty until the rights are changed at [LevelDecisions].
+	Decisions Decisions `json:"decisions,omitempty"`
 
 	// HardLimit is set if an operator has chosen ExpiresMS.
 	HardLimit bool `json:"hard_limit,omitempty"`
@@ -38,7 +45,7 @@ type Grant struct {
 //
 // The revision of a changed grant must be its current revision plus one, and that of a new grant 0 or 1.
 // Otherwise another change came first, and the error is ErrTaken. ErrNotFound means that a token has no
-// record or was revoked. The command needs [LevelGrants].
+// record or was revoked. The command needs [LevelGrants], or the level of a grant's decisions or send options.
 type GrantPut struct {
 	Grants []Grant `json:"grants"` // sorted by token id
 }
@@ -76,7 +83,8 @@ func (g Grant) ActiveOptions() InboxOptions {
 func (g Grant) Equal(h Grant) bool {
 	return g.Token == h.Token && g.Site == h.Site && g.Revision == h.Revision && slices.Equal(g.Scopes, h.Scopes) &&
 		slices.Equal(g.Withdrawn, h.Withdrawn) && g.Options.Equal(h.Options) && g.Subdirectories == h.Subdirectories &&
-		g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS && g.HardLimit == h.HardLimit && slices.Equal(g.Approvals, h.Approvals)
+		g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS && g.HardLimit == h.HardLimit && slices.Equal(g.Approvals, h.Approvals) &&
+		maps.Equal(g.Decisions, h.Decisions) && g.SendOptions.Equal(h.SendOptions)
 }
 
 // Grant finds the grant of a token, in logarithmic time.
@@ -131,7 +139,20 @@ func (g Grant) Check() error {
 	if g.LifetimeMS < 0 || g.ExpiresMS < 0 || g.Renews() == (g.ExpiresMS > 0) {
 		return fail(ErrInvalid, "grant %s needs either a lifetime or an expiry", g.Token)
 	}
-	return checkApprovals(g.Token, g.Approvals)
+	return cmp.Or(checkApprovals(g.Token, g.Approvals), g.Decisions.check(g.Token), g.SendOptions.check(g.Token))
+}
+
+// level returns the feature level that a grant needs.
+func (g Grant) level() int {
+	switch {
+	case len(g.SendOptions) > 0:
+		return LevelSendOptions
+	case len(g.Decisions) > 0:
+		return LevelDecisions
+	case len(g.Approvals) > 0:
+		return LevelApprovals
+	}
+	return LevelGrants
 }
 
 func (s *state) grantPut(index uint64, at time.Time, b GrantPut) (Result, error) {

@@ -177,7 +177,7 @@ func (p *parser) header(raw []byte) error {
 	if h.TableIndex > h.Applied {
 		return fmt.Errorf("table index %d exceeds applied index %d", h.TableIndex, h.Applied)
 	}
-	if h.MinLevel != 0 && (h.MinLevel < LevelHandover || h.MinLevel > LevelApprovals) {
+	if h.MinLevel != 0 && (h.MinLevel < LevelHandover || h.MinLevel > LevelSendOptions) {
 		return fmt.Errorf("unknown level %d", h.MinLevel)
 	}
 	p.s.minLevel = h.MinLevel
@@ -307,7 +307,7 @@ func (p *parser) grant(raw []byte) error {
 	if err := p.checkOrder(g.Token); err != nil {
 		return err
 	}
-	if p.s.minLevel < LevelGrants || p.s.minLevel < LevelApprovals && len(g.Approvals) > 0 || !(View{Tokens: p.s.tokens}).HasToken(g.Token) {
+	if p.s.minLevel < g.level() || !(View{Tokens: p.s.tokens}).HasToken(g.Token) {
 		return fmt.Errorf("grant %.100q has no token record, or exceeds the snapshot's level", g.Token)
 	}
 	p.s.grants = append(p.s.grants, g)

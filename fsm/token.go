@@ -46,6 +46,8 @@ const (
 	LevelFleet           = 5 // supports tunnels
 	LevelGrants          = 6 // supports GrantPut and Table.Grants
 	LevelApprovals       = 7 // supports ApprovalPut and Grant.Approvals
+	LevelDecisions       = 8 // supports Grant.Decisions
+	LevelSendOptions     = 9 // supports Grant.SendOptions
 )
 
 // Level returns the feature level required to apply the command. Every release supports level 0.
@@ -56,6 +58,12 @@ func (c Command) Level() int {
 	case CollectorReplace:
 		return LevelHandover
 	case GrantPut:
+		if slices.ContainsFunc(b.Grants, func(g Grant) bool { return len(g.SendOptions) > 0 }) {
+			return LevelSendOptions
+		}
+		if slices.ContainsFunc(b.Grants, func(g Grant) bool { return len(g.Decisions) > 0 }) {
+			return LevelDecisions
+		}
 		return LevelGrants
 	case ApprovalPut:
 		return LevelApprovals

@@ -23,6 +23,9 @@ type Access struct {
 	Secure func(ctx context.Context, address string, dial Dial) (net.Conn, error)
 	// Token returns the token to send with each request to address, or "".
 	Token func(address string) string
+	// LocalToken returns the content of local.token in the data directory of the site at address, or "". A site
+	// rejects changes without it. It is sent only with unencrypted requests, so address must be on this machine.
+	LocalToken func(ctx context.Context, address string) string
 	// ShortToken returns a short form of a token, which a member accepts once it has seen the token.
 	// Nil means that the token is always sent in full.
 	ShortToken func(token string) string
@@ -44,11 +47,16 @@ func (a Access) Check(conn net.Conn) {
 	}
 }
 
-// Authorize adds the token to a request that will be encrypted.
+// Authorize adds the token to a request that will be encrypted, and the local token to any other request.
 func (a Access) Authorize(req *http.Request) { a.authorize(req, false) }
 
 // authorize is like Authorize. If short is set, it prefers the short form of the token.
 func (a Access) authorize(req *http.Request, short bool) {
+	if a.LocalToken != nil && req.URL.Scheme == "http" {
+		if token := a.LocalToken(req.Context(), req.URL.Host); token != "" {
+			req.Header.Set("Authorization", LocalScheme+token)
+		}
+	}
 	if a.Token == nil || req.URL.Scheme != "https" {
 		return
 	}

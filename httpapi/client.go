@@ -122,10 +122,9 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 }
 
 // Reload makes the node reread its configuration. An invalid configuration changes nothing and
-// returns a *[Problem] that lists the errors.
+// returns a *[Problem] that lists the errors. A member keeps a removed network key that is still in use.
 func (c *Client) Reload(ctx context.Context) (Reloaded, error) {
-	var out Reloaded
-	return out, c.call(ctx, http.MethodPost, "/v1/reload", nil, &out, 0)
+	return c.ReloadWith(ctx, ReloadRequest{})
 }
 
 // Spools returns the state of the node's outboxes and inboxes.

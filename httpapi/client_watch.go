@@ -127,6 +127,9 @@ func (w Watch) path() string {
 		if strings.Contains(path, "?") {
 			return path + "&" + query
 		}
+		if w.Index > 0 { // reveals a newer generation to a member of an older one
+			query += "&index=" + strconv.FormatUint(w.Index, 10)
+		}
 		return path + "?" + query
 	}
 	path := fmt.Sprintf("/v1/watch?index=%d&tag=%s&wait=%s", w.Index, url.QueryEscape(w.Tag), w.Wait)

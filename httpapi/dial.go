@@ -43,6 +43,7 @@ const maxAnswerHeader = 64 << 10
 // Call RoundTrip directly, or use a client that does not follow redirects.
 func NewTransport(cfg DialConfig) *http.Transport {
 	connect := func(ctx context.Context, addr string) (net.Conn, error) {
+		dial.Dialing(ctx)
 		conn, err := cfg.Access.Route.Dial(ctx, dial.Dialer{From: cfg.Access.From, Timeout: cfg.Timeout, Stall: cfg.Stall}, addr)
 		if err == nil {
 			dial.Dialed(ctx, conn)

@@ -6,6 +6,10 @@ import (
 	"net"
 	"net/http"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 func TestSecureDialHasADeadline(t *testing.T) {
@@ -26,4 +30,27 @@ func TestSecureDialHasADeadline(t *testing.T) {
 	if !<-bounded {
 		t.Error("the context has no deadline, so a hung node would hold the connection forever")
 	}
+}
+
+// A member of version 0.6.0 costs a second connection, which takes long through a tunnel on a slow link.
+func TestTimeoutsPauseDuringASecondDial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		transport := NewTransport(DialConfig{Access: Access{
+			Route: func(context.Context, dial.Dialer, string) (net.Conn, error) {
+				time.Sleep(2 * handshakeTimeout)
+				conn, _ := net.Pipe()
+				return conn, nil
+			},
+			Secure: func(ctx context.Context, address string, connect Dial) (net.Conn, error) {
+				_, _ = connect(ctx, address)
+				_, _ = connect(ctx, address)
+				return nil, ctx.Err()
+			},
+		}})
+		ctx, cancel := WithResponseTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := transport.DialTLSContext(ctx, "tcp", "hub.test:443"); err != nil {
+			t.Error(err)
+		}
+	})
 }

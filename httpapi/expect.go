@@ -73,6 +73,10 @@ func (o Overdue) Of(sender string) []Expectation { return o[strings.ToLower(send
 type SharedSettings struct {
 	Expect string `json:"expect,omitempty"`
 	Notify string `json:"notify,omitempty"` // too short to identify a webhook's URL
+	// Webhooks is the number of webhooks. Version 0.6.0 and older omit it.
+	Webhooks int `json:"webhooks,omitempty"`
+	// Expectations has each entry of expect as a value of the flag --expect, by name. Version 0.6.0 and older omit it.
+	Expectations map[string]string `json:"expectations,omitempty"`
 }
 
 // SharedSettings returns the checksums of a member's settings. Only members may call it. A node of an

@@ -20,14 +20,16 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	}
 	// The roots are the bodies of requests and responses. The generator finds the types inside them.
 	schemas, err := wiretest.GenerateSchemas([]string{".", "../spool/message"}, names,
-		problemJSON{}, Status{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
+		problemJSON{}, Status{}, ProblemList{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
 		KeyDependents{}, KeyCarry{}, KeyCarried{}, ApprovalList{}, ReloadRequest{},
-		History{}, HistoryPage{}, SharedSettings{}, Resend{}, Resent{},
+		History{}, HistoryPage{}, SharedSettings{}, Notified{}, Resend{}, Resent{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},
 		Clusters{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
-		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},
+		GenerationNotice{}, RejoinRequest{}, Rejoined{},
+		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Parked{}, Reach{}, SiteRecords{},
 		SiteChange{}, SitesChanged{}, GrantList{}, TokenList{}, TokenRequest{}, LoginLink{}, InvitationRequest{}, SiteInvitation{}, CertificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
 		SiteRevocation{}, RevokedSites{}, SiteReplacement{}, ReplacedSite{}, Inheritance{}, SiteAdoption{}, AdoptedSites{},
+		Backup{},
 	)
 	if err != nil {
 		t.Fatal(err)

@@ -96,6 +96,9 @@ func (h *HistoryCSV) Add(d Delivery) error {
 	if h.excel {
 		row[0] = d.Time.UTC().Format(time.DateTime) // with a fraction, Excel would show only minutes and seconds
 		row = append(row, strconv.FormatBool(d.SenderVerified), textCell(d.Token), textCell(strings.Join(d.ClaimedHops, " ")), textCell(d.Receiver))
+		if d.Superseded {
+			d.Outcome = "superseded"
+		}
 		learned := ""
 		if d.OutcomeTime != nil {
 			learned = d.OutcomeTime.UTC().Format(time.DateTime)

@@ -11,10 +11,18 @@ import (
 // KeyDependents lists the sites and tokens that depend on a network key. As the response to GET /v1/keys/dependents, it
 // covers all network keys but the member's newest. It omits revoked and expired tokens, and their sites.
 type KeyDependents struct {
+	// Members has the names of the members that may have no other network key. Only the response to a reload has them.
+	Members []string `json:"members,omitempty"`
+
 	Sites  []DependentSite  `json:"sites,omitempty"`  // sorted by name
 	Tokens []DependentToken `json:"tokens,omitempty"` // sorted by id; omits the tokens of listed sites
 	// TokensError says why the list of tokens may be incomplete.
 	TokensError string `json:"tokens_error,omitempty"`
+}
+
+// IsEmpty reports whether it is certain that nothing depends on the network key.
+func (d KeyDependents) IsEmpty() bool {
+	return len(d.Members)+len(d.Sites)+len(d.Tokens) == 0 && d.TokensError == ""
 }
 
 // DependentSite is a device whose token needs a certain network key.
@@ -92,10 +100,13 @@ func (c *Client) PutApprovals(ctx context.Context, grants []fsm.GrantApprovals) 
 	return c.change(ctx, http.MethodPost, "/v1/internal/approvals", ApprovalList{grants})
 }
 
-// ReloadRequest is the optional body of POST /v1/reload.
+// ReloadRequest is the optional body of POST /v1/reload. By default, a member keeps a removed network key that a member,
+// site or token depends on, and applies the other changes.
 type ReloadRequest struct {
-	// AvoidLockout cancels the reload if it would remove a network key that a site or token depends on.
+	// AvoidLockout cancels the reload if it would remove such a network key.
 	AvoidLockout bool `json:"avoid_lockout,omitempty"`
+	// AllowLockout removes such a network key, unless AvoidLockout is set. It is the default of version 0.6.0 and older.
+	AllowLockout bool `json:"allow_lockout,omitempty"`
 }
 
 // ReloadWith is like [Client.Reload], with options. A node of version 0.5.0 or earlier ignores them.

@@ -20,7 +20,7 @@ type Member struct {
 	State   string `json:"state"`   // alive, suspect, failed or left
 	Role    Role   `json:"role"`
 	Leader  bool   `json:"leader"`
-	// Generation counts the starts of the node.
+	// Generation counts the starts of the node. It is unrelated to the generation of the network.
 	Generation uint64 `json:"generation,omitempty"`
 	// Reason explains why the node does not have its intended role yet, or describes a problem with
 	// its gossip.
@@ -34,7 +34,7 @@ type Member struct {
 
 // Health is the response to GET /v1/health.
 type Health struct {
-	Healthy bool   `json:"healthy"` // there is a leader and every node is alive
+	Healthy bool   `json:"healthy"` // there is a leader, every node is alive, and no alarm is about the members
 	Leader  string `json:"leader"`  // name of the leader; empty if there is none
 	Voters  int    `json:"voters"`
 	// FailureTolerance is how many more voters may fail before the network loses its quorum. Files
@@ -45,6 +45,8 @@ type Health struct {
 	Warnings         []string     `json:"warnings,omitempty"`
 	// DependentSites has the sites that the loss of one member would cut off, whatever FailureTolerance is.
 	DependentSites []DependentSites `json:"dependent_sites,omitempty"`
+	// Problems is the responding member's list of problems. Version 0.6.0 and older omit it.
+	Problems []ListedProblem `json:"problems,omitzero"`
 }
 
 // NodeHealth is the health of one node.

@@ -313,6 +313,17 @@ paths:
           description: The traffic
           content: { application/json: { schema: { $ref: '#/components/schemas/Activity' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/problems:
+    get:
+      operationId: listProblems
+      tags: [node]
+      x-right: read
+      summary: List the problems of the node, and on a member those of the network
+      responses:
+        '200':
+          description: The problems
+          content: { application/json: { schema: { $ref: '#/components/schemas/ProblemList' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/queues:
     get:
       operationId: listQueues
@@ -681,6 +692,20 @@ paths:
           description: The node ids of the sites
           content: { application/json: { schema: { $ref: '#/components/schemas/Tunnels' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/tunnels/{node}:
+    get:
+      operationId: countParked
+      tags: [internal]
+      x-right: read
+      summary: Count the unused connections that a site has opened to this member
+      parameters:
+        - { name: node, in: path, required: true, schema: { type: string }, description: Node id of the site }
+        - { name: via, in: query, schema: { type: string }, description: Host and port that the site has dialed }
+      responses:
+        '200':
+          description: The number of connections
+          content: { application/json: { schema: { $ref: '#/components/schemas/Parked' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/reach/{address}:
     get:
       operationId: testReach
@@ -729,6 +754,18 @@ paths:
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/backup:
+    put:
+      operationId: recordBackup
+      tags: [network]
+      x-right: operate
+      summary: Record the content of this member's latest backup, so that it can report later changes
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/Backup' } } }
+      responses:
+        '204': { description: The backup is recorded }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/leader/transfer:
     post:
       operationId: transferLeadership
@@ -749,6 +786,20 @@ paths:
       summary: Permanently remove this node from its network. The node then stops
       responses:
         '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/rejoin:
+    post:
+      operationId: rejoinNetwork
+      tags: [network]
+      x-right: operate
+      summary: Discard this member's raft log, and join the newer generation that it has met
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/RejoinRequest' } } }
+      responses:
+        '200':
+          description: The revocations that hold, and the changes that are dropped
+          content: { application/json: { schema: { $ref: '#/components/schemas/Rejoined' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/ca:
     get:
@@ -909,6 +960,19 @@ paths:
           description: The checksums
           content: { application/json: { schema: { $ref: '#/components/schemas/SharedSettings' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/internal/notified:
+    get:
+      operationId: getNotified
+      tags: [internal]
+      x-right: member
+      summary: Get the events about the network that a webhook has received
+      parameters:
+        - { name: webhook, in: query, description: A checksum of the webhook's URL, schema: { type: string } }
+      responses:
+        '200':
+          description: The member's journal
+          content: { application/json: { schema: { $ref: '#/components/schemas/Notified' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/internal/bootstrap-check:
     post:
       operationId: checkBootstrap
@@ -922,6 +986,20 @@ paths:
         '200':
           description: The node's decision
           content: { application/json: { schema: { $ref: '#/components/schemas/ProbeAnswer' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/internal/generation:
+    post:
+      operationId: exchangeGenerations
+      tags: [internal]
+      x-right: member
+      summary: Tell this node the caller's generation of the network, and ask for its generation
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/GenerationNotice' } } }
+      responses:
+        '200':
+          description: The node's generation
+          content: { application/json: { schema: { $ref: '#/components/schemas/GenerationNotice' } } }
         default: { $ref: '#/components/responses/Problem' }
   /register:
     get:
@@ -1182,6 +1260,7 @@ components:
         sha256: { type: string, description: in hexadecimal }
         collector: { type: string }
         durability: { type: string }
+        superseded: { type: boolean, description: the inbox has kept a newer version instead of this file }
         settled: { type: boolean, description: 'the file was delivered long ago, and the collector only knows its id' }
     Credentials:
       description: The certificate of a client node, and the public parts of the network keys.
@@ -1191,6 +1270,7 @@ components:
         certificate: { type: array, items: { type: string, format: byte }, description: 'DER, the leaf first' }
         keys: { type: array, items: { $ref: '#/components/schemas/PublicKey' } }
         token: { type: string, description: "The site's next token, if one is due" }
+        has_lost_changes: { type: boolean, description: "The site's token has changes of its rights that the network lacks" }
     PublicKey:
       description: The public part of a network key.
       type: object
@@ -1250,6 +1330,16 @@ components:
         node_id: { type: string }
         urls: { type: array, items: { type: string }, description: 'omitted if the member has removed the setting' }
         at: { type: string, format: date-time, description: 'the later record wins' }
+    AdoptedRights:
+      description: 'A site whose rights were taken from its token, or would be in a dry run.'
+      type: object
+      required: [name, token, address, before, after]
+      properties:
+        name: { type: string }
+        token: { type: string, description: 'id of its token' }
+        address: { type: string, description: 'IP address of its last poll' }
+        before: { $ref: '#/components/schemas/SiteRights' }
+        after: { $ref: '#/components/schemas/SiteRights' }
     AdoptedSite:
       description: 'A site that was adopted, or would be in a dry run.'
       type: object
@@ -1267,10 +1357,13 @@ components:
       type: object
       required: [network, sites]
       properties:
-        network: { type: string, description: 'the network id after the request' }
+        network: { type: string, description: 'the network id after the request; empty in a dry run if it would be new' }
         replaces: { type: string, description: 'the network id before the request, if it differs' }
         sites: { type: array, items: { $ref: '#/components/schemas/AdoptedSite' }, description: 'sorted by name' }
         dry_run: { type: boolean }
+        forms: { type: boolean, description: 'Set if the member has waited for its network, so that the request forms one.' }
+        paused: { type: array, items: { type: string }, description: 'Has the names of the outboxes that the request has paused. Resume them when the table lists every collector.' }
+        rights: { type: array, items: { $ref: '#/components/schemas/AdoptedRights' }, description: 'Has the sites whose tokens prove changes that the network has lost, sorted by name.' }
     Approval:
       type: object
       required: [node, key]
@@ -1284,6 +1377,15 @@ components:
       required: [grants]
       properties:
         grants: { type: array, items: { $ref: '#/components/schemas/GrantApprovals' } }
+    Backup:
+      description: 'Describes the content of a backup that was completely written. It has no secret.'
+      type: object
+      required: [saved, network_id, index, digests]
+      properties:
+        saved: { type: string, format: date-time }
+        network_id: { type: string }
+        index: { type: integer, format: int64, description: 'raft index of the last command in its snapshot' }
+        digests: { type: object, additionalProperties: { type: string }, description: 'Has a SHA-256 for each kind of state that a restore would set back, such as tokens.' }
     Certificate:
       description: 'Summarizes a TLS certificate.'
       type: object
@@ -1371,6 +1473,20 @@ components:
         cause: { type: string, description: 'Distinguishes problems that have the same code and subjects. Its value has no other meaning.' }
         reason: { type: array, items: { $ref: '#/components/schemas/MessagePart' }, description: 'Has the parts of the reason. It is omitted if they are only words.' }
         remedy: { type: array, items: { $ref: '#/components/schemas/MessagePart' }, description: 'Has the parts of the remedy. It may be omitted if they are only words.' }
+    Copy:
+      description: 'The state of a copied directory.'
+      type: object
+      required: [path, files, backlog, backlog_bytes]
+      properties:
+        path: { type: string }
+        files: { type: integer, description: 'files in the record, including deleted and skipped ones' }
+        backlog: { type: integer, description: 'Counts the files that have yet to be copied into the outbox for some inbox. The outbox counts them as queued.' }
+        backlog_bytes: { type: integer, format: int64 }
+        scanning: { type: boolean, description: 'the directory may have more files' }
+        buffer_full: { type: boolean, description: 'copy_buffer holds back files for some inbox' }
+        restless: { type: integer, description: 'files that have been open or changing for 10 minutes' }
+        missed: { type: integer, description: 'files that were deleted before they could be copied, within a day' }
+        unanswered: { type: integer, description: 'Counts the inboxes that could not be asked whether they need the current files.' }
     DeadChanged:
       description: 'The result of a bulk retry or removal.'
       type: object
@@ -1423,6 +1539,11 @@ components:
         next: { type: string, description: 'The value to pass as the parameter `after` to get the next page.' }
         total: { type: integer, description: 'Counts all matching dead letters. Only the first page has it, because later pages would have to read everything again.' }
         time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later dead letters. Older nodes omit it.' }
+    Decision:
+      type: object
+      properties:
+        revision: { type: integer, format: int64 }
+        at_s: { type: integer, format: int64 }
     Delivery:
       description: 'One file that one collector has published.'
       type: object
@@ -1442,6 +1563,7 @@ components:
         collector: { type: string }
         id: { type: string }
         recorded_by: { type: string, description: 'the node whose history has this record: the collector''s or the sender' }
+        superseded: { type: boolean, description: 'Reports that the inbox has kept a newer version instead of this file.' }
         possible_duplicate: { type: boolean, description: 'Reports that another collector may have published the file too.' }
         receiver: { type: string, description: 'The name of the collector''s node. It is omitted if the name is unknown.' }
         receiver_id: { type: string, description: 'the id of that node, if it is known' }
@@ -1506,6 +1628,7 @@ components:
         backlog: { type: integer, description: 'Counts the files that wait because ''each'' is blocked, must retry them or makes no progress, including the files that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.' }
         backlog_s: { type: number }
         unreadable: { type: string, description: 'Explains why the node cannot count or list these files. It is usually empty.' }
+        failed: { $ref: '#/components/schemas/FailedCommand' }
     Expectation:
       description: 'A member''s result for one entry of its setting expect.'
       type: object
@@ -1523,6 +1646,12 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+    FailedCommand:
+      description: 'Describes the last attempt for the oldest file that the command of ''each'' will retry.'
+      type: object
+      properties:
+        last_line: { type: string, description: 'The last line that the command printed. It may quote the file, so it needs the scope admin.' }
+        log_command: { type: string, description: 'Shows the log on the inbox''s machine. It is set if ''each'' runs in the packaged unit.' }
     Fetcher:
       description: 'The state of one ''bucket-relay fetch'', as of a few seconds ago.'
       type: object
@@ -1540,6 +1669,19 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the problem began, in UTC, if known' }
+    GenerationNotice:
+      description: 'The body and the response of POST /v1/internal/generation. With it, members that are not connected tell each other to which generation of their network they belong.'
+      type: object
+      required: [node_id, name, network_id, generation, has_log, http, gossip]
+      properties:
+        node_id: { type: string }
+        name: { type: string }
+        network_id: { type: string, description: 'empty until the node has a network' }
+        generation: { type: integer, format: int64, description: '0 until the first restore, recovery or adoption' }
+        has_log: { type: boolean, description: 'the member has a raft log' }
+        http: { type: string, description: 'address of the admin API; empty while the member is outside gossip' }
+        gossip: { type: string, description: 'likewise' }
+        newer: { $ref: '#/components/schemas/NewerGeneration' }
     Grant:
       type: object
       required: [token, scopes]
@@ -1551,7 +1693,9 @@ components:
         withdrawn: { type: array, items: { type: string } }
         options: { type: object, additionalProperties: { type: array, items: { type: string } } }
         subdirectories: { type: boolean }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } } }
         approvals: { type: array, items: { $ref: '#/components/schemas/Approval' } }
+        decisions: { type: object, additionalProperties: { $ref: '#/components/schemas/Decision' } }
         hard_limit: { type: boolean }
         lifetime_ms: { type: integer, format: int64 }
         expires_ms: { type: integer, format: int64 }
@@ -1572,7 +1716,7 @@ components:
       type: object
       required: [healthy, leader, voters, failure_tolerance, index, nodes]
       properties:
-        healthy: { type: boolean, description: 'there is a leader and every node is alive' }
+        healthy: { type: boolean, description: 'there is a leader, every node is alive, and no alarm is about the members' }
         leader: { type: string, description: 'name of the leader; empty if there is none' }
         voters: { type: integer }
         failure_tolerance: { type: integer, description: 'How many more voters may fail before the network loses its quorum. Files continue to flow without a quorum.' }
@@ -1580,6 +1724,7 @@ components:
         nodes: { type: array, items: { $ref: '#/components/schemas/NodeHealth' }, description: 'sorted by name' }
         warnings: { type: array, items: { type: string } }
         dependent_sites: { type: array, items: { $ref: '#/components/schemas/DependentSites' }, description: 'Has the sites that the loss of one member would cut off, whatever `failure_tolerance` is.' }
+        problems: { type: array, items: { $ref: '#/components/schemas/ListedProblem' }, description: 'The responding member''s list of problems. Version 0.6.0 and older omit it.' }
     History:
       description: 'The response to GET /v1/history. It is streamed, so the deliveries come first.'
       type: object
@@ -1648,6 +1793,7 @@ components:
         name: { type: string, description: 'of the new site; no site or member may have it' }
         send: { type: array, items: { type: string }, description: 'clusters that get an outbox' }
         collect: { type: array, items: { type: string }, description: 'clusters that get an inbox' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters in `collect` to the options of their inboxes: by-sender, processed or replace.' }
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
@@ -1673,9 +1819,28 @@ components:
       description: 'Lists the sites and tokens that depend on a network key. As the response to GET /v1/keys/dependents, it covers all network keys but the member''s newest. It omits revoked and expired tokens, and their sites.'
       type: object
       properties:
+        members: { type: array, items: { type: string }, description: 'Has the names of the members that may have no other network key. Only the response to a reload has them.' }
         sites: { type: array, items: { $ref: '#/components/schemas/DependentSite' }, description: 'sorted by name' }
         tokens: { type: array, items: { $ref: '#/components/schemas/DependentToken' }, description: 'sorted by id; omits the tokens of listed sites' }
         tokens_error: { type: string, description: 'Says why the list of tokens may be incomplete.' }
+    ListedProblem:
+      description: 'One cause in a node''s list of problems.'
+      type: object
+      required: [id, severity, kind, name, status, reason]
+      properties:
+        id: { type: string, description: 'Identifies the cause, as in notifications. All members give a problem of the network the same id.' }
+        severity: { type: string, description: 'advice, notice, warning or critical; the last two raise alarms' }
+        kind: { type: string, description: 'The kind of the subject: node, outbox, inbox, queue, member, network, cluster, site, fleet or expect.' }
+        name: { type: string, description: 'of the subject' }
+        collector_name: { type: string, description: 'Names the collector of a queue or inbox, such as "prices on shop-4". Name has its id.' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string }
+        remedy: { type: string, description: 'what an operator can do' }
+        reason_code: { type: string }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
+        since: { type: string, format: date-time, description: 'when the problem began, in UTC' }
+        files: { type: integer, description: 'number of affected files, if it is known' }
+        oldest_s: { type: number, description: 'age of the oldest affected file, if it is known' }
     LoginLink:
       description: 'The response to POST /v1/login-links.'
       type: object
@@ -1696,7 +1861,7 @@ components:
         state: { type: string, description: 'alive, suspect, failed or left' }
         role: { $ref: '#/components/schemas/Role' }
         leader: { type: boolean }
-        generation: { type: integer, format: int64, description: 'Counts the starts of the node.' }
+        generation: { type: integer, format: int64, description: 'Counts the starts of the node. It is unrelated to the generation of the network.' }
         reason: { type: string, description: 'Explains why the node does not have its intended role yet, or describes a problem with its gossip.' }
         keys: { type: array, items: { type: string }, description: 'The public names of the node''s network keys, the active one first. A node without a network key does not encrypt.' }
         site_addresses: { type: array, items: { type: string }, description: 'Has the URLs in the member''s setting site_addresses.' }
@@ -1722,6 +1887,14 @@ components:
         words: { type: string, description: 'for people; the wording may change' }
         subject: { $ref: '#/components/schemas/Subject' }
         step: { $ref: '#/components/schemas/RemedyStep' }
+    NewerGeneration:
+      description: 'Names a member of a newer generation.'
+      type: object
+      required: [generation, member, http]
+      properties:
+        generation: { type: integer, format: int64 }
+        member: { type: string, description: 'name' }
+        http: { type: string, description: 'address of its admin API' }
     NodeHealth:
       description: 'The health of one node.'
       type: object
@@ -1747,6 +1920,15 @@ components:
         error: { type: string, description: 'why the spools are unknown; empty on success' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' } }
         site: { $ref: '#/components/schemas/Site' }
+    Notified:
+      description: 'The response to GET /v1/internal/notified: what a member knows of one webhook''s messages about the network.'
+      type: object
+      required: [has_webhook]
+      properties:
+        has_webhook: { type: boolean }
+        throttled: { type: boolean, description: 'Set while the member''s rate limit delays its next message.' }
+        sent: { type: object, additionalProperties: { $ref: '#/components/schemas/SentEvent' }, description: 'Has the last event that the webhook has received from any member, by the id of the problem.' }
+        alarming: { type: array, items: { type: string }, description: 'Has the ids of the problems that the member still observes.' }
     OriginalAddress:
       description: 'A collector''s address in the format of bucket-relay for Node.js.'
       type: object
@@ -1772,8 +1954,15 @@ components:
         held_by_rate: { type: boolean, description: 'Set while the configured rate limit slows deliveries.' }
         previous_versions: { type: integer, description: 'The current number of delivered files that the outbox keeps as the bases of patches.' }
         previous_version_bytes: { type: integer, format: int64, description: 'The space that the previous versions and their patches take.' }
+        superseded: { type: integer, format: int64, description: 'Counts the delivered files of which an inbox had a newer version.' }
         saved_bytes: { type: integer, format: int64, description: 'Counts the bytes that patches have saved for all collectors, before compression.' }
         swept: { type: integer, format: int64, description: 'Counts the files that were removed from the archive because of their age.' }
+    Parked:
+      description: 'The response to GET /v1/tunnels/{node}.'
+      type: object
+      required: [connections]
+      properties:
+        connections: { type: integer, description: 'that the site has opened to the member, and that no caller has used' }
     Pause:
       description: 'Holds files in their queues. New files are still added to paused queues.'
       type: object
@@ -1785,6 +1974,7 @@ components:
         why: { type: string, description: 'free text' }
         since: { type: string, format: date-time }
         until: { type: string, format: date-time, description: 'when the pause expires; omitted if it lasts until resumed' }
+        unrouted: { type: boolean, description: 'Set if an adoption has paused the outbox. Its files then stay where they are, and enter no queue.' }
         collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue. Only the node''s status has it.' }
     PauseChange:
       description: 'A request to pause or resume. Resuming uses only `kind` and `name`.'
@@ -1839,6 +2029,12 @@ components:
         retry_after_s: { type: integer, format: int64, description: 'seconds to wait before a retry' }
         mistakes: { type: array, items: { type: string }, description: 'Lists the errors in a rejected configuration, each with its location and a remedy.' }
         structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the detail and the mistakes.' }
+    ProblemList:
+      description: 'The response to GET /v1/problems: every problem that a node knows. A member also lists the problems of the network and of its sites.'
+      type: object
+      required: [problems]
+      properties:
+        problems: { type: array, items: { $ref: '#/components/schemas/ListedProblem' }, description: 'highest severity first' }
     Queue:
       description: 'Describes the files in one outbox that wait for one collector, or for any collector of a cluster.'
       type: object
@@ -1870,7 +2066,7 @@ components:
         spool: { type: string, description: 'the outbox; optional if the node has only one' }
         queue: { type: string }
         to: { type: string, description: 'The destination queue of a move. If it is empty, the files are routed again as new files.' }
-        before: { type: string, format: date-time, description: 'Limits the change to files that the outbox claimed before that time. The default is now.' }
+        before: { type: string, format: date-time, description: 'Limits the change to files that entered the queue before that time. The default is now.' }
         dry_run: { type: boolean, description: 'count the files without changing them' }
     QueueChanged:
       description: 'Reports how many files were moved or dropped, or would be in a dry run.'
@@ -1940,11 +2136,27 @@ components:
         id: { type: string }
         port: { type: integer }
         index: { type: integer, format: int64, description: 'index of the first table that includes the registration' }
-    ReloadRequest:
-      description: 'The optional body of POST /v1/reload.'
+    RejoinRequest:
+      description: 'The body of POST /v1/rejoin.'
       type: object
       properties:
-        avoid_lockout: { type: boolean, description: 'Cancels the reload if it would remove a network key that a site or token depends on.' }
+        dry_run: { type: boolean, description: 'only compare the tables' }
+    Rejoined:
+      description: 'The response to POST /v1/rejoin.'
+      type: object
+      required: [name, member, revoked, dropped]
+      properties:
+        name: { type: string, description: 'of the member that rejoins' }
+        member: { type: string, description: 'name of the member whose generation it joins' }
+        revoked: { type: array, items: { type: string }, description: 'Names the sites and tokens that this member''s table has revoked. The newer generation rejects them too.' }
+        dropped: { type: array, items: { type: string }, description: 'Describes everything else that only this member''s table has, with the way to repeat it.' }
+        dry_run: { type: boolean }
+    ReloadRequest:
+      description: 'The optional body of POST /v1/reload. By default, a member keeps a removed network key that a member, site or token depends on, and applies the other changes.'
+      type: object
+      properties:
+        avoid_lockout: { type: boolean, description: 'Cancels the reload if it would remove such a network key.' }
+        allow_lockout: { type: boolean, description: 'Removes such a network key, unless `avoid_lockout` is set. It is the default of version 0.6.0 and older.' }
     Reloaded:
       description: 'The response to POST /v1/reload. It lists the changed settings by their names in the configuration file. An invalid configuration changes nothing and returns a `Problem` that lists the errors.'
       type: object
@@ -1957,6 +2169,7 @@ components:
         structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the changes, failures and warnings. A subject of the kind outbox-dir or inbox-dir identifies the outbox or inbox that a sentence is about.' }
         lockout: { $ref: '#/components/schemas/KeyDependents' }
         cancelled: { type: boolean, description: 'Set if nothing was changed, because the request has asked to avoid that lockout.' }
+        kept_keys: { type: string, description: 'Set if the node keeps that network key, because the request has not allowed the lockout. It is a sentence with the remedy, which `warnings` has too. The other changes were applied.' }
     RemedyStep:
       description: 'One step of a remedy: a command of bucket-relay, and the node on which to run it.'
       type: object
@@ -1983,7 +2196,7 @@ components:
       type: object
       required: [since]
       properties:
-        spool: { type: string, description: 'the outbox; the default is every outbox that has an archive' }
+        spool: { type: string, description: 'the outbox; the default is every outbox that has an archive or a copied directory' }
         since: { type: string, format: date-time, description: 'And `until` select files by the time at which they entered the archive.' }
         until: { type: string, format: date-time, description: 'exclusive; the default is now' }
         match: { type: string, description: 'a pattern for the original name, such as `*.csv`' }
@@ -2001,6 +2214,7 @@ components:
         queued: { type: integer }
         skipped: { type: integer, description: 'Counts the matching files that the rules do not send to any cluster, or not to that of To.' }
         shortened: { type: integer, description: 'Counts the selected files whose long names could not be recovered in full.' }
+        copied: { type: integer, description: 'Counts the selected files that come from copied directories.' }
         unarchived: { type: integer, description: 'Counts the selected files that are not in the archive yet, because they still wait for another collector or are dead letters there.' }
         ordered: { type: boolean, description: 'Reports that files of an ordered outbox are selected.' }
         approximate: { type: integer, description: 'Counts the selected files of ordered outboxes whose positions were not recorded.' }
@@ -2052,12 +2266,21 @@ components:
         site: { type: string, description: 'the name that the sender''s token was issued for' }
         files_per_s: { type: number }
         bytes_per_s: { type: number }
+    SentEvent:
+      description: 'An event that a webhook has received.'
+      type: object
+      required: [state, age_ms]
+      properties:
+        state: { type: string, description: 'equal for two events of which the second would tell nothing new' }
+        age_ms: { type: integer, format: int64, description: 'time since it was sent' }
     SharedSettings:
       description: 'The response to GET /v1/internal/settings. It has a checksum of each setting that all members should share. A checksum is empty if the setting is absent.'
       type: object
       properties:
         expect: { type: string }
         notify: { type: string, description: 'too short to identify a webhook''s URL' }
+        webhooks: { type: integer, description: 'The number of webhooks. Version 0.6.0 and older omit it.' }
+        expectations: { type: object, additionalProperties: { type: string }, description: 'Has each entry of expect as a value of the flag --expect, by name. Version 0.6.0 and older omit it.' }
     Site:
       description: 'A client node, as the members know it from its last report. Times are in UTC, by the clock of the responding member.'
       type: object
@@ -2072,6 +2295,7 @@ components:
         silent: { type: boolean, description: 'the site has missed three heartbeats' }
         address: { type: string, description: 'the IP address that the last contact came from' }
         server: { type: string, description: 'name of the member that had the last contact' }
+        restored: { type: string, format: date-time, description: 'The time of a restore since which the site has had no contact. The site then counts as silent, and its last contact and its report are those of the backup.' }
         redundancy: { $ref: '#/components/schemas/SiteRedundancy' }
         cut_off: { type: boolean, description: 'Set if the site has fallen silent together with others, and the cause is at the centre.' }
         clock_offset_s: { type: integer, format: int64, description: 'How many seconds the site''s clock is ahead, or behind if it is negative. It is omitted up to 5 minutes.' }
@@ -2094,8 +2318,9 @@ components:
         collectors: { type: array, items: { type: string }, description: 'ids of the site''s collectors, sorted' }
         rights: { $ref: '#/components/schemas/SiteRights' }
         managed: { type: string, description: 'from the site''s report' }
+        applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
-        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options in `rights`, because the site''s own entry wins.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options in `rights`, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes.' }
@@ -2107,6 +2332,7 @@ components:
         revoke: { type: array, items: { type: string }, description: 'Has the site names or the ids of the tokens that are recorded as revoked.' }
         force: { type: boolean, description: 'Changes the network id although other sites use the current id. Those sites then reject the member.' }
         dry_run: { type: boolean, description: 'describe the effect without changing anything' }
+        form_only: { type: boolean, description: 'Makes a member that waits for its network form one and adopt nothing, so that a snapshot can be restored first.' }
     SiteBeat:
       description: 'The last heartbeat of a site''s collector.'
       type: object
@@ -2124,6 +2350,7 @@ components:
         collect: { type: array, items: { type: string }, description: 'clusters that the sites may collect for from now on' }
         stop_send: { type: array, items: { type: string }, description: 'clusters that they may no longer send to' }
         stop_collect: { type: array, items: { type: string }, description: 'clusters that they may no longer collect for; the options return with the right' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value restores the default. Semicolons separate several windows.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options that their inboxes have from now on: by-sender, processed or replace.' }
         stop_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'options that the inboxes no longer have' }
         subdirectories: { type: boolean, description: 'whether outboxes and inboxes include subdirectories' }
@@ -2205,11 +2432,13 @@ components:
         removed: { type: boolean }
         address: { type: string }
         server: { type: string }
+        restored: { type: string, format: date-time, description: 'As in `Site`. Of two records with the same contact, the one without it wins.' }
         token: { type: string, description: 'id of the token' }
         token_name: { type: string, description: 'the name that the token was issued for' }
         token_expires: { type: string, format: date-time }
         token_revision: { type: integer, format: int64, description: 'of the rights in the token' }
         token_key: { type: string, description: 'id of the network key that signed the token' }
+        token_rights: { $ref: '#/components/schemas/TokenRights' }
         claim: { $ref: '#/components/schemas/SiteClaim' }
         token_claim: { $ref: '#/components/schemas/SiteClaim' }
         last_sent: { type: string, format: date-time, description: 'And `last_received` are as in `Site`. The later time wins, whichever record has the later contact.' }
@@ -2241,6 +2470,7 @@ components:
       properties:
         send: { type: array, items: { type: string }, description: 'further clusters that the site may send to' }
         collect: { type: array, items: { type: string }, description: 'further clusters that the site may collect for' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value restores the default.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to further options of their inboxes: by-sender, processed or replace.' }
         subdirectories: { type: boolean, description: 'Turns the option on. It stays on if the site has it.' }
         valid: { type: string, example: '720h', description: 'Gives the new token a fixed lifetime. Without it, the token keeps a fixed end that the site has not reached yet, and otherwise renews itself.' }
@@ -2253,11 +2483,13 @@ components:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
+        applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
-        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
+        unlisted_revocations: { type: array, items: { type: string }, description: 'Has at most 32 ids of tokens that an earlier table of the site listed as revoked, and the current one does not.' }
         reach: { $ref: '#/components/schemas/SiteReach' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
@@ -2292,12 +2524,13 @@ components:
       properties:
         send: { type: array, items: { type: string }, description: 'clusters, sorted' }
         collect: { type: array, items: { type: string }, description: 'clusters, sorted' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed or replace.' }
         subdirectories: { type: boolean, description: 'its outboxes and inboxes include subdirectories' }
         renews: { type: boolean, description: 'the site gets a new token before its token expires' }
         lifetime: { type: string, example: '8760h0m0s', description: 'The lifetime of each token of a site that renews.' }
         expires: { type: string, format: date-time, description: 'The hard limit of a site that does not renew.' }
-        state: { type: string, description: 'Current if the site''s token has these rights, pending if the site has yet to fetch that token, and upgrade if the site is too old to fetch tokens. Only the list of sites has it.' }
+        state: { type: string, description: 'Current if the site''s token has these rights, pending if the site has yet to fetch that token, differs if its token has changes that the network has lost, and upgrade if the site is too old to fetch tokens or to apply its `send_options`. Only the list of sites has it.' }
     SiteSpool:
       description: 'An outbox or inbox in a `SiteReport`.'
       type: object
@@ -2330,6 +2563,7 @@ components:
         name: { type: string }
         kind: { type: string, description: 'outbox or inbox' }
         path: { type: string }
+        closed: { type: boolean, description: 'Set for a directory that is no longer an outbox, and has files. Queued counts them, up to 10,000.' }
         queued: { type: integer, description: 'outbox: files that wait, claimed or not; inbox: partial uploads' }
         in_flight: { type: integer, description: 'being sent, or being received' }
         dead: { type: integer, description: 'dead letters' }
@@ -2342,6 +2576,7 @@ components:
         rejected: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: entries that cannot be claimed as they are' }
         notes: { type: array, items: { type: string }, description: 'active fallbacks, such as working without leases' }
         fetchers: { type: array, items: { $ref: '#/components/schemas/Fetcher' }, description: 'outbox: the processes of ''bucket-relay fetch'' that fill it' }
+        copy: { $ref: '#/components/schemas/Copy' }
         disk: { $ref: '#/components/schemas/Disk' }
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
@@ -2370,6 +2605,7 @@ components:
         node_id: { type: string }
         name: { type: string }
         network_id: { type: string }
+        network_generation: { type: integer, format: int64, description: 'Grows with each restore, recovery or adoption. Only members report it, and only after the first.' }
         role: { $ref: '#/components/schemas/Role' }
         leader: { type: string, description: 'name of the leader' }
         index: { type: integer, format: int64, description: 'index of the node''s copy of the table' }
@@ -2379,6 +2615,7 @@ components:
         insecure: { type: boolean, description: 'the node listens beyond loopback without a network key' }
         warnings: { type: array, items: { type: string }, description: 'human-readable sentences' }
         structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the warnings.' }
+        keys: { type: array, items: { type: string }, description: 'Has the ids of the network keys in effect, newest first. Sites and version 0.6.0 and older omit it.' }
         plain_clients: { type: array, items: { $ref: '#/components/schemas/PlainClient' }, description: 'The clients that connected without encryption since the node started, most recent first.' }
         plain_requests: { type: integer, format: int64, description: 'Counts the requests that arrived without encryption. Only a node with a network key reports it.' }
         https: { $ref: '#/components/schemas/Certificate' }
@@ -2422,6 +2659,7 @@ components:
         to_name: { type: string }
         peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
         claimed_hops: { type: array, items: { type: string } }
+        superseded: { type: boolean, description: 'Reports that the inbox has kept a newer version instead of the delivered or received file.' }
         saved_bytes: { type: integer, format: int64, description: 'The size of a delivered file minus the size of its patch, before compression. It is omitted if the file was sent whole.' }
         repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }
         retained: { type: boolean, description: 'Reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports an earlier delivery that the collector has yet to confirm again, as after a restart of the sender.' }
@@ -2440,11 +2678,13 @@ components:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
+        applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
-        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
+        unlisted_revocations: { type: array, items: { type: string }, description: 'Has at most 32 ids of tokens that an earlier table of the site listed as revoked, and the current one does not.' }
         reach: { $ref: '#/components/schemas/SiteReach' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
@@ -2464,7 +2704,7 @@ components:
       description: 'Something that a reason or remedy names, or an argument of a command.'
       type: object
       properties:
-        kind: { type: string, description: 'Collector, inbox, queue, outbox, cluster, site, node, expect, path, outbox-dir, inbox-dir or command. An argument that the operator must choose has the kind choice, and any other argument has none.' }
+        kind: { type: string, description: 'Collector, inbox, queue, outbox, cluster, site, member, node, expect, path, outbox-dir, inbox-dir or command. An argument that the operator must choose has the kind choice, and any other argument has none.' }
         id: { type: string, description: 'the id of a collector, inbox or queue; otherwise the name or the word' }
         name: { type: string, description: 'what people read or type instead of the id, if that is known' }
     TableChange:
@@ -2506,6 +2746,7 @@ components:
         delivered_bytes: { type: integer, format: int64, description: 'total size of those files' }
         wire_bytes: { type: integer, format: int64, description: 'Counts the bytes that the outbox has exchanged with the collector''s current address, in both directions. It is measured after compression, and includes retries, HTTP and TLS, but not TCP and IP.' }
         patched: { type: integer, format: int64, description: 'Counts the delivered files that were sent as patches.' }
+        superseded: { type: integer, format: int64, description: 'Counts the delivered files of which the inbox had a newer version.' }
         saved_bytes: { type: integer, format: int64, description: 'The size of the patched files minus the size of their patches, before compression.' }
         limit: { type: integer, description: 'The number of requests that may be in flight to the collector. It adapts automatically between 1 and max_conn.' }
         at_least_once: { type: boolean, description: 'Set for a Node.js collector. That collector ignores ids, so it may publish a file twice if a response is lost.' }
@@ -2545,9 +2786,17 @@ components:
         scopes: { type: array, items: { type: string }, description: 'read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster' }
         valid: { type: string, example: '720h', description: 'the token''s lifetime' }
         site: { type: string, description: 'The name under which a client node with this token appears. It is optional, and excludes the scope admin.' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. It needs `site`.' }
         renew: { type: boolean, description: 'Lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed or replace.' }
         subdirectories: { type: boolean, description: 'the site''s outboxes and inboxes include subdirectories' }
+    TokenRights:
+      description: 'What a site''s token states. A member has verified its signature.'
+      type: object
+      required: [grant, made]
+      properties:
+        grant: { $ref: '#/components/schemas/Grant' }
+        made: { type: string, format: date-time }
     Trace:
       description: 'The response to GET /v1/trace.'
       type: object

@@ -22,6 +22,8 @@ type Pause struct {
 	Why   string    `json:"why,omitempty"` // free text
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until,omitzero"` // when the pause expires; omitted if it lasts until resumed
+	// Unrouted is set if an adoption has paused the outbox. Its files then stay where they are, and enter no queue.
+	Unrouted bool `json:"unrouted,omitempty"`
 	// CollectorName names a paused collector, or the collector of a paused queue. Only the node's status has it.
 	CollectorName string `json:"collector_name,omitempty"`
 }

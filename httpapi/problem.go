@@ -315,6 +315,9 @@ func ReadProblem(status int, h http.Header, body []byte) *Problem {
 	if json.Unmarshal(body, &p) != nil || p.Code == "" {
 		p = Problem{Type: "about:blank", Title: truncate(http.StatusText(status)), Code: CodeNoProblem}
 	}
+	if status == http.StatusBadRequest && string(body) == "400 Bad Request" { // from net/http, before any handler
+		p.Detail = "the server cannot parse the request; if a proxy adds a PROXY protocol header, turn that off"
+	}
 	p.Status = status
 	if s, err := strconv.ParseInt(h.Get("Retry-After"), 10, 64); err == nil {
 		p.RetryAfter = retryAfter(s)

@@ -76,7 +76,7 @@ type QueueChange struct {
 	// To is the destination queue of a move. If it is empty, the files are routed again as new
 	// files.
 	To string `json:"to,omitempty"`
-	// Before limits the change to files that the outbox claimed before that time. The default is
+	// Before limits the change to files that entered the queue before that time. The default is
 	// now.
 	Before time.Time `json:"before,omitzero"`
 	DryRun bool      `json:"dry_run,omitempty"` // count the files without changing them

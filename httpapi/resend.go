@@ -17,7 +17,7 @@ import (
 
 // Resend is a request to send archived files again.
 type Resend struct {
-	Spool string `json:"spool,omitempty"` // the outbox; the default is every outbox that has an archive
+	Spool string `json:"spool,omitempty"` // the outbox; the default is every outbox that has an archive or a copied directory
 	// Since and Until select files by the time at which they entered the archive.
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until,omitzero"`  // exclusive; the default is now
@@ -40,6 +40,8 @@ type Resent struct {
 	Skipped int `json:"skipped,omitempty"`
 	// Shortened counts the selected files whose long names could not be recovered in full.
 	Shortened int `json:"shortened,omitempty"`
+	// Copied counts the selected files that come from copied directories.
+	Copied int `json:"copied,omitempty"`
 	// Unarchived counts the selected files that are not in the archive yet, because they still wait for
 	// another collector or are dead letters there.
 	Unarchived int `json:"unarchived,omitempty"`

@@ -53,6 +53,8 @@ type Caller struct {
 	Collects []string  // the clusters that the token may collect for; may have EveryCluster
 	Revision uint64    // of the site's rights in the token
 	Key      string    // id of the network key that signed the token
+	// Rights is nil unless the site's rights have changed since its invitation, and its token differs from its grant.
+	Rights *TokenRights
 }
 
 // IsEncrypted reports whether the client uses TLS. A loopback address alone does not show that, because a TCP

@@ -42,12 +42,16 @@ type SiteRecord struct {
 	Removed   bool      `json:"removed,omitempty"`
 	Address   string    `json:"address,omitempty"`
 	Server    string    `json:"server,omitempty"`
+	// Restored is as in [Site]. Of two records with the same contact, the one without it wins.
+	Restored time.Time `json:"restored,omitzero"`
 
 	Token         string    `json:"token,omitempty"`      // id of the token
 	TokenName     string    `json:"token_name,omitempty"` // the name that the token was issued for
 	TokenExpires  time.Time `json:"token_expires,omitzero"`
 	TokenRevision uint64    `json:"token_revision,omitempty"` // of the rights in the token
 	TokenKey      string    `json:"token_key,omitempty"`      // id of the network key that signed the token
+	// TokenRights is omitted unless the token differed from the site's grant at the last contact.
+	TokenRights *TokenRights `json:"token_rights,omitempty"`
 
 	// Claim is for the name that the site asks for: the name in its token, or else in its report.
 	Claim SiteClaim `json:"claim,omitzero"`

@@ -25,6 +25,9 @@ const (
 	maxSiteFiles   = 1 << 30
 )
 
+// MaxUnlistedRevocations limits [SiteReport.UnlistedRevocations].
+const MaxUnlistedRevocations = 32
+
 // SiteReport is the optional body of POST /v1/watch: the state of a client node. It has ages instead
 // of times, because the clock of a site may be wrong. Members ignore unknown fields.
 type SiteReport struct {
@@ -33,9 +36,11 @@ type SiteReport struct {
 	// Managed says what the site accepts from the network: all, token (it has no base directory) or off (it has opted
 	// out of outboxes and inboxes). A site that is too old to fetch tokens omits it.
 	Managed string `json:"managed,omitempty"`
+	// AppliesSendOptions is omitted by a site that is too old to take the settings of outboxes from its token.
+	AppliesSendOptions bool `json:"applies_send_options,omitempty"`
 	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
 	Unopened []string `json:"unopened,omitempty"`
-	// Overridden has at most 16 clusters whose inbox differs from the options of the token, because the site's own entry wins.
+	// Overridden has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site's own entry wins.
 	Overridden []string `json:"overridden,omitempty"`
 	// OwnOptions maps at most 16 clusters to the inbox options that the site's own entry has and its token lacks.
 	OwnOptions map[string][]string `json:"own_options,omitempty"`
@@ -45,6 +50,9 @@ type SiteReport struct {
 	// StoredKey is the id of the network key whose token the site would use after a restart. A site that is too old to
 	// follow a new network key omits it.
 	StoredKey string `json:"stored_key,omitempty"`
+	// UnlistedRevocations has at most 32 ids of tokens that an earlier table of the site listed as revoked, and the
+	// current one does not.
+	UnlistedRevocations []string `json:"unlisted_revocations,omitempty"`
 	// Reach is omitted by a site that is too old to learn the addresses of members.
 	Reach *SiteReach `json:"reach,omitempty"`
 	SiteState
@@ -81,9 +89,14 @@ type SiteSpool struct {
 func (r SiteReport) Bounded() SiteReport {
 	out := SiteReport{Version: boundedText(r.Version, maxSiteName), Managed: boundedText(r.Managed, maxSiteName), SiteState: r.bounded()}
 	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
-	out.OwnOptions = boundedOptions(r.OwnOptions)
+	out.OwnOptions, out.AppliesSendOptions = boundedOptions(r.OwnOptions), r.AppliesSendOptions
 	out.StoredKey = boundedText(r.StoredKey, maxSiteName)
 	out.Reach = r.Reach.bounded()
+	for _, id := range r.UnlistedRevocations {
+		if len(out.UnlistedRevocations) < MaxUnlistedRevocations && fsm.CheckIdent(id) == nil {
+			out.UnlistedRevocations = append(out.UnlistedRevocations, id)
+		}
+	}
 	if year := r.FallbackExpires.UTC().Year(); year > 1 && year <= 9999 { // JSON cannot encode other years
 		out.FallbackExpires = r.FallbackExpires.UTC()
 	}

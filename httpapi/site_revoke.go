@@ -48,6 +48,9 @@ type SiteInbox struct {
 type SiteReplacement struct {
 	Send    []string `json:"send,omitempty"`    // further clusters that the site may send to
 	Collect []string `json:"collect,omitempty"` // further clusters that the site may collect for
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value
+	// restores the default.
+	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 	// Options maps clusters to further options of their inboxes: by-sender, processed or replace.
 	Options map[string][]string `json:"options,omitempty"`
 	// Subdirectories turns the option on. It stays on if the site has it.

@@ -14,6 +14,8 @@ import (
 type SiteRights struct {
 	Send    []string `json:"send,omitempty"`    // clusters, sorted
 	Collect []string `json:"collect,omitempty"` // clusters, sorted
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window.
+	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 	// Options maps clusters to the options of their inboxes: by-sender, processed or replace.
 	Options        map[string][]string `json:"options,omitempty"`
 	Subdirectories bool                `json:"subdirectories,omitempty"` // its outboxes and inboxes include subdirectories
@@ -23,7 +25,8 @@ type SiteRights struct {
 	// Expires is the hard limit of a site that does not renew.
 	Expires time.Time `json:"expires,omitzero"`
 	// State is current if the site's token has these rights, pending if the site has yet to fetch that token,
-	// and upgrade if the site is too old to fetch tokens. Only the list of sites has it.
+	// differs if its token has changes that the network has lost, and upgrade if the site is too old to fetch
+	// tokens or to apply its SendOptions. Only the list of sites has it.
 	State string `json:"state,omitempty"`
 }
 
@@ -31,6 +34,7 @@ type SiteRights struct {
 const (
 	RightsCurrent = "current"
 	RightsPending = "pending"
+	RightsDiffers = "differs"
 	RightsUpgrade = "upgrade"
 )
 
@@ -41,9 +45,15 @@ const (
 	ManagedOff   = "off"   // the site fetches tokens, but has opted out of outboxes and inboxes
 )
 
+// TokenRights is what a site's token states. A member has verified its signature.
+type TokenRights struct {
+	Grant fsm.Grant `json:"grant"` // the grant for which the token was issued
+	Made  time.Time `json:"made"`
+}
+
 // RightsOf converts a grant to its wire format.
 func RightsOf(g fsm.Grant) SiteRights {
-	r := SiteRights{Options: g.ActiveOptions(), Subdirectories: g.Subdirectories, Renews: g.Renews()}
+	r := SiteRights{Options: g.ActiveOptions(), SendOptions: g.ActiveSendOptions(), Subdirectories: g.Subdirectories, Renews: g.Renews()}
 	for _, scope := range slices.Compact(slices.Sorted(slices.Values(g.Scopes))) {
 		switch kind, cluster, _ := strings.Cut(scope, ":"); kind {
 		case "send":
@@ -68,6 +78,9 @@ type SiteChange struct {
 	Collect     []string `json:"collect,omitempty"`      // clusters that the sites may collect for from now on
 	StopSend    []string `json:"stop_send,omitempty"`    // clusters that they may no longer send to
 	StopCollect []string `json:"stop_collect,omitempty"` // clusters that they may no longer collect for; the options return with the right
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value
+	// restores the default. Semicolons separate several windows.
+	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 	// Options maps clusters to the options that their inboxes have from now on: by-sender, processed or replace.
 	Options        map[string][]string `json:"options,omitempty"`
 	StopOptions    map[string][]string `json:"stop_options,omitempty"`   // options that the inboxes no longer have

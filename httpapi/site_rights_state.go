@@ -9,8 +9,9 @@ import (
 
 // The steps that a site needs before it follows the centre.
 const (
-	NoteUpgrade = "too old for renewed tokens, new rights and inbox options; upgrade bucket-relay there"
-	NoteBaseDir = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
+	NoteUpgrade         = "too old for renewed tokens, new rights and inbox options; upgrade bucket-relay there"
+	NoteUpgradeOutboxes = "too old for the options of its outboxes, and sends without them; upgrade bucket-relay there"
+	NoteBaseDir         = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
 )
 
 // NoteOptedOut is the note for a site that has opted out of its management.
@@ -27,6 +28,10 @@ func (s Site) RightsState() (word, note string) {
 		return "-", ""
 	case s.Managed == "":
 		return "upgrade", NoteUpgrade
+	case s.Rights != nil && s.Rights.State == RightsUpgrade:
+		return RightsUpgrade, NoteUpgradeOutboxes
+	case s.Rights != nil && s.Rights.State == RightsDiffers:
+		return RightsDiffers, "has changes of its rights that the network has lost; " + message.Run("sites adopt").Mention().String() + " lists them"
 	case s.Rights != nil && s.Rights.State == RightsPending:
 		return "pending", "not caught up with 'sites set' yet; that happens at the next contact"
 	case len(s.Overridden) > 0 && len(s.Unopened) == 0:

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -92,7 +94,7 @@ func (r SiteRedundancy) Note() string {
 	case CausePending:
 		note = "has not learned " + strings.Join(r.Missing, ", ") + " yet; that happens at the next contact"
 	case CauseUnreachable:
-		note = "reaches no other member; start the other members, and check their site_addresses"
+		note = "reaches no other member; if " + message.Run("health").Mention().String() + " reports no absent member, check the members' site_addresses"
 		if len(r.Unreachable) > 0 {
 			note = "has " + strings.Join(r.Unreachable, ", ") + " but cannot connect; if this persists, open that port to the site, or correct site_addresses on the member"
 		}
@@ -109,6 +111,22 @@ func (r SiteRedundancy) Note() string {
 type DependentSites struct {
 	SiteRedundancy
 	Sites []string `json:"sites"` // names, sorted
+}
+
+// GroupDependentSites groups the sites that depend on one member.
+func GroupDependentSites(sites []Site) (groups []DependentSites) {
+	byNote := map[string]int{}
+	for _, s := range sites {
+		if s.Redundancy.DependsOn == "" {
+			continue
+		}
+		note := s.Redundancy.Note()
+		if _, known := byNote[note]; !known {
+			byNote[note], groups = len(groups), append(groups, DependentSites{SiteRedundancy: s.Redundancy})
+		}
+		groups[byNote[note]].Sites = append(groups[byNote[note]].Sites, s.Name)
+	}
+	return groups
 }
 
 // ChooseSiteServers is like [ChooseServers] for a site. It prefers a member's first address in site_addresses.

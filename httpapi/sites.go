@@ -36,6 +36,10 @@ type Site struct {
 	Address     string    `json:"address,omitempty"` // the IP address that the last contact came from
 	Server      string    `json:"server,omitempty"`  // name of the member that had the last contact
 
+	// Restored is the time of a restore since which the site has had no contact. The site then counts as silent, and its
+	// last contact and its report are those of the backup.
+	Restored time.Time `json:"restored,omitzero"`
+
 	// Redundancy is omitted if the site has and reaches the addresses of all running members, or if the network has only one address.
 	Redundancy SiteRedundancy `json:"redundancy,omitzero"`
 	// CutOff is set if the site has fallen silent together with others, and the cause is at the centre.
@@ -78,9 +82,11 @@ type Site struct {
 	// also omits it until the rights are changed.
 	Rights  *SiteRights `json:"rights,omitempty"`
 	Managed string      `json:"managed,omitempty"` // from the site's report
+	// AppliesSendOptions is omitted by a site that is too old to take the settings of outboxes from its token.
+	AppliesSendOptions bool `json:"applies_send_options,omitempty"`
 	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
 	Unopened []string `json:"unopened,omitempty"`
-	// Overridden has at most 16 clusters whose inbox differs from the options in Rights, because the site's own entry wins.
+	// Overridden has at most 16 clusters whose outbox or inbox differs from the options in Rights, because the site's own entry wins.
 	Overridden []string `json:"overridden,omitempty"`
 	// OwnOptions maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.
 	OwnOptions map[string][]string `json:"own_options,omitempty"`
@@ -107,6 +113,20 @@ func (s Site) Condition() spool.Condition {
 	return newCondition(s.Status, s.Reason, s.Remedy, s.Since, s.Code, s.Detail)
 }
 
+// TokenWarning is how long before its expiry a site's token is a problem, unless it renews itself.
+const TokenWarning = 14 * 24 * time.Hour
+
+// IsLockedOut reports whether the site's token is revoked or has expired.
+func (s Site) IsLockedOut() bool {
+	return s.Revoked || (s.TokenExpires != nil && time.Now().After(*s.TokenExpires))
+}
+
+// NeedsNewToken reports whether the site's token expires within TokenWarning and does not renew itself.
+func (s Site) NeedsNewToken(now time.Time) bool {
+	renews := s.Rights != nil && s.Rights.Renews && (s.Rights.State != RightsUpgrade || s.Managed != "")
+	return s.TokenExpires != nil && !renews && s.TokenExpires.Sub(now) < TokenWarning
+}
+
 // Sites lists the client nodes of the network. A node of an older version returns ErrNotFound.
 func (c *Client) Sites(ctx context.Context) (SiteList, error) {
 	return get[SiteList](ctx, c, pathSites)
@@ -120,4 +140,12 @@ func (c *Client) RemoveSite(ctx context.Context, site string, force bool) error 
 		path += "?force"
 	}
 	return c.change(ctx, http.MethodDelete, path, nil)
+}
+
+// SilentSince returns the time from which the members know that a silent site has had no contact.
+func (s Site) SilentSince() time.Time {
+	if s.Restored.IsZero() {
+		return s.LastContact
+	}
+	return s.Restored
 }

@@ -31,6 +31,8 @@ type Spool struct {
 	Name string `json:"name"`
 	Kind Kind   `json:"kind"` // outbox or inbox
 	Path string `json:"path"`
+	// Closed is set for a directory that is no longer an outbox, and has files. Queued counts them, up to 10,000.
+	Closed bool `json:"closed,omitempty"`
 
 	Queued   int     `json:"queued"`    // outbox: files that wait, claimed or not; inbox: partial uploads
 	InFlight int     `json:"in_flight"` // being sent, or being received
@@ -47,6 +49,7 @@ type Spool struct {
 	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that cannot be claimed as they are
 	Notes    []string  `json:"notes,omitempty"`    // active fallbacks, such as working without leases
 	Fetchers []Fetcher `json:"fetchers,omitempty"` // outbox: the processes of 'bucket-relay fetch' that fill it
+	Copy     *Copy     `json:"copy,omitempty"`     // outbox: the directory that is copied into it
 	Disk     *Disk     `json:"disk,omitempty"`
 
 	// The worst condition in the spool. Older nodes omit these fields.
@@ -101,6 +104,8 @@ type Target struct {
 	WireBytes uint64 `json:"wire_bytes,omitempty"`
 	// Patched counts the delivered files that were sent as patches.
 	Patched uint64 `json:"patched,omitempty"`
+	// Superseded counts the delivered files of which the inbox had a newer version.
+	Superseded uint64 `json:"superseded,omitempty"`
 	// SavedBytes is the size of the patched files minus the size of their patches, before compression.
 	SavedBytes uint64 `json:"saved_bytes,omitempty"`
 	// Limit is the number of requests that may be in flight to the collector. It adapts
@@ -137,6 +142,21 @@ type Waiting struct {
 	Since  *time.Time      `json:"since,omitempty"` // the earliest time at which one of the files last changed, in UTC
 }
 
+// Copy is the state of a copied directory.
+type Copy struct {
+	Path  string `json:"path"`
+	Files int    `json:"files"` // files in the record, including deleted and skipped ones
+	// Backlog counts the files that have yet to be copied into the outbox for some inbox. The outbox counts them as queued.
+	Backlog      int   `json:"backlog"`
+	BacklogBytes int64 `json:"backlog_bytes"`
+	Scanning     bool  `json:"scanning,omitempty"`    // the directory may have more files
+	BufferFull   bool  `json:"buffer_full,omitempty"` // copy_buffer holds back files for some inbox
+	Restless     int   `json:"restless,omitempty"`    // files that have been open or changing for 10 minutes
+	Missed       int   `json:"missed,omitempty"`      // files that were deleted before they could be copied, within a day
+	// Unanswered counts the inboxes that could not be asked whether they need the current files.
+	Unanswered int `json:"unanswered,omitempty"`
+}
+
 // Fetcher is the state of one 'bucket-relay fetch', as of a few seconds ago.
 type Fetcher struct {
 	Source  string `json:"source"`  // the URL of the remote directory
@@ -169,6 +189,8 @@ type OutboxCounts struct {
 	PreviousVersions int `json:"previous_versions,omitempty"`
 	// PreviousVersionBytes is the space that the previous versions and their patches take.
 	PreviousVersionBytes int64 `json:"previous_version_bytes,omitempty"`
+	// Superseded counts the delivered files of which an inbox had a newer version.
+	Superseded uint64 `json:"superseded,omitempty"`
 	// SavedBytes counts the bytes that patches have saved for all collectors, before compression.
 	SavedBytes uint64 `json:"saved_bytes,omitempty"`
 	// Swept counts the files that were removed from the archive because of their age.
@@ -228,6 +250,16 @@ type EachCounts struct {
 	BacklogS float64 `json:"backlog_s,omitempty"`
 	// Unreadable explains why the node cannot count or list these files. It is usually empty.
 	Unreadable string `json:"unreadable,omitempty"`
+	// Failed is set while files wait for a retry of their command.
+	Failed FailedCommand `json:"failed,omitzero"`
+}
+
+// FailedCommand describes the last attempt for the oldest file that the command of 'each' will retry.
+type FailedCommand struct {
+	// LastLine is the last line that the command printed. It may quote the file, so it needs the scope admin.
+	LastLine string `json:"last_line,omitempty"`
+	// LogCommand shows the log on the inbox's machine. It is set if 'each' runs in the packaged unit.
+	LogCommand string `json:"log_command,omitempty"`
 }
 
 // NodeSpools holds the spools of one node of a network.

@@ -23,18 +23,20 @@ const (
 // Status is the response to GET /v1/status: the node's identity and state. Fields that do not apply
 // to its kind of network are empty.
 type Status struct {
-	Version   string   `json:"version"`
-	NodeID    string   `json:"node_id"`
-	Name      string   `json:"name"`
-	NetworkID string   `json:"network_id"`
-	Role      Role     `json:"role"`
-	Leader    string   `json:"leader"` // name of the leader
-	Index     uint64   `json:"index"`  // index of the node's copy of the table
-	Ready     bool     `json:"ready"`
-	Reason    string   `json:"reason"` // why it is not ready; empty if it is ready
-	UptimeS   float64  `json:"uptime_s"`
-	Insecure  bool     `json:"insecure"`           // the node listens beyond loopback without a network key
-	Warnings  []string `json:"warnings,omitempty"` // human-readable sentences
+	Version   string `json:"version"`
+	NodeID    string `json:"node_id"`
+	Name      string `json:"name"`
+	NetworkID string `json:"network_id"`
+	// NetworkGeneration grows with each restore, recovery or adoption. Only members report it, and only after the first.
+	NetworkGeneration uint64   `json:"network_generation,omitempty"`
+	Role              Role     `json:"role"`
+	Leader            string   `json:"leader"` // name of the leader
+	Index             uint64   `json:"index"`  // index of the node's copy of the table
+	Ready             bool     `json:"ready"`
+	Reason            string   `json:"reason"` // why it is not ready; empty if it is ready
+	UptimeS           float64  `json:"uptime_s"`
+	Insecure          bool     `json:"insecure"`           // the node listens beyond loopback without a network key
+	Warnings          []string `json:"warnings,omitempty"` // human-readable sentences
 	// Structures has the structure of the warnings.
 	Structures Structures `json:"structures,omitempty"`
 
@@ -100,10 +102,13 @@ type Reloaded struct {
 	// Structures has the structure of the changes, failures and warnings. A subject of the kind outbox-dir or inbox-dir
 	// identifies the outbox or inbox that a sentence is about.
 	Structures Structures `json:"structures,omitempty"`
-	// Lockout has the sites and tokens that depend on a network key that the reload removes.
+	// Lockout has the members, sites and tokens that depend on a network key that the key file no longer has.
 	Lockout *KeyDependents `json:"lockout,omitempty"`
 	// Cancelled is set if nothing was changed, because the request has asked to avoid that lockout.
 	Cancelled bool `json:"cancelled,omitempty"`
+	// KeptKeys is set if the node keeps that network key, because the request has not allowed the lockout. It is a
+	// sentence with the remedy, which Warnings has too. The other changes were applied.
+	KeptKeys string `json:"kept_keys,omitempty"`
 }
 
 // Disk is the space on a file system, as of a few seconds ago.
@@ -117,6 +122,8 @@ type Disk struct {
 
 // Doors describes how clients connect to a node that has a network key.
 type Doors struct {
+	// Keys has the ids of the network keys in effect, newest first. Sites and version 0.6.0 and older omit it.
+	Keys []string `json:"keys,omitempty"`
 	// PlainClients are the clients that connected without encryption since the node started, most
 	// recent first.
 	PlainClients []PlainClient `json:"plain_clients,omitempty"`

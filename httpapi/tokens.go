@@ -15,6 +15,8 @@ type TokenRequest struct {
 	// Site is the name under which a client node with this token appears. It is optional, and excludes
 	// the scope admin.
 	Site string `json:"site,omitempty"`
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. It needs Site.
+	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 
 	// The following fields need Site. They have no effect while a member is too old to record the rights of sites.
 
@@ -117,6 +119,8 @@ const (
 	PathLogin = "/login"
 	// SessionScheme precedes the secret of a page's session in the Authorization header.
 	SessionScheme = "Session "
+	// LocalScheme precedes [Access.LocalToken] in the Authorization header. Nodes other than sites ignore it.
+	LocalScheme = "Local "
 )
 
 // LoginLink is the response to POST /v1/login-links.

@@ -65,6 +65,8 @@ type Step struct {
 	// other nodes that the file has passed according to that source.
 	PeerVerified bool     `json:"peer_verified,omitempty"`
 	ClaimedHops  []string `json:"claimed_hops,omitempty"`
+	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
+	Superseded bool `json:"superseded,omitempty"`
 	// SavedBytes is the size of a delivered file minus the size of its patch, before compression. It is omitted if
 	// the file was sent whole.
 	SavedBytes int64 `json:"saved_bytes,omitempty"`

@@ -20,6 +20,11 @@ type Tunnels struct {
 	Sites []string `json:"sites,omitempty"`
 }
 
+// Parked is the response to GET /v1/tunnels/{node}.
+type Parked struct {
+	Connections int `json:"connections"` // that the site has opened to the member, and that no caller has used
+}
+
 // Reach is the response to GET /v1/reach/{address}.
 type Reach struct {
 	Reachable bool `json:"reachable"` // the member has connected to the collector
@@ -36,6 +41,11 @@ type TunnelStatus struct {
 // response, or "".
 func (c *Client) Tunnels(ctx context.Context, known string) (Tunnels, error) {
 	return get[Tunnels](ctx, c, "/v1/tunnels?version="+url.QueryEscape(known))
+}
+
+// Parked counts the unused connections that a site has opened to the member by dialing via, a host:port.
+func (c *Client) Parked(ctx context.Context, node, via string) (Parked, error) {
+	return get[Parked](ctx, c, "/v1/tunnels/"+url.PathEscape(node)+"?via="+url.QueryEscape(via))
 }
 
 // Reach asks the member to connect to the collector of this client node at address, a host:port. It

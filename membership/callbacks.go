@@ -47,18 +47,20 @@ func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 	if c.replacedLocked() {
 		return errSuperseded
 	}
-	if err == nil {
-		err = c.admitLocked(m)
-	}
 	changed := false
+	if err == nil {
+		changed, err = c.recordGenerationLocked(m), c.admitLocked(m)
+	}
 	switch {
 	case err == nil:
-		changed = c.table.setResponsive(n.Name, false)
+		changed = c.table.setResponsive(n.Name, false) || changed
+	case errors.Is(err, errOtherGeneration):
+		changed = c.table.drop(n.Name) || changed // it was admitted before it had a raft log
 	case errors.Is(err, errOtherNetwork):
 		changed = c.table.drop(n.Name) // it was admitted before it had a network id
 		changed = c.rejectLocked(m, err) || changed
 	default:
-		changed = c.rejectLocked(m, err)
+		changed = c.rejectLocked(m, err) || changed
 	}
 	if changed {
 		c.changedLocked()
@@ -72,9 +74,11 @@ func (p *Pool) admitLocked(m Member) error {
 	switch {
 	case otherNetwork(self.NetworkID, m.NetworkID):
 		return p.otherNetworkLocked(m.Meta)
-	case m.NodeID == self.NodeID && m.Generation > self.Generation:
-		return fmt.Errorf("%w: generation %d runs at %s, and this process is the older generation %d; stop this process, which is a copy or a leftover",
-			errDuplicateNode, m.Generation, m.Address, self.Generation)
+	case splitsLog(self.Meta, m.Meta): // first, because a restored member has the id of the lost member
+		return errOtherGeneration
+	case m.NodeID == self.NodeID && m.Incarnation > self.Incarnation:
+		return fmt.Errorf("%w: incarnation %d runs at %s, and this process is the older incarnation %d; stop this process, which is a copy or a leftover",
+			errDuplicateNode, m.Incarnation, m.Address, self.Incarnation)
 	case p.table.isSuperseded(m.Meta):
 		return errSuperseded
 	}
@@ -125,6 +129,12 @@ func (c callbacks) NotifyConflict(existing, other *memberlist.Node) {
 	m, _ := decodeMember(other)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if splitsLog(c.table.self.Meta, m.Meta) { // a lost member has returned beside its restored successor
+		if c.recordGenerationLocked(m) {
+			c.changedLocked()
+		}
+		return
+	}
 	if c.rejectLocked(m, fmt.Errorf("%w, at %s and at %s; a copied data_dir does not make a new node, so stop one of them and remove its data_dir",
 		errDuplicateNode, existing.Address(), other.Address())) {
 		c.changedLocked()
@@ -225,7 +235,7 @@ func between(text, before, after string) (string, bool) {
 }
 
 // rejectLocked records why a node was rejected and reports whether the refusal is new. Rejecting an
-// older generation of a live node is routine and is not recorded.
+// older incarnation of a live node is routine and is not recorded.
 func (p *Pool) rejectLocked(m Member, reason error) bool {
 	if errors.Is(reason, errSuperseded) {
 		return false
@@ -261,6 +271,6 @@ func decodeMember(n *memberlist.Node) (Member, error) {
 func memberAttrs(m Member) []slog.Attr {
 	return []slog.Attr{
 		slog.String("node_id", m.NodeID), slog.String("name", m.Name), slog.String("address", m.Address),
-		slog.Uint64("generation", m.Generation), slog.String("intent", string(m.Intent)),
+		slog.Uint64("incarnation", m.Incarnation), slog.String("intent", string(m.Intent)),
 	}
 }

@@ -27,9 +27,9 @@ type Config struct {
 	// loopback is not used unless the seeds are on loopback too. The default is the listen address.
 	// If that is unspecified, the default route's address is used, preferring a private address.
 	Advertise string
-	// NextGeneration increases the node's stored generation and returns it. The pool calls it when Advertise
+	// NextIncarnation increases the node's stored incarnation and returns it. The pool calls it when Advertise
 	// is a name that has moved from another address to this machine. If it is nil, the pool keeps its address.
-	NextGeneration func() (uint64, error)
+	NextIncarnation func() (uint64, error)
 	// Seeds are the nodes to join through, as host:port or host. Names are resolved on every
 	// attempt, and all their addresses except this node's own are tried.
 	Seeds []string

@@ -8,7 +8,7 @@
 // it. A [Member] is a node as seen from this node. A [Refusal] describes a node that was rejected
 // or whose identity conflicts with another node's.
 //
-// A node's gossip name is "<node id>.<generation>". The generation increases at each start, so a
+// A node's gossip name is "<node id>.<incarnation>". The incarnation increases at each start, so a
 // restarted node can join without waiting for its old name to fail. Members returns one entry per
 // node id.
 //
@@ -16,10 +16,10 @@
 //
 //	at  bytes  field
 //	 0      1  format: 1; other values are rejected
-//	 1      1  revision: 0, or 1 with network keys; later revisions append fields
+//	 1      1  revision: 0, 1 with network keys, or 2 with a network generation; later revisions append fields
 //	 2     16  node id
 //	18     16  network id, zeros for none
-//	34      8  generation            numbers are big endian
+//	34      8  incarnation           numbers are big endian
 //	42      2  HTTP port
 //	44      2  raft port
 //	46      2  expect
@@ -30,6 +30,7 @@
 //	53      1  length of the name, 1 to 64, and the name
 //	 …      1  length of advertise, 0 to 253, and the host
 //	 …      1  revision 1: length of the network keys' public names (4 bytes each), and the names
+//	 …      8  revision 2: network generation
 //
 // # Stability
 //

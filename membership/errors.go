@@ -18,7 +18,7 @@ var (
 // Reasons to reject a node. Callers wrap them with details.
 var (
 	errOtherNetwork  = errors.New("belongs to another network")
-	errSuperseded    = errors.New("a newer generation of the same node is alive")
+	errSuperseded    = errors.New("a newer incarnation of the same node is alive")
 	errDuplicateNode = errors.New("the same node is running twice")
 	errGossipName    = errors.New("its gossip name does not match its metadata")
 )

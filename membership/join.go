@@ -70,12 +70,15 @@ func jitter(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2) }
 func (p *Pool) findNodes(tries int) (alone bool) {
 	p.mu.Lock()
 	live, gone := p.table.addresses()
+	invited := p.invited
+	p.invited = nil
 	p.mu.Unlock()
 	found, problem := resolveSeeds(p.loops, p.transport, p.Addr(), p.config.Seeds)
 	targets := missing(append(found, parseAll(gone[:min(len(gone), maxGoneTargets)])...), live)
 	if len(live) > 0 {
 		targets = pick(missing(append(found, parseAll(gone)...), live))
 	}
+	targets = missing(append(targets, invited...), live)
 	began := time.Now()
 	errs := p.join(targets)
 	problem = errors.Join(problem, errors.Join(errs...))

@@ -24,7 +24,7 @@ const (
 )
 
 func testMeta(i int) Meta {
-	return Meta{NodeID: nodeID(i), Name: fmt.Sprintf("n%d", i), Generation: 1, HTTPPort: 10088, RaftPort: 10089, Level: 1}
+	return Meta{NodeID: nodeID(i), Name: fmt.Sprintf("n%d", i), Incarnation: 1, HTTPPort: 10088, RaftPort: 10089, Level: 1}
 }
 
 // address returns the initial address of the i-th node of a test.

@@ -48,7 +48,7 @@ func TestCloseIsTemporaryAndLeaveIsPermanent(t *testing.T) {
 		if state(witness, 6) != "" || state(witness, 7) != StateLeft {
 			t.Error("after an hour, the node that left must be forgotten and the stopped node must be listed")
 		}
-		again := l.open(7, address(7), func(c *Config) { c.Meta.Generation = 2 })
+		again := l.open(7, address(7), func(c *Config) { c.Meta.Incarnation = 2 })
 		l.within(propagationLimit, "the stopped node rejoins", func() bool { return allSee(append(rest, again), 6) })
 		if m := member(witness, 7); m.Intent != IntentNone {
 			t.Errorf("the restarted node still has the intent %s", m.Intent)

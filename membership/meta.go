@@ -45,21 +45,24 @@ const (
 )
 
 // Meta is the metadata that a node gossips about itself. Its encoding, shown in the package
-// comment, takes at most 437 of the permitted 480 bytes.
+// comment, takes at most 445 of the permitted 480 bytes.
 type Meta struct {
-	NodeID     string // lower-case UUID that identifies the node; generated once
-	NetworkID  string // lower-case UUID; empty until known
-	Name       string // display name; UTF-8 without control characters, at most MaxNameBytes
-	Generation uint64 // increases at each start of the node
-	HTTPPort   int    // 0 to 65535; 0 is "none"
-	RaftPort   int    // likewise
-	Advertise  string // IP or DNS name that others dial for HTTP and raft; empty: the gossip address
-	Expect     int    // number of nodes expected to form the network, 0 to 65535; 0 is unset
-	HasState   bool   // has raft state on disk
-	Role       Role
-	Intent     Intent
-	Level      int    // highest level of replicated commands it understands, 0 to 65535
-	Keys       string // concatenated public names of its network keys, KeyBytes each; at most MaxKeys
+	NodeID      string // lower-case UUID that identifies the node; generated once
+	NetworkID   string // lower-case UUID; empty until known
+	Name        string // display name; UTF-8 without control characters, at most MaxNameBytes
+	Incarnation uint64 // increases at each start of the node; unrelated to memberlist's counter of that name
+	HTTPPort    int    // 0 to 65535; 0 is "none"
+	RaftPort    int    // likewise
+	Advertise   string // IP or DNS name that others dial for HTTP and raft; empty: the gossip address
+	Expect      int    // number of nodes expected to form the network, 0 to 65535; 0 is unset
+	HasState    bool   // has raft state on disk
+	Role        Role
+	Intent      Intent
+	Level       int    // highest level of replicated commands it understands, 0 to 65535
+	Keys        string // concatenated public names of its network keys, KeyBytes each; at most MaxKeys
+	// NetworkGeneration is the generation of the network that the node belongs to. It is 0 for the first generation,
+	// and for releases before 0.7.0.
+	NetworkGeneration uint64
 }
 
 // Validate reports all problems with m. Each wraps ErrMeta.
@@ -84,8 +87,8 @@ func (m Meta) Validate() error {
 	return errors.Join(errs...)
 }
 
-// gossipName returns the memberlist name of this generation of the node.
-func (m Meta) gossipName() string { return m.NodeID + "." + strconv.FormatUint(m.Generation, 10) }
+// gossipName returns the memberlist name of this incarnation of the node.
+func (m Meta) gossipName() string { return m.NodeID + "." + strconv.FormatUint(m.Incarnation, 10) }
 
 // isUUID reports whether s is a non-zero lower-case UUID.
 func isUUID(s string) bool {
@@ -112,10 +115,13 @@ func isHostText(s string) bool {
 const maxMetaBytes = 480
 
 const (
-	metaFormat   = 1
-	metaRevision = 1  // adds network keys; metadata without them still uses revision 0
-	metaFixed    = 53 // bytes before the name
-	flagHasState = 1
+	metaFormat = 1
+	// A node uses the lowest revision that has all of its fields.
+	revisionKeys       = 1
+	revisionGeneration = 2
+	metaRevision       = revisionGeneration
+	metaFixed          = 53 // bytes before the name
+	flagHasState       = 1
 )
 
 // A role or intent is encoded as its index in these lists. Other releases read those numbers, so
@@ -138,7 +144,7 @@ func (m Meta) encode() ([]byte, error) {
 	b := make([]byte, 0, metaFixed+2+len(m.Name)+len(m.Advertise))
 	b = append(b, metaFormat, 0)
 	b = append(append(b, node[:]...), network[:]...)
-	b = binary.BigEndian.AppendUint64(b, m.Generation)
+	b = binary.BigEndian.AppendUint64(b, m.Incarnation)
 	for _, n := range []int{m.HTTPPort, m.RaftPort, m.Expect, m.Level} {
 		b = binary.BigEndian.AppendUint16(b, uint16(n)) // range checked by Validate
 	}
@@ -149,9 +155,13 @@ func (m Meta) encode() ([]byte, error) {
 	b = append(b, flags, codeOf(roleCodes, m.Role), codeOf(intentCodes, m.Intent))
 	b = append(append(b, byte(len(m.Name))), m.Name...)
 	b = append(append(b, byte(len(m.Advertise))), m.Advertise...)
-	if m.Keys != "" {
-		b[1] = metaRevision
+	if m.Keys != "" || m.NetworkGeneration > 0 {
+		b[1] = revisionKeys
 		b = append(append(b, byte(len(m.Keys))), m.Keys...)
+	}
+	if m.NetworkGeneration > 0 {
+		b[1] = revisionGeneration
+		b = binary.BigEndian.AppendUint64(b, m.NetworkGeneration)
 	}
 	return b, nil
 }
@@ -168,7 +178,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	}
 	later := b[1] > metaRevision
 	m := Meta{
-		NodeID: formatUUID(b[2:18]), Generation: binary.BigEndian.Uint64(b[34:]),
+		NodeID: formatUUID(b[2:18]), Incarnation: binary.BigEndian.Uint64(b[34:]),
 		HTTPPort: uint16At(b, 42), RaftPort: uint16At(b, 44), Expect: uint16At(b, 46), Level: uint16At(b, 48),
 		HasState: b[50]&flagHasState != 0,
 	}
@@ -188,18 +198,33 @@ func decodeMeta(b []byte) (Meta, error) {
 	if m.Advertise, rest, err = cutText(rest); err != nil {
 		return Meta{}, err
 	}
-	if b[1] > 0 {
-		if m.Keys, rest, err = cutText(rest); err != nil {
-			return Meta{}, err
-		}
-		if m.Keys == "" && !later {
-			return Meta{}, fmt.Errorf("%w: revision %d without network key IDs", ErrMeta, metaRevision)
-		}
+	if rest, err = m.decodeRevisions(b[1], rest); err != nil {
+		return Meta{}, err
 	}
 	if len(rest) > 0 && !later {
 		return Meta{}, fmt.Errorf("%w: %d trailing bytes", ErrMeta, len(rest))
 	}
 	return m, m.Validate()
+}
+
+// decodeRevisions decodes the fields that the revisions have appended, and returns the bytes after them.
+func (m *Meta) decodeRevisions(revision byte, b []byte) (rest []byte, err error) {
+	if revision >= revisionKeys {
+		if m.Keys, b, err = cutText(b); err != nil {
+			return nil, err
+		}
+	}
+	if revision >= revisionGeneration {
+		if len(b) < 8 {
+			return nil, fmt.Errorf("%w: truncated", ErrMeta)
+		}
+		m.NetworkGeneration, b = binary.BigEndian.Uint64(b), b[8:]
+	}
+	isNeedless := revision == revisionKeys && m.Keys == "" || revision == revisionGeneration && m.NetworkGeneration == 0
+	if isNeedless {
+		return nil, fmt.Errorf("%w: revision %d without its field", ErrMeta, revision)
+	}
+	return b, nil
 }
 
 // cutText reads a string with a one-byte length prefix from the front of b.

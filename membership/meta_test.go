@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // fullMeta has every field set.
 func fullMeta() Meta {
 	return Meta{
-		NodeID: "0f1e2d3c-4b5a-4678-9a0b-c1d2e3f40516", NetworkID: networkX, Name: "größer-1", Generation: 1<<40 + 7,
+		NodeID: "0f1e2d3c-4b5a-4678-9a0b-c1d2e3f40516", NetworkID: networkX, Name: "größer-1", Incarnation: 1<<40 + 7,
 		HTTPPort: 10088, RaftPort: 65535, Advertise: "n1.example.org", Expect: 3, HasState: true,
 		Role: RoleFollower, Intent: IntentLeave, Level: 1,
 	}
@@ -143,7 +143,7 @@ func TestDecodeMetaReadsALaterRevision(t *testing.T) {
 		t.Fatal(err)
 	}
 	b[1], b[50], b[51], b[52] = 3, 0xff, 200, 200
-	got, err := decodeMeta(append(b, 0, 2, 3)) // no network keys, and a new field
+	got, err := decodeMeta(append(b, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 3)) // no network keys, the first generation, and a new field
 	want := fullMeta()
 	want.Role, want.Intent = RoleNone, IntentNone
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {

@@ -44,6 +44,8 @@ type Pool struct {
 	meta         []byte // of table.self, encoded
 	refused      refusals
 	foreignSeeds map[netip.AddrPort]time.Time // seeds of another network, and when each was last rejected
+	generations  map[string]Member            // by address; see OtherGenerations
+	invited      []netip.AddrPort             // targets of the next join
 	aloneReason  string                       // why no other node was found; empty if one was, or there is none to try
 	changed      chan struct{}
 }
@@ -79,7 +81,7 @@ func Open(ctx context.Context, config Config) (*Pool, error) {
 		config: config, name: config.Meta.gossipName(), log: newLogQueue(config.Logger), transport: config.transport,
 		dirty: make(chan struct{}, 1), changed: make(chan struct{}),
 		table: newTable(Member{Meta: config.Meta, State: StateAlive, Since: time.Now()}),
-		meta:  meta, refused: make(refusals),
+		meta:  meta, refused: make(refusals), generations: make(map[string]Member),
 	}
 	p.exit, p.updated = make(chan struct{}, 1), make(chan struct{})
 	p.log.onLibraryLine = p.parseLibraryLog
@@ -148,8 +150,15 @@ func (p *Pool) Addr() string {
 	return p.table.self.Address
 }
 
+// Self returns this node as it announces itself.
+func (p *Pool) Self() Member {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.table.self
+}
+
 // Members returns all known nodes, including this one, sorted by node id. Each node appears once,
-// with its newest live generation. Failed and stopped nodes are listed for 72 hours, and nodes that
+// with its newest live incarnation. Failed and stopped nodes are listed for 72 hours, and nodes that
 // left permanently for one hour. After Close, Members returns the last known state.
 func (p *Pool) Members() []Member {
 	p.mu.Lock()
@@ -182,8 +191,9 @@ func (p *Pool) Reason() string {
 }
 
 // Update changes this node's metadata. It never blocks, and changes in quick succession are
-// broadcast together. The node id and generation cannot be changed. An invalid change is logged and
-// discarded. Setting the network id removes nodes of other networks from Members.
+// broadcast together. The node id and incarnation cannot be changed. An invalid change is logged and
+// discarded. Setting the network id removes nodes of other networks from Members, and setting the network's
+// generation removes the logs of other generations.
 //
 // change is called with a lock held and must not call the pool's methods.
 func (p *Pool) Update(change func(*Meta)) {
@@ -191,7 +201,7 @@ func (p *Pool) Update(change func(*Meta)) {
 	defer p.mu.Unlock()
 	meta := p.table.self.Meta
 	change(&meta)
-	meta.NodeID, meta.Generation = p.table.self.NodeID, p.table.self.Generation
+	meta.NodeID, meta.Incarnation = p.table.self.NodeID, p.table.self.Incarnation
 	if meta == p.table.self.Meta {
 		return
 	}
@@ -204,6 +214,14 @@ func (p *Pool) Update(change func(*Meta)) {
 	for _, m := range p.table.foreign() {
 		p.table.drop(m.gossipName())
 		p.rejectLocked(m, p.otherNetworkLocked(m.Meta))
+	}
+	for _, m := range p.table.members() {
+		if splitsLog(meta, m.Meta) {
+			p.table.drop(m.gossipName())
+			if m.Reachable() {
+				p.recordGenerationLocked(m)
+			}
+		}
 	}
 	p.changedLocked()
 	wake(p.dirty)

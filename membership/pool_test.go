@@ -143,12 +143,12 @@ func TestRestartAtNewAddressIsSeenWithinASecond(t *testing.T) {
 		l := newTestNetwork(t, address(1), address(2))
 		pools := l.form(3)
 		l.net.Kill(address(3))
-		again := l.open(3, address(33), func(c *Config) { c.Meta.Generation = 2 })
-		took := l.within(time.Second, "the new generation", func() bool {
-			return member(pools[0], 3).Generation == 2 && member(pools[1], 3).Generation == 2 && alive(again) == 3
+		again := l.open(3, address(33), func(c *Config) { c.Meta.Incarnation = 2 })
+		took := l.within(time.Second, "the new incarnation", func() bool {
+			return member(pools[0], 3).Incarnation == 2 && member(pools[1], 3).Incarnation == 2 && alive(again) == 3
 		})
 		t.Logf("seen after %v", took)
-		time.Sleep(10 * time.Second) // meanwhile, the old generation is declared failed
+		time.Sleep(10 * time.Second) // meanwhile, the old incarnation is declared failed
 		for _, p := range append(pools[:2:2], again) {
 			if m := member(p, 3); m.State != StateAlive || m.Address != address(33) || len(p.Members()) != 3 {
 				t.Errorf("got %+v among %d members", m, len(p.Members()))
@@ -174,7 +174,7 @@ func TestAllRestartedAtNewAddressesMeetAgainByName(t *testing.T) {
 		l.net.SetName("n1")
 		var again []*Pool
 		for i := 1; i <= 3; i++ {
-			again = append(again, l.open(i, address(100+i), func(c *Config) { c.Meta.Generation = 2 }))
+			again = append(again, l.open(i, address(100+i), func(c *Config) { c.Meta.Incarnation = 2 }))
 		}
 		time.Sleep(time.Minute)
 		if allSee(again, 2) {
@@ -186,16 +186,16 @@ func TestAllRestartedAtNewAddressesMeetAgainByName(t *testing.T) {
 	})
 }
 
-func TestRestoredNodeIsAdmittedWithLowerGeneration(t *testing.T) {
+func TestRestoredNodeIsAdmittedWithLowerIncarnation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		a := l.open(1, address(1), nil)
-		b := l.open(2, address(2), func(c *Config) { c.Meta.Generation = 9 })
+		b := l.open(2, address(2), func(c *Config) { c.Meta.Incarnation = 9 })
 		l.within(time.Minute, "both nodes are alive", func() bool { return allSee([]*Pool{a, b}, 2) })
 		l.net.Kill(address(2))
 		l.within(3*time.Second, "failed", func() bool { return state(a, 2) == StateFailed })
-		l.open(2, address(2), func(c *Config) { c.Meta.Generation = 5 })
-		l.within(time.Second, "back", func() bool { return state(a, 2) == StateAlive && member(a, 2).Generation == 5 })
+		l.open(2, address(2), func(c *Config) { c.Meta.Incarnation = 5 })
+		l.within(time.Second, "back", func() bool { return state(a, 2) == StateAlive && member(a, 2).Incarnation == 5 })
 	})
 }
 
@@ -206,7 +206,7 @@ func TestUpdatesSpreadAndAreCoalesced(t *testing.T) {
 		since := member(pools[6], 1).Since
 		seen := make(map[int]bool)
 		for i := range 100 {
-			pools[0].Update(func(m *Meta) { m.Expect, m.Role, m.NodeID, m.Generation = i, RoleVoter, nodeID(77), 77 })
+			pools[0].Update(func(m *Meta) { m.Expect, m.Role, m.NodeID, m.Incarnation = i, RoleVoter, nodeID(77), 77 })
 			time.Sleep(10 * time.Millisecond)
 			seen[member(pools[6], 1).Expect] = true
 		}
@@ -218,7 +218,7 @@ func TestUpdatesSpreadAndAreCoalesced(t *testing.T) {
 		})
 		t.Logf("7 nodes had the update after %v", took)
 		m := member(pools[6], 1)
-		if m.Generation != 1 || !m.Since.Equal(since) {
+		if m.Incarnation != 1 || !m.Since.Equal(since) {
 			t.Errorf("an update changed the identity or Since: %+v, Since was %v", m, since)
 		}
 		pools[0].Update(func(m *Meta) { m.Name = strings.Repeat("x", MaxNameBytes+1) })
@@ -263,7 +263,7 @@ func TestForgetRemovesOnlyDeadNodes(t *testing.T) {
 		if state(pools[0], 2) != "" {
 			t.Error("a node that failed was not forgotten")
 		}
-		l.open(2, address(2), func(c *Config) { c.Meta.Generation = 2 })
+		l.open(2, address(2), func(c *Config) { c.Meta.Incarnation = 2 })
 		l.within(time.Second, "the forgotten node rejoins", func() bool { return alive(pools[0]) == 2 })
 	})
 }

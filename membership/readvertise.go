@@ -33,7 +33,7 @@ func (p *Pool) followName() {
 // address elsewhere. It never returns another machine's address, where this node's replacement may run.
 func (p *Pool) correctedAddress() (_ netip.AddrPort, found bool) {
 	_, err := netip.ParseAddr(p.config.Advertise)
-	if isName := err != nil && p.config.Advertise != ""; !isName || p.config.NextGeneration == nil {
+	if isName := err != nil && p.config.Advertise != ""; !isName || p.config.NextIncarnation == nil {
 		return netip.AddrPort{}, false
 	}
 	current, err := netip.ParseAddrPort(p.Addr())
@@ -54,10 +54,10 @@ func (p *Pool) correctedAddress() (_ netip.AddrPort, found bool) {
 	return netip.AddrPort{}, false
 }
 
-// restartAt replaces memberlist with an instance that advertises addr. That needs a new generation, because
+// restartAt replaces memberlist with an instance that advertises addr. That needs a new incarnation, because
 // other nodes take one gossip name at two addresses for a copied data directory.
 func (p *Pool) restartAt(addr netip.AddrPort) error {
-	generation, err := p.config.NextGeneration()
+	incarnation, err := p.config.NextIncarnation()
 	if err != nil {
 		return err
 	}
@@ -66,13 +66,13 @@ func (p *Pool) restartAt(addr netip.AddrPort) error {
 	if err := p.loops.Err(); err != nil { // the node is announcing its stop with the present instance
 		return err
 	}
-	before, err := p.setIdentity(generation, addr.String())
+	before, err := p.setIdentity(incarnation, addr.String())
 	if err != nil {
 		return err
 	}
 	list, err := p.newList(addr.Addr().String())
 	if err != nil {
-		_, _ = p.setIdentity(before.Generation, before.Address) // this metadata was valid
+		_, _ = p.setIdentity(before.Incarnation, before.Address) // this metadata was valid
 		return err
 	}
 	_ = p.list.Shutdown() // always returns nil
@@ -80,13 +80,13 @@ func (p *Pool) restartAt(addr netip.AddrPort) error {
 	return nil
 }
 
-// setIdentity changes this node's generation and address, and returns the node as it was. Callbacks of other
-// generations are ignored from now on.
-func (p *Pool) setIdentity(generation uint64, address string) (before Member, err error) {
+// setIdentity changes this node's incarnation and address, and returns the node as it was. Callbacks of other
+// incarnations are ignored from now on.
+func (p *Pool) setIdentity(incarnation uint64, address string) (before Member, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before, self := p.table.self, p.table.self
-	self.Generation, self.Address = generation, address
+	self.Incarnation, self.Address = incarnation, address
 	meta, err := self.encode()
 	if err != nil {
 		return before, err

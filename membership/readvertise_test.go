@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// openNamed starts node 3 while its advertised name resolves to ip. It cannot store a generation while
+// openNamed starts node 3 while its advertised name resolves to ip. It cannot store an incarnation while
 // diskFull is set.
 func (l *testNetwork) openNamed(ip string, diskFull *atomic.Bool) *Pool {
 	l.net.SetName("n3.test", ip)
 	return l.open(3, address(3), func(c *Config) {
-		generation := c.Meta.Generation
+		incarnation := c.Meta.Incarnation
 		c.Advertise = "n3.test"
-		c.NextGeneration = func() (uint64, error) {
+		c.NextIncarnation = func() (uint64, error) {
 			if diskFull.Load() {
 				return 0, errors.New("the disk is full")
 			}
-			generation++
-			return generation, nil
+			incarnation++
+			return incarnation, nil
 		}
 	})
 }
@@ -35,7 +35,7 @@ func TestStaleAdvertisedAddressIsCorrected(t *testing.T) {
 		l.net.SetName("n3.test", "10.0.3.1")
 		time.Sleep(20 * time.Second)
 		if n := strings.Count(l.log.String(), "the disk is full"); n != 1 || pools[2].Addr() != "10.9.9.9:10090" {
-			t.Errorf("without a stored generation: %d warnings, and the address %s", n, pools[2].Addr())
+			t.Errorf("without a stored incarnation: %d warnings, and the address %s", n, pools[2].Addr())
 		}
 
 		diskFull.Store(false)
@@ -50,7 +50,7 @@ func TestStaleAdvertisedAddressIsCorrected(t *testing.T) {
 			t.Errorf("the network is not quiet:\n%s", later)
 		}
 		for _, p := range pools {
-			if m := member(p, 3); m.Generation != 2 || m.Role != RoleVoter || len(p.Refusals()) > 0 {
+			if m := member(p, 3); m.Incarnation != 2 || m.Role != RoleVoter || len(p.Refusals()) > 0 {
 				t.Errorf("%s sees %+v, and rejects %v", p.Addr(), m, p.Refusals())
 			}
 		}
@@ -84,7 +84,7 @@ func TestMemberThatDiesDuringAnAddressChangeFails(t *testing.T) {
 		p := l.open(3, address(3), func(c *Config) {
 			l.net.Alias("10.9.9.9:10090", address(3))
 			c.Advertise = "n3.test"
-			c.NextGeneration = func() (uint64, error) { l.net.Kill(address(1)); return 2, nil }
+			c.NextIncarnation = func() (uint64, error) { l.net.Kill(address(1)); return 2, nil }
 		})
 		l.within(time.Minute, "n1 is alive", func() bool { return state(p, 1) == StateAlive })
 		l.net.SetName("n3.test", "10.0.3.1")

@@ -87,11 +87,11 @@ func (t *table) clashes() []Refusal {
 }
 
 // hasPriority reports whether a has priority over b for a name. The node with raft state wins, then
-// the higher generation, then the lower node id. The rule cannot be "whichever joined first": each
+// the higher incarnation, then the lower node id. The rule cannot be "whichever joined first": each
 // node sees itself join before the other, so the two would disagree.
 func hasPriority(a, b Member) bool {
 	if a.HasState != b.HasState {
 		return a.HasState
 	}
-	return cmp.Or(cmp.Compare(b.Generation, a.Generation), cmp.Compare(a.NodeID, b.NodeID)) < 0
+	return cmp.Or(cmp.Compare(b.Incarnation, a.Incarnation), cmp.Compare(a.NodeID, b.NodeID)) < 0
 }

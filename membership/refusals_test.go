@@ -134,7 +134,7 @@ func TestTwoNodesOfOneNameClashOnAllSides(t *testing.T) {
 }
 
 func TestCopiedNodeIsDetected(t *testing.T) {
-	t.Run("same generation", func(t *testing.T) {
+	t.Run("same incarnation", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := newTestNetwork(t, address(1))
 			pools := l.form(2)
@@ -147,17 +147,17 @@ func TestCopiedNodeIsDetected(t *testing.T) {
 			}
 		})
 	})
-	t.Run("newer generation", func(t *testing.T) {
+	t.Run("newer incarnation", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := newTestNetwork(t, address(1))
 			pools := l.form(2)
-			clone := l.open(2, address(22), func(c *Config) { c.Meta.Generation = 2 })
-			l.within(20*time.Second, "the older generation reports the duplicate", func() bool { return reasonOf(pools[1], 2) != "" })
+			clone := l.open(2, address(22), func(c *Config) { c.Meta.Incarnation = 2 })
+			l.within(20*time.Second, "the older incarnation reports the duplicate", func() bool { return reasonOf(pools[1], 2) != "" })
 			if r := pools[1].Refusals()[0]; !r.Fatal || !strings.Contains(r.Reason, address(22)) {
 				t.Errorf("unexpected result: %+v", r)
 			}
 			if member(pools[0], 2).Address != address(22) || len(clone.Refusals()) > 0 {
-				t.Error("the newer generation did not win")
+				t.Error("the newer incarnation did not win")
 			}
 		})
 	})

@@ -101,8 +101,8 @@ func TestARestartOnSocketsIsSeen(t *testing.T) {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	openOnSockets(t, 2, "127.0.2.3:0", func(c *Config) { c.Meta.Generation, c.Seeds = 2, []string{a.Addr()} })
-	awaitChange(t, a, "the new generation", func() bool { return member(a, 2).Generation == 2 })
+	openOnSockets(t, 2, "127.0.2.3:0", func(c *Config) { c.Meta.Incarnation, c.Seeds = 2, []string{a.Addr()} })
+	awaitChange(t, a, "the new incarnation", func() bool { return member(a, 2).Incarnation == 2 })
 	t.Logf("seen %v after it was started", time.Since(began)) // the in-memory test enforces the limit of one second
 }
 

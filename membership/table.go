@@ -23,7 +23,7 @@ type entry struct {
 	unconfirmed bool // only a replaced instance of memberlist has reported the member
 }
 
-// table holds this node and the newest generation of every other known node. The pool's mutex
+// table holds this node and the newest incarnation of every other known node. The pool's mutex
 // guards it, and callers pass in the current time.
 type table struct {
 	self   Member
@@ -32,8 +32,8 @@ type table struct {
 
 func newTable(self Member) *table { return &table{self: self, others: make(map[string]*entry)} }
 
-// setAlive marks a generation of a node as alive and stores its metadata. It reports whether that
-// generation has just joined.
+// setAlive marks an incarnation of a node as alive and stores its metadata. It reports whether that
+// incarnation has just joined.
 func (t *table) setAlive(m Member, now time.Time) (joined bool) {
 	old := t.others[m.NodeID]
 	m.State, m.Since = StateAlive, now
@@ -46,8 +46,8 @@ func (t *table) setAlive(m Member, now time.Time) (joined bool) {
 	return true
 }
 
-// setGone marks the generation with the given gossip name as failed or left. It ignores a
-// superseded generation. It returns the member and whether the table changed.
+// setGone marks the incarnation with the given gossip name as failed or left. It ignores a
+// superseded incarnation. It returns the member and whether the table changed.
 func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	e := t.find(gossip)
 	if e == nil || !e.Reachable() {
@@ -60,16 +60,16 @@ func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	return e.Member, true
 }
 
-// isSuperseded reports whether a later generation of m's node is alive. A later generation that is
+// isSuperseded reports whether a later incarnation of m's node is alive. A later incarnation that is
 // dead does not count. A node whose data directory was restored from a backup starts with a lower
-// generation than before, and would otherwise be rejected for the three days that the dead
-// generation stays listed.
+// incarnation than before, and would otherwise be rejected for the three days that the dead
+// incarnation stays listed.
 func (t *table) isSuperseded(m Meta) bool {
 	if m.NodeID == t.self.NodeID {
-		return m.Generation < t.self.Generation
+		return m.Incarnation < t.self.Incarnation
 	}
 	e := t.others[m.NodeID]
-	return e != nil && e.Reachable() && e.Generation > m.Generation
+	return e != nil && e.Reachable() && e.Incarnation > m.Incarnation
 }
 
 // setSuspect records that a member missed this node's probe.
@@ -107,7 +107,7 @@ func (t *table) setTCPOnly(gossip string) bool {
 	return true
 }
 
-// drop removes a generation of a node that is now rejected.
+// drop removes an incarnation of a node that is now rejected.
 func (t *table) drop(gossip string) bool {
 	e := t.find(gossip)
 	if e != nil {

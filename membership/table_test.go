@@ -5,29 +5,29 @@ import (
 	"time"
 )
 
-func memberAt(i int, generation uint64) Member {
+func memberAt(i int, incarnation uint64) Member {
 	m := Member{Meta: testMeta(i), Address: address(i)}
-	m.Generation = generation
+	m.Incarnation = incarnation
 	return m
 }
 
-// Messages about an older generation can arrive late and in any order. They must change nothing.
-func TestOlderGenerationDoesNotAffectNewer(t *testing.T) {
+// Messages about an older incarnation can arrive late and in any order. They must change nothing.
+func TestOlderIncarnationDoesNotAffectNewer(t *testing.T) {
 	now := time.Now()
 	tab := newTable(memberAt(1, 1))
 	tab.setAlive(memberAt(2, 1), now)
 	tab.setAlive(memberAt(2, 2), now.Add(time.Second))
 	if !tab.isSuperseded(memberAt(2, 1).Meta) || tab.isSuperseded(memberAt(2, 2).Meta) || tab.isSuperseded(memberAt(2, 3).Meta) {
-		t.Error("isSuperseded compares generations incorrectly")
+		t.Error("isSuperseded compares incarnations incorrectly")
 	}
 	old := memberAt(2, 1).gossipName()
 	if _, gone := tab.setGone(old, now); gone {
-		t.Error("the older generation's failure marked the newer one as gone")
+		t.Error("the older incarnation's failure marked the newer one as gone")
 	}
 	if tab.setSuspect(old) || tab.setResponsive(old, true) || tab.setTCPOnly(old) || tab.drop(old) {
-		t.Error("a message about the older generation changed the newer one")
+		t.Error("a message about the older incarnation changed the newer one")
 	}
-	if e := tab.others[nodeID(2)]; e == nil || e.Generation != 2 || e.State != StateAlive {
+	if e := tab.others[nodeID(2)]; e == nil || e.Incarnation != 2 || e.State != StateAlive {
 		t.Errorf("unexpected result: %+v", e)
 	}
 	for _, name := range []string{"", ".", nodeID(2), nodeID(2) + ".x", "rubbish"} {
@@ -87,7 +87,7 @@ func TestHasPriority(t *testing.T) {
 	often := memberAt(3, 7)
 	for _, c := range []struct{ a, b Member }{{state, plain}, {often, plain}, {state, often}, {memberAt(1, 1), memberAt(2, 1)}} {
 		if !hasPriority(c.a, c.b) || hasPriority(c.b, c.a) {
-			t.Errorf("%s with generation %d must have priority over %s", c.a.NodeID, c.a.Generation, c.b.NodeID)
+			t.Errorf("%s with incarnation %d must have priority over %s", c.a.NodeID, c.a.Incarnation, c.b.NodeID)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
@@ -34,13 +35,16 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		hosts = append(hosts, n.cfg.Advertise)
 	}
 	guard, authorize := n.access.Admin()
-	sessions := login.New(authorize, publicAddress(n.cfg.Advertise, ln.Addr().String()))
+	sessions := login.New(authorize, func() string {
+		return pageAddress(publicAddress(n.cfg.Advertise, ln.Addr().String()), n.config().SiteURLs())
+	})
 	if n.access.UsesToken() {
 		authorize = n.access.LocalOnly(ln.Addr())
+		sessions = login.NewLocal(authorize)
 	}
 	n.admin = access.NewServer(n.life, admin.New(admin.Config{
 		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, NameQueues: n.overview.NameQueues, RendererOf: n.overview.RendererOf, Reject: legacy.Reject,
-		Page: page.New(page.Config{Place: n.cfg.Place(), Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,
+		Page: page.New(page.Config{Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,
 		Logger: n.log.With("component", "admin"),
 	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
@@ -66,17 +70,29 @@ func (n *Node) localHandlers() []admin.Handlers {
 // networkHandlers returns the handlers that a site does not offer through its tunnel.
 func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
-	table := tables.New(tables.Config{Network: n.network, Name: n.cfg.Name, Static: static, RecordContact: n.recordContact, NodeNames: n.network.Names().NodesForSites, CheckSite: n.checkSite})
-	scraped := &metrics.Collector{Status: n.reporter.Status, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
-	var sites admin.Handlers
+	table := tables.New(tables.Config{
+		Network: n.network, Name: n.cfg.Name, Static: static, RecordContact: n.recordContact, NodeNames: n.network.Names().NodesForSites,
+		CheckSite: n.checkSite, CheckFollower: n.checkFollower,
+	})
+	scraped := &metrics.Collector{Status: n.reporter.Status, Problems: n.reporter.Problems, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
+	var sites, backups admin.Handlers
 	if !static {
+		backups = n.backups.Handlers()
 		scraped.Polls, sites = table.Waiting, fleet.Handlers(n.fleetAdmin)
 	}
 	return []admin.Handlers{
-		table.Handlers(), n.network.Handlers(), sites, n.expected.Handlers(), n.gateway.Handlers(), n.access.Tokens().Handlers(),
+		table.Handlers(), n.network.Handlers(), sites, backups, n.expected.Handlers(), n.notifier.Handlers(), n.gateway.Handlers(), n.access.Tokens().Handlers(),
 		access.Invitations{Tokens: n.access.Tokens(), Network: n.network, ReplaceSite: n.replaceSite}.Handlers(),
 		legacy.Handlers(n.network, static), {"GET /metrics": admin.FromHTTP(scraped.Handler())},
 	}
+}
+
+// pageAddress returns the advertised address, unless site_addresses has replaced it, as after a move of the member.
+func pageAddress(advertised string, siteURLs []string) string {
+	if len(siteURLs) == 0 || slices.Contains(siteURLs, "https://"+advertised) {
+		return advertised
+	}
+	return strings.TrimPrefix(siteURLs[0], "https://")
 }
 
 // publicAddress returns the host:port at which other machines reach a listener, or "" if there is none.

@@ -22,7 +22,7 @@ func TestEveryRouteHasAHandlerOnAMember(t *testing.T) {
 		nodetest.MustWrite(t, file, `{ data_dir: data, http: "127.0.0.1:0", raft: "127.0.0.1:0", gossip: "127.0.0.1:0", network: { bootstrap_expect: 1 } }`)
 		n := mustOpen(t, mustLoadFile(t, file))
 		served := admin.Handlers{"GET /healthz": nil, "GET /v1/openapi.yaml": nil} // by the server itself
-		for _, part := range append(slices.Concat(n.localHandlers(), n.networkHandlers()), login.New(nil, "").Handlers()) {
+		for _, part := range append(slices.Concat(n.localHandlers(), n.networkHandlers()), login.New(nil, nil).Handlers()) {
 			maps.Copy(served, part)
 		}
 		for _, rt := range admin.Routes() {

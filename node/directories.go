@@ -1,8 +1,10 @@
 package node
 
 import (
+	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -66,3 +68,8 @@ func (n *Node) saveMounts() {
 
 // checkDirectory returns why a configured directory must not be opened. See [config.LoadForStart].
 func (n *Node) checkDirectory(path string) error { return n.config().CheckDirectory(path) }
+
+// isInbox reports whether a directory is configured as an inbox.
+func (n *Node) isInbox(path string) bool {
+	return slices.ContainsFunc(n.config().Collectors, func(c config.Collector) bool { return c.Spool == path })
+}

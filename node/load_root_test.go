@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
 )
 
 // Root can write everywhere, so the test checks as another user.
@@ -34,7 +35,7 @@ func TestObstaclesIncludeUnwritableDirectories(t *testing.T) {
 			if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, user, user, user); errno != 0 {
 				t.Error(errno)
 			}
-			found <- Obstacles(t.Context(), cfg)
+			found <- (preflight.Check{Config: cfg}).Obstacles(t.Context())
 		}()
 		return <-found
 	}

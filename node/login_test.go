@@ -147,3 +147,12 @@ func TestPublicAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestPageAddressFollowsAMove(t *testing.T) {
+	t.Parallel()
+	for urls, want := range map[string]string{"": "old:10088", "https://new:443 https://old:10088": "old:10088", "https://new:443": "new:443"} {
+		if got := pageAddress("old:10088", strings.Fields(urls)); got != want {
+			t.Errorf("%q: got %q", urls, got)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -15,7 +16,7 @@ import (
 // their directories.
 func (n *Node) withRights(cfg config.Config) config.Config {
 	token, _ := n.access.OwnToken()
-	return cfg.WithRights(token).CreateManaged()
+	return preflight.CreateManaged(cfg.WithRights(token))
 }
 
 // rightsLoop opens and closes a site's managed outboxes and inboxes when its token changes. It retries
@@ -85,6 +86,6 @@ func reportManaged(r httpapi.SiteReport, cfg config.Config) httpapi.SiteReport {
 	for _, u := range cfg.Unmet {
 		r.Unopened = append(r.Unopened, u.Scope)
 	}
-	r.Overridden, r.OwnOptions = cfg.Overridden, cfg.OwnOptions
+	r.Overridden, r.OwnOptions, r.AppliesSendOptions = cfg.Overridden, cfg.OwnOptions, true
 	return r.Bounded()
 }

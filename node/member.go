@@ -1,14 +1,19 @@
 package node
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/coverage"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/generation"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // This file connects the parts that only a member has. They are looked up at each use, because the admin API and the
@@ -22,7 +27,23 @@ func (n *Node) fleetAdmin() (fleet.Admin, error) {
 	}
 	return fleet.Admin{
 		Member: m, Sites: m.Sites(), Orphans: m.Orphans(), Records: access.NewRecords(m), Tokens: n.access.Tokens(), MarkLate: n.expected.MarkLate,
+		Waiting: n.waiting(m),
 	}, nil
+}
+
+// openCoverage returns the monitor of the member's backups.
+func (n *Node) openCoverage() *coverage.Monitor {
+	view := func() (fsm.View, error) {
+		m, err := n.network.Member()
+		if err != nil {
+			return fsm.View{}, err
+		}
+		return m.View(), nil
+	}
+	return coverage.Open(coverage.Config{
+		Name: n.cfg.Name, ConfigFile: n.cfg.File, DataDir: n.cfg.DataDir, Backlog: n.id.Backlog(), View: view,
+		Keys: func() *keyring.Ring { return n.config().Security.Keys }, Logger: n.log,
+	})
 }
 
 // replaceSite implements access.Invitations.ReplaceSite.
@@ -45,6 +66,18 @@ func (n *Node) checkSite(r *http.Request, networkID string, isLongPoll bool) err
 	token, grant := n.access.RecordsFor(r)
 	if m, err := n.network.Member(); err == nil && token.ID != "" {
 		return m.Orphans().CheckVisit(fleet.Visit{Token: token, Grant: grant, Address: httpapi.RemoteIP(r), Network: networkID, IsLongPoll: isLongPoll})
+	}
+	return nil
+}
+
+// checkFollower rejects a poll while this member's table is outdated. Otherwise it records whether a site has a newer table.
+func (n *Node) checkFollower(r *http.Request, site, networkID string, index uint64) error {
+	if err := n.network.SiteErr(); err != nil {
+		return err
+	}
+	if fsm.CheckIdent(site) == nil {
+		caller := n.access.Identify(r)
+		n.network.RecordClaim(networkID, generation.Claim{Site: cmp.Or(caller.Site, httpapi.RemoteIP(r)), Token: caller.Token, Index: index})
 	}
 	return nil
 }

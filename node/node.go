@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/coverage"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
@@ -30,9 +31,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/node/status"
-	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -60,6 +61,9 @@ type Node struct {
 
 	historyErr error // why the history could not be opened, or nil
 
+	markers   markers // used by Open, then by markLoop, then by Close
+	wasMarked bool    // the member has started without a network, and has found a marker
+
 	// The parts, in the order of their construction.
 	state    *status.State
 	lock     *os.File
@@ -77,12 +81,15 @@ type Node struct {
 	activity *status.Recorder
 	notifier *notify.Notifier
 	expected *expect.Monitor
+	backups  *coverage.Monitor
 	overview *query.Overview
 	admin    *access.Server
 
 	reading   longlock.Mutex // held for a whole reload, even on a hung disk; acquired before reloading
 	reloading longlock.Mutex // held during Open and while a configuration is applied; acquired before the parts' locks
 	inForce   config.Config  // the configuration in effect; guarded by reloading
+
+	cancelledOn string // the connection of the last reload if that was cancelled, or ""; guarded by reading
 }
 
 // Open starts a node. It returns when crash recovery is complete and every listener is open.
@@ -126,6 +133,7 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 		return nil, err
 	}
 	n.connectReporting()
+	n.decideWait()
 	// The admin API starts first, so that it can report the status during a slow start.
 	if err := n.openAdmin(ctx); err != nil {
 		return nil, err
@@ -176,6 +184,7 @@ func (n *Node) startLoops() {
 	n.loops.Go(n.outboxes.PauseLoop)
 	if n.cfg.Kind() == config.KindMember {
 		n.loops.Go(n.expectLoop)
+		n.loops.Go(n.markLoop)
 	}
 	n.loops.Go(func() { n.access.TokenLoop(n.life) })
 	n.loops.Go(func() { n.access.CertificateLoop(n.life, n.network) })
@@ -195,7 +204,7 @@ func (n *Node) logWarnings(ctx context.Context) {
 		n.log.Warn("collector has no inbox any more, and senders queue files for it", "collector", id,
 			"remedy", n.viewer().View().Text(message.Format("configure an inbox for its cluster, or run %s", message.RunOnMember("collectors rm", message.CollectorID(id)))))
 	}
-	if hostmount.IsMissing() {
+	if mount.IsMissing() {
 		n.log.Warn("the service cannot detect that the host unmounts a disk",
 			"remedy", "install this version's unit, or add StandardInput=file:/proc/1/mountinfo with `sudo systemctl edit bucket-relay`")
 	}
@@ -241,19 +250,20 @@ func (n *Node) Table() fsm.Table {
 // this node. It then closes the tunnels and disconnects from the network, where a member announces
 // that it is stopping. The admin API closes last, so that it can report on the shutdown. Finally the
 // lock is released.
-func (n *Node) Close() error { return n.closeWithin(drainTimeout) }
+func (n *Node) Close() error { return n.closeWithin(drainTimeout, func() {}) }
 
-// closeWithin closes the node once. timeout limits the wait for requests in flight.
-func (n *Node) closeWithin(timeout time.Duration) error {
+// closeWithin closes the node once. timeout limits the wait for requests in flight. afterOutboxes runs when the
+// backlogs are final, and the network is still open.
+func (n *Node) closeWithin(timeout time.Duration, afterOutboxes func()) error {
 	n.closing.Lock()
 	defer n.closing.Unlock()
 	if !n.isClosed {
-		n.isClosed, n.closeErr = true, n.closeAll(timeout)
+		n.isClosed, n.closeErr = true, n.closeAll(timeout, afterOutboxes)
 	}
 	return n.closeErr
 }
 
-func (n *Node) closeAll(timeout time.Duration) error {
+func (n *Node) closeAll(timeout time.Duration, afterOutboxes func()) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	n.state.SetPhase(status.Stopping)
@@ -267,6 +277,7 @@ func (n *Node) closeAll(timeout time.Duration) error {
 		n.network.StopRegistering()
 		errs = append(errs, n.outboxes.Close(ctx), n.inboxes.Close(ctx), n.tunnels.Close(ctx))
 		n.gateway.Close()
+		afterOutboxes()
 		errs = append(errs, n.network.Close())
 	}
 	if n.mounts != nil {
@@ -278,6 +289,7 @@ func (n *Node) closeAll(timeout time.Duration) error {
 		errs = append(errs, n.admin.Close(ctx))
 	}
 	if n.outboxes != nil {
+		n.unmarkAfterLeaving()
 		errs = append(errs, n.network.Forget())
 	}
 	if n.lock != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 
@@ -73,7 +74,7 @@ func (n *Node) openParts() (err error) {
 	usable := func() int64 { return diskguard.SpaceAt(dir).UsableBytes() }
 	if n.history, n.historyErr = history.Open(history.Config{
 		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: usable,
-		FirstStart: n.id.Get().Generation == 1, Logger: n.log, Observe: n.recordTransfers,
+		FirstStart: n.id.Get().Incarnation == 1, Logger: n.log, Observe: n.recordTransfers,
 	}); n.historyErr != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
@@ -93,7 +94,7 @@ func (n *Node) openParts() (err error) {
 	n.outboxes, err = sending.New(n.life, sending.Config{
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
 		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
-		RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, Poller: n.env.Poller,
+		RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, IsInbox: n.isInbox, Poller: n.env.Poller,
 	})
 	return err
 }
@@ -103,15 +104,19 @@ func (n *Node) connectReporting() {
 	name, nodeID, isClient := n.cfg.Name, n.id.Get().NodeID, n.cfg.Kind() == config.KindClient
 	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history, CollectorNames: n.collectorNames})
 	n.notifier = notify.New(notify.Config{
-		Node: name, Machine: n.env.Machine, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Logger: n.log.With("component", "notify"),
+		Node: name, Machine: n.env.Machine, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Peers: n.reachableMembers,
+		Logger: n.log.With("component", "notify"),
 	})
 	n.notifier.Configure(n.cfg.Notify)
 	n.expected = n.newMonitor()
+	n.backups = n.openCoverage()
 	n.reporter = status.NewReporter(status.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
 		History: n.history, HistoryErr: n.historyErr, Expectations: n.expected, Viewer: n.viewer(),
+		Sources: []status.Source{n.backups},
 	})
+	n.network.CompleteHealthWith(n.reporter.CompleteHealth)
 	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config, n.access, n.network})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
@@ -120,6 +125,7 @@ func (n *Node) connectReporting() {
 	n.overview = query.New(query.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, MarkLate: n.expected.MarkLate,
 		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity, Viewer: n.viewer(),
+		FailedCommand: n.inboxes.FailedCommand,
 	})
 }
 
@@ -138,6 +144,11 @@ func (n *Node) accessConfig() access.Config {
 	names := append([]string{c.Name, c.Advertise}, c.HTTPNames...)
 	if host, _, err := net.SplitHostPort(c.HTTP); err == nil {
 		names = append(names, host) // an address such as 127.0.0.2 works although no interface lists it
+	}
+	for _, address := range c.SiteURLs() { // a link to the page may have such an address
+		if u, err := url.Parse(address); err == nil {
+			names = append(names, u.Hostname())
+		}
 	}
 	return access.Config{
 		Name: c.Name, DataDir: c.DataDir, HostNames: names, Static: c.Kind() == config.KindStatic, Servers: c.Network.Servers,
@@ -168,6 +179,7 @@ func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	report := reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config())
 	report.FallbackExpires = s.access.FallbackExpiry()
 	report.StoredKey = s.access.StoredKey()
+	report.UnlistedRevocations = s.access.UnlistedRevocations()
 	report.Reach = s.network.Reach()
 	return report, latest.Outdated()
 }

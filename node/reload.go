@@ -25,19 +25,20 @@ const reloadTimeout = 20 * time.Second
 
 // ReloadFile reads the configuration again from its source and applies the settings that can change
 // at run time. An invalid configuration changes nothing. The log and the status report the result
-// even if the caller stops waiting.
+// even if the caller stops waiting. A member keeps a removed network key that is still in use, and its
+// status reports that.
 func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
-	return n.reloadWith(ctx, httpapi.ReloadRequest{})
+	return n.reloadWith(ctx, reloadOrder{})
 }
 
-func (n *Node) reloadWith(ctx context.Context, req httpapi.ReloadRequest) (httpapi.Reloaded, error) {
+func (n *Node) reloadWith(ctx context.Context, order reloadOrder) (httpapi.Reloaded, error) {
 	type outcome struct {
 		done httpapi.Reloaded
 		err  error
 	}
 	ended := make(chan outcome, 1)
 	go func() { // a read from a hung disk cannot be interrupted
-		done, err := n.reloadFile(req)
+		done, err := n.reloadFile(order)
 		ended <- outcome{done, err}
 	}()
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
@@ -52,9 +53,9 @@ func (n *Node) reloadWith(ctx context.Context, req httpapi.ReloadRequest) (httpa
 
 // serveReload reloads the configuration and responds with the result.
 func (n *Node) serveReload(w http.ResponseWriter, r *admin.Request) error {
-	var req httpapi.ReloadRequest
-	_, _ = r.DecodeLenient(&req) // released versions accept any body
-	done, err := n.reloadWith(r.Context(), req)
+	order := reloadOrder{connection: r.RemoteAddr, hasBody: r.ContentLength != 0}
+	_, _ = r.DecodeLenient(&order.ReloadRequest) // released versions accept any body
+	done, err := n.reloadWith(r.Context(), order)
 	if err != nil {
 		return err
 	}
@@ -62,12 +63,12 @@ func (n *Node) serveReload(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteJSON(w, done)
 }
 
-func (n *Node) reloadFile(req httpapi.ReloadRequest) (httpapi.Reloaded, error) {
+func (n *Node) reloadFile(order reloadOrder) (httpapi.Reloaded, error) {
 	n.reading.Lock() // concurrent reloads apply in the order in which they read
 	defer n.reading.Unlock()
 	next, err := n.cfg.Again()
 	if err == nil {
-		return n.applyUnlessLockout(next, req)
+		return n.applyGuarded(next, order)
 	}
 	n.NotReloaded(err)
 	problems, ok := errors.AsType[config.Problems](err)
@@ -85,9 +86,11 @@ func (n *Node) reloadFile(req httpapi.ReloadRequest) (httpapi.Reloaded, error) {
 }
 
 // Reload applies those settings of the given configuration that can change at run time. It returns
-// the changes that need a restart.
+// the changes that need a restart. Like [Node.ReloadFile], it keeps a network key that is still in use.
 func (n *Node) Reload(next config.Config) (restart []string) {
-	done, _ := n.apply(next) // fails only if the node is stopping
+	n.reading.Lock()
+	defer n.reading.Unlock()
+	done, _ := n.applyGuarded(next, reloadOrder{}) // fails only if the node is stopping
 	return done.Restart
 }
 

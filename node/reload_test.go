@@ -119,7 +119,7 @@ func TestReloadChangesOutboxes(t *testing.T) {
 		if len(done.Changed) != 2 || !strings.HasSuffix(done.Changed[0], "out was removed") || !strings.HasSuffix(done.Changed[1], "again: 1") {
 			t.Errorf("removed outbox: %+v", done)
 		}
-		if _, err := os.Stat(filepath.Join(out, "stays")); err != nil || len(n.Spools().Spools) != 2 {
+		if _, err := os.Stat(filepath.Join(out, "stays")); err != nil || !n.Spools().Spools[1].Closed {
 			t.Errorf("file in the removed outbox: %v; spools %+v", err, n.Spools().Spools)
 		}
 	})

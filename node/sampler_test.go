@@ -49,16 +49,21 @@ func (*countedOutbox) Pauses() []httpapi.Pause { return nil }
 // healthyParts stands for the other parts of a node that a report reads.
 type healthyParts struct{ status.Network }
 
-func (healthyParts) Status(*httpapi.Status) spool.Condition { return spool.Condition{} }
-func (healthyParts) CutOff() spool.Condition                { return spool.Condition{} }
-func (healthyParts) Fault() spool.Condition                 { return spool.Condition{} }
-func (healthyParts) Registrations() []network.Registration  { return nil }
-func (healthyParts) Loopback() network.LoopbackCheck        { return network.LoopbackCheck{} }
-func (healthyParts) Sites() []httpapi.Site                  { return nil }
-func (healthyParts) InsecureWarning() string                { return "" }
-func (healthyParts) Guard() *keyring.Guard                  { return nil }
-func (healthyParts) Statuses() []httpapi.TunnelStatus       { return nil }
-func (healthyParts) Condition() spool.Condition             { return spool.Condition{} }
+func (healthyParts) Status(*httpapi.Status) spool.Condition  { return spool.Condition{} }
+func (healthyParts) CutOff() spool.Condition                 { return spool.Condition{} }
+func (healthyParts) Fault() spool.Condition                  { return spool.Condition{} }
+func (healthyParts) Registrations() []network.Registration   { return nil }
+func (healthyParts) Loopback() network.LoopbackCheck         { return network.LoopbackCheck{} }
+func (healthyParts) Members() (httpapi.Members, error)       { return httpapi.Members{}, nil }
+func (healthyParts) Clusters() httpapi.Clusters              { return httpapi.Clusters{} }
+func (healthyParts) MemberProblems() []network.MemberProblem { return nil }
+func (healthyParts) KeyProblems() []network.MemberProblem    { return nil }
+func (healthyParts) BriefAbsences() []network.MemberProblem  { return nil }
+func (healthyParts) Sites() []httpapi.Site                   { return nil }
+func (healthyParts) InsecureWarning() string                 { return "" }
+func (healthyParts) Guard() *keyring.Guard                   { return nil }
+func (healthyParts) Statuses() []httpapi.TunnelStatus        { return nil }
+func (healthyParts) Condition() spool.Condition              { return spool.Condition{} }
 func (healthyParts) InboxCondition(fsm.CollectorID, time.Time) spool.Condition {
 	return spool.Condition{}
 }

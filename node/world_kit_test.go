@@ -75,17 +75,22 @@ func newWorld(t *testing.T, members ...string) *world {
 // addSite starts a site behind NAT that may send to every cluster.
 func (w *world) addSite(name string) *resident {
 	w.t.Helper()
-	token, err := w.members[0].adminClient().NewToken(w.t.Context(), httpapi.TokenRequest{Site: name, Valid: "720h", Scopes: []string{"send:*", "collect:" + name}})
-	if err != nil {
-		w.t.Fatal(err)
-	}
 	var servers []string
 	for _, m := range w.members {
 		servers = append(servers, fmt.Sprintf(`"https://%s:%s"`, m.name, httpapi.DefaultPort))
 	}
-	site := w.add(name, token.Text, fmt.Sprintf(worldSite, name, strings.Join(servers, ", ")))
+	site := w.add(name, w.siteToken(name), fmt.Sprintf(worldSite, name, strings.Join(servers, ", ")))
 	w.awaitOK(site)
 	return site
+}
+
+func (w *world) siteToken(name string) string {
+	w.t.Helper()
+	token, err := w.members[0].adminClient().NewToken(w.t.Context(), httpapi.TokenRequest{Site: name, Valid: "720h", Scopes: []string{"send:*", "collect:" + name}})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return token.Text
 }
 
 func (w *world) add(name, secret, settings string) *resident {

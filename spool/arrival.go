@@ -27,6 +27,8 @@ type Arrival struct {
 	Digest *Digest
 	// MTime is the modification time of the published file. Zero means the current time.
 	MTime time.Time
+	// Position orders the versions of a file from one outbox.
+	Position Position
 	// Sender is set by the collector that has authenticated the upload. It is never transmitted.
 	Sender Sender
 	// From is the name under which the consumer knows the sender, or "" for none. The collector sets
@@ -115,6 +117,11 @@ type Receipt struct {
 	// Settled reports that the sender had already declared the item settled. The inbox has
 	// therefore dropped its record of the item, and knows only the id.
 	Settled bool `json:"settled,omitempty"`
+	// Superseded reports that the inbox replaces files, and has kept a newer version instead of this item. A
+	// repeated receipt does not have it.
+	Superseded bool `json:"superseded,omitempty"`
+	// UsesPositions reports that the collector orders versions by [Arrival.Position]. The link sets it.
+	UsesPositions bool `json:"-"`
 	// Duplicate reports that the item had been published before. The receipt repeats the first one.
 	Duplicate bool `json:"-"`
 	// Retain reports that the collector acknowledges processed files. The sender should keep the file until

@@ -52,7 +52,7 @@ var (
 	// directory under ConflictReplace. It is final.
 	ErrNameTaken = errors.New("name is taken")
 	// ErrNewer is returned under ConflictReplace when the existing file is a newer version from the
-	// same outbox. It is final and wraps ErrNameTaken.
+	// same outbox, and the sender has stated no Position. It is final and wraps ErrNameTaken.
 	ErrNewer = fmt.Errorf("%w by a newer file from the same outbox", ErrNameTaken)
 	// ErrShort is returned when fewer bytes arrived than were announced. They are kept as by Keep.
 	ErrShort = errors.New("body is shorter than announced")

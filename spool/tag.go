@@ -7,15 +7,18 @@ import (
 )
 
 // The tag of a file is the extended attribute that an inbox sets when it publishes the file. It has
-// up to six lines, of which only the first is always present:
+// up to seven lines, of which only the first is always present:
 //
 //	<hops>
 //	<id> <modification time>   only in an inbox that replaces files
+//	^<arrival> <position>      the same; microseconds since 1970, and the [Position] if it is known
 //	#<tracking id>             only in an inbox that acknowledges processed files
 //	=<file id>                 the same; each derives an id for other files
 //	@<name of the sender>
 //	possible-duplicate
 const (
+	// PositionTag precedes the time of arrival and the [Position] in a tag.
+	PositionTag = "\n^"
 	// TrackingTag precedes the [TrackingID] in a tag.
 	TrackingTag = "\n#"
 	// FileIDTag precedes the [FileID] in a tag.

@@ -14,7 +14,7 @@ const module = "github.com/bucket-relay/bucket-relay"
 // includes its subpackages unless it starts with "=". A new entry is a design decision: explain it
 // in the area's DESIGN.md.
 var allowedImports = map[string][]string{
-	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote"},
+	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/copydir", "spool/each", "spool/fetch", "spool/remote"},
 	"node":       {"httpapi", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
 	"membership": {},
@@ -25,7 +25,7 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote", "spool/inbox", "fsm"}, // simulated sites implement network.Host, and send and receive files
 	"cmd/bucket-relay/bench":      {"cmd/bucket-relay/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
 	"cmd/bucket-relay/send":       {"node/config", "node/httplink", "node/routing", "httpapi", "=spool", "spool/disk", "spool/inbox", "fsm"}, // only a test imports spool/inbox
-	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "node/site", "=httpapi", "fsm"},
+	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "node/preflight", "node/service", "node/site", "spool/copydir", "=httpapi", "fsm"},
 	"cmd/bucket-relay/importer":   {"node/config", "node/routing", "=spool", "fsm"},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
@@ -33,12 +33,14 @@ var allowedImports = map[string][]string{
 	"node/nodetest/simnet":   {"httpapi/dial"},
 	"node/keyring":           {"=spool"},
 	"node/datadir":           {},
+	"node/service":           {},
 	"node/sendwindow":        {},
 	"node/health":            {"=spool"},
 	"node/history":           {"=spool", "=spool/disk", "=spool/outbox"},
 	"node/internal/display":  {"=httpapi", "=spool", "fsm"},
 	"node/routing":           {"spool", "fsm"},
 	"node/config":            {"node/sendwindow", "node/keyring", "node/routing", "spool", "fsm"},
+	"node/preflight":         {"node/config", "node/datadir", "node/keyring", "node/service", "=spool"}, // only a test imports keyring
 	"node/httplink":          {"node/linktest", "httpapi", "spool"},
 	"node/linktest":          {"httpapi", "spool"},
 	"node/delivery/schedule": {},
@@ -52,9 +54,11 @@ var allowedImports = map[string][]string{
 	"node/access":            {"node/internal/apierror", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "spool/disk", "fsm"}, // only a test imports spool/disk
 	"node/fleet":             {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
 	"node/site":              {"node/access", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir
-	"node/network":           {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/fleet", "node/keyring", "node/site", "httpapi", "membership", "=spool", "fsm"},
-	"node/offline":           {"node/consensus", "node/datadir", "httpapi", "spool", "fsm"},
-	"node/diskguard":         {"node/datadir", "node/health", "=spool", "spool/disk"},
+	"node/generation":        {"node/consensus", "node/datadir", "httpapi", "=spool", "fsm"},
+	"node/network":           {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/fleet", "node/generation", "node/keyring", "node/site", "httpapi", "membership", "=spool", "fsm"},
+	"node/offline":           {"node/consensus", "node/datadir", "node/keyring", "httpapi", "spool", "fsm"},
+	"node/diskguard":         {"node/datadir", "node/health", "=spool", "=spool/disk"},
+	"node/coverage":          {"node/datadir", "node/health", "node/keyring", "httpapi", "=spool", "fsm"},
 	"node/deadletter":        {"node/internal/display", "node/history", "httpapi", "spool"},
 	"node/trace":             {"node/history", "httpapi", "spool"},
 	"node/notify":            {"node/internal/display", "node/config", "node/datadir", "node/health", "node/status", "httpapi", "=spool"},
@@ -77,6 +81,8 @@ var allowedImports = map[string][]string{
 	"spool/longlock":        {},
 	"spool/safepath":        {},
 	"spool/userdb":          {},
+	"spool/perm":            {},
+	"spool/mount":           {"=spool", "=spool/disk"},
 	"spool/message":         {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
@@ -87,9 +93,10 @@ var allowedImports = map[string][]string{
 	"spool/bucket":          {"=spool", "spool/disk"},
 	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake", "spool/sidecar", "=spool/remote", "spool/remote/remotetest"},
 	"spool/fetch":           {"=spool", "spool/disk", "=spool/outbox", "spool/sidecar", "=spool/remote", "spool/remote/remotetest"},
+	"spool/copydir":         {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/remote"},
 	"spool/sidecar":         {"=spool", "spool/disk", "=spool/remote"},
 
-	"spool/remote":            {"=spool", "spool/disk"},
+	"spool/remote":            {"=spool", "spool/disk", "spool/copydir"}, // only the conformance suite imports copydir
 	"spool/remote/s3":         {"=spool", "=spool/remote"},
 	"spool/remote/sftp":       {"=spool", "=spool/remote"},
 	"spool/remote/remotetest": {"spool/remote", "node/nodetest"},
@@ -101,6 +108,9 @@ var allowedImports = map[string][]string{
 	"httpapi/transfer": {"httpapi", "=spool", "fsm"}, // see httpapi/link/DESIGN.md
 	"httpapi/wiretest": {"httpapi/dial"},
 }
+
+// machineOwners answer the questions about the machine. Every area except fsm may import them.
+var machineOwners = []string{"spool/safepath", "spool/userdb", "spool/perm", "spool/mount"}
 
 // reserved lists the only areas that may import a library or its subpackages.
 var reserved = map[string][]string{
@@ -115,6 +125,7 @@ var reserved = map[string][]string{
 	"github.com/pkg/sftp":              {"spool/remote/sftp", "spool/remote/remotetest"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
 	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/bench"},
+	"os/user":                          {"spool/userdb", "cmd/bucket-relay/systemtest", "spool/remote/remotetest"},
 	"net/http":                         {"httpapi", "node", "cmd", "spool/each", "spool/remote"},
 	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }
@@ -139,7 +150,7 @@ func badImport(area, imported string) string {
 		if ours == "spool/longlock" && area != "fsm" { // a replacement for sync.Mutex
 			return ""
 		}
-		if (ours == "spool/safepath" || ours == "spool/userdb") && area != "fsm" { // the owners of root's rule for links, and of user lookups
+		if slices.Contains(machineOwners, ours) && area != "fsm" {
 			return ""
 		}
 		if ours == "spool/message" && area != ours { // a part of spool.Condition

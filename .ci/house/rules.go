@@ -50,13 +50,12 @@ func supportsTests(file string) bool {
 // mustUseDisk reports whether a file has to write through spool/disk.
 func mustUseDisk(file string) bool {
 	isDisk := matches("spool/disk/*.go", file) || matches("spool/safepath/*.go", file)
-	dataDir := file == "node/datadir/files.go"          // writes node.json and other files outside the spools
 	demo := strings.HasPrefix(file, "cmd/bucket-demo/") // the demo services use files like any other program
 	// The benchmark's reference copy and its producer must be independent of the relay's code.
 	limit := matches("cmd/bucket-relay/bench/limit*.go", file)
 	// The history syncs only at a start and a stop, and detects what a power cut has lost.
 	history := matches("node/history/*.go", file)
-	return !supportsTests(file) && !isDisk && !dataDir && !history && !demo && !limit
+	return !supportsTests(file) && !isDisk && !history && !demo && !limit
 }
 
 func matches(pattern, file string) bool {
@@ -113,6 +112,9 @@ func checkFile(file string, src []byte) ([]string, error) {
 		if text, ok := n.(*ast.BasicLit); ok && text.Value == `"BUCKET_RELAY_FULL"` && !within(file, "node/nodetest/tier") {
 			report(text.Pos(), "BUCKET_RELAY_FULL: %s", useTier)
 		}
+		if owner := bypassedOwner(file, n); owner != "" {
+			report(n.Pos(), "only %s may use this; ask that package", owner)
+		}
 		if omitsMachine(n) && mustUseMachine(file) {
 			report(n.Pos(), "the field From is missing: %s", useMachine)
 		}
@@ -131,6 +133,24 @@ func checkFile(file string, src []byte) ([]string, error) {
 		return true
 	})
 	return findings, nil
+}
+
+// ownedTexts lists the beginnings of string literals that belong to one package.
+var ownedTexts = map[string]string{
+	`"systemctl"`: "node/service", `"journalctl"`: "node/service", `"getent"`: "spool/userdb",
+	`"system.posix_acl`: "spool/perm", `"/proc/self/mountinfo`: "spool/mount",
+}
+
+// bypassedOwner returns the package that a node should leave a question about the machine to, or "".
+func bypassedOwner(file string, n ast.Node) string {
+	if text, ok := n.(*ast.BasicLit); ok && !supportsTests(file) {
+		for prefix, owner := range ownedTexts {
+			if strings.HasPrefix(text.Value, prefix) && !within(file, owner) {
+				return owner
+			}
+		}
+	}
+	return ""
 }
 
 func localName(spec *ast.ImportSpec, imported string) string {

@@ -40,6 +40,9 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.mu.Unlock()
 	f.requests = append(f.requests, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+string(body)))
 	response, ok := f.next(r.Method + " " + r.URL.Path)
+	if !ok && r.URL.Path == "/v1/problems" { // like a node without a list
+		response, ok = "404 not-found", true
+	}
 	if !ok {
 		http.Error(w, "unexpected request", http.StatusTeapot)
 		return

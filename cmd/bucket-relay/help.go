@@ -50,6 +50,7 @@ func commandGroups(version string) []commandGroup {
 		{"Set up machines:", []*cobra.Command{
 			setupcmd.NewInit(), setupcmd.NewInvite(), setupcmd.NewJoin(), setupcmd.NewAdd(), setupcmd.NewClose(),
 			setupcmd.NewGrant(),
+			nodecmd.NewConfirm(),
 		}},
 		{"See what is happening:", []*cobra.Command{
 			statuscmd.NewStatus(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewTrace(),
@@ -69,7 +70,7 @@ func commandGroups(version string) []commandGroup {
 			membercmd.NewRemove(), backupcmd.NewBackup(), membercmd.NewSnapshot(),
 		}},
 		{"Rarely needed:", []*cobra.Command{
-			sidecarcmd.NewBucket(), membercmd.NewLeader(), membercmd.NewRecover(), nodecmd.NewImport(),
+			sidecarcmd.NewBucket(), membercmd.NewLeader(), membercmd.NewRecover(), membercmd.NewRejoin(), nodecmd.NewImport(),
 			nodecmd.NewBench(version),
 		}},
 	}

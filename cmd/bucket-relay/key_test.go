@@ -11,19 +11,19 @@ func TestKeyStatusCountsStoppedVoters(t *testing.T) {
 		{"name":"n1","state":"alive","role":"leader","keys":["k:00000002","k:00000001"]},{"name":"gone","state":"left","role":"follower","keys":["k:00000001"]}]}`
 	f := newFakeNode(t, map[string][]string{"GET /v1/members": {members}, "GET /v1/keys/dependents": {"{}"}})
 	f.runAt(t, "key", "status").check(t, 1, "k:00000002  1 of 2 nodes; missing: n2", "k:00000001  2 of 2 nodes",
-		"next: add the new key to the nodes that lack it, and reload")
+		"next: run 'bucket-relay key add FILE' with the network key k:00000002 on n2")
 }
 
 func TestKeyStatusAdvisesRemovalOnlyWithoutDependents(t *testing.T) {
 	members := `{"members":[{"name":"n1","state":"alive","role":"leader","keys":["k:00000002","k:00000001"]}]}`
 	for dependents, want := range map[string]string{
-		`{}`: "remove the old line",
+		`{}`: "run 'bucket-relay key remove' on n1",
 		`{"sites":[{"name":"a","state":"unapproved"}]}`: "run 'bucket-relay key carry",
 		`{"sites":[{"name":"a","state":"approved"}]}`:   "keep the old network key, and wait",
 		`{"sites":[{"name":"a","state":"unsaved"}]}`:    "keep the old network key, and wait",
 		`{"sites":[{"name":"a","state":"upgrade"}]}`:    "keep the old network key, and upgrade the sites",
 		`{"sites":[{"name":"a","state":"unnamed"}]}`:    "keep the old network key, and replace the tokens",
-		`{"sites":[{"name":"a","state":"unrecorded"}]}`: "if the sites above are yours",
+		`{"sites":[{"name":"a","state":"unrecorded"}]}`: "if the sites without a record are yours",
 		`{"tokens":[{"id":"t","scopes":["read"]}]}`:     "keep the old network key, and replace the tokens",
 		`{"tokens_error":"no leader"}`:                  "keep the old network key, and repeat",
 		"404 not-found":                                 "keep the old network key, and upgrade the members",
@@ -47,6 +47,28 @@ func TestReloadWarnsBeforeALockout(t *testing.T) {
 		f := newFakeNode(t, map[string][]string{"POST /v1/reload": {`{"cancelled":true,"lockout":{` + c.lockout + `}}`, `{}`}})
 		if got := f.runAt(t, strings.Fields(c.command)...); got.code != c.code || !strings.Contains(got.err, c.warning) || len(f.requests) != c.requests {
 			t.Errorf("%+v: %+v after %q", c, got, f.requests)
+		}
+	}
+}
+
+func TestKeyCarryWaitsForTheGossipOfTheLastMember(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{"POST /v1/keys/carry": {"409 conflict", `{"key":"k:00000002"}`}})
+	f.runAt(t, "key", "carry", "--before", "now").check(t, 0, "approved 0 sites for the network key k:00000002",
+		"next: keep the old network key until 'bucket-relay key status --addr "+f.url+"' tells you to remove it")
+}
+
+func TestKeyStatusAfterARestart(t *testing.T) {
+	const unheard = `{"name":"n2","state":"failed","role":"voter"}`
+	for _, members := range []string{
+		"",
+		unheard + `,{"name":"n1","state":"alive","keys":["k:00000001"]}`,
+		unheard + `,{"name":"n1","state":"alive","keys":["k:00000002","k:00000001"]}`,
+	} {
+		f := newFakeNode(t, map[string][]string{"GET /v1/members": {`{"members":[` + members + `]}`}, "GET /v1/keys/dependents": {"{}"}})
+		got := f.runAt(t, "key", "status")
+		blamesMember := strings.Contains(got.out, "missing") || strings.Contains(got.out, "without a key")
+		if got.code != 1 || blamesMember || !strings.Contains(got.out, "next: repeat this command when") {
+			t.Errorf("%s: %+v", members, got)
 		}
 	}
 }

@@ -69,12 +69,14 @@ func TestMembersOfANodeThatIsNotInANetworkYet(t *testing.T) {
 func TestRemoveWarnsAboutTheQueuesOfTheNodesCollectors(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"DELETE /v1/members/n3": {""},
-		"GET /v1/members":       {`{"members":[{"name":"n3","node_id":"id3"}]}`},
+		"GET /v1/members":       {`{"members":[{"name":"n1","role":"leader"},{"name":"n2","role":"voter"},{"name":"n3","node_id":"id3","role":"voter"}]}`},
 		"GET /v1/clusters":      {`{"clusters":{"sales":{"collectors":[{"id":"a","node":"id3"},{"id":"b","node":"id1"}]}}}`},
 	})
 	got := f.runAt(t, "remove", "n3")
 	got.check(t, 0, "node n3 is removed")
 	got.checkStderr(t, "warning: this removes collector sales on n3;")
+	got.checkStderr(t, "no later file is queued for these collectors")
+	got.checkStderr(t, "goes from 3 voters to 1, and then tolerates the loss of 0 voters")
 }
 
 func TestRemoveReportsSuccessAndRejection(t *testing.T) {

@@ -14,10 +14,13 @@ func TestPagePrintsOnlyTheLinkOnStdout(t *testing.T) {
 	if err != nil || got.code != 0 || to.Hostname() != "127.0.0.1" || to.Path != "/login" || to.Fragment != "CODE" {
 		t.Fatalf("%+v, %v", got, err)
 	}
-	for _, want := range []string{"within 5 minutes", "bucket-relay key ca", "ssh -L " + to.Host + ":" + to.Host} {
+	for _, want := range []string{"within 5 minutes", "ssh -L " + to.Host + ":" + to.Host} {
 		if !strings.Contains(got.err, want) {
 			t.Errorf("the explanation lacks %q: %s", want, got.err)
 		}
+	}
+	if strings.Contains(got.err, "certificate") {
+		t.Errorf("the link of a site has no certificate: %s", got.err)
 	}
 	for host, want := range map[string]string{"relay.test": "relay.test:" + to.Port(), "[::1]:8443": "[::1]:8443"} {
 		if got := f.runAt(t, "page", "--host", host); got.out != "http://"+want+"/login#CODE\n" {

@@ -64,7 +64,7 @@ func newRoot() *cobra.Command {
 			root.AddCommand(cmd)
 		}
 	}
-	root.AddCommand(newVersion(), newMan(), clustercmd.NewCluster())
+	root.AddCommand(newVersion(), newMan(), setupcmd.NewPrepare(), clustercmd.NewCluster())
 	checkArgs(root)
 	root.Version = thisBuild().String() // adds --version
 	root.SetVersionTemplate("{{.Version}}\n")

@@ -25,3 +25,20 @@ func TestStateOfARenewingToken(t *testing.T) {
 		t.Errorf("revoked: %s; %s", view.TokenCell(s), view.DescribeSite(s))
 	}
 }
+
+func TestRevocationNamesTheMembersThatLackIt(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode(t, map[string][]string{
+		"POST /v1/sites/revoke": {`{"sites":[{"name":"shop-1","tokens":["a1"]}]}`},
+		"DELETE /v1/tokens/a1":  {`{}`},
+		"GET /v1/problems": {`{"problems":[{"kind":"member","name":"n2","reason_code":"absent","reason":"member n2 is down","remedy":"start n2"},
+			{"kind":"node","name":"n1","reason_code":"disk","reason":"the disk is full"}]}`},
+	})
+	for _, args := range [][]string{{"sites", "revoke", "shop-1"}, {"token", "revoke", "a1"}} {
+		got := f.runAt(t, args...)
+		got.checkStderr(t, "get the revocation only when", "member n2 is down; start n2")
+		if got.code != 0 || strings.Contains(got.err, "disk") {
+			t.Errorf("%v: %+v", args, got)
+		}
+	}
+}

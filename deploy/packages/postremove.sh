@@ -6,6 +6,7 @@ config=/etc/bucket-relay/relay.yaml
 if [ "$1" = 0 ] && [ -e $config.kept ]; then # see preremove.sh
   mv $config.kept $config
 fi
+rm -f /run/systemd/system.control/bucket-relay*.service.d/50-setup.conf # the next start writes them again
 case $1 in
   remove | 0) [ ! -d /run/systemd/system ] || systemctl daemon-reload || true ;;
   purge)

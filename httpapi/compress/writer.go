@@ -41,9 +41,10 @@ var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
 type frameWriter struct {
 	to      io.Writer
 	history history
-	secret  []byte // the last secret that was sent
-	out     []byte // encoded, but not yet written; empty between writes, except for the preface
-	err     error  // the first write error; the peer's dictionary is unknown after it
+	frame   frameID // of the last data frame
+	secret  []byte  // the last secret that was sent
+	out     []byte  // encoded, but not yet written; empty between writes, except for the preface
+	err     error   // the first write error; the peer's dictionary is unknown after it
 }
 
 // Write sends p. If p starts with a request head, its Authorization line is sent as the secret.
@@ -106,6 +107,7 @@ func findAuthorization(p []byte) (start, end int) {
 // appendData appends one frame with data.
 func (w *frameWriter) appendData(data []byte) {
 	if looksRandom(data) || !w.appendDeflated(data) {
+		w.frame = frameID{}
 		w.out = append(appendHeader(w.out, kindStored, len(data)), data...)
 	}
 	w.history.add(data)
@@ -113,20 +115,26 @@ func (w *frameWriter) appendData(data []byte) {
 
 // appendDeflated appends a deflated frame, or reports false if the data does not shrink.
 func (w *frameWriter) appendDeflated(data []byte) bool {
-	compressing <- struct{}{}
-	defer func() { <-compressing }()
+	w.frame = w.frame.next(data)
+	compressing <- struct{}{} // before the lookup, so that waiting connections find the result
+	deflated := repeats.stream(w.frame, func() []byte { return deflateFrame(data, w.history) })
+	<-compressing
+	if len(deflated) >= len(data) {
+		return false
+	}
+	w.out = binary.AppendUvarint(appendHeader(w.out, kindDeflated, len(deflated)), uint64(len(data)))
+	w.out = append(w.out, deflated...)
+	return true
+}
+
+func deflateFrame(data, dictionary []byte) []byte {
 	compressor := compressors.Get().(*flate.Writer)
 	defer compressors.Put(compressor)
 	var deflated bytes.Buffer
-	compressor.ResetDict(&deflated, w.history)
+	compressor.ResetDict(&deflated, dictionary)
 	_, _ = compressor.Write(data) // a bytes.Buffer cannot fail
 	_ = compressor.Close()
-	if deflated.Len() >= len(data) {
-		return false
-	}
-	w.out = binary.AppendUvarint(appendHeader(w.out, kindDeflated, deflated.Len()), uint64(len(data)))
-	w.out = append(w.out, deflated.Bytes()...)
-	return true
+	return deflated.Bytes()
 }
 
 // looksRandom reports whether samples from the start, the middle and the end of p look like

@@ -37,6 +37,14 @@ func WithResponseTimer(ctx context.Context, timeout time.Duration) (context.Cont
 	}
 }
 
+// Dialing stops the response timeouts of ctx before a dial. They may still follow an earlier connection, whose TLS
+// handshake has failed.
+func Dialing(ctx context.Context) {
+	for t, _ := ctx.Value(requestTimerKey{}).(*requestTimer); t != nil; t = t.outer {
+		t.pause()
+	}
+}
+
 // Dialed starts the response timeouts of ctx for a new connection, so that they cover its TLS handshake.
 func Dialed(ctx context.Context, conn net.Conn) {
 	for t, _ := ctx.Value(requestTimerKey{}).(*requestTimer); t != nil; t = t.outer {
@@ -77,6 +85,15 @@ func (t *requestTimer) follow(conn net.Conn, assigned bool) {
 	if assigned || !t.assigned {
 		t.assigned = assigned
 		t.Start(conn)
+	}
+}
+
+// pause stops the timer, unless the request has been assigned to a connection.
+func (t *requestTimer) pause() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.assigned {
+		t.Stop()
 	}
 }
 

@@ -23,15 +23,23 @@ var remedyLogin = message.Format("run %s on the node for a new link", message.Ru
 // Sessions creates the login links of one node and starts their sessions. Safe for concurrent use.
 type Sessions struct {
 	authorize     httpapi.Authorize
-	publicAddress string
+	publicAddress func() string
 	cookieName    string // differs between nodes, because the ports of a host share their cookies
+	isLocal       bool   // see NewLocal
 	logins        logins
 }
 
 // New returns a node's Sessions. authorize is the function of its admin API, and may be nil. publicAddress
-// is the host:port at which other machines reach the page, or "" if it is unknown.
-func New(authorize httpapi.Authorize, publicAddress string) *Sessions {
+// returns the host:port at which other machines reach the page, or "" if it is unknown. It may be nil too.
+func New(authorize httpapi.Authorize, publicAddress func() string) *Sessions {
 	return &Sessions{authorize: authorize, publicAddress: publicAddress, cookieName: cookiePrefix + rand.Text()[:8]}
+}
+
+// NewLocal is like [New], for a node that has no HTTPS. authorize must reject every request from another machine.
+func NewLocal(authorize httpapi.Authorize) *Sessions {
+	s := New(authorize, nil)
+	s.isLocal = true
+	return s
 }
 
 // Handlers returns the handlers for links and sessions.
@@ -51,8 +59,13 @@ func (s *Sessions) newLoginLink(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return err
 	}
-	link, authorization := httpapi.LoginLink{Address: s.publicAddress}, r.Header.Get("Authorization")
-	if authorization != "" && s.authorize != nil {
+	link, authorization := httpapi.LoginLink{}, r.Header.Get("Authorization")
+	if s.publicAddress != nil {
+		link.Address = s.publicAddress()
+	}
+	// Every local user may read a local page and can invent an Authorization header, but must not use up its logins.
+	needsLogin := s.authorize != nil && (!s.isLocal || r.Authorize(httpapi.RightOperate, "") == nil)
+	if authorization != "" && needsLogin {
 		code, ok := s.logins.newLink(grant{authorization, mayInvite}, r.Caller().Token)
 		if !ok {
 			return httpapi.Problemf(httpapi.ErrConflict, "this token already has %d login links and sessions on the node; wait until some expire, or use another token", maxLogins)
@@ -75,7 +88,7 @@ func (s *Sessions) startSession(w http.ResponseWriter, r *admin.Request) error {
 	if !ok {
 		return httpapi.Problemf(httpapi.ErrForbidden, "this link was already used, has expired or is for another node; %s", remedyLogin)
 	}
-	if !httpapi.IsEncrypted(r.Request) {
+	if !s.isLocal && !httpapi.IsEncrypted(r.Request) {
 		return httpapi.Problemf(httpapi.ErrForbidden, "a login link works only over HTTPS; %s", remedyLogin)
 	}
 	r.Request = withGrant(r.Request, g)

@@ -23,11 +23,12 @@ import (
 // of a queue is "<outbox>/<queue>". The spools keep the counters, which start at 0 with the
 // process.
 type Collector struct {
-	// All functions but Polls are required. They must be safe for concurrent use, and must not wait for a disk or a peer.
+	// All functions but Polls and Problems are required. They must be safe for concurrent use, and must not wait for a disk or a peer.
 
-	Status func() httpapi.Status
-	Spools func() httpapi.Spools
-	Queues func() httpapi.QueueList
+	Status   func() httpapi.Status
+	Problems func() httpapi.ProblemList
+	Spools   func() httpapi.Spools
+	Queues   func() httpapi.QueueList
 	// Network reports false if no numbers are available: in a static network, while the node starts or
 	// stops, and at a client node whose server does not provide them.
 	Network func() (httpapi.NetworkNumbers, bool)
@@ -57,6 +58,9 @@ func (m *Collector) Collect(ch chan<- prometheus.Metric) {
 	s.status(m.Status())
 	s.network(m.Network())
 	s.queues(m.Queues())
+	if m.Problems != nil {
+		s.problems(m.Problems().Problems)
+	}
 	if m.Polls != nil {
 		s.emit(metricPolls, float64(m.Polls()))
 	}
@@ -112,6 +116,22 @@ func (s scrape) status(st httpapi.Status) {
 	}
 }
 
+// problems counts the entries without the names of their subjects, so that a large fleet adds few series.
+func (s scrape) problems(list []httpapi.ListedProblem) {
+	counts, oldest := map[[3]string]int{}, map[[3]string]*time.Time{}
+	for _, p := range list {
+		labels := [3]string{string(p.Severity), p.Kind, string(p.Code)}
+		counts[labels]++
+		if first := oldest[labels]; first == nil || (p.Since != nil && p.Since.Before(*first)) {
+			oldest[labels] = p.Since
+		}
+	}
+	for labels, n := range counts {
+		s.emit(metricProblems, float64(n), labels[:]...)
+		s.timestamp(metricSince, oldest[labels], labels[:]...)
+	}
+}
+
 func (s scrape) disk(kind, name string, d *httpapi.Disk) {
 	if d != nil {
 		s.emit(metricFree, float64(d.FreeBytes), kind, name)
@@ -142,9 +162,14 @@ func (s scrape) outbox(sp httpapi.Spool) {
 		}
 		s.emit(metricHeld, boolValue(c.HeldByRate), sp.Name)
 		s.emit(metricSwept, float64(c.Swept), sp.Name)
+		s.emit(metricSuperseded, float64(c.Superseded), sp.Name)
 		s.emit(metricSaved, float64(c.SavedBytes), sp.Name)
 		s.emit(metricVersions, float64(c.PreviousVersionBytes), sp.Name)
 		s.deliveryTimes(c.Times, sp.Name)
+	}
+	if c := sp.Copy; c != nil {
+		s.emit(metricCopyBacklog, float64(c.Backlog), sp.Name)
+		s.emit(metricCopyBytes, float64(c.BacklogBytes), sp.Name)
 	}
 	for _, f := range sp.Fetchers {
 		s.emit(metricFetchFailed, float64(f.Failed), sp.Name, f.Source)

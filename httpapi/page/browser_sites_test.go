@@ -138,7 +138,7 @@ func TestPageReadsTypedOptionsAndWarnsOfUnknownClusters(t *testing.T) {
 	fill(b, "#site-name", "shop-6")
 	fill(b, "#send", "sales,processed")
 	press(b, "#dialog", "Continue")
-	b.Want("no option for an outbox", text("#dialog", `only an inbox has options`))
+	b.Want("no option for an outbox", text("#dialog", `only an inbox has that option`))
 	fill(b, "#send", "sales")
 	fill(b, "#collect", "prices,by-sender")
 	fill(b, "#collect", "prices,replace, returns,processed")
@@ -155,6 +155,32 @@ func TestPageReadsTypedOptionsAndWarnsOfUnknownClusters(t *testing.T) {
 	press(b, "#dialog", "Continue")
 	b.Want("the warnings", text("#dialog", `prices \(processed\).*cluster alarm does not exist.*cluster replce does not exist`)+` && !`+text("#dialog", `cluster (sales|prices) does`))
 	b.Shot("change-warnings")
+}
+
+func TestPageSetsTheOptionsOfAnOutbox(t *testing.T) {
+	b, s := pagetest.Open(t), newShopsNetwork(5)
+	s.sites[2].Rights.SendOptions = map[string]map[string]string{"sales": {"ordered": "true", "send_window": "22:00-06:00"}}
+	b.Visit(s.serve(t, nil)+"#sites", 1400, 900)
+	const row = `#sites [data-name="shop-3"]`
+	b.Want("the options", text(row, `sales \(ordered, send_window=22:00-06:00\)`))
+	click(b, row+" summary")
+	press(b, row, "Change")
+	fill(b, "#rate-sales", "200KB/s")
+	click(b, "#dialog [name=ordered]")
+	b.Shot("change-outbox")
+	press(b, "#dialog", "Continue")
+	press(b, "#dialog", "Change the site")
+	wantChange(t, b, s, "set [shop-3] map[sales:map[ordered: rate:200KB/s]]")
+
+	press(b, "#sites", "Invite")
+	fill(b, "#site-name", "shop-6")
+	fill(b, "#send", "sales")
+	click(b, "#dialog .outbox summary")
+	fill(b, "#rate-sales", "1MB/s")
+	press(b, "#dialog", "Continue")
+	b.Want("the rate", text("#dialog", `sends to sales \(rate=1MB`))
+	press(b, "#dialog", "Create the invitation")
+	b.Want("a command that starts the site", text("#dialog", `join --start`))
 }
 
 func TestPageCountsTheFilesForASiteThatLeaves(t *testing.T) {

@@ -77,6 +77,9 @@ func (s *fakeNetwork) handlers() admin.Handlers {
 			if c.DryRun {
 				return "", httpapi.SitesChanged{Sites: []httpapi.SiteChanged{effect}}
 			}
+			if len(c.SendOptions) > 0 {
+				return fmt.Sprint("set ", c.Sites, c.SendOptions), httpapi.SitesChanged{Sites: []httpapi.SiteChanged{effect}}
+			}
 			return fmt.Sprint("set ", c.Sites, c.Send, c.StopSend, c.Collect, c.StopCollect, c.Options, c.StopOptions), httpapi.SitesChanged{Sites: []httpapi.SiteChanged{effect}}
 		}),
 		"POST /v1/sites/revoke": change(s, func(_ *admin.Request, r httpapi.SiteRevocation) (string, any) {

@@ -17,7 +17,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/login"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 //go:embed static
@@ -42,8 +41,6 @@ const defaultCacheTime = 2 * time.Second
 // Config configures the page.
 type Config struct {
 	Network Network
-	// Place is the node that serves the page. It completes the commands in the page's own remedies.
-	Place message.Place
 	// Table returns the table with the rights of the sites. If it is nil, the page lists no unused invitations.
 	Table func() fsm.Table
 	// Authorize determines only whether the page offers actions to a viewer. Nil allows everything.
@@ -57,7 +54,7 @@ type Config struct {
 // the caller must do that.
 func New(cfg Config) http.Handler {
 	cfg.CacheTime = cmp.Or(cfg.CacheTime, defaultCacheTime)
-	return &handler{cfg: cfg, lock: make(chan struct{}, 1), last: &survey{place: cfg.Place}}
+	return &handler{cfg: cfg, lock: make(chan struct{}, 1), last: &survey{}}
 }
 
 type handler struct {

@@ -16,6 +16,8 @@ const pageRows = 50
 // The statuses that the page assigns in addition to those of package spool.
 const (
 	statusDown    spool.Status = "down"    // a node does not respond, or a cluster has no reachable collector
+	statusWarning spool.Status = "warning" // a listed problem has that severity
+	statusAdvice  spool.Status = "advice"  // likewise
 	statusSilent  spool.Status = "silent"  // a site has stopped reporting
 	statusLate    spool.Status = "late"    // an expected file of a site is overdue
 	statusUnknown spool.Status = "unknown" // the node cannot be queried
@@ -23,7 +25,7 @@ const (
 
 // rank returns the sort order of a status, with the worst first.
 func rank(status spool.Status) int {
-	order := []spool.Status{statusDown, spool.StatusStuck, statusSilent, statusLate, spool.StatusWaiting, spool.StatusOK}
+	order := []spool.Status{statusDown, spool.StatusStuck, statusWarning, statusSilent, statusLate, spool.StatusWaiting, spool.StatusOK, statusAdvice}
 	if i := slices.Index(order, status); i >= 0 {
 		return i
 	}

@@ -36,7 +36,7 @@ func serveClosed(t *testing.T) *closedPage {
 		p.downloaded.CompareAndSwap(false, r.URL.Path == "/v1/history")
 		return nil
 	}
-	sessions, cfg := login.New(authorize, ""), s.adminConfig(authorize)
+	sessions, cfg := login.New(authorize, nil), s.adminConfig(authorize)
 	cfg.ResolveSession = sessions.Resolve
 	p.server = httptest.NewUnstartedServer(admin.New(cfg, s.handlers(), sessions.Handlers()))
 	p.server.Config.ErrorLog = log.New(io.Discard, "", 0) // the browser aborts handshakes

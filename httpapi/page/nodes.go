@@ -49,6 +49,7 @@ type SpoolRow struct {
 	OldestS  float64          `json:"oldest_s"`
 	Dead     int              `json:"dead"`
 	Retained httpapi.Retained `json:"retained,omitzero"`
+	Copy     *httpapi.Copy    `json:"copy,omitempty"`
 	// SavedBytes and PreviousVersionBytes are as in [httpapi.OutboxCounts].
 	SavedBytes           uint64 `json:"saved_bytes,omitempty"`
 	PreviousVersionBytes int64  `json:"previous_version_bytes,omitempty"`
@@ -123,7 +124,7 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 	for _, sp := range n.Spools {
 		row := SpoolRow{
 			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Label: names.ofCollector(sp.Name), Kind: sp.Kind, Path: sp.Path, Files: sp.Queued + sp.InFlight, OldestS: sp.OldestS,
-			Retained: sp.Retained, Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
+			Copy: sp.Copy, Retained: sp.Retained, Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
 		}
 		if sp.Kind == httpapi.KindOutbox {
 			row.Label, row.Queues = sp.Name, n.queuesOf(sp.Name, names)

@@ -45,10 +45,9 @@ type PauseRow struct {
 	Label string   `json:"label"` // the kind and name for display
 }
 
-// findProblems returns everything that is not ok, worst first. A node and its spools repeat the
-// worst condition of their parts, so each condition is listed only for the innermost part.
+// findProblems returns the problems of all nodes, worst first. See listed.go.
 func (s *survey) findProblems() []Problem {
-	all := slices.Concat(s.cutOffProblems(), s.nodeProblems(), s.webhookProblems(), s.expectProblems(), s.clusterProblems(), s.spoolProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
+	all := slices.Concat(s.unresponsiveNodes(), s.expectProblems(), s.clusterProblems(), s.listedProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
 	slices.SortStableFunc(all, func(a, b Problem) int { return worseFirst(a.Status, b.Status) })
 	return all
 }
@@ -82,45 +81,26 @@ func groupProblems(all []Problem) (listed []Problem, members map[string][]Proble
 	return listed, members
 }
 
-func (s *survey) nodeProblems() (all []Problem) {
+// unresponsiveNodes returns the nodes whose lists cannot be read, unless the members list them as absent.
+func (s *survey) unresponsiveNodes() (all []Problem) {
 	for _, n := range s.nodeRows {
+		isListed := slices.ContainsFunc(s.listed, func(p listedProblem) bool { return p.Kind == httpapi.SourceMember && p.Name == n.Name })
 		p := Problem{ID: "node " + n.ID, Node: n.Name, Condition: n.Condition, subject: n.Name}
 		switch {
+		case isListed:
+			continue
 		case s.node(n.ID).Stopped:
 			p.Title, p.similar = "Node "+n.Name+" is stopped", "nodes are stopped"
 			p.Condition = spool.Condition{Status: spool.StatusWaiting, Remedy: "start the node, unless it has left the network; the files in its outboxes wait there"}
 		case n.Status == statusDown:
 			p.Title, p.similar = "Node "+n.Name+" is down", "nodes are down"
 			p.Remedy = "start the node, or check the network path to it; the files in its outboxes wait there"
-		case isTroubled(n.Status) && !s.node(n.ID).repeatsSpool() && s.node(n.ID).Status.Code != spool.CodeCutOff:
-			p.Title, p.similar = fmt.Sprintf("Node %s is %s", n.Name, n.Status), "nodes are "+string(n.Status)
 		default:
 			continue
 		}
 		all = append(all, p)
 	}
 	return all
-}
-
-// webhookProblems lists the nodes with a failing webhook, unless that failure is the node's condition.
-// The problem that a webhook cannot report usually takes that place.
-func (s *survey) webhookProblems() (all []Problem) {
-	for _, n := range s.nodes {
-		if n.Status.FailingWebhooks == 0 || n.Error != "" || n.Status.Code == spool.CodeWebhook {
-			continue
-		}
-		all = append(all, Problem{
-			ID: "webhook " + n.id(), Title: "Node " + n.Name + " has a failing webhook", Node: n.Name, subject: n.Name, similar: "nodes have a failing webhook",
-			Condition: spool.Waiting(spool.CodeWebhook, "", "see the node's details for the cause, and for the command that tests the webhook on that node"),
-		})
-	}
-	return all
-}
-
-// repeatsSpool reports whether the node's condition equals the condition of one of its spools or queues.
-func (n NodeReport) repeatsSpool() bool {
-	st := n.Status
-	return st.Source != httpapi.SourceNode || st.Code == spool.CodeUnregistered && st.Status == httpapi.StatusStuck
 }
 
 func (s *survey) clusterProblems() (all []Problem) {
@@ -186,58 +166,6 @@ func queueProblem(q QueueRow) Problem {
 		p.Remedy = "start the collector's node, or check the network path to it"
 	}
 	return p
-}
-
-func (s *survey) spoolProblems() (all []Problem) {
-	for _, n := range s.nodes {
-		for _, sp := range n.Spools {
-			subject, files, oldestS := s.names.ofSpool(sp, n.Name), 0, 0.0
-			if sp.Kind == httpapi.KindOutbox {
-				files, oldestS = sp.Queued+sp.InFlight, sp.OldestS
-			}
-			for i, c := range ownConditions(sp) {
-				kind := map[httpapi.Kind]string{httpapi.KindOutbox: "Outbox", httpapi.KindInbox: "Inbox"}[sp.Kind]
-				all = append(all, Problem{
-					ID: fmt.Sprint("spool ", n.id(), " ", sp.Kind, " ", sp.Name, " ", i), Node: n.Name, Condition: conditionOf(c), Files: files, OldestS: oldestS,
-					Title: fmt.Sprintf("%s %s is %s", kind, subject, c.Status), subject: subject, similar: fmt.Sprintf("%ses are %s", sp.Kind, c.Status),
-				})
-			}
-		}
-	}
-	return all
-}
-
-// ownConditions returns the problems of a spool, except for its queues, its dead letters and its
-// pause, which have their own entries.
-func ownConditions(sp httpapi.Spool) (all []spool.Condition) {
-	worst := sp.Condition()
-	if !worst.OK() && sp.Source != httpapi.SourceQueue && sp.Code != spool.CodePaused && sp.Code != spool.CodeDeadLetters {
-		all = append(all, worst)
-	}
-	unclaimed := stuckUnclaimed(sp)
-	if sp.Code == spool.CodeUnclaimed && len(unclaimed) > 0 {
-		unclaimed = unclaimed[1:] // the first one is the spool's condition
-	}
-	all = append(all, unclaimed...)
-	if sp.Each != nil && sp.Each.Blocked != "" && sp.Code != spool.CodeEachBlocked {
-		all = append(all, spool.Stuck(spool.CodeEachBlocked, sp.Each.Blocked, sp.Each.Remedy))
-	}
-	for _, f := range sp.Fetchers {
-		if c := f.Condition(); !c.OK() && (sp.Code != spool.CodeFetch || c.Reason != worst.Reason) {
-			all = append(all, c)
-		}
-	}
-	return all
-}
-
-// stuckUnclaimed returns the conditions of the files that stay in an outbox until an operator acts.
-func stuckUnclaimed(sp httpapi.Spool) (all []spool.Condition) {
-	for _, w := range slices.Concat(sp.Rejected, sp.Waiting) {
-		if w.Status == httpapi.StatusStuck {
-			all = append(all, w.Condition())
-		}
-	}
-	return all
 }
 
 func (s *survey) deadProblems() (all []Problem) {

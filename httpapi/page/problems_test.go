@@ -67,7 +67,7 @@ func TestProblems(t *testing.T) {
 				s.nodes[0].Status.FailingWebhooks, s.nodes[0].Status.Warnings = 1, []string{"notify[0] fails; check it"}
 				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("", "rejected", "allow it"))
 			},
-			[]string{"stuck: Files for images on n1 are stuck", "waiting: Node n1 has a failing webhook"},
+			[]string{"stuck: Files for images on n1 are stuck", "waiting: Node n1 is waiting"},
 		},
 		"an outbox behind a worse queue": {
 			func(s *fakeNetwork) {
@@ -106,9 +106,21 @@ func TestProblems(t *testing.T) {
 		},
 		"a token that expires soon": {
 			func(s *fakeNetwork) {
-				s.sites = []httpapi.Site{{Name: "shop", TokenExpires: new(time.Now().Add(time.Hour))}}
+				s.nodes[0].Problems = []httpapi.ListedProblem{{Severity: spool.SeverityWarning, Kind: httpapi.SourceSite, Name: "shop", Code: spool.CodeTokenExpiry}}
 			},
-			[]string{"waiting: The token of site shop expires soon"},
+			[]string{"warning: The token of site shop expires soon"},
+		},
+		"a dead member that both survivors list": {
+			func(s *fakeNetwork) {
+				s.nodes[2].Error = "timeout"
+				for i := range 2 {
+					s.nodes[i].Problems = []httpapi.ListedProblem{
+						{ID: "1", Severity: spool.SeverityWarning, Kind: httpapi.SourceMember, Name: "n3", Code: spool.CodeAbsent},
+						{ID: "2", Severity: spool.SeverityWarning, Kind: httpapi.SourceNetwork, Name: "voters", Code: spool.CodeRedundancy},
+					}
+				}
+			},
+			[]string{"down: Node n3 is down", "warning: The network can lose no more members"},
 		},
 	} {
 		s := newHealthyNetwork()

@@ -21,6 +21,9 @@ func queuedByCluster(sp httpapi.Spool, table httpapi.Clusters) map[string]int {
 		files[pool.Cluster], longest[pool.Cluster] = files[pool.Cluster]+pool.Files, longest[pool.Cluster]+pool.Files
 	}
 	for cluster, sum := range files {
+		if len(files) == 1 && sp.Copy != nil {
+			sum += sp.Copy.Backlog
+		}
 		if len(files) > 1 && table.Clusters[cluster].Mode == fsm.ModeAll {
 			sum = longest[cluster]
 		}

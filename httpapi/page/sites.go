@@ -10,15 +10,10 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-const (
-	// maxSiteGroups limits the number of groups above the list of sites.
-	maxSiteGroups = 12
-	// tokenWarning is how long before its expiry a site's token is listed as a problem.
-	tokenWarning = 14 * 24 * time.Hour
-)
+// maxSiteGroups limits the number of groups above the list of sites.
+const maxSiteGroups = 12
 
 // SiteRow is one site, as of its last report.
 type SiteRow struct {
@@ -34,7 +29,7 @@ type SiteRow struct {
 	Dead         int                 `json:"dead"`
 	Retained     httpapi.Retained    `json:"retained,omitzero"`
 	TokenExpires *time.Time          `json:"token_expires,omitempty"`
-	TokenSoon    bool                `json:"token_soon,omitempty"` // the token has expired, or will within tokenWarning
+	TokenSoon    bool                `json:"token_soon,omitempty"` // the token has expired, or will soon unless it is renewed
 	Collectors   []string            `json:"collectors,omitempty"`
 	Revoked      bool                `json:"revoked,omitempty"`
 	Sends        []string            `json:"sends,omitempty"`    // clusters
@@ -131,8 +126,8 @@ func expiresSoon(site httpapi.Site, now time.Time) bool {
 	if site.TokenExpires == nil {
 		return false
 	}
-	renews := site.Rights != nil && site.Rights.Renews && site.Rights.State != httpapi.RightsUpgrade && !site.Silent
-	return now.After(*site.TokenExpires) || !renews && site.TokenExpires.Sub(now) < tokenWarning
+	missesRenewal := site.Silent && site.TokenExpires.Sub(now) < httpapi.TokenWarning
+	return now.After(*site.TokenExpires) || missesRenewal || site.NeedsNewToken(now)
 }
 
 // setClusters sets what the site may send and collect. Without a record of its rights, it sets what the site does.
@@ -242,26 +237,16 @@ func newSiteList(rows []SiteRow, by, group string, from int) SiteList {
 
 func (s *survey) siteProblems() (all []Problem) {
 	for _, site := range s.sites {
-		p := Problem{ID: "site " + site.ID, Site: &site, subject: site.Name}
-		switch {
-		case isTroubled(site.Status):
-			p.Title, p.similar = fmt.Sprintf("Site %s is %s", site.Name, site.Status), "sites are "+string(site.Status)
-			p.Condition, p.Files, p.OldestS = site.Condition, site.Files, site.OldestS
-			if site.Revoked {
-				p.Title, p.similar = "Site "+site.Name+" is revoked", "sites are revoked"
-			}
-			if site.Status == statusSilent {
-				p.advice = "check the power and the link of these sites, and remove those that are retired"
-			}
-		case site.TokenSoon:
-			p.Title, p.similar = "The token of site "+site.Name+" expires soon", "sites have a token that expires soon"
-			p.Condition = spool.Condition{Status: spool.StatusWaiting, Remedy: "give the site a new token before the current one expires"}
-			if site.Verified {
-				renew := message.RunOnMember("sites set", message.Site(site.Name)).With("--renew")
-				p.Condition = spool.Waiting(spool.CodeToken, "", message.Format("run %s", renew)).At(s.place)
-			}
-		default:
+		if !isTroubled(site.Status) {
 			continue
+		}
+		p := Problem{ID: "site " + site.ID, Site: &site, Condition: site.Condition, Files: site.Files, OldestS: site.OldestS, subject: site.Name}
+		p.Title, p.similar = fmt.Sprintf("Site %s is %s", site.Name, site.Status), "sites are "+string(site.Status)
+		if site.Revoked {
+			p.Title, p.similar = "Site "+site.Name+" is revoked", "sites are revoked"
+		}
+		if site.Status == statusSilent {
+			p.advice = "check the power and the link of these sites, and remove those that are retired"
 		}
 		all = append(all, p)
 	}

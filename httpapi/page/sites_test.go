@@ -121,19 +121,6 @@ func TestBroadcastCountsAsOneQueuedFile(t *testing.T) {
 	}
 }
 
-func TestTokenThatRenewsItselfIsNoProblem(t *testing.T) {
-	t.Parallel()
-	s := newShopsNetwork(1)
-	s.sites[0].TokenExpires = new(time.Now().Add(time.Hour))
-	if problems := viewOf(t, s, "").Problems.Rows; len(problems) > 0 {
-		t.Errorf("got %q", titles(problems))
-	}
-	s.sites[0].Rights.Renews = false
-	if problems := viewOf(t, s, "").Problems.Rows; len(problems) != 1 || !strings.Contains(problems[0].Remedy, "sites set shop-1 --renew") {
-		t.Errorf("a token with a fixed end: %+v", problems)
-	}
-}
-
 func TestRemovedCollectorHasTheNameFromItsQueue(t *testing.T) {
 	t.Parallel()
 	s := survey{nodes: []NodeReport{{Queues: []httpapi.Queue{{Queue: "prices@gone", CollectorName: "prices on shop-2"}, {Queue: "prices@unknown"}}}}}

@@ -3,11 +3,11 @@ package page
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Network is the interface that the page needs from its node. Its methods must be safe for
@@ -33,10 +33,11 @@ type NodeReport struct {
 	Status       httpapi.Status
 	Spools       []httpapi.Spool
 	Queues       []httpapi.Queue
-	Activity     httpapi.Activity // empty for an older node
+	Activity     httpapi.Activity        // empty for an older node
+	Problems     []httpapi.ListedProblem // nil for version 0.6.0 and older
 }
 
-// Query returns a node's report without its activity.
+// Query returns a node's report without its activity and its list of problems.
 func Query(ctx context.Context, c *httpapi.Client) (NodeReport, error) {
 	var status httpapi.Status
 	var spools httpapi.Spools
@@ -51,14 +52,20 @@ func Query(ctx context.Context, c *httpapi.Client) (NodeReport, error) {
 	return report, cmp.Or(statusErr, spoolsErr, queuesErr)
 }
 
-// QueryWithActivity is like [Query], and adds the activity if the node reports it.
+// QueryWithActivity is like [Query], and adds the activity and the list of problems if the node reports them.
 func QueryWithActivity(ctx context.Context, c *httpapi.Client) (NodeReport, error) {
 	var activity httpapi.Activity
+	var list httpapi.ProblemList
+	var listErr error
 	var wg sync.WaitGroup
 	wg.Go(func() { activity, _ = c.Activity(ctx) }) // an older node lacks the route; Query reports other failures
+	wg.Go(func() { list, listErr = c.Problems(ctx) })
 	report, err := Query(ctx, c)
 	wg.Wait()
-	report.Activity = activity
+	report.Activity, report.Problems = activity, list.Problems
+	if !errors.Is(listErr, httpapi.ErrNotFound) {
+		err = cmp.Or(err, listErr)
+	}
 	return report, err
 }
 
@@ -71,7 +78,6 @@ func (n NodeReport) isDown() bool { return n.Error != "" && !n.NotQueryable }
 // survey is the state of the network at one moment, with the rows that are derived from it. It does
 // not change after takeSurvey has returned.
 type survey struct {
-	place    message.Place
 	at       time.Time
 	nodes    []NodeReport
 	clusters httpapi.Clusters
@@ -86,6 +92,7 @@ type survey struct {
 	clusterRows   []ClusterRow
 	nodeRows      []NodeRow
 	deadRows      []DeadRow
+	listed        []listedProblem
 	problems      []Problem
 	problemGroups map[string][]Problem // the members of each group in problems, by the group's id
 	lanes         []Lane               // one for each cluster, without grouping
@@ -105,7 +112,7 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 	if err != nil {
 		return nil, err
 	}
-	s := &survey{place: previous.place, nodes: nodes, clusters: table, lastSeen: map[string]seenReport{}}
+	s := &survey{nodes: nodes, clusters: table, lastSeen: map[string]seenReport{}}
 	if ctx.Err() != nil {
 		return nil, httpapi.ErrUnavailable // the request was canceled, so the survey may be incomplete
 	}
@@ -127,6 +134,7 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 	s.queues = s.queueRows()
 	s.countFilesForSites()
 	s.clusterRows, s.nodeRows, s.deadRows = s.newClusterRows(), s.newNodeRows(), s.newDeadRows()
+	s.listed = s.collectListed()
 	s.problems, s.problemGroups = groupProblems(s.findProblems())
 	s.lanes, s.chart = s.newLanes(), s.newChart()
 	return s, nil

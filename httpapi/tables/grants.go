@@ -23,6 +23,14 @@ func (l *grantList) add(g fsm.Grant) {
 	}
 }
 
+// with returns a copy of the list in which g replaces any grant of the same token.
+func (l *grantList) with(g fsm.Grant) grantList {
+	out := grantList{slices.DeleteFunc(slices.Clone(l.grants), func(other fsm.Grant) bool { return other.Token == g.Token }), l.sum}
+	out.add(g)
+	slices.SortFunc(out.grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+	return out
+}
+
 // grantIndex has the grants of a snapshot in the forms that the views need. It is immutable once built.
 type grantIndex struct {
 	all grantList // for members
@@ -96,12 +104,29 @@ func (s *snapshot) withApproval(visible grantList, sc scope) grantList {
 	if !slices.ContainsFunc(own.Approvals, func(a fsm.Approval) bool { return a.Node == sc.site && a.Key == s.Keys[0] }) {
 		return visible
 	}
+	if listed, found := (fsm.Table{Grants: visible.grants}).Grant(own.Token); found {
+		own = listed
+	}
 	own = forSites(own)
 	own.Approvals = []fsm.Approval{{Node: sc.site, Key: s.Keys[0]}}
-	visible.grants = slices.DeleteFunc(slices.Clone(visible.grants), func(g fsm.Grant) bool { return g.Token == own.Token })
-	visible.add(own)
-	slices.SortFunc(visible.grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
-	return visible
+	return visible.with(own)
+}
+
+// repeatedRevision is added to a revision that has stood for other rights before a restore. No grant reaches it.
+const repeatedRevision = 1 << 32
+
+// withRepeatedRevision adds a site's grant if its token has the same revision and other rights. A site of any version
+// fetches a token only for another revision.
+func (s *snapshot) withRepeatedRevision(visible grantList, sc scope) grantList {
+	if sc.caller.Rights == nil {
+		return visible
+	}
+	own, found := fsm.Table{Grants: s.grants.all.grants}.Grant(sc.caller.Token)
+	if !found || own.Revision != sc.caller.Revision {
+		return visible
+	}
+	own.Revision += repeatedRevision
+	return visible.with(forSites(own))
 }
 
 // collectedBy returns the keys of grantIndex.barred that concern a site.

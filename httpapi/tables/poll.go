@@ -49,6 +49,12 @@ func (s *Server) newPoll(r *admin.Request) (*poll, error) {
 	if p.index, p.wait, err = waitQuery(q); err != nil {
 		return nil, err
 	}
+	isFollower := q.Has("site") || p.index > 0 || p.wait > 0
+	if isFollower && s.cfg.CheckFollower != nil {
+		if err := s.cfg.CheckFollower(r.Request, q.Get("site"), q.Get("network"), p.index); err != nil {
+			return nil, err
+		}
+	}
 	if s.cfg.Static || !q.Has("site") {
 		return p, nil
 	}

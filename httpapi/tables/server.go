@@ -40,6 +40,9 @@ type Config struct {
 	// CheckSite, if not nil, is called for each poll of a site, and rejects it by returning an error. networkID is
 	// the network that the site states, or "".
 	CheckSite func(r *http.Request, networkID string, isLongPoll bool) error
+	// CheckFollower, if not nil, is called for each request of a caller that keeps a copy of the table, and rejects it by
+	// returning an error. site and networkID are what the caller states, or "". index is the index of the caller's table.
+	CheckFollower func(r *http.Request, site, networkID string, index uint64) error
 }
 
 // Server serves the table. Safe for concurrent use.

@@ -88,7 +88,7 @@ func (s *snapshot) viewOf(sc scope) view {
 	if s.named != nil && (sc.sendsAll || len(sc.sends) > 0) {
 		sum = v.addNames(sc, sum)
 	}
-	if visible := s.withApproval(s.grants.visibleTo(sc), sc); len(visible.grants) > 0 {
+	if visible := s.withApproval(s.withRepeatedRevision(s.grants.visibleTo(sc), sc), sc); len(visible.grants) > 0 {
 		v.table.Grants, v.isWhole, sum = visible.grants, false, digestOf(sum[:], visible.sum[:])
 	}
 	// A site's tag omits the index, so a change outside its view does not end its poll. Other callers learn

@@ -77,7 +77,7 @@ func (b *batch) isCompact() bool { return b.boundary == "" }
 
 func (b *batch) contentType() string {
 	if b.isCompact() {
-		return compactType
+		return compactTypeOf(b.offers)
 	}
 	return batchType + "; boundary=" + b.boundary
 }

@@ -182,7 +182,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	req := c.newRequest(method, to, o.Name)
 	req.URL.Opaque = target
 	h := req.Header
-	offerHeaders{c.withHop(o), o.Unchanged != nil}.each(h.Set)
+	offerHeaders{c.asSent(o, c.peers.get(to.Address)), o.Unchanged != nil}.each(h.Set)
 	setOrder(h, o)
 	if offset != fromStart {
 		h.Set(headerOffset, formatCount(offset))
@@ -228,8 +228,11 @@ func setOrder(h http.Header, first link.Offer) {
 	}
 }
 
-// withHop returns the offer as it is sent, with this node appended to its hops.
-func (c *Client) withHop(o link.Offer) link.Offer {
+// asSent returns the offer as it is sent to a peer, with this node appended to its hops.
+func (c *Client) asSent(o link.Offer, to *peer) link.Offer {
+	if to.ignoresPositions.Load() {
+		o.Position = spool.Position{}
+	}
 	if o.Hops == "" {
 		o.Hops = c.nodeID
 		return o

@@ -32,7 +32,8 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 		err = fmt.Errorf("%w: %w", ErrInvalidBatch, err)
 		return allFailed(offers, &link.Error{Outcome: link.Refused, Code: link.CodeNoBatch, Detail: err.Error(), Err: err})
 	}
-	p, parts := c.peers.get(to.Address), c.prepareParts(offers)
+	p := c.peers.get(to.Address)
+	parts := c.prepareParts(offers, p)
 	if !p.compact.Load() || p.compactRejected.Load() || !fitsCompact(parts) {
 		return c.postBatch(ctx, to, newBatch(parts))
 	}
@@ -77,6 +78,7 @@ func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]s
 			results[i] = spool.Result{Err: err}
 		} else {
 			results[i].Receipt.Retain, results[i].Receipt.WantsPatches = asksToRetain(x.resp), wantsPatches
+			results[i].Receipt.UsesPositions = usesPositions(x.resp)
 		}
 	}
 	if len(results) == len(offers) {
@@ -111,12 +113,12 @@ func checkBatch(offers []link.Offer) error {
 	return nil
 }
 
-// prepareParts applies withHop to each offer of a batch. The files of an outbox have the same
+// prepareParts applies asSent to each offer of a batch. The files of an outbox have the same
 // watermarks, so only the first file carries them.
-func (c *Client) prepareParts(offers []link.Offer) []link.Offer {
+func (c *Client) prepareParts(offers []link.Offer, to *peer) []link.Offer {
 	all := make([]link.Offer, len(offers))
 	for i, o := range offers {
-		all[i] = c.withHop(o)
+		all[i] = c.asSent(o, to)
 		if i > 0 && slices.Equal(o.Settled, offers[i-1].Settled) {
 			all[i].Settled = nil
 		}

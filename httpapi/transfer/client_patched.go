@@ -21,7 +21,7 @@ func (c *Client) putPatched(ctx context.Context, to link.Endpoint, o link.Offer,
 	}
 	req := c.newRequest(methodPatched, to, o.Name)
 	h := req.Header
-	offerHeaders{Offer: c.withHop(o)}.each(h.Set)
+	offerHeaders{Offer: c.asSent(o, c.peers.get(to.Address))}.each(h.Set)
 	setOrder(h, o)
 	h.Set(headerBase, formatDigest(o.Patch.Base))
 	h.Set(headerBaseProof, formatDigest(o.Patch.Proof))

@@ -36,12 +36,13 @@ type peers struct {
 
 // peer is the state of one address. It affects only how requests are encoded.
 type peer struct {
-	compression     *compress.Peer
-	wireBytes       atomic.Uint64 // sent and received, including TLS
-	compact         atomic.Bool   // the last response announced compact batches
-	compactRejected atomic.Bool   // a compact batch was rejected despite that; final
-	keepsOrder      atomic.Bool   // the last response repeated headerInOrder
-	used            time.Time
+	compression      *compress.Peer
+	wireBytes        atomic.Uint64 // sent and received, including TLS
+	compact          atomic.Bool   // the last response announced compact batches
+	compactRejected  atomic.Bool   // a compact batch was rejected despite that; final
+	keepsOrder       atomic.Bool   // the last response repeated headerInOrder
+	ignoresPositions atomic.Bool   // see ignoresPositions
+	used             time.Time
 }
 
 // get returns the peer for host:port, or for a result of [httpapi.AddressOf].
@@ -129,10 +130,21 @@ func roundTrip(via *http.Transport, req *http.Request) (*http.Response, error) {
 // observe records what the response to a delivery says about the collector and the link.
 func (p *peer) observe(resp *http.Response) {
 	p.compact.Store(resp.Header.Get(headerAcceptPost) == acceptedBatches)
+	p.ignoresPositions.Store(ignoresPositions(resp))
 	p.keepsOrder.Store(resp.Header.Get(headerInOrder) == formatBool(true))
 	if resp.Header.Get(headerSlowLink) == formatBool(true) {
 		p.compression.RecordSlow()
 	}
+}
+
+// ignoresPositions reports whether a response comes from a collector that has no use for the positions of files.
+func ignoresPositions(resp *http.Response) bool {
+	isFromCollector := resp.Header.Get(headerAcceptPost) != ""
+	return isFromCollector && !usesPositions(resp)
+}
+
+func usesPositions(resp *http.Response) bool {
+	return resp.Header.Get(headerPositions) == formatBool(true)
 }
 
 // countedConn adds the bytes of both directions to a counter.

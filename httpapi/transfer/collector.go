@@ -141,6 +141,7 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if c.cfg.OpenBase != nil {
 		w.Header().Set(headerPatches, formatBool(true))
+		w.Header().Set(headerPositions, formatBool(true))
 	}
 	if isInOrder(r) {
 		w.Header().Set(headerInOrder, formatBool(true))

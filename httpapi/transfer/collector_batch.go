@@ -85,7 +85,7 @@ type partReader interface {
 
 // newPartReader returns the reader for a batch with the given Content-Type.
 func newPartReader(contentType string, body io.Reader) (partReader, error) {
-	if contentType == compactType {
+	if contentType == compactType || contentType == positionsType {
 		return newCompactReader(body), nil
 	}
 	boundary, err := batchBoundary(contentType)

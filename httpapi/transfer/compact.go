@@ -7,6 +7,7 @@ import (
 	"hash"
 	"io"
 	"math"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -17,6 +18,8 @@ import (
 const (
 	compactType        = "application/vnd.bucket-relay.batch"
 	compactResultsType = "application/vnd.bucket-relay.results"
+	// positionsType is compactType for a batch with flagPosition. A collector without that flag rejects the whole batch.
+	positionsType = compactType + "; positions=1"
 	// acceptedBatches is the value of Accept-Post that announces compact batches.
 	acceptedBatches = batchType + ", " + compactType
 )
@@ -28,6 +31,7 @@ const (
 	flagSettled
 	flagMTime
 	flagPossibleDuplicate
+	flagPosition
 	knownFlags = 1<<iota - 1
 )
 
@@ -150,6 +154,10 @@ func (w *compactWriter) appendRecord(o link.Offer) {
 	if o.PossibleDuplicate {
 		b[flagsAt] |= flagPossibleDuplicate
 	}
+	if !o.Position.IsZero() {
+		b[flagsAt] |= flagPosition
+		b = appendDelta(b, w.previous.Position.String(), o.Position.String())
+	}
 	w.frame, w.previous = b, o
 	w.ends = append(w.ends, len(b))
 	w.size += o.Size
@@ -177,4 +185,12 @@ func fitsCompact(offers []link.Offer) bool {
 		}
 	}
 	return true
+}
+
+// compactTypeOf returns the Content-Type of a compact batch.
+func compactTypeOf(offers []link.Offer) string {
+	if slices.ContainsFunc(offers, func(o link.Offer) bool { return !o.Position.IsZero() }) {
+		return positionsType
+	}
+	return compactType
 }

@@ -39,7 +39,7 @@ type compactReader struct {
 }
 
 // recordFields are the strings that a record may take from the previous one.
-type recordFields struct{ key, name, cluster, hops string }
+type recordFields struct{ key, name, cluster, hops, position string }
 
 // record is one file of a compact batch.
 type record struct {
@@ -142,6 +142,9 @@ func (r *compactReader) record(maxSize uint64) (file record) {
 	if flags&flagMTime != 0 {
 		o.MTime = r.time()
 	}
+	if flags&flagPosition != 0 {
+		o.Position = r.position()
+	}
 	o.Key, o.Name, o.Cluster, o.Hops = r.last.key, r.last.name, r.last.cluster, r.last.hops
 	o.PossibleDuplicate = flags&flagPossibleDuplicate != 0
 	file.err = validateRecord(o, settled)
@@ -232,6 +235,15 @@ func (r *compactReader) time() time.Time {
 		r.fail(errCompact)
 	}
 	return t
+}
+
+func (r *compactReader) position() spool.Position {
+	r.last.position = r.delta(r.last.position)
+	p, err := spool.ParsePosition(r.last.position)
+	if err != nil {
+		r.fail(errCompact)
+	}
+	return p
 }
 
 // fail records err unless it is nil or another error came first.

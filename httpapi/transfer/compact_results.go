@@ -26,7 +26,9 @@ func encodeCompactResults(collector string, results []spool.Result) []byte {
 	s, list := summary{Files: len(results), Collector: collector, Durability: DurabilityGroup}, newFileList()
 	var listed []spool.Result
 	for i, result := range results {
-		if r := &results[i].Receipt; result.Err == nil && !r.Duplicate && r.PublishedAs == r.Name {
+		r := &results[i].Receipt
+		isPublishedNow := result.Err == nil && !r.Duplicate && !r.Superseded
+		if isPublishedNow && r.PublishedAs == r.Name {
 			list.add(r.ID, r.Size, &r.SHA256)
 			continue
 		}

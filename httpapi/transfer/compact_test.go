@@ -66,6 +66,9 @@ func TestCompactBatchKeepsEveryField(t *testing.T) {
 	offers[1].Cluster, offers[1].Hops, offers[1].MTime = "", "", time.Time{}
 	offers[2].Hops, offers[2].PossibleDuplicate, offers[2].Key = "a, b", true, `a "quoted" key`
 	offers[3].MTime, offers[4].MTime = time.Date(1906, 1, 1, 0, 0, 0, 1, time.UTC), time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, i := range []int{7, 8, 10} {
+		offers[i].Position = spool.Position{Run: 3, Seq: uint64(i)}
+	}
 	offers[5].Name, offers[6].Name = strings.Repeat("dir/", 100)+"100% é?", strings.Repeat("dir/", 100)+"b"
 	files, err := readCompact(compactBody(t, offers))
 	if !errors.Is(err, io.EOF) || len(files) != len(offers) {
@@ -165,7 +168,7 @@ func TestCompactLimits(t *testing.T) {
 		"long string":               "\x01" + digest + "\x00\x00\x81\x80\x01",
 		"endless number":            "\x01" + digest + "\x00\x00" + strings.Repeat("\xff", 11),
 		"prefix of nothing":         "\x01" + digest + "\x00\x01",
-		"unknown flag":              "\x01" + digest + "\x20",
+		"unknown flag":              "\x01" + digest + "\x40",
 	} {
 		if files, err := readCompact([]byte(body)); len(files) > 0 || !errors.Is(err, errCompact) {
 			t.Errorf("%s: got %d files and %v", name, len(files), err)

@@ -39,11 +39,11 @@
 //	group   = count:byte digest:32 bytes count*record
 //	record  = flags:byte id:delta name:delta size:uvarint
 //	          [cluster:string] [hops:string] [watermarks:string] [seconds:varint nanoseconds:uvarint]
-//	          content:size bytes
+//	          [position:delta] content:size bytes
 //	string  = length:uvarint bytes
 //	delta   = shared:byte rest:string     the first shared bytes are those of the previous record
 //
-// The flags 1, 2, 4 and 8 announce the optional fields in their order, and 16 marks a possible
+// The flags 1, 2, 4, 8 and 32 announce the optional fields in their order, and 16 marks a possible
 // duplicate. A record without a cluster or hops inherits them from the previous record. The strings
 // have the syntax of their headers, except that id and name are neither quoted nor escaped.
 //
@@ -59,7 +59,7 @@
 //	{"status":507,"code":"full",…}
 //
 // The first line says how many files have a result. A file is listed, by its index, if it was
-// rejected, delivered before or published under another name. Its line follows, as in the response
+// rejected, superseded, delivered before or published under another name. Its line follows, as in the response
 // to a multipart batch. All other files are published, and sha256 is the SHA-256 of the file list of
 // their receipts.
 //
@@ -94,6 +94,13 @@
 //
 // A collector that does not acknowledge processed files responds 405 with a problem document. Any error
 // of the inbox results in 503.
+//
+// # Versions
+//
+// "Relay-Position: <run>.<seq>" states a file's [spool.Position]. A collector that replaces files has
+// "Relay-Positions: ?1" in its responses, and a sender omits positions once a collector has responded without it.
+// The type of a compact batch with positions ends in "; positions=1". If the inbox keeps a newer version, the receipt
+// has "superseded":true.
 //
 // # Patches
 //

@@ -397,7 +397,7 @@ func (x *exchange) receipt(o link.Offer, hashed *hashedFile) (spool.Receipt, err
 	if err := checkReceipt(r, o); err != nil {
 		return spool.Receipt{}, err
 	}
-	r.Retain, r.WantsPatches = asksToRetain(x.resp), x.wantsPatches(o)
+	r.Retain, r.WantsPatches, r.UsesPositions = asksToRetain(x.resp), x.wantsPatches(o), usesPositions(x.resp)
 	return r, nil
 }
 

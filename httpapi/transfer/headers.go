@@ -21,6 +21,8 @@ const (
 	headerKey               = "Idempotency-Key"
 	headerDigest            = "Repr-Digest" // RFC 9530
 	headerMTime             = "Relay-Mtime"
+	headerPosition          = "Relay-Position"
+	headerPositions         = "Relay-Positions" // in every response of a collector that orders versions by headerPosition
 	headerCluster           = "Relay-Cluster"
 	headerDigestFollows     = "Relay-Digest-Follows"
 	headerHops              = "Relay-Hops"
@@ -79,6 +81,9 @@ func (o offerHeaders) each(add func(name, value string)) {
 	if isValidMTime(o.MTime) {
 		add(headerMTime, o.MTime.UTC().Format(mtimeLayout))
 	}
+	if !o.Position.IsZero() {
+		add(headerPosition, o.Position.String())
+	}
 	if o.PossibleDuplicate {
 		add(headerPossibleDuplicate, formatBool(true))
 	}
@@ -103,6 +108,7 @@ func parseOffer(h http.Header) (offerHeaders, error) {
 	p.read(headerKey, func(s string) (err error) { o.Key, err = parseKey(s); return })
 	p.read(headerDigest, func(s string) (err error) { o.Digest, err = parseDigest(s); return })
 	p.read(headerMTime, func(s string) (err error) { o.MTime, err = parseMTime(s); return })
+	p.read(headerPosition, func(s string) (err error) { o.Position, err = parsePosition(s); return })
 	p.read(headerCluster, func(s string) error { o.Cluster = s; return fsm.CheckIdent(s) })
 	p.read(headerDigestFollows, func(s string) (err error) { o.digestFollows, err = parseBool(s); return })
 	p.read(headerHops, func(s string) (err error) { o.Hops, err = parseHops(s); return })
@@ -140,6 +146,7 @@ var headerFormats = map[string]string{
 	headerDigest: "sha-256=:…:, with the base64 of the 32 bytes between the colons",
 	headerBase:   "the format of " + headerDigest, headerBaseProof: "the format of " + headerDigest,
 	headerMTime: "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
+	headerPosition:      "two hexadecimal numbers with a dot between them",
 	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0",
 	headerOffset: "a number of bytes", headerLength: "a number of bytes", "Content-Length": "a number of bytes",
 }
@@ -240,6 +247,14 @@ func parseMTime(s string) (time.Time, error) {
 		return time.Time{}, errMalformed
 	}
 	return t.UTC(), nil
+}
+
+func parsePosition(s string) (spool.Position, error) {
+	p, err := spool.ParsePosition(s)
+	if err != nil {
+		return p, errMalformed
+	}
+	return p, nil
 }
 
 // SenderOf returns the id of the node that sent a file, which is the last entry of Relay-Hops. It

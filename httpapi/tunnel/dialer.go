@@ -67,7 +67,7 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 	for i := range servers {
 		at := (first + i) % len(servers)
 		server := hostPortOf(servers[at])
-		conn, err := connectAt(ctx, t.Access, server, d, address, "")
+		conn, err := connectAt(ctx, t.Access, server, d, address, hop{})
 		if err == nil {
 			t.preferred.Store(servers[at])
 			return conn, nil
@@ -79,10 +79,20 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 	return nil, dialError(failure)
 }
 
+// hop holds the parameters of a request that one gateway forwards to another. It is zero for other requests.
+type hop struct {
+	local   bool // the request is not forwarded again
+	waiting int  // callers that wait for the same site at another gateway
+}
+
 // connectAt asks one gateway for a tunnel to address.
-func connectAt(ctx context.Context, access httpapi.Access, server string, d dial.Dialer, address, query string) (net.Conn, error) {
+func connectAt(ctx context.Context, access httpapi.Access, server string, d dial.Dialer, address string, h hop) (net.Conn, error) {
+	query := ""
+	if h.local {
+		query = "?" + queryLocal
+	}
 	conn, header, err := upgradeRequest{
-		access: access, server: server, timeout: d.Timeout, withToken: true,
+		access: access, server: server, timeout: d.Timeout, withToken: true, waiting: h.waiting,
 		target: func(time.Duration) string { return pathTunnel + "/" + url.PathEscape(address) + query },
 	}.send(ctx)
 	if err != nil {

@@ -31,6 +31,7 @@ type directory struct {
 type listing struct {
 	client   *httpapi.Client
 	fetching longlock.Mutex // held during a request, so that concurrent searches share it
+	asking   chan struct{}  // semaphore of capacity maxAsking; further questions wait
 
 	mu        sync.Mutex // guards the fields below
 	known     httpapi.Tunnels
@@ -76,7 +77,7 @@ func (d *directory) listingsOf(members []string) map[string]*listing {
 		if l := d.listings[member]; l != nil {
 			current[member] = l
 		} else if client, err := httpapi.NewPeerClient(d.access, member); err == nil { // gossip has validated the address
-			current[member] = &listing{client: client}
+			current[member] = &listing{client: client, asking: make(chan struct{}, maxAsking)}
 		}
 	}
 	for member, l := range d.listings {

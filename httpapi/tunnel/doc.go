@@ -12,6 +12,9 @@
 //	GET /v1/tunnel?node=ID&every=1m&rtt=600ms    parks a connection
 //	GET /v1/tunnel/{address}                     connects to the collector at that host:port
 //
+// A gateway rejects a forwarded request with the header Relay-Moved if another member has got the site's next
+// connection. The first gateway repeats the request there, and passes on the header Relay-Waiting.
+//
 // A parked connection carries these messages until the site has answered 'C':
 //
 //	site → gateway   'P'                         ping

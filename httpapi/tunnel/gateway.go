@@ -2,9 +2,11 @@ package tunnel
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -62,6 +64,7 @@ func NewGateway(cfg GatewayConfig) *Gateway {
 		cfg: cfg, others: directory{access: cfg.Access},
 		sites: budget{total: maxTunnels, perHost: maxTunnelsPerHost}, callers: budget{total: maxTunnels, perHost: maxTunnelsPerHost},
 	}
+	g.parked.findElsewhere = g.findElsewhere
 	g.life, g.stop = context.WithCancel(context.Background())
 	return g
 }
@@ -78,6 +81,11 @@ func (g *Gateway) Close() {
 
 // Tunnels lists the sites that have a tunnel to this member. known is the version that the caller has.
 func (g *Gateway) Tunnels(known string) httpapi.Tunnels { return g.parked.list(known) }
+
+// Parked counts the unused connections that a site has opened to this member by dialing via, a host:port.
+func (g *Gateway) Parked(node, via string) httpapi.Parked {
+	return httpapi.Parked{Connections: g.parked.count(node, via)}
+}
 
 // Park accepts a site's tunnel. It writes the whole response, and returns when the tunnel is closed.
 func (g *Gateway) Park(w http.ResponseWriter, r *http.Request) {
@@ -102,7 +110,7 @@ func (g *Gateway) Park(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return // the site tries again
 	}
-	p := newParked(conn, node, parseRoundTrip(q.Get("rtt")))
+	p := newParked(conn, origin{node: node, via: r.Host, roundTrip: parseRoundTrip(q.Get("rtt"))})
 	defer g.closeWhenOver(r, p.close)()
 	g.parked.add(p)
 	answer := p.answerPings(interval)
@@ -128,8 +136,9 @@ func (g *Gateway) Connect(w http.ResponseWriter, r *http.Request) {
 	}
 	defer done()
 	var target net.Conn
+	h := hop{local: r.URL.Query().Has(queryLocal), waiting: parseWaiting(r.Header)}
 	whileProcessing(w, func() {
-		target, err = g.open(r.Context(), dial.Dialer{From: g.cfg.Access.From, Timeout: connectTimeout, Stall: relayStall}, to, r.URL.Query().Has(queryLocal))
+		target, err = g.open(r.Context(), dial.Dialer{From: g.cfg.Access.From, Timeout: connectTimeout, Stall: relayStall}, to, h)
 	})
 	if err != nil {
 		reject(w, r, err)
@@ -222,5 +231,9 @@ func whileProcessing(w http.ResponseWriter, work func()) {
 // and the caller reports the cause.
 func reject(w http.ResponseWriter, r *http.Request, err error) {
 	w.Header().Set(headerTunnel, "1")
+	if moved, ok := errors.AsType[movedError](err); ok {
+		w.Header().Set(headerMoved, moved.member)
+		w.Header().Set(headerWaiting, strconv.Itoa(moved.waiting))
+	}
 	httpapi.WriteProblem(w, r, err)
 }

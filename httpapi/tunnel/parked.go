@@ -44,18 +44,17 @@ var errNotParked = errors.New("the site has no tunnel to this gateway")
 // parked is the gateway's end of a parked connection. Its Close releases the handler that parked it.
 type parked struct {
 	net.Conn
-	node      string
-	roundTrip time.Duration // as the site has measured it
-	answer    chan byte     // capacity 1: msgYes, msgNo, or 0 for a broken connection
-	closed    chan struct{}
-	close     func()
+	origin
+	answer chan byte // capacity 1: msgYes, msgNo, or 0 for a broken connection
+	closed chan struct{}
+	close  func()
 
 	mu    longlock.Mutex // orders the writes, so that no response to a ping follows the request
 	taken bool
 }
 
-func newParked(conn net.Conn, node string, roundTrip time.Duration) *parked {
-	p := &parked{Conn: conn, node: node, roundTrip: roundTrip, answer: make(chan byte, 1), closed: make(chan struct{})}
+func newParked(conn net.Conn, from origin) *parked {
+	p := &parked{Conn: conn, origin: from, answer: make(chan byte, 1), closed: make(chan struct{})}
 	p.close = sync.OnceFunc(func() {
 		dial.Abort(conn)
 		close(p.closed)
@@ -123,6 +122,9 @@ func (p *parked) request(ctx context.Context, name string, waiting int) (answer 
 // lot holds the parked connections of a gateway. The zero value is ready to use. It is safe for
 // concurrent use.
 type lot struct {
+	// findElsewhere is Gateway.findElsewhere, or nil.
+	findElsewhere func(ctx context.Context, from origin, found chan<- string)
+
 	mu      sync.Mutex
 	sites   map[string]*bay // by node id
 	version uint64          // changes with the keys of sites; 0 if it must be chosen again
@@ -135,6 +137,10 @@ type bay struct {
 	waiting  int           // callers that wait for a connection
 	changed  chan struct{} // closed and replaced when a connection is added or the bay is removed
 	expected *time.Timer   // runs while the site should be parking a replacement; nil otherwise
+	taken    origin        // of the connection that was taken last
+	// While callers wait, a search sends them the other members that have got a replacement.
+	elsewhere  chan string
+	stopSearch context.CancelFunc
 }
 
 func (l *lot) add(p *parked) {
@@ -145,7 +151,7 @@ func (l *lot) add(p *parked) {
 		if l.sites == nil {
 			l.sites = map[string]*bay{}
 		}
-		b = &bay{changed: make(chan struct{})}
+		b = &bay{changed: make(chan struct{}), elsewhere: make(chan string)}
 		l.sites[p.node], l.version = b, 0
 	}
 	if b.conns = append(b.conns, p); len(b.conns) > maxParkedPerSite {
@@ -183,14 +189,15 @@ func (b *bay) stopExpecting() {
 }
 
 // connect returns a tunnel to an endpoint of a site. If other callers have taken all connections, it
-// waits for the next one. The error is errNotParked, errNoEndpoint or the error of ctx.
-func (l *lot) connect(ctx context.Context, node, name string) (*parked, error) {
+// waits for the next one. The site also learns of the callers that are waitingElsewhere. The error is
+// errNotParked, errNoEndpoint, a movedError or the error of ctx.
+func (l *lot) connect(ctx context.Context, node, name string, waitingElsewhere int) (*parked, error) {
 	for ctx.Err() == nil {
 		p, waiting, expected, err := l.take(ctx, node)
 		if err != nil {
 			return nil, err
 		}
-		switch p.request(ctx, name, waiting) {
+		switch p.request(ctx, name, max(waiting, waitingElsewhere)) {
 		case msgYes:
 			return p, nil
 		case msgNo:
@@ -210,15 +217,9 @@ func (l *lot) take(ctx context.Context, node string) (p *parked, waiting int, ex
 	defer l.mu.Unlock()
 	b := l.sites[node]
 	for ; b != nil && len(b.conns) == 0 && ctx.Err() == nil; b = l.sites[node] {
-		changed := b.changed
-		b.waiting++
-		l.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if member := l.awaitLocked(ctx, b); member != "" {
+			return nil, 0, nil, movedError{member, b.waiting}
 		}
-		l.mu.Lock()
-		b.waiting--
 	}
 	if b == nil || ctx.Err() != nil {
 		return nil, 0, nil, errors.Join(ctx.Err(), errNotParked)
@@ -226,6 +227,7 @@ func (l *lot) take(ctx context.Context, node string) (p *parked, waiting int, ex
 	last := len(b.conns) - 1
 	p = b.conns[last]
 	b.conns = slices.Delete(b.conns, last, last+1)
+	b.taken = p.origin
 	b.stopExpecting()
 	b.expected = time.AfterFunc(2*p.patience(), func() {
 		l.mu.Lock()
@@ -234,6 +236,44 @@ func (l *lot) take(ctx context.Context, node string) (p *parked, waiting int, ex
 		l.giveUp(node, timer)
 	})
 	return p, b.waiting, b.expected, nil
+}
+
+// awaitLocked releases l.mu until the bay changes, ctx ends, or another member has a connection for the caller. In the
+// last case it returns the node id of that member.
+func (l *lot) awaitLocked(ctx context.Context, b *bay) (member string) {
+	changed, from := b.changed, b.taken
+	var search context.Context // the first caller starts the search, and the last caller stops it
+	if b.waiting++; b.waiting == 1 {
+		search, b.stopSearch = context.WithCancel(context.Background())
+	}
+	l.mu.Unlock()
+	if search != nil && l.findElsewhere != nil {
+		l.findElsewhere(search, from, b.elsewhere)
+	}
+	select {
+	case <-changed:
+	case member = <-b.elsewhere:
+	case <-ctx.Done():
+	}
+	l.mu.Lock()
+	if b.waiting--; b.waiting == 0 {
+		b.stopSearch()
+	}
+	return member
+}
+
+// count returns the number of connections that a site has parked by dialing via.
+func (l *lot) count(node, via string) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if b := l.sites[node]; b != nil {
+		for _, p := range b.conns {
+			if p.via == via {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // giveUp stops expecting the replacement that a timer stands for.

@@ -68,7 +68,7 @@ func (g *Gateway) Dial(ctx context.Context, d dial.Dialer, address string) (net.
 	to, err := g.resolve(address)
 	var conn net.Conn
 	if err == nil {
-		conn, err = g.open(ctx, d, to, false)
+		conn, err = g.open(ctx, d, to, hop{})
 	}
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
 		err = &gatewayError{causes: []string{describe(p)}, rejection: p} // no handshake has crossed a slow link
@@ -79,14 +79,14 @@ func (g *Gateway) Dial(ctx context.Context, d dial.Dialer, address string) (net.
 	return conn, nil
 }
 
-// open connects to a destination. If local is set, it uses no other gateway.
-func (g *Gateway) open(ctx context.Context, d dial.Dialer, to destination, local bool) (net.Conn, error) {
+// open connects to a destination. If h.local is set, it uses no other gateway.
+func (g *Gateway) open(ctx context.Context, d dial.Dialer, to destination, h hop) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.life, cancel)()
 	switch c := to.collector; {
 	case to.site != "":
-		return g.openSite(ctx, d, to, local)
+		return g.openSite(ctx, d, to, h)
 	case c.External:
 		return g.openClient(ctx, d, to)
 	case c.Node == g.cfg.NodeID:
@@ -96,14 +96,20 @@ func (g *Gateway) open(ctx context.Context, d dial.Dialer, to destination, local
 		}
 		return conn, nil
 	}
-	return g.openMember(ctx, d, to, local)
+	return g.openMember(ctx, d, to, h.local)
 }
 
 // openSite uses a tunnel to this gateway, or else a tunnel to another member.
-func (g *Gateway) openSite(ctx context.Context, d dial.Dialer, to destination, local bool) (conn net.Conn, err error) {
-	p, err := g.parked.connect(ctx, to.site, string(to.collector.ID))
+func (g *Gateway) openSite(ctx context.Context, d dial.Dialer, to destination, h hop) (net.Conn, error) {
+	conn, err := g.openParked(ctx, d, to, h.waiting)
+	if moved, ok := errors.AsType[movedError](err); ok {
+		if h.local {
+			return nil, err
+		}
+		conn, err = g.follow(ctx, d, to, moved)
+	}
 	if err == nil {
-		return newStream(p, dial.Relay{From: d.From, Address: to.address, Total: p.roundTrip, Stall: d.Stall}).timing, nil
+		return conn, nil
 	}
 	if errors.Is(err, errNoEndpoint) {
 		return nil, unreachable("the site is connected, but %v", err)
@@ -111,10 +117,13 @@ func (g *Gateway) openSite(ctx context.Context, d dial.Dialer, to destination, l
 	if err = unreachable("the site has no open tunnel"); to.isAdmin() {
 		err = unreachable("the site has no open tunnel; if it does not set network.tunnel, run the command on its host")
 	}
-	if !local {
+	if !h.local {
 		g.others.search(ctx, slices.Collect(maps.Values(g.cfg.Members())), to.site, func(member string) bool {
 			var failure error
-			conn, failure = connectAt(ctx, g.cfg.Access, member, d, to.address, "?"+queryLocal)
+			conn, failure = connectAt(ctx, g.cfg.Access, member, d, to.address, hop{local: true})
+			if moved, ok := errors.AsType[movedError](failure); ok {
+				conn, failure = g.follow(ctx, d, to, moved)
+			}
 			if _, rejected := errors.AsType[*httpapi.Problem](failure); rejected {
 				err = failure
 			}
@@ -130,11 +139,37 @@ func (g *Gateway) openSite(ctx context.Context, d dial.Dialer, to destination, l
 	return nil, err
 }
 
+// openParked uses a tunnel to this gateway. It returns the errors of lot.connect.
+func (g *Gateway) openParked(ctx context.Context, d dial.Dialer, to destination, waitingElsewhere int) (net.Conn, error) {
+	p, err := g.parked.connect(ctx, to.site, string(to.collector.ID), waitingElsewhere)
+	if err != nil {
+		return nil, err
+	}
+	return newStream(p, dial.Relay{From: d.From, Address: to.address, Total: p.roundTrip, Stall: d.Stall}).timing, nil
+}
+
+// follow uses a tunnel that has moved. It moves again only if another caller has taken it first.
+func (g *Gateway) follow(ctx context.Context, d dial.Dialer, to destination, moved movedError) (conn net.Conn, err error) {
+	for {
+		switch address := g.cfg.Members()[moved.member]; {
+		case moved.member == g.cfg.NodeID:
+			conn, err = g.openParked(ctx, d, to, moved.waiting)
+		case address == "":
+			return nil, errNotParked
+		default:
+			conn, err = connectAt(ctx, g.cfg.Access, address, d, to.address, hop{local: true, waiting: moved.waiting})
+		}
+		if !errors.As(err, &moved) {
+			return conn, err
+		}
+	}
+}
+
 // openMember connects to the collector of another member through that member's gateway. The collector
 // then allows for a slow link, and may listen on loopback. An older member is dialed directly.
 func (g *Gateway) openMember(ctx context.Context, d dial.Dialer, to destination, local bool) (net.Conn, error) {
 	if member := g.cfg.Members()[to.collector.Node]; member != "" && !local {
-		conn, err := connectAt(ctx, g.cfg.Access, member, d, to.address, "?"+queryLocal)
+		conn, err := connectAt(ctx, g.cfg.Access, member, d, to.address, hop{local: true})
 		if err == nil {
 			return conn, nil
 		}

@@ -30,7 +30,7 @@ func TestChangeOfGatewayLeavesNoGapAndKeepsTransfers(t *testing.T) {
 		ln := collectors.Listen("c1")
 		time.Sleep(2 * handshakeTime)
 		var caller sync.WaitGroup
-		caller.Go(func() { _, _ = g.connect(t.Context(), "site", "c1") }) // Accept shows the result
+		caller.Go(func() { _, _ = g.connect(t.Context(), "site", "c1", 0) }) // Accept shows the result
 		transfer, err := ln.Accept()
 		if caller.Wait(); err != nil {
 			t.Fatal(err)

@@ -81,7 +81,7 @@ func TestSiteParksExtraConnectionsForWaitingCallers(t *testing.T) {
 		for range 8 {
 			callers.Go(func() { _, _ = ln.Accept() }) // the site closes the connection when it stops
 			callers.Go(func() {
-				if _, err := g.connect(t.Context(), "site", "c1"); err != nil {
+				if _, err := g.connect(t.Context(), "site", "c1", 0); err != nil {
 					t.Error(err)
 				}
 			})
@@ -126,6 +126,27 @@ func TestSitePingsAtTheSharedKeepAliveInterval(t *testing.T) {
 		time.Sleep(time.Hour)
 		if g.dials.Load() != 3 || shared.Interval(time.Minute) != 25*time.Second {
 			t.Errorf("%d connections and the interval %v, want 3 and 25s", g.dials.Load(), shared.Interval(time.Minute))
+		}
+	})
+}
+
+// A member of version 0.6.0 costs a second connection.
+func TestResponseTimeoutPausesDuringASecondDial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, _, err := upgradeRequest{access: httpapi.Access{
+			Route: func(context.Context, dial.Dialer, string) (net.Conn, error) {
+				time.Sleep(2 * responseTimeout)
+				conn, _ := net.Pipe()
+				return conn, nil
+			},
+			Secure: func(ctx context.Context, address string, connect httpapi.Dial) (net.Conn, error) {
+				_, _ = connect(ctx, address)
+				_, _ = connect(ctx, address)
+				return nil, io.EOF
+			},
+		}}.send(t.Context())
+		if !errors.Is(err, io.EOF) {
+			t.Error(err)
 		}
 	})
 }

@@ -1,9 +1,11 @@
 package tunnel
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
+	"net/http/httptest"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -95,7 +97,7 @@ func park(l *lot) net.Conn {
 }
 
 func parkConn(l *lot, gateway net.Conn) {
-	p := newParked(gateway, "site", 0)
+	p := newParked(gateway, origin{node: "site"})
 	l.add(p)
 	go func() {
 		answer := p.answerPings(time.Minute)
@@ -121,10 +123,10 @@ func TestGatewaySkipsADeadConnection(t *testing.T) {
 		var l lot
 		go confirm(t, park(&l))
 		go func(dead net.Conn) { _, _ = io.Copy(io.Discard, dead) }(park(&l))
-		if _, err := l.connect(t.Context(), "site", "c1"); err != nil {
+		if _, err := l.connect(t.Context(), "site", "c1", 0); err != nil {
 			t.Error(err)
 		}
-		if _, err := l.connect(t.Context(), "site", "c1"); !errors.Is(err, errNotParked) || len(l.list("").Sites) > 0 {
+		if _, err := l.connect(t.Context(), "site", "c1", 0); !errors.Is(err, errNotParked) || len(l.list("").Sites) > 0 {
 			t.Errorf("without a replacement: %v, %v", err, l.list(""))
 		}
 	})
@@ -137,7 +139,7 @@ func TestCallersWaitForTheNextConnection(t *testing.T) {
 		first := park(&l)
 		for range 3 {
 			callers.Go(func() {
-				if _, err := l.connect(t.Context(), "site", "c1"); err != nil {
+				if _, err := l.connect(t.Context(), "site", "c1", 0); err != nil {
 					t.Error(err)
 				}
 			})
@@ -188,4 +190,47 @@ func TestBudgetLimitsEachHostAndTheTotal(t *testing.T) {
 	if _, err := b.acquire("10.0.0.1:3"); err != nil {
 		t.Error(err)
 	}
+}
+
+// Without a balancer, each gateway gets its own replacement. Callers that moved would make the site park extra
+// connections at both gateways.
+func TestOnlyConnectionsThroughTheSameAddressAreReplacements(t *testing.T) {
+	var l lot
+	l.add(newParked(nil, origin{node: "site", via: "hub2:10088"}))
+	if same, other := l.count("site", "hub2:10088"), l.count("site", "hub1:10088"); same != 1 || other != 0 {
+		t.Errorf("counted %d and %d connections, want 1 and 0", same, other)
+	}
+}
+
+// The site must learn of the callers at the first gateway, or it would park one connection after another.
+func TestOneCallerMovesAndReportsTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		searches := make(chan chan<- string, 1)
+		first := lot{findElsewhere: func(_ context.Context, _ origin, found chan<- string) { searches <- found }}
+		go confirm(t, park(&first))
+		failures := make(chan error, 3)
+		for range 4 {
+			go func() {
+				if _, err := first.connect(t.Context(), "site", "c1", 0); err != nil {
+					failures <- err
+				}
+			}()
+		}
+		synctest.Wait()
+		found := <-searches
+		found <- "second"
+		response := httptest.NewRecorder()
+		reject(response, httptest.NewRequest("GET", pathTunnel, nil), <-failures)
+		moved, _ := errors.AsType[movedError](rejection(response.Result()))
+		if synctest.Wait(); moved != (movedError{"second", 2}) || len(failures) > 0 {
+			t.Fatalf("got %#v, and %d more callers have left", moved, len(failures))
+		}
+
+		var second lot
+		site := park(&second)
+		go func() { _, _ = second.connect(t.Context(), "site", "c1", moved.waiting) }()
+		if got := confirm(t, site); got.waiting != 2 {
+			t.Errorf("the site learned of %d waiting callers, want 2", got.waiting)
+		}
+	})
 }

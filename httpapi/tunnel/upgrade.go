@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -47,6 +48,7 @@ type upgradeRequest struct {
 	server    string // host:port of a member
 	timeout   time.Duration
 	withToken bool
+	waiting   int // see headerWaiting
 	// target returns the path and the query. Its argument is the round trip to the server.
 	target func(roundTrip time.Duration) string
 }
@@ -68,6 +70,7 @@ func (u upgradeRequest) send(ctx context.Context) (net.Conn, http.Header, error)
 	timer := dial.NewStallTimer(responseTimeout, func() { cancel(errSilent) })
 	defer timer.Stop()
 	conn, err := u.access.Secure(ctx, u.server, func(ctx context.Context, address string) (net.Conn, error) {
+		timer.Stop() // it may follow an earlier connection, whose handshake has failed
 		conn, err := u.access.Route.Dial(ctx, dial.Dialer{From: u.access.From, Timeout: u.timeout}, address)
 		if err == nil {
 			timer.Start(conn)
@@ -95,6 +98,9 @@ func (u upgradeRequest) exchange(conn net.Conn, timer *dial.StallTimer) (http.He
 		return nil, err
 	}
 	req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {protocol}, "User-Agent": {""}}
+	if u.waiting > 0 {
+		req.Header.Set(headerWaiting, strconv.Itoa(u.waiting))
+	}
 	if u.withToken {
 		u.access.Authorize(req)
 	}
@@ -122,6 +128,9 @@ func rejection(resp *http.Response) error {
 	status := resp.StatusCode
 	if resp.Header.Get(headerTunnel) == "" && (status == http.StatusNotFound || status == http.StatusForbidden) {
 		return ErrOldServer
+	}
+	if member := resp.Header.Get(headerMoved); member != "" {
+		return movedError{member, parseWaiting(resp.Header)}
 	}
 	body, _ := io.ReadAll(resp.Body) // a truncated response still has its status
 	return httpapi.ReadProblem(status, resp.Header, body)

@@ -31,7 +31,7 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 		return nil
 	}
 	from, who := peerOf(r.Context()), c.guard.PeerOf(r.TLS)
-	from.caller, from.token, from.key = "", keyring.Token{}, keyring.KeyID{} // the previous request may have come from another client of a proxy
+	from.caller, from.token, from.signed, from.key = "", keyring.Token{}, keyring.Token{}, keyring.KeyID{} // the previous request may have come from another client of a proxy
 	if ring := c.guard.Ring(); ring != nil && who != (keyring.Peer{}) {
 		from.key = ring.VerifierOf(r.TLS)
 	}
@@ -51,9 +51,10 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 		return fmt.Errorf("%w: the token was sent unencrypted and may have been intercepted; revoke it and use https://", httpapi.ErrNoToken)
 	}
 	token, err := c.callerToken(r, text)
+	isFromSite := isSiteRequest(token, right)
 	if err == nil {
 		from.caller = cmp.Or(token.Holder, "token "+token.ID)
-		open := openRequest{token: token.ID}
+		open := openRequest{token: token.ID, isFromSite: isFromSite}
 		// A poll of the table also tests for this right, and must not count as a forbidden upload.
 		if right == httpapi.RightDeliver && slices.ContainsFunc(scopesFor(right, cluster), token.May) {
 			open.deliversTo = cluster
@@ -62,6 +63,9 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", httpapi.ErrNoToken, err)
+	}
+	if err := c.network.SiteErr(); err != nil && isFromSite {
+		return err
 	}
 	table, _ := c.network.Table()
 	if token = withoutWithdrawn(token, table); text != "" {
@@ -75,6 +79,18 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 			httpapi.ErrForbidden, token.ID, strings.Join(token.Scopes, ", "), neededScope(right, cluster))
 	}
 	return nil
+}
+
+// isSiteRequest reports whether the holder of a token wants to exchange files or to follow the table. Operators and
+// monitors may read the table of a member that serves no sites.
+func isSiteRequest(token keyring.Token, right httpapi.Right) bool {
+	switch right {
+	case httpapi.RightDeliver, httpapi.RightCollect, httpapi.RightNode:
+		return true
+	case httpapi.RightFollow:
+		return !token.May(keyring.ScopeAdmin) && !token.May(keyring.ScopeRead)
+	}
+	return false
 }
 
 // neededScope says which scopes grant a right. It names admin only if no narrower scope does.
@@ -159,7 +175,7 @@ func (c *Control) callerToken(r *http.Request, text string) (token keyring.Token
 	from := peerOf(r.Context())
 	if text != "" {
 		token, err = c.guard.CheckToken(text, c.guard.Now())
-		from.token, from.key = token, token.Key
+		from.token, from.signed, from.key = token, token, token.Key
 		return token, err
 	}
 	if token, err = keyring.Granted(r.TLS, c.guard.Now()); err != nil {
@@ -171,10 +187,10 @@ func (c *Control) callerToken(r *http.Request, text string) (token keyring.Token
 // errRevoked is returned for a revoked token.
 var errRevoked = errors.New("the token was revoked")
 
-// isRevoked reports whether the node's table lists a token as revoked.
+// isRevoked reports whether the node's table lists a token as revoked, or an earlier table of a site did.
 func (c *Control) isRevoked(id string) bool {
 	table, _ := c.network.Table()
-	return table.IsRevoked(id)
+	return table.IsRevoked(id) || c.revocations.has(id)
 }
 
 // admitToken rejects a revoked token. It tracks the request first, so that either the checks see a
@@ -207,7 +223,7 @@ func (c *Control) usesRemovedKey(r *http.Request, _ openRequest) bool {
 // AuthorizeForward decides whether the node may forward a write request to another node, which would
 // see this node as the caller. ctx is the context of that request.
 //
-// The admin API of a client node needs no token, so the node must not forward changes under its own
+// The admin API of a client node verifies no token of the network, so the node must not forward changes under its own
 // token. Likewise, an insecure member with a network key does not forward unauthenticated changes,
 // because the other members may already require authentication.
 func (c *Control) AuthorizeForward(ctx context.Context, node string) error {

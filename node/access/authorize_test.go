@@ -32,6 +32,7 @@ type emptyNetwork struct{}
 func (emptyNetwork) Table() (fsm.Table, <-chan struct{}) { return fsm.Table{}, nil }
 func (emptyNetwork) Reconnect()                          {}
 func (emptyNetwork) Records() (Records, error)           { return Records{}, httpapi.ErrNotInNetwork }
+func (emptyNetwork) SiteErr() error                      { return nil }
 func (emptyNetwork) TellKeys()                           {}
 
 // mustOpenMember returns the Control of a node with a network key.
@@ -122,7 +123,7 @@ func TestThreatWithoutATokenNothingIsAllowed(t *testing.T) {
 	}
 }
 
-// Any local user can call the admin API of a client node, and its token may have the admin scope.
+// The admin API of a client node verifies no token of the network, and its own token may have the admin scope.
 func TestThreatClientNodeForwardsNoChange(t *testing.T) {
 	c := &Control{client: &clientCredentials{token: "an administrator's"}}
 	if err := c.AuthorizeForward(t.Context(), "n1"); !errors.Is(err, httpapi.ErrClientOnly) {

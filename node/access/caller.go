@@ -21,6 +21,12 @@ func (c *Control) Identify(r *http.Request) httpapi.Caller {
 	if token.ID != "" {
 		caller.Key = token.Key.String()
 	}
+	if signed := peerOf(r.Context()).signed; signed.Revision > 0 {
+		table, _ := c.network.Table()
+		if grant, _ := table.Grant(signed.ID); hasOtherRights(signed, grant) {
+			caller.Rights = new(rightsIn(signed))
+		}
+	}
 	if token.May(keyring.ScopeAdmin) {
 		caller.Collects = []string{httpapi.EveryCluster}
 	}

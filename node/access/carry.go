@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // This file carries sites over to a new network key. Package fleet decides which devices are approved.
@@ -50,7 +51,8 @@ func (rs Records) CheckCarry(ctx context.Context, ring *keyring.Ring) error {
 		}
 	}
 	if len(missing) > 0 {
-		return httpapi.Problemf(httpapi.ErrConflict, "first add the network key %s to the key file of %s, and reload there", newest, strings.Join(missing, ", "))
+		return httpapi.Problemf(httpapi.ErrConflict, "first add the network key %s on %s, with %s", newest, strings.Join(missing, ", "),
+			message.Run("key add", message.Choice("FILE")).Mention())
 	}
 	return rs.member.CheckLevel(fsm.LevelApprovals)
 }

@@ -52,6 +52,8 @@ type Network interface {
 	Table() (fsm.Table, <-chan struct{})
 	// Records returns an error unless the node is a running member.
 	Records() (Records, error)
+	// SiteErr returns why the node must not serve sites, or nil. The channel of Table signals a change.
+	SiteErr() error
 	// TellKeys announces the ids of the node's network keys to the other members.
 	TellKeys()
 	// Reconnect ends the backoffs of requests to the network, and repeats them with the current credentials.
@@ -60,13 +62,15 @@ type Network interface {
 
 // Control holds a node's credentials, and authorizes and tracks its requests. Safe for concurrent use.
 type Control struct {
-	cfg        Config
-	log        *slog.Logger
-	network    Network
-	guard      *keyring.Guard     // nil in an open network
-	client     *clientCredentials // nil unless the node has a token instead of the network key
-	requests   openRequests
-	localToken *datadir.File
+	cfg         Config
+	log         *slog.Logger
+	network     Network
+	guard       *keyring.Guard     // nil in an open network
+	client      *clientCredentials // nil unless the node has a token instead of the network key
+	revocations *knownRevocations  // nil if client is
+	siteToken   *siteLocalToken    // nil if client is
+	requests    openRequests
+	localToken  *datadir.File
 }
 
 // Open loads or creates the node's credentials. The caller must call [Control.Attach] before the
@@ -80,6 +84,12 @@ func Open(cfg Config) (_ *Control, err error) {
 	case security.Token != "":
 		if c.client, err = openClientCredentials(cfg); err != nil {
 			return nil, err
+		}
+		if c.revocations, err = openKnownRevocations(cfg); err != nil {
+			return nil, err
+		}
+		if c.siteToken, err = openSiteLocalToken(cfg); err != nil {
+			return nil, fmt.Errorf("data_dir: %w", err)
 		}
 		c.guard = c.newGuard(c.client.Identity)
 	}
@@ -97,7 +107,7 @@ func (c *Control) Attach(n Network) { c.network = n }
 func (c *Control) Guard() *keyring.Guard { return c.guard }
 
 // Admin returns the guard and the authorization function for the admin API. A client node has no
-// network key to secure the API with, so it gets neither.
+// network key to secure the API with, so it gets neither; see [Control.LocalOnly].
 func (c *Control) Admin() (*keyring.Guard, httpapi.Authorize) {
 	if c.client != nil {
 		return nil, nil
@@ -183,6 +193,7 @@ func (c *Control) TokenLoop(ctx context.Context) {
 	tick := time.NewTicker(localTokenRenewal)
 	defer tick.Stop()
 	var revoked []string
+	var recorded *[]string // nil until the node has a table
 	var grants []fsm.Grant
 	for {
 		table, changed := c.network.Table()
@@ -191,9 +202,18 @@ func (c *Control) TokenLoop(ctx context.Context) {
 			c.guard.Cut()
 			c.requests.abort(func(_ *http.Request, open openRequest) bool { return c.isRevoked(open.token) })
 		}
+		if isRecorded := recorded != nil && slices.Equal(table.Revoked, *recorded); !isRecorded && table.Index > 0 {
+			recorded = &table.Revoked
+			if err := c.revocations.record(table, time.Now()); err != nil {
+				c.log.Warn("cannot save the revoked tokens; this node would not notice if a restore undid a revocation", "err", err)
+			}
+		}
 		if !slices.EqualFunc(table.Grants, grants, fsm.Grant.Equal) {
 			grants = table.Grants
 			c.abortWithdrawn(table)
+		}
+		if c.network.SiteErr() != nil {
+			c.requests.abort(func(_ *http.Request, open openRequest) bool { return open.isFromSite })
 		}
 		select {
 		case <-ctx.Done():

@@ -1,7 +1,10 @@
 package access
 
 import (
+	"errors"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
@@ -35,5 +38,26 @@ func TestOpenOnAFullDisk(t *testing.T) {
 		if info, err := os.Stat(filepath.Join(dir, file)); err != nil || info.Mode().Perm() != 0o600 || c.UnsavedKey() != nil {
 			t.Errorf("%s after the retry: %v, %v, %v", file, info, err, c.UnsavedKey())
 		}
+	}
+}
+
+// An operator may need `queue drop` to free the disk.
+func TestSiteAcceptsItsPreviousLocalTokenOnAFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	id, err := datadir.OpenIdentity(dir, "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, datadir.LocalTokenFile)
+	if err := errors.Join(datadir.WriteSecret(path, "previous"), os.Symlink("/dev/full", path+".tmp")); err != nil {
+		t.Fatal(err)
+	}
+	token, err := openSiteLocalToken(Config{DataDir: dir, Identity: id})
+	r := httptest.NewRequest(http.MethodPost, "/", nil)
+	if r.SetBasicAuth("", "previous"); err != nil || !token.isIn(r) {
+		t.Fatalf("the token in the file is rejected: %v", err)
+	}
+	if id.Backlog().Retry(); token.isIn(r) {
+		t.Error("the previous token outlasts its replacement")
 	}
 }

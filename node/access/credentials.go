@@ -48,6 +48,8 @@ type clientCredentials struct {
 	// lastStored is the token with which the node would start while tokenFile has an error.
 	lastStored  atomic.Pointer[keyring.Token]
 	wantsNewKey bool // the next request asks for a token of a new network key; owned by CertificateLoop
+	// hasLostChanges is from the last response to a certificate request.
+	hasLostChanges atomic.Bool
 
 	tokenChanged chan struct{} // capacity 1: the token may have changed
 	current      atomic.Pointer[ownToken]
@@ -206,6 +208,7 @@ func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) 
 	if err != nil {
 		return err
 	}
+	cc.hasLostChanges.Store(got.HasLostChanges)
 	server.Close() // its connections do not use the new certificate
 	if err := cc.save(issued); err != nil {
 		cc.log.Warn("cannot save the certificate for the next start", "err", err)
@@ -296,6 +299,9 @@ func (c *Control) awaitRenewal(ctx context.Context, servers Servers, asked fsm.T
 		resumed := servers.Resumed()
 		table, changed := c.network.Table()
 		revision, outdated := cc.wantedRevision(table)
+		if !outdated {
+			cc.hasLostChanges.Store(false) // the members list the grant of such a token
+		}
 		if cc.Now().Sub(renewed).Abs() >= cc.checkInterval() || outdated && (again == nil || revision != missed) {
 			return
 		}

@@ -7,7 +7,7 @@
 //     commands to <data_dir>/token.
 //   - A client node has a token, and a certificate that a member issued for it. It keeps the
 //     certificate and its private key in <data_dir>/client.json, and the last token that a member
-//     gave it in <data_dir>/renewed.token.
+//     gave it in <data_dir>/renewed.token. Local commands change it with <data_dir>/local.token.
 //
 // [Control.Authorize] maps a request's token or certificate to rights, less those that the site's grant has
 // withdrawn. The Control tracks every authorized request of a [Server], and aborts it when its token is revoked,

@@ -39,7 +39,7 @@ func (c *Control) abortWithdrawn(table fsm.Table) {
 
 // firstGrant returns the grant of a site's new token.
 func firstGrant(t keyring.Token) fsm.Grant {
-	g := fsm.Grant{Token: t.ID, Site: t.Holder, Scopes: t.Scopes, Options: t.Options, Subdirectories: t.Subdirectories}
+	g := fsm.Grant{Token: t.ID, Site: t.Holder, Scopes: t.Scopes, Options: t.Options, SendOptions: t.SendOptions, Subdirectories: t.Subdirectories}
 	if t.Renews {
 		g.LifetimeMS = t.Expires.Sub(t.Made).Milliseconds()
 	} else {
@@ -94,16 +94,23 @@ func successor(current keyring.Token, asker device, table fsm.Table, now time.Ti
 	if !found || table.IsRevoked(current.ID) {
 		return current, false
 	}
-	next = keyring.Token{ID: current.ID, Holder: current.Holder, Key: asker.keyFor(current, g)}
+	if merged, lost := WithLostChanges(g, rightsIn(current)); len(lost) > 0 {
+		return withheldSuccessor(current, g, merged, now)
+	}
+	next = keyring.Token{ID: current.ID, Holder: current.Holder, Key: asker.keyFor(current, g), SendOptions: g.ActiveSendOptions()}
 	next.Scopes, next.Revision, next.Renews, next.Options, next.Subdirectories = g.Scopes, g.Revision, g.Renews(), g.ActiveOptions(), g.Subdirectories
 	next.Made, next.Expires = now.UTC().Truncate(time.Second), time.UnixMilli(g.ExpiresMS).UTC()
 	if g.Renews() {
-		lifetime := time.Duration(g.LifetimeMS) * time.Millisecond
-		next.Expires = next.Made.Add(lifetime)
-		due = current.Expires.Sub(now) <= lifetime-lifetime/renewalFraction
+		next.Expires = next.Made.Add(time.Duration(g.LifetimeMS) * time.Millisecond)
 	}
-	// A restored snapshot can repeat a revision with other rights.
-	return next, due || next.Key != current.Key || current.Revision != g.Revision || !slices.Equal(current.Scopes, g.Scopes) || !g.ActiveOptions().Equal(current.Options)
+	isOutdated := current.Revision != g.Revision || hasOtherRights(current, g) // a restore can repeat a revision with other rights
+	return next, isOutdated || next.Key != current.Key || isRenewalDue(current, g, now)
+}
+
+// isRenewalDue reports whether a grant renews its tokens, and current has used up its share of their lifetime.
+func isRenewalDue(current keyring.Token, g fsm.Grant, now time.Time) bool {
+	lifetime := time.Duration(g.LifetimeMS) * time.Millisecond
+	return g.Renews() && current.Expires.Sub(now) <= lifetime-lifetime/renewalFraction
 }
 
 // nextToken returns the token that a site should have instead of current, if there is one. It asks the leader
@@ -116,11 +123,31 @@ func (rs Records) nextToken(ctx context.Context, current keyring.Token, asker de
 	if _, due := successor(current, asker, table, time.Now()); !due {
 		return current, false
 	}
+	if table, isCurrent := rs.confirmedTable(ctx); isCurrent {
+		return successor(current, asker, table, time.Now())
+	}
+	return current, false // the site asks again
+}
+
+// hasLostChanges reports whether a token proves changes that the leader's table lacks.
+func (rs Records) hasLostChanges(ctx context.Context, token keyring.Token) bool {
+	lacksChanges := func(table fsm.Table) bool {
+		g, found := table.Grant(token.ID)
+		_, lost := WithLostChanges(g, rightsIn(token))
+		return found && len(lost) > 0
+	}
+	if table, _ := rs.member.Table(); !lacksChanges(table) {
+		return false
+	}
+	table, isCurrent := rs.confirmedTable(ctx)
+	return isCurrent && lacksChanges(table)
+}
+
+// confirmedTable returns the table. isCurrent is false if the leader has not confirmed it in time.
+func (rs Records) confirmedTable(ctx context.Context) (table fsm.Table, isCurrent bool) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
-	if rs.member.Confirm(ctx) != nil {
-		return current, false // the site asks again
-	}
+	err := rs.member.Confirm(ctx)
 	table, _ = rs.member.Table()
-	return successor(current, asker, table, time.Now())
+	return table, err == nil
 }

@@ -90,7 +90,9 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 	if out.Warnings = in.warnings(req, out.Servers); req.DryRun {
 		return out, nil
 	}
-	token, err := in.Tokens.NewToken(r.Context(), httpapi.TokenRequest{Scopes: scopes, Valid: invitedLifetime, Site: req.Name, Renew: true, Options: req.Options})
+	token, err := in.Tokens.NewToken(r.Context(), httpapi.TokenRequest{
+		Scopes: scopes, Valid: invitedLifetime, Site: req.Name, Renew: true, Options: req.Options, SendOptions: req.SendOptions,
+	})
 	if err != nil {
 		return out, err
 	}
@@ -135,7 +137,7 @@ func invitedScopes(req httpapi.InvitationRequest) (scopes []string, _ error) {
 	if err := config.CheckInboxOptions(req.Options); err != nil {
 		return nil, httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
 	}
-	return scopes, nil
+	return scopes, checkSendOptions(httpapi.TokenRequest{Site: req.Name, Scopes: scopes, SendOptions: req.SendOptions})
 }
 
 // checkUnused rejects the name of a site, an invitation or a member, whose files the new site could otherwise forge or receive.

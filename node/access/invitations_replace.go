@@ -13,7 +13,7 @@ import (
 
 // inviteReplacement invites the next device of a site, with the site's current rights.
 func (in Invitations) inviteReplacement(r *admin.Request, req httpapi.InvitationRequest) (out httpapi.SiteInvitation, err error) {
-	if fsm.CheckIdent(req.Name) != nil || len(req.Send)+len(req.Collect)+len(req.Options) > 0 {
+	if fsm.CheckIdent(req.Name) != nil || len(req.Send)+len(req.Collect)+len(req.Options)+len(req.SendOptions) > 0 {
 		return out, httpapi.Problemf(httpapi.ErrInvalid, "replace needs the name of one site, and keeps its rights; omit send, collect and options")
 	}
 	members, err := in.Network.Members()

@@ -93,6 +93,9 @@ func (rs Records) RevokeListed(ctx context.Context, id string) error {
 // outside raft, because they would accept a withdrawn right.
 func (rs Records) CheckGrantLevel() error { return rs.member.CheckLevel(fsm.LevelGrants) }
 
+// RecordsDecisions reports whether all members understand the decisions in a grant.
+func (rs Records) RecordsDecisions() bool { return rs.member.CheckLevel(fsm.LevelDecisions) == nil }
+
 // maxGrantBytes keeps a list of grants within the limit for the body of a request to the leader.
 const maxGrantBytes = 256 << 10
 

@@ -5,6 +5,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Certified is the response to POST /v1/certificate.
@@ -12,6 +14,24 @@ type Certified struct {
 	keyring.Credentials
 	// Token is the site's next token, if one is due. The certificate was then issued for that token.
 	Token string `json:"token,omitempty"`
+	// HasLostChanges is set if the site's token has changes of its rights that the network lacks.
+	HasLostChanges bool `json:"has_lost_changes,omitempty"`
+}
+
+// LostRightsRemedy returns the remedy for a site whose token has changes that the network lacks.
+func LostRightsRemedy() message.Text {
+	return message.Format("run %s, which lists the changes, and with --yes gives the network the rights in the token; to overrule a change, name it in %s",
+		message.RunOnMember("sites adopt"), message.Run("sites set").Mention())
+}
+
+// Fault returns a stuck condition while the members say that this site's token has changes that they lack. It does
+// not block.
+func (c *Control) Fault() spool.Condition {
+	if c.client == nil || !c.client.hasLostChanges.Load() {
+		return spool.Condition{}
+	}
+	return spool.Stuck(spool.CodeToken, "this site's token has changes of its rights that the network has lost, as after a restore; "+
+		"the site keeps its outboxes and inboxes meanwhile", LostRightsRemedy())
 }
 
 // saveToken stores a token from a member before it takes effect. The previous token stays valid until it expires,

@@ -14,12 +14,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
-// dataDisk is a [datadir.Disk] for the files in one directory.
+// dataDisk is a [safepath.Disk] for the files in one directory.
 type dataDisk struct{ dir disk.Dir }
 
-func (d dataDisk) Create(path string, mode os.FileMode) (datadir.PartialFile, error) {
+func (d dataDisk) Create(path string, mode os.FileMode) (safepath.PartialFile, error) {
 	return d.dir.Create(filepath.Base(path), mode)
 }
 

@@ -12,11 +12,12 @@ import (
 )
 
 // peer is an open HTTP connection. Only the goroutine that handles the current request uses token,
-// key, caller and plain.
+// signed, key, caller and plain.
 type peer struct {
 	net.Conn
 	opened time.Time
-	token  keyring.Token // the token of the current request
+	token  keyring.Token // the token of the current request, without its withdrawn scopes
+	signed keyring.Token // the same token as it was signed
 	key    keyring.KeyID // the network key that has authenticated the caller
 	caller string        // human-readable name of the authenticated caller
 	plain  *http.Request // the last request that was counted as unencrypted
@@ -63,6 +64,7 @@ type openRequests struct {
 type openRequest struct {
 	token      string // the token's id; "" for a member
 	deliversTo string // the cluster, if the request needs the right to deliver
+	isFromSite bool   // see isSiteRequest
 }
 
 // add tracks a request until it ends.
@@ -70,7 +72,7 @@ func (s *openRequests) add(r *http.Request, open openRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old, known := s.open[r]; known { // a request may need several rights
-		s.open[r] = openRequest{old.token, cmp.Or(old.deliversTo, open.deliversTo)}
+		s.open[r] = openRequest{old.token, cmp.Or(old.deliversTo, open.deliversTo), old.isFromSite}
 		return
 	}
 	if s.open == nil {

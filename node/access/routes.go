@@ -115,7 +115,9 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 	}
 	var out Certified
 	if records, err := t.records(); err == nil { // a starting member renews nothing, and the site asks again
-		if next, due := records.nextToken(r.Context(), token, asker); due {
+		signed := records.withProvenRevision(peerOf(r.Context()).signed)
+		out.HasLostChanges = records.hasLostChanges(r.Context(), signed)
+		if next, due := records.nextToken(r.Context(), signed, asker); due {
 			if next.Key != token.Key {
 				r.ChangeLog().Info("site carried over to the new network key", "site", next.Holder, "node", asker.node, "network_key", next.Key)
 			}

@@ -9,19 +9,32 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// LocalOnly returns the authorization function for the admin API of a site with a token. A site cannot verify
-// tokens, so other machines reach only the routes that need no right, such as the probes. `insecure: true`
-// admits all clients. listening is the address of the API's listener.
+// LocalOnly returns the authorization function for the admin API of a site with a token. A site cannot verify the
+// network's tokens, so other machines reach only the routes that need no right, such as the probes. Every local user
+// may read the site's state. A change needs the local token, and thus access to the data directory, as on a member.
+// `insecure: true` admits all clients. listening is the address of the API's listener.
 func (c *Control) LocalOnly(listening net.Addr) httpapi.Authorize {
 	bound := ipOf(listening.String())
-	return func(r *http.Request, _ httpapi.Right, _ string) error {
+	return func(r *http.Request, right httpapi.Right, _ string) error {
 		to, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-		if c.guard.Rules().Plain || ok && isLocal(ipOf(r.RemoteAddr), ipOf(to.String()), bound) {
+		switch {
+		case c.guard.Rules().Plain:
+			return nil
+		case !ok || !isLocal(ipOf(r.RemoteAddr), ipOf(to.String()), bound):
+			return fmt.Errorf("%w: a site answers only /healthz and /readyz for other machines; "+
+				"run the command on the site, or on a member with --site", httpapi.ErrForbidden)
+		case onlyReads(right), c.siteToken.isIn(r):
 			return nil
 		}
-		return fmt.Errorf("%w: a site answers only /healthz and /readyz for other machines; "+
-			"run the command on the site, or on a member with --site", httpapi.ErrForbidden)
+		return fmt.Errorf("%w: a change on this site needs the token in %s; run the command with sudo or as the node's user, "+
+			"and set BUCKET_RELAY_DATA_DIR if that directory is not the default", httpapi.ErrForbidden, c.siteToken.path)
 	}
+}
+
+// onlyReads reports whether a right changes nothing through the admin API. There, RightDeliver only selects the
+// clusters that a view of the table shows to a sender.
+func onlyReads(right httpapi.Right) bool {
+	return right == httpapi.RightRead || right == httpapi.RightFollow || right == httpapi.RightDeliver
 }
 
 // isLocal reports whether a connection comes from a program on this machine. A local source address is not

@@ -101,9 +101,13 @@ func checkCallerKey(ctx context.Context, ring *keyring.Ring) error {
 
 // issue signs a new token, and stores its record and a site's grant.
 func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.Token, req httpapi.TokenRequest) (httpapi.Token, error) {
+	if err := rs.CheckSendOptionLevel(req.SendOptions); err != nil {
+		return httpapi.Token{}, err
+	}
 	hasGrant := req.Site != "" && rs.CheckGrantLevel() == nil
 	if hasGrant {
 		token.Renews, token.Options, token.Subdirectories = req.Renew, fsm.InboxOptions{}.Edited(req.Options, nil), req.Subdirectories
+		token.SendOptions = fsm.SendOptions(req.SendOptions).Edited(nil)
 	}
 	text := ring.Sign(&token, ring.Older(commonKey(ring, rs.member.Members().Members), peerOf(ctx).key))
 	out := httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: peerOf(ctx).caller}
@@ -140,7 +144,7 @@ func checkRequest(req httpapi.TokenRequest) (time.Duration, error) {
 	if len(req.Scopes) == 0 || len(req.Scopes) > MaxScopes {
 		return 0, fmt.Errorf("%w: a token has 1 to %d scopes: read, admin, send:CLUSTER or collect:CLUSTER; '*' is every cluster", httpapi.ErrInvalid, MaxScopes)
 	}
-	return valid, cmp.Or(checkSite(req), checkSiteOptions(req))
+	return valid, cmp.Or(checkSite(req), checkSiteOptions(req), checkSendOptions(req))
 }
 
 // commonKey returns the newest network key that all members have. During a rotation, members that

@@ -42,7 +42,7 @@ func (c Config) check() Problems {
 func (c Config) FindWarnings() Problems {
 	ps := &Problems{}
 	if len(c.Uploaders) == 0 && len(c.Collectors) == 0 && c.Managed.BaseDir == "" {
-		ps.addText(position{file: c.File}, message.Format("add an outbox or inbox with %s", message.Run("add")), "no uploaders or collectors are configured")
+		ps.Add(Position{file: c.File}, message.Format("add an outbox or inbox with %s", message.Run("add")), "no uploaders or collectors are configured")
 	}
 	c.pathWarnings(ps)
 	c.networkWarnings(ps)
@@ -54,11 +54,11 @@ func (c Config) FindWarnings() Problems {
 	c.sendWindowWarnings(ps)
 	c.expectWarnings(ps)
 	*ps = append(*ps, c.source.warnings...)
-	return ps.sorted(c.File)
+	return ps.Sorted(c.File)
 }
 
 // positions maps the path of each setting, such as "uploaders[0].spool", to its position.
-type positions map[string]position
+type positions map[string]Position
 
 // given reports whether a setting is present, even with an invalid value.
 func (p positions) given(path string) bool {
@@ -66,14 +66,14 @@ func (p positions) given(path string) bool {
 	return ok
 }
 
-// at returns the position of the first of the paths that is present, or else the file as a whole.
-func (c Config) at(path ...string) position {
+// At returns the position of the first of the paths that is present, or else the file as a whole.
+func (c Config) At(path ...string) Position {
 	for _, p := range path {
 		if at, ok := c.source.positions[p]; ok {
 			return at
 		}
 	}
-	return position{file: c.File}
+	return Position{file: c.File}
 }
 
 // checker validates the settings of one YAML mapping.
@@ -89,7 +89,7 @@ func (k checker) given(key string) bool { return k.c.source.positions.given(join
 
 // problem records a problem with a setting, or with the mapping if key is empty.
 func (k checker) problem(key, remedy, format string, args ...any) {
-	k.ps.add(k.c.at(join(k.path, key), k.path), remedy, format, args...)
+	k.ps.add(k.c.At(join(k.path, key), k.path), remedy, format, args...)
 }
 
 // missing records that a required setting is absent. It does nothing if the setting is present,

@@ -173,7 +173,7 @@ func (c Config) checkCollector(ps *Problems, i int) {
 		for j, other := range c.Collectors[:i] {
 			if col.ID == other.ID {
 				path := fmt.Sprintf("collectors[%d]", j)
-				k.problem("id", "give each collector a unique id", "id %s is already used by another collector%s", quote(string(col.ID)), onLine(c.at(path+".id", path)))
+				k.problem("id", "give each collector a unique id", "id %s is already used by another collector%s", quote(string(col.ID)), onLine(c.At(path+".id", path)))
 			}
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/config/unit"
 )
 
 // Default listen addresses.
@@ -36,6 +35,9 @@ type Config struct {
 	// need not exist yet. The default is $STATE_DIRECTORY, which systemd sets, or else
 	// /var/lib/bucket-relay for root and ~/.local/state/bucket-relay for other users.
 	DataDir string `setting:"data_dir"`
+	// DefaultDir is the parent of the outboxes and inboxes that a command adds without a path, or empty. The node
+	// does not use it.
+	DefaultDir string `setting:"default_dir,reload"`
 	// HTTP is the host:port of the admin API. Port 0 selects a free port, and an empty host listens
 	// on every interface. The default is DefaultHTTP.
 	HTTP string `setting:"http"`
@@ -69,7 +71,7 @@ type Config struct {
 	Managed Managed `setting:"managed,reload"`
 	// Unmet lists the rights in a site's token that have no outbox or inbox, sorted by scope.
 	Unmet []Unmet `setting:"-"`
-	// Overridden lists the clusters whose entry in the file differs from the inbox options of the token.
+	// Overridden lists the clusters whose entry in the file differs from the options of the token.
 	Overridden []string `setting:"-"`
 	// OwnOptions has the inbox options that the entries in the file have and the token lacks.
 	OwnOptions OptionsByCluster `setting:"-"`
@@ -99,10 +101,10 @@ type source struct {
 	warnings  Problems               // about the way in which the file spells a value
 	reload    func() (Config, error) // see Again
 	faulty    []string               // the directories whose faults LoadForStart has tolerated
-	probes    probes                 // nil unless the configuration comes from LoadForStart
+	probes    probes                 // nil unless the configuration comes from LoadForStart, or a disk hangs
 	listed    []Collector            // the file's inboxes, if WithRights has left some out; otherwise nil
+	central   map[string][]string    // the settings that WithRights has taken from the token, by the outbox's path
 	draft     *Draft                 // replaces the file's content; usually nil
-	unit      *unit.Unit             // see InUnit
 }
 
 // Log configures the log, which goes to standard error, and the file history.
@@ -165,6 +167,7 @@ func (f fileReader) read(doc ast.Node) {
 	f.mapping(doc, "",
 		field{"name", f.text(&c.Name)},
 		field{"data_dir", f.path(&c.DataDir)},
+		field{"default_dir", f.path(&c.DefaultDir)},
 		field{"http", f.text(&c.HTTP)},
 		field{"raft", f.text(&c.Raft)},
 		field{"gossip", f.text(&c.Gossip)},
@@ -211,7 +214,7 @@ func (c Config) checkNode(ps *Problems) {
 	}
 	for i, name := range c.HTTPNames {
 		if !isHost(name) {
-			ps.add(c.at(fmt.Sprintf("http_names[%d]", i), "http_names"), "use a DNS name without a scheme or port, such as relay.example.com",
+			ps.add(c.At(fmt.Sprintf("http_names[%d]", i), "http_names"), "use a DNS name without a scheme or port, such as relay.example.com",
 				"http_names: %s is not a valid host name", quote(name))
 		}
 	}

@@ -11,9 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/config/unit"
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
 )
 
 // relayDir is the spool's private directory inside an outbox or inbox. No configured directory may
@@ -25,18 +26,19 @@ const (
 	roleOutbox  = "the outbox"
 	roleInbox   = "the inbox"
 	roleArchive = "the archive"
-	roleDataDir = "data_dir"
+	RoleDataDir = "data_dir"
 )
 
-// directory is a configured directory and its role.
-type directory struct {
-	role      string // roleOutbox, roleInbox, roleArchive or roleDataDir
-	path      string // as configured, absolute
-	resolved  string // with symbolic links resolved, as far as the path exists
-	at        position
-	keep      time.Duration // retention time of an archive
-	recursive bool          // the role includes subdirectories
-	hung      bool          // its disk does not respond, so it must not be accessed
+// Directory is a configured directory and its role.
+type Directory struct {
+	Role      string // roleOutbox, roleInbox, roleArchive, RoleCopy or RoleDataDir
+	Path      string // as configured, absolute
+	Resolved  string // with symbolic links resolved, as far as the path exists
+	At        Position
+	keep      time.Duration     // retention time of an archive
+	recursive bool              // the role includes subdirectories
+	hung      bool              // its disk does not respond, so it must not be accessed
+	clusters  []fsm.ClusterName // of an inbox, or those that the files of a copied directory reach
 	// ancestors describes the directory and each of its ancestors. It is read once, because every
 	// pair of directories is compared.
 	ancestors []pathInfo
@@ -53,8 +55,8 @@ func (p pathInfo) sameAs(q pathInfo) bool {
 	return p.path == q.path || p.info != nil && q.info != nil && os.SameFile(p.info, q.info)
 }
 
-// locate returns the directory at a resolved path, with only resolved and ancestors set.
-func locate(resolved string) directory {
+// locate returns the directory at a resolved path, with only Resolved and ancestors set.
+func locate(resolved string) Directory {
 	u := lexical(resolved)
 	for i, dir := range u.ancestors {
 		u.ancestors[i].info, _ = os.Stat(dir.path) // a missing directory is compared by its path
@@ -63,8 +65,8 @@ func locate(resolved string) directory {
 }
 
 // lexical is like locate, but does not access the disk.
-func lexical(path string) directory {
-	u := directory{resolved: path}
+func lexical(path string) Directory {
+	u := Directory{Resolved: path}
 	for dir := path; ; dir = filepath.Dir(dir) {
 		u.ancestors = append(u.ancestors, pathInfo{path: dir})
 		if dir == filepath.Dir(dir) {
@@ -76,19 +78,19 @@ func lexical(path string) directory {
 // checkDirectories validates the configured directories. They must exist, and two roles must not
 // share a directory, even under different paths.
 func (c Config) checkDirectories(ps *Problems) {
-	dirs, known := c.directories(), c.knownDirectories()
+	dirs, known := c.Directories(), c.OpenedDirs()
 	for i, u := range dirs {
 		from := len(*ps)
-		isSpool := checkState(ps, u, known[u.path] || c.source.draft.creates(u.path))
-		if u.role != roleDataDir && !isInRelayDir(u.path) {
-			ps.markFaults(from, u.path)
+		isSpool := checkState(ps, u, known[u.Path] || c.source.draft.creates(u.Path))
+		if u.Role != RoleDataDir && !isInRelayDir(u.Path) {
+			ps.markFaults(from, u.Path)
 		}
 		if isSpool {
 			continue
 		}
 		for _, v := range dirs[:i] {
 			if message, remedy := collision(u, v); message != "" {
-				ps.add(u.at, remedy, "%s%s", message, onLine(v.at))
+				ps.add(u.At, remedy, "%s%s", message, onLine(v.At))
 				ps.markFaults(len(*ps)-1, stoppedByCollision(u, v, known)...)
 				if c.source.probes == nil || (*ps)[len(*ps)-1].stops == [2]string{} {
 					break // after a tolerated fault, a further collision may stop other directories
@@ -100,24 +102,24 @@ func (c Config) checkDirectories(ps *Problems) {
 }
 
 // checkState validates one directory. It reports whether an archive with keep is an outbox or inbox.
-func checkState(ps *Problems, u directory, known bool) (isSpool bool) {
+func checkState(ps *Problems, u Directory, known bool) (isSpool bool) {
 	if u.hung {
-		ps.add(u.at, "check the kernel log for a failing device or a lost mount", "the disk of %s %s does not respond", u.role, u.path)
+		ps.add(u.At, "check the kernel log for a failing device or a lost mount", "the disk of %s %s does not respond", u.Role, u.Path)
 		return false
 	}
-	if u.role != roleDataDir {
+	if u.Role != RoleDataDir {
 		checkExists(ps, u, known)
-	} else if info, err := os.Stat(u.path); err == nil && !info.IsDir() {
-		ps.add(u.at, "use the path of a directory", "data_dir %s is not a directory", u.path)
+	} else if info, err := os.Stat(u.Path); err == nil && !info.IsDir() {
+		ps.add(u.At, "use the path of a directory", "data_dir %s is not a directory", u.Path)
 	}
-	if u.role == roleInbox {
+	if u.Role == roleInbox {
 		checkInboxFileSystem(ps, u)
 	}
-	if isInRelayDir(u.resolved) {
-		ps.add(u.at, "use another directory", "%s %s is inside a %s directory, which is reserved for an outbox's or inbox's own state", u.role, u.path, relayDir)
+	if isInRelayDir(u.Resolved) {
+		ps.add(u.At, "use another directory", "%s %s is inside a %s directory, which is reserved for an outbox's or inbox's own state", u.Role, u.Path, relayDir)
 	}
-	if _, err := os.Lstat(filepath.Join(u.resolved, relayDir)); err == nil && u.keep != 0 {
-		ps.add(u.at, "use a dedicated directory for the archive", "the archive %s contains %s, so it is an outbox or inbox, possibly of another node, and keep would delete its files", u.path, relayDir)
+	if _, err := os.Lstat(filepath.Join(u.Resolved, relayDir)); err == nil && u.keep != 0 {
+		ps.add(u.At, "use a dedicated directory for the archive", "the archive %s contains %s, so it is an outbox or inbox, possibly of another node, and keep would delete its files", u.Path, relayDir)
 		return true
 	}
 	return false
@@ -127,43 +129,45 @@ func isInRelayDir(path string) bool {
 	return slices.Contains(strings.Split(filepath.ToSlash(path), "/"), relayDir)
 }
 
-// directories lists every directory that the configuration names.
-func (c Config) directories() []directory {
-	var dirs []directory
-	add := func(role, path string, recursive bool, at position) {
+// Directories lists every directory that the configuration names.
+func (c Config) Directories() []Directory {
+	var dirs []Directory
+	add := func(role, path string, recursive bool, at Position, clusters ...fsm.ClusterName) {
 		if path != "" {
 			u := lexical(path)
 			if u.hung = c.source.probes.isHung(path); !u.hung {
-				u = locate(resolve(path))
+				u = locate(Resolve(path))
 			}
-			u.role, u.path, u.at, u.recursive = role, path, at, recursive
+			u.Role, u.Path, u.At, u.recursive, u.clusters = role, path, at, recursive, clusters
 			dirs = append(dirs, u)
 		}
 	}
-	add(roleDataDir, c.DataDir, false, c.at("data_dir"))
+	add(RoleDataDir, c.DataDir, false, c.At("data_dir"))
 	for i, u := range c.Uploaders {
 		path := fmt.Sprintf("uploaders[%d]", i)
-		add(roleOutbox, u.Spool, u.Subdirectories, c.at(path+".spool", path))
+		add(roleOutbox, u.ListedSpool(), u.Subdirectories, c.At(path+".spool", path))
+		add(RoleCopy, u.Copy, u.Subdirectories, c.At(path+".copy", path), u.Nexthop.Clusters()...)
 	}
 	for i, col := range c.Collectors {
 		path := fmt.Sprintf("collectors[%d]", i)
-		add(roleInbox, col.Spool, col.HasDirectories(), c.at(path+".spool", path))
+		add(roleInbox, col.Spool, col.HasDirectories(), c.At(path+".spool", path), col.Cluster)
 	}
 	for i, u := range c.Uploaders {
 		path := fmt.Sprintf("uploaders[%d]", i)
-		if add(roleArchive, u.Archive, u.Subdirectories && u.Keep > 0, c.at(path+".after.archive", path+".after", path)); u.Archive != "" {
+		if add(roleArchive, u.Archive, u.Subdirectories && u.Keep > 0, c.At(path+".after.archive", path+".after", path)); u.Archive != "" {
 			dirs[len(dirs)-1].keep = u.Keep
 		}
 	}
 	if !slices.ContainsFunc(c.Uploaders, func(u Uploader) bool { return u.Managed }) { // otherwise it is listed above
-		add(roleArchive, c.Managed.Archive, false, c.at("managed.archive"))
+		add(roleArchive, c.Managed.Archive, false, c.At("managed.archive"))
 	}
+	followCopies(dirs)
 	return dirs
 }
 
-// knownDirectories returns the directories that the node has opened before, according to
+// OpenedDirs returns the directories that the node has opened before, according to
 // datadir.DirectoriesFile. If that file cannot be read, no directory is known.
-func (c Config) knownDirectories() map[string]bool {
+func (c Config) OpenedDirs() map[string]bool {
 	var file struct {
 		Directories map[string]json.RawMessage `json:"directories"`
 	}
@@ -175,87 +179,104 @@ func (c Config) knownDirectories() map[string]bool {
 	for path := range file.Directories {
 		known[path] = true
 	}
+	for _, u := range c.Uploaders {
+		if known[u.Spool] {
+			known[u.Dir()] = true
+		}
+	}
 	return known
 }
 
 // checkInboxFileSystem rejects an inbox on a network or FUSE file system.
-func checkInboxFileSystem(ps *Problems, u directory) {
-	if err, ok := errors.AsType[*spool.RemedyError](inbox.CheckFileSystem(u.path)); ok {
-		ps.addText(u.at, err.Remedy, "%v", err.Err)
+func checkInboxFileSystem(ps *Problems, u Directory) {
+	if err, ok := errors.AsType[*spool.RemedyError](inbox.CheckFileSystem(u.Path)); ok {
+		ps.Add(u.At, err.Remedy, "%v", err.Err)
 	}
 }
 
 // checkExists rejects a path that is not a directory. known says that the node has opened the
 // directory before. Such a directory may be missing without an error: its file system may not be
 // mounted yet, and the node waits for it.
-func checkExists(ps *Problems, u directory, known bool) {
-	info, err := os.Stat(u.path)
+func checkExists(ps *Problems, u Directory, known bool) {
+	info, err := os.Stat(u.Path)
 	switch {
 	case err != nil && known:
-	case err != nil && unit.HiddenFromSelf(u.path):
-		reportHidden(ps, u)
+	case err != nil && mount.IsHidden(u.Path):
+		ps.AddSandboxed(u, "hidden by")
+	case errors.Is(err, fs.ErrNotExist) && u.Role == RoleCopy:
+		ps.add(u.At, "mount it, or correct the path", "%s %s does not exist", u.Role, u.Path)
 	case errors.Is(err, fs.ErrNotExist):
-		ps.add(u.at, "create it with: "+sudoFor(u.path)+"mkdir -p "+ShellWord(u.path), "%s %s does not exist", u.role, u.path)
+		ps.add(u.At, "create it with: "+sudoFor(u.Path)+"mkdir -p "+ShellWord(u.Path), "%s %s does not exist", u.Role, u.Path)
 	case err != nil:
-		ps.add(u.at, "make it readable for the user that runs the node", "%s %s: %v", u.role, u.path, cause(err))
+		ps.add(u.At, "make it readable for the user that runs the node", "%s %s: %v", u.Role, u.Path, Cause(err))
 	case !info.IsDir():
-		ps.add(u.at, "use the path of a directory", "%s %s is not a directory", u.role, u.path)
+		ps.add(u.At, "use the path of a directory", "%s %s is not a directory", u.Role, u.Path)
 	}
 }
 
 // collision returns why two configured directories conflict, or "" if they do not.
-func collision(u, v directory) (message, remedy string) {
-	if u.role == roleArchive && v.role == roleArchive {
+func collision(u, v Directory) (message, remedy string) {
+	if u.Role == RoleCopy {
+		return copyCollision(u, v)
+	}
+	if v.Role == RoleCopy {
+		return copyCollision(v, u)
+	}
+	if u.Role == roleArchive && v.Role == roleArchive {
 		if u.keep != v.keep && (v.contains(u) || u.contains(v)) {
-			return fmt.Sprintf("the archive %s is shared with another outbox that has a different keep value", u.path), "set the same keep for both outboxes, or use separate directories"
+			return fmt.Sprintf("the archive %s is shared with another outbox that has a different keep value", u.Path), "set the same keep for both outboxes, or use separate directories"
 		}
 		return "", "" // two outboxes may share an archive
 	}
-	if u.keep != 0 && v.role == roleDataDir && within(u, v) {
-		return fmt.Sprintf("the archive %s is data_dir or is inside it, and keep would delete the node's own files", u.path), "use a dedicated directory for the archive"
+	if u.keep != 0 && v.Role == RoleDataDir && within(u, v) {
+		return fmt.Sprintf("the archive %s is data_dir or is inside it, and keep would delete the node's own files", u.Path), "use a dedicated directory for the archive"
 	}
-	if u.role == roleArchive && v.role != roleDataDir && within(u, v) {
+	if u.Role == roleArchive && v.Role != RoleDataDir && within(u, v) {
 		// In the same directory, archived files would be relayed again or mistaken for new files.
 		// In a subdirectory, a consumer that scans recursively would find them.
-		return fmt.Sprintf("the archive %s is %s or is inside it", u.path, v.role), "use a directory outside all outboxes and inboxes"
+		return fmt.Sprintf("the archive %s is %s or is inside it", u.Path, v.Role), "use a directory outside all outboxes and inboxes"
 	}
 	if !sameDir(u, v) {
-		for _, p := range [][2]directory{{u, v}, {v, u}} {
+		for _, p := range [][2]Directory{{u, v}, {v, u}} {
 			if in, out := p[0], p[1]; out.contains(in) {
-				return fmt.Sprintf("%s %s is inside %s %s, which includes its subdirectories", in.role, in.path, out.role, out.path), "use a directory outside it"
+				return fmt.Sprintf("%s %s is inside %s %s, which includes its subdirectories", in.Role, in.Path, out.Role, out.Path), "use a directory outside it"
 			}
 		}
 		return "", ""
 	}
-	if u.role == roleInbox && v.role == roleOutbox {
-		return fmt.Sprintf("the inbox %s is also an outbox, so files would be relayed in an endless loop", u.path), "use separate directories"
+	if u.Role == roleInbox && v.Role == roleOutbox {
+		return fmt.Sprintf("the inbox %s is also an outbox, so files would be relayed in an endless loop", u.Path), "use separate directories"
 	}
-	return fmt.Sprintf("%s %s is already used as %s", u.role, u.path, v.role), "use separate directories"
+	return fmt.Sprintf("%s %s is already used as %s", u.Role, u.Path, v.Role), "use separate directories"
 }
 
 // contains reports whether the files in v also belong to u.
-func (u directory) contains(v directory) bool { return sameDir(v, u) || u.recursive && within(v, u) }
+func (u Directory) contains(v Directory) bool { return sameDir(v, u) || u.recursive && within(v, u) }
 
 // within reports whether u is v or is below v. It compares file identities as well as paths, so it
 // handles bind mounts and case-insensitive file systems.
-func within(u, v directory) bool { return slices.ContainsFunc(u.ancestors, v.ancestors[0].sameAs) }
+func within(u, v Directory) bool { return slices.ContainsFunc(u.ancestors, v.ancestors[0].sameAs) }
 
 // sameDir reports whether u and v are the same directory.
-func sameDir(u, v directory) bool { return u.ancestors[0].sameAs(v.ancestors[0]) }
+func sameDir(u, v Directory) bool { return u.ancestors[0].sameAs(v.ancestors[0]) }
 
 // checkConfigFiles rejects an outbox that contains the node's configuration files, because it would
 // send them away. It also rejects an archive whose retention would delete the node's files.
-func (c Config) checkConfigFiles(ps *Problems, dirs []directory) {
-	markIfLinked := func(u directory, file string) {
+func (c Config) checkConfigFiles(ps *Problems, dirs []Directory) {
+	markIfLinked := func(u Directory, file string) {
 		if !u.asWritten().contains(lexical(filepath.Dir(absolute("", file)))) {
-			ps.markFaults(len(*ps)-1, u.path)
+			ps.markFaults(len(*ps)-1, u.Path)
 		}
 	}
-	for _, file := range c.configFiles() {
-		dir := locate(filepath.Dir(resolve(absolute("", file))))
+	for _, file := range c.Files() {
+		dir := locate(filepath.Dir(Resolve(absolute("", file))))
 		for _, u := range dirs {
+			if u.Role == RoleCopy && u.contains(dir) {
+				ps.add(u.At, "move the file out of that directory", "%s is in the copied directory and would be sent like any other file", file)
+				markIfLinked(u, file)
+			}
 			if u.keep != 0 && u.contains(dir) {
-				ps.add(u.at, "use a dedicated directory for the archive", "%s is in the archive, and keep would delete it", file)
+				ps.add(u.At, "use a dedicated directory for the archive", "%s is in the archive, and keep would delete it", file)
 				markIfLinked(u, file)
 			}
 		}
@@ -264,18 +285,18 @@ func (c Config) checkConfigFiles(ps *Problems, dirs []directory) {
 		if file == "" {
 			continue
 		}
-		dir := locate(resolve(filepath.Dir(absolute("", file))))
+		dir := locate(Resolve(filepath.Dir(absolute("", file))))
 		for _, u := range dirs {
-			if u.role == roleOutbox && u.contains(dir) {
-				ps.add(u.at, "move the file out of the outbox", "%s is in the outbox and would be sent like any other file", file)
+			if u.Role == roleOutbox && u.contains(dir) {
+				ps.add(u.At, "move the file out of the outbox", "%s is in the outbox and would be sent like any other file", file)
 				markIfLinked(u, file)
 			}
 		}
 	}
 }
 
-// resolve resolves the symbolic links in the part of a path that exists.
-func resolve(path string) string {
+// Resolve resolves the symbolic links in the part of a path that exists.
+func Resolve(path string) string {
 	if resolved, err := filepath.EvalSymlinks(path); err == nil {
 		return resolved
 	}
@@ -283,5 +304,5 @@ func resolve(path string) string {
 	if parent == path {
 		return path
 	}
-	return filepath.Join(resolve(parent), filepath.Base(path))
+	return filepath.Join(Resolve(parent), filepath.Base(path))
 }

@@ -11,5 +11,6 @@
 // managed.go adds the outboxes and inboxes that a site derives from its token.
 //
 // The package starts no part of a node and writes no files, apart from a temporary file with which
-// it tests an archive on a network or FUSE file system. Only [Config.CreateManaged] creates directories.
+// it tests an archive on a network or FUSE file system. It runs no program but the name service's, and opens
+// no port. Package preflight tests whether a valid configuration can run on this machine.
 package config

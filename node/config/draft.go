@@ -1,7 +1,8 @@
 package config
 
 import (
-	"path/filepath"
+	"io/fs"
+	"os"
 	"slices"
 )
 
@@ -9,8 +10,17 @@ import (
 type Draft struct {
 	Text    string
 	NewDirs []string // the command will create these directories, so they may be missing
+	// NewFiles has the secrets and certificates that the command will write, by path.
+	NewFiles map[string]NewFile
 	// Tolerates reports whether a directory may have a fault, as in [LoadForStart]. It must not be nil.
 	Tolerates func(dir string) bool
+}
+
+// NewFile is a file that does not exist yet.
+type NewFile struct {
+	Content []byte
+	Mode    fs.FileMode
+	IsRoots bool // root owns it
 }
 
 // Load is the function [Load] for a file that would have the draft's content.
@@ -18,6 +28,30 @@ func (d Draft) Load(path string, env func(string) string, flags Overrides) (Conf
 	return loadFrom(&d, path, env, flags, func(_ Config, faulty []string) bool {
 		return !slices.ContainsFunc(faulty, func(dir string) bool { return !d.Tolerates(dir) })
 	})
+}
+
+// ReadFile returns the content of a new file, or else of the file on disk. d may be nil.
+func (d *Draft) ReadFile(path string) ([]byte, error) {
+	if file, isNew := d.newFile(path); isNew {
+		return file.Content, nil
+	}
+	return os.ReadFile(path)
+}
+
+// isExposed reports whether other users can read a new or existing file. d may be nil.
+func (d *Draft) isExposed(path string) bool {
+	if file, isNew := d.newFile(path); isNew {
+		return !isPrivate(path, file.Mode, file.IsRoots)
+	}
+	info, err := os.Stat(path)
+	return err == nil && !hasPrivateMode(path, info)
+}
+
+func (d *Draft) newFile(path string) (file NewFile, isNew bool) {
+	if d != nil {
+		file, isNew = d.NewFiles[path]
+	}
+	return file, isNew
 }
 
 // creates reports whether a directory is new. d may be nil.
@@ -39,12 +73,9 @@ func (c Config) ListedCollectors() []Collector {
 
 // WritableDirs returns the directories in or below which the node writes, sorted.
 func (c Config) WritableDirs() []string {
-	dirs := []string{c.DataDir, c.Managed.Archive}
-	if base := c.Managed.BaseDir; base != "" {
-		dirs = append(dirs, filepath.Join(base, OutDir), filepath.Join(base, InDir))
-	}
+	dirs := append(c.Managed.Parents(), c.DataDir, c.Managed.Archive)
 	for _, u := range c.ListedUploaders() {
-		dirs = append(dirs, u.Spool, u.Archive)
+		dirs = append(dirs, u.ListedSpool(), u.Archive)
 	}
 	for _, col := range c.ListedCollectors() {
 		dirs = append(dirs, col.Spool)
@@ -57,31 +88,16 @@ func (c Config) WritableDirs() []string {
 func (c Config) HasFault(dir string) bool { return slices.Contains(c.source.faulty, dir) }
 
 // HasOpened reports whether the node has ever opened a directory.
-func (c Config) HasOpened(dir string) bool { return c.knownDirectories()[dir] }
-
-// Files returns the files that the node reads at its start.
-func (c Config) Files() []string { return c.configFiles() }
+func (c Config) HasOpened(dir string) bool { return c.OpenedDirs()[dir] }
 
 // HasOption reports whether the collector's settings amount to an inbox option.
 func (c Collector) HasOption(name string) bool { return slices.Contains(c.options(), name) }
 
-// AwaitsBaseDir reports whether a site's base directory is missing or may be an empty mount point.
-func (c Config) AwaitsBaseDir() bool {
-	return !exists(c.Managed.BaseDir) || c.hasLostParent(c.knownDirectories())
-}
-
-// InaccessibleDirs returns the configured directories whose permissions keep an account out. It returns nothing
-// if the caller cannot test that account.
-func (c Config) InaccessibleDirs(account *Account) (dirs []string) {
-	ps, view := &Problems{}, c.openView()
-	defer view.close()
-	if account == nil || account.run(func() { c.checkAccess(ps, view, account.Name, "", "") }) != nil {
-		return nil
+// Files returns the files that the node reads at the start.
+func (c Config) Files() []string {
+	files := []string{c.File, c.Network.Static, c.Security.KeyFile, c.Security.TokenFile, c.Security.HTTPS.CertFile, c.Security.HTTPS.KeyFile}
+	for _, w := range c.Notify {
+		files = append(files, w.URLFile)
 	}
-	for _, p := range *ps {
-		if p.Inaccessible != "" {
-			dirs = append(dirs, p.Inaccessible)
-		}
-	}
-	return dirs
+	return slices.DeleteFunc(files, func(path string) bool { return path == "" })
 }

@@ -23,9 +23,9 @@ var encodings = []struct {
 	{"\xef\xbb\xbf", 1, nil},
 }
 
-// decodeBOM converts text with a byte order mark to UTF-8 without a mark. It returns text without a
+// DecodeBOM converts text with a byte order mark to UTF-8 without a mark. It returns text without a
 // mark unchanged, and also damaged text, which the caller then rejects.
-func decodeBOM(data []byte) []byte {
+func DecodeBOM(data []byte) []byte {
 	for _, e := range encodings {
 		body, ok := bytes.CutPrefix(data, []byte(e.bom))
 		switch {

@@ -31,7 +31,7 @@ func TestLoadDecodesFilesWithAByteOrderMark(t *testing.T) {
 		"UTF-16LE": little, "UTF-16BE": encodeUTF16(binary.BigEndian),
 		"UTF-32LE": encodeUTF32(binary.LittleEndian), "UTF-32BE": encodeUTF32(binary.BigEndian),
 	} {
-		if got := string(decodeBOM([]byte(file))); got != text {
+		if got := string(DecodeBOM([]byte(file))); got != text {
 			t.Errorf("%s: got %q", name, got)
 		}
 		dir := configDir(t)

@@ -15,17 +15,17 @@ import (
 // may change it.
 type Expectation struct {
 	// Name identifies the expectation in problems and metrics. The default is Cluster.
-	Name    string
-	Cluster string
+	Name    string `setting:"name"`
+	Cluster string `setting:"cluster"`
 	// Match is a spool.Pattern for the file's name. If it is empty, every file matches.
-	Match string
+	Match string `setting:"match"`
 	// From has names or shell patterns. Each site that matches one must deliver a file, and so must a member
 	// that is named without wildcards. If From is empty, a file from any sender is enough.
-	From []string
+	From []string `setting:"from"`
 	// Window has the texts for sendwindow.Parse. A file must arrive in each period.
-	Window []string
+	Window []string `setting:"window"`
 	// Every is the longest time without a file.
-	Every time.Duration
+	Every time.Duration `setting:"every"`
 }
 
 const (
@@ -58,10 +58,10 @@ func (c Config) checkExpect(ps *Problems) {
 	case len(c.Expect) == 0:
 		return
 	case c.Kind() != KindMember:
-		ps.add(c.at("expect"), "move expect to the members of the network", "expect works only on a member, not with network.servers or network.static")
+		ps.add(c.At("expect"), "move expect to the members of the network", "expect works only on a member, not with network.servers or network.static")
 		return
 	case len(c.Expect) > maxExpectations:
-		ps.add(c.at("expect"), fmt.Sprintf("use at most %d; one entry can cover many sites, as in from: 'shop-*'", maxExpectations), "expect has %d entries", len(c.Expect))
+		ps.add(c.At("expect"), fmt.Sprintf("use at most %d; one entry can cover many sites, as in from: 'shop-*'", maxExpectations), "expect has %d entries", len(c.Expect))
 		return
 	}
 	seen := map[string]bool{}

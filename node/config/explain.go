@@ -43,7 +43,7 @@ type RouteChoice struct {
 func Explain(c Config, f routing.FileFacts) []Route {
 	var routes []Route
 	for _, u := range c.Uploaders {
-		if f.Outbox == "" || f.Outbox == u.Name || f.Outbox == u.Spool {
+		if f.Outbox == "" || f.Outbox == u.Name || f.Outbox == u.Dir() {
 			routes = append(routes, explain(c.Table, u, routing.FileFacts{Name: f.Name, Size: f.Size, Outbox: u.Name}))
 		}
 	}

@@ -13,6 +13,9 @@ import (
 // probeTimeout is how long LoadForStart waits for the disks of the configured directories.
 const probeTimeout = 5 * time.Second
 
+// strictProbeTimeout is the same for Load. It lets a sleeping disk spin up, because Load then fails.
+const strictProbeTimeout = 30 * time.Second
+
 // A fault is a problem that comes from the state of an outbox, inbox or archive, not from the text of the
 // configuration. A disk or any user of the directory can cause one, so it must not keep the node from starting.
 
@@ -24,7 +27,7 @@ func LoadForStart(path string, env func(string) string, flags Overrides) (Config
 	var first []string // the directories at the start
 	started := false
 	return load(path, env, flags, func(c Config, faulty []string) bool {
-		known := c.knownDirectories()
+		known := c.OpenedDirs()
 		if started {
 			return !slices.ContainsFunc(faulty, func(dir string) bool { return !known[dir] && !slices.Contains(first, dir) })
 		}
@@ -79,22 +82,22 @@ func (ps Problems) markFaults(from int, stops ...string) {
 }
 
 // asWritten returns the directory as the configuration alone describes it, without symbolic links or mounts.
-func (u directory) asWritten() directory {
-	u.resolved, u.ancestors = u.path, lexical(u.path).ancestors
+func (u Directory) asWritten() Directory {
+	u.Resolved, u.ancestors = u.Path, lexical(u.Path).ancestors
 	return u
 }
 
 // stoppedByCollision returns the directories that a collision stops, or none if the configuration itself has
 // the collision. A directory that the node has used continues if a symbolic link leads the other one to it.
-func stoppedByCollision(u, v directory, known map[string]bool) (stops []string) {
+func stoppedByCollision(u, v Directory, known map[string]bool) (stops []string) {
 	if message, _ := collision(u.asWritten(), v.asWritten()); message != "" {
 		return nil
 	}
-	for _, pair := range [][2]directory{{u, v}, {v, u}} {
+	for _, pair := range [][2]Directory{{u, v}, {v, u}} {
 		one, other := pair[0], pair[1]
-		continues := known[one.path] && one.resolved == one.path && other.resolved != other.path && other.role != roleDataDir
-		if one.role != roleDataDir && !continues {
-			stops = append(stops, one.path)
+		continues := known[one.Path] && one.Resolved == one.Path && other.Resolved != other.Path && other.Role != RoleDataDir
+		if one.Role != RoleDataDir && !continues {
+			stops = append(stops, one.Path)
 		}
 	}
 	return stops
@@ -104,7 +107,7 @@ func stoppedByCollision(u, v directory, known map[string]bool) (stops []string) 
 func (c Config) spoolPaths() []string {
 	paths := []string{c.Managed.Archive}
 	for _, u := range c.Uploaders {
-		paths = append(paths, u.Spool, u.Archive)
+		paths = append(paths, u.ListedSpool(), u.Copy, u.Archive)
 	}
 	for _, col := range c.Collectors {
 		paths = append(paths, col.Spool)
@@ -115,9 +118,9 @@ func (c Config) spoolPaths() []string {
 // probes has a channel for each directory, which is closed when its disk has responded.
 type probes map[string]chan struct{}
 
-// probeDirectories accesses all directories, and waits at most probeTimeout. A system call on a hung disk cannot
+// probeDirectories accesses all directories, and waits at most limit. A system call on a hung disk cannot
 // be interrupted, so its goroutine stays until the disk responds.
-func (c Config) probeDirectories() probes {
+func (c Config) probeDirectories(limit time.Duration) probes {
 	all := probes{}
 	for _, path := range c.spoolPaths() {
 		done := make(chan struct{})
@@ -128,7 +131,7 @@ func (c Config) probeDirectories() probes {
 			_, _ = disk.SpaceAt(path) // a network file system answers Stat from its cache
 		}()
 	}
-	timeout := time.After(probeTimeout)
+	timeout := time.After(limit)
 	for _, done := range all {
 		select {
 		case <-done:
@@ -137,6 +140,11 @@ func (c Config) probeDirectories() probes {
 		}
 	}
 	return all
+}
+
+// HungDirs returns the directories whose disk has not responded since LoadForStart or [Draft.Load].
+func (c Config) HungDirs() []string {
+	return slices.DeleteFunc(c.spoolPaths(), func(path string) bool { return !c.source.probes.isHung(path) })
 }
 
 // isHung reports whether the disk of a directory has not responded to its probe yet.

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -46,34 +45,34 @@ func (c *Config) loadCertificate() (ps Problems) {
 	case h.CertFile == "" && h.KeyFile == "":
 		return nil
 	case h.CertFile == "":
-		ps.add(c.at("https.key"), remedyCert, "https.cert is missing")
+		ps.add(c.At("https.key"), remedyCert, "https.cert is missing")
 		return ps
 	case h.KeyFile == "":
-		ps.add(c.at("https.cert"), remedyPrivateKey, "https.key is missing")
+		ps.add(c.At("https.cert"), remedyPrivateKey, "https.key is missing")
 		return ps
 	}
 	key, ps := c.readSecret("https.key", h.KeyFile, remedyPrivateKey)
-	chain, err := os.ReadFile(h.CertFile)
+	chain, err := c.source.draft.ReadFile(h.CertFile)
 	if err != nil {
-		ps.add(c.at("https.cert"), remedyRead(err, remedyCert), "https.cert: %s cannot be read: %v", h.CertFile, cause(err))
+		ps.add(c.At("https.cert"), remedyRead(err, remedyCert), "https.cert: %s cannot be read: %v", h.CertFile, Cause(err))
 	}
 	if len(ps) > 0 {
 		return ps
 	}
-	chain = decodeBOM(chain)
+	chain = DecodeBOM(chain)
 	if !hasCertificates(chain) {
-		ps.add(c.at("https.cert"), remedyCert, "https.cert: %s contains no certificate or an invalid certificate", h.CertFile)
+		ps.add(c.At("https.cert"), remedyCert, "https.cert: %s contains no certificate or an invalid certificate", h.CertFile)
 		return ps
 	}
 	pair, err := tls.X509KeyPair(chain, key)
 	switch {
 	case err != nil && bytes.Contains(key, []byte("ENCRYPTED")):
-		ps.add(c.at("https.key"), "remove the passphrase with: openssl pkey -in OLD -out NEW", "https.key: %s is encrypted with a passphrase", h.KeyFile)
+		ps.add(c.At("https.key"), "remove the passphrase with: openssl pkey -in OLD -out NEW", "https.key: %s is encrypted with a passphrase", h.KeyFile)
 	case err != nil:
-		ps.add(c.at("https.key"), remedyPrivateKey, "https.key: %s is not the private key of the first certificate in %s: %s",
+		ps.add(c.At("https.key"), remedyPrivateKey, "https.key: %s is not the private key of the first certificate in %s: %s",
 			h.KeyFile, h.CertFile, strings.TrimPrefix(err.Error(), "tls: "))
 	case len(CertificateNames(pair.Leaf)) == 0:
-		ps.add(c.at("https.cert"), "request a certificate that lists the node's names in subjectAltName", "https.cert: the certificate in %s has no DNS names or IP addresses, so clients reject it", h.CertFile)
+		ps.add(c.At("https.cert"), "request a certificate that lists the node's names in subjectAltName", "https.cert: the certificate in %s has no DNS names or IP addresses, so clients reject it", h.CertFile)
 	default:
 		h.Certificate = &pair
 	}
@@ -115,13 +114,13 @@ func (c Config) certificateWarnings(ps *Problems) {
 		return
 	}
 	renew := message.Format("renew it if you have not already, then run %s", adminCommand(message.Run("reload")))
-	leaf, now, at := cert.Leaf, time.Now(), c.at("https.cert")
+	leaf, now, at := cert.Leaf, time.Now(), c.At("https.cert")
 	names, expiry := strings.Join(CertificateNames(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
 	switch soon := min(expiryWarningPeriod, leaf.NotAfter.Sub(leaf.NotBefore)/6); {
 	case now.After(leaf.NotAfter):
-		ps.addText(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, expiry)
+		ps.Add(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, expiry)
 	case now.Add(soon).After(leaf.NotAfter):
-		ps.addText(at, renew, "the certificate for %s expires on %s", names, expiry)
+		ps.Add(at, renew, "the certificate for %s expires on %s", names, expiry)
 	case now.Before(leaf.NotBefore):
 		ps.add(at, "check this machine's clock", "the certificate for %s is not valid until %s, so browsers and curl reject it",
 			names, leaf.NotBefore.Format(time.DateOnly))
@@ -131,7 +130,7 @@ func (c Config) certificateWarnings(ps *Problems) {
 	}
 	for _, name := range c.HTTPNames {
 		if strings.Contains(name, ".") && leaf.VerifyHostname(name) != nil { // no authority signs a name without a dot
-			ps.addText(at, message.Format("get a certificate that includes this name, or give the output of %s to the clients that use the name", adminCommand(message.Run("key ca"))),
+			ps.Add(at, message.Format("get a certificate that includes this name, or give the output of %s to the clients that use the name", adminCommand(message.Run("key ca"))),
 				"the certificate for %s does not cover %s from http_names, so the node presents the network's certificate for that name", names, name)
 		}
 	}

@@ -1,46 +1,43 @@
 package config
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 )
 
-// listener is a listen address of the node and its purpose.
-type listener struct {
-	role string
-	host string
-	port int
-	at   position
+// Listener is a listen address of the node and its purpose.
+type Listener struct {
+	Role string
+	Host string
+	Port int
+	At   Position
 }
 
 // String returns host:port.
-func (l listener) String() string { return net.JoinHostPort(l.host, strconv.Itoa(l.port)) }
+func (l Listener) String() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
 
 // conflicts reports whether two listeners conflict over a port.
-func (l listener) conflicts(m listener) bool {
-	if l.port != m.port || l.port == 0 {
+func (l Listener) conflicts(m Listener) bool {
+	if l.Port != m.Port || l.Port == 0 {
 		return false
 	}
-	if isEveryInterface(l.host) || isEveryInterface(m.host) {
+	if isEveryInterface(l.Host) || isEveryInterface(m.Host) {
 		return true
 	}
-	return strings.EqualFold(l.host, m.host) || IsLoopback(l.host) && IsLoopback(m.host) &&
-		(strings.EqualFold(l.host, "localhost") || strings.EqualFold(m.host, "localhost"))
+	return strings.EqualFold(l.Host, m.Host) || IsLoopback(l.Host) && IsLoopback(m.Host) &&
+		(strings.EqualFold(l.Host, "localhost") || strings.EqualFold(m.Host, "localhost"))
 }
 
-// listeners returns the node's listen addresses. It skips invalid addresses, which other checks
+// Listeners returns the node's listen addresses. It skips invalid addresses, which other checks
 // report.
-func (c Config) listeners() []listener {
-	var ls []listener
+func (c Config) Listeners() []Listener {
+	var ls []Listener
 	add := func(role, address string) {
 		if host, port, err := splitAddress(address); err == nil {
-			ls = append(ls, listener{role: role, host: host, port: port, at: c.at(role)})
+			ls = append(ls, Listener{Role: role, Host: host, Port: port, At: c.At(role)})
 		}
 	}
 	add("http", c.HTTP)
@@ -51,7 +48,7 @@ func (c Config) listeners() []listener {
 	for i, col := range c.Collectors {
 		if isHost(col.Address) && !c.Network.Tunnel {
 			path := fmt.Sprintf("collectors[%d]", i)
-			ls = append(ls, listener{"the collector", col.Address, col.Port, c.at(path+".address", path+".port", path)})
+			ls = append(ls, Listener{"the collector", col.Address, col.Port, c.At(path+".address", path+".port", path)})
 		}
 	}
 	return ls
@@ -59,14 +56,14 @@ func (c Config) listeners() []listener {
 
 // checkListeners reports port conflicts, and unsecured listeners that other machines can reach.
 func (c Config) checkListeners(ps *Problems) {
-	ls := c.listeners()
+	ls := c.Listeners()
 	for i, l := range ls {
 		if j := slices.IndexFunc(ls[:i], l.conflicts); j >= 0 {
-			ps.add(l.at, "give each listener its own port", "port %d is already used by %s%s", l.port, ls[j].role, onLine(ls[j].at))
+			ps.add(l.At, "give each listener its own port", "port %d is already used by %s%s", l.Port, ls[j].Role, onLine(ls[j].At))
 		}
-		if !c.Insecure && !c.isSecured() && !IsLoopback(l.host) {
-			ps.add(l.at, c.authRemedy()+"listen on 127.0.0.1, or set insecure: true if only trusted machines can reach the port",
-				"%s listens on %s without authentication, and other machines can reach it", l.role, l)
+		if !c.Insecure && !c.isSecured() && !IsLoopback(l.Host) {
+			ps.add(l.At, c.authRemedy()+"listen on 127.0.0.1, or set insecure: true if only trusted machines can reach the port",
+				"%s listens on %s without authentication, and other machines can reach it", l.Role, l)
 		}
 	}
 }
@@ -78,10 +75,10 @@ func (c Config) checkReachable(ps *Problems) {
 	if c.Advertise != "" || !c.hasPeers() && c.Kind() != KindClient {
 		return
 	}
-	for _, l := range c.listeners() {
-		if isEveryInterface(l.host) && (l.role != "http" || c.hasPeers()) {
-			ps.add(l.at, "set advertise to the IP address or DNS name that other nodes use to reach this machine",
-				"%s listens on every interface and advertise is not set, so the node has no address to announce", l.role)
+	for _, l := range c.Listeners() {
+		if isEveryInterface(l.Host) && (l.Role != "http" || c.hasPeers()) {
+			ps.add(l.At, "set advertise to the IP address or DNS name that other nodes use to reach this machine",
+				"%s listens on every interface and advertise is not set, so the node has no address to announce", l.Role)
 		}
 	}
 }
@@ -89,12 +86,12 @@ func (c Config) checkReachable(ps *Problems) {
 // loopbackWarnings warns about loopback addresses that would be announced to other machines.
 func (c Config) loopbackWarnings(ps *Problems) {
 	if IsLoopback(c.Advertise) {
-		ps.add(c.at("advertise"), "use the IP address or DNS name that other nodes use to reach this machine",
+		ps.add(c.At("advertise"), "use the IP address or DNS name that other nodes use to reach this machine",
 			"advertise is %s, a loopback address that other machines cannot reach", c.Advertise)
 	}
-	for _, l := range c.listeners() {
-		if IsLoopback(l.host) && (l.role != "http" || c.Kind() == KindMember) {
-			ps.add(l.at, "listen on an address other than loopback", "%s listens on %s, which other machines in the network cannot reach", l.role, l)
+	for _, l := range c.Listeners() {
+		if IsLoopback(l.Host) && (l.Role != "http" || c.Kind() == KindMember) {
+			ps.add(l.At, "listen on an address other than loopback", "%s listens on %s, which other machines in the network cannot reach", l.Role, l)
 		}
 	}
 }
@@ -105,54 +102,15 @@ func (c Config) HiddenListeners(lookup func(host string) ([]string, error)) (ps 
 	if !c.hasRemotePeers() {
 		return nil
 	}
-	for _, l := range c.listeners() {
-		if IsLoopback(l.host) || isEveryInterface(l.host) {
+	for _, l := range c.Listeners() {
+		if IsLoopback(l.Host) || isEveryInterface(l.Host) {
 			continue // loopbackWarnings covers loopback, and every interface is reachable
 		}
-		ips, err := lookup(l.host)
+		ips, err := lookup(l.Host)
 		if err == nil && !slices.ContainsFunc(ips, func(ip string) bool { return !IsLoopback(ip) }) {
-			ps.add(l.at, "listen on an IP address, or on every interface",
-				"%s listens on %s, which resolves to a loopback address on this machine, so other machines cannot reach it", l.role, l)
+			ps.add(l.At, "listen on an IP address, or on every interface",
+				"%s listens on %s, which resolves to a loopback address on this machine, so other machines cannot reach it", l.Role, l)
 		}
 	}
 	return ps
-}
-
-// checkBindable reports the addresses that the node cannot listen on, with the reasons.
-func (c Config) checkBindable(ctx context.Context) Problems {
-	var ps Problems
-	for _, l := range c.listeners() {
-		if l.port == 0 {
-			continue // any free port will do
-		}
-		err := l.probe(ctx)
-		switch {
-		case errors.Is(err, syscall.EADDRINUSE):
-			ps.add(l.at, "stop the program that uses it, or choose another port", "%s: port %d is in use", l.role, l.port)
-		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			ps.add(l.at, "use an address of this machine, or 0.0.0.0 for every interface", "%s: %s is not an address of this machine", l.role, l.host)
-		case errors.Is(err, syscall.EACCES):
-			ps.add(l.at, "use port 1024 or higher", "%s: this user is not permitted to listen on port %d", l.role, l.port)
-		case err != nil:
-			ps.add(l.at, "use an address of this machine", "%s: cannot listen on %s: %v", l.role, l, err)
-		}
-	}
-	return ps
-}
-
-// probe binds the address briefly. For gossip it tests both TCP and UDP.
-func (l listener) probe(ctx context.Context) error {
-	var lc net.ListenConfig
-	tcp, err := lc.Listen(ctx, "tcp", l.String())
-	if err != nil {
-		return err
-	}
-	if err := tcp.Close(); err != nil || l.role != "gossip" {
-		return err
-	}
-	udp, err := lc.ListenPacket(ctx, "udp", l.String())
-	if err != nil {
-		return err
-	}
-	return udp.Close()
 }

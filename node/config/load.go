@@ -76,14 +76,14 @@ func (s setting) isPath(c *Config) bool {
 // override applies the environment and the flags.
 func (c *Config) override(env func(string) string, flags Overrides) (ps Problems) {
 	for _, s := range c.settings(flags) {
-		at, text := position{file: s.variable()}, env(s.variable())
+		at, text := Position{file: s.variable()}, env(s.variable())
 		if s.given != nil {
-			at, text = position{file: s.flag}, *s.given
+			at, text = Position{file: s.flag}, *s.given
 		}
 		if text == "" {
 			continue
 		}
-		maps.DeleteFunc(c.source.positions, func(path string, _ position) bool { return strings.HasPrefix(path, s.path+"[") }) // items of the file's list
+		maps.DeleteFunc(c.source.positions, func(path string, _ Position) bool { return strings.HasPrefix(path, s.path+"[") }) // items of the file's list
 		c.source.positions[s.path] = at
 		switch to := s.value.(type) {
 		case *string:
@@ -151,17 +151,20 @@ func loadFrom(draft *Draft, path string, env func(string) string, flags Override
 	}
 	r.problems = append(r.problems, c.override(env, flags)...)
 	c.defaultHeartbeat()
+	c.completeCopies()
 	r.problems = append(r.problems, c.loadKeys()...)
 	r.problems = append(r.problems, c.loadToken()...)
 	r.problems = append(r.problems, c.loadCertificate()...)
 	r.problems = append(r.problems, c.loadWebhooks()...)
 	r.problems = append(r.problems, c.loadTable()...)
 	if tolerates != nil {
-		c.source.probes = c.probeDirectories()
+		c.source.probes = c.probeDirectories(probeTimeout)
+	} else if all := c.probeDirectories(strictProbeTimeout); slices.ContainsFunc(c.spoolPaths(), all.isHung) {
+		c.source.probes = all
 	}
 	r.problems = c.deferFaults(append(r.problems, c.check()...), tolerates)
 	if len(r.problems) > 0 {
-		return Config{}, r.problems.sorted(path)
+		return Config{}, r.problems.Sorted(path)
 	}
 	c = c.WithRights(c.rights())
 	c.source.warnings = r.warnings
@@ -177,18 +180,18 @@ func (c *Config) readFile(r *reader) {
 		data, err = []byte(c.source.draft.Text), nil
 	}
 	if err != nil {
-		r.problems.add(position{file: c.File}, "pass the path of a readable file to --config", "cannot be read: %v", cause(err))
+		r.problems.add(Position{file: c.File}, "pass the path of a readable file to --config", "cannot be read: %v", Cause(err))
 		return
 	}
 	if isJavaScript(c.File) {
-		r.problems.addText(position{file: c.File}, remedyImport(c.File), "is a JavaScript configuration of bucket-relay for Node.js")
+		r.problems.Add(Position{file: c.File}, remedyImport(c.File), "is a JavaScript configuration of bucket-relay for Node.js")
 		return
 	}
 	fileReader{reader: r, base: filepath.Dir(c.File), c: c}.read(r.document(data))
 }
 
-// cause strips the path from a file error, because the problem already names the path.
-func cause(err error) error {
+// Cause strips the path from a file error, because the problem already names the path.
+func Cause(err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err
 	}
@@ -215,7 +218,7 @@ func (c *Config) loadTable() (ps Problems) {
 	// Report a problem with the whole static file at the line that names the file.
 	for i, p := range ps {
 		if p.Line == 0 {
-			at := c.at("network.static")
+			at := c.At("network.static")
 			ps[i].File, ps[i].Line, ps[i].Col = at.file, at.line, at.col
 			ps[i].Message = fmt.Sprintf("network.static: %s %s", p.File, p.Message)
 		}

@@ -1,9 +1,7 @@
 package config
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,7 +16,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // The subdirectories of [Managed.BaseDir]. Each has one directory per cluster.
@@ -28,7 +25,7 @@ const (
 )
 
 // Managed configures the outboxes and inboxes that a site derives from its token: one for each cluster that
-// the token names and the file does not. The token supplies only cluster names and inbox options. Every
+// the token names and the file does not. The token supplies only cluster names and options. Every
 // path comes from these settings.
 type Managed struct {
 	// Off is set by "managed: false". The site then has only the outboxes and inboxes of its file.
@@ -39,6 +36,14 @@ type Managed struct {
 	// The token can also turn Subdirectories on.
 	Archive        string
 	Subdirectories bool
+}
+
+// Parents returns the directories in which the node creates outboxes and inboxes, if it does.
+func (m Managed) Parents() []string {
+	if m.BaseDir == "" {
+		return nil
+	}
+	return []string{filepath.Join(m.BaseDir, OutDir), filepath.Join(m.BaseDir, InDir)}
 }
 
 // Unmet is a right in a site's token for which the site has no outbox or inbox.
@@ -76,11 +81,11 @@ func (c Config) checkManaged(ps *Problems) {
 		return
 	}
 	if c.Kind() != KindClient || c.Security.TokenFile == "" {
-		ps.add(c.at("managed"), "remove it, and list the directories under uploaders and collectors", "managed applies only to a site with network.token_file")
+		ps.add(c.At("managed"), "remove it, and list the directories under uploaders and collectors", "managed applies only to a site with network.token_file")
 		return
 	}
-	hasRun := len(c.knownDirectories()) > 0 // then the node waits for a file system that is not mounted yet
-	checkExists(ps, directory{role: "managed.base_dir", path: c.Managed.BaseDir, at: c.at("managed.base_dir")}, hasRun)
+	hasRun := len(c.OpenedDirs()) > 0 // then the node waits for a file system that is not mounted yet
+	checkExists(ps, Directory{Role: "managed.base_dir", Path: c.Managed.BaseDir, At: c.At("managed.base_dir")}, hasRun)
 }
 
 // rights returns the content of the node's token, or the zero Token if it has none.
@@ -90,8 +95,7 @@ func (c Config) rights() keyring.Token {
 }
 
 // WithRights returns the configuration with the managed outboxes and inboxes of a token, and without
-// the file's inboxes whose rights were withdrawn. It inspects directories but changes nothing;
-// see [Config.CreateManaged].
+// the file's inboxes whose rights were withdrawn. It inspects directories but changes nothing.
 func (c Config) WithRights(token keyring.Token) Config {
 	if token.ID == "" {
 		return c
@@ -102,7 +106,8 @@ func (c Config) WithRights(token keyring.Token) Config {
 		c.Collectors, c.source.listed = slices.Clone(c.source.listed), nil
 	}
 	c.Unmet, c.Overridden, c.OwnOptions = nil, nil, nil
-	d := derivation{Config: &c, token: token, taken: c.directories(), subdirectories: c.Managed.Subdirectories || token.Subdirectories}
+	c.resetSendOptions()
+	d := derivation{Config: &c, token: token, taken: c.Directories(), subdirectories: c.Managed.Subdirectories || token.Subdirectories}
 	for _, scope := range slices.Compact(slices.Sorted(slices.Values(token.Scopes))) {
 		if cluster, ok := strings.CutPrefix(scope, keyring.ScopeSend); ok && cluster != "*" {
 			d.addOutbox(fsm.ClusterName(cluster))
@@ -110,6 +115,7 @@ func (c Config) WithRights(token keyring.Token) Config {
 			d.addInbox(fsm.ClusterName(cluster))
 		}
 	}
+	d.applySendOptions()
 	// An inbox whose right the centre has withdrawn could never register, and would keep the site stuck.
 	withdrawn := func(col Collector) bool { return token.Revision > 0 && !token.MayCollect(string(col.Cluster)) }
 	if slices.ContainsFunc(c.Collectors, withdrawn) {
@@ -119,28 +125,16 @@ func (c Config) WithRights(token keyring.Token) Config {
 	return c
 }
 
-// isManaged reports whether a path is that of a managed outbox or inbox.
-func (c Config) isManaged(path string) bool {
-	return slices.ContainsFunc(c.Uploaders, func(u Uploader) bool { return u.Managed && u.Spool == path }) ||
-		slices.ContainsFunc(c.Collectors, func(col Collector) bool { return col.Managed && col.Spool == path })
-}
-
 // derivation adds the managed outboxes and inboxes to a Config.
 type derivation struct {
 	*Config
 	token          keyring.Token
-	taken          []directory // the directories that have a role so far
+	taken          []Directory // the directories that have a role so far
 	subdirectories bool
 }
 
 func (c *derivation) addOutbox(cluster fsm.ClusterName) {
-	serves := func(u Uploader) bool {
-		if named := u.Nexthop.Clusters(); len(named) > 0 {
-			return slices.Contains(named, cluster)
-		}
-		return u.Spool == filepath.Join(c.Managed.BaseDir, OutDir, string(cluster)) // an expression names no cluster
-	}
-	if slices.ContainsFunc(c.Uploaders, serves) {
+	if slices.ContainsFunc(c.Uploaders, func(u Uploader) bool { return c.sendsTo(u, cluster) }) {
 		return
 	}
 	path, ok := c.reserve(roleOutbox, cluster)
@@ -198,7 +192,7 @@ func (c *derivation) unsupported(cluster fsm.ClusterName, path string, options [
 		return "", nil
 	}
 	existing := path // a new directory will be on the file system of its parent
-	for existing != c.Managed.BaseDir && existing != filepath.Dir(existing) && !exists(existing) {
+	for existing != c.Managed.BaseDir && existing != filepath.Dir(existing) && !Exists(existing) {
 		existing = filepath.Dir(existing)
 	}
 	if inbox.CheckTags(existing) != nil {
@@ -229,8 +223,9 @@ func (c *derivation) reserve(role string, cluster fsm.ClusterName) (path string,
 		return "", false
 	}
 	path = filepath.Join(c.Managed.BaseDir, parent, string(cluster))
-	u := locate(resolve(path))
-	u.role, u.path, u.recursive = role, path, c.subdirectories
+	u := locate(Resolve(path))
+	u.Role, u.Path, u.recursive = role, path, c.subdirectories
+	u.clusters = []fsm.ClusterName{cluster}
 	if reason, remedy := c.unusable(u, c.taken); reason != "" {
 		c.refuse(scope, reason, remedy)
 		return "", false
@@ -240,10 +235,10 @@ func (c *derivation) reserve(role string, cluster fsm.ClusterName) (path string,
 }
 
 // unusable returns why a managed directory must not be opened, or "".
-func (c Config) unusable(u directory, taken []directory) (reason string, remedy message.Text) {
+func (c Config) unusable(u Directory, taken []Directory) (reason string, remedy message.Text) {
 	ownEntry := message.Format("at the site, give the cluster another directory with %s", message.Run("add").Mention())
-	if info, err := os.Lstat(u.path); err == nil && !info.IsDir() { // a symbolic link could lead anywhere
-		return u.path + " is a symbolic link or a file", message.Of("at the site, move it away")
+	if info, err := os.Lstat(u.Path); err == nil && !info.IsDir() { // a symbolic link could lead anywhere
+		return u.Path + " is a symbolic link or a file", message.Of("at the site, move it away")
 	}
 	for _, v := range taken {
 		if reason, _ := collision(u, v); reason != "" {
@@ -252,17 +247,17 @@ func (c Config) unusable(u directory, taken []directory) (reason string, remedy 
 		if reason, _ := collision(v, u); reason != "" {
 			return reason, ownEntry
 		}
-		if v.role == roleDataDir && within(u, v) && !within(locate(resolve(c.Managed.BaseDir)), v) {
-			return u.path + " is inside data_dir", ownEntry
+		if v.Role == RoleDataDir && within(u, v) && !within(locate(Resolve(c.Managed.BaseDir)), v) {
+			return u.Path + " is inside data_dir", ownEntry
 		}
 	}
-	for _, file := range c.configFiles() {
-		if within(locate(filepath.Dir(resolve(absolute("", file)))), u) {
-			return fmt.Sprintf("%s contains the node's file %s", u.path, file), ownEntry
+	for _, file := range c.Files() {
+		if within(locate(filepath.Dir(Resolve(absolute("", file)))), u) {
+			return fmt.Sprintf("%s contains the node's file %s", u.Path, file), ownEntry
 		}
 	}
 	var ps Problems
-	if u.role == roleInbox {
+	if u.Role == roleInbox {
 		checkInboxFileSystem(&ps, u)
 	}
 	if len(ps) > 0 {
@@ -278,30 +273,19 @@ func (c *Config) refuse(scope, reason string, remedy message.Text) {
 	}
 	_, cluster, _ := strings.Cut(scope, ":")
 	var ps Problems
-	ps.addText(c.at("managed.base_dir"), remedy, "cannot open an %s for cluster %s: %s", kind, cluster, reason)
+	ps.Add(c.At("managed.base_dir"), remedy, "cannot open an %s for cluster %s: %s", kind, cluster, reason)
 	c.Unmet = append(slices.Clip(c.Unmet), Unmet{Scope: scope, Problem: ps[0]})
 }
 
-// CreateManaged creates the managed directories that the node has never opened. It returns the
-// configuration without those that it could not create, which are added to Unmet. A directory that the
-// node has opened before is not created again, because its file system may not be mounted yet.
-func (c Config) CreateManaged() Config {
-	if c.Managed.BaseDir == "" {
-		return c
-	}
-	known := c.knownDirectories()
+// WithoutManaged returns the configuration without the managed outboxes and inboxes for which fails returns a reason.
+// They are added to Unmet.
+func (c Config) WithoutManaged(fails func(path string) (reason string, remedy message.Text)) Config {
 	failed := func(scope, path string) bool {
-		if known[path] {
-			return false
+		reason, remedy := fails(path)
+		if reason != "" {
+			c.refuse(scope, reason, remedy)
 		}
-		err := c.createManaged(path, known)
-		if errors.Is(err, errBaseMissing) {
-			c.refuse(scope, err.Error(), message.Of("at the site, mount or restore "+ShellWord(c.Managed.BaseDir)))
-		} else if err != nil {
-			c.refuse(scope, err.Error(), message.Format("at the site, let the node's user create directories in %s, as with %s",
-				ShellWord(filepath.Dir(path)), message.Run("add").AsRoot().Mention()))
-		}
-		return err != nil
+		return reason != ""
 	}
 	uploaders := slices.DeleteFunc(slices.Clone(c.Uploaders), func(u Uploader) bool {
 		return u.Managed && failed(keyring.ScopeSend+filepath.Base(u.Spool), u.Spool)
@@ -313,93 +297,18 @@ func (c Config) CreateManaged() Config {
 	return c
 }
 
-var errBaseMissing = errors.New("the base directory or its content is missing")
-
-func (c Config) createManaged(path string, known map[string]bool) error {
-	parent := filepath.Dir(path)
-	if !exists(parent) {
-		if c.hasLostParent(known) {
-			return errBaseMissing
-		}
-		if err := makeShared(parent); errors.Is(err, fs.ErrNotExist) {
-			return errBaseMissing
-		} else if err != nil {
-			return err
-		}
-	}
-	return makeShared(path)
-}
-
-// hasLostParent reports whether out or in is missing although the node has used it. The base directory may then be
-// an empty mount point.
-func (c Config) hasLostParent(known map[string]bool) bool {
-	for path := range known {
-		if parent := filepath.Dir(path); filepath.Dir(parent) == c.Managed.BaseDir && !exists(parent) {
-			return true
-		}
-	}
-	return false
-}
-
-// makeShared durably creates a directory unless it exists. Its mode is 0755 whatever the umask, as with join.
-// If the parent has a default ACL, as after grant, that decides instead, because a chmod would limit its users.
-func makeShared(path string) error {
-	if exists(path) {
-		return nil
-	}
-	if err := safepath.Mkdir(path, 0o775); err != nil {
-		return err
-	}
-	if !hasDefaultACL(path) {
-		if err := safepath.Chmod(path, 0o755); err != nil {
-			return err
-		}
-	}
-	parent, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	if os.PathSeparator == '/' { // Windows cannot sync a directory
-		err = parent.Sync()
-	}
-	return errors.Join(err, parent.Close())
-}
-
 // managedWarnings reports the managed directories that cannot be used, and the file's inboxes that are closed.
 func (c Config) managedWarnings(ps *Problems) {
 	for i, col := range c.source.listed {
 		if !slices.Contains(c.Collectors, col) {
 			permit := message.RunOnMember("sites set", message.Site(c.Name)).With("--collect", message.Cluster(col.Cluster))
-			ps.addText(c.at(fmt.Sprintf("collectors[%d].cluster", i)), message.Format("to open it, run %s", adminCommand(permit)),
+			ps.Add(c.At(fmt.Sprintf("collectors[%d].cluster", i)), message.Format("to open it, run %s", adminCommand(permit)),
 				"the inbox %s is closed, because this site has no right to collect for cluster %s", col.Spool, col.Cluster)
 		}
 	}
 	for _, u := range c.Unmet {
 		if u.Failed() {
 			*ps = append(*ps, u.Problem)
-		}
-	}
-}
-
-// checkManagedAccess tests whether the calling thread could create the directory of a new cluster.
-func (c Config) checkManagedAccess(ps *Problems, view serviceView, user, subject string) {
-	if c.Managed.BaseDir == "" {
-		return
-	}
-	for _, name := range []string{OutDir, InDir} {
-		dir := filepath.Join(c.Managed.BaseDir, name)
-		tested := dir
-		if !exists(dir) {
-			tested = c.Managed.BaseDir
-		}
-		if !view.checkOpened(ps, directory{role: "the directory", path: dir, resolved: resolve(dir), at: c.at("managed.base_dir")}) {
-			continue
-		}
-		if err := view.checkWritable(tested); err != nil {
-			add := message.Run("add").With("--config", message.Path(c.File)).AsRoot()
-			ps.addText(c.at("managed.base_dir"), message.Format("give it to the user %s, as with %s", user, add.Mention()),
-				"%s cannot create the directories of new clusters in %s: %v", subject, dir, cause(err))
-			(*ps)[len(*ps)-1].Inaccessible = dir
 		}
 	}
 }

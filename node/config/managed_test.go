@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -159,31 +158,6 @@ func TestRightsCannotReachOtherDirectories(t *testing.T) {
 	c = c.WithRights(keyring.Token{ID: "1", Scopes: []string{"send:keys", "send:link"}})
 	if got := describeSpools(c, dir); got != "unmet(send:keys,true) unmet(send:link,true)" {
 		t.Errorf("got %s", got)
-	}
-}
-
-func TestCreateManagedCreatesOnlyNewDirectories(t *testing.T) {
-	c, dir := mustLoadSite(t, keyring.Token{Scopes: []string{"send:a", "collect:b"}}, withBaseDir)
-	if obstacles := c.ObstaclesFor(t.Context(), nil, func() bool { return true }); len(obstacles) > 0 {
-		t.Errorf("a directory that the node will create is an obstacle: %v", obstacles)
-	}
-	outbox := c.CreateManaged().Uploaders[0].Spool
-	if info, err := os.Stat(outbox); err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o755 {
-		t.Fatalf("got %v, %v", info, err)
-	}
-	// The file system of the base directory is not mounted.
-	known := fmt.Sprintf(`{"directories": {%q: {}}}`, outbox)
-	if err := os.WriteFile(filepath.Join(c.DataDir, "directories.json"), []byte(known), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range []string{OutDir, InDir} {
-		if err := os.RemoveAll(filepath.Join(dir, "srv", name)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got := describeSpools(c.CreateManaged(), dir)
-	if entries, _ := os.ReadDir(filepath.Join(dir, "srv")); got != "srv/out/a[a] unmet(collect:b,true)" || len(entries) > 0 {
-		t.Errorf("got %s, and created %v", got, entries)
 	}
 }
 

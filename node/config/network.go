@@ -24,6 +24,9 @@ type Network struct {
 	// them must use the same number. The default, 0, means unset. A node that already belongs to a
 	// network ignores it.
 	BootstrapExpect int
+	// BootstrapOnce lets a member form a network only while its data directory has the permit that init has
+	// put there. Without the permit, it waits to be added. The default is false.
+	BootstrapOnce bool
 	// Servers lists the URLs of the members that a client node follows: http://host:port, or
 	// https://host:port if the node has a token.
 	Servers []string
@@ -54,8 +57,8 @@ type Network struct {
 	// MaxVoters is the maximum number of voters, an odd number from 1 to 9. The other members are
 	// nonvoters or follow the table over HTTP. The default is 5.
 	MaxVoters int
-	// DeadAfter is how long a node may be dead before the network removes it, at
-	// least 1m. The default is 72h.
+	// DeadAfter is how long a node may be dead before the network removes it, or raises an
+	// alarm if the removal would cost an inbox or failure tolerance. At least 1m; the default is 72h.
 	DeadAfter time.Duration
 }
 
@@ -73,6 +76,7 @@ func (f fileReader) network(n ast.Node, path string) {
 		field{"key_file", f.path(&f.c.Security.KeyFile)},
 		field{"token_file", f.path(&f.c.Security.TokenFile)},
 		field{"bootstrap_expect", f.integer(&net.BootstrapExpect)},
+		field{"bootstrap_once", f.boolean(&net.BootstrapOnce)},
 		field{"servers", f.texts(&net.Servers)},
 		field{"fixed_servers", f.boolean(&net.FixedServers)},
 		field{"heartbeat", f.duration(&net.Heartbeat)},
@@ -149,13 +153,13 @@ func (c Config) checkNetwork(ps *Problems) {
 	c.checkKind(k)
 	c.checkTunnel(k)
 	if c.Kind() == KindStatic && len(c.Clusters) > 0 {
-		ps.add(c.at("clusters"), "define the clusters and their modes in "+n.Static, "clusters cannot be combined with network.static")
+		ps.add(c.At("clusters"), "define the clusters and their modes in "+n.Static, "clusters cannot be combined with network.static")
 	}
 	c.checkJoin(ps)
 	c.checkServers(ps)
 	c.checkSiteAddresses(ps)
 	if c.Kind() == KindMember && len(c.Name) > maxMemberName {
-		ps.add(c.at("name"), fmt.Sprintf("use at most %d bytes", maxMemberName), "name is too long for gossip (%d bytes)", len(c.Name))
+		ps.add(c.At("name"), fmt.Sprintf("use at most %d bytes", maxMemberName), "name is too long for gossip (%d bytes)", len(c.Name))
 	}
 	c.checkReachable(ps)
 }
@@ -166,7 +170,10 @@ func (c Config) checkKind(k checker) {
 	keys := []struct {
 		name string
 		set  bool
-	}{{"static", n.Static != ""}, {"servers", len(n.Servers) > 0}, {"join", len(n.Join) > 0}, {"bootstrap_expect", n.BootstrapExpect != 0}}
+	}{
+		{"static", n.Static != ""}, {"servers", len(n.Servers) > 0},
+		{"join", len(n.Join) > 0}, {"bootstrap_expect", n.BootstrapExpect != 0}, {"bootstrap_once", n.BootstrapOnce},
+	}
 	for i, first := range keys[:2] {
 		if !first.set {
 			continue
@@ -183,7 +190,7 @@ func (c Config) checkKind(k checker) {
 // checkJoin validates the seed addresses and their consistency with bootstrap_expect.
 func (c Config) checkJoin(ps *Problems) {
 	for i, address := range c.Network.Join {
-		at := c.at(fmt.Sprintf("network.join[%d]", i), "network.join")
+		at := c.At(fmt.Sprintf("network.join[%d]", i), "network.join")
 		host, port, err := splitAddress(address)
 		switch {
 		case err != nil:
@@ -200,7 +207,7 @@ func (c Config) checkJoin(ps *Problems) {
 // checkServers validates the URLs of the members that a client follows.
 func (c Config) checkServers(ps *Problems) {
 	for i, server := range c.Network.Servers {
-		at := c.at(fmt.Sprintf("network.servers[%d]", i), "network.servers")
+		at := c.At(fmt.Sprintf("network.servers[%d]", i), "network.servers")
 		const remedy = "use the URL of a member's admin API, such as http://n1:10088"
 		u, err := url.Parse(server)
 		var problem, correction string

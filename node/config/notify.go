@@ -15,16 +15,16 @@ import (
 // Webhook configures one receiver of notifications. A reload may change it.
 type Webhook struct {
 	// URL is an http or https URL, from the configuration or from URLFile.
-	URL Secret
+	URL Secret `setting:"url"`
 	// URLFile is the absolute path of a file that contains the URL, or empty.
-	URLFile string
+	URLFile string `setting:"url_file"`
 	// Format is the format of the messages.
-	Format WebhookFormat
+	Format WebhookFormat `setting:"format"`
 	// TextOnly omits all fields but the text from a message.
-	TextOnly bool
+	TextOnly bool `setting:"text_only"`
 	// SilentAfter is how long a silent site must have been without contact to be reported. With the
 	// default, 0, it is reported as soon as it is silent.
-	SilentAfter time.Duration
+	SilentAfter time.Duration `setting:"silent_after"`
 }
 
 // WebhookFormat selects the body that a webhook receives.
@@ -78,7 +78,7 @@ func (f fileReader) notify(n ast.Node, path string) {
 // loadWebhooks reads the URLs that are in files, and validates the webhooks.
 func (c *Config) loadWebhooks() (ps Problems) {
 	if len(c.Notify) > maxWebhooks {
-		ps.add(c.at("notify"), fmt.Sprintf("use at most %d", maxWebhooks), "notify has %d webhooks", len(c.Notify))
+		ps.add(c.At("notify"), fmt.Sprintf("use at most %d", maxWebhooks), "notify has %d webhooks", len(c.Notify))
 		return ps
 	}
 	seen := map[Secret]string{}

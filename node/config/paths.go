@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -45,7 +46,8 @@ func (c *Config) path(base, path string) (string, error) {
 	if !shellSyntax.MatchString(path) {
 		return literal, nil
 	}
-	if _, err := os.Lstat(literal); err == nil {
+	_, isNew := c.source.draft.newFile(literal)
+	if _, err := os.Lstat(literal); err == nil || isNew {
 		return literal, nil
 	}
 	for _, name := range homeNames {
@@ -82,11 +84,11 @@ func (f fileReader) setPath(to *string, n ast.Node, path, text string) {
 // pathWarnings warns about directories that are literally named ~ or $HOME, which version 0.2.0
 // could create because it did not expand paths.
 func (c Config) pathWarnings(ps *Problems) {
-	for _, u := range c.directories() {
-		for part := range strings.SplitSeq(filepath.ToSlash(u.path), "/") {
+	for _, u := range c.Directories() {
+		for part := range strings.SplitSeq(filepath.ToSlash(u.Path), "/") {
 			if slices.Contains(homeNames, part) {
-				ps.add(u.at, "stop the node, move the directory, and set its new path",
-					"%s is %s, inside a directory that is literally named %s", u.role, u.path, part)
+				ps.add(u.At, "stop the node, move the directory, and set its new path",
+					"%s is %s, inside a directory that is literally named %s", u.Role, u.Path, part)
 			}
 		}
 	}
@@ -108,4 +110,18 @@ func ExpandPath(path string, env func(string) string) (string, error) {
 	}
 	c := Config{source: source{home: homeDir(env)}}
 	return c.path("", path)
+}
+
+// NearestExisting returns a path if it exists, and otherwise its nearest ancestor that does.
+func NearestExisting(path string) string {
+	for !Exists(path) && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+	}
+	return path
+}
+
+// Exists reports whether a path exists, or may exist behind a directory that the caller cannot search.
+func Exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, os.ErrNotExist)
 }

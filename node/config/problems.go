@@ -70,14 +70,14 @@ func (ps Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// position is the location of a setting. The zero value means unknown.
-type position struct {
+// Position is the location of a setting. The zero value means unknown.
+type Position struct {
 	file      string
 	line, col int
 }
 
 // onLine returns " (line N)" for a message, or "" if the line is unknown.
-func onLine(at position) string {
+func onLine(at Position) string {
 	if at.line == 0 {
 		return ""
 	}
@@ -85,19 +85,25 @@ func onLine(at position) string {
 }
 
 // add appends a problem at a position.
-func (ps *Problems) add(at position, remedy, format string, args ...any) {
+func (ps *Problems) add(at Position, remedy, format string, args ...any) {
 	*ps = append(*ps, Problem{
 		File: at.file, Line: max(at.line, 0), Col: max(at.col, 0),
 		Message: escapeControls(fmt.Sprintf(format, args...)), Remedy: escapeControls(remedy),
 	})
 }
 
-// addText is like add, for a remedy that may have commands.
-func (ps *Problems) addText(at position, remedy message.Text, format string, args ...any) {
+// Add is like add, for a remedy that may have commands.
+func (ps *Problems) Add(at Position, remedy message.Text, format string, args ...any) {
 	ps.add(at, remedy.String(), format, args...)
 	if !remedy.IsPlain() {
 		(*ps)[len(*ps)-1].remedy = &remedy
 	}
+}
+
+// AddSandboxed records that the service's sandbox keeps the node from a directory. effect is "hidden by" or "read-only in".
+func (ps *Problems) AddSandboxed(u Directory, effect string) {
+	remedy := message.Format("open it for the service with %s", message.Run("add").AsRoot())
+	ps.Add(u.At, remedy, "%s %s is %s the sandbox of the systemd service", u.Role, u.Path, effect)
 }
 
 // escapeControls escapes control characters, so that a value from the configuration cannot break a
@@ -117,9 +123,9 @@ func escapeControls(text string) string {
 // ShellWord quotes a path for a command in a remedy, if a shell would otherwise interpret it.
 func ShellWord(path string) string { return message.ShellWord(path) }
 
-// sorted sorts the problems in place. The problems of the file given as the argument come first,
+// Sorted sorts the problems in place. The problems of the file given as the argument come first,
 // then those of other files, and then flags and environment variables, which have no lines.
-func (ps Problems) sorted(first string) Problems {
+func (ps Problems) Sorted(first string) Problems {
 	rank := func(p Problem) int {
 		switch {
 		case p.File == first:

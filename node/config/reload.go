@@ -65,7 +65,7 @@ func Differences(before, after Config) (all []message.Text) {
 // SpoolDifferences is the part of [Differences] that concerns outboxes and inboxes.
 func SpoolDifferences(before, after Config) []message.Text {
 	return slices.Concat(
-		spoolDifferences("outbox", message.OutboxDir, before.Uploaders, after.Uploaders, func(u Uploader) string { return u.Spool }),
+		spoolDifferences("outbox", message.OutboxDir, before.Uploaders, after.Uploaders, Uploader.Dir),
 		spoolDifferences("inbox", message.InboxDir, before.Collectors, after.Collectors, func(c Collector) string { return c.Spool }))
 }
 

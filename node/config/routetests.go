@@ -67,7 +67,7 @@ func (c Config) outbox(name string) int {
 		return 0
 	}
 	path, _ := c.path(filepath.Dir(c.File), name) // an invalid path matches no outbox
-	return slices.IndexFunc(c.Uploaders, func(u Uploader) bool { return name != "" && (u.Name == name || u.Spool == path) })
+	return slices.IndexFunc(c.Uploaders, func(u Uploader) bool { return name != "" && (u.Name == name || u.Dir() == path) })
 }
 
 // RunTests runs the tests section against the routing rules. It returns a problem for each failing
@@ -91,7 +91,7 @@ func RunTests(c Config) Problems {
 		if r.Reason != "" {
 			reason = r.Reason
 		}
-		ps.add(c.at(fmt.Sprintf("tests[%d]", i)), "correct the rules or the test",
+		ps.add(c.At(fmt.Sprintf("tests[%d]", i)), "correct the rules or the test",
 			"test failed: %s goes to %s (%s), expected %s", quote(test.Name), nameList(got), reason, nameList(test.Want))
 	}
 	return ps

@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 )
 
 // Security configures authentication and TLS. A node without a network key or token accepts every
@@ -49,7 +50,7 @@ func (c *Config) loadKeys() (ps Problems) {
 	if c.Security.Keys, err = keyring.ParseRing(string(text)); err != nil {
 		reason, _ := message.Explain(err)
 		remedy := message.Format("copy the file from another member, or create the first network key with %s", keyring.NewKeyCommand())
-		ps.addText(c.at("network.key_file"), remedy, "network.key_file: %s: %s", path, reason)
+		ps.Add(c.At("network.key_file"), remedy, "network.key_file: %s: %s", path, reason)
 	}
 	return ps
 }
@@ -58,11 +59,21 @@ func (c *Config) loadKeys() (ps Problems) {
 // the file. Any mode is allowed for secrets that systemd, Docker or Kubernetes provide, because
 // only one service can see them.
 func hasPrivateMode(path string, info fs.FileInfo) bool {
+	uid, _ := perm.IDs(info)
+	return isPrivate(path, info.Mode(), uid == 0)
+}
+
+func isPrivate(path string, mode fs.FileMode, isRoots bool) bool {
 	const group, others = 0o070, 0o007
-	mode := info.Mode().Perm()
-	if runtime.GOOS == "windows" || mode&(group|others) == 0 || mode&others == 0 && ownedByRoot(info) {
+	if runtime.GOOS == "windows" || mode&(group|others) == 0 || mode&others == 0 && isRoots {
 		return true
 	}
+	return IsProvidedSecret(path)
+}
+
+// IsProvidedSecret reports whether a file is a secret that systemd, Docker or Kubernetes provides. Such a file can be
+// changed only at its source.
+func IsProvidedSecret(path string) bool {
 	dir := filepath.Dir(path)
 	_, statErr := os.Lstat(filepath.Join(dir, "..data"))
 	return dir == os.Getenv("CREDENTIALS_DIRECTORY") || dir == "/run/secrets" || statErr == nil
@@ -90,15 +101,15 @@ func (r *reader) prefixes(to *[]netip.Prefix) decodeFunc {
 // checkSecurity rejects inconsistent security settings.
 func (c Config) checkSecurity(ps *Problems) {
 	if len(c.Security.PlainFrom) > 0 && c.Security.KeyFile == "" && c.Security.TokenFile == "" {
-		ps.add(c.at("plain_from"), "set network.key_file or remove plain_from", "plain_from has no effect without a network key or token, because all clients are accepted")
+		ps.add(c.At("plain_from"), "set network.key_file or remove plain_from", "plain_from has no effect without a network key or token, because all clients are accepted")
 	}
-	if at := c.at("https"); c.Security.HTTPS != (HTTPS{}) && c.Kind() == KindClient {
+	if at := c.At("https"); c.Security.HTTPS != (HTTPS{}) && c.Kind() == KindClient {
 		ps.add(at, "remove https here and set it on the members", "https cannot be set on a site, which gets its certificate from the members")
 	} else if c.Security.HTTPS != (HTTPS{}) && c.Security.KeyFile == "" {
-		ps.addText(at, message.Format("create a network key with %s and set network.key_file", keyring.NewKeyCommand()),
+		ps.Add(at, message.Format("create a network key with %s and set network.key_file", keyring.NewKeyCommand()),
 			"https needs a network key: without it, anyone who can reach the node has full access, even over TLS")
 	}
 	if c.Security.KeyFile != "" && c.Kind() == KindClient {
-		ps.addText(c.at("network.key_file"), message.Format("set network.token_file instead, with a token from %s", newTokenCommand()), "network.key_file cannot be set on a site")
+		ps.Add(c.At("network.key_file"), message.Format("set network.token_file instead, with a token from %s", newTokenCommand()), "network.key_file cannot be set on a site")
 	}
 }

@@ -41,9 +41,9 @@ func siteURL(address string) (string, bool) {
 // checkSiteAddresses validates site_addresses and network.fixed_servers.
 func (c Config) checkSiteAddresses(ps *Problems) {
 	if c.Network.FixedServers && c.Kind() != KindClient {
-		ps.add(c.at("network.fixed_servers"), "remove it, or set network.servers to make this a site", "network.fixed_servers applies only to sites")
+		ps.add(c.At("network.fixed_servers"), "remove it, or set network.servers to make this a site", "network.fixed_servers applies only to sites")
 	}
-	switch at := c.at("site_addresses"); {
+	switch at := c.At("site_addresses"); {
 	case len(c.SiteAddresses) == 0:
 	case c.Kind() != KindMember:
 		ps.add(at, "remove it here, and set it on the members", "site_addresses applies only to members")
@@ -54,7 +54,7 @@ func (c Config) checkSiteAddresses(ps *Problems) {
 	}
 	for i, address := range c.SiteAddresses {
 		if _, ok := siteURL(address); !ok {
-			ps.add(c.at(fmt.Sprintf("site_addresses[%d]", i), "site_addresses"), "use a host or host:port, such as hub.example.com:443",
+			ps.add(c.At(fmt.Sprintf("site_addresses[%d]", i), "site_addresses"), "use a host or host:port, such as hub.example.com:443",
 				"site_addresses: %s is not an address that sites can connect to", quote(address))
 		}
 	}

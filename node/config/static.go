@@ -40,22 +40,22 @@ func loadStatic(path string) (fsm.Table, Problems) {
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
-		s.problems.add(position{file: path}, "create the file or correct network.static", "cannot be read: %v", cause(err))
+		s.problems.add(Position{file: path}, "create the file or correct network.static", "cannot be read: %v", Cause(err))
 		return s.table, s.problems
 	}
 	if isJavaScript(path) {
-		s.problems.addText(position{file: path}, remedyImport(path), "is a JavaScript static network file of bucket-relay for Node.js")
+		s.problems.Add(Position{file: path}, remedyImport(path), "is a JavaScript static network file of bucket-relay for Node.js")
 		return s.table, s.problems
 	}
 	doc := s.document(data)
 	if doc == nil && len(s.problems) == 0 {
-		s.problems.add(position{file: path, line: 1, col: 1}, remedyStatic, "the file is empty")
+		s.problems.add(Position{file: path, line: 1, col: 1}, remedyStatic, "the file is empty")
 	}
 	s.mapping(doc, "", field{"clusters", s.clusters})
 	if m, ok := doc.(*ast.MappingNode); ok && !s.positions.given("clusters") {
 		s.problems.add(s.at(m), remedyStatic, "clusters is missing")
 	}
-	return s.table, s.problems.sorted(path)
+	return s.table, s.problems.Sorted(path)
 }
 
 // clusters reads each cluster in either form.
@@ -112,7 +112,7 @@ func (s staticReader) collector(cluster fsm.ClusterName, n ast.Node, path string
 	return c, len(s.problems) == before
 }
 
-func (s staticReader) checkCollector(c fsm.Collector, at position) {
+func (s staticReader) checkCollector(c fsm.Collector, at Position) {
 	const remedy = "use the form { id: ID, address: HOST, port: 10100 }"
 	switch {
 	case c.ID == "":

@@ -2,22 +2,14 @@ package config
 
 import (
 	"os"
-	"path/filepath"
-	"strings"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
-// StartedBySudo reports whether the operator has put sudo in front of this program, and so needs it for the
-// commands that the program suggests. In a root shell it is false, even if sudo has started that shell.
-func StartedBySudo() bool {
-	program, _, _ := strings.Cut(os.Getenv("SUDO_COMMAND"), " ")
-	return program != "" && filepath.Base(program) == filepath.Base(os.Args[0])
-}
-
 // operatorUsesSudo is also true in the service, because no operator logs in as its user.
-func operatorUsesSudo() bool { return StartedBySudo() || spool.UserName() == "bucket-relay" }
+func operatorUsesSudo() bool { return userdb.StartedBySudo() || userdb.OwnName() == "bucket-relay" }
 
 // adminCommand completes a command that needs a member's token. The nodes of a network are
 // usually installed alike, so this machine decides about sudo.
@@ -33,10 +25,8 @@ func newTokenCommand(args ...message.Subject) message.Subject {
 
 // sudoFor returns "sudo " if the operator needs it to change or create a path, and otherwise "".
 func sudoFor(path string) string {
-	for !exists(path) && path != filepath.Dir(path) {
-		path = filepath.Dir(path)
-	}
-	owner, _ := ownerOf(path)
+	info, _ := os.Stat(NearestExisting(path)) // without it, the owner is unknown
+	owner, _ := perm.IDs(info)
 	if operatorUsesSudo() || os.Geteuid() > 0 && owner != os.Geteuid() {
 		return "sudo "
 	}

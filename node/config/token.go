@@ -31,18 +31,15 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte("secret"), nil }
 // readSecret reads the secret file at path. key is the name of the setting, for messages. It
 // rejects a file that other users can read. remedy is the advice for a missing file.
 func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems) {
-	info, err := os.Stat(path)
-	if err == nil && !hasPrivateMode(path, info) {
-		ps.add(c.at(key), "run: "+sudoFor(path)+"chmod 600 "+ShellWord(path), "%s: %s is accessible to other users of this machine", key, path)
+	if c.source.draft.isExposed(path) {
+		ps.add(c.At(key), "run: "+sudoFor(path)+"chmod 600 "+ShellWord(path), "%s: %s is accessible to other users of this machine", key, path)
 		return nil, ps
 	}
-	if err == nil {
-		text, err = os.ReadFile(path)
-	}
+	text, err := c.source.draft.ReadFile(path)
 	if err != nil {
-		ps.add(c.at(key), remedyRead(err, remedy), "%s: %s cannot be read: %v", key, path, cause(err))
+		ps.add(c.At(key), remedyRead(err, remedy), "%s: %s cannot be read: %v", key, path, Cause(err))
 	}
-	return decodeBOM(text), ps
+	return DecodeBOM(text), ps
 }
 
 // remedyRead returns advice on access rights if err is a permission error, and fallback for any
@@ -63,7 +60,7 @@ func (c *Config) loadToken() (ps Problems) {
 		return nil
 	}
 	if c.Kind() != KindClient {
-		if at := c.at(key); at.file != "BUCKET_RELAY_TOKEN_FILE" {
+		if at := c.At(key); at.file != "BUCKET_RELAY_TOKEN_FILE" {
 			ps.add(at, "remove it, or set network.servers to make this a site", "%s applies only to sites", key)
 		}
 		c.Security.TokenFile = ""
@@ -75,8 +72,11 @@ func (c *Config) loadToken() (ps Problems) {
 		return ps
 	}
 	token := strings.TrimSpace(string(text))
-	if _, _, err := keyring.FromToken(token); err != nil {
-		ps.add(c.at(key), remedyToken, "%s: %s does not contain a valid token", key, path)
+	if _, _, err := keyring.FromToken(token); errors.Is(err, keyring.ErrSeveralTokens) {
+		ps.add(c.At(key), "replace the file's content instead of appending to it", "%s: %s: %v", key, path, err)
+		return ps
+	} else if err != nil {
+		ps.add(c.At(key), remedyToken, "%s: %s does not contain a valid token", key, path)
 		return ps
 	}
 	c.Security.Token, c.Security.TokenInFile = Secret(c.tokenInEffect(token)), Secret(token)
@@ -104,7 +104,7 @@ func (c Config) tokenWarnings(ps *Problems) {
 		return // loadToken has reported it
 	}
 	if time.Now().After(token.Expires) {
-		ps.add(c.at("network.token_file"), c.TokenRemedies().Rejected().String(), "token %s expired on %s, so members reject this node",
+		ps.add(c.At("network.token_file"), c.TokenRemedies().Rejected().String(), "token %s expired on %s, so members reject this node",
 			token.ID, token.Expires.Format(time.DateOnly))
 	}
 	for i, u := range c.Uploaders {
@@ -114,13 +114,13 @@ func (c Config) tokenWarnings(ps *Problems) {
 			}
 			nexthop := fmt.Sprintf("uploaders[%d].nexthop", i)
 			rule := slices.IndexFunc(u.Nexthop.List(), func(r routing.Rule) bool { return slices.Contains(r.Clusters, name) })
-			ps.addText(c.at(fmt.Sprintf("%s[%d].cluster", nexthop, rule), nexthop), c.remedyScope("--send", name),
+			ps.Add(c.At(fmt.Sprintf("%s[%d].cluster", nexthop, rule), nexthop), c.remedyScope("--send", name),
 				"this node's token does not permit sending to cluster %s, so its files will wait in the outbox", name)
 		}
 	}
 	for i, col := range c.Collectors {
 		if !token.MayCollect(string(col.Cluster)) {
-			ps.addText(c.at(fmt.Sprintf("collectors[%d].cluster", i)), c.remedyScope("--collect", col.Cluster),
+			ps.Add(c.At(fmt.Sprintf("collectors[%d].cluster", i)), c.remedyScope("--collect", col.Cluster),
 				"this node's token does not permit collecting for cluster %s, so the inbox will receive no files", col.Cluster)
 		}
 	}

@@ -17,10 +17,17 @@ import (
 // Uploader configures one outbox and the delivery of its files.
 type Uploader struct {
 	// Name identifies the outbox in status output, rules and tests. It must be unique. The default
-	// is the path of the outbox.
+	// is the path of the copied directory, or else of the outbox.
 	Name string `setting:"name"`
 	// Spool is the absolute path of the outbox, an existing directory.
 	Spool string `setting:"-"`
+	// Copy is the absolute path of a directory that the node only reads, or empty. Each version of its files is sent
+	// through the outbox once.
+	Copy string `setting:"copy"`
+	// CopyBuffer limits the bytes of the copies that wait for one inbox. With Copy, the default is 1 GiB.
+	CopyBuffer int64 `setting:"copy_buffer"`
+	// HasDefaultSpool is set if the entry has Copy and no spool. The node then creates Spool in data_dir.
+	HasDefaultSpool bool `setting:"-"`
 	// Subdirectories also sends the files in subdirectories. Their names are relative paths.
 	Subdirectories bool `setting:"subdirectories"`
 	// Ordered delivers the files in the order in which they were completed. It excludes priorities,
@@ -120,6 +127,8 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 		isMapping := f.mapping(n, path,
 			field{"name", f.text(&u.Name)},
 			field{"spool", f.path(&u.Spool)},
+			field{"copy", f.path(&u.Copy)},
+			field{"copy_buffer", f.size(&u.CopyBuffer)},
 			field{"subdirectories", f.boolean(&u.Subdirectories)},
 			field{"ordered", f.boolean(&u.Ordered)},
 			field{"cron_time", f.text(&u.CronTime)},
@@ -140,7 +149,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"compress", f.choice(&u.Compress, "auto, never or always")},
 		)
 		if u.Name == "" {
-			u.Name = u.Spool
+			u.Name = u.Dir()
 		}
 		if isMapping {
 			f.c.Uploaders = append(f.c.Uploaders, u)
@@ -157,11 +166,11 @@ func (c Config) checkUploader(ps *Problems, i int) {
 	if u.Nexthop.None() {
 		k.missing("nexthop", "add a routing rule, such as nexthop: [ { match: '', cluster: NAME } ]")
 	}
-	if u.Name != u.Spool { // the default name is the path, which need not be an identifier
+	if u.Name != u.Dir() { // the default name is the path, which need not be an identifier
 		k.identifier("name", u.Name)
 		for j, other := range c.Uploaders[:i] {
 			if u.Name == other.Name {
-				k.problem("name", "give each uploader a unique name", "name %s is already used by another uploader%s", quote(u.Name), onLine(c.at(fmt.Sprintf("uploaders[%d].name", j))))
+				k.problem("name", "give each uploader a unique name", "name %s is already used by another uploader%s", quote(u.Name), onLine(c.At(fmt.Sprintf("uploaders[%d].name", j))))
 			}
 		}
 	}
@@ -174,6 +183,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 	}
 	k.oneOf("ready", u.Ready, "auto", "done-file", "quiet", "rename")
 	checkOrdered(k, u)
+	checkCopy(k, u)
 	k.oneOf("compress", u.Compress, "auto", "never", "always")
 	k.inRange("max_conn", u.MaxConn, 1, 1000)
 	k.inRange("window", u.Window, 1, 1_000_000)
@@ -303,14 +313,14 @@ func (c Config) ruleWarnings(ps *Problems) {
 		for j, r := range u.Nexthop.List() {
 			path := fmt.Sprintf("uploaders[%d].nexthop[%d]", i, j)
 			if matchesAll > 0 {
-				ps.add(c.at(path), fmt.Sprintf("move it before rule %d", matchesAll), "rule %d is never reached: rule %d matches every name", j+1, matchesAll)
+				ps.add(c.At(path), fmt.Sprintf("move it before rule %d", matchesAll), "rule %d is never reached: rule %d matches every name", j+1, matchesAll)
 			} else if r.Match.String() == "" {
 				matchesAll = j + 1
 			}
 			for _, name := range r.Clusters {
 				// Only a static network's clusters are known at this point.
 				if _, ok := c.Table.Clusters[name]; !ok && c.Kind() == KindStatic {
-					ps.add(c.at(path+".cluster"), "add the cluster there, or its files will wait in the outbox", "cluster %s is not in the static file", name)
+					ps.add(c.At(path+".cluster"), "add the cluster there, or its files will wait in the outbox", "cluster %s is not in the static file", name)
 				}
 			}
 		}

@@ -63,15 +63,15 @@ func TestHosts(t *testing.T) {
 
 func TestListenerConflicts(t *testing.T) {
 	for _, tc := range []struct {
-		a, b  listener
+		a, b  Listener
 		clash bool
 	}{
-		{listener{host: "127.0.0.1", port: 1}, listener{host: "127.0.0.1", port: 1}, true},
-		{listener{host: "127.0.0.1", port: 1}, listener{host: "127.0.0.1", port: 2}, false},
-		{listener{host: "127.0.0.1", port: 1}, listener{host: "127.0.0.2", port: 1}, false},
-		{listener{host: "127.0.0.1", port: 1}, listener{host: "localhost", port: 1}, true},
-		{listener{host: "0.0.0.0", port: 1}, listener{host: "10.0.0.1", port: 1}, true},
-		{listener{host: "", port: 0}, listener{host: "", port: 0}, false},
+		{Listener{Host: "127.0.0.1", Port: 1}, Listener{Host: "127.0.0.1", Port: 1}, true},
+		{Listener{Host: "127.0.0.1", Port: 1}, Listener{Host: "127.0.0.1", Port: 2}, false},
+		{Listener{Host: "127.0.0.1", Port: 1}, Listener{Host: "127.0.0.2", Port: 1}, false},
+		{Listener{Host: "127.0.0.1", Port: 1}, Listener{Host: "localhost", Port: 1}, true},
+		{Listener{Host: "0.0.0.0", Port: 1}, Listener{Host: "10.0.0.1", Port: 1}, true},
+		{Listener{Host: "", Port: 0}, Listener{Host: "", Port: 0}, false},
 	} {
 		if tc.a.conflicts(tc.b) != tc.clash || tc.b.conflicts(tc.a) != tc.clash {
 			t.Errorf("%s and %s: want %v", tc.a, tc.b, tc.clash)

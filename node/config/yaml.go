@@ -48,11 +48,11 @@ type field struct {
 func (r *reader) document(data []byte) (body ast.Node) {
 	defer func() {
 		if p := recover(); p != nil { // report a parser panic as an error in the file
-			r.problems.add(position{file: r.file}, "check the quotes and the indentation", "cannot be parsed as YAML")
+			r.problems.add(Position{file: r.file}, "check the quotes and the indentation", "cannot be parsed as YAML")
 			body = nil
 		}
 	}()
-	data = bytes.ReplaceAll(decodeBOM(data), []byte("\r\n"), []byte("\n")) // the parser miscounts lines that end in CRLF
+	data = bytes.ReplaceAll(DecodeBOM(data), []byte("\r\n"), []byte("\n")) // the parser miscounts lines that end in CRLF
 	if !r.checkSizeAndEncoding(data) {
 		return nil
 	}
@@ -80,14 +80,14 @@ func (r *reader) document(data []byte) (body ast.Node) {
 // checkSizeAndEncoding rejects a file that is too large or is not UTF-8 text.
 func (r *reader) checkSizeAndEncoding(data []byte) bool {
 	if len(data) > maxFileBytes {
-		r.problems.add(position{file: r.file}, "make the file smaller", "is larger than %d bytes", maxFileBytes)
+		r.problems.add(Position{file: r.file}, "make the file smaller", "is larger than %d bytes", maxFileBytes)
 		return false
 	}
 	number := 0
 	for line := range bytes.Lines(data) {
 		number++
 		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
-			r.problems.add(position{file: r.file, line: number, col: 1}, "save the file as UTF-8 text", "the line contains invalid UTF-8 or a NUL byte")
+			r.problems.add(Position{file: r.file, line: number, col: 1}, "save the file as UTF-8 text", "the line contains invalid UTF-8 or a NUL byte")
 			return false
 		}
 	}
@@ -148,7 +148,7 @@ func (r *reader) checkNesting(tokens token.Tokens) bool {
 		} else {
 			column = 0
 		}
-		at := position{file: r.file, line: t.Position.Line, col: t.Position.Column}
+		at := Position{file: r.file, line: t.Position.Line, col: t.Position.Column}
 		if brackets+prefixes+column > maxNesting {
 			r.problems.add(at, "reduce the nesting", "the YAML is nested more than %d levels deep", maxNesting)
 			return false
@@ -167,7 +167,7 @@ func (r *reader) checkNesting(tokens token.Tokens) bool {
 
 // syntaxError records a parser error as a problem.
 func (r *reader) syntaxError(err error) {
-	at := position{file: r.file}
+	at := Position{file: r.file}
 	message := firstLine(err.Error())
 	var syntax *yaml.SyntaxError
 	if errors.As(err, &syntax) {
@@ -195,8 +195,8 @@ func syntaxRemedy(message string) string {
 }
 
 // at returns the position of a node.
-func (r *reader) at(n ast.Node) position {
-	at := position{file: r.file}
+func (r *reader) at(n ast.Node) Position {
+	at := Position{file: r.file}
 	if m, ok := n.(*ast.MappingNode); ok && !m.IsFlowStyle && len(m.Values) > 0 {
 		n = m.Values[0].Key // the mapping's own token is the first colon
 	}

@@ -4,19 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"time"
 )
-
-// minAdoptedIndex is the lowest index of an adopted network. It applies if the clock has not been set.
-const minAdoptedIndex = 1 << 36
 
 // Adopt gives this node's network the id of a lost network, and keeps the rest of the state. The node must be the
 // only raft server. Adopt returns ErrNotAlone if it is not, and otherwise the errors of Load.
 //
-// Nodes of the lost network reject a table with a lower index than their own, and their highest index is unknown.
-// The log therefore continues at the current time in milliseconds. No network reaches that index by counting, and it
-// is also above the index of an earlier adoption.
-func (p *Peer) Adopt(ctx context.Context, networkID string) error {
+// The log continues in a new generation. Adopt first passes its number to record, which must store it durably.
+func (p *Peer) Adopt(ctx context.Context, networkID string, record func(generation uint64) error) error {
 	if err := p.checkLeader(); err != nil {
 		return err
 	}
@@ -30,7 +24,10 @@ func (p *Peer) Adopt(ctx context.Context, networkID string) error {
 	if err := p.Save(ctx, &state); err != nil {
 		return err
 	}
-	index := max(uint64(max(time.Now().UnixMilli(), minAdoptedIndex)), p.engine.raft.LastIndex()+loadGap)
+	index := NewGeneration(p.engine.raft.LastIndex())
+	if err := record(index); err != nil {
+		return fmt.Errorf("adopt: %w", err)
+	}
 	if err := p.restore(ctx, state.Bytes(), restoreTarget{networkID: networkID, after: index, force: true}); err != nil {
 		return fmt.Errorf("adopt: %w", err)
 	}

@@ -25,6 +25,8 @@ type Config struct {
 	Listen, Advertise string
 	// NetworkID is the network that this node belongs to; empty while it has none.
 	NetworkID string
+	// Generation keeps the logs of different generations apart. If it is nil, the node stays in the first generation.
+	Generation wire.Generation
 	// Expect is the number of nodes that bootstrap the network together. With 1, this node
 	// bootstraps alone. With 0, it waits for a leader to add it.
 	Expect int

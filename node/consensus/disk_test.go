@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -24,6 +25,8 @@ type faultyDisk struct {
 	mu   sync.Mutex
 	hold chan struct{} // if not nil, writes block until it is closed
 	err  error
+
+	writes atomic.Int64
 }
 
 func newFaultyDisk() *faultyDisk { return &faultyDisk{InmemStore: raft.NewInmemStore()} }
@@ -55,6 +58,7 @@ func (f *faultyDisk) fail(err error) {
 }
 
 func (f *faultyDisk) before() error {
+	f.writes.Add(1)
 	f.mu.Lock()
 	hold, err := f.hold, f.err
 	f.mu.Unlock()
@@ -116,7 +120,7 @@ func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 			return false, ""
 		})
 		// The limit covers the probe interval, the hang threshold and an election.
-		if took := time.Since(start); took > 5500*time.Millisecond {
+		if took := time.Since(start); took > store.LeaderProbeInterval+4500*time.Millisecond {
 			t.Errorf("another node became leader after %s", took)
 		}
 		if s := leader.Status(); s.Role == RoleLeader || s.LeaderID != "" || s.Reason == "" {
@@ -141,13 +145,42 @@ func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 	})
 }
 
+// An isolated write costs up to 46 KiB, so two in ten minutes would exceed 10 MiB a day.
+func TestIdlePeerSeldomWrites(t *testing.T) {
+	for _, ids := range [][]string{{"n1"}, {"n1", "n2", "n3"}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNodes(t, NewMemoryNetwork())
+			stores := useFaultyDisks(n)
+			n.mustForm(ids...)
+			leader := n.mustLead()
+			pause(t.Context(), time.Second)
+			for _, s := range stores {
+				s.writes.Store(0)
+			}
+			pause(t.Context(), 10*time.Minute)
+			for id, s := range stores {
+				most := int64(1)
+				if len(ids) > 1 && id == leader.cfg.NodeID {
+					most = 120
+				}
+				if got := s.writes.Load(); got == 0 || got > most {
+					t.Errorf("%s of %v wrote %d times in ten minutes, want 1 to %d", id, ids, got, most)
+				}
+			}
+			for _, id := range ids {
+				n.stop(id)
+			}
+		})
+	}
+}
+
 func TestSingleLeaderLeadsAgainAfterItsDiskHung(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
 		stores := useFaultyDisks(n)
 		p := n.mustForm("n1")
 		resume := stores["n1"].hang()
-		pause(t.Context(), 5*time.Minute)
+		pause(t.Context(), store.ProbeInterval+time.Minute)
 		if s := p.Status(); s.Role == RoleLeader || len(p.Failed()) > 0 {
 			t.Errorf("the node with the hung disk has the status %+v", s)
 		}
@@ -244,7 +277,7 @@ func TestCloseDoesNotWaitForAProbeThatHangs(t *testing.T) {
 		stores := useFaultyDisks(n)
 		p := n.mustForm("n1")
 		resume := stores["n1"].hang()
-		pause(t.Context(), 1500*time.Millisecond)
+		pause(t.Context(), store.ProbeInterval+500*time.Millisecond)
 		start := time.Now()
 		n.stop("n1")
 		if took := time.Since(start); took > time.Second {

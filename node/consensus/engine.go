@@ -17,6 +17,7 @@ import (
 type engine struct {
 	store *store.Store
 	logs  raft.LogStore // store with a cache in front
+	snaps *raft.FileSnapshotStore
 	trans *wire.Transport
 	raft  *raft.Raft
 	calls callTracker
@@ -71,13 +72,12 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 		return e, err
 	}
 	logger := newRaftLogger(p.log)
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(p.cfg.Dir, keptSnapshots, logger)
-	if err != nil {
+	if e.snaps, err = raft.NewFileSnapshotStoreWithLogger(p.cfg.Dir, keptSnapshots, logger); err != nil {
 		return e, fmt.Errorf("open snapshot store: %w", err)
 	}
 	e.trans, err = wire.Open(ctx, wire.Config{
 		NodeID: p.cfg.NodeID, Listen: p.cfg.Listen, Advertise: p.cfg.Advertise, Network: p.cfg.Network,
-		NetworkID: p.networkID, Address: p.address, DisplayName: p.DisplayName,
+		NetworkID: p.networkID, Generation: p.cfg.Generation, Address: p.address, DisplayName: p.DisplayName,
 		Multiplier: p.cfg.Multiplier, Logger: p.log, RaftLogger: logger,
 	})
 	if err != nil {
@@ -95,7 +95,7 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = elected
 	c.Logger = logger
-	return e, e.startRaft(c, p.machine, snaps)
+	return e, e.startRaft(c, p.machine, e.snaps)
 }
 
 // startRaft runs raft.NewRaft in a separate goroutine, because the store ends the calling goroutine

@@ -40,8 +40,33 @@ func Inspect(dir string) (Inspection, error) {
 
 // offline is the on-disk state of a stopped node.
 type offline struct {
-	store store.Disk
+	store logStore
 	snaps *raft.FileSnapshotStore
+}
+
+// logStore holds raft's log and its term.
+type logStore interface {
+	raft.LogStore
+	raft.StableStore
+	io.Closer
+}
+
+// Catalogue returns the members that this node's log lists. Unlike the FSM, it needs no leader: raft applies the log of a
+// restarted node only when a leader confirms it. Catalogue then reads the whole log.
+func (p *Peer) Catalogue() ([]fsm.Node, error) {
+	if p.Status().LeaderID != "" || !p.hasState() {
+		return p.FSM().View().Nodes, nil
+	}
+	last := p.engine.raft.LastIndex()
+	if known := p.logged.Load(); known != nil && known.LastIndex == last {
+		return known.View.Nodes, nil
+	}
+	in, err := (&offline{store: p.engine.store, snaps: p.engine.snaps}).inspect()
+	if err != nil {
+		return p.FSM().View().Nodes, fmt.Errorf("read the raft log: %w", err)
+	}
+	p.logged.Store(&in)
+	return in.View.Nodes, nil
 }
 
 // openOffline opens an existing store and its snapshots.
@@ -141,11 +166,11 @@ func (o *offline) replay(machine *fsm.FSM, in *Inspection) error {
 
 // Recover makes a stopped node the only voter of its network, with the given raft address. Use it
 // when a majority of the voters is permanently lost. The node's whole log counts as committed, and
-// entries that only other nodes had are lost. The other nodes must not restart with their old
-// state: wipe them and let them join again.
+// entries that only other nodes had are lost. The log continues at generation, which must
+// come from [NewGeneration].
 //
 // After ErrRunning or ErrNoState, nothing was changed. The logger may be nil.
-func Recover(dir, nodeID, address string, logger *slog.Logger) error {
+func Recover(dir, nodeID, address string, generation uint64, logger *slog.Logger) error {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
@@ -153,13 +178,13 @@ func Recover(dir, nodeID, address string, logger *slog.Logger) error {
 	if err != nil {
 		return fmt.Errorf("recover %s: %w", dir, err)
 	}
-	if err := errors.Join(o.recover(nodeID, address, logger), o.store.Close()); err != nil {
+	if err := errors.Join(o.recover(nodeID, address, generation, logger), o.store.Close()); err != nil {
 		return fmt.Errorf("recover %s: %w", dir, err)
 	}
 	return nil
 }
 
-func (o *offline) recover(nodeID, address string, logger *slog.Logger) error {
+func (o *offline) recover(nodeID, address string, generation uint64, logger *slog.Logger) error {
 	in, err := o.inspect()
 	if err != nil {
 		return err
@@ -173,13 +198,13 @@ func (o *offline) recover(nodeID, address string, logger *slog.Logger) error {
 	if err := raft.RecoverCluster(c, fsm.New(), o.store, o.store, o.snaps, nowhere, only); err != nil {
 		return err
 	}
-	return o.skipAhead(in, only, nowhere)
+	return o.skipAhead(in, generation, only, nowhere)
 }
 
 // skipAhead advances the log index past any index that the lost servers may have reached. Otherwise
 // the table's index could go backwards, and nodes that followed those servers would ignore new
 // tables as stale.
-func (o *offline) skipAhead(in Inspection, only raft.Configuration, trans raft.Transport) error {
+func (o *offline) skipAhead(in Inspection, index uint64, only raft.Configuration, trans raft.Transport) error {
 	metas, err := o.snaps.List()
 	if err != nil || len(metas) == 0 {
 		return errors.Join(errors.New("recovery did not create a snapshot"), err)
@@ -189,7 +214,6 @@ func (o *offline) skipAhead(in Inspection, only raft.Configuration, trans raft.T
 		return err
 	}
 	defer func() { _ = from.Close() }() // read-only
-	index := metas[0].Index + loadGap
 	sink, err := o.snaps.Create(raft.SnapshotVersionMax, index, metas[0].Term, only, metas[0].ConfigurationIndex, trans)
 	if err != nil {
 		return err

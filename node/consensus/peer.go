@@ -35,6 +35,8 @@ type Peer struct {
 	confirmed   atomic.Uint64 // latest term in which this node completed a barrier
 	failed      chan error    // capacity 1
 
+	logged atomic.Pointer[Inspection] // the last result of reading the log; see Catalogue
+
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
@@ -97,11 +99,13 @@ func (p *Peer) start(ctx context.Context) error {
 		lead = p.loop.Run
 	}
 	p.loops.Go(func() { p.lead.run(p.ctx, lead) })
-	p.loops.Go(func() { p.engine.store.ProbeLoop(p.ctx) })
+	p.loops.Go(func() { p.engine.store.ProbeLoop(p.ctx, p.leadsOthers) })
 	p.loops.Go(p.watchLoop)
 	p.loops.Go(func() { p.bootstrapper.Run(p.ctx) })
 	return nil
 }
+
+func (p *Peer) leadsOthers() bool { return p.Status().Role == RoleLeader && !p.IsOnlyVoter() }
 
 // Addr returns the host:port that peers dial.
 func (p *Peer) Addr() string { return string(p.engine.trans.LocalAddr()) }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -13,8 +12,8 @@ import (
 )
 
 // Seed writes raft state to an empty directory. A node that starts with this state is the only voter of the
-// snapshot's network. The index jumps as in [Peer.Adopt], so that the network's sites accept the table.
-func Seed(dir, nodeID, address string, snapshot []byte) error {
+// snapshot's network. The log starts at generation, which must come from [NewGeneration].
+func Seed(dir, nodeID, address string, snapshot []byte, generation uint64) error {
 	const term = 1
 	view, _, err := fsm.ReadSnapshot(bytes.NewReader(snapshot))
 	if err != nil {
@@ -34,12 +33,11 @@ func Seed(dir, nodeID, address string, snapshot []byte) error {
 	only := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(nodeID), Address: raft.ServerAddress(address)}}}
 	_, nowhere := raft.NewInmemTransport(raft.ServerAddress(address)) // only used to encode addresses
 	defer nowhere.DisconnectAll()
-	index := max(uint64(max(time.Now().UnixMilli(), minAdoptedIndex)), view.Applied+loadGap)
-	sink, err := snaps.Create(raft.SnapshotVersionMax, index, term, only, 1, nowhere)
+	sink, err := snaps.Create(raft.SnapshotVersionMax, generation, term, only, 1, nowhere)
 	if err != nil {
 		return err
 	}
-	if err := fsm.CopySnapshot(sink, bytes.NewReader(snapshot), fsm.Target{NetworkID: view.NetworkID, Index: index}); err != nil {
+	if err := fsm.CopySnapshot(sink, bytes.NewReader(snapshot), fsm.Target{NetworkID: view.NetworkID, Index: generation}); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()

@@ -79,7 +79,7 @@ func (o *simView) sees(id string) bool {
 func (g *simGossip) announce(m voters.Member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	m.Generation = g.truth[m.ID].Generation + 1
+	m.Incarnation = g.truth[m.ID].Incarnation + 1
 	g.truth[m.ID] = m
 	g.spreadLocked()
 }
@@ -95,7 +95,7 @@ func (g *simGossip) amend(id string, update func(*voters.Member)) {
 		return // a dead node sends no updates
 	}
 	for _, o := range g.views {
-		if known := o.members[id]; known.Alive && known.Generation == m.Generation {
+		if known := o.members[id]; known.Alive && known.Incarnation == m.Incarnation {
 			o.record(m)
 		}
 	}
@@ -151,7 +151,7 @@ func (o *simView) record(m voters.Member) {
 	if ok && m == known {
 		return
 	}
-	if !ok || m.Alive != known.Alive || m.Generation != known.Generation {
+	if !ok || m.Alive != known.Alive || m.Incarnation != known.Incarnation {
 		m.Since = time.Now()
 	}
 	o.members[m.ID] = m

@@ -110,7 +110,7 @@ func TestRunningNodeLocksItsStore(t *testing.T) {
 	for what, open := range map[string]func() error{
 		"open":    func() error { _, err := Open(t.Context(), again); return err },
 		"inspect": func() error { _, err := Inspect(dir); return err },
-		"recover": func() error { return Recover(dir, "n1", "127.0.0.1:1", nil) },
+		"recover": func() error { return Recover(dir, "n1", "127.0.0.1:1", NewGeneration(0), nil) },
 	} {
 		all.Go(func() {
 			if err := open(); !errors.Is(err, ErrRunning) {
@@ -168,7 +168,7 @@ func TestRecoverMakesNodeTheOnlyVoter(t *testing.T) {
 	if err != nil || was.View.NetworkID != network || len(was.Servers) != 3 {
 		t.Fatalf("unexpected result: %+v, %v", was, err)
 	}
-	if err := Recover(dir, "n1", "127.0.0.1:1", nil); err != nil {
+	if err := Recover(dir, "n1", "127.0.0.1:1", NewGeneration(0), nil); err != nil {
 		t.Fatal(err)
 	}
 	p := n.mustOpen("n1")
@@ -191,7 +191,7 @@ func TestRecoverMakesNodeTheOnlyVoter(t *testing.T) {
 
 func TestRecoverWithoutStateChangesNothing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "none")
-	err := Recover(dir, "n1", "127.0.0.1:1", nil)
+	err := Recover(dir, "n1", "127.0.0.1:1", NewGeneration(0), nil)
 	if !errors.Is(err, ErrNoState) {
 		t.Errorf("recover: %v", err)
 	}

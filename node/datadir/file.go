@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // stallTime is how long a caller waits for a write. An outbox or inbox has the same limit.
@@ -35,15 +37,15 @@ type write struct {
 }
 
 // NewFile returns the File at path, which is written as by WriteFile.
-func NewFile(path string) *File { return newFile(osDisk{}, path, 0o640) }
+func NewFile(path string) *File { return newFile(safepath.OS{}, path, 0o640) }
 
 // NewSecretFile is like NewFile for a file that only the node's user may read.
-func NewSecretFile(path string) *File { return NewSecretFileOn(osDisk{}, path) }
+func NewSecretFile(path string) *File { return NewSecretFileOn(safepath.OS{}, path) }
 
 // NewSecretFileOn is like NewSecretFile, but replaces the file through d.
-func NewSecretFileOn(d Disk, path string) *File { return newFile(d, path, 0o600) }
+func NewSecretFileOn(d safepath.Disk, path string) *File { return newFile(d, path, 0o600) }
 
-func newFile(d Disk, path string, mode os.FileMode) *File {
+func newFile(d safepath.Disk, path string, mode os.FileMode) *File {
 	return &File{path: path, store: func(data []byte) error { return writeFile(d, path, mode, data) }}
 }
 

@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,10 +25,25 @@ const (
 	HistoryDir   = "history"     // recent file events; see package history
 	TableFile    = "table.json"  // the last known table, used when the node starts alone
 	SitesFile    = "sites.json"  // a member's list of client nodes; see package fleet
+	CopiesDir    = "copies"      // the default outboxes of copied directories; package config repeats the name
+	// LocalTokenFile has the secret that local commands need to change a site. Each start of the site replaces it.
+	LocalTokenFile = "local.token"
+	// PermitFile lets a member form a new network. It is empty. init creates it, and the member removes it once it has a network.
+	PermitFile = "may-bootstrap"
 	// AddressesFile is a member's copy of all members' site_addresses; see package fleet.
 	AddressesFile = "addresses.json"
+	// AbsentFile is the Index of the members that this member misses:
+	//
+	//	{"version":1,"members":{"83a64e97-…":{"since_ms":1798371000000}}}
+	AbsentFile = "absent.json"
+	// BackupFile describes a member's latest backup; see package coverage.
+	BackupFile = "backup.json"
 	// ServersFile has the addresses of members that a site has learned; see package site.
 	ServersFile = "servers.json"
+	// RevokedFile is the Index of the revoked tokens that a site has seen, with the time at which each left the table.
+	//
+	//	{"version":1,"tokens":{"9f2c…":0,"b41d…":1767355200}}
+	RevokedFile = "revoked.json"
 	// CollectorsFile is the Index of the ids and ports that the network assigned to collectors:
 	//
 	//	{"version":1,"collectors":{"/srv/in":{"id":"c-1f0a…","port":10100}}}
@@ -45,13 +59,22 @@ const (
 	// DirectoriesFile is the Index of the outboxes, inboxes and archives that the node has opened.
 	// Package config reads it too.
 	//
-	//	{"version":1,"directories":{"/srv/disk/in":{"mount":"/srv/disk","id":"7c9e6679-…"}}}
+	//	{"version":1,"directories":{"/srv/disk/in":{"mount":"/srv/disk","id":"7c9e6679-…",
+	//	  "origin":{"path":"/srv/disk/in","file_system":"ext4:5f0c…","dir":"/in"}}}}
 	DirectoriesFile = "directories.json"
 	// FormersFile is the Index of former outboxes: directories that were moved away from an
 	// outbox's path and still hold files.
 	//
 	//	{"version":1,"outboxes":{"/srv/out.1":{"spool":"/srv/out","id":"2f1f3769-…"}}}
 	FormersFile = "former-outboxes.json"
+	// OutboxesFile is the Index of the outboxes that the node has opened, until their directories are removed.
+	//
+	//	{"version":1,"outboxes":{"/srv/out":{"name":"orders","id":"2f1f3769-…","mount":"/srv","had_files":true}}}
+	OutboxesFile = "outboxes.json"
+	// StraysFile is the Index of the outboxes to whose paths files were written while their disks were not mounted.
+	//
+	//	{"version":1,"outboxes":{"/srv/disk/out":{"files":5,"example":"a.csv","place":"ext4:5f0c…:/srv/disk/out","hidden":true}}}
+	StraysFile = "stray-files.json"
 	// FormerCollectorsFile is the Index of the collectors that have left the table:
 	//
 	//	{"version":1,"collectors":{"c-1f0a…":{"cluster":"prices","node_name":"shop-2","token":"…","left_ms":1798371000000}}}
@@ -70,36 +93,13 @@ const (
 	PausesFile = "pauses.json"
 )
 
-// SaveFile atomically creates or replaces the file at path with the output of write. It writes a
-// partial file in the same directory, syncs it, renames it and syncs the directory. Readers see
-// either the old or the new content, even after a crash.
-//
-// If write fails, SaveFile keeps the old content, removes the partial file and returns the error.
+// SaveFile atomically creates or replaces the file at path with the output of write; see [safepath.Replace].
 // It replaces only regular files, never a device or pipe.
 func SaveFile(path string, write func(io.Writer) error) error {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s exists and is not a regular file", path)
 	}
-	return replace(osDisk{}, path, path+"."+NewID()+".partial", 0o640, write) // a unique name cannot clobber another file
-}
-
-func replace(d Disk, path, partial string, mode os.FileMode, write func(io.Writer) error) (err error) {
-	f, err := d.Create(partial, mode)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			_ = d.Remove(partial) // the first error takes precedence
-		}
-	}()
-	if err := cmp.Or(write(f), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := d.Rename(partial, path); err != nil {
-		return err
-	}
-	return d.SyncDir(filepath.Dir(path))
+	return safepath.Replace(safepath.OS{}, path, path+"."+NewID()+".partial", 0o640, write) // a unique name cannot clobber another file
 }
 
 // Rename renames a file within its directory, and syncs the directory. It replaces a file that has
@@ -108,7 +108,7 @@ func Rename(path, newPath string) error {
 	if err := safepath.Rename(path, newPath); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(newPath))
+	return safepath.SyncDir(filepath.Dir(newPath))
 }
 
 // sector is the number of bytes that a disk writes atomically.
@@ -119,10 +119,10 @@ const sector = 512
 // If the disk is full, WriteFile overwrites the file in place, provided that data is no longer than
 // the old file, and the old file fits in one sector. This needs no free space on most file systems.
 // The rest of the old file is filled with newlines, so readers must ignore trailing white space.
-func WriteFile(path string, data []byte) error { return writeFile(osDisk{}, path, 0o640, data) }
+func WriteFile(path string, data []byte) error { return writeFile(safepath.OS{}, path, 0o640, data) }
 
-func writeFile(d Disk, path string, mode os.FileMode, data []byte) error {
-	err := replace(d, path, path+".tmp", mode, func(w io.Writer) error {
+func writeFile(d safepath.Disk, path string, mode os.FileMode, data []byte) error {
+	err := safepath.Replace(d, path, path+".tmp", mode, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return err
 	})
@@ -147,7 +147,7 @@ func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is
 
 // WriteSecret replaces a file that only the node's user may read.
 func WriteSecret(path, text string) error {
-	return replace(osDisk{}, path, path+".tmp", 0o600, func(w io.Writer) error {
+	return safepath.Replace(safepath.OS{}, path, path+".tmp", 0o600, func(w io.Writer) error {
 		_, err := io.WriteString(w, text+"\n")
 		return err
 	})
@@ -161,14 +161,3 @@ func WriteJSON(path string, v any) error {
 	}
 	return WriteFile(path, append(raw, '\n'))
 }
-
-// osDisk is the operating system's Disk.
-type osDisk struct{}
-
-func (osDisk) Create(path string, mode os.FileMode) (PartialFile, error) {
-	return safepath.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
-}
-
-func (osDisk) Rename(path, newPath string) error { return safepath.Rename(path, newPath) }
-func (osDisk) Remove(path string) error          { return safepath.Remove(path) }
-func (osDisk) SyncDir(path string) error         { return syncDir(path) }

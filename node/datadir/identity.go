@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
@@ -18,14 +19,33 @@ import (
 // Identity is the content of <data_dir>/node.json. It identifies the node for the lifetime of its
 // data directory. Wiping the directory creates a new node.
 type Identity struct {
-	NodeID     string `json:"node_id"` // UUID, generated once
-	Name       string `json:"name"`
-	NetworkID  string `json:"network_id"` // empty in a static network
-	Generation uint64 `json:"generation"` // increases at each start, and when the gossip address changes
+	NodeID      string `json:"node_id"` // UUID, generated once
+	Name        string `json:"name"`
+	NetworkID   string `json:"network_id"` // empty in a static network
+	Incarnation uint64 `json:"generation"` // increases at each start, and when the gossip address changes
 	// Leaving is set before the node asks the network to remove it. A node that starts with Leaving
 	// set gets a new identity.
 	Leaving bool `json:"leaving,omitempty"`
+	// NetworkGeneration is the generation of the network to which a member's raft log and table belong; see package
+	// generation. It is 0 until the first restore, recovery or adoption.
+	NetworkGeneration uint64 `json:"network_generation,omitempty"`
+	// Newer is set from the moment at which a member meets a newer generation until it has that generation's table.
+	Newer Encounter `json:"newer,omitzero"`
 }
+
+// Encounter records where a member has met a generation of its network.
+type Encounter struct {
+	Generation uint64    `json:"generation"`
+	Member     string    `json:"member"` // name of a member of that generation
+	HTTP       string    `json:"http"`   // host:port of that member's admin API
+	At         time.Time `json:"at"`
+}
+
+// IsSuperseded reports whether the member has met a newer generation, and has not begun to rejoin.
+func (id Identity) IsSuperseded() bool { return id.Newer.Generation > id.NetworkGeneration }
+
+// IsOutdated reports whether the member's table is known to belong to an older generation. That lasts while it rejoins.
+func (id Identity) IsOutdated() bool { return id.Newer.Generation > 0 }
 
 func (id Identity) encode() []byte {
 	raw, _ := json.MarshalIndent(id, "", "  ") // cannot fail for these field types
@@ -45,7 +65,7 @@ type Keeper struct {
 // ErrDamaged is returned when node.json cannot be parsed or has no node id.
 var ErrDamaged = errors.New("damaged")
 
-// OpenIdentity reads or creates the node's identity and increments its generation.
+// OpenIdentity reads or creates the node's identity and increments its incarnation.
 //
 // The identity is durable on return, unless the disk is full or hangs. The identity then joins the
 // backlog; see also [Keeper.UnsavedID]. An unparsable file results in ErrDamaged, because generating
@@ -64,7 +84,12 @@ func OpenIdentity(dir, name string) (*Keeper, error) {
 		return nil, err
 	}
 	k.id.Store(&id)
-	return k, k.change(func(id *Identity) { id.Name, id.Generation = name, id.Generation+1 })
+	return k, k.change(func(id *Identity) { id.Name, id.Incarnation = name, id.Incarnation+1 })
+}
+
+// WriteIdentity durably replaces the identity in the data directory of a stopped node.
+func WriteIdentity(dir string, id Identity) error {
+	return WriteFile(filepath.Join(dir, IdentityFile), id.encode())
 }
 
 // ReadIdentity reads an identity file. It returns fs.ErrNotExist if the file does not exist.
@@ -111,10 +136,10 @@ func (k *Keeper) Become(nodeID string) error {
 	return k.change(func(id *Identity) { id.NodeID = nodeID })
 }
 
-// NextGeneration increments the generation, as a start does, and returns it. The write may join the backlog.
-func (k *Keeper) NextGeneration() (uint64, error) {
-	err := k.change(func(id *Identity) { id.Generation++ })
-	return k.Get().Generation, err
+// NextIncarnation increments the incarnation, as a start does, and returns it. The write may join the backlog.
+func (k *Keeper) NextIncarnation() (uint64, error) {
+	err := k.change(func(id *Identity) { id.Incarnation++ })
+	return k.Get().Incarnation, err
 }
 
 // Joined records the network that the node has joined. The write may join the backlog.
@@ -122,19 +147,41 @@ func (k *Keeper) Joined(networkID string) error {
 	return k.change(func(id *Identity) { id.NetworkID = networkID })
 }
 
+// JoinedGeneration is like Joined, and records the generation in the same write.
+func (k *Keeper) JoinedGeneration(networkID string, generation uint64) error {
+	return k.change(func(id *Identity) { id.NetworkID, id.NetworkGeneration = networkID, generation })
+}
+
+// SetNewer records a newer generation, or with the zero value that the member has rejoined. The write may join the
+// backlog.
+func (k *Keeper) SetNewer(newer Encounter) error {
+	return k.change(func(id *Identity) { id.Newer = newer })
+}
+
+// SetNetworkGeneration records the generation of the member's next raft log. The change is durable if it returns nil.
+func (k *Keeper) SetNetworkGeneration(generation uint64) error {
+	return k.changeDurably(func(id *Identity) { id.NetworkGeneration = generation }, func(*Identity) {})
+}
+
 // SetLeaving records that the node is about to leave the network, or that leaving failed. The
 // change is durable if it returns nil.
 func (k *Keeper) SetLeaving(leaving bool) error {
+	// A node keeps its identity if leaving has failed.
+	return k.changeDurably(func(id *Identity) { id.Leaving = leaving }, func(id *Identity) { id.Leaving = false })
+}
+
+// changeDurably applies a change only if it reaches the disk. Otherwise it applies fallback, which may join the
+// backlog. A hung write may still complete, so the file must then get a value that is safe.
+func (k *Keeper) changeDurably(do, fallback func(*Identity)) error {
 	k.changing.Lock()
 	defer k.changing.Unlock()
 	next := k.Get()
-	next.Leaving = leaving
+	do(&next)
 	if err := k.file.Write(next.encode()); err != nil {
-		// A hung write may still complete, so the file must get a value that is safe: a node keeps
-		// its identity if leaving has failed.
-		next.Leaving = false
-		k.id.Store(&next)
-		_ = k.backlog.Write(k.file, next.encode()) // the first error takes precedence
+		safe := k.Get()
+		fallback(&safe)
+		k.id.Store(&safe)
+		_ = k.backlog.Write(k.file, safe.encode()) // the first error takes precedence
 		return fmt.Errorf("save the node's identity: %w", err)
 	}
 	k.id.Store(&next)
@@ -174,10 +221,24 @@ func Forget(dir, name string) error {
 	return WriteJSON(filepath.Join(dir, IdentityFile), Identity{NodeID: NewID(), Name: name})
 }
 
+// RemoveRaft durably removes the raft state of a member whose raft is closed.
+func RemoveRaft(dir string) error {
+	// A partly removed directory could hold a snapshot without its log, so the directory loses its name first.
+	raft := filepath.Join(dir, RaftDir)
+	discarded := raft + ".tmp"
+	if err := safepath.RemoveAll(discarded); err != nil {
+		return err
+	}
+	if err := Rename(raft, discarded); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(safepath.RemoveAll(discarded), safepath.SyncDir(dir))
+}
+
 // removeNetwork removes the files that tie the directory to a network.
 func removeNetwork(dir string) error {
 	err := errors.Join(safepath.RemoveAll(filepath.Join(dir, RaftDir)), safepath.RemoveAll(filepath.Join(dir, TableFile)),
-		safepath.RemoveAll(filepath.Join(dir, ClientFile)), syncDir(dir))
+		safepath.RemoveAll(filepath.Join(dir, ClientFile)), safepath.SyncDir(dir))
 	if err != nil {
 		return fmt.Errorf("remove the state of the previous network: %w", err)
 	}

@@ -16,7 +16,7 @@ func TestIdentityOpensOnAFullDisk(t *testing.T) {
 		}
 		again := mustOpen(t, dir, name).Get()
 		stored, err := ReadIdentity(filepath.Join(dir, IdentityFile))
-		if err != nil || stored != again || again.NodeID != first.NodeID || again.Name != name || again.Generation != first.Generation+1 {
+		if err != nil || stored != again || again.NodeID != first.NodeID || again.Name != name || again.Incarnation != first.Incarnation+1 {
 			t.Errorf("after %+v the start is %+v, stored %+v, %v", first, again, stored, err)
 		}
 		first = again
@@ -27,7 +27,7 @@ func TestIdentityOpensOnAFullDisk(t *testing.T) {
 	// Longer content is not written in place, because a crash could tear it. The node starts anyway, as it
 	// must on disks that reject every write.
 	k, err := OpenIdentity(dir, "a-name-that-needs-more-room")
-	if err != nil || k.Get().NodeID != first.NodeID || k.Get().Generation != first.Generation+1 {
+	if err != nil || k.Get().NodeID != first.NodeID || k.Get().Incarnation != first.Incarnation+1 {
 		t.Errorf("the node does not start: %v", err)
 	}
 	if stored, err := ReadIdentity(filepath.Join(dir, IdentityFile)); err != nil || stored != first {

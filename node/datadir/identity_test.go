@@ -46,7 +46,7 @@ func TestForgetMakesANewNode(t *testing.T) {
 	if err := Forget(dir, "a"); err != nil {
 		t.Fatal(err)
 	}
-	if again := mustOpen(t, dir, "a").Get(); again.NodeID == k.Get().NodeID || again.NetworkID != "" || again.Generation != 1 {
+	if again := mustOpen(t, dir, "a").Get(); again.NodeID == k.Get().NodeID || again.NetworkID != "" || again.Incarnation != 1 {
 		t.Errorf("%+v, was %+v", again, k.Get())
 	}
 	for _, name := range []string{RaftDir, TableFile} {
@@ -83,10 +83,10 @@ func TestNodeKilledWhileLeavingGetsANewIdentity(t *testing.T) {
 	}
 }
 
-func TestIdentityLastsAndGenerationGrows(t *testing.T) {
+func TestIdentityLastsAndIncarnationGrows(t *testing.T) {
 	dir := t.TempDir()
 	first, second := mustOpen(t, dir, "a").Get(), mustOpen(t, dir, "b").Get()
-	if first.NodeID != second.NodeID || second.Generation != first.Generation+1 || second.Name != "b" {
+	if first.NodeID != second.NodeID || second.Incarnation != first.Incarnation+1 || second.Name != "b" {
 		t.Errorf("%+v then %+v", first, second)
 	}
 	for _, damaged := range []string{"", "{", `{"node_id":""}`} {
@@ -98,7 +98,7 @@ func TestIdentityLastsAndGenerationGrows(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, IdentityFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
-	if wiped := mustOpen(t, dir, "a").Get(); wiped.NodeID == first.NodeID || wiped.Generation != 1 {
+	if wiped := mustOpen(t, dir, "a").Get(); wiped.NodeID == first.NodeID || wiped.Incarnation != 1 {
 		t.Errorf("after a wipe: %+v", wiped)
 	}
 }

@@ -42,15 +42,6 @@ func Unlock(f *os.File) error {
 	return f.Close()
 }
 
-// syncDir makes the entries of a directory durable.
-func syncDir(path string) error {
-	d, err := safepath.OpenDir(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
 // GiveToOwner changes the owner of root-owned files in a data directory to the directory's owner,
 // so that the service can read and replace them. It does nothing unless the process runs as root.
 // It covers the top-level files and the whole raft directory. It does not follow symbolic links,
@@ -86,14 +77,4 @@ func GiveToOwner(dataDir string) (err error) {
 		}
 		return root.Lchown(name, int(owner.Uid), int(owner.Gid))
 	})
-}
-
-// sameDevice reports whether two paths are on one file system.
-func sameDevice(a, b string) (bool, error) {
-	infoA, errA := os.Stat(a)
-	infoB, errB := os.Stat(b)
-	if err := errors.Join(errA, errB); err != nil {
-		return false, err
-	}
-	return infoA.Sys().(*syscall.Stat_t).Dev == infoB.Sys().(*syscall.Stat_t).Dev, nil
 }

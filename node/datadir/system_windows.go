@@ -28,11 +28,5 @@ func Lock(path string) (*os.File, error) {
 // Unlock releases the lock on f and closes f.
 func Unlock(f *os.File) error { return f.Close() }
 
-// syncDir does nothing, because NTFS journals directory entries.
-func syncDir(string) error { return nil }
-
 // GiveToOwner does nothing, because files inherit their permissions from the directory.
 func GiveToOwner(string) error { return nil }
-
-// sameDevice treats each drive as one file system.
-func sameDevice(_, _ string) (bool, error) { return true, nil }

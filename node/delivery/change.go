@@ -86,7 +86,7 @@ func (u *Uploader) find(name string) (handle, error) {
 	return handle{}, fmt.Errorf("%w: %s", ErrNoQueue, name)
 }
 
-// Move moves the files of a queue that were claimed before the given time to the queue named to. If
+// Move moves the files of a queue that entered it before the given time to the queue named to. If
 // to is empty, the files are routed again; see [reroute]. Move first waits for requests in flight.
 func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) (Changed, error) {
 	var target *outbox.Queue
@@ -159,7 +159,7 @@ func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	return routing.IsAll(cl.Mode), nil
 }
 
-// Drop deletes the files of a queue that were claimed before a time.
+// Drop deletes the files of a queue that entered it before a time.
 func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Changed, error) {
 	return u.eachWaiting(ctx, name, before, allFiles, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		errs, err := from.Drop(ctx, items)
@@ -176,7 +176,7 @@ func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Cha
 	})
 }
 
-// eachWaiting suspends a queue, forgets its receipts in scope, calls do with batches of the files that were claimed
+// eachWaiting suspends a queue, forgets its receipts in scope, calls do with batches of the files that entered it
 // before the given time, and resumes the queue. do returns the number of files it handled and the files
 // that stay.
 func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Time, s scope, do func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error)) (Changed, error) {
@@ -203,7 +203,7 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 			break
 		}
 		for _, it := range items {
-			if it.Since.Before(before) && !behindNewer {
+			if it.Arrived.Before(before) && !behindNewer {
 				old = append(old, it)
 			} else {
 				stay, behindNewer = append(stay, it), u.outbox.Ordered()

@@ -41,8 +41,9 @@ type collector struct {
 	legacy      bool               // the collector runs bucket-relay for Node.js
 	failure     *link.Error        // the last failure; nil after a success, and never nil while the breaker is open
 	// hasEarlierMarks is set once the collector has the final watermarks of earlier epochs.
-	hasEarlierMarks bool
-	receipts        receiptKind // of the last receipt
+	hasEarlierMarks  bool
+	ignoresPositions bool        // according to the last receipt
+	receipts         receiptKind // of the last receipt
 	// returns counts the signs that another process or inbox may have taken the collector's place.
 	returns int
 }
@@ -125,6 +126,7 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 			if r.results[i].Receipt.Retain {
 				c.receipts = retainingReceipt
 			}
+			c.ignoresPositions = !r.results[i].Receipt.UsesPositions
 			c.hasEarlierMarks = c.hasEarlierMarks || r.closesEarlier
 			c.markHealthy()
 			return

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 var healthy = spool.Condition{Status: spool.StatusOK}
@@ -169,7 +170,7 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 	q := d.q
 	switch f.code {
 	case codeUnreadable:
-		remedy := message.Format("give user %s read access to the file, which is in the .relay directory of %s", spool.UserName(), q.u.outbox.Text())
+		remedy := message.Format("give user %s read access to the file, which is in the .relay directory of %s", userdb.OwnName(), q.u.outbox.Text())
 		if errors.Is(f.readErr, syscall.EMFILE) {
 			remedy = message.Of(intake.RemedyOpenFiles)
 		}
@@ -181,7 +182,7 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 		remedy := message.Format("replace %s with a bucket-relay node", d.collector())
 		if !q.u.outbox.Ordered() { // unpacking and renaming would change the order
 			remedy = message.Format("%s, or stop %s, run %s as user %s and give the files shorter names",
-				remedy, message.ThisNode(), message.Run("queue unpack", message.Path(q.u.outbox.Dir())), spool.UserName())
+				remedy, message.ThisNode(), message.Run("queue unpack", message.Path(q.u.outbox.Dir())), userdb.OwnName())
 		}
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
 	case link.CodeNoSubdirectories:
@@ -217,5 +218,5 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 
 // diskRemedy returns the remedy for files that cannot be claimed, moved or removed.
 func diskRemedy(ob *outbox.Outbox) message.Text {
-	return message.Format("check that the disk of %s is mounted, has free space and is writable by user %s", ob.Text(), spool.UserName())
+	return message.Format("check that the disk of %s is mounted, has free space and is writable by user %s", ob.Text(), userdb.OwnName())
 }

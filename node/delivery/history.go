@@ -37,7 +37,7 @@ func (r *recorder) record(kind history.Kind, queue string, items []outbox.Item, 
 	events := make([]history.Event, len(items))
 	for i, it := range items {
 		events[i] = history.Event{
-			At: now, Kind: kind, Name: it.Name, ID: it.ID.String(), Size: it.Size, Spool: r.outbox, Queue: queue, Taken: it.Since,
+			At: now, Kind: kind, Name: it.Name, ID: it.ID.String(), Size: it.Size, Spool: r.outbox, Queue: queue, Taken: it.Taken(),
 		}
 		if complete != nil {
 			complete(i, &events[i])
@@ -60,8 +60,9 @@ func (r *recorder) delivered(req *request, now time.Time) {
 		receipt := &req.results[i].Receipt
 		e := history.Event{
 			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256, Saved: f.patch.saved,
-			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Since, Attempts: f.attempts, Reason: f.reason,
+			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Taken(), Attempts: f.attempts, Reason: f.reason,
 			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate, Retained: req.retains(i), MTime: history.Seconds(f.item.MTime),
+			Superseded: receipt.Superseded,
 		}
 		if receipt.PublishedAs != e.Name {
 			e.As = receipt.PublishedAs
@@ -72,6 +73,20 @@ func (r *recorder) delivered(req *request, now time.Time) {
 		events = append(events, e)
 	}
 	r.history.Record(events)
+}
+
+// superseded logs one line for the files of a finished request of which the inbox had newer versions.
+func (r *recorder) superseded(req *request) {
+	var names []string
+	for i, f := range req.Files {
+		if req.results[i].Receipt.Superseded {
+			names = append(names, f.item.Name)
+		}
+	}
+	if len(names) > 0 {
+		r.log.Info("the inbox has kept a newer version of the file", "name", names[0], "files", len(names), "collector", req.to.id,
+			"remedy", "to publish this version anyway, put it into the outbox again with the current modification time")
+	}
 }
 
 // outcomes records the new states of retained files. Like delivered, it waits for the history. A file that is
@@ -90,7 +105,7 @@ func (r *recorder) outcomes(query *query, changes []change) {
 			it := h.from.dir.files.ItemOf(&c.file.RetainedFile)
 			events = append(events, history.Event{
 				At: now, Kind: kind, Name: it.Name, ID: h.keyOf(c.file), Size: it.Size,
-				Spool: r.outbox, Queue: h.to.name, Peer: query.target.node, Taken: it.Since, Reason: c.to.Reason,
+				Spool: r.outbox, Queue: h.to.name, Peer: query.target.node, Taken: it.Taken(), Reason: c.to.Reason,
 			})
 		}
 	}

@@ -133,6 +133,9 @@ func (p *patcher) encode(ctx context.Context, s versions.Slot, o link.Offer) (li
 
 // record notes the version that a queue's collector has after a receipt. The offer's body is the whole file.
 func (p *patcher) record(ctx context.Context, queue string, o link.Offer, r spool.Receipt) {
+	if r.Superseded { // the inbox still has the same file
+		return
+	}
 	if !r.WantsPatches || o.Size < minPatchedSize {
 		if p.cache.Usage().Versions > 0 {
 			p.cache.Forget(versions.SlotOf(queue, o.Name))

@@ -35,6 +35,7 @@ type replacing struct {
 	current  map[string][]byte // by collector and name
 	arrivals map[string]string // by collector: W for each whole file, and P for each patch
 	onPatch  func(link.Offer) error
+	wholeErr error // the result of each whole file, if not nil
 }
 
 func newReplacing(t *testing.T, mode fsm.Mode, collectors ...string) *replacing {
@@ -92,6 +93,10 @@ func (l replacingLink) Send(ctx context.Context, offers []link.Offer) []spool.Re
 			return []spool.Result{{Err: err}}
 		}
 		offers[0].Body, how = bytes.NewReader(content), "P"
+	}
+	var err error
+	if l.b.change(func() { err = l.b.wholeErr }); err != nil && how == "W" {
+		return []spool.Result{{Err: err}}
 	}
 	results := l.fakeLink.Send(ctx, offers)
 	for i, o := range offers {
@@ -275,6 +280,51 @@ func TestWholeFileDoesNotHideTheDoubtOfItsPatch(t *testing.T) {
 		b.advance(2 * fsm.DefaultFailoverAfter)
 		if got := b.net.offersTo("b"); len(got) != 1 || !got[0].dup {
 			t.Errorf("the other collector was offered %+v, want one possible duplicate", got)
+		}
+	})
+}
+
+func TestBadLinkKeepsThePatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newReplacing(t, fsm.ModeAll, "a")
+		b.onPatch = func(link.Offer) error { return b.wholeErr }
+		b.start()
+		b.publish("prices", 1)
+		b.change(func() { b.wholeErr = failWith(link.Unknown, link.CodeCut) })
+		b.publish("prices", 2)
+		b.advance(20 * time.Minute)
+		b.change(func() { b.wholeErr = nil })
+		b.advance(20 * time.Minute)
+		b.want("a", "WP", 2)
+	})
+}
+
+func TestFailingPatchCannotBlockTheWholeFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newReplacing(t, fsm.ModeAll, "a")
+		b.onPatch = func(link.Offer) error {
+			b.wholeErr = failWith(link.Unknown, link.CodeUnderWay)
+			time.AfterFunc(time.Millisecond, func() { b.change(func() { b.wholeErr = nil }) })
+			return failWith(link.Unknown, link.CodeCut)
+		}
+		b.start()
+		b.publish("prices", 1)
+		b.publish("prices", 2)
+		b.advance(20 * time.Minute)
+		b.want("a", "WW", 2)
+	})
+}
+
+func TestBroadcastHashesEachVersionOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newReplacing(t, fsm.ModeAll, "a", "b", "c", "d", "e")
+		b.size = 300 << 10
+		b.start()
+		b.publish("prices", 1)
+		b.publish("prices", 2)
+		b.want("e", "WP", 2)
+		if got := b.up.reader.hashed.Load(); got != 2 {
+			t.Errorf("two versions were hashed %d times", got)
 		}
 	})
 }

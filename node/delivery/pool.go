@@ -134,7 +134,13 @@ func (p *pool) moveTo(items []outbox.Item, to *queue) error {
 		p.files.Return(items...)
 		return err
 	}
-	moved, left, err := p.files.Move(p.u.ctx, items, files)
+	move := p.files.Move
+	to.mu.Lock()
+	if to.collector.ignoresPositions {
+		move = p.files.Distribute
+	}
+	to.mu.Unlock()
+	moved, left, err := move(p.u.ctx, items, files)
 	p.files.Return(left...)
 	files.Return(moved...)
 	p.u.attach(files)

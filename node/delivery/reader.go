@@ -10,6 +10,7 @@ import (
 	"io"
 	"math/bits"
 	"sync"
+	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
@@ -21,7 +22,18 @@ import (
 type reader struct {
 	buffers buffers
 	hashing chan struct{} // semaphore for hashPiece
+	shared  sharedDigests
+	hashed  atomic.Uint64 // calls of hashWhole
 }
+
+// hashMode says how a large file gets its digest.
+type hashMode uint8
+
+const (
+	hashFirst    hashMode = iota // before it is sent
+	hashShared                   // like hashFirst, but once for all queues; the collector detects later damage
+	hashStreamed                 // while it is sent
+)
 
 // maxHashing limits the pieces of large files that are hashed at a time. A broadcast would otherwise need a
 // buffer for each collector.
@@ -33,12 +45,11 @@ func newReader() *reader { return &reader{hashing: make(chan struct{}, maxHashin
 //
 // A small file is hashed in memory and stays there if its size is at most schedule.MaxBufferedSize.
 // Otherwise it is read again from the page cache when it is sent, and the collector's digest check
-// detects any change. A large file stays open. It is hashed while it is sent if stream is set, and
-// otherwise once beforehand.
+// detects any change. A large file stays open.
 //
 // If release is not nil, the caller must call it when the offer is no longer in use, even after an
 // error.
-func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, stream bool) (o link.Offer, release func(), err error) {
+func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode hashMode) (o link.Offer, release func(), err error) {
 	src, err := from.Open(f.item)
 	if err != nil {
 		return o, nil, err
@@ -48,16 +59,16 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, stream b
 	hasOwnReceipt := f.hasReceipt && !f.item.Shared() // the receipt of a shared file may belong to another queue
 	o.Arrival = spool.Arrival{
 		Key: f.item.ID.String(), Name: f.item.Name, Size: src.Size(), MTime: f.item.MTime, Hops: spool.HopsOf(tag),
-		PossibleDuplicate: f.duplicate || hasOwnReceipt || spool.PossibleDuplicate(tag),
+		Position: src.Position(), PossibleDuplicate: f.duplicate || hasOwnReceipt || spool.PossibleDuplicate(tag),
 	}
 	if !schedule.IsLarge(src.Size()) {
 		release, err = r.readSmall(&o, src)
 		return o, release, err
 	}
 	o.Body = src
-	if stream && !src.Sealed() { // a sealed file is verified before it is sent
+	if mode == hashStreamed && !src.Sealed() { // a sealed file is verified before it is sent
 		o.Unchanged, err = src.Unchanged, src.Unchanged()
-	} else if o.Digest, err = r.hashLarge(ctx, f, src); err == nil {
+	} else if o.Digest, err = r.hashLarge(ctx, f, src, mode); err == nil {
 		err = src.Verify(*o.Digest)
 	}
 	return o, func() { _ = src.Close() }, err
@@ -93,13 +104,25 @@ func (r *reader) readSmall(o *link.Offer, src *outbox.File) (release func(), err
 }
 
 // hashLarge returns the digest of a large file. It is cached for as long as the file is unchanged.
-func (r *reader) hashLarge(ctx context.Context, f *file, src *outbox.File) (*spool.Digest, error) {
+func (r *reader) hashLarge(ctx context.Context, f *file, src *outbox.File, mode hashMode) (_ *spool.Digest, err error) {
 	if err := src.Unchanged(); err != nil {
 		return nil, err
 	}
 	if f.digest != nil {
 		return f.digest, nil
 	}
+	hashWhole := func() (*spool.Digest, error) { return r.hashWhole(ctx, src) }
+	if mode == hashShared {
+		f.digest, err = r.shared.get(src.ContentID(), hashWhole)
+	} else {
+		f.digest, err = hashWhole()
+	}
+	return f.digest, err
+}
+
+// hashWhole returns the digest of a file that is unchanged and matches its record.
+func (r *reader) hashWhole(ctx context.Context, src *outbox.File) (*spool.Digest, error) {
+	r.hashed.Add(1)
 	h := sha256.New()
 	for err := error(nil); !errors.Is(err, io.EOF); {
 		if err = r.hashPiece(ctx, h, src); err != nil && !errors.Is(err, io.EOF) {
@@ -110,8 +133,10 @@ func (r *reader) hashLarge(ctx context.Context, f *file, src *outbox.File) (*spo
 		return nil, err
 	}
 	sum := spool.Digest(h.Sum(nil))
-	f.digest = &sum
-	return f.digest, nil
+	if err := src.Verify(sum); err != nil {
+		return nil, err
+	}
+	return &sum, nil
 }
 
 // hashPiece writes the next piece of src to h. It returns io.EOF at the end. Files take turns by piece, so

@@ -50,7 +50,7 @@ func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
 			t.Fatal(items, err)
 		}
 		var r reader
-		o, release, err := r.open(t.Context(), files, newFile(items[0], time.Now()), false)
+		o, release, err := r.open(t.Context(), files, newFile(items[0], time.Now()), hashFirst)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -118,7 +118,7 @@ func (r *request) recallReceipts() []spool.Result {
 // must match its stored receipt. A file without one is sent, and the collector compares it.
 func (r *request) repeatReceipt(f *file, key string) spool.Result {
 	u := r.from.u
-	o, release, err := u.reader.open(u.ctx, r.from.dir.files, f, false)
+	o, release, err := u.reader.open(u.ctx, r.from.dir.files, f, hashFirst)
 	if release != nil {
 		defer release()
 	}

@@ -432,6 +432,7 @@ func TestMoveDoesNotReturnFilesBehindNewerOnes(t *testing.T) {
 		if c, err := b.up.Move(t.Context(), "c@"+ids[0], "", counted); c.Files != 1 || err != nil {
 			t.Fatal(c, err)
 		}
+		b.advance(time.Second)
 		b.routes(withAudit(), cluster("c", fsm.ModeOne, ids[2]))
 		b.move("c@"+ids[1], Changed{Files: 1})
 		if _, err := b.up.Move(t.Context(), "c@"+ids[0], "", time.Now()); err != nil {

@@ -100,6 +100,9 @@ func (r *request) send() {
 			continue
 		}
 		o.Cluster, o.Settled, o.InOrder, o.After = string(r.from.cluster), marks, r.InOrder, r.after
+		if isForwarded := o.Hops != ""; isForwarded && !r.InOrder {
+			o.Position.Run = 0 // an earlier hop may have reordered the versions
+		}
 		o.Resume = f.resume && r.isResumable(o.Size)
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = r.keyOf(f), true
@@ -121,7 +124,7 @@ func (r *request) send() {
 
 // open opens a file as [reader.open] does.
 func (r *request) open(f *file) (o link.Offer, release func(), err error) {
-	o, release, err = r.from.u.reader.open(r.from.u.ctx, r.from.dir.files, f, !r.legacy && mayStream(f) && !r.turn.hasBase(f))
+	o, release, err = r.from.u.reader.open(r.from.u.ctx, r.from.dir.files, f, r.hashModeOf(f))
 	if err != nil {
 		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
 	}
@@ -146,7 +149,7 @@ func (r *request) reopen(f *file) (o link.Offer, release func(), err error) {
 		return o, nil, err
 	}
 	f.digest = nil
-	return u.reader.open(u.ctx, files, f, false)
+	return u.reader.open(u.ctx, files, f, hashFirst)
 }
 
 // keyOf returns the idempotency key under which the receiving collector knows a file.
@@ -165,6 +168,18 @@ func (r *request) watermarks() (marks []spool.Watermark) {
 	}
 	marks, r.closesEarlier = r.from.dir.files.Watermarks(!r.hasEarlierMarks)
 	return marks
+}
+
+func (r *request) hashModeOf(f *file) hashMode {
+	switch {
+	case r.legacy: // that collector verifies no digest
+		return hashFirst
+	case f.item.Shared() && f.mismatches == 0 && f.damage == nil:
+		return hashShared
+	case mayStream(f) && !r.turn.hasBase(f):
+		return hashStreamed
+	}
+	return hashFirst
 }
 
 // mayStream reports whether a file is hashed while it is sent instead of beforehand. A resumed
@@ -208,6 +223,10 @@ func (r *request) finish() {
 	}
 	u.requests.Add(-1)
 	u.events.delivered(r, t.now)
+	u.events.superseded(r)
+	if slices.ContainsFunc(r.results, func(result spool.Result) bool { return result.Receipt.UsesPositions }) {
+		u.outbox.ArchivePositions()
+	}
 	q.dispose(t)
 	if r.toStandIn() {
 		q.failover.endStandIn(r.to, len(t.delivered) > 0)
@@ -256,6 +275,9 @@ func (r *request) recordLocked(now time.Time, stopping bool) {
 		if err := r.results[i].Err; err == nil {
 			f.flagged = f.flagged && !r.onlyConfirms(i)
 			q.totals.countDelivery(f, now)
+			if r.results[i].Receipt.Superseded {
+				q.totals.Superseded++
+			}
 		} else if code := link.ErrorOf(err).Code; !r.windowClosed && code != link.CodeBehind {
 			q.totals.countFailure(code, 1)
 		}

@@ -59,6 +59,9 @@ func (u *Uploader) clusterOf(id fsm.CollectorID) (fsm.ClusterName, bool) {
 	return "", false
 }
 
+// Queue returns the only queue of the resend, or "" if the rules choose.
+func (r *Resend) Queue() string { return r.to }
+
 // Skips returns why a file is not resent, or "" if it is.
 func (r *Resend) Skips(f outbox.Archived) (reason string) {
 	if r.ignoreRules {

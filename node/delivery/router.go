@@ -26,10 +26,7 @@ type router struct {
 
 // admit returns a file's recipients, or the reason why it stays in the outbox.
 func (r *router) admit(f intake.File) intake.File {
-	routed := intake.File{
-		Final:     !routing.AwaitsRename(f.Name, r.Filter, r.Final),
-		InTempDir: routing.TempDir(f.Name, r.Filter, r.Final) != "",
-	}
+	routed := r.classifyName(f.Name)
 	if len(f.Only) == 0 {
 		routed.To, routed.Reason = r.recipients(f)
 		return routed
@@ -42,6 +39,14 @@ func (r *router) admit(f intake.File) intake.File {
 		routed.To = append(routed.To, to...)
 	}
 	return routed
+}
+
+// classifyName says whether a name is temporary.
+func (r Routes) classifyName(name string) intake.File {
+	return intake.File{
+		Final:     !routing.AwaitsRename(name, r.Filter, r.Final),
+		InTempDir: routing.TempDir(name, r.Filter, r.Final) != "",
+	}
 }
 
 // recipients applies the rules and the modes of the clusters.

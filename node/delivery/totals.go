@@ -15,6 +15,7 @@ type Totals struct {
 	Patched            uint64            // delivered files that were sent as patches
 	SavedBytes         uint64            // size of those files minus the size of their patches
 	PossibleDuplicates uint64            // delivered files that were flagged as possible duplicates
+	Superseded         uint64            // delivered files of which the inbox had a newer version
 	DeadLetters        uint64            // dead letters created; counted only for the uploader
 	Failures           map[string]uint64 // failed attempts by code
 	Times              spool.DeliveryTimes
@@ -75,6 +76,7 @@ func (t *Totals) merge(other *Totals) {
 	t.Patched += other.Patched
 	t.SavedBytes += other.SavedBytes
 	t.PossibleDuplicates += other.PossibleDuplicates
+	t.Superseded += other.Superseded
 	t.Times.Join(other.Times)
 	for code, n := range other.Failures {
 		t.countFailure(code, n)

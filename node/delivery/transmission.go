@@ -12,8 +12,9 @@ const (
 	// maxPatchesInBatch is the most files with previous versions for which a batch is split. Each patch costs a
 	// round trip. A batch holds about two seconds of data, so a link that carries more files is faster without.
 	maxPatchesInBatch = 32
-	// maxPatchStalls is the number of consecutive attempts without progress after which a file is sent whole. A
-	// firewall may drop the requests with patches and pass all others.
+	// maxPatchStalls is the number of consecutive attempts without progress after which the whole file follows each
+	// failed patch. A firewall may drop the requests with patches and pass all others. The next attempt starts with
+	// the patch again, because a link that also fails for the whole file does not speak against the patch.
 	maxPatchStalls = 8
 )
 
@@ -22,6 +23,8 @@ type patchState struct {
 	offset int64 // the highest offset at which an attempt has resumed
 	stalls int   // failed attempts since then
 	saved  int64 // the size of the delivered file minus that of its patch; 0 if it was sent whole
+	// blockedWhole reports that the collector rejected the whole file, because it was still busy with the failed patch.
+	blockedWhole bool
 }
 
 // transmission passes the offers of a request to its link, in their order. A file with a useful patch is sent
@@ -39,7 +42,7 @@ type transmission struct {
 func (t *transmission) run() {
 	if n := len(t.r.turn.slots); n > 0 && n <= maxPatchesInBatch {
 		for i, f := range t.files {
-			if t.r.turn.hasBase(f) && f.item.Size >= minPatchedSize && f.patch.stalls < maxPatchStalls {
+			if t.r.turn.hasBase(f) && f.item.Size >= minPatchedSize {
 				t.tryPatch(i)
 			}
 		}
@@ -50,6 +53,10 @@ func (t *transmission) run() {
 // tryPatch sends the i-th offer, after the offers before it, if it has a useful patch.
 func (t *transmission) tryPatch(i int) {
 	u, f := t.r.from.u, t.files[i]
+	if f.patch.blockedWhole {
+		f.patch.blockedWhole = false
+		return
+	}
 	if !t.ended() && slices.ContainsFunc(t.offers[len(t.results):i], func(o link.Offer) bool { return o.Name == f.item.Name }) {
 		t.sendWhole(i) // that version is the base
 	}
@@ -71,7 +78,7 @@ func (t *transmission) tryPatch(i int) {
 	t.add(results)
 }
 
-// sendPatch sends a patch, and the whole file at once if the patch is rejected.
+// sendPatch sends a patch, and the whole file at once if the patch is rejected or keeps stalling.
 func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Result {
 	locate := patched.Patch.Locate
 	patched.Patch.Locate = func(offset int64) (int64, error) {
@@ -86,18 +93,25 @@ func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Resul
 		return result
 	}
 	first := link.ErrorOf(result.Err)
-	if first.Code != link.CodePatchRejected {
-		if mayBlamePatch(first) {
-			f.patch.stalls++
-		}
+	switch {
+	case first.Code == link.CodePatchRejected:
+		t.r.from.u.patcher.cache.Forget(t.r.turn.slots[f])
+	case !mayBlamePatch(first):
 		return result
+	default:
+		if f.patch.stalls++; f.patch.stalls < maxPatchStalls {
+			return result
+		}
 	}
 	t.r.from.u.cfg.Logger.Debug("sending the whole file instead of a patch", "item", whole.Key, "name", whole.Name, "err", first)
-	t.r.from.u.patcher.cache.Forget(t.r.turn.slots[f])
-	if result = t.send([]link.Offer{whole})[0]; result.Err != nil && first.Outcome == link.Unknown {
-		if second := *link.ErrorOf(result.Err); second.Outcome == link.Refused || second.Outcome == link.Transient {
-			second.Outcome, result.Err = link.Unknown, &second // the second failure must not hide the doubt
-		}
+	if result = t.send([]link.Offer{whole})[0]; result.Err == nil {
+		return result
+	}
+	second := *link.ErrorOf(result.Err)
+	f.patch.blockedWhole = second.Code == link.CodeUnderWay
+	isUnpublished := second.Outcome == link.Refused || second.Outcome == link.Transient
+	if first.Outcome == link.Unknown && isUnpublished {
+		second.Outcome, result.Err = link.Unknown, &second // the second failure must not hide the doubt
 	}
 	return result
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // ErrOpening is the state of an outbox or inbox until the first attempt to open it has ended.
@@ -21,10 +22,15 @@ var ErrOpening = errors.New("the directory is still being opened")
 // first tried to open it.
 func ErrorIssue(s health.Subject, path string, err error, started time.Time) health.Issue {
 	c := Explain(path, err)
-	if errors.Is(err, ErrOpening) || errors.Is(err, errNotMounted) && time.Since(started) < mountTime {
+	if errors.Is(err, ErrOpening) || AwaitsMount(err) && time.Since(started) < mountTime {
 		return s.Issue("opening", spool.Waiting(spool.CodeNotReady, c.ReasonText(), c.RemedyText()))
 	}
 	return s.Issue("state", c)
+}
+
+// AwaitsMount reports whether an error of [Mounts] says that the directory's disk or volume is missing.
+func AwaitsMount(err error) bool {
+	return errors.Is(err, errNotMounted) || errors.Is(err, errOtherMount)
 }
 
 // StallIssue describes an outbox or inbox whose disk does not respond. dirs names its directories.
@@ -56,7 +62,7 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, fs.ErrPermission):
 		return permissionRemedy(path, err)
 	case errors.Is(err, syscall.EDQUOT):
-		return fmt.Sprintf("raise the disk quota that applies to user %s in %s, or remove files", spool.UserName(), path)
+		return fmt.Sprintf("raise the disk quota that applies to user %s in %s, or remove files", userdb.OwnName(), path)
 	case disk.IsFull(err):
 		return "free space on the disk of " + path
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
@@ -73,7 +79,7 @@ func remedyFor(path string, err error) string {
 
 // permissionRemedy names the directory at path, and also the denied path if that is outside it, as an archive may.
 func permissionRemedy(path string, err error) string {
-	remedy := fmt.Sprintf("give user %s read and write access to %s, including everything in its .relay directory", spool.UserName(), path)
+	remedy := fmt.Sprintf("give user %s read and write access to %s, including everything in its .relay directory", userdb.OwnName(), path)
 	if denied, ok := errors.AsType[*fs.PathError](err); ok && filepath.IsAbs(denied.Path) {
 		if rel, err := filepath.Rel(path, denied.Path); err != nil || !filepath.IsLocal(rel) {
 			remedy += ", and to " + denied.Path

@@ -35,7 +35,6 @@ type Monitor struct {
 	mu       sync.Mutex // guards the fields below and the results of the entries
 	entries  []*entry   // in the order of the configuration; replaced, never modified
 	settings httpapi.SharedSettings
-	warnings []string       // about the other members' settings
 	issues   []health.Issue // likewise
 }
 
@@ -87,24 +86,22 @@ func (m *Monitor) Configure(expect []config.Expectation, hooks []config.Webhook)
 // Configured returns a channel that receives a value after Configure. The caller of Observe should then call it.
 func (m *Monitor) Configured() <-chan struct{} { return m.configured }
 
-// Observe evaluates the expectations, given the current sites. It blocks while it queries members, and does
-// nothing if the member has neither expectations nor webhooks. Only one goroutine may call it.
+// Observe evaluates the expectations, given the current sites. It blocks while it queries members.
+// Only one goroutine may call it.
 func (m *Monitor) Observe(ctx context.Context, sites []httpapi.Site) {
 	m.mu.Lock()
 	entries, settings := m.entries, m.settings
 	m.mu.Unlock()
-	if settings == (httpapi.SharedSettings{}) {
-		m.comparison = comparison{}
-		m.publish(func() { m.warnings, m.issues = nil, nil })
-		return
+	members := m.cfg.Members()
+	if len(entries) > 0 {
+		net := surroundings{table: m.cfg.Table(), sites: sites, members: members, removals: m.cfg.Removals}
+		if net.table.Index > 0 { // a member without a table does not know the collectors yet
+			m.evaluate(ctx, newRound(net), entries)
+		}
 	}
-	net := surroundings{table: m.cfg.Table(), sites: sites, members: m.cfg.Members(), removals: m.cfg.Removals}
-	if len(entries) > 0 && net.table.Index > 0 { // a member without a table does not know the collectors yet
-		m.evaluate(ctx, newRound(net), entries)
-	}
-	m.comparison.refresh(ctx, settings, net.members[1:])
-	warnings, issues := m.comparison.differences(m.cfg.Name, net.members[1:], time.Now())
-	m.publish(func() { m.warnings, m.issues = warnings, issues })
+	m.comparison.refresh(ctx, settings, members[1:]) // even without alarms, because another member may be alone with its own
+	issues := m.comparison.differences(m.cfg.Name, members[1:], time.Now())
+	m.publish(func() { m.issues = issues })
 }
 
 // evaluate publishes the results of the entries. An entry that needs a reading keeps its last result while the
@@ -148,7 +145,7 @@ func (m *Monitor) publish(change func()) {
 	change()
 }
 
-// Report adds the expectations and the warnings about other members to a status, and returns the issues.
+// Report adds the expectations to a status, and returns the issues.
 // since fills in when an issue began. Report never blocks.
 func (m *Monitor) Report(st *httpapi.Status, since func(health.Issue) health.Issue) (issues []health.Issue) {
 	m.mu.Lock()
@@ -160,7 +157,6 @@ func (m *Monitor) Report(st *httpapi.Status, since func(health.Issue) health.Iss
 			issues = append(issues, result.issue)
 		}
 	}
-	st.Warnings = append(st.Warnings, m.warnings...)
 	return append(issues, m.issues...)
 }
 

@@ -290,10 +290,10 @@ func TestEntryIsNotOKBeforeItIsEvaluated(t *testing.T) {
 	})
 }
 
-func TestNothingRunsWithoutTheSettings(t *testing.T) {
+func TestNothingIsEvaluatedWithoutTheSettings(t *testing.T) {
 	New(Config{
 		Table:   func() fsm.Table { t.Error("the table was read"); return fsm.Table{} },
-		Members: func() []query.Member { t.Error("the members were listed"); return []query.Member{{}} },
+		Members: func() []query.Member { return []query.Member{{}} },
 	}).Observe(t.Context(), nil)
 }
 
@@ -319,16 +319,16 @@ func TestMembersWithDifferentSettings(t *testing.T) {
 		n.sites = n.sites[:1]
 		n.join("shop-new")
 		hooks := []config.Webhook{{URL: "https://chat.example.com/SECRET"}, {URL: "https://other.example.com/"}}
-		want := func(at, warning string, statuses ...string) {
+		want := func(at, warning string, severities ...string) {
 			n.t.Helper()
 			n.skipTo(at)
-			st, issues := n.observe(n.monitor)
+			_, issues := n.observe(n.monitor)
 			var got []string
+			var text string
 			for _, issue := range issues {
-				got = append(got, string(issue.Status))
+				got, text = append(got, string(issue.Severity())), text+issue.Reason+issue.Remedy
 			}
-			text := strings.Join(st.Warnings, "\n")
-			if fmt.Sprint(got) != fmt.Sprint(statuses) || !strings.HasPrefix(text, warning) || warning == "" && text != "" || strings.Contains(text, "SECRET") {
+			if fmt.Sprint(got) != fmt.Sprint(severities) || !strings.HasPrefix(text, warning) || warning == "" && text != "" || strings.Contains(text, "SECRET") {
 				n.t.Errorf("at %s: got %q and %+v", at, text, issues)
 			}
 		}
@@ -336,19 +336,60 @@ func TestMembersWithDifferentSettings(t *testing.T) {
 		n.n2.settings = new(checksums([]config.Expectation{steady}, []config.Webhook{hooks[1], {URL: hooks[0].URL, URLFile: "/etc/hook"}}))
 		want("07-01 12:00", "")
 		n.n2.settings = new(checksums([]config.Expectation{nightly}, hooks))
-		want("07-01 12:01", "the setting expect of n1 differs from that of n2", "waiting")
-		want("07-01 12:11", "the setting expect of n1 differs from that of n2", "stuck")
+		want("07-01 12:01", "the setting expect of n1 differs from that of n2", "notice")
+		want("07-01 12:11", "the setting expect of n1 differs from that of n2", "critical")
 		n.n2.settings = new(checksums([]config.Expectation{steady}, hooks[:1]))
-		want("07-01 12:12", "the setting notify of n1 differs from that of n2", "waiting")
+		want("07-01 12:12", "the setting notify of n1 differs from that of n2", "notice")
 		n.n2.settings, n.n2.isOlder = nil, true
-		want("07-01 12:13", "an older version without the setting expect runs on n2", "waiting")
+		want("07-01 12:13", "an older version without the setting expect runs on n2", "notice")
 
 		n.monitor.Configure(nil, hooks)
 		want("07-01 12:14", "")
 		n.n2.settings = &httpapi.SharedSettings{}
-		want("07-01 12:15", "the setting notify of n1 differs from that of n2") // only a warning
-		if body, err := json.Marshal(n.monitor.settings); err != nil || len(body) > len(`{"notify":"0123"}`) {
+		want("07-01 12:15", "the setting notify of n1 differs from that of n2", "advice")
+		if body, err := json.Marshal(n.monitor.settings); err != nil || len(body) > len(`{"notify":"0123","webhooks":2}`) {
 			n.t.Errorf("the checksum %s could confirm a guessed URL: %v", body, err)
 		}
 	})
+}
+
+func TestAlarmsOfOneMemberAreReportedWithTheCure(t *testing.T) {
+	simulate(t, steady, "07-01 12:00", func(n *fakeNetwork) {
+		rules := []config.Expectation{{Name: "sales", Cluster: "sales", From: []string{"shop-*"}, Every: 15 * time.Minute}}
+		n.monitor.Configure(nil, nil)
+		n.n2.settings = new(checksums(rules, []config.Webhook{{URL: "https://chat.example.com/SECRET"}}))
+		_, issues := n.observe(n.monitor)
+		var text string
+		for _, issue := range issues {
+			text += issue.Reason + "; " + issue.Remedy + "\n"
+		}
+		for _, want := range []string{"would end with the loss of n2; on n1, run", "add --expect 'sales,every=15m,from=shop-*'", "add --notify URL"} {
+			if !strings.Contains(text, want) || strings.Contains(text, "SECRET") {
+				n.t.Errorf("want %q in %q", want, text)
+			}
+		}
+		shared := []memberSettings{{"n1", httpapi.SharedSettings{}}, {"n2", *n.n2.settings}, {"n3", *n.n2.settings}}
+		if got := expectDependence(shared).member + webhookDependence(shared).member; got != "" {
+			n.t.Errorf("alarms of two members depend on %s", got)
+		}
+	})
+}
+
+func TestWebhookOfOneMemberIsFoundBesideSharedWebhooks(t *testing.T) {
+	hooks := []config.Webhook{{URL: "https://a.example.com"}, {URL: "https://b.example.com"}}
+	got := webhookDependence([]memberSettings{{"n1", checksums(nil, hooks[:1])}, {"n2", checksums(nil, hooks)}})
+	if got.member != "n2" || !strings.Contains(got.cure.String(), "each webhook of n2") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestOnlyMemberIsAdvisedIfItHasAlarms(t *testing.T) {
+	var c comparison
+	if issues := c.differences("n1", nil, time.Now()); len(issues) > 0 {
+		t.Errorf("without alarms: %+v", issues)
+	}
+	c.own = checksums(nil, []config.Webhook{{URL: "https://a.example.com"}})
+	if issues := c.differences("n1", nil, time.Now()); len(issues) != 1 || !strings.Contains(issues[0].Remedy, "--member") {
+		t.Errorf("with a webhook: %+v", issues)
+	}
 }

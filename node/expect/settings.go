@@ -33,13 +33,15 @@ const (
 // neither does whether a URL comes from a file.
 func checksums(expect []config.Expectation, hooks []config.Webhook) httpapi.SharedSettings {
 	var rules, webhooks []string
+	entries := map[string]string{}
 	for _, e := range expect {
+		entries[e.Name] = e.Options().After(e.Cluster)
 		rules = append(rules, fmt.Sprintf("%q %q %q %q %q %d", e.Name, e.Cluster, e.Match, slices.Sorted(slices.Values(e.From)), slices.Sorted(slices.Values(e.Window)), e.Every))
 	}
 	for _, w := range hooks {
 		webhooks = append(webhooks, fmt.Sprintf("%q %q %t %d", string(w.URL), w.Format, w.TextOnly, w.SilentAfter))
 	}
-	return httpapi.SharedSettings{Expect: checksum(rules, expectBytes), Notify: checksum(webhooks, notifyBytes)}
+	return httpapi.SharedSettings{Expect: checksum(rules, expectBytes), Notify: checksum(webhooks, notifyBytes), Webhooks: len(hooks), Expectations: entries}
 }
 
 func checksum(lines []string, length int) string {
@@ -62,7 +64,8 @@ type comparison struct {
 // refresh queries the other members if that is due. A member that fails keeps its last response.
 func (c *comparison) refresh(ctx context.Context, own httpapi.SharedSettings, others []query.Member) {
 	isRollout := !c.differSince.IsZero() && time.Since(c.differSince) < rolloutGrace // the next reload may end the difference
-	if !isRollout && own == c.own && len(others) == len(c.others) && time.Since(c.compared) < compareInterval {
+	isUnchanged := own.Expect == c.own.Expect && own.Notify == c.own.Notify
+	if !isRollout && isUnchanged && len(others) == len(c.others) && time.Since(c.compared) < compareInterval {
 		return
 	}
 	responses := make([]*httpapi.SharedSettings, len(others))
@@ -74,7 +77,7 @@ func (c *comparison) refresh(ctx context.Context, own httpapi.SharedSettings, ot
 				return
 			}
 			var isKnown bool
-			if responses[i], isKnown = c.others[m.NodeID]; !isKnown || own != c.own {
+			if responses[i], isKnown = c.others[m.NodeID]; !isKnown || !isUnchanged {
 				responses[i] = &own // a member that is down gets the new settings with its start
 			}
 		})
@@ -86,17 +89,18 @@ func (c *comparison) refresh(ctx context.Context, own httpapi.SharedSettings, ot
 	}
 }
 
-// differences returns a warning for each setting that differs. If this member has expectations, it also returns
-// issues, because a leader with other settings does not report them. A difference in notify alone is no issue:
-// members without expectations may have their own webhooks on purpose.
-func (c *comparison) differences(self string, others []query.Member, now time.Time) (warnings []string, issues []health.Issue) {
+// differences returns an issue for each setting that differs. The issues are only advice unless this member has
+// expectations, because members without them may have their own webhooks on purpose.
+func (c *comparison) differences(self string, others []query.Member, now time.Time) (issues []health.Issue) {
 	var expect, notify, older []string
+	all := []memberSettings{{self, c.own}}
 	for _, m := range others {
 		theirs := c.others[m.NodeID]
 		if theirs == nil {
 			older = append(older, m.Name)
 			continue
 		}
+		all = append(all, memberSettings{m.Name, *theirs})
 		if theirs.Expect != c.own.Expect {
 			expect = append(expect, m.Name)
 		}
@@ -104,31 +108,47 @@ func (c *comparison) differences(self string, others []query.Member, now time.Ti
 			notify = append(notify, m.Name)
 		}
 	}
+	slices.SortFunc(all, func(a, b memberSettings) int { return httpapi.CompareNames(a.name, b.name) }) // all members print the same cure
 	if len(expect) == 0 {
 		c.differSince = time.Time{}
 	} else if c.differSince.IsZero() {
 		c.differSince = now
 	}
-	add := func(cause string, names []string, condition spool.Condition) {
-		if len(names) == 0 {
+	hasAlarms := c.own.Expect != "" || c.own.Notify != ""
+	if hasAlarms && len(others) == 0 {
+		return []health.Issue{onlyMemberIssue(self)}
+	}
+	add := func(cause string, names []string, d dependence, condition spool.Condition) {
+		if isConcerned := hasAlarms || d.member != ""; len(names) == 0 || !isConcerned {
 			return
 		}
-		if warnings = append(warnings, condition.Reason+"; "+condition.Remedy); c.own.Expect != "" {
-			issues = append(issues, health.Subject{Kind: health.KindNode, Name: self}.Issue("shared setting "+cause, condition))
+		if c.own.Expect == "" {
+			condition.Status, condition.Code = spool.StatusWaiting, spool.CodeSetting
 		}
+		issue := health.Subject{Kind: health.KindNode, Name: self}.Issue("shared setting "+cause, condition)
+		issue.HidesAlarms = true
+		issues = append(issues, issue)
 	}
-	differs := func(setting string, names []string) spool.Condition {
-		return spool.Waiting(spool.CodeConfiguration, fmt.Sprintf("the setting %s of %s differs from that of %s", setting, self, list(names)),
-			message.Format("give all members the same %s and reload each, because only the leader reports sites and missing files", setting))
-	}
-	inExpect := differs("expect", expect)
+	ofExpect, ofNotify := expectDependence(all), webhookDependence(all)
+	inExpect := differs("expect", self, expect, ofExpect)
 	if now.Sub(c.differSince) >= rolloutGrace {
 		inExpect.Status = spool.StatusStuck
 	}
-	add("expect", expect, inExpect)
-	add("notify", notify, differs("notify", notify))
+	add("expect", expect, ofExpect, inExpect)
+	add("notify", notify, ofNotify, differs("notify", self, notify, ofNotify))
 	if c.own.Expect != "" {
-		add("version", older, spool.Waiting(spool.CodeConfiguration, "an older version without the setting expect runs on "+list(older), "upgrade all members, because only the leader reports missing files"))
+		add("version", older, dependence{}, spool.Waiting(spool.CodeConfiguration, "an older version without the setting expect runs on "+list(older), "upgrade all members, so that the alarms do not depend on which members run"))
 	}
-	return warnings, issues
+	return issues
+}
+
+// differs returns the condition for a setting in which other members differ from this member.
+func differs(setting, self string, others []string, d dependence) spool.Condition {
+	reason := fmt.Sprintf("the setting %s of %s differs from that of %s", setting, self, list(others))
+	if d.member != "" {
+		return spool.Waiting(spool.CodeConfiguration, reason+", so alarms would end with the loss of "+d.member, d.cure)
+	}
+	return spool.Waiting(spool.CodeConfiguration, reason,
+		message.Format("give all members the same %s with %s and %s, so that the alarms do not depend on which members run",
+			setting, message.Run("add").With("--"+setting).Mention(), message.Run("close").With("--"+setting).Mention()))
 }

@@ -23,42 +23,67 @@ import (
 // networkIDForm is the only form of a network id that gossip accepts.
 var networkIDForm = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
-// serveAdopt records the tokens of the orphans, and then takes the id of their network. In that order, a site
-// that the request revokes never gets a table that it accepts.
 func (a Admin) serveAdopt(w http.ResponseWriter, r *admin.Request, req httpapi.SiteAdoption) error {
-	if err := a.Member.Confirm(r.Context()); err != nil {
+	adopt := a.adopt
+	if a.Waiting != nil {
+		adopt = a.adoptWaiting
+	} else if req.FormOnly {
+		return httpapi.Problemf(httpapi.ErrConflict, "this member already has a network")
+	}
+	out, err := adopt(r, req)
+	if err != nil {
 		return err
+	}
+	return admin.WriteJSON(w, out)
+}
+
+// adopt records the tokens of the orphans and the lost rights, and then takes the id of the orphans' network. In
+// that order, a site that the request revokes never gets a table that it accepts.
+func (a Admin) adopt(r *admin.Request, req httpapi.SiteAdoption) (out httpapi.AdoptedSites, err error) {
+	if err := a.Member.Confirm(r.Context()); err != nil {
+		return out, err
 	}
 	own := a.Sites.cfg.NetworkID()
 	orphans := a.Orphans.list(req.Network != "" && req.Network != own)
-	out, err := planAdoption(req, orphans, own)
+	out, err = planAdoption(req, orphans, own)
 	if err == nil && out.Replaces != "" {
 		err = a.Orphans.checkNewID(out, req.Force)
 	}
 	if err != nil {
-		return err
+		return out, err
 	}
 	planFormerDevices(out.Sites, orphans, a.Sites.cfg.Raft.FSM().View(), a.Orphans.usedTokens())
+	lost := sortedByName(a.Sites.lostRights())
+	for _, l := range lost {
+		out.Rights = append(out.Rights, l.describe())
+	}
 	if req.DryRun {
-		return admin.WriteJSON(w, out)
+		return out, nil
 	}
 	for i, v := range orphans {
 		if err := a.recordOrphan(r.Context(), v, out.Sites[i]); err != nil {
-			return fmt.Errorf("record the token of %s: %w", v.name(), err)
+			return out, fmt.Errorf("record the token of %s: %w", v.name(), err)
 		}
 		r.ChangeLog().Info("site adopted by request", "site", v.name(), "token", v.Token.ID, "scopes", v.Token.Scopes, "revoked", out.Sites[i].Revoked,
 			"supersedes", out.Sites[i].Supersedes)
 	}
+	if err := a.adoptRights(r.Context(), lost); err != nil {
+		return out, err
+	}
+	for _, site := range out.Rights {
+		r.ChangeLog().Info("rights of site adopted by request", "site", site.Name, "send", site.After.Send, "collect", site.After.Collect,
+			"options", site.After.Options, "send_options", site.After.SendOptions, "renews", site.After.Renews)
+	}
 	if out.Replaces != "" {
-		if err := a.Sites.cfg.Raft.Adopt(r.Context(), out.Network); errors.Is(err, consensus.ErrNotAlone) {
-			return errNotAlone
+		if err := a.Sites.cfg.Raft.Adopt(r.Context(), out.Network, a.Sites.cfg.Identity.SetNetworkGeneration); errors.Is(err, consensus.ErrNotAlone) {
+			return out, errNotAlone
 		} else if err != nil {
-			return apierror.From(err)
+			return out, apierror.From(err)
 		}
 		r.ChangeLog().Info("network id changed by request", "network_id", out.Network, "previous", out.Replaces)
 	}
 	_ = a.Member.Confirm(r.Context()) // the changes are committed, and reach this member in any case
-	return admin.WriteJSON(w, out)
+	return out, nil
 }
 
 // planAdoption describes the effect of a request on a member of the network own. Its sites are in the order of orphans.
@@ -77,16 +102,23 @@ func planAdoption(req httpapi.SiteAdoption, orphans []visitor, own string) (out 
 			return out, err
 		}
 	}
+	out.Sites, err = planSites(req, orphans)
+	return out, err
+}
+
+// planSites describes what a request does with each orphan.
+func planSites(req httpapi.SiteAdoption, orphans []visitor) ([]httpapi.AdoptedSite, error) {
+	sites := []httpapi.AdoptedSite{}
 	for _, name := range req.Revoke {
 		if !slices.ContainsFunc(orphans, func(v visitor) bool { return v.isCalled(name) }) {
-			return out, httpapi.Problemf(httpapi.ErrNotFound, "no site %.100q waits for an adoption; a site without a record can be revoked only after it has contacted this member", name)
+			return nil, httpapi.Problemf(httpapi.ErrNotFound, "no site %.100q waits for an adoption; a site without a record can be revoked only after it has contacted this member", name)
 		}
 	}
 	for _, v := range orphans {
 		revoked := slices.ContainsFunc(req.Revoke, v.isCalled)
-		out.Sites = append(out.Sites, httpapi.AdoptedSite{Name: v.name(), Token: v.Token.ID, Scopes: v.Token.Scopes, Address: v.Address, Revoked: revoked})
+		sites = append(sites, httpapi.AdoptedSite{Name: v.name(), Token: v.Token.ID, Scopes: v.Token.Scopes, Address: v.Address, Revoked: revoked})
 	}
-	return out, nil
+	return sites, nil
 }
 
 // statedNetwork returns the id of the network that the orphans belong to.

@@ -129,19 +129,3 @@ func (e entry) reachedMembers(around Surroundings) []string {
 	reach, _ := e.reach()
 	return slices.DeleteFunc(slices.Clone(reach.Members), func(name string) bool { return !around.Running[name] })
 }
-
-// DependentSites groups the sites that depend on one member.
-func DependentSites(sites []httpapi.Site) (groups []httpapi.DependentSites) {
-	byNote := map[string]int{}
-	for _, s := range sites {
-		if s.Redundancy.DependsOn == "" {
-			continue
-		}
-		note := s.Redundancy.Note()
-		if _, known := byNote[note]; !known {
-			byNote[note], groups = len(groups), append(groups, httpapi.DependentSites{SiteRedundancy: s.Redundancy})
-		}
-		groups[byNote[note]].Sites = append(groups[byNote[note]].Sites, s.Name)
-	}
-	return groups
-}

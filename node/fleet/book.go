@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -86,10 +87,10 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	e.EveryMS, e.Address, e.Server = c.Every.Milliseconds(), c.Address, b.server
 	e.Token, e.TokenName, e.TokenExpires = c.Caller.Token, c.Caller.Site, c.Caller.Expires
 	b.bindLocked(e)
-	if e.TokenRevision != c.Caller.Revision || e.TokenKey != c.Caller.Key {
-		e.TokenRevision, e.TokenKey = c.Caller.Revision, c.Caller.Key
+	if e.TokenRevision != c.Caller.Revision || e.TokenKey != c.Caller.Key || (e.TokenRights == nil) != (c.Caller.Rights == nil) {
 		signal(b.urgent)
 	}
+	e.TokenRevision, e.TokenKey, e.TokenRights = c.Caller.Revision, c.Caller.Key, c.Caller.Rights
 	e.ClockOffsetS = clockOffset(c)
 	if c.Report != nil {
 		b.setReportLocked(e, &httpapi.StoredReport{SiteReport: *c.Report, Serial: c.Serial, At: e.Contact})
@@ -182,8 +183,12 @@ func (b *Book) SetEpoch(epoch string, slack time.Duration) {
 
 func (b *Book) isSilentLocked(e *entry, now time.Time) bool {
 	limit := missedContacts*time.Duration(e.EveryMS)*time.Millisecond + b.slack
-	return !e.Removed && (e.Silent || b.epoch != "" && min(now.Sub(e.heard), now.Sub(b.epochBegan)) > limit)
+	isOverdue := b.epoch != "" && min(now.Sub(e.heard), now.Sub(b.epochBegan)) > limit
+	return !e.Removed && (e.Silent || isOverdue || e.hasEnded())
 }
+
+// hasEnded reports whether a short-lived site has said in its last report that it ends with undelivered files.
+func (e entry) hasEnded() bool { return e.Report != nil && e.Report.Code == spool.CodeEnded }
 
 // Merge adds the records of another member. The order of calls does not affect the result.
 func (b *Book) Merge(records []httpapi.SiteRecord) {
@@ -218,6 +223,10 @@ func (b *Book) mergeLocked(r httpapi.SiteRecord) {
 		}
 	case r.Contact.Equal(old.Contact):
 		e.Silent = e.Silent || r.Silent
+		if !e.Restored.IsZero() && r.Restored.Before(e.Restored) { // the other member has observed the site for longer
+			e.Restored = r.Restored
+			b.recordChangeLocked(e)
+		}
 	}
 	if first := earlier(e.FirstSeen, r.FirstSeen); !e.Removed && !first.Equal(e.FirstSeen) {
 		e.FirstSeen = first
@@ -305,7 +314,10 @@ func (b *Book) touchLocked(node string) *entry {
 		e.FirstSeen = next
 		signal(b.urgent)
 	}
-	e.recordAbsence(next)
+	if e.Restored.IsZero() { // otherwise the gap begins with the backup, and is no absence of the site
+		e.recordAbsence(next)
+	}
+	e.Restored = time.Time{}
 	e.Contact, e.Silent, e.Removed = next, false, false
 	b.recordChangeLocked(e)
 	return e
@@ -315,7 +327,7 @@ func (b *Book) touchLocked(node string) *entry {
 func (b *Book) setReportLocked(e *entry, report *httpapi.StoredReport) {
 	next := &httpapi.StoredReport{SiteReport: report.Bounded(), Serial: report.Serial, At: report.At}
 	if e.Report == nil || e.Report.Name != next.Name || e.Report.Version != next.Version || e.Report.StoredKey != next.StoredKey ||
-		hasNewAddress(e.Report.Reach, next.Reach) {
+		next.Code == spool.CodeEnded || hasNewAddress(e.Report.Reach, next.Reach) {
 		signal(b.urgent)
 	}
 	e.Report, e.lastReport, e.reportedAt = next, next, b.serial

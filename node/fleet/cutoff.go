@@ -21,7 +21,7 @@ const (
 	detectionTime = 10 * time.Second
 )
 
-// cutOff is a group of silent sites, with the cause at the centre.
+// cutOff is a group of sites without contact, with the cause at the centre.
 type cutOff struct {
 	sites  []entry
 	shared string // what the sites have in common
@@ -30,14 +30,19 @@ type cutOff struct {
 
 // findCutOff returns the sites that the centre has cut off. The result has no sites if there is no such group.
 func findCutOff(entries []entry, around Surroundings, now time.Time) cutOff {
-	silent := matching(entries, func(e entry) bool {
-		return e.Silent && e.Server != "" && !around.Table.IsRevoked(e.Token) && (e.TokenExpires.IsZero() || now.Before(e.usableUntil(now)))
+	admitted := matching(entries, func(e entry) bool {
+		hasValidToken := !around.Table.IsRevoked(e.Token) && (e.TokenExpires.IsZero() || now.Before(e.usableUntil(now)))
+		return e.Server != "" && hasValidToken && !e.hasEnded()
 	})
+	slices.SortFunc(admitted, func(a, b entry) int { return a.Contact.Compare(b.Contact) })
+	if c := byRemovedKey(admitted, around); len(c.sites) > 0 { // the cause is certain, even before a site is silent
+		return c
+	}
+	silent := matching(admitted, func(e entry) bool { return e.Silent })
 	if len(silent) < minWithCause {
 		return cutOff{}
 	}
-	slices.SortFunc(silent, func(a, b entry) int { return a.Contact.Compare(b.Contact) })
-	for _, c := range []cutOff{byRemovedKey(silent, around), byLostMember(silent, around), byRestart(silent, entries)} {
+	for _, c := range []cutOff{byLostMember(silent, around), byRestart(silent, entries)} {
 		if len(c.sites) >= minWithCause {
 			return c
 		}
@@ -46,16 +51,23 @@ func findCutOff(entries []entry, around Surroundings, now time.Time) cutOff {
 }
 
 // byRemovedKey finds the sites whose tokens were signed by a network key that this member no longer has.
-func byRemovedKey(silent []entry, around Surroundings) cutOff {
-	key, sites := largestGroup(silent, func(e entry) string {
-		if len(around.Keys) == 0 || slices.Contains(around.Keys, e.TokenKey) {
-			return ""
-		}
-		return e.TokenKey
-	})
-	return cutOff{sites, "all have tokens of the network key " + key + ", which was removed",
-		message.Format("add that network key to network.key_file on every member again, reload, and follow %s; or give each site a new invitation with %s",
-			message.RunOnMember("key status"), message.RunOnMember("invite", message.Choice("NAME")).With("--replace"))}
+func byRemovedKey(entries []entry, around Surroundings) cutOff {
+	key, sites := largestGroup(entries, func(e entry) string { return e.missingKey(around.Keys) })
+	shared := "all have tokens"
+	if len(sites) == 1 {
+		shared = "it has a token"
+	}
+	return cutOff{sites, shared + " of the network key " + key + ", which was removed",
+		message.Format("put that network key back with %s on every member, and follow %s; or give each site a new invitation with %s",
+			message.RunOnMember("key add", message.Choice("FILE")), message.RunOnMember("key status"), message.RunOnMember("invite", message.Choice("NAME")).With("--replace"))}
+}
+
+// missingKey returns the network key of the site's token if a member with the given network keys lacks it, or else "".
+func (e entry) missingKey(keys []string) string {
+	if len(keys) == 0 || slices.Contains(keys, e.TokenKey) {
+		return ""
+	}
+	return e.TokenKey
 }
 
 // byLostMember finds the sites that fell silent when their member stopped.
@@ -134,7 +146,11 @@ func (c cutOff) condition() spool.Condition {
 	if slices.SortFunc(names, httpapi.CompareNames); len(names) > maxNamed {
 		names = append(names[:maxNamed], "…")
 	}
-	out := spool.Stuck(spool.CodeCutOff, fmt.Sprintf("%d sites are cut off from the centre (%s): %s", len(c.sites), strings.Join(names, ", "), c.shared), c.remedy)
+	count := fmt.Sprintf("%d sites are", len(c.sites))
+	if len(c.sites) == 1 {
+		count = "1 site is"
+	}
+	out := spool.Stuck(spool.CodeCutOff, fmt.Sprintf("%s cut off from the centre (%s): %s", count, strings.Join(names, ", "), c.shared), c.remedy)
 	out.Since = c.sites[len(c.sites)-1].Contact
 	return out
 }
@@ -149,17 +165,18 @@ func (c cutOff) mark(sites []httpapi.Site) {
 		s := &sites[i]
 		if s.CutOff = group[s.NodeID]; s.CutOff && s.Code == spool.CodeSilent {
 			silence := spool.Waiting(spool.CodeSilent, s.Reason, c.remedy)
-			silence.Since = s.LastContact
+			silence.Since = s.SilentSince()
 			s.SetCondition(silence)
 		}
 	}
 }
 
-// CutOff returns a stuck condition if many sites have fallen silent for a cause at the centre. It does not block.
+// CutOff returns a stuck condition if many sites have fallen silent for a cause at the centre, or if the network key
+// of any site was removed. It does not block.
 func (t *Tracker) CutOff() spool.Condition {
 	now := time.Now()
-	entries := t.book.listed(now)
-	if !slices.ContainsFunc(entries, func(e entry) bool { return e.Silent }) {
+	entries, keys := t.book.listed(now), t.cfg.Keys()
+	if !slices.ContainsFunc(entries, func(e entry) bool { return e.Silent || e.missingKey(keys) != "" }) {
 		return spool.Condition{}
 	}
 	return findCutOff(entries, t.surroundings(), now).condition()

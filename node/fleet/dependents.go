@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -14,7 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// keyUsage says which network key each device and token needs. It omits revoked and expired tokens, and their devices.
+// keyUsage says which network key each device and token needs. It omits revoked and expired tokens, their devices,
+// and devices that have ended.
 type keyUsage struct {
 	ring    *keyring.Ring
 	table   fsm.Table
@@ -43,6 +43,9 @@ func newKeyUsage(ring *keyring.Ring, table fsm.Table, sites []httpapi.Site, entr
 		records[t.ID] = t
 	}
 	for _, s := range sites {
+		if byNode[s.NodeID].hasEnded() {
+			continue
+		}
 		if inUse[s.Token] = true; s.Token == "" || s.Revoked || s.TokenExpires != nil && now.After(*s.TokenExpires) {
 			continue
 		}
@@ -83,7 +86,7 @@ func (u keyUsage) classify(s httpapi.Site, e entry, record httpapi.Token) keyedD
 		d.Key, d.State = stored, httpapi.CarryUnsaved
 	case isCurrent:
 		d.State = httpapi.CarryCurrent
-	case d.Key != "" && !hasKey(u.ring, d.Key):
+	case d.Key != "" && !u.ring.Has(d.Key):
 		d.State = httpapi.CarryLockedOut
 	case e.TokenName == "":
 		d.State = httpapi.CarryUnnamed
@@ -102,10 +105,6 @@ func (u keyUsage) classify(s httpapi.Site, e entry, record httpapi.Token) keyedD
 // isOld reports whether a network key is not the newest. An unknown one ("") counts as old while the ring has several.
 func (u keyUsage) isOld(key string) bool {
 	return key != u.ring.Newest().String() && (key != "" || len(u.ring.IDs()) > 1)
-}
-
-func hasKey(ring *keyring.Ring, key string) bool {
-	return slices.ContainsFunc(ring.IDs(), func(id keyring.KeyID) bool { return id.String() == key })
 }
 
 // dependents returns the devices and tokens whose network key matches.
@@ -129,7 +128,7 @@ func (u keyUsage) lockedOutBy(next *keyring.Ring) httpapi.KeyDependents {
 	oldest := ids[len(ids)-1].String()
 	return u.dependents(func(key string) bool {
 		key = cmp.Or(key, oldest)
-		return hasKey(u.ring, key) && !hasKey(next, key)
+		return u.ring.Has(key) && !next.Has(key)
 	})
 }
 
@@ -151,7 +150,7 @@ func (a Admin) serveDependents(w http.ResponseWriter, r *admin.Request) error {
 // none. It also works without a leader.
 func (a Admin) LockedOutBy(ctx context.Context, next *keyring.Ring) *httpapi.KeyDependents {
 	ring, err := a.Tokens.Ring()
-	if err != nil || !slices.ContainsFunc(ring.IDs(), func(id keyring.KeyID) bool { return !hasKey(next, id.String()) }) {
+	if err != nil || len(ring.Without(next)) == 0 {
 		return nil
 	}
 	tokens, err := a.Records.KnownTokens(ctx)

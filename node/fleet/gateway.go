@@ -120,6 +120,7 @@ func (g *Gateway) Handlers() admin.Handlers {
 		"GET /v1/tunnel":           admin.FromHTTP(http.HandlerFunc(g.tunnels.Park)),
 		"GET /v1/tunnel/{address}": admin.FromHTTP(http.HandlerFunc(g.tunnels.Connect)),
 		"GET /v1/tunnels":          g.serveTunnels,
+		"GET /v1/tunnels/{node}":   g.serveParked,
 		"GET /v1/reach/{address}":  g.serveReach,
 	}
 	if g.tunnels == nil {
@@ -132,6 +133,10 @@ func (g *Gateway) Handlers() admin.Handlers {
 
 func (g *Gateway) serveTunnels(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteLarge(w, r, g.tunnels.Tunnels(r.URL.Query().Get("version")))
+}
+
+func (g *Gateway) serveParked(w http.ResponseWriter, r *admin.Request) error {
+	return admin.WriteJSON(w, g.tunnels.Parked(r.PathValue("node"), r.URL.Query().Get("via")))
 }
 
 func (g *Gateway) serveReach(w http.ResponseWriter, r *admin.Request) error {

@@ -28,6 +28,9 @@ type Surroundings struct {
 	// Receivers has the sites with a collector that the book may have no record of, by node id. They are
 	// listed too, so that the limits of the book never hide a machine that receives files.
 	Receivers map[string]Receiver
+
+	lost       map[string]lostRights // by token id
+	lostTokens lostTokens
 }
 
 // Receiver is what the table says about a site.
@@ -170,7 +173,8 @@ func machineNames(sites []httpapi.Site, machines []int) string {
 // site converts the entry, except for its condition and its collectors.
 func (e entry) site(name string, now time.Time) httpapi.Site {
 	s := httpapi.Site{
-		Name: name, NodeID: e.NodeID, Verified: name == e.TokenName, LastContact: e.Contact, Silent: e.Silent,
+		Name: name, NodeID: e.NodeID, Verified: name == e.TokenName, LastContact: e.Contact,
+		Silent: e.Silent || !e.Restored.IsZero(), Restored: e.Restored,
 		FirstSeen: e.FirstSeen, Address: e.Address, Server: e.Server, Token: e.Token, ClockOffsetS: e.ClockOffsetS,
 	}
 	s.LastSent, s.LastReceived = timeOrNil(e.LastSent), timeOrNil(e.LastReceived)
@@ -186,6 +190,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	}
 	s.Version, s.Backlog, s.Dead, s.Sends = r.Version, r.Files, r.Dead, slices.Clone(r.Sends)
 	s.Managed, s.Unopened, s.Overridden = r.Managed, slices.Clone(r.Unopened), slices.Clone(r.Overridden)
+	s.AppliesSendOptions = r.AppliesSendOptions
 	s.Retained, s.OwnOptions = r.Retained.After(now.Sub(r.At)), maps.Clone(r.OwnOptions)
 	if r.Files > 0 {
 		s.Oldest = new(r.At.Add(-time.Duration(r.OldestS) * time.Second))
@@ -207,6 +212,12 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 
 // condition returns the worst of what the site has reported and what the members observe.
 func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Surroundings, now time.Time) spool.Condition {
+	if e.hasEnded() { // the loss must outlast the token
+		ended := spool.Stuck(spool.CodeEnded, e.Report.Reason,
+			message.Format("start the site again if its outbox still exists; otherwise the files are lost, so produce them again and run %s", removeCommand(s.Name)))
+		ended.Since = s.LastContact
+		return ended
+	}
 	var token, silence, reported spool.Condition
 	if s.Revoked {
 		token = spool.Stuck(spool.CodeToken, fmt.Sprintf("its token %s was revoked", e.Token), e.lockedOutRemedy(s, around.Table))
@@ -214,7 +225,9 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 		token = spool.Stuck(spool.CodeToken, fmt.Sprintf("its token %s has expired", e.Token), e.lockedOutRemedy(s, around.Table))
 		token.Since = *s.TokenExpires
 	}
-	if e.Silent {
+	if !e.Restored.IsZero() {
+		silence = e.notReturned(s)
+	} else if e.Silent {
 		silence = spool.Waiting(spool.CodeSilent, "silent: no contact since "+s.LastContact.Format(time.RFC3339),
 			message.Format("check the site's power and its link; if the site is retired, run %s", removeCommand(s.Name)))
 		silence.Since = s.LastContact
@@ -225,7 +238,8 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 	if e.Report != nil {
 		reported = e.Report.Condition(e.Report.At)
 	}
-	return spool.Worst(token, e.formerDevice(around, spool.Worst(sharedToken, reported)), sharedToken, clockCondition(s), silence, reported)
+	return spool.Worst(token, around.lostTokens.revoked[e.Token], e.formerDevice(around, spool.Worst(sharedToken, reported)), sharedToken,
+		around.lostTokens.unrecorded[e.Token], around.lost[e.Token].condition(), clockCondition(s), silence, reported)
 }
 
 // usableUntil returns when the site's token expires. After its lifetime was shortened, a site that has missed the

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -25,6 +26,9 @@ type Holders struct {
 	table  fsm.Table
 	byName map[string]*Holder  // by the name in lower case
 	users  map[string][]string // the names that use a token, by its id
+	// tokenNames has the name in each token that a site has presented, by its id.
+	tokenNames map[string]string
+	isRestored bool // the network may have lost sites, because its generation is not the first
 }
 
 // Holders combines the list of sites with the records of the network's tokens.
@@ -34,13 +38,15 @@ func (t *Tracker) Holders(tokens []httpapi.Token) Holders {
 	for _, e := range t.book.listed(time.Now()) {
 		tokenNames[e.Token] = cmp.Or(e.TokenName, tokenNames[e.Token])
 	}
-	return newHolders(table, t.List(), tokens, tokenNames)
+	h := newHolders(table, t.List(), tokens, tokenNames)
+	h.isRestored = t.cfg.Identity.Get().NetworkGeneration > 0
+	return h
 }
 
 // newHolders groups sites and tokens by name. tokenNames has the name in each token that a site has presented.
 // Only that links a token to its site if the token has no grant.
 func newHolders(table fsm.Table, sites []httpapi.Site, tokens []httpapi.Token, tokenNames map[string]string) Holders {
-	h := Holders{table: table, byName: map[string]*Holder{}, users: map[string][]string{}}
+	h := Holders{table: table, byName: map[string]*Holder{}, users: map[string][]string{}, tokenNames: tokenNames}
 	nameIn := func(token string) string {
 		grant, _ := table.Grant(token)
 		return cmp.Or(grant.Site, tokenNames[token])
@@ -83,6 +89,9 @@ func (h Holders) Select(patterns []string) ([]Holder, error) {
 	holders, selectors := h.selectors()
 	for _, pattern := range patterns {
 		found, byName, err := matchSites(selectors, pattern)
+		if errors.Is(err, httpapi.ErrNotFound) && h.isRestored {
+			return nil, message.Errorf("%w; a site that a restore has lost has access, and is unknown until it calls; %s then names it", err, message.RunOnMember("status"))
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -125,7 +134,7 @@ func (h Holders) checkRevocable(holder Holder, selected map[string]Holder) error
 			return httpapi.Problemf(httpapi.ErrConflict, "site %s connects without a token, so it has none to revoke; to lock it out, close the network with a network key "+
 				"and without insecure or plain_from", s.Name)
 		case !hasRecord && (s.TokenExpires == nil || time.Now().Before(*s.TokenExpires)):
-			return httpapi.Problemf(httpapi.ErrConflict, "the network has no record of the token %s of site %s; to lock the site out, replace the network key", s.Token, s.Name)
+			return h.unrecordedError(holder, s)
 		}
 	}
 	for _, token := range holder.Tokens {
@@ -139,6 +148,18 @@ func (h Holders) checkRevocable(holder Holder, selected map[string]Holder) error
 		}
 	}
 	return nil
+}
+
+// unrecordedError says how to lock out a device whose token has no record. An adoption takes only a token that names a site.
+func (h Holders) unrecordedError(holder Holder, device httpapi.Site) error {
+	if h.tokenNames[device.Token] == "" {
+		return httpapi.Problemf(httpapi.ErrConflict, "the network has no record of the token %s of site %s; to lock the site out, replace the network key", device.Token, device.Name)
+	}
+	remedy := message.Format("to lock that device out, run %s while it is in contact, which also adopts the other waiting sites", revokeUnrecorded(device.Token))
+	if i := slices.IndexFunc(holder.Tokens, func(t httpapi.Token) bool { return !t.Revoked }); i >= 0 {
+		remedy = message.Format("%s; to lock out the site's earlier device, run %s", remedy, message.RunOnMember("token revoke").With(holder.Tokens[i].ID))
+	}
+	return httpapi.Problemf(httpapi.ErrConflict, "nothing was revoked, because the network has no record of the token %s of site %s, as after a restore; %s", device.Token, device.Name, remedy)
 }
 
 // Describe returns the effect of revoking the tokens of a holder.
@@ -186,6 +207,7 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 		return req, httpapi.Problemf(httpapi.ErrInvalid, "the network no longer knows any rights of site %s; add --send CLUSTER or --collect CLUSTER", holder.Name)
 	}
 	grant.Scopes = req.Scopes
+	req.SendOptions = grant.ActiveSendOptions().Edited(r.SendOptions)
 	req.Options = holder.withOwnOptions(grant.ActiveOptions().Edited(r.Options, nil), grant)
 	if err := config.CheckInboxOptions(req.Options); err != nil {
 		return req, httpapi.Problemf(httpapi.ErrInvalid, "%v; the new device keeps the site's options, so omit this one and change it with %s",

@@ -121,3 +121,18 @@ func TestRevokedDeviceLosesTheNameAndIsListedOnlyWithACollector(t *testing.T) {
 		t.Errorf("got %+v, want the revoked device too", sites)
 	}
 }
+
+func TestRevocationAfterARestoreNamesTheCommandThatWorks(t *testing.T) {
+	t.Parallel()
+	table := fsm.Table{Grants: []fsm.Grant{{Token: "stolen", Site: "shop"}}}
+	sites := []httpapi.Site{{Name: "late", Token: "l"}, {Name: "shop", Token: "successor"}, {Name: "unnamed", Token: "u"}}
+	h := newHolders(table, sites, []httpapi.Token{{ID: "stolen"}}, map[string]string{"l": "late", "successor": "shop"})
+	h.isRestored = true
+	for name, want := range map[string]string{
+		"late": "sites adopt --revoke l --yes", "shop": "token revoke stolen", "unnamed": "replace the network key", "silent": "unknown until it calls",
+	} {
+		if _, err := h.Select([]string{name}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", name, err, want)
+		}
+	}
+}

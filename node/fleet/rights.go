@@ -3,7 +3,6 @@ package fleet
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -14,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
@@ -26,7 +26,7 @@ func (a Admin) serveRights(w http.ResponseWriter, r *admin.Request, change httpa
 	for _, site := range done.Sites {
 		if site.Changed && !done.DryRun {
 			r.ChangeLog().Info("rights of site changed by request", "site", site.Name, "send", site.After.Send, "collect", site.After.Collect,
-				"options", site.After.Options, "renews", site.After.Renews)
+				"options", site.After.Options, "send_options", site.After.SendOptions, "renews", site.After.Renews)
 		}
 	}
 	return admin.WriteLarge(w, r, done)
@@ -37,7 +37,7 @@ func (a Admin) setRights(ctx context.Context, req httpapi.SiteChange) (none http
 	if err != nil {
 		return none, err
 	}
-	if err := a.Records.CheckGrantLevel(); err != nil {
+	if err := cmp.Or(a.Records.CheckGrantLevel(), a.Records.CheckSendOptionLevel(req.SendOptions)); err != nil {
 		return none, err
 	}
 	if err := a.Member.Confirm(ctx); err != nil {
@@ -48,11 +48,12 @@ func (a Admin) setRights(ctx context.Context, req httpapi.SiteChange) (none http
 		return none, err
 	}
 	table, _ := a.Sites.cfg.Table()
+	change.lost, change.recordsDecisions = a.Sites.lostRights(), a.Records.RecordsDecisions()
 	done, grants, err := change.plan(rightsHolders(a.Sites.List(), table, records.Tokens), table, time.Now())
 	if err != nil || req.DryRun || len(grants) == 0 {
 		return done, err
 	}
-	if err := a.Records.PutGrants(ctx, grants); err != nil {
+	if err := a.putGrantChanges(ctx, grants); err != nil {
 		return none, fmt.Errorf("%w; some sites may have been changed, and it is safe to repeat the change", err)
 	}
 	_ = a.Member.Confirm(ctx) // after an error, this member enforces the change as soon as it arrives
@@ -119,8 +120,8 @@ func impliedGrant(site string, t httpapi.Token) fsm.Grant {
 	return fsm.Grant{Token: t.ID, Site: site, Scopes: t.Scopes, ExpiresMS: t.Expires.UnixMilli(), HardLimit: t.Expires.Sub(t.Made) != defaultLifetime}
 }
 
-// plan returns the effect of the change, and the changed grants, sorted by token id.
-func (c rightsChange) plan(holders []*rightsHolder, table fsm.Table, now time.Time) (done httpapi.SitesChanged, grants []fsm.Grant, err error) {
+// plan returns the effect of the change, and the changed grants.
+func (c rightsChange) plan(holders []*rightsHolder, table fsm.Table, now time.Time) (done httpapi.SitesChanged, grants []grantChange, err error) {
 	selected, err := selectHolders(holders, c.Sites)
 	if err != nil {
 		return done, nil, err
@@ -139,15 +140,14 @@ func (c rightsChange) plan(holders []*rightsHolder, table fsm.Table, now time.Ti
 		}
 		site, changed := c.planSite(h, byName, now)
 		for _, g := range changed {
-			for _, one := range collectors[g.Token] {
-				if !g.Allows(keyring.ScopeCollect + string(one.Cluster)) {
+			for _, one := range collectors[g.next.Token] {
+				if !g.next.Allows(keyring.ScopeCollect + string(one.Cluster)) {
 					site.RemovedCollectors = append(site.RemovedCollectors, string(one.ID))
 				}
 			}
 		}
 		done.Sites, grants = append(done.Sites, site), append(grants, changed...)
 	}
-	slices.SortFunc(grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
 	return done, grants, nil
 }
 
@@ -171,29 +171,23 @@ func selectHolders(holders []*rightsHolder, patterns []string) (map[*rightsHolde
 }
 
 // planSite applies the change to all tokens of a site, or to none.
-func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (site httpapi.SiteChanged, changed []fsm.Grant) {
+func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (site httpapi.SiteChanged, changed []grantChange) {
 	site = httpapi.SiteChanged{Name: h.name, Silent: !h.inContact}
 	live := slices.DeleteFunc(slices.Clone(h.grants), func(g fsm.Grant) bool { return !g.Renews() && g.ExpiresMS < now.UnixMilli() })
 	if len(live) == 0 {
 		site.Skipped = cmp.Or(h.obstacle, fmt.Sprintf("its token has expired; run %s, and then repeat this change", httpapi.ReplaceCommand(h.name).Mention()))
 		return site, nil
 	}
-	site.Before = httpapi.RightsOf(live[0])
-	site.After = site.Before
 	for i, g := range live {
-		next, err := c.apply(g, byName)
-		if next.Revision++; err == nil && next.Check() != nil {
-			err = errors.New("it would have more than 100 rights; use the cluster '*' instead")
-		}
+		step, err := c.planGrant(g, byName, now)
 		if err != nil {
-			site.After, site.Skipped = site.Before, err.Error()
-			return site, nil
+			return httpapi.SiteChanged{Name: site.Name, Silent: site.Silent, Skipped: err.Error(), Before: httpapi.RightsOf(live[0]), After: httpapi.RightsOf(live[0])}, nil
 		}
-		if g.Revision = next.Revision; !next.Equal(g) {
-			changed = append(changed, next)
+		if step.isChange {
+			changed = append(changed, step.grantChange)
 		}
 		if i == 0 {
-			site.After = httpapi.RightsOf(next)
+			site.Before, site.After = httpapi.RightsOf(step.before), httpapi.RightsOf(step.after)
 		}
 	}
 	site.Changed = len(changed) > 0
@@ -211,10 +205,14 @@ func (e entry) rights(around Surroundings) *httpapi.SiteRights {
 		g = fsm.Grant{Scopes: around.Tokens[i].Scopes, ExpiresMS: around.Tokens[i].ExpiresMS, Revision: e.TokenRevision}
 	}
 	r := httpapi.RightsOf(g)
-	switch isCurrent := g.Revision == e.TokenRevision; {
+	hasOtherRights := found && e.TokenRights != nil && len(access.DifferingParts(g, e.TokenRights.Grant)) > 0
+	switch isCurrent := g.Revision == e.TokenRevision && !hasOtherRights; {
+	case len(around.lost[e.Token].parts) > 0:
+		r.State = httpapi.RightsDiffers
 	case e.Report == nil && e.TokenExpires.IsZero(): // only the table lists the site, so its version is unknown
 		r.State = httpapi.RightsPending
-	case (e.Report == nil || e.Report.Managed == "") && (g.Renews() || !isCurrent):
+	case (e.Report == nil || e.Report.Managed == "") && (g.Renews() || !isCurrent),
+		e.Report != nil && !e.Report.AppliesSendOptions && len(r.SendOptions) > 0:
 		r.State = httpapi.RightsUpgrade
 	case isCurrent:
 		r.State = httpapi.RightsCurrent

@@ -2,7 +2,9 @@ package fleet
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,6 +24,9 @@ type rightsChange struct {
 	httpapi.SiteChange
 	add, remove []string      // scopes
 	lifetime    time.Duration // 0 if the request has none
+
+	lost             map[string]lostRights // by token id
+	recordsDecisions bool
 }
 
 func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
@@ -30,7 +35,7 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 	}
 	c = rightsChange{SiteChange: req, add: scopesOf(req.Send, req.Collect), remove: scopesOf(req.StopSend, req.StopCollect)}
 	on, off := fsm.InboxOptions(req.Options), fsm.InboxOptions(req.StopOptions)
-	clusters := slices.Concat(req.Send, req.Collect, req.StopSend, req.StopCollect, on.Clusters(), off.Clusters())
+	clusters := slices.Concat(req.Send, req.Collect, req.StopSend, req.StopCollect, on.Clusters(), off.Clusters(), fsm.SendOptions(req.SendOptions).Clusters())
 	switch {
 	case len(req.Sites) == 0:
 		return invalid("name at least one site")
@@ -53,7 +58,7 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 			return invalid("the change both grants and withdraws %s", scope)
 		}
 	}
-	if err := config.CheckOptionChange(on, off); err != nil {
+	if err := cmp.Or(config.CheckOptionChange(on, off), config.CheckSendOptions(req.SendOptions, false)); err != nil {
 		return invalid("%v", err)
 	}
 	if req.Lifetime != "" {
@@ -74,6 +79,60 @@ func scopesOf(send, collect []string) (scopes []string) {
 	return scopes
 }
 
+// grantStep is the effect of a change on one grant.
+type grantStep struct {
+	grantChange
+	isChange      bool
+	before, after fsm.Grant // the rights that the operator sees
+}
+
+// planGrant applies the change to a grant. If the site's token has lost changes, the change applies to the rights that
+// the site has. It then decides only the parts that it names, and the other lost changes still wait for an adoption.
+func (c rightsChange) planGrant(g fsm.Grant, byName bool, now time.Time) (step grantStep, err error) {
+	lost, hasLost := c.lost[g.Token]
+	if step.before = g; hasLost {
+		step.before = lost.merged
+	}
+	if step.after, err = c.apply(step.before, byName); err != nil {
+		return step, err
+	}
+	if step.next = step.after; hasLost {
+		step.next = access.WithParts(g, step.after, c.namedParts())
+		step.alsoWithdraws = slices.DeleteFunc(slices.Clone(c.remove), func(scope string) bool { return g.Allows(scope) || !lost.merged.Allows(scope) })
+	}
+	changesSite, changesGrant := !step.after.Equal(step.before), !step.next.Equal(g)
+	switch {
+	case len(step.next.Scopes) == 0, changesSite && !changesGrant && !c.recordsDecisions:
+		return step, message.Errorf("its token has changes that the network has lost; run %s, and then repeat this change", message.Run("sites adopt").Mention())
+	case step.next.Check() != nil:
+		return step, errors.New("it would have more than 100 rights; use the cluster '*' instead")
+	case !changesSite:
+		step.before, step.after = g, step.next
+	}
+	step.isChange = changesSite || changesGrant
+	if step.next.Revision, step.next.Decisions = g.Revision+1, nil; c.recordsDecisions {
+		step.next.Decisions = access.Decide(g, slices.Concat(c.namedParts(), access.DifferingParts(g, step.next)), lost.decidedAt(now))
+	}
+	return step, nil
+}
+
+// namedParts returns the parts of a site's rights that the change names.
+func (c rightsChange) namedParts() []string {
+	parts := slices.Concat(c.add, c.remove, slices.Sorted(maps.Keys(access.SendOptionParts(c.SendOptions))))
+	for cluster, options := range fsm.InboxOptions(c.Options).Edited(c.StopOptions, nil) {
+		for _, option := range options {
+			parts = append(parts, access.OptionPart(cluster, option))
+		}
+	}
+	if c.Subdirectories != nil {
+		parts = append(parts, access.PartSubdirectories)
+	}
+	if c.Renew {
+		parts = append(parts, access.PartLifetime)
+	}
+	return parts
+}
+
 // apply returns the changed grant with the old revision, or why the change does not fit the site. byName is
 // false if only a pattern has selected the site.
 func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
@@ -90,6 +149,9 @@ func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
 	}
 	if c.Subdirectories != nil {
 		g.Subdirectories = *c.Subdirectories
+	}
+	if g.SendOptions, err = c.sendOptionsOf(g); err != nil {
+		return g, err
 	}
 	if c.Renew && g.HardLimit && !byName {
 		return g, message.Errorf("its token has a chosen expiry; to lift that limit, run %s", message.Run("sites set", message.Site(g.Site)).With("--renew"))
@@ -120,6 +182,19 @@ func (c rightsChange) optionsOf(g fsm.Grant) (fsm.InboxOptions, error) {
 		return nil, fmt.Errorf("%w; turn the other option off in the same change, with no-replace or no-processed", err)
 	}
 	return options, nil
+}
+
+// sendOptionsOf is like optionsOf for the outboxes.
+func (c rightsChange) sendOptionsOf(g fsm.Grant) (fsm.SendOptions, error) {
+	for _, cluster := range fsm.SendOptions(c.SendOptions).Clusters() {
+		if !g.Allows(keyring.ScopeSend+cluster) && !slices.Contains(c.StopSend, cluster) {
+			return nil, fmt.Errorf("it may not send to %s, so it has no outbox for these options; check the cluster's name", cluster)
+		}
+	}
+	if g.SendOptions = g.SendOptions.Edited(c.SendOptions); g.SendOptions.Bytes() > fsm.MaxSendOptionBytes {
+		g.SendOptions = g.ActiveSendOptions()
+	}
+	return g.SendOptions, config.CheckSendOptions(g.ActiveSendOptions(), g.Subdirectories)
 }
 
 // edited returns a copy of list with some elements added and others removed. It keeps the order, and drops duplicates.

@@ -23,7 +23,7 @@ type Collectors interface {
 	Confirm(ctx context.Context) error
 }
 
-// Admin serves the routes for sites in the admin API. Only a running member has an Admin. All fields are required.
+// Admin serves the routes for sites in the admin API. Only a running member has an Admin. All fields but Waiting are required.
 type Admin struct {
 	Member   Collectors
 	Sites    *Tracker
@@ -31,6 +31,7 @@ type Admin struct {
 	Records  access.Records
 	Tokens   access.Tokens        // creates the tokens of replaced sites
 	MarkLate func([]httpapi.Site) // sets the field Late in the list
+	Waiting  *Waiting             // nil unless the member waits for its network
 }
 
 // Handlers returns the handlers of the admin API for sites. Unless the node is a running member, find returns the

@@ -11,6 +11,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -58,6 +60,34 @@ func (b *Book) Load(path, networkID string) error {
 	b.restoreBindings(saved.Bindings)
 	b.restoreAwaited(saved.Awaited)
 	return nil
+}
+
+// MarkRestored returns the content of sites.json for a member that is restored at the given time. The contacts in a
+// backup say nothing about the present, so each site counts as silent until its next contact. Content that [Book.Load]
+// would reject is returned unchanged.
+func MarkRestored(content []byte, at time.Time) ([]byte, error) {
+	var saved file
+	if isValid := json.Unmarshal(content, &saved) == nil && saved.Version == fileVersion; !isValid {
+		return content, nil
+	}
+	for i, r := range saved.Sites {
+		if !r.Removed {
+			saved.Sites[i].Restored = at.UTC().Truncate(time.Second)
+		}
+	}
+	return json.Marshal(saved)
+}
+
+// notReturned returns the condition of a site that has had no contact since a restore.
+func (e entry) notReturned(s httpapi.Site) spool.Condition {
+	remedy := message.Of("wait for the site's next attempt to connect")
+	if e.Silent { // it has had the time for that
+		remedy = message.Format("check that this member has the address that the site knows, and then the site's power and its link; if the site is retired, run %s",
+			removeCommand(s.Name))
+	}
+	c := spool.Waiting(spool.CodeSilent, "silent: no contact since the restore at "+e.Restored.Format(time.RFC3339), remedy)
+	c.Since = e.Restored
+	return c
 }
 
 // Save writes all records to the file at path. A nil error means that they are durable.

@@ -46,6 +46,7 @@ type TrackerConfig struct {
 type Tracker struct {
 	cfg       TrackerConfig
 	book      *Book
+	orphans   *Orphans // set by NewOrphans
 	announced atomic.Pointer[[]httpapi.MemberAddresses]
 }
 
@@ -82,7 +83,8 @@ func (t *Tracker) List() []httpapi.Site {
 		return nil
 	}
 	around := t.surroundings()
-	around.Table, around.Receivers = table, receivers
+	around.Table, around.Receivers, around.lost = table, receivers, t.lostRights()
+	around.lostTokens = t.orphans.lostTokens()
 	return t.withCollectorNames(t.book.List(around), table)
 }
 

@@ -22,10 +22,10 @@ const (
 
 // sharePeer is a member to which this member sends its records of sites.
 type sharePeer struct {
-	http       string
-	nodeID     string
-	generation uint64 // a restarted member needs all records again
-	pause      time.Duration
+	http        string
+	nodeID      string
+	incarnation uint64 // a restarted member needs all records again
+	pause       time.Duration
 }
 
 // Loop saves the sites, and shares them with the members that sharePeers returns, until ctx ends.
@@ -110,7 +110,7 @@ func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 		if one.NodeID == self || hub != self && hub != one.NodeID {
 			continue
 		}
-		peer := sharePeer{http: one.HTTP(), nodeID: one.NodeID, generation: one.Generation, pause: sharePause}
+		peer := sharePeer{http: one.HTTP(), nodeID: one.NodeID, incarnation: one.Incarnation, pause: sharePause}
 		if !consensus.Role(one.Role).InRaft() {
 			peer.pause = followerSharePause(len(members))
 		}

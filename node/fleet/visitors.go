@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -107,14 +106,19 @@ type Orphans struct {
 	visitors visitors
 }
 
-// NewOrphans returns the Orphans of the member that has the given Tracker.
-func NewOrphans(sites *Tracker) *Orphans { return &Orphans{cfg: sites.cfg, sites: sites} }
+// NewOrphans returns the Orphans of the member that has the given Tracker, whose list then shows them. Call it before
+// the Tracker is used.
+func NewOrphans(sites *Tracker) *Orphans {
+	sites.orphans = &Orphans{cfg: sites.cfg, sites: sites}
+	return sites.orphans
+}
 
-// CheckVisit records a site's poll. It returns ErrWrongNetwork if the site states another network.
+// CheckVisit records a site's poll. It returns ErrWrongNetwork if the site states another network, and ErrNoLeader if
+// only the site has one.
 func (o *Orphans) CheckVisit(visit Visit) error {
 	own := o.cfg.NetworkID()
 	if own == "" {
-		return nil
+		return o.checkCall(visit)
 	}
 	o.visitors.record(visit, own, time.Now())
 	if visit.Network != "" && visit.Network != own {
@@ -169,8 +173,13 @@ func (o *Orphans) HasForeign() bool {
 	return slices.ContainsFunc(o.list(false), func(v visitor) bool { return v.isForeign(o.cfg.NetworkID()) })
 }
 
-// Fault reports the sites that wait for an adoption.
+// Fault reports the sites that wait for an adoption of their tokens or of their rights. A lost revocation comes
+// first, so that its token is not adopted.
 func (o *Orphans) Fault() spool.Condition {
+	return spool.Worst(o.lostRevocationsFault(), o.tokenFault(), o.sites.lostRightsFault())
+}
+
+func (o *Orphans) tokenFault() spool.Condition {
 	orphans, own := o.list(false), o.cfg.Identity.Get().NetworkID
 	if len(orphans) == 0 {
 		return spool.Condition{}
@@ -186,13 +195,9 @@ func (o *Orphans) Fault() spool.Condition {
 
 // listVisitors returns the first names for a message.
 func listVisitors(all []visitor) string {
-	const shown = 5
 	var names []string
-	for _, v := range all[:min(len(all), shown)] {
+	for _, v := range all {
 		names = append(names, v.name())
 	}
-	if len(all) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), len(all)-shown)
-	}
-	return strings.Join(names, ", ")
+	return listNames(names)
 }

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"hash/crc32"
 	"time"
@@ -18,12 +20,21 @@ const (
 	KindOutbox Kind = "outbox"
 	KindInbox  Kind = "inbox"
 	KindQueue  Kind = "queue"
-	KindSite   Kind = "site" // only in the log and the notifications of a member
+	KindSite   Kind = "site"
 	// KindExpect is an entry of the setting expect. Like a site, it concerns the network and not one member.
 	KindExpect Kind = "expect"
 	// KindFleet stands for many sites with one problem. It too concerns the network.
 	KindFleet Kind = "fleet"
+	// KindMember is another member, and KindNetwork stands for all members together.
+	KindMember  Kind = "member"
+	KindNetwork Kind = "network"
+	KindCluster Kind = "cluster"
 )
+
+// IsOfNetwork reports whether subjects of this kind are no part of one node, so that all members have their issues.
+func (k Kind) IsOfNetwork() bool {
+	return k != KindNode && k != KindOutbox && k != KindInbox && k != KindQueue
+}
 
 // Subject is the part of a node, or the site, that an Issue affects.
 type Subject struct {
@@ -36,7 +47,7 @@ func (s Subject) Issue(cause string, c spool.Condition) Issue {
 	return Issue{Subject: s, Condition: c, Cause: string(s.Kind) + " " + s.Name + ": " + cause}
 }
 
-// Issue is one problem that delays or stops work.
+// Issue is one problem. Its condition is never ok, even if the issue is only advice.
 type Issue struct {
 	Subject
 	spool.Condition
@@ -47,6 +58,28 @@ type Issue struct {
 	Oldest time.Duration // age of the oldest affected file; 0 if unknown
 	// Deadline is the latest deadline that was missed, or zero. If it advances, webhooks get the problem again.
 	Deadline time.Time
+	// IsMinor makes a waiting issue a notice, whatever its code is.
+	IsMinor bool
+	// HidesAlarms marks a reason why an alarm may not arrive. The node's warnings have it whatever its severity is.
+	HidesAlarms bool
+}
+
+// Severity returns how the issue alerts an operator.
+func (i Issue) Severity() spool.Severity {
+	if i.IsMinor && i.Status != spool.StatusStuck {
+		return spool.SeverityNotice
+	}
+	return i.Condition.Severity()
+}
+
+// ID returns 16 hex digits that identify the cause on the given node. All members give an issue of the network the same id.
+func (i Issue) ID(node string) string {
+	cause := i.Cause
+	if !i.Kind.IsOfNetwork() {
+		cause = node + " " + cause
+	}
+	sum := sha256.Sum256([]byte(cause))
+	return hex.EncodeToString(sum[:8])
 }
 
 // Affecting returns the issue with Files and Oldest set. A zero oldest means that the age is unknown.
@@ -68,14 +101,15 @@ func (i Issue) ForSpool() spool.Condition {
 }
 
 // ForNode returns the issue as the condition of the node. The reason names the subject unless that
-// is the node.
+// is the node, or the reason names it already.
 func (i Issue) ForNode() spool.Condition {
 	if i.OK() {
 		return i.Condition
 	}
 	// A site reports only its worst issue, and members must notice when that becomes another.
 	i.Condition = i.WithCause(fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(i.Cause))))
-	if i.Kind == KindNode || i.Kind == KindFleet {
+	switch i.Kind {
+	case KindNode, KindFleet, KindMember, KindNetwork, KindCluster:
 		return i.Condition
 	}
 	reason := i.ReasonText().Within(i.Name) // an outbox without a name is called by its path
@@ -89,12 +123,12 @@ type Failure struct {
 	Reason message.Text
 }
 
-// Worst returns the first of the most severe issues. If there are none, the result has status ok.
+// Worst returns the first of the most severe issues. If there are none, or only advice, the result has status ok.
 func Worst(issues []Issue) Issue {
-	worst := Issue{Condition: spool.Condition{Status: spool.StatusOK}}
+	worst, severity := Issue{Condition: spool.Condition{Status: spool.StatusOK}}, spool.SeverityAdvice
 	for _, i := range issues {
-		if i.Status.WorseThan(worst.Status) {
-			worst = i
+		if !i.OK() && i.Severity().Compare(severity) > 0 {
+			worst, severity = i, i.Severity()
 		}
 	}
 	return worst

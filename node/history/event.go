@@ -68,6 +68,8 @@ type Event struct {
 	// MTime is the modification time of a delivered or received file, from [Seconds]. It distinguishes a new file
 	// from a copy of an earlier file with the same content. Version 0.5.0 omits it.
 	MTime int64 `json:"mtime,omitempty"`
+	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
+	Superseded bool `json:"superseded,omitempty"`
 	// Saved is Size minus the size of the patch, if a delivered file was sent as one.
 	Saved int64 `json:"saved,omitempty"`
 	// Until is the end of a gap. Version 0.4.0 omits it, and sets At to a time after the gap.
@@ -151,6 +153,9 @@ func (e *Event) appendTo(b []byte) []byte {
 	}
 	if e.Verified {
 		b = append(b, `,"verified":true`...)
+	}
+	if e.Superseded {
+		b = append(b, `,"superseded":true`...)
 	}
 	if e.Repeated {
 		b = append(b, `,"repeated":true`...)

@@ -1,6 +1,8 @@
 package httplink
 
 import (
+	"context"
+
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 )
@@ -16,6 +18,11 @@ func NewPool(cfg Config) *Pool { return &Pool{transfer.NewClient(cfg)} }
 
 // Open returns a new link to a collector of any kind. It is a [link.Opener].
 func (p *Pool) Open(to link.Endpoint) link.Link { return &relayLink{client: p.client, to: to} }
+
+// InboxState asks a collector whether its inbox replaces files, and for its id.
+func (p *Pool) InboxState(ctx context.Context, to link.Endpoint) (transfer.InboxState, error) {
+	return p.client.InboxState(ctx, to)
+}
 
 // WireBytes returns how many bytes the pool's links have exchanged with host:port, after compression
 // and including TLS.

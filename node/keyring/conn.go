@@ -6,10 +6,8 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -37,7 +35,6 @@ const (
 	tlsHandshake    = 0x16                   // first byte of TLS; none of our plaintext protocols starts with it
 	plainRetryDelay = 30 * time.Second       // delay before TLS is tried again on a plaintext address
 	closeTime       = 250 * time.Millisecond // limit for sending the TLS close alert to a stalled peer
-	peekBytes       = 1
 	// maxHandshakeBytes is how many bytes a peer may send before it is authenticated. Up to maxPending
 	// peers can do so concurrently. Members need 1,000 to 2,000 bytes, plus a few hundred for each
 	// additional network key.
@@ -53,15 +50,15 @@ var (
 	errBadCertificate = errors.New("the peer's certificate is malformed or invalid")
 )
 
-// config returns a server TLS configuration that always uses the current network keys. If members
+// config returns the server TLS configuration for conn, which uses the current network keys. If members
 // is set, it rejects peers without the network key.
-func (i *Identity) config(members bool) *tls.Config {
+func (i *Identity) config(conn *peekedConn, members bool) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		s := i.state.Load()
 		if members {
 			return s.forMembers(tls.RequireAndVerifyClientCert, i.Now), nil
 		}
-		if hello.ServerName == memberName || s.ring == nil {
+		if conn.isFromNode = wantsNodeCertificate(hello); conn.isFromNode || s.ring == nil {
 			return s.forMembers(tls.VerifyClientCertIfGiven, i.Now), nil
 		}
 		cert := i.certificateFor(hello, s)
@@ -90,17 +87,22 @@ func (s *state) forMembers(auth tls.ClientAuthType, now func() time.Time) *tls.C
 }
 
 // Accept secures an incoming connection. It blocks until the handshake completes or the
-// connection's deadline passes. The first byte distinguishes TLS from plaintext.
+// connection's deadline passes. The first byte distinguishes TLS from plaintext. A connection that starts
+// with a PROXY header fails with ErrProxyHeader.
 //
 // If members is set, a TLS peer must have the network key, and a plaintext connection fails with
 // ErrPlain unless plain is set. Otherwise Accept admits every peer, including plaintext ones, and
 // the caller must authorize each request. After an error, the caller must close conn.
 func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) {
-	first := make([]byte, peekBytes)
-	if _, err := io.ReadFull(conn, first); err != nil {
+	first, isProxyHeader, err := peek(conn)
+	if err != nil {
 		return nil, err
 	}
 	read := &peekedConn{Conn: conn, first: first, left: unlimited}
+	if isProxyHeader {
+		rejectProxyHeader(read)
+		return nil, ErrProxyHeader
+	}
 	if first[0] != tlsHandshake {
 		if members && !plain {
 			return nil, ErrPlain
@@ -108,9 +110,9 @@ func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) 
 		return read, nil
 	}
 	read.left = maxHandshakeBytes
-	secured := tls.Server(read, i.config(members))
+	secured := tls.Server(read, i.config(read, members))
 	if err := secured.HandshakeContext(context.Background()); err != nil {
-		if !members && secured.ConnectionState().ServerName != memberName && isAlert(err) {
+		if !members && !read.isFromNode && isAlert(err) {
 			return nil, ErrUntrusted
 		}
 		return nil, translateTLSError(err)
@@ -134,6 +136,8 @@ type peekedConn struct {
 	net.Conn
 	first []byte
 	left  int // remaining read limit in bytes, or unlimited
+	// isFromNode is the result of wantsNodeCertificate. The handshake sets it.
+	isFromNode bool
 }
 
 const unlimited = -1
@@ -170,7 +174,8 @@ func (u *peekedConn) CloseWrite() error {
 type Dialer = func(context.Context) (net.Conn, error)
 
 // Dial opens an authenticated connection to the member or client node with the certificate name
-// name. address is used only to remember plaintext peers.
+// name. address is the host:port that dial connects to. Its host name is sent for proxies to route by,
+// and has no part in the verification. dial may be called more than once.
 //
 // If plain is set, Dial falls back to plaintext for a peer that does not support TLS, and skips TLS
 // for that address for a while. Nodes with and without the network key can thus work together while
@@ -179,35 +184,13 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 	if since, ok := i.plain.Load(address); plain && ok && time.Since(since.(time.Time)) < plainRetryDelay {
 		return dial(ctx)
 	}
-	conn, err := dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	s := i.state.Load()
-	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: s.roots, ServerName: name, Time: i.Now}
-	if name == memberName {
-		config.RootCAs = s.members
-	}
-	if s.own != nil {
-		config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			return s.clientCertificateFor(request, i.Now())
-		}
-	}
-	secured := tls.Client(conn, config)
-	if err = secured.HandshakeContext(ctx); err == nil {
+	secured, err := i.dialTLS(ctx, address, name, dial)
+	if err == nil {
 		i.plain.Delete(address)
-		dialed := &tlsConn{Conn: secured, ownToken: s.ownToken()}
-		if name == memberName && s.own != nil {
-			dialed.onExpired = func() { i.ownCertificateExpired(s.own.Leaf) }
-		}
-		return dialed, nil
+		return secured, nil
 	}
-	_ = conn.Close() // no data was sent on it
-	if !speaksPlain(err) {
-		return nil, translateTLSError(err)
-	}
-	if !plain {
-		return nil, ErrPlain
+	if !plain || !errors.Is(err, ErrPlain) {
+		return nil, err
 	}
 	i.plain.Store(address, time.Now())
 	return dial(ctx)
@@ -231,20 +214,23 @@ func (s *state) clientCertificateFor(request *tls.CertificateRequestInfo, now ti
 	return s.own, nil
 }
 
-// speaksPlain reports whether a handshake failed because the peer does not support TLS: it
-// responded with another protocol or closed the connection.
-func speaksPlain(err error) bool {
-	var other tls.RecordHeaderError
-	return errors.As(err, &other) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
-}
-
 // tlsConn is a TLS connection whose Close does not wait the five seconds that crypto/tls allows a
 // stalled peer. Its Read translates certificate rejections, which in TLS 1.3 arrive after the
 // handshake.
 type tlsConn struct {
 	*tls.Conn
-	onExpired func() // if not nil, called when the peer rejects this node's certificate as expired
-	ownToken  string // state.ownToken when the connection was dialled
+	onExpired func()                // if not nil, called when the peer rejects this node's certificate as expired
+	ownToken  string                // state.ownToken when the connection was dialled
+	chains    [][]*x509.Certificate // the verified chains of a dialled connection
+}
+
+// ConnectionState includes the chains that this package has verified in place of crypto/tls.
+func (q *tlsConn) ConnectionState() tls.ConnectionState {
+	state := q.Conn.ConnectionState()
+	if q.chains != nil {
+		state.VerifiedChains = q.chains
+	}
+	return state
 }
 
 func (q *tlsConn) Read(p []byte) (int, error) {

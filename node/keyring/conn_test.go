@@ -27,13 +27,15 @@ func TestThreatErrorsOmitTextOfUnverifiedCertificate(t *testing.T) {
 		edit func(*x509.Certificate)
 		want error
 	}{
-		"other name":        {func(c *x509.Certificate) { c.DNSNames = []string{marker + ".example"} }, errOtherNode},
+		"other name":        {func(c *x509.Certificate) { c.DNSNames = []string{marker + clientName} }, errOtherNode},
+		"name of a host":    {func(c *x509.Certificate) { c.DNSNames = []string{marker + ".example"} }, errOldMember},
+		"foreign authority": {func(c *x509.Certificate) { c.Subject.CommonName = marker }, ErrForeignTLS},
 		"unknown authority": {func(*x509.Certificate) {}, ErrOtherKey},
 		"expired":           {func(c *x509.Certificate) { c.NotAfter = validFrom.Add(time.Hour) }, ErrCertificateExpired},
 		"malformed":         {func(c *x509.Certificate) { c.URIs = []*url.URL{{Scheme: "x", Host: marker + ".."}} }, errBadCertificate},
 	} {
 		t.Run(name, func(t *testing.T) {
-			template := &x509.Certificate{Subject: pkix.Name{CommonName: marker}, DNSNames: []string{memberName}, NotBefore: validFrom, NotAfter: validUntil}
+			template := &x509.Certificate{Subject: pkix.Name{CommonName: caPrefix + marker}, DNSNames: []string{memberName}, NotBefore: validFrom, NotAfter: validUntil}
 			c.edit(template)
 			raw, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 			if err != nil {

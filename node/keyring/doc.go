@@ -10,7 +10,7 @@
 //	bucket-relay/1 token    the token signing key
 //	bucket-relay/1 approval the key that signs the approvals of devices, see carry.go
 //
-// A [Ring] holds the network keys of one file. All of them are trusted, so nodes can rotate the
+// A [Ring] holds the network keys of one [File]. All of them are trusted, so nodes can rotate the
 // network key without agreeing on a time.
 //
 // An [Identity] holds the certificate that a process presents and the CAs that it trusts. It

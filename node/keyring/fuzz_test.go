@@ -39,6 +39,7 @@ func FuzzAccept(f *testing.F) {
 	for _, input := range [][]byte{
 		nil, {tlsHandshake}, first, first[:len(first)/2], hello("n1.example.com"), append(bytes.Clone(first), first...),
 		[]byte("GET / HTTP/1.1\r\n\r\n"), []byte("BRraft\x01\x00\x00\x00"), {0}, {244, 1}, {sealedPacket},
+		[]byte("PRO"), []byte("PROPFIND / HTTP/1.1\r\n"), []byte("\r\nGET"), []byte(proxyV1), []byte(proxyV2),
 	} {
 		f.Add(input)
 	}
@@ -48,7 +49,8 @@ func FuzzAccept(f *testing.F) {
 			t.Errorf("accepted as a member: %T", conn)
 		}
 		conn, err := node.Accept(&scriptedConn{Reader: bytes.NewReader(input)}, false, false)
-		if plain := len(input) > 0 && input[0] != tlsHandshake; (err == nil) != plain {
+		hasHeader := bytes.HasPrefix(input, []byte(proxyV1)) || bytes.HasPrefix(input, []byte(proxyV2))
+		if plain := len(input) > 0 && input[0] != tlsHandshake && !hasHeader; (err == nil) != plain {
 			t.Fatalf("at the API: %v", err)
 		}
 		if err != nil {

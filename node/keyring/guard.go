@@ -106,7 +106,7 @@ type publicListener struct {
 // names, such as curl, closes the connection without an alert.
 func (l publicListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if secured, ok := conn.(*tls.Conn); ok {
+	if secured, ok := conn.(*tls.Conn); ok && !secured.NetConn().(*peekedConn).isFromNode {
 		name, from := secured.ConnectionState().ServerName, hostOf(conn.RemoteAddr().String())
 		name = name[:min(len(name), maxReason)]
 		if !l.guard.coversName(name) && l.guard.shouldLog(from+" "+name, time.Now()) {

@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"slices"
-	"strings"
 
 	"golang.org/x/crypto/chacha20poly1305"
 )
@@ -20,36 +19,20 @@ type Ring struct{ keys []ringKey } // the newest first
 // ringKey holds the values derived from one network key.
 type ringKey struct {
 	id        KeyID
+	created   int64 // as in Key
 	packets   cipher.AEAD
 	ca        authority
 	tokens    ed25519.PrivateKey
 	approvals []byte
 }
 
-// ParseRing parses a file with one network key per line. It ignores empty lines and lines that
-// begin with #. Errors include the line number but never the line's contents.
+// ParseRing returns the ring of a key file. See [ParseFile].
 func ParseRing(text string) (*Ring, error) {
-	var keys []Key
-	number := 0
-	for line := range strings.Lines(text) {
-		number++
-		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' {
-			continue
-		}
-		k, err := ParseKey(line)
-		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", number, err)
-		}
-		if !slices.Contains(keys, k) {
-			keys = append(keys, k)
-		}
+	f, err := ParseFile(text)
+	if err != nil {
+		return nil, err
 	}
-	if len(keys) == 0 {
-		return nil, ErrNoKey
-	}
-	slices.Reverse(keys) // of two network keys from the same second, the later line is the newer
-	return NewRing(keys...), nil
+	return f.Ring(), nil
 }
 
 // NewRing returns a ring of the given network keys. There must be at least one.
@@ -62,7 +45,7 @@ func NewRing(keys ...Key) *Ring {
 			panic("keyring: " + err.Error()) // only for an encryption key of the wrong length
 		}
 		r.keys = append(r.keys, ringKey{
-			id: k.ID(), packets: packets, ca: newAuthority(k),
+			id: k.ID(), created: k.created, packets: packets, ca: newAuthority(k),
 			tokens: ed25519.NewKeyFromSeed(k.derive("token", ed25519.SeedSize)), approvals: k.derive("approval", 32),
 		})
 	}
@@ -76,6 +59,29 @@ func (r *Ring) IDs() []KeyID {
 		ids[i] = m.id
 	}
 	return ids
+}
+
+// Names returns the IDs as text, newest first.
+func (r *Ring) Names() (names []string) {
+	for _, m := range r.keys {
+		names = append(names, m.id.String())
+	}
+	return names
+}
+
+// Has reports whether the ring has the network key whose ID has the given text.
+func (r *Ring) Has(name string) bool { return slices.Contains(r.Names(), name) }
+
+// Without returns the names of the network keys that another ring lacks.
+func (r *Ring) Without(other *Ring) []string { return slices.DeleteFunc(r.Names(), other.Has) }
+
+// Union returns a ring with the network keys of r and of an earlier ring. Network keys from the same second keep their
+// order in the earlier ring, and are older than the added ones.
+func (r *Ring) Union(earlier *Ring) *Ring {
+	added := slices.DeleteFunc(slices.Clone(r.keys), func(m ringKey) bool { return earlier.find(m.id) != nil })
+	keys := append(added, earlier.keys...)
+	slices.SortStableFunc(keys, func(a, b ringKey) int { return cmp.Compare(b.created, a.created) })
+	return &Ring{keys}
 }
 
 // String returns the public IDs, so that logs and errors cannot reveal the secrets by accident.

@@ -21,6 +21,8 @@ import (
 var (
 	// ErrToken is returned for a malformed or tampered token.
 	ErrToken = message.Errorf("not a valid token; create one with %s", message.Run("token new").Mention())
+	// ErrSeveralTokens is returned for the content of a token file to which another token was appended.
+	ErrSeveralTokens = errors.New("the file has several tokens; keep only the new one, which begins with the last \"" + tokenStart + "\"")
 	// ErrTokenKey is returned when the token was signed with an unknown or removed network key.
 	ErrTokenKey = errors.New("the token belongs to another network, or the network key that signed it was removed")
 	// ErrTokenExpired is returned for an expired token.
@@ -56,6 +58,8 @@ type Token struct {
 	Options        map[string][]string // the names of the options of the site's inboxes, by cluster
 	Subdirectories bool                // the site's outboxes and inboxes include subdirectories
 
+	SendOptions map[string]map[string]string // the settings of the site's outboxes, by cluster and name
+
 	Key KeyID // the network key that signed the token
 }
 
@@ -76,6 +80,8 @@ type payload struct {
 	Renews         bool                `json:"renews,omitempty"`
 	Options        map[string][]string `json:"options,omitempty"`
 	Subdirectories bool                `json:"subdirs,omitempty"`
+
+	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 }
 
 // Sign sets the ID and Key of t, and returns it as a signed JWT. It uses the network key with the given ID,
@@ -92,7 +98,7 @@ func (r *Ring) SignAgain(t Token, with KeyID) string {
 	unsigned := jwt.NewWithClaims(jwt.SigningMethodEdDSA, payload{
 		Scope:    strings.Join(t.Scopes, " "),
 		CA:       base64.RawURLEncoding.EncodeToString(publicBytes(&m.ca.key.PublicKey)),
-		Revision: t.Revision, Renews: t.Renews, Options: t.Options, Subdirectories: t.Subdirectories,
+		Revision: t.Revision, Renews: t.Renews, Options: t.Options, Subdirectories: t.Subdirectories, SendOptions: t.SendOptions,
 		RegisteredClaims: jwt.RegisteredClaims{
 			ID: t.ID, Subject: t.Holder, IssuedAt: jwt.NewNumericDate(t.Made), ExpiresAt: jwt.NewNumericDate(t.Expires),
 		},
@@ -149,7 +155,7 @@ func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
 }
 
 func (p payload) token(signer KeyID) Token {
-	t := Token{ID: p.ID, Scopes: strings.Fields(p.Scope), Expires: p.ExpiresAt.UTC(), Holder: p.Subject, Key: signer}
+	t := Token{ID: p.ID, Scopes: strings.Fields(p.Scope), Expires: p.ExpiresAt.UTC(), Holder: p.Subject, Key: signer, SendOptions: p.SendOptions}
 	t.Revision, t.Renews, t.Options, t.Subdirectories = p.Revision, p.Renews, p.Options, p.Subdirectories
 	if p.IssuedAt != nil {
 		t.Made = p.IssuedAt.UTC()
@@ -157,9 +163,15 @@ func (p payload) token(signer KeyID) Token {
 	return t
 }
 
+// tokenStart is the beginning of every token: {"alg" in base64.
+const tokenStart = "eyJhbGci"
+
 // readToken parses the caller's own token without verifying it. It also returns the ID of the
 // network key and the public key of the network's CA.
 func readToken(text string) (Token, KeyID, *ecdsa.PublicKey, error) {
+	if strings.Count(text, ".") > 2 && strings.Count(text, tokenStart) > 1 {
+		return Token{}, KeyID{}, nil, ErrSeveralTokens
+	}
 	var p payload
 	parsed, _, err := jwt.NewParser().ParseUnverified(text, &p)
 	if err != nil || p.ExpiresAt == nil {

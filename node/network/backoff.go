@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -12,6 +13,9 @@ import (
 
 // retryPolicy returns the policy for a request to the network that has failed with err.
 func retryPolicy(isClient bool, err error) retry.Policy {
+	if isClient && errors.Is(err, errBehind) { // the member may be about to rejoin a newer generation
+		return retry.Unavailable
+	}
 	if isClient {
 		return site.RetryPolicy(err)
 	}

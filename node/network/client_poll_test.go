@@ -187,7 +187,7 @@ func TestClientThatStartsOfflineSaysSo(t *testing.T) {
 		eventually(t, "the reason", func() (bool, string) {
 			return strings.HasPrefix(c.follower.status(), "no server has responded yet: cannot reach"), c.follower.status()
 		})
-		if got := (&Network{deps: c.deps, client: c}).AwaitingTable(); got != "no server has responded yet" {
+		if got := (&Network{deps: c.deps, client: c}).AwaitingTable().Reason; got != "no server has responded yet" {
 			t.Errorf("got %q", got)
 		}
 	})

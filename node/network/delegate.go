@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Member returns the part of the network that only a member has. The error is ErrClientOnly on a client node. It is
@@ -22,6 +23,9 @@ func (n *Network) Member() (*Member, error) {
 	m, _ := n.parts()
 	if m != nil {
 		return m, nil
+	}
+	if c := n.Outdated(); !c.OK() {
+		return nil, message.Errorf("%w: %s; %s", httpapi.ErrNotInNetwork, c.ReasonText(), message.First(c.RemedyText(), message.Of("try again")))
 	}
 	if reason := n.notOpenReason(); reason != "" {
 		return nil, fmt.Errorf("%w: %s", httpapi.ErrNotInNetwork, reason)

@@ -18,8 +18,8 @@
 // registrations, and api.go and health.go implement the admin API.
 //
 // handover.go passes a collector to its successor, and faults.go finds conditions that need an
-// operator. legacy.go serves the collectors of bucket-relay for Node.js, which comments call legacy
-// collectors.
+// operator. census.go finds the absent members, and absence.go and quorum.go give all advice about them.
+// legacy.go serves the collectors of bucket-relay for Node.js, which comments call legacy collectors.
 //
 // The package does not access spools or send files. Tokens and grants are in package access, the routes
 // for sites in package fleet, and the names of nodes and collectors in package naming.

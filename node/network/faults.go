@@ -31,8 +31,8 @@ const (
 // Otherwise it returns a healthy condition.
 func (n *Network) Fault() spool.Condition {
 	m, _ := n.parts()
-	if m == nil {
-		return spool.Condition{}
+	if c := n.Outdated(); m == nil || !c.OK() {
+		return c
 	}
 	if err := m.peer.DiskErr(); err != nil {
 		return spool.Stuck(spool.CodeDisk, err.Error(), "repair the disk of data_dir, then restart this node; files are still delivered in the meantime")
@@ -45,7 +45,7 @@ func (n *Network) Fault() spool.Condition {
 			return spool.Stuck(spool.CodeNetwork, r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
 		}
 	}
-	return spool.Worst(m.splitFault(), m.keyFault(), m.orphans.Fault())
+	return spool.Worst(m.waitFault(), m.splitFault(), m.keyFault(), m.tablelessFault(), n.claimFault(m), m.orphans.Fault(), m.census().recoveryFault())
 }
 
 // keyFault reports that a member of a network is alone, and has found only nodes with another network key.
@@ -54,8 +54,10 @@ func (m *Member) keyFault() spool.Condition {
 	if m.id.Get().NetworkID == "" || !strings.Contains(alone, keyring.ErrOtherKey.Error()) {
 		return spool.Condition{}
 	}
-	return spool.Stuck(spool.CodeNetwork, alone, "if network.join is wrong, correct it and restart. Otherwise give all members the same file in network.key_file and restart. "+
-		"If the nodes have formed separate networks, their status then says how to keep one of them")
+	return spool.Stuck(spool.CodeNetwork, alone, message.Format("if the network key was replaced while this member was away or after its backup, "+
+		"run %s with a copy of another member's key file, and then %s. If network.join is wrong, correct it and restart. "+
+		"Otherwise give all members the same file in network.key_file and restart. "+
+		"If the nodes have formed separate networks, their status then says how to keep one of them", addKey, message.Run("key remove").Mention()))
 }
 
 // splitFault reports that network.join names members of another network. The larger side is
@@ -122,6 +124,7 @@ type LoopbackCheck struct {
 	network  *Network
 	contacts func() map[string]time.Time
 	adoption func() bool
+	census   func() census
 }
 
 // Loopback returns a check against the current table.
@@ -129,7 +132,7 @@ func (n *Network) Loopback() LoopbackCheck {
 	table, _ := n.tables.get()
 	return LoopbackCheck{
 		table: table, self: n.id.Get().NodeID, peers: sync.OnceValue(n.remotePeers), tunneled: n.cfg.Network.Tunnel,
-		network: n, contacts: sync.OnceValue(n.lastContacts), adoption: sync.OnceValue(n.awaitsAdoption),
+		network: n, contacts: sync.OnceValue(n.lastContacts), adoption: sync.OnceValue(n.awaitsAdoption), census: sync.OnceValue(n.census),
 	}
 }
 
@@ -180,10 +183,10 @@ func (l LoopbackCheck) AdoptionRemedy() message.Text {
 	return message.Format("the files are kept; if %s replaces the only member of the collector's network, run %s", message.ThisNode(), message.Run("sites adopt"))
 }
 
-// awaitsAdoption reports whether sites of another network contact this member.
+// awaitsAdoption reports whether this member waits for its network, or sites of another network contact it.
 func (n *Network) awaitsAdoption() bool {
 	m, _ := n.parts()
-	return m != nil && m.orphans.HasForeign()
+	return m != nil && (m.IsWaiting() || m.orphans.HasForeign())
 }
 
 func loopbackFault(c fsm.Collector, owner message.Text) spool.Condition {

@@ -211,7 +211,7 @@ func (f *follower) poll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if index := f.tables.index(); table.Index < index {
+	if index := max(f.tables.index(), f.id.Get().NetworkGeneration); table.Index < index { // a generation is its first index
 		return fmt.Errorf("%s: %w (index %d, this node has %d)", c.Addr(), errBehind, table.Index, index)
 	}
 	if f.onTable != nil {

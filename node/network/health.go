@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,12 +12,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // Members merges the members known from gossip, the catalogue and
-// raft's configuration, and sorts them by name.
+// raft's configuration, and sorts them by name. The reason of an absent member has the advice about it.
 func (n *Network) Members() (httpapi.Members, error) {
 	m, err := n.Member()
 	if errors.Is(err, httpapi.ErrNotInNetwork) {
@@ -27,10 +25,17 @@ func (n *Network) Members() (httpapi.Members, error) {
 	if err != nil {
 		return httpapi.Members{}, err
 	}
-	return m.Members(), nil
+	out, c, notes := m.Members(), m.census(), map[string]string{}
+	for _, a := range c.absent {
+		notes[a.id] = c.describe(a) + "; " + m.cfg.Place().Text(c.condition(a).RemedyText())
+	}
+	for i, one := range out.Members {
+		out.Members[i].Reason = cmp.Or(one.Reason, notes[one.NodeID])
+	}
+	return out, nil
 }
 
-// Members is like [Network.Members].
+// Members is like [Network.Members], without the advice.
 func (m *Member) Members() httpapi.Members {
 	by := map[string]*httpapi.Member{}
 	for _, n := range m.peer.FSM().View().Nodes { // the catalogue may list nodes that this node has never seen
@@ -63,7 +68,7 @@ func (m *Member) Members() httpapi.Members {
 func gossipMember(g membership.Member) *httpapi.Member {
 	return &httpapi.Member{
 		NodeID: g.NodeID, Name: g.Name, Address: g.Address, HTTP: g.HTTP(), Raft: g.Raft(), State: string(g.State),
-		Role: cmp.Or(httpapi.Role(g.Role), httpapi.RoleFollower), Generation: g.Generation, Keys: keyNames(g.Keys), Reason: g.Reason,
+		Role: cmp.Or(httpapi.Role(g.Role), httpapi.RoleFollower), Generation: g.Incarnation, Keys: keyNames(g.Keys), Reason: g.Reason,
 	}
 }
 
@@ -130,10 +135,10 @@ func (m *Member) Health(ctx context.Context) (httpapi.Health, error) {
 		})
 	if err != nil && ctx.Err() == nil {
 		out = m.health(consensus.Health{})
-		out.Healthy, out.Leader, out.Warnings = false, "", append([]string{err.Error()}, m.host.Flowing()...)
+		out.Healthy, out.Leader, out.Warnings = false, "", append([]string{withoutOutcome(err.Error())}, m.host.Flowing()...)
 		err = nil
 	}
-	out.DependentSites = fleet.DependentSites(m.sites.List()) // an older leader omits them
+	out.DependentSites = httpapi.GroupDependentSites(m.sites.List()) // an older leader omits them
 	return out, err
 }
 
@@ -148,12 +153,25 @@ func (m *Member) health(raft consensus.Health) httpapi.Health {
 		Healthy: true, Leader: m.cfg.Name, FailureTolerance: raft.FailureTolerance, Index: m.tables.index(),
 		Nodes: []httpapi.NodeHealth{},
 	}
-	left := m.left()
-	for _, one := range m.Members().Members {
-		if left[one.NodeID] {
+	left, c, members := m.left(), m.census(), m.Members().Members
+	absent := map[string]absence{}
+	for _, a := range c.absent {
+		absent[a.id] = a
+		if !slices.ContainsFunc(members, func(one httpapi.Member) bool { return one.NodeID == a.id }) { // it joined after the backup
+			members = append(members, httpapi.Member{NodeID: a.id, Name: a.name, State: string(membership.StateFailed), Role: httpapi.RoleFollower})
+		}
+	}
+	for _, one := range members {
+		h := nodeHealth(one)
+		a, isAbsent := absent[one.NodeID]
+		isOutsider := !h.Alive && !isAbsent // only gossip remembers it
+		if left[one.NodeID] || isOutsider {
 			continue
 		}
-		h := nodeHealth(one)
+		out.Healthy = out.Healthy && h.Alive
+		if isAbsent { // a member of an older generation may respond, although gossip lacks it
+			h.Alive, h.Reason = h.Alive || a.isRunning, cmp.Or(h.Reason, c.describe(a))
+		}
 		if s, ok := of[one.NodeID]; ok {
 			h.Lag, h.Voter = &s.Lag, s.Voter
 			if s.LastContact >= 0 {
@@ -164,28 +182,17 @@ func (m *Member) health(raft consensus.Health) httpapi.Health {
 		if h.Voter {
 			out.Voters++
 		}
-		out.Healthy = out.Healthy && h.Alive
 		out.Nodes = append(out.Nodes, h)
-	}
-	if out.Voters > 1 && out.Voters%2 == 0 {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("%d voters tolerate only as many failures as %d voters do; add a node", out.Voters, out.Voters-1))
-	}
-	if out.FailureTolerance == 0 && out.Voters > 1 {
-		out.Warnings = append(out.Warnings, "if one more voter fails, the network cannot accept changes; files would still be delivered")
 	}
 	return out
 }
 
 func nodeHealth(one httpapi.Member) httpapi.NodeHealth {
 	alive := one.State == string(membership.StateAlive) || one.State == string(membership.StateSuspect)
-	h := httpapi.NodeHealth{
+	return httpapi.NodeHealth{
 		NodeID: one.NodeID, Name: one.Name, State: one.State, Alive: alive, Leader: one.Leader, Role: one.Role, Reason: one.Reason,
 		Voter: one.Role == httpapi.RoleVoter || one.Role == httpapi.RoleLeader,
 	}
-	if h.Reason == "" && !alive {
-		h.Reason = "unreachable"
-	}
-	return h
 }
 
 // NetworkNumbers returns the values of the network metrics. It reports false if there are none.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -135,23 +136,36 @@ func (e noLeaderError) Error() string { return string(e) }
 
 func (noLeaderError) Unwrap() error { return httpapi.ErrNoLeader }
 
+// The parts of an error from noLeader that address the sender of a request.
+const (
+	outcomeNone    = "the request had no effect"
+	outcomeInDoubt = "the request may still take effect"
+	adviceRetry    = "try again"
+)
+
+var outcomePattern = regexp.MustCompile("; (" + outcomeNone + "|" + outcomeInDoubt + ")|; " + adviceRetry + "$")
+
+// withoutOutcome adapts the text of an error to a report, whose reader has sent no request. It takes a text because the
+// error may come from another member.
+func withoutOutcome(text string) string { return outcomePattern.ReplaceAllString(text, "") }
+
 // noLeader returns the error for a write that no leader has confirmed. inDoubt says that a leader may have received it.
 func (m *Member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	peer, outcome := m.peer.Status(), "the request had no effect"
+	peer, outcome := m.peer.Status(), outcomeNone
 	if inDoubt || httpapi.Forwarded(ctx) { // the forwarding node may have reached another leader
-		outcome = "the request may still take effect"
+		outcome = outcomeInDoubt
 	}
 	reason := m.reason(peer)
-	if remedy := m.remedy(); remedy != "" {
-		reason, outcome = peer.Reason, outcome+"; "+remedy // without the failed attempts to join the missing nodes
+	if remedy := m.remedy(); remedy != nil {
+		reason, outcome = peer.Reason, outcome+"; "+m.cfg.Place().Text(remedy) // without the failed attempts to join the missing nodes
 	}
 	if reason != "" {
 		return noLeaderError(reason + "; " + outcome)
 	}
-	outcome += "; try again"
+	outcome += "; " + adviceRetry
 	if errors.Is(last, context.DeadlineExceeded) { // a leader is known, and gossip sees a majority
 		if m.peer.IsOnlyVoter() {
 			return fmt.Errorf("%w: %s is the only voter and did not store the change in time; %s; check the load on its disk and processors",

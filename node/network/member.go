@@ -9,7 +9,6 @@ import (
 	"net"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,19 +17,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // commandLevel is the highest version of the replicated commands that this program understands. It
 // is gossiped, so that later versions can detect when all members support a command.
-const commandLevel = fsm.LevelApprovals
+const commandLevel = fsm.LevelSendOptions
 
 // probeVersion is the version of the bootstrap probe. Nodes reject probes of other versions, so it
 // must not change while old and new nodes can bootstrap a network together.
@@ -47,10 +44,12 @@ const announceTimeout = 2 * time.Second
 // unreachable nodes to the uploaders. followLoop polls the table while the node is outside raft.
 // absentLoop watches the heartbeats. probeLoop probes collectors that send no heartbeats.
 // offers.loop watches the ports offered to legacy collectors. sites.Loop saves and shares the sites.
+// censusLoop watches the absent members.
 type Member struct {
 	deps
 	peer        *consensus.Peer
 	pool        *membership.Pool
+	opened      time.Time
 	lastReached atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
 
 	follower   *follower      // polls the table while this node is outside raft
@@ -60,6 +59,8 @@ type Member struct {
 	contenders contenders     // recorded by every raft member, used by the leader
 	quota      quota          // used while this node is the leader
 	gaps       gapFilter      // owned by stateLoop
+	absences   absenceWatch
+	leftovers  leftoverWatch
 
 	ctx  context.Context // ends when close begins
 	stop context.CancelFunc
@@ -72,7 +73,7 @@ type Member struct {
 func openMember(ctx context.Context, s deps, http string) (_ *Member, err error) {
 	log := s.log
 	s.log = log.With("component", "network")
-	m := &Member{deps: s, offers: newPortOffers()}
+	m := &Member{deps: s, opened: time.Now(), offers: newPortOffers()}
 	m.follower = newFollower(s, m.tableServers, m.checkNetwork)
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	defer func() {
@@ -81,16 +82,19 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 		}
 	}()
 	cfg, id := s.cfg, s.id.Get()
-	view := newMembershipView(voters.Member{ID: id.NodeID, Name: id.Name, Generation: id.Generation, Expect: expected(cfg), Alive: true})
+	view := newMembershipView(voters.Member{ID: id.NodeID, Name: id.Name, Incarnation: id.Incarnation, Expect: s.expected(), Alive: true})
 	m.peer, err = consensus.Open(ctx, consensus.Config{
-		NodeID: id.NodeID, Name: id.Name, NetworkID: id.NetworkID,
+		NodeID: id.NodeID, Name: id.Name, NetworkID: id.NetworkID, Generation: s.generation,
 		Dir: filepath.Join(cfg.DataDir, datadir.RaftDir), Listen: cfg.Raft, Advertise: cfg.Advertised(cfg.Raft),
-		Expect: expected(cfg), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
+		Expect: s.expected(), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
 		Contested: m.contenders.recorder(time.Now()),
 		Members:   view, Ask: m.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{s.machine, s.guard}, Logger: log.With("component", "raft"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
+	}
+	if m.peer.Status().HasState {
+		m.generation.RecordLog()
 	}
 	if err := m.openGossip(ctx, http, log.With("component", "gossip")); err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
@@ -100,7 +104,7 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 	m.follower.onTable = func(table *httpapi.Clusters) { m.sites.Announce(table.Members) }
 	m.orphans = fleet.NewOrphans(m.sites)
 	m.names.Attach(naming.Roster{Members: m.memberNames, Sites: m.sites.List})
-	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop} {
+	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop, m.censusLoop} {
 		m.wg.Go(loop)
 	}
 	m.wg.Go(func() { m.sites.Loop(m.ctx) })
@@ -139,12 +143,12 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 	id, st := m.id.Get(), m.peer.Status()
 	gossip := membership.Config{
 		Meta: membership.Meta{
-			NodeID: id.NodeID, NetworkID: id.NetworkID, Name: id.Name, Generation: id.Generation,
+			NodeID: id.NodeID, NetworkID: id.NetworkID, NetworkGeneration: id.NetworkGeneration, Name: id.Name, Incarnation: id.Incarnation,
 			HTTPPort: httpPort, RaftPort: raftPort, Advertise: m.cfg.Advertise,
-			Expect: expected(m.cfg), HasState: st.HasState, Role: membership.Role(st.Role), Level: commandLevel, Keys: m.guard.KeyNames(),
+			Expect: m.expected(), HasState: st.HasState, Role: membership.Role(st.Role), Level: commandLevel, Keys: m.guard.KeyNames(),
 		},
 		Listen: m.cfg.Gossip, Advertise: m.cfg.Advertised(m.cfg.Gossip), Seeds: m.cfg.Network.Join, Logger: log,
-		NextGeneration: m.id.NextGeneration, Stack: m.machine.Stack(),
+		NextIncarnation: m.id.NextIncarnation, Stack: m.machine.Stack(),
 	}
 	if m.guard != nil {
 		gossip.Security = m.guard
@@ -152,15 +156,6 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 	pool, err := membership.Open(ctx, gossip)
 	m.pool = pool
 	return err
-}
-
-// expected returns the number of nodes that bootstrap the network. It is 1 if neither join nor
-// bootstrap_expect is set, and 0 for a node that only joins.
-func expected(c config.Config) int {
-	if len(c.Network.Join) == 0 {
-		return max(c.Network.BootstrapExpect, 1)
-	}
-	return c.Network.BootstrapExpect
 }
 
 func portOf(address string) (int, error) {
@@ -201,6 +196,9 @@ func (m *Member) reason(peer consensus.Status) string {
 	if alone != "" && len(refusals) > 0 {
 		return alone // the node is configured to join a network that it does not belong to
 	}
+	if c := m.waitCondition(); !c.OK() {
+		return c.Reason
+	}
 	reason := peer.Reason
 	if peer.Role == consensus.RoleFollower {
 		following := m.follower.status()
@@ -213,27 +211,6 @@ func (m *Member) reason(peer consensus.Status) string {
 		return reason + "; " + alone
 	}
 	return reason
-}
-
-// remedy returns advice for the operator if no majority of the voters is reachable, and ""
-// otherwise.
-func (m *Member) remedy() string {
-	var missing []string
-	voters := 0
-	for _, one := range m.Members().Members {
-		h := nodeHealth(one)
-		if !h.Voter {
-			continue
-		}
-		if voters++; !h.Alive {
-			missing = append(missing, cmp.Or(one.Name, one.Raft, one.NodeID))
-		}
-	}
-	if 2*len(missing) < voters || voters == 0 {
-		return ""
-	}
-	return "start " + strings.Join(missing, ", ") + "; files are still delivered using the last known table, but the network accepts no changes; " +
-		fmt.Sprintf("if the nodes are permanently lost, see %s", message.Run("recover").With("--help").Mention())
 }
 
 // leader returns the leader according to raft, or according to gossip if raft knows no leader.

@@ -2,6 +2,7 @@ package network
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -19,8 +20,12 @@ func (m *Member) stateLoop() {
 		// iteration.
 		peer, table := m.peer.Changed(), m.peer.FSM().Changed()
 		st := m.peer.Status()
+		if st.HasState {
+			m.generation.RecordLog()
+		}
 		m.pool.Update(func(meta *membership.Meta) {
 			meta.Role, meta.HasState, meta.NetworkID = membership.Role(st.Role), st.HasState, cmp.Or(st.NetworkID, meta.NetworkID)
+			meta.NetworkGeneration = m.generation.Current()
 		})
 		if st.LeaderID != "" && st.LeaderID != leader {
 			leader = st.LeaderID
@@ -60,6 +65,7 @@ func (n *Network) TellKeys() {
 func (m *Member) publishView(known map[string]string) (wait time.Duration) {
 	view := m.peer.FSM().View()
 	if view.NetworkID != "" { // before the table, because uploaders record which network a table belongs to
+		m.generation.RecordLog()
 		if err := m.joined(view.NetworkID); err != nil {
 			m.log.Error("cannot store the network id; after a restart, this node could join another network", "err", err)
 		}
@@ -99,7 +105,7 @@ func (m *Member) joined(networkID string) error {
 	if m.id.Get().NetworkID == networkID {
 		return nil
 	}
-	if err := m.id.Joined(networkID); err != nil {
+	if err := m.generation.Join(networkID, m.newestGeneration(networkID).Generation); err != nil {
 		return err
 	}
 	m.log.Info("joined a network", "network_id", networkID)
@@ -138,7 +144,10 @@ func (m *Member) checkNetwork(networkID string) error {
 	if err := m.joined(networkID); err != nil {
 		return err
 	}
-	m.pool.Update(func(meta *membership.Meta) { meta.NetworkID = networkID })
+	m.meetGenerations() // before the server's table can replace this member's
+	if m.id.Get().IsSuperseded() {
+		return errors.New("the server belongs to a newer generation of the network")
+	}
 	return nil
 }
 

@@ -304,7 +304,7 @@ func openWithFakeLeader(t *testing.T, leader *fakeServer) *testNode {
 	}
 	pool, err := membership.Open(t.Context(), membership.Config{
 		Meta: membership.Meta{
-			NodeID: datadir.NewID(), NetworkID: "", Name: "leader", Generation: 1, HTTPPort: port, RaftPort: unusedPort,
+			NodeID: datadir.NewID(), NetworkID: "", Name: "leader", Incarnation: 1, HTTPPort: port, RaftPort: unusedPort,
 			HasState: true, Role: membership.Role(httpapi.RoleLeader), Level: commandLevel,
 		},
 		Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),

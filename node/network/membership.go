@@ -8,6 +8,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
+// noLevel keeps a node out of raft until it has announced the network's generation. A version before 0.7.0 never does.
+const noLevel = -1
+
 // membershipView presents the gossip members to raft. Until gossip is open, it lists only this
 // node. Safe for concurrent use.
 type membershipView struct {
@@ -39,8 +42,13 @@ func (v *membershipView) Members() []voters.Member {
 		return []voters.Member{v.self}
 	}
 	var out []voters.Member
+	own := pool.Self().NetworkGeneration
 	for _, m := range pool.Members() {
-		out = append(out, consensusMember(m))
+		one := consensusMember(m)
+		if m.NetworkGeneration != own {
+			one.Level = noLevel
+		}
+		out = append(out, one)
 	}
 	return out
 }
@@ -57,7 +65,7 @@ func (v *membershipView) Changed() <-chan struct{} {
 
 func consensusMember(m membership.Member) voters.Member {
 	return voters.Member{
-		ID: m.NodeID, Name: m.Name, Raft: m.Raft(), HTTP: m.HTTP(), NetworkID: m.NetworkID, Generation: m.Generation,
+		ID: m.NodeID, Name: m.Name, Raft: m.Raft(), HTTP: m.HTTP(), NetworkID: m.NetworkID, Incarnation: m.Incarnation,
 		Expect: m.Expect, HasState: m.HasState, Since: m.Since, Level: m.Level,
 		Alive: m.Reachable() && m.Intent == membership.IntentNone, Leaving: m.Intent == membership.IntentLeave,
 	}
@@ -92,6 +100,7 @@ func (m *Member) left() map[string]bool {
 func (m *Member) reachLoop() {
 	for {
 		changed := m.pool.Changed()
+		m.meetGenerations()
 		out := map[string]bool{}
 		for _, one := range m.pool.Members() {
 			if one.State != membership.StateAlive {

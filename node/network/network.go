@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/generation"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/site"
@@ -58,9 +59,12 @@ type deps struct {
 	reports *site.Reporter   // nil unless the node is a client; see Network.ReportWith
 	resumed *broadcast       // see Network.Resumed
 	names   *naming.Book
+	wait    networkWait // see Network.WaitForNetwork
 
-	roster    *site.Roster     // nil unless the node is a client with a token
-	addresses *fleet.Addresses // nil unless the node is a member
+	roster     *site.Roster        // nil unless the node is a client with a token
+	addresses  *fleet.Addresses    // nil unless the node is a member
+	generation *generation.State   // nil unless the node is a member
+	watcher    *generation.Watcher // likewise
 }
 
 // Network connects a node to its network as a member, as a client, or through a static table. It
@@ -70,10 +74,12 @@ type deps struct {
 // the progress of the start. Safe for concurrent use.
 type Network struct {
 	deps
+	claims      generation.SiteClaims
 	unreached   unreachedSites
 	assignments *assignments // ids and ports of the collectors, by inbox; nil in a static network
 
-	onSuccession func() // see OnSuccession; may be nil
+	onSuccession   func()                // see OnSuccession; may be nil
+	completeHealth func(*httpapi.Health) // see CompleteHealthWith; may be nil
 
 	lifetime      context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
@@ -87,7 +93,10 @@ type Network struct {
 	registrars []*registrar
 	member     *Member // nil before Open, and unless the node is a member
 	openErr    error   // why the member is not open yet; see openLoop
-	client     *client // nil before Open, and unless the node is a client
+	http       string  // host:port of the admin API; set by Open
+	// isSuspended is set while a newer generation keeps the member closed.
+	isSuspended bool
+	client      *client // nil before Open, and unless the node is a client
 }
 
 // phase is the registration state of the node's collectors.
@@ -131,6 +140,9 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	if id.Get().NetworkID == "" {
 		n.tables.forgetIndex()
 	}
+	if cfg.Kind() == config.KindMember {
+		n.watchGenerations()
+	}
 	n.assignments, err = openAssignments(cfg.DataDir, id.Backlog())
 	return n, err
 }
@@ -147,9 +159,7 @@ func (n *Network) Open(ctx context.Context, http string) error {
 	saved, _ := n.tables.get()
 	switch n.cfg.Kind() {
 	case config.KindMember:
-		if err := n.tryMember(ctx, http); lacksDisk(err) {
-			n.work.Go(func() { n.openLoop(http) })
-		} else if err != nil {
+		if err := n.startMember(ctx, http); err != nil {
 			return err
 		}
 	case config.KindClient:
@@ -163,35 +173,53 @@ func (n *Network) Open(ctx context.Context, http string) error {
 	return nil
 }
 
+// startMember opens the member unless it is superseded, and starts to watch for other generations.
+func (n *Network) startMember(ctx context.Context, http string) error {
+	n.change(func() { n.http = http })
+	if !n.id.Get().IsSuperseded() {
+		if err := n.tryMember(ctx); lacksDisk(err) {
+			n.work.Go(n.openLoop)
+		} else if err != nil {
+			return err
+		}
+	}
+	n.work.Go(func() { n.watcher.Loop(n.lifetime) })
+	return nil
+}
+
 // tryMember makes one attempt to open the member, and records the result for the status.
-func (n *Network) tryMember(ctx context.Context, http string) error {
+func (n *Network) tryMember(ctx context.Context) error {
 	var m *Member
 	err := n.id.UnsavedID()
 	if err == nil {
-		m, err = openMember(ctx, n.deps, http)
+		m, err = openMember(ctx, n.deps, n.http)
 	}
 	n.change(func() { n.member, n.openErr = m, err })
 	return err
 }
 
-// openLoop opens the member as soon as its disk allows it. Any other error stops the node, as it would
-// have stopped the start.
-func (n *Network) openLoop(http string) {
+// openLoop opens the member as soon as its disk allows it.
+func (n *Network) openLoop() {
 	var backoff retry.Backoff
 	for {
-		if sleep(n.lifetime, backoff.Next(retry.Poll)); n.lifetime.Err() != nil {
+		if sleep(n.lifetime, backoff.Next(retry.Poll)); n.lifetime.Err() != nil || n.reopenMember() {
 			return
 		}
-		err := n.tryMember(n.lifetime, http)
-		if lacksDisk(err) {
-			continue
-		}
-		if err != nil && n.lifetime.Err() == nil {
-			n.host.Fail(err)
-		}
-		n.resumed.fire() // the registrars need not wait for their backoff
-		return
 	}
+}
+
+// reopenMember makes one attempt to open the member of a running node. It returns false if the disk does not allow that
+// yet. Any other error stops the node, as it would have stopped the start.
+func (n *Network) reopenMember() (isFinal bool) {
+	err := n.tryMember(n.lifetime)
+	if lacksDisk(err) {
+		return false
+	}
+	if err != nil && n.lifetime.Err() == nil {
+		n.host.Fail(err)
+	}
+	n.resumed.fire() // the registrars need not wait for their backoff
+	return true
 }
 
 // lacksDisk reports whether err comes from a disk that is full or hangs.
@@ -283,6 +311,9 @@ func (n *Network) newRegistrar(c config.Collector) *registrar {
 	}
 	if n.client != nil {
 		r.inheritance = n.client.inheritance
+	}
+	if n.cfg.Kind() == config.KindMember {
+		r.isListed = n.isListed
 	}
 	if n.cfg.Network.Tunnel {
 		r.address = fsm.TunnelHost(r.nodeID)

@@ -100,7 +100,7 @@ func TestMembershipViewShowsThisNodeUntilThereIsGossip(t *testing.T) {
 			t.Errorf("before gossip is open: %+v", got)
 		}
 		pool, err := membership.Open(t.Context(), membership.Config{
-			Meta:   membership.Meta{NodeID: datadir.NewID(), Name: "n", Generation: 3, HTTPPort: 1, RaftPort: 2, Level: commandLevel},
+			Meta:   membership.Meta{NodeID: datadir.NewID(), Name: "n", Incarnation: 3, HTTPPort: 1, RaftPort: 2, Level: commandLevel},
 			Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),
 		})
 		if err != nil {
@@ -110,7 +110,7 @@ func TestMembershipViewShowsThisNodeUntilThereIsGossip(t *testing.T) {
 		s.attach(pool)
 		<-changed
 		got := s.Members()
-		if len(got) != 1 || got[0].Generation != 3 || !got[0].Alive || got[0].Raft != "127.0.0.1:2" || got[0].HTTP != "127.0.0.1:1" {
+		if len(got) != 1 || got[0].Incarnation != 3 || !got[0].Alive || got[0].Raft != "127.0.0.1:2" || got[0].HTTP != "127.0.0.1:1" {
 			t.Errorf("with gossip: %+v", got)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -56,7 +57,9 @@ type registrar struct {
 	onSuccession func() // see Network.OnSuccession; may be nil
 	log          *slog.Logger
 	inheritance  func(context.Context, fsm.ClusterName) ([]fsm.CollectorID, error) // nil on a member
-	open         func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
+	// isListed is nil on a client node, and after checkDelisted has succeeded.
+	isListed func(context.Context, fsm.CollectorID) (bool, error)
+	open     func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
 
 	effective      config.Collector            // with the effective id and port; port 0 until one is assigned
 	skip           []int                       // ports that are in use on this machine
@@ -64,7 +67,8 @@ type registrar struct {
 
 	registration
 
-	obstacle obstacle // why the collector is not registered
+	obstacle obstacle                  // why the collector is not registered
+	delisted atomic.Pointer[time.Time] // when checkDelisted has missed the collector in the table; nil otherwise
 }
 
 // stored returns the collector's stored assignment.
@@ -220,6 +224,9 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 		if err := r.reopen(ctx); err != nil {
 			return 0, err
 		}
+	}
+	if err := r.checkDelisted(ctx); err != nil {
+		return 0, err
 	}
 	reg := httpapi.Registration{Node: r.nodeID, Address: r.address, Port: r.effective.Port, SkipPorts: r.skip}
 	r.reportSuccession()

@@ -19,9 +19,11 @@ func (n *Network) Handlers() admin.Handlers {
 	return admin.Handlers{
 		"GET /v1/members":                   n.serveMembers,
 		"DELETE /v1/members/{node}":         admin.On(n.Member, (*Member).serveRemoveMember),
-		"GET /v1/health":                    admin.On(n.Member, (*Member).serveHealth),
+		"GET /v1/health":                    admin.On(n.Member, n.serveHealth),
 		"POST /v1/leader/transfer":          admin.OnParsed(n.Member, parseTransfer, (*Member).serveTransfer),
 		"POST /v1/leave":                    n.serveLeave,
+		"POST /v1/rejoin":                   admin.OnParsed(n.generationWatcher, admin.Body, serveRejoin),
+		"POST /v1/internal/generation":      admin.OnParsed(n.generationWatcher, admin.Body, serveGeneration),
 		"POST /v1/internal/bootstrap-check": admin.OnParsed(n.Member, admin.Body, (*Member).serveProbe),
 
 		"PUT /v1/clusters/{name}":                        n.servePutCluster,
@@ -47,13 +49,23 @@ func (n *Network) serveMembers(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteLarge(w, r, all)
 }
 
-func (m *Member) serveHealth(w http.ResponseWriter, r *admin.Request) error {
+// CompleteHealthWith sets the function that adds the node's problems to each response to GET /v1/health. Call it before
+// the admin API starts.
+func (n *Network) CompleteHealthWith(complete func(*httpapi.Health)) { n.completeHealth = complete }
+
+func (n *Network) serveHealth(m *Member, w http.ResponseWriter, r *admin.Request) error {
 	h, err := m.Health(r.Context())
 	if err != nil {
 		return err
 	}
 	if h.Nodes == nil {
 		h.Nodes = []httpapi.NodeHealth{}
+	}
+	if h.Leader != "" {
+		h.Warnings = nil // they repeat the leader's list, and this member adds its own
+	}
+	if n.completeHealth != nil {
+		n.completeHealth(&h)
 	}
 	return admin.WriteJSON(w, h)
 }

@@ -125,7 +125,7 @@ func mustPropagate(t *testing.T, n int) (slowest, afterFailure time.Duration) {
 	followers := make([]*tableStore, n)
 	for i := range followers {
 		followers[i] = newTableStore(fsm.Table{})
-		f := newFollower(deps{tables: followers[i], log: slog.New(slog.DiscardHandler), clients: newClientPool(accessOf(t))},
+		f := newFollower(deps{id: new(datadir.Keeper), tables: followers[i], log: slog.New(slog.DiscardHandler), clients: newClientPool(accessOf(t))},
 			func() []string { return addrs }, func(string) error { return nil })
 		loops.Go(func() {
 			defer f.clients.close()

@@ -96,3 +96,23 @@ func (c *client) leaveSites(ctx context.Context) {
 		c.log.Warn("cannot remove this node from the list of sites", "err", err, "remedy", fmt.Sprintf("run %s", message.RunOnMember("sites rm")))
 	}
 }
+
+// SayFarewell ends the polls of a client node, and tells the members that the site does not expect to return. Only Close
+// may follow it. After a failure the site becomes silent, and keeps its last report.
+func (n *Network) SayFarewell(ctx context.Context, left site.Remainder) {
+	_, c := n.parts()
+	if c == nil || c.reports == nil || n.HasLeft() {
+		return
+	}
+	c.close() // a later poll would list the site again
+	err := c.servers.Do(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+		if legacy {
+			return nil
+		}
+		return c.follower.poller.SayFarewell(ctx, server, left)
+	})
+	if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member has no list
+		c.log.Warn("cannot tell the members that this site has ended", "err", err,
+			"remedy", fmt.Sprintf("if it is listed as silent, run %s", message.RunOnMember("sites rm")))
+	}
+}

@@ -72,6 +72,11 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	var remedy message.Text
 	code := spool.CodeNetwork
 	st.Index, st.NetworkID = n.tables.index(), n.ID()
+	st.NetworkGeneration = n.id.Get().NetworkGeneration
+	if c := n.Outdated(); !c.OK() {
+		st.Role = httpapi.RoleFollower
+		return c
+	}
 	m, c := n.parts()
 	switch {
 	case m != nil:
@@ -80,13 +85,11 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 		if reason == "" && st.NetworkID == "" {
 			reason = errNoNetworkID.Error()
 		}
+		n.warnOfDelisted(st)
 	case c != nil:
 		st.Role = httpapi.RoleClient
 		obstacle := c.follower.obstacle.get()
 		code, reason, remedy = cmp.Or(obstacle.Code, code), obstacle.Reason, obstacle.RemedyText()
-		if n.guard != nil && n.guard.ClockWarning() != "" {
-			st.Warnings = append(st.Warnings, n.guard.ClockWarning())
-		}
 	case n.isStatic():
 		st.Role = httpapi.RoleStatic
 	case n.notOpenReason() != "":
@@ -100,7 +103,7 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	case m != nil && reason != "" && m.peer.Status().NoDisk:
 		remedy = message.Of(remedyDisk)
 	case m != nil && reason != "":
-		remedy = message.Of(m.remedy())
+		remedy = message.First(m.waitCondition().RemedyText(), m.remedy())
 	}
 	if reason == "" {
 		return spool.Condition{}
@@ -108,17 +111,21 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	return spool.Waiting(code, reason, remedy)
 }
 
-// AwaitingTable returns why a client node has never received a table. It returns "" if it has one, and
-// on other kinds of nodes.
-func (n *Network) AwaitingTable() string {
-	_, c := n.parts()
+// AwaitingTable returns why a client node or a waiting member has never received a table, with the remedy for
+// its files. Otherwise it returns a healthy condition.
+func (n *Network) AwaitingTable() spool.Condition {
+	const remedyLink = "the files are sent once a server responds; if this lasts, check the link and network.servers"
+	m, c := n.parts()
 	switch {
+	case m != nil && m.IsWaiting():
+		return spool.Waiting(spool.CodeNetwork, "this member waits for its network",
+			message.Format("the files are kept; %s shows the next step", message.Run("status")))
 	case c == nil || !n.tables.isEmpty() || c.follower.status() == "":
-		return ""
+		return spool.Condition{}
 	case !c.follower.obstacle.causedBy(errNoResponseYet).OK():
-		return errNoResponseYet.Error()
+		return spool.Waiting(spool.CodeNetwork, errNoResponseYet.Error(), remedyLink)
 	}
-	return "no server has sent the table yet"
+	return spool.Waiting(spool.CodeNetwork, "no server has sent the table yet", remedyLink)
 }
 
 // TokenRejection returns why the servers do not accept a client node's token. It returns "" if they
@@ -170,6 +177,7 @@ type obstacle struct {
 
 // set records a reason and the error that caused it. An empty reason clears the obstacle.
 func (o *obstacle) set(reason string, err error) {
+	reason = withoutOutcome(reason)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !errors.Is(err, httpapi.ErrConflict) {
@@ -188,6 +196,8 @@ func (o *obstacle) set(reason string, err error) {
 		o.condition = spool.Stuck(spool.CodeNetwork, reason, remedyOtherNetwork)
 	case errors.Is(err, proxy.ErrDenied):
 		o.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyProxy)
+	case keyring.IsProxyFault(err):
+		o.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyPassThrough)
 	case errors.Is(err, httpapi.ErrOutdated):
 		o.condition = spool.Stuck(spool.CodeNetwork, reason, "upgrade those members; the collector then registers by itself")
 	case site.IsUnsent(err):

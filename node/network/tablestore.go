@@ -153,10 +153,11 @@ func (s *tableStore) replace(t fsm.Table) {
 }
 
 // forgetIndex keeps the table but resets its index, so that any offered table replaces it. It is
-// used for a table whose index did not come from raft.
+// used for a table whose index did not come from the member's raft log.
 func (s *tableStore) forgetIndex() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.withheld = fsm.Table{}
 	if t := s.table; t.Index > 0 {
 		t.Index = 0
 		s.setLocked(t)

@@ -1,4 +1,4 @@
-// Package notify tells webhooks when a part of a node, or a site, becomes stuck and when it recovers.
+// Package notify calls webhooks when a problem is a warning or critical, and when it ends.
 //
 // A [Notifier] runs one goroutine for each webhook. The goroutine follows the node's sampler,
 // and posts the changes as a [Message] with one [Event] for each cause. The causes that a
@@ -8,6 +8,8 @@
 //
 // A webhook's URL is a secret. Logs, errors and issues name a webhook by its position in the
 // configuration, as in notify[0].
+//
+// The members take turns to send an event about the network, so that it is sent once; see turn.go.
 //
 // format.go adapts a message to the service behind a URL, and post.go sends it.
 //

@@ -30,16 +30,20 @@ type Status string
 // The statuses of an event.
 const (
 	StatusStuck     Status = "stuck"
+	StatusWarning   Status = "warning"
 	StatusSilent    Status = "silent" // only for a site
 	StatusRecovered Status = "recovered"
 )
+
+// statusOrder is the order of the events in a message.
+var statusOrder = []Status{StatusStuck, StatusWarning, StatusSilent, StatusRecovered}
 
 // Event is the beginning or the end of one problem. A recovery repeats the fields of its problem,
 // without the remedy.
 type Event struct {
 	ID     string    `json:"id"` // identifies the cause; the same in a problem and its recovery
 	Status Status    `json:"status"`
-	Kind   string    `json:"kind"` // node, outbox, inbox, queue, site, expect or fleet
+	Kind   string    `json:"kind"` // as in httpapi.ListedProblem
 	Name   string    `json:"name"`
 	Reason string    `json:"reason"`
 	Remedy string    `json:"remedy,omitempty"`
@@ -58,7 +62,7 @@ type Event struct {
 // observation is a problem that the node has, as a webhook would receive it.
 type observation struct {
 	Event
-	// alarming is false for a problem that is brief or only waiting. It is not reported, but a problem
+	// alarming is false for a problem that is brief, or whose severity raises no alarm. It is not reported, but a problem
 	// that has been reported does not end while it is observed.
 	alarming bool
 	absent   time.Time // see status.Problem.Absent
@@ -69,13 +73,10 @@ type observation struct {
 // have been without contact to be alarming.
 func observations(s *status.Snapshot, node string, silentAfter time.Duration) map[string]observation {
 	all := map[string]observation{}
-	for cause, p := range s.Problems {
-		if !isOfNetwork(p.Kind) { // all members give a problem of the network the same id
-			cause = node + " " + cause
-		}
+	for _, p := range s.Problems {
 		idReason := p.Reason
 		p.Condition = s.View.Condition(p.Condition)
-		o := observe(cause, p)
+		o := observe(p.ID(node), p)
 		o.CollectorName, o.idReason = s.NameOf(p.Subject), idReason
 		all[o.ID] = o
 	}
@@ -86,18 +87,22 @@ func observations(s *status.Snapshot, node string, silentAfter time.Duration) ma
 			continue
 		}
 		// While a site is silent, neither of its problems ends: it may still be stuck.
-		stuck, o := observe(stuckCause, s.Problems[stuckCause]), observe(silentCause, silent)
-		o.Status, o.Since = StatusSilent, site.LastContact.UTC()
-		o.alarming = silent.Lasting && !site.CutOff && s.Time.Sub(site.LastContact) >= silentAfter
+		stuck, o := observe(digest(stuckCause), s.Problems[stuckCause]), observe(digest(silentCause), silent)
+		o.Status, o.Since = StatusSilent, site.SilentSince().UTC()
+		o.alarming = silent.Lasting && !site.CutOff && s.Time.Sub(site.SilentSince()) >= silentAfter
 		all[stuck.ID], all[o.ID] = stuck, o
 	}
 	return all
 }
 
-func observe(cause string, p status.Problem) observation {
+func observe(id string, p status.Problem) observation {
+	reported := StatusStuck
+	if p.Severity() == spool.SeverityWarning {
+		reported = StatusWarning
+	}
 	return observation{
 		Event: Event{
-			ID: digest(cause), Status: StatusStuck, Kind: string(p.Kind), Name: p.Name, Reason: p.Reason, Remedy: p.Remedy, Files: p.Files, Since: p.Since.UTC(),
+			ID: id, Status: reported, Kind: string(p.Kind), Name: p.Name, Reason: p.Reason, Remedy: p.Remedy, Files: p.Files, Since: p.Since.UTC(),
 			Deadline: p.Deadline.UTC(), Code: p.Code, Detail: p.Detail,
 		},
 		alarming: p.Alarming, absent: p.Absent,
@@ -129,12 +134,7 @@ func (e Event) currentReason(view display.View) string {
 // label returns what a text calls the subject of the event.
 func (e Event) label() string { return cmp.Or(e.CollectorName, e.Name) }
 
-// isOfNetwork reports whether a kind of subject is not a part of this node. Only the leader reports its problems.
-func isOfNetwork(kind health.Kind) bool {
-	return kind == health.KindSite || kind == health.KindExpect || kind == health.KindFleet
-}
-
-func (e Event) isOfNetwork() bool { return isOfNetwork(health.Kind(e.Kind)) }
+func (e Event) isOfNetwork() bool { return health.Kind(e.Kind).IsOfNetwork() }
 
 // digest returns 16 hex digits that identify a text.
 func digest(text string) string {
@@ -142,8 +142,8 @@ func digest(text string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// compareEvents orders the statuses as stuck, silent and recovered, and each status by kind and name.
+// compareEvents orders events by status, kind and name.
 func compareEvents(a, b Event) int {
-	return cmp.Or(strings.Compare(string(b.Status), string(a.Status)), strings.Compare(a.Kind, b.Kind),
+	return cmp.Or(slices.Index(statusOrder, a.Status)-slices.Index(statusOrder, b.Status), strings.Compare(a.Kind, b.Kind),
 		httpapi.CompareNames(a.label(), b.label()), strings.Compare(a.ID, b.ID))
 }

@@ -13,12 +13,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/status"
 )
 
-// Config configures a Notifier. All fields but Proxy are required.
+// Config configures a Notifier. All fields but Proxy and Peers are required.
 type Config struct {
 	Node    string        // the node's name
 	Machine *dial.Machine // posts the messages
 	DataDir string
-	Proxy   string // the setting network.proxy
+	Proxy   string        // the setting network.proxy
+	Peers   func() []Peer // must not block
 	Logger  *slog.Logger
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,13 +27,16 @@ import (
 // fixture is a Notifier in a synctest bubble. The fixture itself is the transport, so no connection is made.
 type fixture struct {
 	*Notifier
-	t     *testing.T
-	dir   string
-	hooks []config.Webhook
-	stop  func()
+	t       *testing.T
+	name    string
+	current atomic.Pointer[Notifier] // for other members
+	dir     string
+	hooks   []config.Webhook
+	stop    func()
 
 	mu       sync.Mutex
 	snapshot status.Snapshot
+	peers    []Peer
 	status   int         // of the first webhook's responses
 	header   http.Header // of the first webhook's responses
 	attempts int         // on the first webhook
@@ -40,7 +44,11 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, hooks ...config.Webhook) *fixture {
-	f := &fixture{t: t, dir: t.TempDir(), status: http.StatusOK, hooks: hooks}
+	return newNamedFixture(t, "n1", hooks...)
+}
+
+func newNamedFixture(t *testing.T, name string, hooks ...config.Webhook) *fixture {
+	f := &fixture{t: t, name: name, dir: t.TempDir(), status: http.StatusOK, hooks: hooks}
 	if hooks == nil {
 		f.hooks = []config.Webhook{{URL: "http://127.0.0.1/first"}}
 	}
@@ -50,7 +58,11 @@ func newFixture(t *testing.T, hooks ...config.Webhook) *fixture {
 }
 
 func (f *fixture) start() {
-	n := New(Config{Node: "n1", DataDir: f.dir, Logger: slog.New(slog.DiscardHandler)})
+	n := New(Config{Node: f.name, DataDir: f.dir, Logger: slog.New(slog.DiscardHandler), Peers: func() (peers []Peer) {
+		f.with(func() { peers = f.peers })
+		return peers
+	}})
+	f.current.Store(n)
 	samples := status.NewSampler(func() status.Snapshot {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -270,17 +282,14 @@ func site(name string, status spool.Status, silent bool) httpapi.Site {
 	return httpapi.Site{Name: name, NodeID: "id-" + name, Status: string(status), Reason: "why", Silent: silent, LastContact: time.Now()}
 }
 
-func TestOnlyTheLeaderReportsSites(t *testing.T) {
+func TestOneMemberReportsSites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		members := []*fixture{newFixture(t), newFixture(t)}
+		members := newMembers(t, 2)
 		set := func(leader int, sites ...httpapi.Site) {
-			for i, f := range members {
+			for _, f := range members {
 				s := status.Snapshot{Sites: sites}
 				if leader >= 0 {
-					s.Status.Leader = "leader"
-				}
-				if i == leader {
-					s.Status.Role = httpapi.RoleLeader
+					s.Status.Leader = members[leader].name
 				}
 				f.with(func() { f.snapshot = s })
 			}
@@ -289,10 +298,10 @@ func TestOnlyTheLeaderReportsSites(t *testing.T) {
 		set(0, a, b, site("slow", spool.StatusWaiting, false))
 		members[0].expect(time.Hour, "stuck a, silent b")
 		members[1].expect(0)
-		set(-1, a, b, c) // nobody reports c without a leader
-		members[0].expect(time.Hour)
+		set(-1, a, b, c)
+		members[0].expect(time.Hour, "stuck c")
 		set(1, a, b, c)
-		members[1].expect(time.Hour, "stuck c")
+		members[1].expect(time.Hour)
 		set(1, site("a", spool.StatusWaiting, true), c) // a has not recovered by falling silent
 		members[1].expect(time.Hour, "silent a", "recovered b")
 		members[0].expect(0)
@@ -304,7 +313,7 @@ func TestStuckSiteIsReportedAgainForANewCause(t *testing.T) {
 		f := newFixture(t)
 		set := func(reason, remedy string) {
 			s := status.Snapshot{Sites: []httpapi.Site{site("a", spool.StatusStuck, false)}}
-			s.Status.Role, s.Sites[0].Reason, s.Sites[0].Remedy = httpapi.RoleLeader, reason, remedy
+			s.Status.Leader, s.Sites[0].Reason, s.Sites[0].Remedy = "n1", reason, remedy
 			f.with(func() { f.snapshot = s })
 		}
 		set("1 dead letter", "retry")
@@ -338,24 +347,18 @@ func TestKnownCauseOfASiteDoesNotDisplaceAPendingOne(t *testing.T) {
 	for _, cause := range []string{"new", "known"} {
 		problems.observe(time.Now(), map[string]observation{"a": {Event: event(cause), alarming: true}})
 	}
-	if got := problems.due(func(Event, time.Time) bool { return true }); !slices.Equal(got, []Event{event("new")}) {
+	if got := problems.due(func(Event) bool { return true }); !slices.Equal(got, []Event{event("new")}) {
 		t.Errorf("due: %+v", got)
 	}
 }
 
 func TestMissingFilesAreReportedOncePerDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		members := []*fixture{newFixture(t), newFixture(t)}
+		members := newMembers(t, 2)
 		set := func(leader int, deadline time.Time) {
 			issue := health.Subject{Kind: health.KindExpect, Name: "sales"}.Issue("overdue", spool.Stuck("", "no file arrived", "check the export"))
 			issue.Deadline = deadline
-			for i, f := range members {
-				s := status.Snapshot{Status: httpapi.Status{Leader: "leader"}, Issues: []health.Issue{issue}}
-				if i == leader {
-					s.Status.Role = httpapi.RoleLeader
-				}
-				f.with(func() { f.snapshot = s })
-			}
+			setAll(members, members[leader].name, issue)
 		}
 		first := time.Now()
 		set(0, first)
@@ -366,7 +369,7 @@ func TestMissingFilesAreReportedOncePerDeadline(t *testing.T) {
 		members[1].expect(time.Hour)
 		set(1, time.Now()) // the next window has closed
 		members[1].expect(time.Hour, "stuck sales")
-		members[1].set()
+		setAll(members, "n2")
 		members[1].expect(time.Hour, "recovered sales")
 		members[0].expect(0)
 	})
@@ -375,7 +378,7 @@ func TestMissingFilesAreReportedOncePerDeadline(t *testing.T) {
 func TestManySilentSitesShareAMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, config.Webhook{URL: "http://127.0.0.1/first", SilentAfter: 10 * time.Minute})
-		s := status.Snapshot{Status: httpapi.Status{Role: httpapi.RoleLeader}}
+		s := status.Snapshot{Status: httpapi.Status{Leader: "n1"}}
 		for i := range maxEvents + 1 {
 			s.Sites = append(s.Sites, site(fmt.Sprint("truck-", i), spool.StatusWaiting, true))
 		}

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"regexp"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -52,4 +53,15 @@ func (e Event) siteCause() string {
 		return e.Remedy
 	}
 	return spool.Condition{Code: e.Code, Detail: e.Detail}.Cause()
+}
+
+// leaderDelay is how long a member waits until it assumes that a leader of version 0.6.0 or older has sent an event. It
+// exceeds the longest delay by the rate limit.
+const leaderDelay = 2 * time.Minute
+
+// isSentByOlderLeader reports whether a leader of version 0.6.0 or older knows this kind of event. Such a leader sends
+// it without asking the other members.
+func (e Event) isSentByOlderLeader() bool {
+	kind := health.Kind(e.Kind)
+	return kind == health.KindExpect || kind == health.KindFleet || (kind == health.KindSite && e.Code != spool.CodeTokenExpiry)
 }

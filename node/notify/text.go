@@ -47,14 +47,14 @@ func newSummary(node string, events []Event, maxBytes int) summary {
 		omitted++
 	}
 	var totals []string
-	for _, status := range []Status{StatusStuck, StatusSilent, StatusRecovered} {
+	for _, status := range statusOrder {
 		if counts[status] > 0 {
 			totals = append(totals, fmt.Sprintf("%d %s", counts[status], status))
 		}
 	}
 	s := summary{node: node, totals: strings.Join(totals, ", "), block: block.String()}
 	if omitted > 0 {
-		s.omitted = fmt.Sprintf("%d more are not shown. %s lists all problems.", omitted, message.Run("spools").With("--all").Mention())
+		s.omitted = fmt.Sprintf("%d more are not shown. %s lists all problems.", omitted, message.Run("status").With("--check").With("--json").Mention())
 	}
 	return s
 }

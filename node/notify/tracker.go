@@ -12,9 +12,6 @@ const (
 	// restartGrace is how long a problem from before a restart may be absent. A node needs time to find
 	// that it is still stuck.
 	restartGrace = 3 * time.Minute
-	// leaderDelay is how long a follower waits until it assumes that the leader has reported a change.
-	// It exceeds the longest delay by the rate limit.
-	leaderDelay = 2 * time.Minute
 	// maxRecoveryAge limits how long a webhook that fails keeps the problems that are over.
 	maxRecoveryAge = 24 * time.Hour
 	// maxSiteCauses limits the messages about a site that stays stuck, because a remedy may name a changing file.
@@ -22,8 +19,8 @@ const (
 )
 
 // phase is the state of one problem for one webhook. The sampler decides when a problem is alarming and
-// when it has ended. A known problem becomes unreported again if its deadline advances, or if a stuck site
-// has a new cause.
+// when it has ended. A known problem becomes unreported again if a warning becomes stuck, if its deadline
+// advances, or if a stuck site has a new cause.
 //
 //	──alarming──▶ unreported ──delivered──▶ reported
 //	                  │ ended                  │ ended
@@ -85,7 +82,8 @@ func (p *problem) seen(now time.Time, o observation) {
 	if !o.alarming {
 		return
 	}
-	if p.known && o.Deadline.After(p.event.Deadline) { // another file is overdue
+	isWorse := o.Status == StatusStuck && p.event.Status == StatusWarning
+	if p.known && (isWorse || o.Deadline.After(p.event.Deadline)) { // with a later deadline, another file is overdue
 		p.phase, p.entered = unreported, now
 	}
 	if p.known && o.Kind == string(health.KindSite) && o.Status == StatusStuck {
@@ -127,14 +125,14 @@ func (p *problem) ended(now time.Time) bool {
 }
 
 // due returns the events that the webhook does not know and that include accepts, in the order of a
-// message. The argument of include is the time at which the event became due.
-func (t tracker) due(include func(Event, time.Time) bool) (events []Event) {
+// message.
+func (t tracker) due(include func(Event) bool) (events []Event) {
 	for _, p := range t {
 		e := p.event
 		if p.phase == recovered {
 			e.Status, e.Remedy, e.Until = StatusRecovered, "", p.absent.UTC().Truncate(time.Second)
 		}
-		if (p.phase == unreported || p.phase == recovered) && include(e, p.entered) {
+		if (p.phase == unreported || p.phase == recovered) && include(e) {
 			events = append(events, e)
 		}
 	}
@@ -142,7 +140,7 @@ func (t tracker) due(include func(Event, time.Time) bool) (events []Event) {
 	return events
 }
 
-// delivered records that the webhook has received events from the latest call of due.
+// delivered records that the webhook has received events that due has returned since the last observation.
 func (t tracker) delivered(events []Event) {
 	for _, e := range events {
 		if e.Status == StatusRecovered {

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/status"
@@ -28,7 +27,7 @@ const (
 	stuckAfter = 15 * time.Minute
 )
 
-// webhook sends the messages of one configured webhook. Only its loop uses the fields after issue.
+// webhook sends the messages of one configured webhook. Only its loop uses the fields after journal.
 type webhook struct {
 	n        *Notifier
 	settings config.Webhook
@@ -37,19 +36,21 @@ type webhook struct {
 	stopped  chan struct{}
 	wake     chan struct{}                // capacity 1: retry now
 	issue    atomic.Pointer[health.Issue] // nil unless the last attempt failed
+	journal  *journal
 
 	problems     tracker
 	limiter      *rate.Limiter
 	backoff      retry.Backoff
 	nextAttempt  time.Time
 	failingSince time.Time
-	leaderSince  time.Time // since when another member has been the leader; zero if none is
+	turn         turn
 }
 
 func (n *Notifier) newWebhook(position int, settings config.Webhook) *webhook {
+	known := n.store.load(settings)
 	return &webhook{
 		n: n, settings: settings, name: config.WebhookName(position), stopped: make(chan struct{}), wake: make(chan struct{}, 1),
-		problems: newTracker(n.store.load(settings)), limiter: rate.NewLimiter(rate.Every(messageInterval), messageBurst),
+		problems: newTracker(known), journal: newJournal(known), limiter: rate.NewLimiter(rate.Every(messageInterval), messageBurst),
 	}
 }
 
@@ -72,27 +73,15 @@ func (w *webhook) loop(ctx context.Context, samples *status.Sampler) {
 // observe sends one message if a snapshot has changes and it is time for an attempt.
 func (w *webhook) observe(ctx context.Context, now time.Time, s *status.Snapshot) {
 	present := observations(s, w.n.cfg.Node, w.settings.SilentAfter)
-	delete(present, digest(w.n.cfg.Node+" "+w.issueOf(spool.Condition{}).Cause)) // only other webhooks can report this one
+	delete(present, w.issueOf(spool.Condition{}).ID(w.n.cfg.Node)) // only other webhooks can report this one
 	w.problems.observe(now, present)
-	w.followLeader(now, s.Status)
-	events := w.problems.due(func(e Event, _ time.Time) bool { return !e.isOfNetwork() || s.Status.Role == httpapi.RoleLeader })
+	w.journal.observe(now, w.problems, w.limiter.TokensAt(now) < 1)
+	events := w.dueEvents(ctx, now, s.Status)
 	switch {
 	case len(events) == 0:
 		w.clearFailure()
 	case !now.Before(w.nextAttempt) && w.limiter.TokensAt(now) >= 1:
 		w.send(ctx, now, nameRecoveries(s, events[:min(len(events), maxEvents)]))
-	}
-}
-
-// followLeader treats the changes of sites and expectations as delivered once another leader has had time to send them.
-func (w *webhook) followLeader(now time.Time, st httpapi.Status) {
-	switch {
-	case st.Role == httpapi.RoleLeader || st.Leader == "":
-		w.leaderSince = time.Time{}
-	case w.leaderSince.IsZero():
-		w.leaderSince = now
-	case now.Sub(w.leaderSince) >= leaderDelay:
-		w.delivered(w.problems.due(func(e Event, since time.Time) bool { return e.isOfNetwork() && now.Sub(since) >= leaderDelay }))
 	}
 }
 
@@ -102,6 +91,7 @@ func (w *webhook) send(ctx context.Context, now time.Time, events []Event) {
 	case f == nil:
 		w.limiter.AllowN(now, 1)
 		w.clearFailure()
+		w.journal.record(events, time.Now())
 		w.delivered(events)
 		w.n.cfg.Logger.Info("notification sent", "webhook", w.name, "events", len(events))
 	case ctx.Err() == nil:
@@ -137,5 +127,7 @@ func (w *webhook) clearFailure() {
 }
 
 func (w *webhook) issueOf(c spool.Condition) health.Issue {
-	return health.Subject{Kind: health.KindNode, Name: w.n.cfg.Node}.Issue(w.name, c.WithCode(spool.CodeWebhook))
+	issue := health.Subject{Kind: health.KindNode, Name: w.n.cfg.Node}.Issue(w.name, c.WithCode(spool.CodeWebhook))
+	issue.HidesAlarms = true
+	return issue
 }

@@ -9,22 +9,17 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
-	"sync"
-	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
 // ErrOthersAnswer is returned by Recover when another server of the network is still running. In
 // this package, a server is a member that takes part in raft: a voter or a standby voter. If the
-// running servers are a majority, no recovery is needed. Otherwise stop them first, because they
-// must not continue with their old state.
+// running servers are a majority, no recovery is needed. Otherwise stop them first, or set
+// RecoverConfig.Force.
 var ErrOthersAnswer = errors.New("other nodes of the network are still running")
-
-// recoverAsk limits how long Recover waits for the other nodes to respond.
-const recoverAsk = 3 * time.Second
 
 // RecoverConfig configures Recover.
 type RecoverConfig struct {
@@ -32,17 +27,19 @@ type RecoverConfig struct {
 	DryRun  bool   // only report the state and any obstacles
 	Force   bool   // proceed even if other nodes respond
 	Logger  *slog.Logger
+	Machine *dial.Machine // opens the connections to the other nodes; nil is the machine on which the process runs
 }
 
 // Recovery is the result of Recover.
 type Recovery struct {
-	NodeID    string           `json:"node_id"`
-	Name      string           `json:"name"`
-	NetworkID string           `json:"network_id"`
-	LastIndex uint64           `json:"last_index"` // of this node's log; compare it with the other nodes'
-	LastTerm  uint64           `json:"last_term"`
-	Servers   []RecoveryServer `json:"servers"` // the other servers, sorted by id
-	Done      bool             `json:"done"`
+	NodeID     string           `json:"node_id"`
+	Name       string           `json:"name"`
+	NetworkID  string           `json:"network_id"`
+	LastIndex  uint64           `json:"last_index"` // of this node's log; compare it with the other nodes'
+	LastTerm   uint64           `json:"last_term"`
+	Generation uint64           `json:"network_generation"` // before the recovery; terms of different generations cannot be compared
+	Servers    []RecoveryServer `json:"servers"`            // the other servers, sorted by id
+	Done       bool             `json:"done"`
 }
 
 // RecoveryServer is another server of the network, as last known to this node.
@@ -55,8 +52,8 @@ type RecoveryServer struct {
 }
 
 // Recover makes a node the only voter of its network after a majority of the voters is permanently
-// lost. Every entry in the node's log takes effect, and changes that only other nodes had are lost.
-// The other nodes must not restart with their raft state: wipe them and join them again. When run as
+// lost. Every entry in the node's log takes effect, and the node starts a new generation of the network.
+// The other members then hand over their revocations, and wait for the command rejoin. When run as
 // root, Recover gives all files to the owner of the data directory.
 //
 // Unless Force is set, it returns ErrOthersAnswer if other servers respond, with a Recovery that
@@ -87,14 +84,21 @@ func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 	if address == "" {
 		return r, fmt.Errorf("node %s is neither a voter nor a nonvoter in its network's raft configuration; recover a node that is", id.Name)
 	}
-	askServers(ctx, r.Servers)
+	askServers(ctx, cfg, r.Servers)
 	if running := r.running(); len(running) > 0 && !cfg.Force {
 		return r, fmt.Errorf("%w: %s", ErrOthersAnswer, strings.Join(running, ", "))
 	}
 	if cfg.DryRun {
 		return r, nil
 	}
-	err = consensus.Recover(raft, id.NodeID, address, cfg.Logger)
+	// The generation is stored first. After a crash in between, the node has no quorum and needs another recovery. In the
+	// other order, it would lead a second log of the old generation.
+	id.NetworkGeneration = consensus.NewGeneration(max(found.LastIndex, id.NetworkGeneration, id.Newer.Generation))
+	id.NetworkID, id.Newer = r.NetworkID, datadir.Encounter{}
+	if err := datadir.WriteIdentity(cfg.DataDir, id); err != nil {
+		return r, err
+	}
+	err = consensus.Recover(raft, id.NodeID, address, id.NetworkGeneration, cfg.Logger)
 	r.Done = err == nil
 	return r, err
 }
@@ -104,7 +108,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 func recoveryOf(id datadir.Identity, in consensus.Inspection) (r Recovery, address string) {
 	r = Recovery{
 		NodeID: id.NodeID, Name: id.Name, NetworkID: cmp.Or(in.View.NetworkID, id.NetworkID),
-		LastIndex: in.LastIndex, LastTerm: in.LastTerm, Servers: []RecoveryServer{},
+		LastIndex: in.LastIndex, LastTerm: in.LastTerm, Generation: id.NetworkGeneration, Servers: []RecoveryServer{},
 	}
 	for _, s := range in.Servers {
 		if s.ID == id.NodeID {
@@ -120,27 +124,6 @@ func recoveryOf(id datadir.Identity, in consensus.Inspection) (r Recovery, addre
 		r.Servers = append(r.Servers, one)
 	}
 	return r, address
-}
-
-// askServers checks concurrently which of the other servers are running. A node that responds with
-// another id was wiped and does not count.
-func askServers(ctx context.Context, servers []RecoveryServer) {
-	ctx, cancel := context.WithTimeout(ctx, recoverAsk)
-	defer cancel()
-	var wg sync.WaitGroup
-	for i := range servers {
-		s := &servers[i]
-		client, err := httpapi.NewClient(s.HTTP)
-		if err != nil {
-			continue // its address is not known
-		}
-		wg.Go(func() {
-			defer client.Close()
-			status, err := client.Status(ctx)
-			s.Answers = err == nil && status.NodeID == s.NodeID
-		})
-	}
-	wg.Wait()
 }
 
 // running returns the names of the other servers that responded.

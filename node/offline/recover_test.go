@@ -118,6 +118,9 @@ func TestRecoverMakesTheNodeTheOnlyVoter(t *testing.T) {
 	if err != nil || !done.Done {
 		t.Fatalf("%+v, %v", done, err)
 	}
+	if again, err := Recover(t.Context(), RecoverConfig{DataDir: dir, DryRun: true}); err != nil || again.Generation <= inspected.Generation {
+		t.Errorf("a dry run after the recovery: %+v, %v", again, err)
+	}
 	peer := mustPeer(t, dir)
 	defer mustClosePeer(t, peer)
 	nodetest.Eventually(t, "a leader", func() (bool, string) {

@@ -117,7 +117,7 @@ func coverageGap(requested, begins time.Time) string {
 func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) httpapi.Delivery {
 	d := httpapi.Delivery{
 		Time: e.At.UTC(), Name: e.Name, PublishedAs: e.As, Size: e.Size, Sender: r.Name, SenderVerified: true, ID: e.ID, RecordedBy: r.Name,
-		PossibleDuplicate: e.PossibleDuplicate, Retained: e.Retained, Repeated: e.Retained && e.Repeated,
+		PossibleDuplicate: e.PossibleDuplicate, Retained: e.Retained, Repeated: e.Retained && e.Repeated, Superseded: e.Superseded,
 	}
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
 	if d.ReceiverID = e.Peer; names[e.Peer] != e.Peer {

@@ -24,6 +24,7 @@ type Network interface {
 // Reporter reports on this node.
 type Reporter interface {
 	Status() httpapi.Status
+	Problems() httpapi.ProblemList
 	Spools() httpapi.Spools
 	Queues() httpapi.QueueList
 }
@@ -42,6 +43,8 @@ type Config struct {
 	Tracer       Tracer
 	Activity     func() httpapi.Activity // returns this node's traffic in the last hour
 	Viewer       display.Viewer
+	// FailedCommand describes the command of an inbox. The Reporter omits it, because any client may see its reports.
+	FailedCommand func(inbox string) httpapi.FailedCommand
 	// MarkLate sets the field Late of the sites whose expected file is overdue. It may be nil.
 	MarkLate func([]httpapi.Site)
 	// SiteClient returns a client that reaches the site with a node id through its tunnel.

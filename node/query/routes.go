@@ -24,13 +24,33 @@ func (o *Overview) serveSpools(w http.ResponseWriter, r *admin.Request) error {
 		o.cfg.Viewer.ForMembers().Spools(all.Spools)
 	}
 	all.Spools = withoutNilSlices(all.Spools)
+	o.describeCommands(r, o.cfg.NodeID, all.Spools)
 	if ofAll {
 		all.Nodes = o.SpoolsOfAll(r.Context())
 		for i := range all.Nodes {
 			all.Nodes[i].Spools = withoutNilSlices(all.Nodes[i].Spools)
+			o.describeCommands(r, all.Nodes[i].NodeID, all.Nodes[i].Spools)
 		}
 	}
 	return admin.WriteJSON(w, all)
+}
+
+// describeCommands adds the failed commands to this node's spools. It removes the output of any node's commands unless
+// the caller is an operator.
+func (o *Overview) describeCommands(r *admin.Request, nodeID string, spools []httpapi.Spool) {
+	for i, s := range spools {
+		if s.Each == nil {
+			continue
+		}
+		counts := *s.Each
+		if nodeID == o.cfg.NodeID && counts.Retrying > 0 {
+			counts.Failed = o.cfg.FailedCommand(s.Name)
+		}
+		if counts.Failed.LastLine != "" && r.Authorize(httpapi.RightOperate, "") != nil {
+			counts.Failed.LastLine = ""
+		}
+		spools[i].Each = &counts
+	}
 }
 
 // omitsSudo reports whether a response needs [display.Viewer.ForMembers].

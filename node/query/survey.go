@@ -15,6 +15,7 @@ func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 	all := []page.NodeReport{{
 		Name: o.cfg.Name, NodeID: o.cfg.NodeID, Status: o.cfg.Reporter.Status(),
 		Spools: o.cfg.Reporter.Spools().Spools, Queues: o.cfg.Reporter.Queues().Queues, Activity: o.cfg.Activity(),
+		Problems: o.cfg.Reporter.Problems().Problems,
 	}}
 	responses, _ := queryOthers(ctx, o.cfg.Network, page.QueryWithActivity)
 	view := o.cfg.Viewer.View()
@@ -62,4 +63,5 @@ func render(view display.View, report *page.NodeReport) {
 	view.Status(&report.Status)
 	view.NamedSpools(report.Spools)
 	view.Queues(report.Queues)
+	view.Problems(report.Problems)
 }

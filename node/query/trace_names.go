@@ -86,7 +86,7 @@ func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 		}
 		site := byName[node]
 		if site != nil && site.Silent {
-			r.SilentSince = new(site.LastContact)
+			r.SilentSince = new(site.SilentSince())
 		}
 		if site != nil && site.Revoked {
 			r.Reason = cmp.Or(r.Reason, "revoked")

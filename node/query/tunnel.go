@@ -88,6 +88,8 @@ func (o *Overview) whyNotQueried(s httpapi.Site, named bool, queried int) string
 		return noTunnel(s)
 	case named:
 		return ""
+	case !s.Restored.IsZero():
+		return "the site has had no contact since the restore, so it was not queried"
 	case s.Silent:
 		return "the site is offline (last contact " + s.LastContact.UTC().Format(time.DateTime) + " UTC), so it was not queried"
 	case queried >= maxTracedSites:

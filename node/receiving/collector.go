@@ -68,6 +68,9 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		Published: in.publishedFunc(r, record), Recovered: record.recovered,
 		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,
 		OpenDir: in.cfg.Mounts.Host().Open, // the inbox opens its path again before it publishes a file
+		CheckPath: func(hasUnread bool) error {
+			return in.cfg.Mounts.CheckReplacement(c.Spool, inbox.LedgerIDAt, hasUnread)
+		},
 	}
 	if former != "" {
 		return inbox.OpenMoved(in.life, cfg, former)
@@ -145,14 +148,12 @@ func (in *Inboxes) checkLocked(r *role) error {
 	} else {
 		box = inbox.Unavailable(err)
 	}
-	if box != nil {
-		r.inbox.Store(box)
-	}
+	isReopened := box != nil && r.inbox.Swap(box) != box // perhaps with the same ledger on another disk
 	if err != nil || box.Err() != nil {
 		return err
 	}
 	id, err := box.LedgerID()
-	if was := r.ledger.Load(); err == nil && (was == nil || *was != id) {
+	if was := r.ledger.Load(); err == nil && (isReopened || was == nil || *was != id) {
 		r.ledger.Store(&id)
 		in.cfg.Mounts.Record(r.cfg.Spool, id.String())
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // EachStatus is the state of `bucket-relay each` in one inbox.
@@ -132,7 +133,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		all = append(all, subject.Issue(cause, spool.Stuck(spool.CodeEach, reason, remedy)).Affecting(files, time.Time{}))
 	}
 	if s.Err != nil {
-		add("each-unreadable", 0, "cannot read the state of `bucket-relay each`: "+s.Err.Error(), "run `bucket-relay each` as the same user as the node, "+spool.UserName())
+		add("each-unreadable", 0, "cannot read the state of `bucket-relay each`: "+s.Err.Error(), "run `bucket-relay each` as the same user as the node, "+userdb.OwnName())
 	}
 	if b := s.Blocker; !b.OK() {
 		b.Condition = blockerCondition(b)
@@ -158,7 +159,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		all = append(all, subject.Issue("each-behind-dead", c).Affecting(b.Files, time.Time{}))
 	}
 	if b := s.Order.Retrying; b.Keys > 0 {
-		waiting := spool.Waiting(spool.CodeEach, blockedReason(b, "failed and will be retried"), "`bucket-relay each` prints the cause on its standard error")
+		waiting := spool.Waiting(spool.CodeEach, blockedReason(b, "failed and will be retried"), cmp.Or(s.Retries.Remedy, "`bucket-relay each` prints the cause on its standard error"))
 		all = append(all, subject.Issue("each-behind-retry", waiting).Affecting(b.Files, time.Time{}))
 	}
 	if skipped := s.Order.Skipped; skipped.Entries > 0 {
@@ -241,6 +242,16 @@ func explainUnread(s httpapi.Step, front each.Front, blocker sidecar.Blocker) ht
 			"`bucket-relay each` prints the cause on its standard error"))
 	}
 	return s
+}
+
+// FailedCommand returns the failure of the oldest file that the command of an inbox will retry. It is zero without one.
+func (in *Inboxes) FailedCommand(name string) httpapi.FailedCommand {
+	for _, r := range in.all() {
+		if retries := r.each.status.Load().Retries; string(r.cfg.ID) == name && retries.IsCommand {
+			return httpapi.FailedCommand{LastLine: retries.LastLine, LogCommand: retries.LogCommand}
+		}
+	}
+	return httpapi.FailedCommand{}
 }
 
 // DeadLetters implements deadletter.Source.

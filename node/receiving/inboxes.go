@@ -124,12 +124,16 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
 	}
-	r.server = access.NewServer(context.Background(), transfer.NewCollector(transfer.CollectorConfig{
+	var handler http.Handler = transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
 		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: r.recordingContact(in.cfg.Authorize),
 		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
 		OnOtherNetwork: in.cfg.OnOtherNetwork, OpenBase: r.baseOpener(), OutboxID: r.outboxID,
-	}), log)
+	})
+	if inbox.Conflict(c.OnConflict) == inbox.ConflictReplace {
+		handler = transfer.WithInboxID(handler, r.ledger.Load)
+	}
+	r.server = access.NewServer(context.Background(), handler, log)
 	for _, ln := range listeners {
 		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, compress.DefaultLimit, log), func(err error) {
 			in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))

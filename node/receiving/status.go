@@ -112,7 +112,11 @@ func (r *role) blockers() (all []health.Issue) {
 	}
 	box := r.inbox.Load()
 	if err := box.Err(); err != nil {
-		all = append(all, diskguard.ErrorIssue(subject, path, err, r.started))
+		started := r.started
+		if r.ledger.Load() != nil {
+			started = time.Time{} // the inbox has been open, so the machine is not booting
+		}
+		all = append(all, diskguard.ErrorIssue(subject, path, err, started))
 	}
 	if full := box.Stats().Full; full != "" {
 		all = append(all, subject.Issue("full", spool.Stuck(spool.CodeDisk, full, fmt.Sprintf("free space on the disk of %s, or lower `reserve` of this inbox and reload", path))))

@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // FetcherStatus is the state of one `bucket-relay fetch`, a separate process that fills an outbox.
@@ -57,7 +58,7 @@ func (s *fetcherSample) describe(subject health.Subject, path string, ready inta
 	}
 	if s.err != nil {
 		issues = append(issues, subject.Issue("fetch-unreadable", spool.Stuck(spool.CodeDisk, "cannot read the state of `bucket-relay fetch`: "+strings.ReplaceAll(s.err.Error(), "\n", "; "),
-			message.Format("let the node's user read %s, for example with %s", filepath.Join(path, ".fetch"), message.Grant(spool.UserName(), path)))))
+			message.Format("let the node's user read %s, for example with %s", filepath.Join(path, ".fetch"), message.Grant(userdb.OwnName(), path)))))
 	}
 	return statuses, issues
 }

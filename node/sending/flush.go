@@ -17,6 +17,8 @@ const (
 	flushPoll = 20 * time.Millisecond
 	// flushRetry replaces the backoff of the queues during Flush, which could outlast the deadline.
 	flushRetry = time.Second
+	// flushQuiet is how long Flush waits for a further file, because the application may be stopping at the same time.
+	flushQuiet = 2 * time.Second
 	// countTime limits how long Close scans the outboxes to count the files that stay.
 	countTime = time.Second
 )
@@ -24,7 +26,7 @@ const (
 // Backlog counts the files that an outbox holds. It omits the files that the configuration leaves there on purpose.
 type Backlog struct {
 	Name, Path string
-	Unsent     int    // queued, in flight or not claimed yet
+	Unsent     int    // queued, in flight or not claimed yet; during a flush, also hidden and unfinished
 	Failed     int    // dead letters, and entries that cannot be sent
 	Retained   int    // delivered and not processed
 	Partial    bool   // the outbox may hold more files
@@ -37,12 +39,23 @@ func (b Backlog) IsDelivered() bool { return !b.isWaiting() && b.Failed == 0 }
 // isWaiting reports whether more time could deliver more files.
 func (b Backlog) isWaiting() bool { return b.Partial || b.Unsent > 0 }
 
-// Flush waits until the outboxes have nothing left to send, or ctx ends. It scans scheduled outboxes at once, and
+// WarnIfFlushIsShort logs each outbox in which a closed file can wait for longer than a flush of the given length.
+func (o *Outboxes) WarnIfFlushIsShort(flush time.Duration) {
+	for _, r := range o.all() {
+		if wait := r.outbox.FlushWait(flush); wait > 0 && wait+flushQuiet > flush {
+			r.log.Warn("--flush-timeout is too short for a file whose writers the node cannot see", "flush_timeout", flush, "wait", wait,
+				"remedy", "raise --flush-timeout above the wait, or rename complete files into the outbox and set `ready: rename`")
+		}
+	}
+}
+
+// Flush waits until the outboxes have nothing left to send and have had no new file for a moment, or until the deadline
+// or the end of ctx. It also waits for hidden files that a program is still writing. It scans scheduled outboxes at once, and
 // observes pauses and send windows. It does not wait for dead letters or retained files. Only Close may follow it.
-func (o *Outboxes) Flush(ctx context.Context) {
+func (o *Outboxes) Flush(ctx context.Context, deadline time.Time) {
 	var retrying sync.WaitGroup
 	defer retrying.Wait()
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	retrying.Go(func() {
 		pollUntil(ctx, flushRetry, func() bool {
@@ -52,17 +65,49 @@ func (o *Outboxes) Flush(ctx context.Context) {
 			return false
 		})
 	})
-	isIdle := func() bool { return !slices.ContainsFunc(o.Backlogs(), Backlog.isWaiting) }
-	for ctx.Err() == nil {
-		// A scan comes last, because files may arrive during the deliveries.
-		if o.scan(ctx, (*outbox.Outbox).ScanOnSchedule); isIdle() {
+	length := time.Until(deadline)
+	quiet := min(flushQuiet, length/4)
+	o.flushQuiet.Store(&quiet)
+	for _, r := range o.all() {
+		r.outbox.BeginFlush(length)
+	}
+	for o.awaitIdle(ctx) {
+		before := o.countFinished()
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(quiet):
+		}
+		if o.scan(ctx, (*outbox.Outbox).ScanOnSchedule); o.isIdle() && o.countFinished() == before {
 			o.flushed.Store(true)
 			return
 		}
+	}
+}
+
+// awaitIdle reports whether a scan has found nothing left to send before ctx ended.
+func (o *Outboxes) awaitIdle(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		// A scan comes last, because files may arrive during the deliveries.
+		if o.scan(ctx, (*outbox.Outbox).ScanOnSchedule); o.isIdle() {
+			return true
+		}
 		round, cancel := context.WithTimeout(ctx, flushRetry)
-		pollUntil(round, flushPoll, isIdle)
+		pollUntil(round, flushPoll, o.isIdle)
 		cancel()
 	}
+	return false
+}
+
+func (o *Outboxes) isIdle() bool { return !slices.ContainsFunc(o.Backlogs(), Backlog.isWaiting) }
+
+// countFinished returns a number that grows whenever a file leaves a queue.
+func (o *Outboxes) countFinished() (n uint64) {
+	for _, r := range o.all() {
+		totals := r.uploader.Totals()
+		n += totals.Delivered + totals.DeadLetters
+	}
+	return n
 }
 
 // scan calls begin for every outbox, and waits until all have examined their whole directory or ctx ends.
@@ -70,8 +115,19 @@ func (o *Outboxes) scan(ctx context.Context, begin func(*outbox.Outbox)) {
 	var scans []chan struct{}
 	for _, r := range o.all() {
 		r.scanned.Store(false)
-		begin(r.outbox)
 		scans = append(scans, diskguard.Background(func() { // a claim on a hung disk blocks ContinueScan
+			// Hidden files come first, because a rename moves them to the part that the pass finds.
+			if quiet := o.flushQuiet.Load(); quiet != nil {
+				names, err := r.outbox.UnfinishedHidden(ctx, *quiet)
+				if err != nil {
+					return // the backlog stays partial
+				}
+				r.unfinished.Store(&names)
+				if !r.copying.awaitScan(ctx) {
+					return
+				}
+			}
+			begin(r.outbox)
 			if pollUntil(ctx, flushPoll, r.outbox.ContinueScan) {
 				r.scanned.Store(true)
 			}
@@ -137,8 +193,12 @@ func (r *role) backlog() Backlog {
 			b.Reason = cmp.Or(b.Reason, q.Condition.Reason)
 		}
 	}
-	st := r.outbox.Stats()
+	st, _ := r.stats()
 	b.Unsent, b.Failed, b.Retained = st.Unclaimed+st.Claimed-countIntended(st), st.Dead+int(r.fetchDead.Load()), st.Retained
+	if names := r.unfinished.Load(); names != nil && len(*names) > 0 {
+		b.Unsent += len(*names)
+		b.Reason = cmp.Or(b.Reason, "a program has not finished the hidden file "+(*names)[0])
+	}
 	for why := range st.Waiting {
 		if why.Kind != intake.Intended {
 			b.Reason = cmp.Or(b.Reason, why.Text)

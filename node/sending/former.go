@@ -88,7 +88,7 @@ func (o *Outboxes) openFormer(c config.Uploader, key string, p formerRecord) err
 		return err
 	}
 	there := c
-	there.Spool = path
+	there.Spool, there.Copy = path, ""
 	r, err := o.open(o.life, there)
 	if err != nil {
 		return err
@@ -144,6 +144,7 @@ func (o *Outboxes) formerRoles() []*role {
 // formerRole returns a role that drains the previous directory of an outbox. If MaxFormer are open
 // already, it closes the first empty former outbox, or else the oldest.
 func (o *Outboxes) formerRole(c config.Uploader, r *role) *role {
+	r.copying.stop()
 	former := &role{cfg: c, outbox: r.outbox, uploader: r.uploader, links: r.links, rate: r.rate, monitor: r.monitor, log: r.log, former: true, moved: time.Now()}
 	if others := o.formerRoles(); len(others) >= MaxFormer {
 		if i := slices.IndexFunc(others, (*role).isDrained); i >= 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 func (s Status) subject() health.Subject {
@@ -70,6 +71,7 @@ func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 		isAffected := q.Depth.Files > 0 || q.Depth.AtLeast || q.Retained.Files > 0 && (q.Condition.Status == spool.StatusStuck || q.Condition.Code == spool.CodeRetained)
 		if Exists(q) && !q.Condition.OK() && isAffected {
 			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Cause()}
+			issue.IsMinor = true               // the outbox warns when its retained files approach a limit
 			if q.State == delivery.StateGone { // its remedy changes with the table, which must not look like a recovery
 				issue.Cause = "stranded " + q.Name
 			}
@@ -114,8 +116,12 @@ func (o *Outboxes) formerIssues(cfg config.Uploader) (all []health.Issue) {
 
 // claimCondition reports whether files can be claimed from the outbox.
 func (r *role) claimCondition() spool.Condition {
-	if reason := r.awayReason.Load(); reason != nil {
-		return spool.Stuck(spool.CodeDisk, *reason, fmt.Sprintf("check that %s exists, that its disk works and has free space, and that user %s can write to it", r.path(), spool.UserName()))
+	if cause := r.awayReason.Load(); cause != nil {
+		reason, remedy := message.Explain(*cause)
+		if len(remedy) > 0 {
+			return spool.Stuck(spool.CodeDisk, reason, remedy)
+		}
+		return spool.Stuck(spool.CodeDisk, reason, fmt.Sprintf("check that %s exists, that its disk works and has free space, and that user %s can write to it", r.path(), userdb.OwnName()))
 	}
 	return r.uploader.Condition()
 }
@@ -148,7 +154,20 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 			c.SetRemedy("%s", message.First(loopback.GatewayRemedy(), c.RemedyText()))
 		}
 	}
+	if q.State == delivery.StateBackoff && c.Code == spool.CodeRetrying {
+		c.SetRemedy("%s", withAbsence(c.RemedyText(), loopback.AbsenceRemedy(q.Collector)))
+	}
 	return c
+}
+
+// withAbsence returns the remedy of a queue whose deliveries fail. absence is the remedy for the collector's member, or
+// nil unless that member is absent. It replaces the queue's guess, but not a way to move the files.
+func withAbsence(own, absence message.Text) message.Text {
+	movesFiles := slices.ContainsFunc(own.Steps(), func(c message.Command) bool { return c.Name == "queue move" })
+	if absence != nil && movesFiles {
+		return message.Format("%s; to restore the collector, %s", own, absence)
+	}
+	return message.First(absence, own)
 }
 
 // formerDeviceRemedy returns the remedy for a locked-out collector whose node has lost its name to another

@@ -17,8 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/httplink"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
-	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -27,8 +26,10 @@ import (
 type role struct {
 	cfg        config.Uploader
 	name       string // display name; the configured name, with a suffix for a former outbox
+	mount      string // the mount point of its file system; empty if that is unknown
 	outbox     *outbox.Outbox
 	uploader   *delivery.Uploader
+	copying    *copying // nil unless a directory is copied into the outbox
 	links      *httplink.Pool
 	rate       *link.RateLimit // nil without a rate limit
 	log        *slog.Logger
@@ -38,13 +39,14 @@ type role struct {
 	removed    time.Time                       // when its directories were first found missing; guarded by Outboxes.changing
 	moved      time.Time                       // when it became a former outbox
 	former     bool                            // another directory is at the path, and this one is being drained
-	awayReason atomic.Pointer[message.Text]    // why the outbox is not at its path; nil while it is
+	awayReason atomic.Pointer[error]           // why the outbox is not at its path; nil while it is
 	space      atomic.Pointer[diskguard.Space] // free space of its disk; nil before the first sample
 	fetchers   atomic.Pointer[fetcherSample]   // nil before the first sample
 	fetchDead  atomic.Int64                    // the dead letters of the fetchers
 	swept      atomic.Uint64                   // files that were removed from the archive
 	sweepErr   atomic.Pointer[string]          // why the last sweep failed; nil if it succeeded
 	scanned    atomic.Bool                     // the last scan of a stopping node is complete
+	unfinished atomic.Pointer[[]string]        // the hidden files that Flush waits for; nil before Flush
 	final      atomic.Pointer[Backlog]         // the files that stayed; nil until the outbox is closed
 }
 
@@ -59,11 +61,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	ob, err := outbox.Open(ctx, outbox.Config{
 		OpenDir: monitor.Wrap(o.openerFor(c)),
 		Dir:     c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, VersionBytes: c.PreviousVersions, Logger: log,
-		Config: intake.Config{
-			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
-			Subdirectories: c.Subdirectories, Ordered: c.Ordered, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.signal,
-			Poller: o.poller,
-		},
+		Config: o.intakeOf(c),
 	})
 	if err != nil {
 		return nil, err // it names the outbox
@@ -87,10 +85,22 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	own.SendWindow = window
 	u := delivery.Open(own, ob, open, o.routesOf(c, table))
 	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, links: links, rate: rate, log: log, monitor: monitor}
+	r.mount, _ = mount.PointOf(c.Spool)
 	o.recordMounts(r)
 	r.sampleSpace()
 	r.sampleFetchers()
+	if c.Copy != "" {
+		r.copying = o.startCopying(r, o.routesOf(c, table))
+	}
 	return r, nil
+}
+
+func (o *Outboxes) intakeOf(c config.Uploader) intake.Config {
+	return intake.Config{
+		Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
+		Subdirectories: c.Subdirectories, Ordered: c.Ordered, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.signal,
+		Poller: o.poller,
+	}
 }
 
 // openerFor returns the function that opens the directories of an outbox. The outbox opens its archive before each
@@ -110,8 +120,8 @@ func (r *role) setAway(err error) {
 	case err == nil && was != nil:
 		r.awayReason.Store(nil)
 		r.log.Debug("outbox is at its path again")
-	case err != nil && (was == nil || was.String() != message.OfError(err).String()):
-		r.awayReason.Store(new(message.OfError(err)))
+	case err != nil && (was == nil || (*was).Error() != err.Error()):
+		r.awayReason.Store(&err)
 		r.log.Debug("cannot claim files from the outbox", "err", err)
 	}
 }
@@ -123,6 +133,7 @@ func (r *role) Close(ctx context.Context) error {
 }
 
 func (r *role) close(ctx context.Context) error {
+	r.copying.stop()
 	err := r.uploader.Close(ctx)
 	r.links.Close()
 	r.final.Store(new(r.backlog()))
@@ -141,7 +152,7 @@ func (r *role) path() string {
 }
 
 // responds updates the free space and the fetchers of an outbox, and reports whether its disk responded in time.
-func (r *role) responds(host *hostmount.View) bool {
+func (r *role) responds(host *mount.View) bool {
 	return r.check.Run(diskguard.CheckWait, func() {
 		// This call only tests whether the disk responds. The caller calls CheckLocation again and
 		// handles its error.
@@ -156,7 +167,7 @@ func (r *role) responds(host *hostmount.View) bool {
 }
 
 // checkHost returns an error if the host no longer has the outbox or its archive at their paths.
-func (r *role) checkHost(host *hostmount.View) error {
+func (r *role) checkHost(host *mount.View) error {
 	if err := host.Check(r.cfg.Spool); err != nil || r.cfg.Archive == "" {
 		return err
 	}

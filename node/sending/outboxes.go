@@ -34,8 +34,10 @@ type Network interface {
 	ID() string
 	// Table returns the table, and a channel that is closed when it changes.
 	Table() (fsm.Table, <-chan struct{})
-	// AwaitingTable returns why a client node has never received a table, or "".
-	AwaitingTable() string
+	// AwaitingTable returns why the node has never received a table, or a healthy condition.
+	AwaitingTable() spool.Condition
+	// Outdated is healthy unless the table belongs to an older generation. The channel of Table signals a change.
+	Outdated() spool.Condition
 	// TokenRejection returns why the servers do not accept a client node's token, or "".
 	TokenRejection() string
 	// Down returns the collectors that uploaders should choose last.
@@ -63,6 +65,8 @@ type Config struct {
 	Logger    *slog.Logger
 	// CheckDirectory, if not nil, returns why an outbox or archive must not be opened.
 	CheckDirectory func(path string) error
+	// IsInbox, if not nil, reports whether a directory is one of the node's inboxes.
+	IsInbox func(path string) bool
 	// Poller, if not nil, decides when the outboxes read their file system events.
 	Poller intake.Poller
 	// RetainingHere returns the collectors of this node that acknowledge processed files.
@@ -77,30 +81,35 @@ type Config struct {
 // outbox is opened or closed. A status report does not need that mutex, so a hung disk cannot block
 // the report.
 type Outboxes struct {
-	life     context.Context // ends when the node closes
-	log      *slog.Logger
-	nodeID   string
-	nodeName string
-	network  Network
-	names    nameCache
-	access   httpapi.Access
-	poller   intake.Poller             // may be nil
-	maySend  func(cluster string) bool // may be nil
-	common   delivery.Config           // settings that all uploaders share
-	pauses   *pauses
-	saved    *datadir.Index[formerRecord] // former outboxes, saved for the next start
-	moved    chan struct{}                // capacity 1: an outbox may have been replaced
-	reroute  chan struct{}                // capacity 1: the routes are outdated, although the table is the same
-	rescans  *cron.Cron
-	mounts   *diskguard.Mounts
+	life        context.Context // ends when the node closes
+	log         *slog.Logger
+	nodeID      string
+	nodeName    string
+	network     Network
+	names       nameCache
+	access      httpapi.Access
+	poller      intake.Poller             // may be nil
+	maySend     func(cluster string) bool // may be nil
+	common      delivery.Config           // settings that all uploaders share
+	pauses      *pauses
+	saved       *datadir.Index[formerRecord] // former outboxes, saved for the next start
+	closed      *closedOutboxes
+	straysSaved *datadir.Index[strayRecord]
+	moved       chan struct{} // capacity 1: an outbox may have been replaced
+	reroute     chan struct{} // capacity 1: the routes are outdated, although the table is the same
+	rescans     *cron.Cron
+	mounts      *diskguard.Mounts
 
 	remedies       config.TokenRemedies
 	retainingHere  func() map[fsm.CollectorID]bool // may be nil
 	checkDirectory func(path string) error         // may be nil
+	isInbox        func(path string) bool          // may be nil
+	flushQuiet     atomic.Pointer[time.Duration]   // how long Flush waits for a further file; nil before Flush
 	flushed        atomic.Bool                     // Flush has left nothing to send
 
-	changing longlock.Mutex          // held while roles are opened or closed
-	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
+	changing     longlock.Mutex          // held while roles are opened or closed
+	scans        map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
+	strayWatches map[string]*strayWatch  // by path; guarded by changing
 
 	routing sync.Mutex // held while routes are given to the uploaders, so that the newest win
 
@@ -110,6 +119,7 @@ type Outboxes struct {
 	pending    map[string]*pendingOutbox // configured outboxes that are not open, by path
 	waiting    map[string]formerRecord   // former outboxes that are not open, by path
 	waitingErr map[string]error          // why each of them could not be opened
+	strays     map[string]strayRecord    // by path; copy-on-write
 }
 
 // New loads the saved state from the data directory. It opens no outbox. The context "life" must
@@ -119,18 +129,26 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; the file lists former outboxes with unsent files: move those files to an outbox, then remove it", err)
 	}
+	closed, err := openClosedOutboxes(cfg.DataDir, cfg.Mounts.Host(), cfg.Logger)
+	if err != nil {
+		return nil, err
+	}
+	strays, err := datadir.OpenIndex[strayRecord](filepath.Join(cfg.DataDir, datadir.StraysFile), "outboxes")
+	if err != nil {
+		return nil, fmt.Errorf("%w; check for files underneath the mounts of the outboxes, then remove the file", err)
+	}
 	paused, err := openPauses(cfg.DataDir, cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
 	o := &Outboxes{
 		life: life, log: cfg.Logger, nodeID: cfg.NodeID, nodeName: cfg.NodeName, network: cfg.Network, access: cfg.Access, maySend: cfg.MaySend, mounts: cfg.Mounts,
-		names: nameCache{load: cfg.NodeNames}, pauses: paused, saved: saved, moved: make(chan struct{}, 1), reroute: make(chan struct{}, 1),
+		names: nameCache{load: cfg.NodeNames}, pauses: paused, saved: saved, closed: closed, moved: make(chan struct{}, 1), reroute: make(chan struct{}, 1),
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Outboxes), waiting: map[string]formerRecord{}, waitingErr: map[string]error{},
 		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies, retainingHere: cfg.RetainingHere, checkDirectory: cfg.CheckDirectory,
-		poller: cfg.Poller,
+		poller: cfg.Poller, isInbox: cfg.IsInbox, straysSaved: strays, strayWatches: map[string]*strayWatch{},
 	}
 	o.common = delivery.Config{
 		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(cfg.Access.From.Addrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
@@ -149,6 +167,9 @@ func (o *Outboxes) Start(ctx context.Context) error {
 		return err
 	}
 	o.rescans.Start()
+	o.findEarlierStrays()
+	o.checkClosed()
+	o.checkStrays()
 	return ctx.Err()
 }
 
@@ -160,6 +181,8 @@ func (o *Outboxes) Close(ctx context.Context) error {
 	<-o.rescans.Stop().Done()
 	o.countBeforeClose(ctx)
 	defer o.logBacklogs()
+	defer o.recordBacklogs()
+	defer o.closeStrays()
 	return errors.Join(err, diskguard.CloseAll(ctx, o.all()))
 }
 
@@ -198,8 +221,11 @@ func (o *Outboxes) schedule(c config.Uploader) error {
 
 func (o *Outboxes) rescan(path string) {
 	for _, r := range o.all() {
-		if r.cfg.Spool == path {
-			r.outbox.ScanOnSchedule()
+		if r.cfg.Spool != path {
+			continue
+		}
+		if r.outbox.ScanOnSchedule(); r.copying != nil {
+			r.copying.ScanOnSchedule()
 		}
 	}
 }

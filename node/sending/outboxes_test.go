@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -25,7 +26,8 @@ type staticNetwork struct{}
 
 func (staticNetwork) ID() string                      { return "" }
 func (staticNetwork) Down() map[fsm.CollectorID]bool  { return nil }
-func (staticNetwork) AwaitingTable() string           { return "" }
+func (staticNetwork) Outdated() spool.Condition       { return spool.Condition{} }
+func (staticNetwork) AwaitingTable() spool.Condition  { return spool.Condition{} }
 func (staticNetwork) TokenRejection() string          { return "" }
 func (staticNetwork) Loopback() network.LoopbackCheck { return network.LoopbackCheck{} }
 func (staticNetwork) Resumed() <-chan struct{}        { return nil }

@@ -70,6 +70,9 @@ func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) spool.
 func pauseCondition(p httpapi.Pause) spool.Condition {
 	resume := message.Run("resume", message.Word(p.Kind), message.Subject{Kind: message.Kind(p.Kind), ID: p.Name})
 	c := spool.Waiting(spool.CodePaused, p.String(), message.Format("%s ends the pause; until then, new files are queued", resume))
+	if p.Unrouted {
+		c.SetRemedy("%s", heldRemedy(p.Name))
+	}
 	c.Since = p.Since
 	return c
 }
@@ -207,6 +210,7 @@ func (o *Outboxes) servePause(w http.ResponseWriter, r *admin.Request) error {
 	if !o.canPause(p) {
 		return httpapi.Problemf(httpapi.ErrNotFound, "%s has no %s %s; %s and %s show the names", message.ThisNode(), p.Kind, p.Name, message.Run("spools"), message.Run("queue ls"))
 	}
+	p.Unrouted = p.Kind == httpapi.PauseOutbox && o.pauses.holds(p.Name)
 	if err := o.pauses.add(p); err != nil {
 		return err
 	}

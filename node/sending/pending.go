@@ -85,6 +85,11 @@ func (o *Outboxes) beginAttempt(c config.Uploader, timeout time.Duration) {
 
 // openMounted opens an outbox unless its file system or its archive's is not mounted, or either directory has a fault.
 func (o *Outboxes) openMounted(c config.Uploader) (*role, error) {
+	if c.HasDefaultSpool {
+		if err := createDefaultSpool(c.Spool); err != nil {
+			return nil, err
+		}
+	}
 	if err := o.checkMounts(c); err != nil {
 		return nil, err
 	}
@@ -97,6 +102,9 @@ func (o *Outboxes) openMounted(c config.Uploader) (*role, error) {
 }
 
 func (o *Outboxes) checkMounts(c config.Uploader) error {
+	if c.HasDefaultSpool { // it is wherever the data directory is
+		return nil
+	}
 	if err := o.mounts.CheckSpool(c.Spool, outbox.ReadSpoolID); err != nil || c.Archive == "" {
 		return err
 	}
@@ -132,7 +140,7 @@ func (o *Outboxes) collect(path string, p *pendingOutbox) (cause error) {
 
 // adopt adds an outbox that was pending to the running ones.
 func (o *Outboxes) adopt(r *role) {
-	r.log.Info("uploading", "path", r.cfg.Spool)
+	r.log.Info("uploading", "path", r.cfg.Dir())
 	o.locked(func() {
 		o.roles = append(slices.Clone(o.roles), r)
 		delete(o.pending, r.cfg.Spool)

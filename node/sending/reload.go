@@ -1,6 +1,7 @@
 package sending
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ type Reloaded struct {
 func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded) {
 	o.changing.Lock()
 	defer o.changing.Unlock()
+	o.recordAllOpen()
 	was := o.Configuration()
 	isOld := func(c config.Uploader) bool { return indexOf(was, c.Spool) >= 0 }
 	o.routing.Lock() // route must not see the new names without their pauses
@@ -56,6 +58,8 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 		done.Retried = append(done.Retried, o.reopen(c)...)
 	}
 	o.route()
+	o.saveFormers()
+	o.checkClosed()
 	for _, s := range o.pendingStatuses() {
 		done.Retried = append(done.Retried, message.Format("cannot open outbox %s: %s; %s",
 			message.OutboxDir(s.Path), s.Issues[0].ReasonText().Within(s.Path), s.Issues[0].RemedyText()))
@@ -83,12 +87,13 @@ func (o *Outboxes) drop(r *role) []message.Text {
 	o.rescans.Remove(o.scans[r.cfg.Spool])
 	delete(o.scans, r.cfg.Spool)
 	path := r.path()
+	r.copying.stop()
 	ctx, cancel := context.WithTimeout(o.life, diskguard.ReloadWait)
 	defer cancel()
 	if err := r.uploader.Close(ctx); err != nil {
 		r.log.Warn("cannot close the outbox cleanly", "err", err)
 	}
-	st := r.outbox.Stats()
+	st, _ := r.stats()
 	if r.former {
 		o.postpone(r)
 	} else {
@@ -97,7 +102,7 @@ func (o *Outboxes) drop(r *role) []message.Text {
 	var warnings []message.Text
 	if files := st.Unclaimed + st.Claimed + st.Dead - countIntended(st); files > 0 {
 		r.log.Warn("outbox was removed from the configuration but still has unsent files", "path", path, "files", files)
-		warnings = append(warnings, message.Format("unsent files that stay in %s until it is configured as an outbox again: %d", path, files))
+		warnings = append(warnings, message.Format("unsent files that stay in %s until it is configured as an outbox again: %d", cmp.Or(r.cfg.Copy, path), files))
 	}
 	if st.Retained > 0 {
 		r.log.Warn("outbox was removed from the configuration but still retains files", "path", path, "files", st.Retained)

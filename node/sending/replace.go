@@ -32,8 +32,8 @@ func (o *Outboxes) signal() {
 }
 
 // Check detects outboxes whose directories were replaced, and switches to the new directories. It
-// also opens pending and former outboxes and samples free space. An outbox whose disk hangs delays
-// only the first call that finds it hung, by diskguard.CheckWait.
+// also opens pending and former outboxes, counts the files of closed ones, and samples free space. An outbox whose disk
+// hangs delays only the first call that finds it hung, by diskguard.CheckWait.
 func (o *Outboxes) Check() {
 	o.changing.Lock()
 	defer o.changing.Unlock()
@@ -52,6 +52,8 @@ func (o *Outboxes) Check() {
 	_ = o.openPending(diskguard.CheckWait) // Statuses reports the errors
 	o.openFormers()
 	o.saveFormers()
+	o.checkClosed()
+	o.checkStrays()
 }
 
 // checkOne opens the directory at an outbox's path if it was replaced. The previous directory is

@@ -90,6 +90,9 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 		if resends[i], err = r.uploader.NewResend(req.To, req.IgnoreRules); err != nil {
 			return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 		}
+		if r.copying != nil {
+			continue
+		}
 		if files[i], err = r.outbox.Archived(ctx, req.Since, req.Until, pattern.Matches); err != nil {
 			return tally.Resent, fmt.Errorf("%w: cannot read the archive of outbox %s: %w", httpapi.ErrUnavailable, r.name, err)
 		}
@@ -97,6 +100,14 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 			return resends[i].IsPending(f) || !tally.selects(f, resends[i].Skips(f))
 		})
 		tally.Ordered = tally.Ordered || r.outbox.Ordered() && len(files[i]) > 0
+	}
+	for i, r := range roles {
+		if r.copying == nil {
+			continue
+		}
+		if err := r.resendCopied(ctx, req, pattern, resends[i], tally); err != nil {
+			return tally.Resent, fmt.Errorf("%w: cannot resend from %s: %w", httpapi.ErrUnavailable, r.cfg.Copy, err)
+		}
 	}
 	if req.DryRun {
 		return tally.Resent, nil
@@ -115,13 +126,15 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 	return tally.Resent, nil
 }
 
-// withArchive returns the named outbox, or all outboxes that have an archive.
+// withArchive returns the named outbox, or all outboxes that have an archive or a copied directory.
 func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	add := message.Run("add").With("--send", message.Choice("CLUSTER")).With("--archive", message.Choice("DIRECTORY"))
 	remedy := message.Format("only archived files can be resent; to archive future files, run %s on the sender", add.Mention())
 	for _, r := range o.all() {
 		switch {
 		case r.former || name != "" && r.name != name:
+		case r.copying != nil:
+			roles = append(roles, r)
 		case r.cfg.Archive == "" && name != "":
 			return nil, message.Errorf("%w: outbox %s has no archive; %s", httpapi.ErrInvalid, name, remedy)
 		case r.cfg.Archive == "":
@@ -132,7 +145,7 @@ func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 		}
 	}
 	for _, c := range o.Configuration() {
-		if c.Archive != "" && (name == "" || name == c.Name) && o.at(c.Spool) == nil {
+		if keepsFiles := c.Archive != "" || c.Copy != ""; keepsFiles && (name == "" || name == c.Name) && o.at(c.Spool) == nil {
 			return nil, message.Errorf("%w: outbox %s is not open; %s shows why", httpapi.ErrUnavailable, c.Name, message.Run("spools"))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -50,7 +51,12 @@ func (o *Outboxes) route() {
 		if !known {
 			continue // a reload is about to close it; new routes would drop its pause
 		}
-		r.uploader.SetRoutes(o.routesOf(rules, table))
+		routes := o.routesOf(rules, table)
+		r.uploader.SetRoutes(routes)
+		if r.copying != nil {
+			r.copying.SetRoutes(copierRoutes(routes))
+			r.copying.inboxes.follow(o.network.ID(), routes)
+		}
 		r.uploader.SetDown(down)
 	}
 }
@@ -71,8 +77,16 @@ func (o *Outboxes) routesOf(c config.Uploader, table fsm.Table) delivery.Routes 
 		Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table.WithoutPartial(),
 		Urgent: c.Nexthop.Urgent(), Paused: o.pauses.of(c.Name),
 	}
+	if o.pauses.holds(c.Name) {
+		routes.Rules = heldRules{routes.Rules, reasonHeld}
+	}
 	if o.retainingHere != nil {
 		routes.RetainingHere = o.retainingHere()
+	}
+	// An outdated table may lack inboxes, and may list the inboxes of revoked sites.
+	if outdated := o.network.Outdated(); !outdated.OK() {
+		routes.Rules = heldRules{routes.Rules, reasonOutdated}
+		routes.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return outdated }
 	}
 	return routes
 }

@@ -14,13 +14,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
-// Status is a snapshot of one outbox. A pending outbox has only Config, Name, Path, Stopped and one issue.
+// Status is a snapshot of one outbox. A pending outbox has only Config, Name, Path, Stopped and Issues.
 type Status struct {
 	Config     config.Uploader // as when the outbox was opened; only its rules can change without reopening it
 	Name, Path string
 	Pending    bool
+	Closed     bool           // it is not configured any more, and has files; see closed.go
 	Stopped    string         // why no files are claimed; "" if they are
 	Issues     []health.Issue // of the outbox and its queues, the most specific first
 
@@ -33,6 +35,7 @@ type Status struct {
 	Queues   []delivery.QueueStatus
 	Totals   delivery.Totals
 	Fetchers []FetcherStatus
+	Copy     *CopyStatus // nil unless a directory is copied into the outbox
 	// WireBytes is the traffic with each collector, by the name of its queue.
 	WireBytes map[string]uint64
 	Swept     uint64 // files that were removed from the archive
@@ -41,7 +44,7 @@ type Status struct {
 }
 
 // Statuses returns the status of the open outboxes, including former ones, and then of the pending
-// outboxes. It never waits for a disk.
+// and the closed outboxes. It never waits for a disk.
 func (o *Outboxes) Statuses() (all []Status) {
 	for i, r := range o.all() {
 		if i == 0 {
@@ -49,7 +52,7 @@ func (o *Outboxes) Statuses() (all []Status) {
 		}
 		all = append(all, o.statusOf(r))
 	}
-	return append(all, o.pendingStatuses()...)
+	return slices.Concat(all, o.pendingStatuses(), o.closedStatuses())
 }
 
 // FormerCollectors combines [delivery.Uploader.FormerCollectors] of all outboxes.
@@ -88,9 +91,10 @@ func Exists(q delivery.QueueStatus) bool {
 
 func (o *Outboxes) statusOf(r *role) Status {
 	claims := r.claimCondition()
+	stats, copied := r.stats()
 	s := Status{
 		Config: r.cfg, Name: r.name, Path: r.path(), Stopped: claims.Reason,
-		Stats: r.outbox.Stats(), Queues: r.uploader.Status(), Totals: r.uploader.Totals(), Swept: r.swept.Load(),
+		Stats: stats, Copy: copied, Queues: r.uploader.Status(), Totals: r.uploader.Totals(), Swept: r.swept.Load(),
 	}
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
@@ -124,16 +128,22 @@ func (o *Outboxes) statusOf(r *role) Status {
 		s.Fetchers, issues = sample.describe(s.subject(), s.Path, intake.Readiness(r.cfg.Ready))
 		s.Issues = append(s.Issues, issues...)
 	}
+	if copied != nil {
+		s.Waiting = append(s.Waiting, steps.describe(copied.leftOut())...)
+		s.Issues = append(r.copying.issues(s), s.Issues...)
+	}
 	s.addFetchDead(int(r.fetchDead.Load()))
 	if reason := r.sweepErr.Load(); reason != nil {
 		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck(spool.CodeDisk, "cannot remove expired files from the archive: "+*reason,
-			fmt.Sprintf("check that user %s can remove files from %s and that its disk works", spool.UserName(), r.cfg.Archive))))
+			fmt.Sprintf("check that user %s can remove files from %s and that its disk works", userdb.OwnName(), r.cfg.Archive))))
 	}
 	if diskguard.IsStalled(r.monitor) {
 		s.Issues = slices.Insert(s.Issues, 0, diskguard.StallIssue(s.subject(), outboxDirs(r.cfg)))
 	}
 	if !r.former {
-		s.Issues = slices.Concat(o.pauseIssues(s.subject()), s.Issues, o.formerIssues(r.cfg))
+		var strays []health.Issue
+		o.locked(func() { strays = o.strayIssuesLocked(r.cfg) })
+		s.Issues = slices.Concat(o.pauseIssues(s.subject()), strays, s.Issues, o.formerIssues(r.cfg))
 	}
 	return s
 }
@@ -167,7 +177,11 @@ func (o *Outboxes) pendingStatuses() (all []Status) {
 		if diskguard.IsStalled(&p.monitor) {
 			issue = diskguard.StallIssue(s.subject(), outboxDirs(c))
 		}
-		s.Stopped, s.Issues = issue.Reason, []health.Issue{issue}
+		strays := o.strayIssuesLocked(c)
+		if len(strays) > 0 && o.strays[c.Spool].Hidden { // spools shows only the first issue
+			strays[0].SetReason("%s; also, %s", strays[0].ReasonText(), issue.ReasonText())
+		}
+		s.Stopped, s.Issues = issue.Reason, append(strays, issue)
 		all = append(all, s)
 	}
 	return all

@@ -27,7 +27,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 		errs = append(errs, err, r.locateQueued(ctx, search, o.explainer(r)), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
 			return search.CheckLimit()
-		}), r.locateFetchDead(ctx, search), r.locateFetched(ctx, search))
+		}), r.locateFetchDead(ctx, search), r.locateFetched(ctx, search), r.locateCopied(ctx, search, o.unclaimedSteps(r, o.network.Loopback().Table())))
 	}
 	return errors.Join(errs...)
 }

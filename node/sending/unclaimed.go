@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // Unclaimed describes the files that stay in an outbox for one reason.
@@ -25,13 +26,15 @@ type Unclaimed struct {
 
 // unclaimedSteps has the facts that complete the commands for the files that stay in an outbox.
 type unclaimedSteps struct {
-	path    string // of the outbox
-	table   fsm.Table
-	cluster fsm.ClusterName // with which add can turn on subdirectories; empty if there is none
+	name     string // of the outbox, as configured
+	path     string // of the outbox
+	isCopied bool   // path is a copied directory
+	table    fsm.Table
+	cluster  fsm.ClusterName // with which add can turn on subdirectories; empty if there is none
 }
 
 func (o *Outboxes) unclaimedSteps(r *role, table fsm.Table) unclaimedSteps {
-	s := unclaimedSteps{path: r.path(), table: table}
+	s := unclaimedSteps{name: r.cfg.Name, path: cmp.Or(r.cfg.Copy, r.path()), isCopied: r.cfg.Copy != "", table: table}
 	if cfg, _ := o.configured(r.cfg.Spool); !r.former && !cfg.Ordered { // a reload may have replaced the rules
 		s.cluster = cmp.Or(cfg.Nexthop.Clusters()...)
 	}
@@ -55,17 +58,24 @@ func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all [
 func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 	collectors := s.table.Clusters[fsm.ClusterName(why.Cluster)].Collectors
 	switch {
+	case why == reasonHeld:
+		return heldRemedy(s.name)
 	case why.Code == intake.CodeDirectory && s.cluster != "":
 		value := string(s.cluster) + "=" + s.path
 		if strings.Contains(s.path, ",") {
 			value += "/" // otherwise add reads an option after the comma
 		}
 		add := message.Run("add").With("--send", message.Word(value)).With("--subdirectories")
+		if s.isCopied {
+			add = message.Run("add").With("--copy", message.Word(value)).With("--subdirectories")
+		}
 		return message.Format("to send the files in these directories, run %s; otherwise match the directories with `ignore`, or move them elsewhere", add)
 	case why.Code == intake.CodeUnclaimable && why.Rejected:
-		return message.Format("%s; %s gives the permission", why.Remedy, message.Grant(spool.UserName(), s.path))
+		return message.Format("%s; %s gives the permission; %s", why.Remedy, message.Grant(userdb.OwnName(), s.path), lastingAccess())
+	case why.Code == intake.CodeDenied && s.isCopied:
+		return readAccessRemedy()
 	case why.Code == intake.CodeDenied:
-		return message.Format("%s, for example with %s", why.Remedy, message.Grant(spool.UserName(), s.path))
+		return message.Format("%s, for example with %s; %s", why.Remedy, message.Grant(userdb.OwnName(), s.path), lastingAccess())
 	case why.Code == intake.CodeNameEncoding:
 		return message.Format("%s; for example, run `convmv -r -f latin1 -t utf8 --notest %s/*` on %s", why.Remedy, message.ShellWord(s.path), message.ThisNode())
 	case why.Code == intake.CodeUnrouted:
@@ -77,6 +87,13 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 		return message.Format("stop draining one of them, for example with %s, or %s", undo, why.Remedy)
 	}
 	return nil
+}
+
+// lastingAccess returns the remedy for later files. A grant covers only the private files that exist.
+func lastingAccess() message.Text {
+	add := message.Run("add").With("--user", message.Choice("OWNER")).AsRoot()
+	return message.Format("so that later files do not wait, have their producer give files the mode 0644 and directories 0775, "+
+		"or run the service as their owner, who can then read its token or network key, with %s", add)
 }
 
 // routeCommand returns the command that explains the rules for a file. Any producer can choose the name. A log or a chat
@@ -107,14 +124,14 @@ func unclaimedCondition(why intake.Reason, oldest time.Time) spool.Condition {
 }
 
 // explainMissingTable corrects the condition of files whose cluster is unknown only because the
-// node has no table yet. cause says why the node has no table, and is empty if the node has a
+// node has no table yet. cause says why the node has no table, and is healthy if the node has a
 // table.
-func explainMissingTable(all []Unclaimed, cause string) {
+func explainMissingTable(all []Unclaimed, cause spool.Condition) {
 	for i := range all {
-		if c := &all[i].Condition; cause != "" && all[i].why.Kind == intake.UnknownCluster {
+		if c := &all[i].Condition; !cause.OK() && all[i].why.Kind == intake.UnknownCluster {
 			c.Status = spool.StatusWaiting
-			c.SetReason("%s, so %s", cause, c.ReasonText())
-			c.SetRemedy("the files are sent once a server responds; if this lasts, check the link and network.servers")
+			c.SetReason("%s, so %s", cause.ReasonText(), c.ReasonText())
+			c.SetRemedy("%s", cause.RemedyText())
 		}
 	}
 }

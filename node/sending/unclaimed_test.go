@@ -6,20 +6,21 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 func TestCommandsForUnclaimedFilesAreComplete(t *testing.T) {
 	t.Parallel()
-	steps := unclaimedSteps{"/srv/my files", fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{{ID: "a"}}}}}, "c"}
+	steps := unclaimedSteps{"out", "/srv/my files", false, fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{{ID: "a"}}}}}, "c"}
 	for why, want := range map[intake.Reason]string{
-		{Code: intake.CodeDirectory}:                       "`bucket-relay add --config /etc/relay.yaml --send 'c=/srv/my files' --subdirectories`",
-		{Code: intake.CodeUnclaimable, Rejected: true}:     "`sudo bucket-relay grant ",
-		intake.Unreadable(fs.ErrPermission):                "`sudo bucket-relay grant " + spool.UserName() + " '/srv/my files'`",
-		{Code: intake.CodeNameEncoding, Remedy: "convert"}: "`convmv -r -f latin1 -t utf8 --notest '/srv/my files'/*`",
-		intake.NoRule: "`bucket-relay route --config /etc/relay.yaml -- '-a b'`",
+		{Code: intake.CodeDirectory}:                              "`bucket-relay add --config /etc/relay.yaml --send 'c=/srv/my files' --subdirectories`",
+		{Code: intake.CodeUnclaimable, Rejected: true}:            "`sudo bucket-relay grant ",
+		intake.Unreadable(fs.ErrPermission):                       "`sudo bucket-relay grant " + userdb.OwnName() + " '/srv/my files'`",
+		{Code: intake.CodeNameEncoding, Remedy: "convert"}:        "`convmv -r -f latin1 -t utf8 --notest '/srv/my files'/*`",
+		intake.UnreadableDir:                                      " --user OWNER`",
+		intake.NoRule:                                             "`bucket-relay route --config /etc/relay.yaml -- '-a b'`",
 		{Code: intake.CodeDraining, Cluster: "c", Remedy: "wait"}: "`bucket-relay drain a --undo`",
 	} {
 		c := steps.describe(map[intake.Reason]intake.Count{why: {N: 1, Sample: "-a b"}})[0].Condition

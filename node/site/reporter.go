@@ -210,14 +210,14 @@ func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 // sameNode compares the site's name and version, and its means of contact with the members.
 func sameNode(a, b httpapi.SiteReport) bool {
 	sameIdentity := a.Name == b.Name && a.Version == b.Version
-	sameTokens := a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires)
+	sameTokens := a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires) && slices.Equal(a.UnlistedRevocations, b.UnlistedRevocations)
 	return sameIdentity && sameTokens && reflect.DeepEqual(a.Reach, b.Reach)
 }
 
 // sameManagement compares what the site accepts from the network, and where it deviates from its token.
 func sameManagement(a, b httpapi.SiteReport) bool {
 	sameOverrides := slices.Equal(a.Overridden, b.Overridden) && maps.EqualFunc(a.OwnOptions, b.OwnOptions, slices.Equal)
-	return a.Managed == b.Managed && slices.Equal(a.Unopened, b.Unopened) && sameOverrides
+	return a.Managed == b.Managed && a.AppliesSendOptions == b.AppliesSendOptions && slices.Equal(a.Unopened, b.Unopened) && sameOverrides
 }
 
 // sameActivity compares the states of the site, its queues and its spools.

@@ -38,7 +38,8 @@ type Roster struct {
 	addresses []*address
 	selected  []string
 	changed   chan struct{} // closed and replaced when selected changes
-	movePoll  bool          // selected has changed since the last poll began
+	movePoll  bool          // selected has changed, and the polls have not followed yet
+	moved     time.Time     // when the polls last left a working server
 	polled    []string      // the servers whose polls have failed in this round
 	following string        // the server that the polls use, or used until they began to fail
 }
@@ -89,7 +90,10 @@ func (r *Roster) applyMembersLocked() {
 			count++
 			if ok && count <= httpapi.MaxSiteAddresses {
 				a := r.addLocked(server)
-				a.Learned, a.owners = true, append(a.owners, m.Name)
+				a.Learned = true
+				if !slices.Contains(a.owners, m.Name) { // a member and its successor have one name
+					a.owners = append(a.owners, m.Name)
+				}
 				if !r.isMemberLocked(a) { // m has taken over the address of a removed member
 					a.Member = ""
 				}

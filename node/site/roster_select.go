@@ -5,9 +5,14 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"slices"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
+
+// moveInterval is the shortest time between two moves of the polls from one working server to another. The first poll of
+// a server does not wait, and two servers that announce different members can each make the other one the best.
+const moveInterval = 10 * time.Second
 
 // Selected returns the servers for the site's tunnels and requests, and a channel that is closed when they change.
 // The list is never empty, and the caller must not modify it.
@@ -22,13 +27,19 @@ func (r *Roster) Selected() ([]string, <-chan struct{}) {
 func (r *Roster) NextPoll(last string, failed bool) (server string, servers int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	ranked, move := slices.DeleteFunc(r.rankedLocked(), (*address).isUnproven), r.movePoll
-	r.movePoll = false
+	ranked := slices.DeleteFunc(r.rankedLocked(), (*address).isUnproven)
+	mayMove := r.movePoll && time.Since(r.moved) >= moveInterval
+	if mayMove || failed {
+		r.movePoll = false
+	}
 	if !failed {
 		r.polled = nil
 		isForgotten := r.findLocked(last) == nil
-		if isForgotten || (move && ranked[0].result == working) {
+		hasBetter := ranked[0].result == working && ranked[0].URL != last
+		if isForgotten {
 			last = ranked[0].URL
+		} else if mayMove && hasBetter {
+			last, r.moved = ranked[0].URL, time.Now()
 		}
 		if r.following != last {
 			r.following = last

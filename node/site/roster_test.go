@@ -311,3 +311,35 @@ func TestOneFailedTunnelDoesNotReturnTheSiteToDeadAddresses(t *testing.T) {
 		})
 	}
 }
+
+func TestServersThatDisagreeCannotMakeThePollsSpin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := runRoster(t, t.TempDir(), "a b")
+		f.learn("a b")
+		server, moves := "https://a", 0
+		for range 100 {
+			other := map[string]string{"https://a": "https://b", "https://b": "https://a"}[server]
+			f.Record(other, nil)
+			f.Record(server, errRefused)
+			if next, _ := f.NextPoll(server, false); next != server {
+				server, moves = next, moves+1
+			}
+			f.Learn(announced([]string{"a b", "a b c"}[moves%2]))
+			f.Roster.mu.Lock()
+			f.movePoll = true // as after any change of the selection
+			f.Roster.mu.Unlock()
+			time.Sleep(moveInterval / 50)
+		}
+		if moves != 2 {
+			t.Errorf("the polls have moved %d times within two intervals", moves)
+		}
+	})
+}
+
+func TestMemberAndItsSuccessorCountOnce(t *testing.T) {
+	r := newTestRoster("shop", "a")
+	r.Learn(announced("a a"))
+	if got := r.findLocked("https://a").target(); got != "a" {
+		t.Errorf("the address leads to %q", got)
+	}
+}

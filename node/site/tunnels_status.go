@@ -10,12 +10,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // RemedyProxy is the remedy for a client node whose proxy denies its connections.
 const RemedyProxy = "correct network.proxy and restart this node, or let the proxy allow CONNECT to the port of the servers"
+
+// RemedyPassThrough is the remedy for a proxy that alters the connections to the servers.
+const RemedyPassThrough = "check network.servers, and let every proxy on the way pass TCP through unchanged; the node then connects by itself"
 
 // Statuses returns the state of a site's tunnel to each server, or nil on other nodes.
 func (t *Tunnels) Statuses() (all []httpapi.TunnelStatus) {
@@ -62,6 +66,8 @@ func (t *Tunnels) remedyFor(err error) message.Text {
 		return message.Of("upgrade the members; the tunnels then open by themselves")
 	case errors.Is(err, proxy.ErrDenied):
 		return message.Of(RemedyProxy)
+	case keyring.IsProxyFault(err):
+		return message.Of(RemedyPassThrough)
 	case errors.Is(err, httpapi.ErrNoToken):
 		return t.remedies.Rejected()
 	}

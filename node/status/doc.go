@@ -2,8 +2,8 @@
 // log, the webhooks and a site's report.
 //
 // A [Reporter] gathers the issues (see package health) of the outboxes, the inboxes, the network and
-// the node's own [State]. One list of issues determines every status, so the outputs cannot
-// contradict each other. No method of a Reporter waits for a disk.
+// the node's own [State]. They form the one list of problems (list.go) from which every status and
+// alarm follows, so the outputs cannot contradict each other. No method of a Reporter waits for a disk.
 //
 // A [Sampler] publishes the Reporter's result as a [Snapshot] every five seconds, and follows each
 // [Problem] over time. The readers of snapshots have no timers of their own:

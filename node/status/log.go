@@ -12,7 +12,8 @@ import (
 const repeatInterval = time.Hour
 
 // Log logs each lasting problem once, however many files and queues it affects, then hourly, and once
-// more when it ends. It also logs a waiting problem that becomes stuck. It is not safe for concurrent use.
+// more when it ends. It also logs a waiting problem that becomes stuck. It logs advice only once. It is not safe for
+// concurrent use.
 type Log struct {
 	log    *slog.Logger
 	logged map[string]loggedProblem // by cause
@@ -32,6 +33,9 @@ func (l *Log) Observe(s *Snapshot) {
 	for cause, p := range l.logged {
 		if _, lasts := s.Problems[cause]; !lasts {
 			delete(l.logged, cause)
+			if p.Severity() == spool.SeverityAdvice {
+				continue
+			}
 			p.Problem = s.named(p.Problem)
 			l.log.Info("problem resolved", "kind", string(p.Kind), "name", p.Name, "reason", p.Reason,
 				"after", p.present.last.Sub(p.present.first).Round(time.Second).String())
@@ -40,8 +44,12 @@ func (l *Log) Observe(s *Snapshot) {
 	for cause, p := range s.Problems {
 		known, isLogged := l.logged[cause]
 		isStuck := p.Status == spool.StatusStuck
-		if p.Lasting && (s.Time.Sub(known.at) >= repeatInterval || isStuck && !known.asStuck) {
-			l.warn(s.named(p))
+		isDue := s.Time.Sub(known.at) >= repeatInterval || (isStuck && !known.asStuck)
+		if p.Severity() == spool.SeverityAdvice {
+			isDue = !isLogged
+		}
+		if p.Lasting && isDue {
+			l.write(s.named(p))
 			l.logged[cause] = loggedProblem{p, s.Time, known.asStuck || isStuck}
 		} else if isLogged {
 			l.logged[cause] = loggedProblem{p, known.at, known.asStuck}
@@ -49,7 +57,11 @@ func (l *Log) Observe(s *Snapshot) {
 	}
 }
 
-func (l *Log) warn(p Problem) {
+func (l *Log) write(p Problem) {
+	if p.Severity() == spool.SeverityAdvice {
+		l.log.Info("advice", "kind", string(p.Kind), "name", p.Name, "reason", p.Reason, "remedy", p.Remedy)
+		return
+	}
 	var oldest slog.Attr // handlers omit an empty attribute
 	if p.Oldest > 0 {
 		oldest = slog.String("oldest", p.Oldest.Round(time.Second).String())

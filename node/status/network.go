@@ -20,6 +20,11 @@ type Network interface {
 	Status(st *httpapi.Status) spool.Condition
 	Fault() spool.Condition
 	CutOff() spool.Condition
+	MemberProblems() []network.MemberProblem
+	KeyProblems() []network.MemberProblem
+	BriefAbsences() []network.MemberProblem
+	Members() (httpapi.Members, error)
+	Clusters() httpapi.Clusters
 	Registrations() []network.Registration
 	Loopback() network.LoopbackCheck
 	Table() (fsm.Table, <-chan struct{})
@@ -34,13 +39,26 @@ const settleTime = 2 * time.Minute
 
 var remedyPeers = message.Format("if this persists, check that the other nodes are running and reachable; %s lists them", message.RunOnMember("health"))
 
+// networkSubject returns the subject of a network that does not work. All members have the lack of a leader, so that
+// belongs to the network.
+func (r *Reporter) networkSubject(st httpapi.Status) health.Subject {
+	isMember := !r.cfg.IsClient && st.NetworkID != "" && !r.cfg.Network.Leaving() && !r.cfg.Network.HasLeft()
+	if isMember && st.Leader == "" {
+		return subjectQuorum
+	}
+	return r.node
+}
+
+// networkCause returns the cause of the issue that keeps this node out of its network.
+func (r *Reporter) networkCause() string { return r.node.Issue("network", spool.Condition{}).Cause }
+
 // networkIssue describes a node whose network does not work.
 //
 // A client node is stuck only if its token is rejected. A lost link is normal for a remote site, and
 // the client reconnects by itself.
-func (r *Reporter) networkIssue(c spool.Condition) health.Issue {
+func (r *Reporter) networkIssue(subject health.Subject, c spool.Condition) health.Issue {
 	reason, remedy := c.ReasonText(), c.RemedyText()
-	issue := r.node.Issue("network", spool.Waiting(c.Code, reason, message.First(remedy, remedyPeers)))
+	issue := subject.Issue("network", spool.Waiting(c.Code, reason, message.First(remedy, remedyPeers)))
 	switch {
 	case r.cfg.UsesToken && remedy != nil:
 		issue.Condition = spool.Stuck(c.Code, reason, remedy)
@@ -56,12 +74,21 @@ func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
 	if c := r.cfg.Network.CutOff(); !c.OK() { // it explains the problems of queues and expectations
 		all = slices.Insert(all, 0, health.Subject{Kind: health.KindFleet, Name: "sites"}.Issue("cut off", c))
 	}
+	if c := r.cfg.Access.Fault(); !c.OK() { // it explains why the members reject files or an inbox
+		all = slices.Insert(all, 0, r.node.Issue("rights", c))
+	}
 	fault := r.cfg.Network.Fault()
 	if fault.OK() {
 		return all
 	}
-	issue := r.node.Issue("network", fault)
-	return slices.Insert(slices.DeleteFunc(all, func(other health.Issue) bool { return other.Cause == issue.Cause }), 0, issue)
+	all = slices.DeleteFunc(all, func(other health.Issue) bool {
+		return other.Cause == r.networkCause() || other.Subject == subjectQuorum
+	})
+	subject := r.node
+	if fault.Detail != nil && fault.Detail.Cause == network.CauseQuorum {
+		subject = subjectQuorum
+	}
+	return slices.Insert(all, 0, subject.Issue("network", fault))
 }
 
 // registrationIssue describes a collector that is not registered. The argument "connected" is true

@@ -19,8 +19,8 @@ func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
 		describe func(*Reporter) health.Issue
 		later    spool.Status
 	}{
-		"member without a leader": {false, func(r *Reporter) health.Issue { return r.networkIssue(spool.Waiting("", "no leader", "")) }, spool.StatusStuck},
-		"client that is offline":  {true, func(r *Reporter) health.Issue { return r.networkIssue(spool.Waiting("", "timeout", "")) }, spool.StatusWaiting},
+		"member without a leader": {false, func(r *Reporter) health.Issue { return r.networkIssue(r.node, spool.Waiting("", "no leader", "")) }, spool.StatusStuck},
+		"client that is offline":  {true, func(r *Reporter) health.Issue { return r.networkIssue(r.node, spool.Waiting("", "timeout", "")) }, spool.StatusWaiting},
 		"rejected registration":   {false, func(r *Reporter) health.Issue { return r.registrationIssue(conflict, true) }, spool.StatusStuck},
 		"registration offline":    {false, func(r *Reporter) health.Issue { return r.registrationIssue(conflict, false) }, spool.StatusWaiting},
 	} {

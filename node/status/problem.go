@@ -4,9 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const (
@@ -25,12 +23,12 @@ type Problem struct {
 	health.Issue
 	// Lasting reports that the cause is present, and first appeared at least alarmDelay ago.
 	Lasting bool
-	// Alarming reports that the cause is stuck, and first became stuck at least alarmDelay ago.
+	// Alarming reports that the cause is a warning or stuck, and first became so at least alarmDelay ago.
 	Alarming bool
 	// Absent is since when the cause has been absent, and zero while it is present.
 	Absent time.Time
 
-	present, stuck streak
+	present, alarm streak
 }
 
 // streak is a series of samples without a gap of more than recoveryDelay. The zero value has ended.
@@ -53,7 +51,7 @@ func advance(before map[string]Problem, now time.Time, issues ...[]health.Issue)
 	for cause, issue := range byCause(slices.Concat(issues...)) {
 		p := before[cause]
 		p.Issue, p.Absent = issue, time.Time{}
-		p.Lasting, p.Alarming = p.present.extend(now), issue.Status == spool.StatusStuck && p.stuck.extend(now)
+		p.Lasting, p.Alarming = p.present.extend(now), issue.Severity().IsAlarm() && p.alarm.extend(now)
 		if p.Since.IsZero() {
 			p.Since = p.present.first
 		}
@@ -77,35 +75,11 @@ func byCause(issues []health.Issue) map[string]health.Issue {
 	for _, issue := range issues {
 		worst, isShared := merged[issue.Cause]
 		files, oldest := worst.Files+issue.Files, max(worst.Oldest, issue.Oldest)
-		if !isShared || issue.Status.WorseThan(worst.Status) {
+		if !isShared || issue.Severity().Compare(worst.Severity()) > 0 {
 			worst = issue
 		}
 		worst.Files, worst.Oldest = files, oldest
 		merged[issue.Cause] = worst
 	}
 	return merged
-}
-
-// SiteCauses returns the causes of a site's two possible problems. A site that is both stuck and silent
-// has only the first. The ids of notifications are derived from these strings.
-func SiteCauses(site httpapi.Site) (stuck, silent string) {
-	return "site " + site.NodeID, "silent site " + site.NodeID
-}
-
-// siteIssues returns an issue for each site that is stuck or silent. A site logs its own lesser problems.
-func siteIssues(sites []httpapi.Site) (issues []health.Issue) {
-	for _, site := range sites {
-		isStuck := site.Status == httpapi.StatusStuck
-		if !isStuck && !site.Silent {
-			continue
-		}
-		cause, silent := SiteCauses(site)
-		if !isStuck {
-			cause = silent
-		}
-		issues = append(issues, health.Issue{
-			Subject: health.Subject{Kind: health.KindSite, Name: site.Name}, Condition: site.Condition(), Cause: cause, Files: site.Backlog,
-		})
-	}
-	return issues
 }

@@ -40,6 +40,7 @@ type Inboxes interface {
 type Access interface {
 	InsecureWarning() string
 	Guard() *keyring.Guard
+	Fault() spool.Condition
 }
 
 // Tunnels reports how senders reach the node. See site.Tunnels.
@@ -49,8 +50,8 @@ type Tunnels interface {
 	InboxCondition(id fsm.CollectorID, contacted time.Time) spool.Condition
 }
 
-// Webhooks are the receivers of the node's notifications. See notify.Notifier.
-type Webhooks interface {
+// Source is any other part that detects problems. Issues must not wait for a disk or a peer.
+type Source interface {
 	Issues() []health.Issue
 }
 
@@ -59,7 +60,7 @@ type Expectations interface {
 	Report(st *httpapi.Status, since func(health.Issue) health.Issue) []health.Issue
 }
 
-// Config configures a Reporter. All fields but History, HistoryErr, Expectations and Webhooks are required.
+// Config configures a Reporter. All fields but History, HistoryErr, Expectations, Webhooks and Sources are required.
 type Config struct {
 	Name, NodeID string
 	DataDir      string
@@ -71,7 +72,8 @@ type Config struct {
 	Outboxes     Outboxes
 	Inboxes      Inboxes
 	Tunnels      Tunnels
-	Webhooks     Webhooks
+	Webhooks     Source // see notify.Notifier
+	Sources      []Source
 	Expectations Expectations
 	History      *history.Log
 	HistoryErr   error // why the history could not be opened
@@ -163,11 +165,19 @@ func (r *Reporter) WithoutLeader() []string {
 
 // snapshot reads each part of the node once.
 func (r *Reporter) snapshot() Snapshot {
-	view, outboxes, inboxes := r.cfg.Viewer.View(), r.cfg.Outboxes.Statuses(), r.inboxStatuses()
+	outboxes, inboxes := r.cfg.Outboxes.Statuses(), r.inboxStatuses()
+	s := r.read(outboxes, inboxes)
+	s.Spools = r.spools(s.View, outboxes, inboxes)
+	s.View.Spools(s.Spools)
+	return s
+}
+
+// read returns a snapshot without its spools. It adds the notices about other nodes that do not affect this one's status.
+func (r *Reporter) read(outboxes []sending.Status, inboxes []receiving.Status) Snapshot {
+	view, sites := r.cfg.Viewer.View(), r.cfg.Network.Sites()
 	st, issues := r.status(view, outboxes, inboxes)
-	spools := r.spools(view, outboxes, inboxes)
-	view.Spools(spools)
-	return Snapshot{Status: st, Spools: spools, Sites: r.cfg.Network.Sites(), Issues: issues, View: view}
+	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(outboxes, sites))
+	return Snapshot{Status: st, Sites: sites, Issues: issues, View: view}
 }
 
 func (r *Reporter) spools(view display.View, outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {
@@ -190,8 +200,8 @@ func (r *Reporter) spools(view display.View, outboxes []sending.Status, inboxes 
 	return spools
 }
 
-// status returns the status and all issues of the node and its spools. The order of the issues
-// decides which of several equally severe ones the status shows.
+// status returns the status and the issues that it summarizes. The order of the issues decides which of
+// several equally severe ones the status shows. Readiness depends only on this node, and not on the issues.
 func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes []receiving.Status) (httpapi.Status, []health.Issue) {
 	st := r.basicStatus()
 	network := r.cfg.Network.Status(&st)
@@ -204,14 +214,8 @@ func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes 
 	}
 	for _, s := range inboxes {
 		issues = append(issues, s.Issues...)
-		about := func(text string) message.Text {
-			return message.Format("collector %s: %s", message.Inbox(s.Collector.ID), text)
-		}
 		if s.Stopped != "" {
-			st.Reason = cmp.Or(st.Reason, view.Text(about(s.Stopped)))
-		}
-		for _, warning := range s.Warnings {
-			st.Warn(about(warning))
+			st.Reason = cmp.Or(st.Reason, view.Text(message.Format("collector %s: %s", message.Inbox(s.Collector.ID), s.Stopped)))
 		}
 	}
 	if i := slices.IndexFunc(outboxes, func(s sending.Status) bool { return s.Pending }); i >= 0 {
@@ -220,7 +224,7 @@ func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes 
 	if phase != Running {
 		issues = append(issues, r.node.Issue(string(phase), spool.Waiting(spool.CodeNotReady, string(phase), "wait; if this persists, the log shows the last completed step")))
 	} else if !network.OK() {
-		issues = append(issues, r.networkIssue(network))
+		issues = append(issues, r.networkIssue(r.networkSubject(st), network))
 	}
 	for _, reg := range r.cfg.Network.Registrations() {
 		if !reg.OK() {
@@ -229,30 +233,27 @@ func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes 
 		}
 	}
 	issues = append(r.withNetworkFault(issues), r.cfg.State.issues(r.node, r.cfg.DataDir)...)
-	issues = append(issues, r.webhookIssues(&st)...)
+	issues = slices.Concat(issues, r.webhookIssues(&st), r.memberIssues(), r.accessIssues(), r.historyIssues(), noteIssues(outboxes, inboxes))
 	if r.cfg.Expectations != nil {
 		issues = append(issues, r.cfg.Expectations.Report(&st, r.sampler.withSince)...)
 	}
+	for _, source := range r.cfg.Sources {
+		issues = append(issues, source.Issues()...)
+	}
+	issues = append(issues, r.warningIssues(st)...)
 	st.Ready = st.Reason == ""
-	worst := r.worst(issues)
-	st.SetCondition(worst.ForNode())
-	st.Source = string(worst.Kind)
-	view.Status(&st)
+	r.summarize(view, &st, issues)
 	namePauses(view, st.Pauses)
 	return st, issues
 }
 
-// webhookIssues returns the issues of failing webhooks. It also adds them to the status as warnings,
-// because the problem that a webhook cannot report hides them from the node's condition.
+// webhookIssues returns the issues of failing webhooks, and counts them in the status.
 func (r *Reporter) webhookIssues(st *httpapi.Status) []health.Issue {
 	if r.cfg.Webhooks == nil {
 		return nil
 	}
 	issues := r.cfg.Webhooks.Issues()
 	st.FailingWebhooks = len(issues)
-	for _, issue := range issues {
-		st.Warn(message.Format("%s; %s", issue.ReasonText(), issue.RemedyText()))
-	}
 	return issues
 }
 
@@ -260,21 +261,7 @@ func (r *Reporter) webhookIssues(st *httpapi.Status) []health.Issue {
 func (r *Reporter) basicStatus() httpapi.Status {
 	st := httpapi.Status{NodeID: r.cfg.NodeID, Name: r.cfg.Name, Pauses: r.cfg.Outboxes.Pauses(), MissedEvents: r.cfg.History.Missed()}
 	r.cfg.State.fill(&st)
-	if warning := r.cfg.Access.InsecureWarning(); warning != "" {
-		st.Insecure, st.Warnings = true, append(st.Warnings, warning)
-	}
-	if err := r.cfg.HistoryErr; err != nil {
-		st.Warnings = append(st.Warnings, "cannot open the file history, so no events are recorded: "+err.Error()+"; repair that directory and restart the node")
-	}
-	if reason := r.cfg.History.Fault(); reason != "" {
-		st.Warn(message.Format("cannot write the file history, so %s and %s will miss events: %s", message.Run("history").Mention(), message.Run("trace").Mention(), reason))
-	}
-	if reason := r.cfg.History.Damage(); reason != "" {
-		st.Warnings = append(st.Warnings, "cannot read a part of the file history: "+reason+"; repair that file or remove it")
-	}
-	if warning := r.cfg.History.Shortfall(); warning != nil {
-		st.Warn(warning)
-	}
+	st.Insecure = r.cfg.Access.InsecureWarning() != ""
 	if guard := r.cfg.Access.Guard(); guard != nil {
 		setListeners(&st, guard)
 	}

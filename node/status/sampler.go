@@ -19,7 +19,7 @@ type Snapshot struct {
 	Status httpapi.Status
 	Spools []httpapi.Spool
 	Sites  []httpapi.Site // empty unless the node is a member
-	Issues []health.Issue // of the node and its spools
+	Issues []health.Issue // of the node, its spools and its network
 	// View renders the Issues and Problems. The conditions in the other fields are rendered already.
 	View display.View
 
@@ -79,7 +79,7 @@ func (s *Sampler) Sample() *Snapshot {
 	defer s.sampling.Unlock()
 	next := s.compute()
 	next.Time, next.outdated = time.Now(), make(chan struct{})
-	next.Problems = advance(s.problems(), next.Time, next.Issues, siteIssues(next.Sites))
+	next.Problems = advance(s.problems(), next.Time, next.allIssues())
 	if previous := s.latest.Swap(&next); previous != nil {
 		close(previous.outdated)
 	}

@@ -45,6 +45,7 @@ type State struct {
 	loadErr  string           // why the last reload failed; empty if it succeeded
 	restart  []string         // changes that need a restart
 	failures []health.Failure // outboxes and inboxes that the last reload could not open or close
+	keptKeys spool.Condition  // why the node keeps network keys that its key file lacks; zero if it does not
 }
 
 // NewState returns the state of a node that is starting now.
@@ -93,6 +94,13 @@ func (s *State) SetFailures(failures []health.Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.failures = failures
+}
+
+// SetKeptKeys records why the node keeps network keys that its key file lacks. The zero Condition clears the record.
+func (s *State) SetKeptKeys(c spool.Condition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keptKeys = c
 }
 
 // NotReloaded records why a configuration could not be loaded. A nil err clears the record.
@@ -169,12 +177,9 @@ func (s *State) fill(st *httpapi.Status) {
 	defer s.mu.Unlock()
 	st.Version, st.UptimeS, st.Disk = s.version, time.Since(s.started).Seconds(), diskOf(s.space)
 	st.Loading = httpapi.Loading{Loaded: s.loaded.UTC(), NotReloaded: s.loadErr, NeedsRestart: s.restart}
-	for _, w := range s.cfg.Warnings {
-		st.Warn(w.Text())
-	}
 }
 
-// issues reports a full or unwritable data directory and the failures of the last reload.
+// issues reports a full or unwritable data directory, the failures of the last reload, and the configuration's warnings.
 func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -190,6 +195,9 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 		all = append(all, node.Issue("configuration", spool.Stuck(spool.CodeConfiguration, "the configuration was not reloaded, so the previous one stays in effect: "+s.loadErr,
 			message.Format("correct the file until %s reports no errors, then reload", message.Run("check")))))
 	}
+	if s.keptKeys.Reason != "" {
+		all = append(all, node.Issue("key_file", s.keptKeys))
+	}
 	for _, u := range s.cfg.Unmet {
 		if u.Failed() {
 			all = append(all, node.Issue("managed: "+u.Scope, spool.Stuck(spool.CodeConfiguration, u.Problem.Message, u.Problem.RemedyText())))
@@ -198,6 +206,12 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 	for _, f := range s.failures {
 		all = append(all, node.Issue("reload: "+f.Cause, spool.Stuck(spool.CodeConfiguration, f.Reason,
 			message.Format("fix this error, then run %s; no restart is needed", message.Run("reload")))))
+	}
+	for _, w := range s.cfg.Warnings {
+		all = append(all, node.Issue("setting: "+w.Place()+" "+w.Message, spool.Waiting(spool.CodeSetting, w.Text(), "")))
+	}
+	if len(s.restart) > 0 {
+		all = append(all, node.Issue("restart", spool.Waiting(spool.CodeSetting, "changed settings are not in effect yet: "+strings.Join(s.restart, ", "), "restart the node")))
 	}
 	return all
 }

@@ -3,14 +3,15 @@ package status
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -37,9 +38,8 @@ func TestExpiringCertificateIsLoggedOnce(t *testing.T) {
 			time.Sleep(24 * time.Hour)
 			synctest.Wait()
 		}
-		var st httpapi.Status
-		if s.fill(&st); !strings.Contains(strings.Join(st.Warnings, "\n"), "expired on ") {
-			t.Errorf("the status warns of %q", st.Warnings)
+		if issues := s.issues(health.Subject{}, ""); !strings.Contains(fmt.Sprint(issues), "expired on ") {
+			t.Errorf("got the issues %v", issues)
 		}
 	})
 }

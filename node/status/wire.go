@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -25,24 +24,20 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
 		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
 		Targets: targetsOf(view, s), Pools: poolsOf(view, s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
-		Fetchers: fetchersOf(s.Fetchers), Notes: s.Stats.Fallbacks, Disk: diskOf(s.Space),
+		Copy: copyOf(s), Fetchers: fetchersOf(s.Fetchers), Notes: outboxNotes(s), Disk: diskOf(s.Space),
 		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
 	}
 	setIssue(&out, worst)
-	if s.Pending {
+	if out.Closed = s.Closed; s.Pending || s.Closed {
 		return out
 	}
 	out.Outbox = &httpapi.OutboxCounts{
 		SetAside: s.Totals.DeadLetters, Failures: s.Totals.Failures, PossibleDuplicates: s.Totals.PossibleDuplicates,
-		HeldByRate: s.Throttled, Swept: s.Swept, Times: s.Totals.Times,
+		HeldByRate: s.Throttled, Swept: s.Swept, Times: s.Totals.Times, Superseded: s.Totals.Superseded,
 		PreviousVersions: s.Stats.Versions.Versions, PreviousVersionBytes: s.Stats.Versions.Bytes, SavedBytes: s.Totals.SavedBytes,
 	}
-	if fault := s.Stats.Versions.Fault; fault != "" {
-		out.Notes = append(slices.Clone(out.Notes), fmt.Sprintf("cannot keep or remove previous versions (%s), so new versions may be sent whole; remove %s",
-			fault, filepath.Join(s.Path, ".relay", "versions")))
-	}
 	if s.Throttled {
-		out.Notes = append(slices.Clone(out.Notes), "limited by rate: "+rateText(int64(s.Config.Rate))+" for the whole outbox")
+		out.Notes = append(out.Notes, "limited by rate: "+rateText(int64(s.Config.Rate))+" for the whole outbox")
 	}
 	return out
 }
@@ -77,7 +72,7 @@ func targetOf(view display.View, q delivery.QueueStatus, wireBytes uint64) httpa
 		Queued: max(0, q.Depth.Files-q.InFlight), InFlight: q.InFlight, OldestS: secondsSince(q.Depth.Oldest),
 		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, WireBytes: wireBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
 	}
-	t.Patched, t.SavedBytes = q.Totals.Patched, q.Totals.SavedBytes
+	t.Patched, t.SavedBytes, t.Superseded = q.Totals.Patched, q.Totals.SavedBytes, q.Totals.Superseded
 	t.Ordered, t.BlockedBy = q.Ordered, q.BlockedBy
 	t.Retained, t.Processed, t.Discarded, t.Unprotected = retainedOf(view, q), q.Retained.Processed, q.Retained.Discarded, view.Text(q.Retained.Unprotected)
 	c := q.Condition
@@ -137,6 +132,17 @@ func waitingOf(all []sending.Unclaimed) (waiting []httpapi.Waiting) {
 		waiting = append(waiting, w)
 	}
 	return waiting
+}
+
+func copyOf(s sending.Status) *httpapi.Copy {
+	if s.Config.Copy == "" {
+		return nil
+	}
+	c := cmp.Or(s.Copy, &sending.CopyStatus{})
+	return &httpapi.Copy{
+		Path: s.Config.Copy, Files: c.Recorded, Backlog: c.Backlog.Files, BacklogBytes: c.Backlog.Bytes, Scanning: !c.IsUpToDate,
+		BufferFull: len(c.Full) > 0, Restless: c.Restless.N, Missed: c.Missed.N, Unanswered: c.Unanswered,
+	}
 }
 
 func fetchersOf(all []sending.FetcherStatus) (fetchers []httpapi.Fetcher) {
@@ -215,6 +221,9 @@ func namePauses(view display.View, pauses []httpapi.Pause) {
 func setListeners(st *httpapi.Status, guard *keyring.Guard) {
 	total, clients := guard.Plain()
 	st.PlainRequests = &total
+	if ring := guard.Ring(); ring != nil {
+		st.Keys = ring.Names()
+	}
 	for _, c := range clients {
 		st.PlainClients = append(st.PlainClients, httpapi.PlainClient{Address: c.Address, Requests: c.Requests, Last: c.Last.UTC()})
 	}

@@ -128,7 +128,7 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 		To: e.To, Peer: cmp.Or(s.names[e.Peer], e.Peer), Attempts: e.Attempts, Reason: e.Reason, PossibleDuplicate: e.PossibleDuplicate,
 	}
 	step.Retained = e.Retained && e.Kind == history.Delivered
-	step.SavedBytes = e.Saved
+	step.SavedBytes, step.Superseded = e.Saved, e.Superseded
 	if step.Repeated = e.Repeated; e.Kind == history.Received {
 		step.Peer, step.PeerVerified, step.ClaimedHops = e.SenderName(s.names), e.Verified, e.UnverifiedHops(s.names)
 	}

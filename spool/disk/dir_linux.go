@@ -32,6 +32,9 @@ func Open(path string) (Dir, error) {
 	return &osDir{f: f, path: path}, nil
 }
 
+// FromFile returns the Dir of an open directory, which no path needs to lead to. The Dir owns the file.
+func FromFile(f *os.File) Dir { return &osDir{f: f, path: f.Name()} }
+
 func (d *osDir) fd() int      { return int(d.f.Fd()) }
 func (d *osDir) Path() string { return d.path }
 func (d *osDir) Close() error { return d.f.Close() }

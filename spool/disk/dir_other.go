@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 )
 
 // osDir is a directory held open by os.Root, which confines its operations to the directory.
@@ -228,8 +229,9 @@ func (f osFile) Direct() bool           { return false }
 func (f osFile) Writer() (bool, error)  { return false, ErrNoLease }
 
 func fromFileInfo(fi fs.FileInfo) Stat {
-	uid, gid := ownerOf(fi)
-	return Stat{Size: fi.Size(), MTime: fi.ModTime().UTC(), Mode: fi.Mode(), Links: linksOf(fi), UID: uid, GID: gid}
+	uid, gid := perm.IDs(fi) // Stat has 0 for an unknown owner
+	_, links := perm.Identify(fi)
+	return Stat{Size: fi.Size(), MTime: fi.ModTime().UTC(), Mode: fi.Mode(), Links: uint64(links), UID: uint32(max(uid, 0)), GID: uint32(max(gid, 0))}
 }
 
 // OpenRaw opens a file in d as an *os.File, which bbolt requires. It rejects symbolic links.

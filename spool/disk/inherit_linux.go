@@ -6,15 +6,11 @@ import (
 	"io/fs"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 )
 
-const (
-	defaultACLName = "system.posix_acl_default"
-	// openACL is u::rwx,g::rwx,o::rwx in the encoding of linux/posix_acl_xattr.h: a version, and then the tag,
-	// permissions and id of each entry.
-	openACL = "\x02\x00\x00\x00" +
-		"\x01\x00\x07\x00\xff\xff\xff\xff" + "\x04\x00\x07\x00\xff\xff\xff\xff" + "\x20\x00\x07\x00\xff\xff\xff\xff"
-)
+const defaultACLName = string(perm.Default)
 
 // InheritanceOf returns the setgid group and the default ACL of a directory.
 func InheritanceOf(d Dir) (in Inheritance, err error) {
@@ -33,18 +29,13 @@ func InheritanceOf(d Dir) (in Inheritance, err error) {
 	return in, err
 }
 
+// defaultACL returns the encoded default ACL, or "" if there is none.
 func (d *osDir) defaultACL() (string, error) {
-	for size := 256; ; size *= 16 { // the kernel limits an attribute to 64 KiB
-		buf := make([]byte, size)
-		switch n, err := unix.Fgetxattr(d.fd(), defaultACLName, buf); {
-		case err == nil:
-			return string(buf[:n]), nil
-		case errors.Is(err, unix.ENODATA), errors.Is(err, errors.ErrUnsupported):
-			return "", nil
-		case !errors.Is(err, unix.ERANGE) || size >= 64<<10:
-			return "", d.fail("getxattr", "", err)
-		}
+	a, err := perm.ReadACL(d.f, perm.Default)
+	if len(a) == 0 {
+		return "", err
 	}
+	return string(a.Encode()), nil
 }
 
 // Exchange atomically swaps two entries of a directory. The change is durable after the directory's next Sync.
@@ -76,7 +67,8 @@ func mkdirUnmasked(parent Dir, name string, mode fs.FileMode) bool {
 	scratchName := NewPrefix + rand.Text()          // another process may work in the same parent
 	defer func() { _ = p.RemoveSub(scratchName) }() // a leftover is hidden and holds no file
 	return p.withSub(scratchName, func(scratch *osDir) error {
-		if err := unix.Fsetxattr(scratch.fd(), defaultACLName, []byte(openACL), 0); err != nil {
+		open := perm.ACL{perm.OwningUser: perm.All, perm.OwningGroup: perm.All, perm.Others: perm.All}
+		if err := unix.Fsetxattr(scratch.fd(), defaultACLName, open.Encode(), 0); err != nil {
 			return err
 		}
 		if err := scratch.mkdirAnew(name, mode); err != nil {

@@ -160,6 +160,26 @@ func (d *monitoredDir) Space() (Space, error) {
 	return d.Dir.Space()
 }
 
+func (d *monitoredDir) List() (Lister, error) {
+	defer d.m.begin().Add(-1)
+	l, err := d.Dir.List()
+	if err != nil {
+		return nil, err
+	}
+	return monitoredLister{l, d.m}, nil
+}
+
+// monitoredLister is a Lister whose operations a Monitor counts.
+type monitoredLister struct {
+	Lister
+	m *Monitor
+}
+
+func (l monitoredLister) Next(n int) ([]Entry, error) {
+	defer l.m.begin().Add(-1)
+	return l.Lister.Next(n)
+}
+
 // monitoredFile is a File whose operations a Monitor counts. See File for its methods.
 type monitoredFile struct {
 	File
@@ -209,4 +229,9 @@ func (f *monitoredFile) SetOwner(mode fs.FileMode, gid int) error {
 func (f *monitoredFile) SetTag(text string) error {
 	defer f.m.begin().Add(-1)
 	return f.File.SetTag(text)
+}
+
+func (f *monitoredFile) Close() error {
+	defer f.m.begin().Add(-1)
+	return f.File.Close()
 }

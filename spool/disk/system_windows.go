@@ -3,7 +3,6 @@ package disk
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -64,12 +63,6 @@ func IsUnsupported(err error) bool {
 func IsFull(err error) bool {
 	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL)
 }
-
-// ownerOf returns zeros, because Windows has no numeric owners.
-func ownerOf(fs.FileInfo) (uid, gid uint32) { return 0, 0 }
-
-// linksOf returns 1, because fs.FileInfo has no link count on Windows.
-func linksOf(fs.FileInfo) uint64 { return 1 }
 
 // MaxOpenFiles returns 0, because Windows has no practical limit.
 func MaxOpenFiles() int { return 0 }

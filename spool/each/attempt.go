@@ -43,6 +43,7 @@ type Result struct {
 	IsRepeat bool `json:"-"`
 
 	failure      *remote.Failure // why an attempt or a check has failed, or nil
+	lastLine     string          // of a failed command
 	changed      *Dead           // the dead letter, if the command has changed its input
 	isUndecided  bool            // the decision was isUndecided
 	isCheck      bool            // the result of Destination.Check, not of an attempt
@@ -95,7 +96,7 @@ func (r *runner) attempt(t *input) Result {
 	var settled bool
 	if r.cfg.To == nil {
 		v, e = r.runFor(t, log, &res)
-		res.failure = commandFailure(e)
+		res.failure = r.commandFailure(e)
 	} else {
 		var fingerprint string
 		v, e, fingerprint = r.send(t, &res)
@@ -109,8 +110,8 @@ func (r *runner) attempt(t *input) Result {
 	}
 	if res.TookS = time.Since(began).Seconds(); e.err != nil {
 		res.Why = e.err.Error()
-		if last := log.lastLine(); last != "" {
-			res.Why += ": " + last
+		if res.lastLine = log.lastLine(); res.lastLine != "" {
+			res.Why += ": " + res.lastLine
 		}
 	}
 	// A supervisor that stops the service signals the command and the runner at the same time. If a
@@ -283,10 +284,13 @@ func (r *runner) chooseMove(t *input, v decision, e commandResult, log *outputLo
 	if t.wasReplaced {
 		res.Why = "the command changed its input, which has been restored; " + res.Why
 	}
+	isLastTry := t.try >= r.cfg.Tries && !t.isEarly()
 	switch {
+	case res.Outcome == PutBack && t.isEarly():
+		return func() error { return r.store.postpone(t, t.regularSlot) }
 	case res.Outcome == PutBack:
 		return func() error { return r.store.putBack(t) }
-	case v == isRejected || v == hasFailed && t.try >= r.cfg.Tries:
+	case v == isRejected, v == hasFailed && isLastTry:
 		return setAside(Why{Code: codeOf(e), Reason: res.Why, Tries: t.try})
 	}
 	to, pause := r.nextTry(t, v)
@@ -327,6 +331,9 @@ const maxTempFailWaits = 6
 
 // nextTry returns the slot and the backoff for a file's next attempt.
 func (r *runner) nextTry(t *input, v decision) (slot, time.Duration) {
+	if t.isEarly() && (v == hasFailed || v == isTempFailure) {
+		return t.regularSlot, max(0, time.Until(time.Unix(t.regularSlot.due, 0)))
+	}
 	tries, waits := t.try, t.waits+1
 	pause := r.cfg.seams.backoff(waits)
 	switch v {

@@ -58,6 +58,9 @@ type backoffQueue struct {
 
 	mu    sync.Mutex // held while a slot is filled or removed
 	slots map[slot]bool
+	// inherited has the slots of an earlier runner. They are due at once, because the command may have been repaired.
+	// They accept no further file, so each file gets one early attempt.
+	inherited map[slot]bool
 
 	open    *disk.Tree   // the slot that claimDue is emptying, or nil
 	slot    slot         // the name of open
@@ -65,31 +68,35 @@ type backoffQueue struct {
 }
 
 func (l *backoffQueue) load() error {
-	l.slots = map[slot]bool{}
+	l.slots, l.inherited = map[slot]bool{}, map[slot]bool{}
 	return disk.Each(l.dir, func(e disk.Entry) error {
 		if s, ok := parseSlot(e.Name); ok {
-			l.slots[s] = true
+			l.slots[s], l.inherited[s] = true, true
 		}
 		return nil
 	})
 }
 
-// next returns the slot that is due first, if there is one.
-func (l *backoffQueue) next() (first slot, ok bool) {
+// next returns the slot that is due first, if there is one, and the Unix time from which its files may run.
+func (l *backoffQueue) next(now time.Time) (first slot, firstDue int64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for s := range l.slots {
-		if !ok || s.due < first.due {
-			first, ok = s, true
+		due := s.due
+		if l.inherited[s] {
+			due = min(due, now.Unix())
+		}
+		if !ok || cmp.Or(cmp.Compare(due, firstDue), cmp.Compare(s.due, first.due)) < 0 {
+			first, firstDue, ok = s, due, true
 		}
 	}
-	return first, ok
+	return first, firstDue, ok
 }
 
 // firstDue returns the time at which the first file is due, or zero if there is none.
 func (l *backoffQueue) firstDue() time.Time {
-	if first, ok := l.next(); ok {
-		return time.Unix(first.due, 0)
+	if _, due, ok := l.next(time.Now()); ok {
+		return time.Unix(due, 0)
 	}
 	return time.Time{}
 }
@@ -99,6 +106,9 @@ func (l *backoffQueue) move(from disk.Dir, name, path string, s slot) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ; ; s.due++ {
+		if l.inherited[s] && s.due > time.Now().Unix() {
+			continue
+		}
 		dir, err := l.dir.Sub(s.String(), true)
 		if err != nil {
 			return err
@@ -141,6 +151,9 @@ func (l *backoffQueue) claimDue(s *store, now time.Time, sweep func(parent disk.
 			err = l.move(l.open, name, path, slot{now.Unix() + 1, l.slot.tries, l.slot.waits})
 		}
 		if t != nil {
+			if l.slot.due > now.Unix() && !clockWentBack(l.slot, now) {
+				t.regularSlot = l.slot
+			}
 			// The move should be durable before the emptied slot is removed. If this sync fails,
 			// the attempt repeats it and reports the error.
 			_ = t.dir.Sync()
@@ -183,8 +196,8 @@ const slotBatchNames = 256
 func (l *backoffQueue) read(now time.Time) (found bool, err error) {
 	for {
 		if l.open == nil {
-			first, ok := l.next()
-			if !ok || first.due > now.Unix() && !clockWentBack(first, now) {
+			first, due, ok := l.next(now)
+			if !ok || due > now.Unix() && !clockWentBack(first, now) {
 				return false, nil
 			}
 			dir, err := l.dir.Sub(first.String(), false)
@@ -225,6 +238,7 @@ func (l *backoffQueue) drop(s slot) {
 	defer l.mu.Unlock()
 	if err := l.dir.RemoveSub(s.String()); !errors.Is(err, fs.ErrExist) {
 		delete(l.slots, s)
+		delete(l.inherited, s)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
@@ -64,6 +64,8 @@ type Config struct {
 	// SyncStdout, if set, makes Stdout durable. It is called before an input is removed whose command
 	// wrote to Stdout, possibly by several goroutines at once.
 	SyncStdout func() error
+	// Service is set if the runner is a service. Remedies then name its commands.
+	Service Service
 	// OnStart, if set, is called once the inbox is locked and recovered.
 	OnStart func()
 	// Report receives the result of each attempt. It is called by one goroutine at a time.
@@ -76,9 +78,26 @@ type Config struct {
 	seams             seams
 }
 
+// Service has the shell commands that show the runner's log and restart the runner. Both may be empty.
+type Service struct{ LogCommand, RestartCommand string }
+
+func (s Service) log() string {
+	if s.LogCommand == "" {
+		return "the standard error of `each`"
+	}
+	return "`" + s.LogCommand + "`"
+}
+
+func (s Service) restart() string {
+	if s.RestartCommand == "" {
+		return "restart `each`"
+	}
+	return "run `" + s.RestartCommand + "`"
+}
+
 // seams holds the dependencies and timings that tests replace.
 type seams struct {
-	open          func(path string) (disk.Dir, error) // nil: hostmount.View.Open
+	open          func(path string) (disk.Dir, error) // nil: mount.View.Open
 	backoff       func(waits int) time.Duration       // nil: backoffFor
 	second        time.Duration                       // the unit of pauses and settle times; 0: one second
 	exitTimeout   time.Duration                       // 0: exitTimeout
@@ -175,7 +194,7 @@ func (c Config) resolve() (Config, error) {
 		c.OnError = func(error) {}
 	}
 	if c.seams.open == nil {
-		c.seams.open = hostmount.Inherited().Open
+		c.seams.open = mount.Inherited().Open
 	}
 	if c.seams.backoff == nil {
 		c.seams.backoff = backoffFor

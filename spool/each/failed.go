@@ -29,7 +29,7 @@ const (
 
 // RetryStatus describes the files whose upload or command has failed and will be retried. It includes those whose
 // failure has blocked all files, because the next success clears the Blocker even if one file keeps failing.
-// Every client of the node may read it.
+// Every client of the node may read it, except for LastLine.
 type RetryStatus struct {
 	Files  int    `json:"files"`
 	Oldest string `json:"oldest"` // the name of the file that failed first
@@ -38,14 +38,18 @@ type RetryStatus struct {
 	Remedy string `json:"remedy"`
 	// IsCommand is set if the runner has a command instead of a destination.
 	IsCommand bool `json:"command,omitempty"`
+	// LastLine is the last line that the command printed for Oldest. It may quote the file, so it is only for operators.
+	LastLine string `json:"last_line,omitempty"`
+	// LogCommand is [Service.LogCommand] if IsCommand is set.
+	LogCommand string `json:"log_command,omitempty"`
 }
 
 // commandFailure describes a failed command without its output. It returns nil after a success.
-func commandFailure(e commandResult) *remote.Failure {
+func (r *runner) commandFailure(e commandResult) *remote.Failure {
 	if e.err == nil {
 		return nil
 	}
-	return &remote.Failure{Reason: e.err.Error(), Remedy: "fix the cause, which `bucket-relay each` prints on its standard error"}
+	return &remote.Failure{Reason: e.err.Error(), Remedy: fmt.Sprintf("fix the cause, which %s shows; to retry at once, %s", r.cfg.Service.log(), r.cfg.Service.restart())}
 }
 
 // failedUploads tracks the files that wait for another attempt. For uploads, it collects the evidence on whether a
@@ -68,6 +72,7 @@ type failedUpload struct {
 	path       string
 	since      time.Time
 	failure    *remote.Failure
+	lastLine   string
 	rejectedAt time.Time // zero unless failure.MayConcernFile
 }
 
@@ -143,6 +148,7 @@ func (u *failedUploads) record(res Result) (s suspicion, changed bool) {
 	}
 	f := u.entryLocked(res.Name)
 	last := *f
+	f.lastLine = res.lastLine
 	if f.failure, f.rejectedAt = res.failure, (time.Time{}); res.failure.MayConcernFile {
 		f.rejectedAt = time.Now()
 	}
@@ -178,7 +184,7 @@ func (u *failedUploads) status() RetryStatus {
 	}
 	f := u.byAge.Front().Value.(*failedUpload)
 	return RetryStatus{
-		Files: len(u.files), Oldest: sidecar.Truncate(f.path, maxRetryTextBytes), Since: f.since.Unix(),
+		Files: len(u.files), Oldest: sidecar.Truncate(f.path, maxRetryTextBytes), Since: f.since.Unix(), LastLine: f.lastLine,
 		Reason: sidecar.Truncate(f.failure.Reason, maxRetryTextBytes), Remedy: sidecar.Truncate(f.failure.Remedy, maxRetryTextBytes),
 	}
 }
@@ -208,7 +214,7 @@ func (u *failedUploads) add(since map[string]time.Time) {
 // failedBeforeStart stands for the failure of a file that an earlier process has put in backoff.
 var failedBeforeStart = &remote.Failure{
 	Reason: "its last attempt was interrupted or failed before `each` was restarted",
-	Remedy: "wait for the next attempt; the trace of the file shows when it is due",
+	Remedy: "wait for the next attempt, which is due now",
 }
 
 // openRetryStatus replaces the last runner's RetryStatus with the files that are in backoff. It omits
@@ -243,7 +249,9 @@ func (r *runner) firstFailure(s slot) time.Time {
 
 func (r *runner) publishRetryStatus() {
 	s := r.failed.status()
-	s.IsCommand = s.Files > 0 && r.cfg.To == nil
+	if s.Files > 0 && r.cfg.To == nil {
+		s.IsCommand, s.LogCommand = true, r.cfg.Service.LogCommand
+	}
 	if err := sidecar.WriteReport(r.store.each, retriesFile, s); err != nil {
 		r.reportOnce("cannot report the failed attempts to the node: "+err.Error(), retriesFile)
 	}

@@ -33,9 +33,9 @@ func (r *runner) attemptBlocker(e commandResult) sidecar.Blocker {
 	case e.outputFailed && r.cfg.Out == "":
 		return sidecar.Blocker{Condition: spool.Stuck("", e.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one")}
 	case e.code == exitNotFound:
-		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 127 (not found)", "install the missing program or correct PATH; the standard error of `each` names the program")}
+		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 127 (not found)", "install the missing program or correct PATH; "+r.cfg.Service.log()+" names the program")}
 	case e.code == exitNotExecutable:
-		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 126 (not executable)", "make the program executable for the user of `each`; the standard error of `each` names the program")}
+		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 126 (not executable)", "make the program executable for the user of `each`; "+r.cfg.Service.log()+" names the program")}
 	case e.startFailed:
 		return sidecar.Blocker{Condition: spool.Stuck("", "cannot start the command: "+e.err.Error(), "install the program and make it executable for the user of `each`")}
 	}

@@ -81,6 +81,8 @@ type input struct {
 	dir   *disk.Tree // try/<try>
 	name  string     // the path of the file below dir
 
+	regularSlot slot // the backoff that an early attempt has interrupted; otherwise zero
+
 	task *sidecar.Task // receives the progress of the attempt; nil outside it
 
 	tag            string // valid if isIdentified
@@ -100,6 +102,10 @@ type input struct {
 func (s *store) newInput(dir *disk.Tree, path string, try, waits int) *input {
 	return &input{inbox: s.root, path: path, try: try, waits: waits, dir: dir, name: workPath(path)}
 }
+
+// isEarly reports whether a start has brought the attempt forward. Its failure does not count, or a few restarts
+// would turn all waiting files into dead letters.
+func (t *input) isEarly() bool { return t.regularSlot != slot{} }
 
 // isEmpty reports whether the input has no content. The attempt reports an input that cannot be read.
 func (t *input) isEmpty() bool {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -71,7 +71,7 @@ type Config struct {
 	OnResume func()
 	// Progress, if set, receives the downloaded bytes of a large file after each write. It is called concurrently.
 	Progress func(v remote.Version, bytes int64)
-	// OpenDir opens the outbox. Nil means disk.Open, with the check of package hostmount.
+	// OpenDir opens the outbox. Nil means disk.Open, with the check of package mount.
 	OpenDir func(path string) (disk.Dir, error)
 
 	location        string // of Source
@@ -125,7 +125,7 @@ func (c Config) resolve() (_ Config, err error) {
 		c.OnError = func(error) {}
 	}
 	if c.OpenDir == nil {
-		c.OpenDir = hostmount.Inherited().Open
+		c.OpenDir = mount.Inherited().Open
 	}
 	if c.location == "" {
 		c.location = c.Source.Location()

@@ -297,7 +297,7 @@ func TestDamagedLedger(t *testing.T) {
 		if w.wantOutbox("b", "1"); len(w.errors) != 1 {
 			t.Errorf("got %v, want a warning about the damage", w.errors)
 		}
-		w.must(os.WriteFile(w.statePath(ledgerName), appendLine(nil, `bucket-relay fetch 2 ""`), 0o640))
+		w.must(os.WriteFile(w.statePath(ledgerName), sidecar.AppendLine(nil, `bucket-relay fetch 2 ""`), 0o640))
 		if s, err := Once(w.t.Context(), w.cfg); err == nil || s.Fetched > 0 || !strings.Contains(err.Error(), "newer version") {
 			t.Errorf("a newer format: got %+v, %v", s, err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -48,7 +49,7 @@ func loadLedger(dir disk.Dir, source string) (*ledger, error) {
 	}
 	defer func() { _ = f.Close() }() // opened for reading
 	var isTorn bool
-	l.damaged, isTorn, err = readLines(f, l.apply)
+	l.damaged, isTorn, err = sidecar.ReadLines(f, l.apply)
 	if err == nil && !l.exists {
 		err = errors.New("its first line is missing")
 	}
@@ -176,7 +177,7 @@ func (l *ledger) rewrite() error {
 
 func (l *ledger) writeAll(f disk.File) error {
 	out := bufio.NewWriterSize(f, 64<<10)
-	_, _ = out.Write(appendLine(nil, ledgerMagic+strconv.Quote(l.source))) // Flush returns the error
+	_, _ = out.Write(sidecar.AppendLine(nil, ledgerMagic+strconv.Quote(l.source))) // Flush returns the error
 	for _, r := range l.records {
 		_, _ = out.Write(r.appendTo(out.AvailableBuffer()))
 	}

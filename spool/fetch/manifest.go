@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -87,7 +88,7 @@ func readManifest(dir disk.Dir, number int, visit func(manifestEntry)) error {
 	}
 	defer func() { _ = f.Close() }() // opened for reading
 	source := ""
-	_, _, err = readLines(f, func(text string) error {
+	_, _, err = sidecar.ReadLines(f, func(text string) error {
 		rest, isHeader := strings.CutPrefix(text, manifestMagic)
 		p := fieldParser{rest: rest}
 		if isHeader {
@@ -108,9 +109,9 @@ func readManifest(dir disk.Dir, number int, visit func(manifestEntry)) error {
 
 // writeManifest creates a manifest. The caller must sync the directory.
 func (s *store) writeManifest(number int, source string, versions []remote.Version) error {
-	text := appendLine(nil, manifestMagic+strconv.Quote(source))
+	text := sidecar.AppendLine(nil, manifestMagic+strconv.Quote(source))
 	for _, v := range versions {
-		text = appendLine(text, fmt.Sprintf("%d %d %q %q", v.Size, v.ModTime.Unix(), v.Name, v.ETag))
+		text = sidecar.AppendLine(text, fmt.Sprintf("%d %d %q %q", v.Size, v.ModTime.Unix(), v.Name, v.ETag))
 	}
 	f, err := s.Stage.Create(manifestName(number), 0o640)
 	if err != nil {

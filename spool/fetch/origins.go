@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -46,7 +47,7 @@ func (l *originLog) propose(r dueFile) {
 		l.err = l.open()
 	}
 	if l.err == nil {
-		l.line = appendLine(nil, fmt.Sprintf("%s %d %d %q %q %q", originVersion, time.Now().UnixMicro(), r.length, l.source, r.Name, r.as))
+		l.line = sidecar.AppendLine(nil, fmt.Sprintf("%s %d %d %q %q %q", originVersion, time.Now().UnixMicro(), r.length, l.source, r.Name, r.as))
 		_, l.err = l.file.Write(l.line)
 	}
 }
@@ -123,7 +124,7 @@ func FindOrigins(ctx context.Context, outbox string, matches func(name string) b
 		for _, name := range []string{oldOriginsName, originsName} {
 			f, err := dir.Open(name)
 			if err == nil {
-				_, _, err = readLines(f, read)
+				_, _, err = sidecar.ReadLines(f, read)
 				err = errors.Join(err, f.Close())
 			}
 			if err != nil && !errors.Is(err, fs.ErrNotExist) {

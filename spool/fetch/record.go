@@ -1,20 +1,17 @@
 package fetch
 
 import (
-	"bufio"
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"hash/crc32"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // state says what has been done with a recorded version.
@@ -86,7 +83,7 @@ func (r *record) appendTo(b []byte) []byte {
 	if r.mayBeMessage || r.confirmedAt != 0 || r.absentAt != 0 || r.shift != 0 {
 		text += fmt.Sprintf(" 2 %d %d %d", r.confirmedAt, r.absentAt, r.shift/time.Second)
 	}
-	return appendLine(b, text)
+	return sidecar.AppendLine(b, text)
 }
 
 func parseRecord(text string) (*record, error) {
@@ -109,37 +106,6 @@ func parseRecord(text string) (*record, error) {
 }
 
 var states = []state{published, skipped, removed, forgotten}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// appendLine appends a line with a checksum. The text contains no newline.
-func appendLine(b []byte, text string) []byte {
-	return fmt.Appendf(b, "%08x %s\n", crc32.Checksum([]byte(text), castagnoli), text)
-}
-
-// readLines calls visit with the text of each intact line. It counts the damaged lines that precede an intact
-// one, and reports whether the file ends with damage, as it may after a crash.
-func readLines(r io.Reader, visit func(text string) error) (damaged int, isTorn bool, err error) {
-	in, pending := bufio.NewReaderSize(r, 64<<10), 0
-	for {
-		line, err := in.ReadString('\n')
-		if errors.Is(err, io.EOF) {
-			return damaged, pending > 0 || line != "", nil
-		}
-		if err != nil {
-			return damaged, false, err
-		}
-		sum, text, _ := strings.Cut(line[:len(line)-1], " ")
-		if want, err := strconv.ParseUint(sum, 16, 32); err != nil || text == "" || uint32(want) != crc32.Checksum([]byte(text), castagnoli) {
-			pending++
-			continue
-		}
-		damaged, pending = damaged+pending, 0
-		if err := visit(text); err != nil {
-			return damaged, false, err
-		}
-	}
-}
 
 // fieldParser reads fields that are separated by spaces.
 type fieldParser struct {

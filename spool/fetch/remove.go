@@ -9,12 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // removable returns the records whose remote file may be removed, oldest first. The last listing has shown
@@ -33,7 +33,7 @@ func (f *fetcher) removable(root *disk.Tree) (records []*record, kept int, err e
 	if err != nil {
 		return nil, len(names), &remote.Failure{
 			Reason: "no file is removed from the server, because it is unknown which files have left the outbox: " + err.Error(),
-			Remedy: "run `fetch` as the node's user, or give its user access with " + message.Grant(spool.UserName(), f.cfg.Out).String(),
+			Remedy: "run `fetch` as the node's user, or give its user access with " + message.Grant(userdb.OwnName(), f.cfg.Out).String(),
 		}
 	}
 	records = slices.DeleteFunc(records, func(r *record) bool { return undelivered[r.as] })

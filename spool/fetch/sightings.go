@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // sightingsName is the file in the source's directory that holds the sightings; see the package comment.
@@ -24,7 +25,7 @@ func loadSightings(dir disk.Dir) sightings {
 		return all
 	}
 	defer func() { _ = file.Close() }() // opened for reading
-	_, _, _ = readLines(file, func(text string) error {
+	_, _, _ = sidecar.ReadLines(file, func(text string) error {
 		p := fieldParser{rest: text}
 		if format, at, id := p.number(), p.number(), p.word(); format == 1 && !p.failed {
 			all[id] = at
@@ -69,7 +70,7 @@ func (f *fetcher) saveSightings() {
 	}
 	var text []byte
 	for id, at := range current {
-		text = appendLine(text, fmt.Sprint("1 ", at, " ", id))
+		text = sidecar.AppendLine(text, fmt.Sprint("1 ", at, " ", id))
 	}
 	f.sightings = current
 	if disk.ReplaceFile(f.store.Stage, sightingsName, text, 0o640) == nil { // a failing disk is reported when a file needs it

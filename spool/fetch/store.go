@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // Names below an outbox; see the package comment.
@@ -92,7 +93,7 @@ func outboxError(path string, err error) error {
 		err = fmt.Errorf("%w: --out must name an existing outbox", err)
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		err = message.Errorf("%w: run this command as the node's user, or give its user access with %s", err, message.Grant(spool.UserName(), path))
+		err = message.Errorf("%w: run this command as the node's user, or give its user access with %s", err, message.Grant(userdb.OwnName(), path))
 	}
 	return spool.ErrorAt("outbox", path, err)
 }

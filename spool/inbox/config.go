@@ -21,7 +21,7 @@ const (
 	// ConflictReject rejects the item with ErrNameTaken.
 	ConflictReject Conflict = "reject"
 	// ConflictReplace replaces the existing file. It never replaces a directory. If the existing
-	// file is a newer version from the same outbox, the item is rejected with ErrNewer.
+	// file is a newer version, it stays, and the receipt has Superseded set.
 	ConflictReplace Conflict = "replace"
 )
 
@@ -71,6 +71,10 @@ type Config struct {
 	Logger *slog.Logger
 	// OpenDir opens a directory. The default is disk.Open. Tests of other packages use it to inject disk faults.
 	OpenDir func(path string) (disk.Dir, error)
+	// CheckPath returns why [Inbox.Follow] must not switch to what is now at Dir, such as a bare mount point.
+	// hasUnread says whether files remain in the previous directory. Nil accepts every directory. Calls may
+	// be concurrent.
+	CheckPath func(hasUnread bool) error
 
 	seams seams
 }
@@ -110,6 +114,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Journal == nil {
 		c.Journal = noJournal
+	}
+	if c.CheckPath == nil {
+		c.CheckPath = func(bool) error { return nil }
 	}
 	if c.OpenDir == nil {
 		c.OpenDir = disk.Open

@@ -190,11 +190,6 @@ func stageMode(published fs.FileMode) fs.FileMode { return published | 0o600 }
 func (d *dirs) checkInPlace() error {
 	err := disk.CheckAtPath(d.openDir, d.root, d.wasLink)
 	switch {
-	case errors.Is(err, disk.ErrReplaced) && d.unmounted():
-		return &spool.RemedyError{
-			Err:    message.Errorf("the file system of %s is not mounted any more", message.PathAfter("the inbox", d.path)),
-			Remedy: message.Of("mount it again; the inbox then continues without a restart"),
-		}
 	case errors.Is(err, disk.ErrReplaced):
 		return err
 	case err != nil:
@@ -207,25 +202,6 @@ func (d *dirs) checkInPlace() error {
 		return err
 	}
 	return disk.Within(d.relay, deadDir, d.dead)
-}
-
-// unmounted reports whether the path now leads to a bare mount point: the inbox was on a different
-// file system than its parent, and the directory now at the path is not.
-func (d *dirs) unmounted() bool {
-	var devs [2]uint64
-	for i, path := range []string{filepath.Dir(d.path), d.path} {
-		now, err := d.openDir(path)
-		if err != nil {
-			return false
-		}
-		st, err := now.Self()
-		if errors.Join(err, now.Close()) != nil {
-			return false
-		}
-		devs[i] = st.Dev
-	}
-	was, err := d.root.Self()
-	return err == nil && devs[0] == devs[1] && was.Dev != devs[1]
 }
 
 // deadReason is the content of the reason file of an entry in dead/.

@@ -42,6 +42,7 @@
 //	    numbered                   empty; exists if Config.Numbered is set
 //	    by-sender                  empty; exists if Config.BySender is set
 //	    acknowledge-processed      empty; exists if Config.AcknowledgeProcessed is set
+//	    in-network                 empty; belongs to package node
 //	    ledger.db                  the record of published items (bbolt)
 //	    stage/
 //	      <id>                     content of an item from an outbox

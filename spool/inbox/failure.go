@@ -86,7 +86,7 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 			return nil, err
 		}
 	}
-	if err := in.dirs.checkInPlace(); err != nil {
+	if err := in.checkPath(); err != nil {
 		return nil, err
 	}
 	if _, err := in.dirs.probe(in.cfg.FileMode, in.gid); err != nil {

@@ -1,9 +1,12 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"math"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -14,7 +17,7 @@ import (
 // Follow checks the inbox's path and disk, and returns the inbox to use from now on.
 //
 // If the directories are unchanged, it returns the same Inbox. It also does so if nothing is at the
-// path. The inbox then rejects files until the directory is back, and Stats gives the reason.
+// path, or if [Config.CheckPath] fails. The inbox then rejects files, and Stats gives the reason.
 //
 // If another directory is at the path, or directories in .relay were removed, Follow closes this
 // Inbox and opens a new one. The new inbox imports the record of deliveries, so nothing is
@@ -26,7 +29,7 @@ import (
 // The caller must close the inbox that Follow returned last.
 func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 	if in.phase == running {
-		err := in.dirs.checkInPlace()
+		err := in.checkPath()
 		switch {
 		case err == nil && in.Err() == nil && in.dirs.inheritanceChanged():
 			in.log.Info("the group or default ACL of the inbox directory has changed; reopening the inbox")
@@ -41,6 +44,9 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 			in.log.Info("inbox directory was replaced; switching to the new directory", "err", err)
 		}
 		in.stop()
+	} else if err := in.cfg.CheckPath(false); err != nil {
+		in.setCause(err)
+		return in, err
 	}
 	next, err := in.openNext(ctx)
 	if err != nil {
@@ -55,6 +61,15 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 		in.retire(in.cfg.Dir)
 	}
 	return next, in.release()
+}
+
+// checkPath is dirs.checkInPlace, except that a rejection by Config.CheckPath takes precedence.
+func (in *Inbox) checkPath() error {
+	err := in.dirs.checkInPlace()
+	if err == nil {
+		return nil
+	}
+	return cmp.Or(in.cfg.CheckPath(in.countUnread(1) > 0), err)
 }
 
 // retire cleans up a stopped inbox whose successor is open at nextDir.
@@ -87,16 +102,24 @@ func (in *Inbox) restoreLedgerID() {
 	}
 }
 
-// logUnreadFiles logs how many unread files remain in the former inbox directory.
-func (in *Inbox) logUnreadFiles(nextDir string) {
-	left := 0
-	err := disk.Each(in.dirs.root, func(e disk.Entry) error {
+// countUnread counts up to limit files in the open directory, as far as it can be read.
+func (in *Inbox) countUnread(limit int) (left int) {
+	_ = disk.Each(in.dirs.root, func(e disk.Entry) error {
 		if !strings.HasPrefix(e.Name, ".") {
 			left++
 		}
+		if left == limit {
+			return fs.SkipAll
+		}
 		return nil
 	})
-	if err != nil || left == 0 {
+	return left
+}
+
+// logUnreadFiles logs how many unread files remain in the former inbox directory.
+func (in *Inbox) logUnreadFiles(nextDir string) {
+	left := in.countUnread(math.MaxInt)
+	if left == 0 {
 		return
 	}
 	remedy := fmt.Sprintf("process the files where they are, or move them to %s", nextDir)

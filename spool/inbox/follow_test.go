@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -193,27 +194,28 @@ func (d otherDeviceDir) Self() (disk.Stat, error) {
 	return st, err
 }
 
-// After an unmount, the bare mount point is not used as the inbox. The next mount would hide its
-// files from the consumer.
-func TestFollowIgnoresABareMountPoint(t *testing.T) {
-	mounted := true
-	var dir string
+// A bare mount point is not used as the inbox, because the next mount would hide its files from the consumer.
+func TestFollowWaitsWhileThePathIsRejected(t *testing.T) {
+	var isMounted, sawUnread atomic.Bool
 	dir, in := mustInboxWithDelivery(t, func(c *Config) {
-		c.seams.openDir = func(path string) (disk.Dir, error) {
-			d, err := disk.Open(path)
-			if err == nil && mounted && path == c.Dir {
-				return otherDeviceDir{d}, nil
+		c.CheckPath = func(hasUnread bool) error {
+			if sawUnread.Store(hasUnread); isMounted.Load() {
+				return nil
 			}
-			return d, err
+			return errors.New("not mounted")
 		}
 	})
-	mounted = false
 	if err := errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750)); err != nil {
 		t.Fatal(err)
 	}
-	if next := mustFollow(t, in); next != in || !strings.Contains(in.Stats().Reason, "not mounted") {
-		t.Errorf("inbox replaced: %t, reason %q", next != in, in.Stats().Reason)
+	if _, err := put(in, arrival(testID(2), "b", "text"), "text"); err == nil {
+		t.Error("a file was published in the former directory")
 	}
+	if next := mustFollow(t, in); next != in || !sawUnread.Load() || !strings.Contains(in.Stats().Reason, "not mounted") {
+		t.Errorf("inbox replaced: %t, unread files: %t, reason %q", next != in, sawUnread.Load(), in.Stats().Reason)
+	}
+	isMounted.Store(true)
+	mustPut(t, mustFollow(t, in), testID(3), "c", "text")
 }
 
 // A PREPARED item does not count as published if all of stage/ was removed.

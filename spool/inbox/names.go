@@ -7,10 +7,8 @@ import (
 	"path"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // maxNameAttempts limits how often an item gets a new name because its name was taken between the
@@ -190,6 +188,9 @@ func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (do
 				continue
 			}
 			unpublished, err := in.renameOne(s.row.key.stageName(), s.row)
+			if errors.Is(err, errSuperseded) {
+				unpublished, err = false, in.supersede(&s.row)
+			}
 			switch {
 			case err == nil:
 				s.step = stepRenamed
@@ -235,8 +236,10 @@ func (in *Inbox) renumber(names *namePicker, taken []*staging) (again, rejected 
 func (in *Inbox) renameOne(from string, r row) (unpublished bool, err error) {
 	stage, root := in.dirs.stage, in.dirs.root
 	replace := in.cfg.OnConflict == ConflictReplace
-	if replace && in.targetIsNewer(from, r) {
-		return true, spool.ErrNewer
+	if replace {
+		if err := in.checkVersion(from, r); err != nil {
+			return true, err
+		}
 	}
 	if err = root.Put(stage, from, r.publishedAs, replace); err == nil {
 		return false, nil
@@ -260,59 +263,4 @@ func (in *Inbox) renameOne(from string, r row) (unpublished bool, err error) {
 		return true, fmt.Errorf("%w: %q is a directory", spool.ErrNameTaken, r.publishedAs)
 	}
 	return true, diskError(err)
-}
-
-// origin identifies the version of a file. Under ConflictReplace it is stored in the file's tag (an
-// extended attribute). It holds the item's id and its original modification time, which stay the
-// same even if a consumer writes to the file.
-type origin struct {
-	id    spool.ID
-	mtime time.Time
-}
-
-func originOf(tag string) (o origin, ok bool) {
-	_, line, _ := strings.Cut(tag, "\n")
-	line, _, _ = strings.Cut(line, "\n")
-	id, nanos, _ := strings.Cut(line, " ")
-	n, err := strconv.ParseInt(nanos, 10, 64)
-	if err != nil {
-		return origin{}, false
-	}
-	o.mtime = time.Unix(0, n)
-	o.id, err = spool.ParseID(id)
-	return o, err == nil
-}
-
-// newerThan reports whether o is a newer version than p from the same outbox. If the times are
-// equal, the later claim of the same epoch is newer.
-func (o origin) newerThan(p origin) bool {
-	if o.id.Spool != p.id.Spool {
-		return false
-	}
-	if !o.mtime.Equal(p.mtime) {
-		return o.mtime.After(p.mtime)
-	}
-	return o.id.Epoch == p.id.Epoch && o.id.Seq > p.id.Seq
-}
-
-// targetIsNewer reports whether the file that a staged file would replace is a newer version. It runs
-// right before the rename, because that file may not be published yet when the group is prepared.
-// An unreadable file is replaced.
-func (in *Inbox) targetIsNewer(from string, r row) bool {
-	existing, ok := originAt(in.dirs.root, r.publishedAs)
-	if !ok {
-		return false
-	}
-	staged, ok := originAt(in.dirs.stage, from)
-	return ok && existing.newerThan(staged)
-}
-
-// originAt reads the origin of a file. It reports false if the file is unreadable or has none.
-func originAt(d disk.Dir, name string) (origin, bool) {
-	f, err := d.Open(name)
-	if err != nil {
-		return origin{}, false
-	}
-	defer func() { _ = f.Close() }() // nothing was written
-	return originOf(f.Tag())
 }

@@ -54,7 +54,7 @@ func (in *Inbox) States(keys []string) ([]spool.Processing, error) {
 	}
 	known, err := in.statesOf(rows)
 	// A directory that was deleted or replaced has lost its files without processing them.
-	if err := in.dirs.checkInPlace(); err != nil {
+	if err := in.checkPath(); err != nil {
 		return nil, fmt.Errorf("%w: %w", spool.ErrUnavailable, err)
 	}
 	if err != nil {

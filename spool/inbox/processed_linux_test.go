@@ -317,18 +317,11 @@ func wantRefilled(t *testing.T, in *Inbox) {
 }
 
 func TestUnmountedInboxReportsNoStates(t *testing.T) {
-	dir, mounted := mustTagDir(t), true
+	dir := mustTagDir(t)
 	in := mustInbox(t, dir, acknowledgeProcessed, func(c *Config) {
-		c.OpenDir = func(path string) (disk.Dir, error) {
-			d, err := disk.Open(path)
-			if err == nil && mounted && path == dir {
-				return otherDeviceDir{d}, nil
-			}
-			return d, err
-		}
+		c.CheckPath = func(bool) error { return errors.New("not mounted") }
 	})
 	mustPut(t, in, testID(1), "a", "one")
-	mounted = false
 	wantErr(t, "unmount", errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750)), nil)
 	for _, when := range []string{"before Follow", "after Follow"} {
 		if _, err := in.States([]string{testID(1)}); !errors.Is(err, spool.ErrUnavailable) || !strings.Contains(err.Error(), "not mounted") {

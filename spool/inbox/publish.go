@@ -397,6 +397,9 @@ func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error
 
 // countPublished counts an item that is in the inbox.
 func (in *Inbox) countPublished(r row) {
+	if r.superseded {
+		return
+	}
 	in.counts.published.Add(1)
 	if r.publishedAs != r.path() && r.number() == 0 {
 		in.counts.renamed.Add(1)

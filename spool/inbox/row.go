@@ -175,6 +175,7 @@ type row struct {
 	// inOrder is set for an item from an outbox whose arrival had InOrder set.
 	inOrder    bool
 	provenance Provenance // zero in a DELIVERED row
+	superseded bool       // the inbox has kept a newer version instead; not stored
 }
 
 // inOrderFlag marks the row of an item from an outbox as inOrder. It is the byte after the texts,
@@ -296,7 +297,7 @@ func firstByte(b []byte) byte {
 
 // receipt is the receipt of the row's item.
 func (r row) receipt(duplicate bool) spool.Receipt {
-	return spool.Receipt{ID: r.idempotencyKey, Name: r.name, PublishedAs: r.publishedAs, Size: r.size, SHA256: r.digest, Duplicate: duplicate}
+	return spool.Receipt{ID: r.idempotencyKey, Name: r.name, PublishedAs: r.publishedAs, Size: r.size, SHA256: r.digest, Duplicate: duplicate, Superseded: r.superseded}
 }
 
 // matches reports whether an arrival matches the row. It ignores fields that the sender left unset.

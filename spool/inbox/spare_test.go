@@ -374,12 +374,13 @@ func TestOlderVersionInTheSpareDoesNotReplaceANewerOne(t *testing.T) {
 		newer.MTime, older.MTime = time.Unix(2e9, 0), time.Unix(1e9, 0)
 		_, err := put(in.Inbox, newer, "new")
 		wantErr(t, "newer", err, nil)
-		if _, has := originAt(in.dirs.root, "b"); !has {
+		if _, has := versionAt(in.dirs.root, "b"); !has {
 			t.Skip("the file system has no extended attributes")
 		}
 		in.waitIdle()
-		_, err = put(in.Inbox, older, "old")
-		wantErr(t, "older", err, spool.ErrNewer)
+		receipt, err := put(in.Inbox, older, "old")
+		wantErr(t, "older", err, nil)
+		want(t, "superseded", receipt.Superseded, true)
 	}, func(c *Config) { c.OnConflict = ConflictReplace })
 }
 

@@ -3,7 +3,7 @@ package inbox
 import (
 	"cmp"
 	"errors"
-	"strconv"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -17,7 +17,7 @@ var errTagNotStored = errors.New("the file system has not stored the extended at
 func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 	tag := a.Hops
 	if in.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
-		tag += "\n" + k.id().String() + " " + strconv.FormatInt(a.MTime.UnixNano(), 10)
+		tag += version{k.id(), a.MTime, a.Position, time.Now()}.tagLines()
 	}
 	if in.cfg.AcknowledgeProcessed {
 		tag += spool.TrackingTag + string(k.trackingID()) + spool.FileIDTag + string(k.fileID(a))

@@ -14,7 +14,7 @@ func TestTagOfAPossibleDuplicateKeepsHopsAndOrigin(t *testing.T) {
 	}
 	in := &Inbox{cfg: Config{OnConflict: ConflictReplace}}
 	tag := in.tagOf(k, spool.Arrival{Hops: "n1, n2", From: "shop-3", MTime: time.Unix(7, 0), PossibleDuplicate: true})
-	if o, ok := originOf(tag); !ok || o.id != k.id() || spool.HopsOf(tag) != "n1, n2" || spool.SenderOf(tag) != "shop-3" || !spool.PossibleDuplicate(tag) {
+	if o, ok := versionOf(tag); !ok || o.id != k.id() || spool.HopsOf(tag) != "n1, n2" || spool.SenderOf(tag) != "shop-3" || !spool.PossibleDuplicate(tag) {
 		t.Errorf("tag %q", tag)
 	}
 }

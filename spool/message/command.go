@@ -87,12 +87,20 @@ func (c Command) hasNodeFlag() bool {
 
 // readsConfig reports whether the command takes --config.
 func (c Command) readsConfig() bool {
-	return c.Name == "check" || c.Name == "route" || c.Name == "notify test" || c.Name == "add" && c.isLocal()
+	switch c.Name {
+	case "backup save", "check", "route", "notify test", "key add", "key remove":
+		return true
+	}
+	return c.Name == "add" && c.isLocal()
 }
 
 // usesAPI reports whether the command sends requests to a running node, and so needs the token of a member.
 func (c Command) usesAPI() bool {
-	return c.Name != "fetch" && c.Name != "import" && c.Name != "queue unpack"
+	switch c.Name {
+	case "fetch", "import", "queue unpack", "confirm":
+		return false
+	}
+	return true
 }
 
 // ShellWord quotes a word for a POSIX shell, if that is necessary.

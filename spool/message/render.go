@@ -42,8 +42,8 @@ type Names interface {
 type Place struct {
 	Node   string // its name
 	Member bool   // it is not a site, so it runs the commands of members and forwards commands to other nodes
-	// Service reports that the network has a network key and the node is the installed service. Commands on
-	// members then need sudo, because only root and the service can read a member's token.
+	// Service reports that the network has a network key and the node is the installed service. Commands
+	// then need sudo, because only root and the service can read the node's token for local commands.
 	Service    bool
 	ConfigFile string // completes the commands that read the configuration; may be empty
 	// Names is called only for a text that names a collector. It may be nil.
@@ -78,7 +78,7 @@ func (p Place) Text(t Text) string {
 
 // adopt records what other nodes must know to render a Detail of p.
 func (p Place) adopt(d Detail) Detail {
-	d.Node, d.Site, d.Sudo = p.Node, !p.Member, p.Service && p.Member
+	d.Node, d.Site, d.Sudo = p.Node, !p.Member, p.Service
 	return d.MapSteps(func(c Command) Command {
 		if c.readsConfig() && p.ConfigFile != "" {
 			c.Args = slices.Concat([]Subject{Word("--config"), Word(p.ConfigFile)}, c.Args)
@@ -200,8 +200,6 @@ func (r renderer) needsSudo(c Command) bool {
 		return c.Root
 	case r.needsLogin(c):
 		return r.origin.Sudo
-	case c.isLocal():
-		return r.reader.Service && r.reader.Member
 	}
 	return r.reader.Service // the nodes of a network are usually installed alike
 }

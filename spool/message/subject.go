@@ -13,6 +13,7 @@ const (
 	KindOutbox    Kind = "outbox"
 	KindCluster   Kind = "cluster"
 	KindSite      Kind = "site"
+	KindMember    Kind = "member"
 	KindNode      Kind = "node" // the node that has the problem
 	KindPath      Kind = "path"
 	KindOutboxDir Kind = "outbox-dir" // an outbox, identified by its path
@@ -22,7 +23,7 @@ const (
 
 // Subject is something that a reason or remedy names, or an argument of a command.
 type Subject struct {
-	// Kind is collector, inbox, queue, outbox, cluster, site, node, expect, path, outbox-dir, inbox-dir or command.
+	// Kind is collector, inbox, queue, outbox, cluster, site, member, node, expect, path, outbox-dir, inbox-dir or command.
 	// An argument that the operator must choose has the kind choice, and any other argument has none.
 	Kind Kind   `json:"kind,omitempty"`
 	ID   string `json:"id,omitempty"`   // the id of a collector, inbox or queue; otherwise the name or the word
@@ -57,6 +58,9 @@ func Cluster[S ~string](name S) Subject { return Subject{Kind: KindCluster, ID: 
 
 // Site returns the subject for a site.
 func Site(name string) Subject { return Subject{Kind: KindSite, ID: name} }
+
+// Member returns the subject for a member.
+func Member(name string) Subject { return Subject{Kind: KindMember, ID: name} }
 
 // Path returns the subject for a file or directory.
 func Path(path string) Subject { return Subject{Kind: KindPath, ID: path} }

@@ -67,8 +67,10 @@ func (rs *resender) list(ctx context.Context, since, until time.Time, matches fu
 		return nil, err
 	}
 	files = append(files, unarchived...)
-	if sortArchived(files); rs.ordered {
-		err = rs.archive.order.sortByPosition(ctx, d, files)
+	sortArchived(files)
+	err = rs.archive.order.sortByPosition(ctx, d, files)
+	for i := range files {
+		files[i].Approximate = rs.ordered && files[i].position == (fileKey{})
 	}
 	return files, err
 }

@@ -281,8 +281,11 @@ func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
 // newItem returns the item for one recipient's queue, without file metadata.
 func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 	now := time.Now()
-	it := Item{ID: f.id, Name: f.Name, Since: now, AgedFrom: now, Urgent: in.isUrgent(f.Name),
+	it := Item{ID: f.id, Name: f.Name, Since: now, Arrived: now, AgedFrom: now, Urgent: in.isUrgent(f.Name),
 		Fixed: fixed, Note: f.sourceItem.Note, Released: f.sourceItem.Released, queue: in, body: body}
+	if source := f.sourceItem.queue; source != nil && source.kind == deliveryQueue {
+		it.Since, it.AgedFrom = f.sourceItem.Since, f.sourceItem.AgedFrom
+	}
 	if fixed && !it.FromVersion1() {
 		it.ID.Seq |= fixedBit
 	}

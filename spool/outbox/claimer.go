@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -76,4 +77,15 @@ func (cl *claimer) restoreCopies() error {
 	}
 	cl.unfinished = c
 	return nil
+}
+
+// recordIDs returns the ids of the digest and position records of a file that is about to be claimed.
+func (cl *claimer) recordIDs(id spool.ID, to []intake.Recipient) (ids []digestID) {
+	if len(to) > 1 && !cl.copier.needed {
+		to = []intake.Recipient{{}} // one record for the shared file
+	}
+	for _, r := range to {
+		ids = append(ids, digestID{keyOf(id.Epoch, id.Seq), r.Queue})
+	}
+	return ids
 }

@@ -33,6 +33,8 @@ type Reason struct {
 	At        time.Time `json:"at"` // UTC
 	// InDoubt reports that a collector may have published the file, so a retry can duplicate it.
 	InDoubt bool `json:"in_doubt,omitempty"`
+	// FirstClaim is the id from which the age of a moved file counts, as <epoch>.<seq>. DeadLetter sets it.
+	FirstClaim string `json:"first_claim,omitempty"`
 }
 
 // Dead is a dead letter.
@@ -73,6 +75,12 @@ func (q *Queue) DeadLetter(ctx context.Context, items []Item, reasons []Reason) 
 	for i := range reasons {
 		if reasons[i].At.IsZero() {
 			reasons[i].At = time.Now()
+		}
+	}
+	for i, it := range items {
+		reasons[i].FirstClaim = ""
+		if claimed := q.o.origins.of(q.name, it.key()).claimed; claimed != it.key() {
+			reasons[i].FirstClaim = claimed.String()
 		}
 	}
 	if err := writeReasons(to.dir, items, reasons); err != nil {

@@ -162,7 +162,7 @@ func TestRetryReturnsFileToItsQueue(t *testing.T) {
 	if again.ID.Seq <= it.ID.Seq || mustRead(t, o, again) != "text" {
 		t.Errorf("retried as %+v", again)
 	}
-	if again.Since.Before(it.Since) {
+	if !again.AgedFrom.After(it.AgedFrom) {
 		t.Error("the retry did not reset the file's age, so it would be dead-lettered again")
 	}
 	want(t, "dead after the retry", d.names(".relay", "dead", testQueue), []string(nil))

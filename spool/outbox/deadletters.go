@@ -160,11 +160,17 @@ func (dl *DeadLetters) Retry(ctx context.Context, selects DeadSelector, match fu
 		items := itemsOf(ds)
 		for i := range items {
 			items[i].Note = ds[i].Reason // shows the next owner whether the file is in doubt
+			items[i].firstClaim = items[i].key()
+			if claimed, ok := parseFileKey(ds[i].Reason.FirstClaim); ok {
+				items[i].firstClaim = claimed
+			}
 		}
 		moved, _, err := dq.Move(ctx, items, to)
 		for i := range moved {
 			it := &moved[i]
-			it.Since, it.AgedFrom = time.Now(), time.Now() // the file may have been dead-lettered for its age
+			it.Since = dl.claims.ids.claimedAt(it.firstClaim.epoch, it.firstClaim.seq)
+			it.AgedFrom = time.Now() // the file may have been dead-lettered for its age
+			it.retried = it.AgedFrom
 			it.Urgent = to.isUrgent(it.Name)
 		}
 		to.Return(moved...)

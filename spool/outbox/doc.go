@@ -19,7 +19,7 @@
 //	    shared/<id>                       the body (content) of a shared file
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
 //	    digests/<id>, <id>-<queue hash>   the seal of a waiting file, or the receipt of a retained one; see digest.go
-//	    positions/                        the first ids of moved files of an ordered outbox; see position.go
+//	    positions/                        the first ids of moved and resent files; see position.go
 //	    retained/<queue>                  an upper bound of the ids of retained files; see retainedbound.go
 //	    links/                            reveals a copy that lost its hard links; see relink.go
 //	    dead/<queue>/<id>.<name>          a dead letter: a file or a marker
@@ -31,10 +31,12 @@
 //	    versions/                         copies of delivered files, as bases for patches; see package versions
 //	    old/                              claims of version 1 that are not yet in queues
 //	    ages                              how long files have waited, for Config.MaxAge; see age.go
+//	    in-network                        empty; belongs to package node
+//	    origins                           when moved files were first claimed; see origin.go
 //	    lock, spool-id, epochs            the process lock, the outbox's UUID, the epochs of its runs
 //	<archive>/
 //	  <name>                              a delivered file; see archived.go
-//	  .relay-order/                       the positions of the files of ordered outboxes; see orderlog.go
+//	  .relay-order/                       the positions of the files; see orderlog.go
 //
 // An id is <epoch, 16 hex digits>.<seq, hex>. Each Open starts a run with a random epoch, and the
 // seq encodes the time of the claim; see ids.go. Prefixed with the UUID of the outbox, the id is

@@ -84,7 +84,8 @@ func (o *Outbox) Find(ctx context.Context, want Query, visit func(QueuedFile) er
 			if !ok || !want.Matches(id, name) {
 				return ctx.Err()
 			}
-			return visit(QueuedFile{q.name, id, name, o.ids.claimedAt(epoch, seq)})
+			claimed := o.origins.of(q.name, keyOf(epoch, seq)).claimed
+			return visit(QueuedFile{q.name, id, name, o.ids.claimedAt(claimed.epoch, claimed.seq)})
 		})
 		if err != nil {
 			return fmt.Errorf("search queue %s: %w", q.name, err)

@@ -61,7 +61,7 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 			continue
 		}
 		gone = append(gone, it)
-		if id := digestIDOf(q.name, it.key(), it.body); disposals[i].removesContent() && (o.positions.enabled || o.digests.mayHave(id)) {
+		if id := digestIDOf(q.name, it.key(), it.body); disposals[i].removesContent() && (o.positions.mayHave(id) || o.digests.mayHave(id)) {
 			records = append(records, id)
 		}
 	}

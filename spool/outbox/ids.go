@@ -3,14 +3,7 @@ package outbox
 import (
 	"crypto/rand"
 	"encoding/binary"
-	"errors"
-	"fmt"
-	"hash/crc32"
-	"io/fs"
-	"math"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,7 +17,7 @@ import (
 //
 // Version 1 counted seqs from 1. Current seqs start at firstSeq even if the clock shows 1970, so
 // the two kinds can be distinguished.
-const firstSeq = 1 << 41
+const firstSeq = spool.FirstTimedSeq
 
 // fixedBit is set in the seq of a file that no other collector may take over, as in a cluster of
 // mode all.
@@ -45,7 +38,8 @@ func keyOf(epoch, seq uint64) fileKey {
 type idAllocator struct {
 	spool   spool.SpoolID
 	epoch   uint64
-	earlier []uint64 // epochs of earlier runs, oldest first
+	earlier []uint64   // epochs of earlier runs, oldest first
+	numbers runNumbers // of this run and the earlier runs
 	opened  time.Time
 	maxAge  time.Duration
 	now     func() time.Time // the wall clock, which may jump
@@ -54,9 +48,10 @@ type idAllocator struct {
 	epochMu       sync.Mutex
 	epochRecorded bool // guarded by epochMu: the epoch has been recorded
 
-	mu      sync.Mutex
-	last    uint64 // the last allocated seq; always even
-	pending map[*allocation]struct{}
+	mu        sync.Mutex
+	last      uint64 // the last allocated seq; always even
+	lastPlain uint64 // the last seq that was allocated without an origin
+	pending   map[*allocation]struct{}
 }
 
 // allocation is an operation that allocates ids and puts files into queues under them.
@@ -68,7 +63,8 @@ func (s *idAllocator) init(id spool.SpoolID, relay disk.Dir, maxAge time.Duratio
 	s.spool, s.epoch, s.maxAge = id, binary.BigEndian.Uint64(raw[:]), maxAge
 	s.now, s.opened, s.relay = time.Now, time.Now(), relay
 	s.last, s.pending = firstSeq-2, map[*allocation]struct{}{}
-	s.earlier, err = readEpochs(relay)
+	s.earlier, s.numbers, err = readEpochs(relay)
+	s.numbers.add(s.epoch, s.now())
 	return err
 }
 
@@ -93,16 +89,27 @@ func (s *idAllocator) end(d *allocation) {
 func (s *idAllocator) next(fixed bool) spool.ID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last = max(seqAt(s.now()), s.last+2)
+	id := s.nextLocked(fixed)
+	s.lastPlain = s.last
+	return id
+}
+
+// nextWithOrigin is like next for a file that has an origin. It also returns the last seq from next, which no span of
+// origins may cover.
+func (s *idAllocator) nextWithOrigin(fixed bool) (id spool.ID, lastPlain uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.nextLocked(fixed), s.lastPlain
+}
+
+func (s *idAllocator) nextLocked(fixed bool) spool.ID {
+	s.last = max(spool.SeqAt(s.now()), s.last+2)
 	seq := s.last
 	if fixed {
 		seq |= fixedBit
 	}
 	return spool.ID{Spool: s.spool, Epoch: s.epoch, Seq: seq}
 }
-
-// seqAt returns the seq of a file that is claimed at t.
-func seqAt(t time.Time) uint64 { return uint64(max(0, t.UnixMicro())) * 2 }
 
 // lastSeq returns the seq of the last allocated id, without fixedBit.
 func (s *idAllocator) lastSeq() uint64 {
@@ -145,7 +152,7 @@ const maxExtraAge = 365 * 24 * time.Hour
 // the run, measured on the monotonic clock. A file of an earlier run counts from the start of this
 // run if its time is in the future or implausibly old.
 func (s *idAllocator) claimedAt(epoch, seq uint64) time.Time {
-	age, run := s.now().Sub(time.UnixMicro(int64(min(seq/2, math.MaxInt64)))), time.Since(s.opened)
+	age, run := s.now().Sub(spool.TimeOfSeq(seq)), time.Since(s.opened)
 	limit := s.maxAge + maxExtraAge
 	if s.maxAge == 0 {
 		limit = 10 * maxExtraAge
@@ -227,63 +234,4 @@ func (q *Queue) lowestSeqs() (old, now uint64) {
 		}
 	}
 	return held.earlierSeq, held.currentSeq
-}
-
-// epochsName is the file in .relay that lists the epochs of earlier runs, so that watermarks can
-// close those runs at the collectors. It has up to keptEpochs lines, oldest first:
-//
-//	1 <epoch, 16 hex digits> <CRC-32C of the two fields before it, 8 hex digits>
-//
-// The file is replaced atomically. Invalid lines are ignored. A lost line only makes collectors
-// keep their ledger entries longer.
-const (
-	epochsName = "epochs"
-	keptEpochs = 64
-)
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// recordEpoch records the epoch of this run before its first id is allocated. A run without ids needs
-// no record. A failure does not stop deliveries; collectors only keep their ledger entries longer
-// than necessary.
-func (s *idAllocator) recordEpoch() {
-	s.epochMu.Lock()
-	defer s.epochMu.Unlock()
-	if !s.epochRecorded {
-		s.epochRecorded = disk.ReplaceFile(s.relay, epochsName, formatEpochs(lastEpochs(s.runs())), 0o640) == nil
-	}
-}
-
-func lastEpochs(epochs []uint64) []uint64 { return epochs[max(0, len(epochs)-keptEpochs):] }
-
-func formatEpochs(epochs []uint64) []byte {
-	var b []byte
-	for _, epoch := range epochs {
-		line := fmt.Sprintf("1 %016x", epoch)
-		b = fmt.Appendf(b, "%s %08x\n", line, crc32.Checksum([]byte(line), castagnoli))
-	}
-	return b
-}
-
-func readEpochs(relay disk.Dir) ([]uint64, error) {
-	text, err := disk.ReadSmall(relay, epochsName, 64<<10)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	return parseEpochs(string(text)), nil
-}
-
-func parseEpochs(text string) []uint64 {
-	var out []uint64
-	for line := range strings.Lines(text) {
-		line = strings.TrimSuffix(line, "\n")
-		if len(line) != len("1 0123456789abcdef 01234567") {
-			continue
-		}
-		epoch, err := strconv.ParseUint(line[2:18], 16, 64)
-		if err == nil && string(formatEpochs([]uint64{epoch})) == line+"\n" {
-			out = append(out, epoch)
-		}
-	}
-	return lastEpochs(out)
 }

@@ -383,7 +383,7 @@ func TestOpenSyncsChangesOfKilledProcess(t *testing.T) {
 		_, _, err = a.Move(t.Context(), items, b) // syncs the queues but not the archive
 		m.must(err)
 		cut(m)
-		if left := m.leftovers(); len(left) != 1 || !strings.HasSuffix(left[0], ".g") {
+		if left := m.leftovers(); len(left) != 2 || !strings.Contains(left[0], positionsName) || !strings.HasSuffix(left[1], ".g") {
 			t.Errorf("left over: %v", left)
 		}
 		m.close()

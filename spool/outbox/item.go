@@ -21,8 +21,10 @@ type Item struct {
 	Name  string
 	Size  int64
 	MTime time.Time
-	// Since is the estimated time at which the file was claimed.
+	// Since is the estimated time at which the file was first claimed. Moves and retries do not change it; see origin.go.
 	Since time.Time
+	// Arrived is the estimated time at which the file entered its queue.
+	Arrived time.Time
 	// AgedFrom is the time from which Config.MaxAge counts. Unlike Since, it does not depend on the wall
 	// clock, and it excludes the time for which the outbox was closed; see age.go.
 	AgedFrom time.Time
@@ -43,6 +45,9 @@ type Item struct {
 	queue *Queue // the queue that contains the item
 	body  string // the name in shared/, or "" if the file is not shared
 	stat  disk.Stat
+	// firstClaim is set for a dead letter that is being retried. It is the id from which Since counts.
+	firstClaim fileKey
+	retried    time.Time // when the file was last retried as a dead letter in this run; zero otherwise
 	// exclusive reports that the file had one link and no writer after its claim was synced. Its old
 	// name can no longer be opened.
 	//
@@ -179,6 +184,15 @@ func (q *Queue) Open(it Item) (*File, error) {
 	return &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f, recorded: recorded, isLongTransfer: long}, nil
 }
 
+// ContentID is the same for all queues that open a shared file, until the file is written or replaced.
+type ContentID struct {
+	body string
+	stat disk.Stat
+}
+
+// ContentID identifies the content of a shared file that is not in memory.
+func (f *File) ContentID() ContentID { return ContentID{f.item.body, f.file.Opened()} }
+
 // InMemory returns the content of a file that was read ahead. The slice stays valid after Close. It
 // must not be modified, because other queues share it.
 func (f *File) InMemory() (text []byte, is bool) { return f.content, f.file == nil }
@@ -224,8 +238,9 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 		return *w.item, true, nil
 	}
 	epoch, seq, name, _ := spool.CutFileName(w.name)
-	it = Item{ID: spool.ID{Spool: q.o.id, Epoch: epoch, Seq: seq}, Name: name, Since: q.o.ids.claimedAt(epoch, seq),
-		AgedFrom: q.o.ages.agedFrom(w.fileKey), Urgent: w.urgent,
+	from := q.o.origins.of(q.name, w.fileKey)
+	it = Item{ID: spool.ID{Spool: q.o.id, Epoch: epoch, Seq: seq}, Name: name, Since: q.o.ids.claimedAt(from.claimed.epoch, from.claimed.seq),
+		Arrived: q.o.ids.claimedAt(epoch, seq), AgedFrom: q.o.ages.agedFrom(from.aged), Urgent: w.urgent,
 		Fixed: seq >= firstSeq && seq&fixedBit != 0, FromEarlierRun: epoch != q.o.ids.epoch, Note: w.note, queue: q,
 		Released: q.isReleased(w.fileKey)}
 	if w.shared {
@@ -272,3 +287,6 @@ func (q *Queue) inspect(it Item) (_ Item, busy bool, err error) {
 	st, err := d.Stat(at)
 	return it.withStat(st), false, err
 }
+
+// Taken returns when the file's present attempt at delivery began: at its claim, or at its retry as a dead letter.
+func (it Item) Taken() time.Time { return cmp.Or(it.retried, it.Since) }

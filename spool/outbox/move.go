@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"sync"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -23,6 +24,7 @@ import (
 type mover struct {
 	ordered   bool
 	ids       *idAllocator
+	origins   *originStore
 	digests   *digestStore
 	positions *positionStore
 	dead      *DeadLetters // counts the files that enter and leave
@@ -40,6 +42,8 @@ type move struct {
 	target        *Queue
 	before, after []Item
 	carried       bool // digest records were given new ids
+	positioned    bool // position records were written
+	distributes   bool // see Queue.Distribute
 }
 
 // Move moves items that the caller owns to another queue under new ids. A move within one queue
@@ -49,16 +53,26 @@ type move struct {
 // cause. If the sync fails, the renamed items are in neither result. The outbox then retries the
 // sync and makes them available later.
 func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left []Item, err error) {
+	return q.move(ctx, items, &move{source: q, target: to})
+}
+
+// Distribute is like Move, for a collector that ignores positions. In an unordered outbox, a file that has not been moved
+// before takes its position from this move. A backlog then needs no position record for each file.
+func (q *Queue) Distribute(ctx context.Context, items []Item, to *Queue) (moved, left []Item, err error) {
+	return q.move(ctx, items, &move{source: q, target: to, distributes: !q.o.cfg.Ordered})
+}
+
+func (q *Queue) move(ctx context.Context, items []Item, m *move) (moved, left []Item, err error) {
 	if err := q.o.calls.enter(); err != nil {
 		return nil, items, err
 	}
 	defer q.o.calls.leave()
-	if q != to {
+	if q != m.target {
 		if err := q.o.mover.finishEarlier(); err != nil {
 			return nil, items, err
 		}
 	}
-	m := &move{alloc: q.o.ids.begin(), source: q, target: to}
+	m.alloc = q.o.ids.begin()
 	var errs []error
 	for _, it := range items {
 		if err := ctx.Err(); err != nil {
@@ -91,13 +105,14 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 // renameTo renames one file into the target's directory under a new id.
 func (mv *mover) renameTo(m *move, it Item) (Item, error) {
 	is := it
-	is.ID, is.FromEarlierRun, is.queue = mv.ids.next(it.Fixed), false, m.target
+	is.ID, is.FromEarlierRun, is.queue = mv.origins.nextID(it, it.Fixed, m.target.name), false, m.target
 	carried, err := mv.digests.carry(it.digestID(), is.digestID())
 	if err != nil {
 		return it, err
 	}
-	if m.source != m.target { // a modified file counts as completed again
+	if mv.needsPositionRecord(m, it) {
 		mv.positions.carry(it, is.digestID())
+		m.positioned = true
 	}
 	if err := m.source.dir.Rename(it.fileName(), m.target.dir.Dir, is.fileName()); err != nil {
 		if carried { // the file keeps its old id
@@ -108,6 +123,7 @@ func (mv *mover) renameTo(m *move, it Item) (Item, error) {
 	}
 	m.carried = m.carried || carried
 	if m.source != m.target {
+		is.Arrived = time.Now()
 		return is, nil
 	}
 	d, at := m.target.locate(is)
@@ -116,6 +132,15 @@ func (mv *mover) renameTo(m *move, it Item) (Item, error) {
 		return is, nil // opening the item reports the error
 	}
 	return is.withStat(st), nil
+}
+
+// needsPositionRecord reports whether a file must keep its position through a move, and would lose it with its id.
+func (mv *mover) needsPositionRecord(m *move, it Item) bool {
+	isModified := m.source == m.target // the file counts as completed again
+	if isModified || it.Shared() {
+		return false
+	}
+	return !m.distributes || mv.positions.of(it.digestID()) != it.key()
 }
 
 // sync makes a move durable. It syncs the target first: a file that a power cut leaves in both
@@ -130,7 +155,9 @@ func (mv *mover) sync(m *move) error {
 			m.target.track(it.unsealed())
 		}
 	}
-	mv.positions.sync()
+	if m.positioned {
+		mv.positions.sync()
+	}
 	err := m.target.dir.Sync()
 	if err == nil && m.carried {
 		err = mv.digests.sync()
@@ -192,7 +219,11 @@ func (mv *mover) reroute(ctx context.Context, q *Queue, items []Item, admit func
 			left = append(left, it)
 			continue
 		}
-		id := mv.ids.next(false)
+		queues := make([]string, len(r.To))
+		for i, to := range r.To {
+			queues[i] = to.Queue
+		}
+		id := mv.origins.nextID(it, false, queues...)
 		if err := mv.carryToRecipients(it, id, r.To); err != nil {
 			left, errs = append(left, it), append(errs, err)
 			continue
@@ -222,11 +253,7 @@ func (mv *mover) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) 
 	if err != nil {
 		return err
 	}
-	if len(to) > 1 && !mv.claims.copier.needed {
-		to = []intake.Recipient{{}} // one record for the shared file
-	}
-	for _, r := range to {
-		next := digestID{keyOf(id.Epoch, id.Seq), r.Queue}
+	for _, next := range mv.claims.recordIDs(id, to) {
 		mv.positions.carry(it, next)
 		if record != nil {
 			err = errors.Join(err, mv.digests.put(map[digestID]digestRecord{next: *record}))

@@ -69,6 +69,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		return err
 	}
 	o.ages.init(o.dirs.relay, &o.ids, o.log)
+	o.origins.init(o.dirs.relay, &o.ids, o.log)
 	o.createParts()
 	err = runSteps(ctx,
 		func() error { return o.adopter.load(o.dirs.dead, o.queues.newQueue, o.log) },
@@ -80,7 +81,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		func() error { return removeResendCopies(o.dirs.relay) },
 		o.bodies.load,
 		o.dead.load,
-		o.removeStalePositions,
+		o.loadPositions,
 		o.checkMarkers, // needs all queues and dead letters
 	)
 	if err != nil {
@@ -113,7 +114,7 @@ func (o *Outbox) createParts() {
 	deadDirs := &queueSet{parent: o.dirs.dead, kind: deadLetters, newQueue: maker, byName: map[string]*Queue{}}
 	o.bodies = &bodyStore{dir: o.dirs.shared}
 	o.digests = &digestStore{relay: relay, shared: o.dirs.shared.Dir, ids: ids}
-	o.positions = &positionStore{enabled: cfg.Ordered && o.archive != nil, relay: relay, log: o.log, place: o.String()}
+	o.positions = &positionStore{ids: ids, relay: relay, log: o.log, place: o.String()}
 	o.resent = &resentRecords{relay: relay}
 	o.writers = &writers{finder: o.finder, grace: cfg.Grace, settleUnseen: cfg.SettleUnseen}
 	o.claims = &claimer{
@@ -126,9 +127,10 @@ func (o *Outbox) createParts() {
 	o.adopter = &adopter{relay: relay, claims: o.claims, waiting: map[intake.Reason]intake.Count{}}
 	o.dead = &DeadLetters{calls: &o.calls, spoolID: o.id, ordered: cfg.Ordered, dir: o.dirs.dead, dirs: deadDirs,
 		queues: o.queues, claims: o.claims, counts: map[string]int{}}
-	o.mover = &mover{ordered: cfg.Ordered, ids: ids, digests: o.digests, positions: o.positions, dead: o.dead, claims: o.claims}
-	o.remover = &remover{archive: o.archive, ordered: cfg.Ordered, bodies: o.bodies, positions: o.positions, resent: o.resent,
+	o.mover = &mover{ordered: cfg.Ordered, ids: ids, origins: &o.origins, digests: o.digests, positions: o.positions, dead: o.dead, claims: o.claims}
+	o.remover = &remover{archive: o.archive, bodies: o.bodies, positions: o.positions, resent: o.resent,
 		workers: semaphore.NewWeighted(maxRemovers - 1)}
+	o.remover.logsOrder.Store(cfg.Ordered)
 	if o.archive != nil {
 		o.archive.order.runs = ids.runs()
 		o.resender = &resender{calls: &o.calls, ordered: cfg.Ordered, outboxPath: cfg.Dir, relay: relay, archive: o.archive, records: o.resent,
@@ -300,10 +302,8 @@ func (o *Outbox) restoreOrder() error {
 	return o.ids.continueAbove(o.queues.all())
 }
 
-func (o *Outbox) removeStalePositions() error {
-	if len(o.queues.all()) == 0 && o.dead.total() == 0 {
-		o.positions.removeAll()
-	}
+func (o *Outbox) loadPositions() error {
+	o.positions.load(len(o.queues.all()) > 0 || o.dead.total() > 0)
 	return nil
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The order log holds the positions of the files that ordered outboxes have archived. It is the directory
+// The order log holds the positions of archived files; see remover.logsOrder. It is the directory
 // .relay-order in the archive. Each run appends to its own segment, and starts another after a day:
 //
 //	v1-<number of the segment, 8 digits>-<epoch>
@@ -180,7 +180,7 @@ type orderReader struct {
 }
 
 // sortByPosition puts the files with a known position into the order of their positions. The other files
-// keep their places in the list, and are marked as approximate.
+// keep their places in the list.
 func (l *orderLog) sortByPosition(ctx context.Context, archive *disk.Tree, files []Archived) error {
 	r := orderReader{archive, map[string]*Archived{}, map[uint64]int{}}
 	for i := range files {
@@ -194,7 +194,7 @@ func (l *orderLog) sortByPosition(ctx context.Context, archive *disk.Tree, files
 	}
 	var places []int
 	for i := range files {
-		if files[i].Approximate = files[i].position == (fileKey{}); !files[i].Approximate {
+		if files[i].position != (fileKey{}) {
 			places = append(places, i)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +31,7 @@ type Outbox struct {
 	finder  *intake.Finder // guarded by claims.mu, except for its concurrency-safe methods
 	ids     idAllocator
 	ages    ageLog
+	origins originStore
 	foreign foreignNames
 	sealing sealing
 	syncAll fileSystemSync
@@ -105,10 +107,15 @@ func (o *Outbox) TrimVersions() {
 // Ordered reports whether the outbox keeps the order of its files.
 func (o *Outbox) Ordered() bool { return o.cfg.Ordered }
 
-// AgeLoop measures the ages of waiting files until ctx ends. It returns at once without
-// Config.MaxAge. While files wait, it stores a checkpoint every 32nd of MaxAge and when it ends.
-// Files of a run that is killed sooner count their age from the next start.
-func (o *Outbox) AgeLoop(ctx context.Context) { o.ages.loop(ctx, &o.calls, o.queues) }
+// AgeLoop stores what a restart needs to know the ages of waiting files, until ctx ends. It stores the origins of moved
+// files within a second, as Close does too. With Config.MaxAge, it stores a checkpoint every 32nd of MaxAge while files
+// wait, and when it ends. Files of a run that is killed sooner count their age from the next start.
+func (o *Outbox) AgeLoop(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { o.origins.loop(ctx, &o.calls, o.queues) })
+	o.ages.loop(ctx, &o.calls, o.queues)
+	wg.Wait()
+}
 
 // SetUrgent sets the function that selects the names of high priority. nil selects none. Files that
 // are already in memory keep their priority. urgent must not block or call the outbox.
@@ -181,6 +188,7 @@ func (o *Outbox) release() error {
 		errs = append(errs, o.finder.Close())
 	}
 	if o.queues != nil {
+		o.origins.save(o.queues)
 		for _, q := range append(o.claimedQueues(), o.dead.dirs.all()...) {
 			errs = append(errs, q.close())
 		}

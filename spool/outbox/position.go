@@ -4,30 +4,68 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The position of a file in an ordered outbox is the id of its first claim. The body of a shared file is
+// The position of a file is the id of its first claim. The body of a shared file is
 // named after that id. Any other file loses the id when it is moved or retried, so a move first writes
 // a position record:
 //
 //	positions/<name of the file's digest record> -> <epoch>.<seq>
 //
-// The record is a symbolic link, or a regular file where the file system has no symbolic links. Only the
-// order log needs positions, so an outbox without an archive has no records.
+// The record is a symbolic link, or a regular file where the file system has no symbolic links. The order log and
+// inboxes that replace files need positions. A resent copy has the position of its original. If that is unknown, it
+// has the epoch 0 and the time at which the original was archived.
 const positionsName = "positions"
 
-// positionStore reads and writes the position records. A missing record makes the order of a resend
-// approximate, but no failure stops a delivery or a move. It is safe for concurrent use.
+// positionStore reads and writes the position records. A file whose record is missing counts from its move,
+// but no failure stops a delivery or a move. It is safe for concurrent use.
 type positionStore struct {
-	enabled bool     // the outbox is ordered and has an archive
+	ids     *idAllocator
 	relay   disk.Dir // holds positions/
 	log     *slog.Logger
 	place   string      // names the outbox and its archive in messages
 	failing atomic.Bool // the last attempt to record a position has failed
+
+	hasEarlier bool // earlier runs may have left records; only Open changes it
+	mu         sync.Mutex
+	highest    uint64 // guarded by mu: the highest seq of this run that may have a record
+}
+
+// mayHave reports whether a record may exist. It makes no system call.
+func (s *positionStore) mayHave(id digestID) bool {
+	if id.epoch != s.ids.epoch {
+		return s.hasEarlier
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return id.seq <= s.highest
+}
+
+// of returns the position of a file.
+func (s *positionStore) of(id digestID) fileKey {
+	if !s.mayHave(id) {
+		return id.fileKey
+	}
+	records := s.open()
+	defer records.close()
+	return records.of(id)
+}
+
+// ArchivePositions makes an unordered outbox record the positions of the files that it archives from now on, so that
+// a resend keeps them.
+func (o *Outbox) ArchivePositions() { o.remover.logsOrder.Store(true) }
+
+// Position returns the place of the file in the order of the outbox's claims.
+func (f *File) Position() spool.Position {
+	o := f.item.queue.o
+	first := o.positions.of(f.item.digestID())
+	return spool.Position{Run: o.ids.numbers[first.epoch], Seq: first.seq}
 }
 
 func (k fileKey) String() string { return bodyName(spool.ID{Epoch: k.epoch, Seq: k.seq}) }
@@ -42,9 +80,6 @@ type positionRecords struct{ dir disk.Dir }
 
 // open opens the position records. The caller must call close.
 func (s *positionStore) open() positionRecords {
-	if !s.enabled {
-		return positionRecords{}
-	}
 	d, err := s.relay.Sub(positionsName, false)
 	if err != nil {
 		return positionRecords{}
@@ -74,16 +109,22 @@ func (p positionRecords) of(id digestID) fileKey {
 	return id.fileKey
 }
 
-// carry records the position of a file under the id that the file is about to get. A failure
-// does not stop the move, because a move may be the remedy for a full disk.
+// carry records the position of a file under the id that the file is about to get.
 func (s *positionStore) carry(it Item, to digestID) {
-	from := it.digestID()
-	if !s.enabled || from == to {
-		return
+	if from := it.digestID(); from != to {
+		s.put(to, s.of(from))
 	}
+}
+
+// put writes a record for an id of this run. A failure does not stop a move, because the move may be the remedy for
+// a full disk.
+func (s *positionStore) put(to digestID, position fileKey) {
+	s.mu.Lock()
+	s.highest = max(s.highest, to.seq)
+	s.mu.Unlock()
 	d, err := s.relay.Sub(positionsName, true)
 	if err == nil {
-		text := positionRecords{d}.of(from).String()
+		text := position.String()
 		if err = d.Symlink(text, to.name()); disk.IsUnsupported(err) {
 			err = writeSyncedFile(d, to.name(), []byte(text))
 		}
@@ -102,20 +143,26 @@ func (s *positionStore) sync() {
 
 // remove removes the records of files that no longer exist under these ids.
 func (s *positionStore) remove(ids []digestID) {
-	if len(ids) == 0 {
+	if !slices.ContainsFunc(ids, s.mayHave) {
 		return
 	}
 	if p := s.open(); p.dir != nil {
 		defer p.close()
 		for _, id := range ids {
-			_ = p.dir.Remove(id.name()) // most files have no record, and removeAll removes leftovers
+			_ = p.dir.Remove(id.name()) // most files have no record, and load removes leftovers
 		}
 	}
 }
 
-// removeAll removes all records. A crash can leave records without files, so Open calls it if no file waits.
-func (s *positionStore) removeAll() {
-	_ = clearDir(s.relay, positionsName) // a leftover is harmless
+// load looks for the records of earlier runs. A crash can leave records without files, so it removes all records
+// if no file waits.
+func (s *positionStore) load(filesWait bool) {
+	if !filesWait {
+		_ = clearDir(s.relay, positionsName) // a leftover is harmless
+		return
+	}
+	_, err := s.relay.Stat(positionsName)
+	s.hasEarlier = !errors.Is(err, fs.ErrNotExist)
 }
 
 // report logs a failure to record a position, unless the previous attempt failed too.
@@ -123,7 +170,7 @@ func (s *positionStore) report(err error) {
 	failed := err != nil
 	failedBefore := s.failing.Swap(failed)
 	if failed && !failedBefore {
-		s.log.Warn("cannot record the positions of files, so a resend can change their order", "err", err,
+		s.log.Warn("cannot record the positions of files, so a moved or resent version can replace a newer one", "err", err,
 			"remedy", "check that the disks of "+s.place+" have free space and are writable by the node's user")
 	}
 }

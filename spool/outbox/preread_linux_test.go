@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"fmt"
 	"os"
 	"testing"
 
@@ -8,27 +9,38 @@ import (
 )
 
 // Pick must not wait for the disk, because it checks files sequentially.
+//
+// A read that must not wait still starts to load the file, and succeeds if the disk is faster than the system call. One
+// file that was not read ahead is therefore the proof.
 func TestOnlyCachedFilesAreReadAhead(t *testing.T) {
+	const files = 30
 	d := outboxDir{t, t.TempDir()} // usually on a real disk
-	d.write("cold", "text")
-	if !isCached(t, d.join("cold")) {
-		t.Skip("this file system cannot read without waiting for the disk")
-	}
-	dropFromCache(t, d.join("cold"))
 	o := d.mustOpen()
-	it := mustPick(t, o, 1)[0]
-	if got := mustRead(t, o, it); got != "text" {
-		t.Errorf("read %q", got)
+	alwaysWaits := true
+	for i := range files {
+		name := fmt.Sprint("cold-", i)
+		d.write(name, "text")
+		if !isCached(t, d.join(name)) {
+			t.Skip("this file system cannot read without waiting for the disk")
+		}
+		dropFromCache(t, d.join(name))
+		it := mustPick(t, o, 1)[0]
+		if got := mustRead(t, o, it); got != "text" {
+			t.Errorf("read %q", got)
+		}
+		if it.preread == nil {
+			return
+		}
+		claim := d.join(".relay", "queues", testQueue, it.fileName())
+		dropFromCache(t, claim)
+		if isCached(t, claim) {
+			alwaysWaits = false
+		}
 	}
-	if it.preread == nil {
-		return
+	if !alwaysWaits {
+		t.Skip("this file system does not have to wait for a disk")
 	}
-	claim := d.join(".relay", "queues", testQueue, it.fileName())
-	dropFromCache(t, claim)
-	if isCached(t, claim) {
-		t.Skip("this file system keeps all files in memory")
-	}
-	t.Error("a file that was not in the page cache was read ahead")
+	t.Error("files that were not in the page cache were read ahead")
 }
 
 // isCached reports whether the beginning of a file can be read without waiting.

@@ -418,18 +418,19 @@ func (q *Queue) counts() (Depth, Delivered) {
 	defer q.mu.Unlock()
 	d, first, found := q.depthLocked()
 	if found {
+		first = q.o.origins.oldestLocked(q, first)
 		d.Oldest = q.o.ids.claimedAt(first.epoch, first.seq)
 	}
 	return d, q.deliveredLocked()
 }
 
-// AgedFrom returns the [Item.AgedFrom] of the oldest file, or a later time. It is zero if no file is
+// AgedFrom returns the [Item.AgedFrom] of the first file, or a later time. It is zero if no file is
 // known. It never waits for the disk.
 func (q *Queue) AgedFrom() time.Time {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if _, first, found := q.depthLocked(); found {
-		return q.o.ages.agedFrom(first)
+		return q.o.ages.agedFrom(q.o.origins.of(q.name, first).aged)
 	}
 	return time.Time{}
 }

@@ -19,8 +19,8 @@ import (
 // The body of a shared file is durably gone before its last marker is removed, so a crash never leaves a
 // body without a marker.
 type remover struct {
-	archive   *archive // nil if delivered files are removed
-	ordered   bool
+	archive   *archive    // nil if delivered files are removed
+	logsOrder atomic.Bool // the outbox is ordered, or an inbox has used its positions in this run
 	bodies    *bodyStore
 	positions *positionStore
 	resent    *resentRecords
@@ -120,7 +120,7 @@ func (rm *remover) removeLast(q *Queue, items []Item, disposals []disposal, errs
 // logOrder records the positions of the items that are about to be archived. A failure does not stop
 // deliveries: a resend reports that the order of these files is approximate.
 func (rm *remover) logOrder(to *archive, q *Queue, items []Item, disposals []disposal) {
-	if !rm.ordered || !slices.Contains(disposals, archiveContent) {
+	if !rm.logsOrder.Load() || !slices.Contains(disposals, archiveContent) {
 		return
 	}
 	positions := rm.positions.open()

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,7 +167,7 @@ func (rs *resender) claimCopies(files []Archived, stats []disk.Stat, errs []erro
 	}
 	for len(claims) > 0 {
 		n := rs.claimableTogether(claims)
-		queued, err := rs.enqueue(claims[:n])
+		queued, err := rs.enqueue(claims[:n], func(one *claim) Archived { return files[index[one]] })
 		for _, one := range queued {
 			errs[index[one]] = nil
 		}
@@ -189,13 +190,18 @@ func (rs *resender) claimableTogether(claims []*claim) int {
 }
 
 // enqueue claims copies as one batch, and returns those whose claim was not abandoned.
-func (rs *resender) enqueue(claims []*claim) (queued []*claim, err error) {
+func (rs *resender) enqueue(claims []*claim, originalOf func(*claim) Archived) (queued []*claim, err error) {
 	c := &claimBatch{alloc: rs.ids.begin(), files: slices.Clone(claims), state: batchRequeued}
 	// Without this sync, a power cut could keep a queued copy's old name too.
 	c.onQueued = func([]*claim) error { return rs.relay.Sync() }
 	for _, one := range claims {
 		one.id = rs.ids.next(false)
+		original := originalOf(one)
+		for _, record := range rs.claims.recordIDs(one.id, one.To) {
+			rs.positions.put(record, cmp.Or(original.position, fileKey{seq: max(firstSeq, spool.SeqAt(original.At))}))
+		}
 	}
+	rs.positions.sync()
 	err = rs.claims.enqueue(c)
 	return c.files, err
 }

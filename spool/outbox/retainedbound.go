@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -103,7 +104,7 @@ func (o *Outbox) loadRetainedBounds() error {
 func readBound(d disk.Dir, queue string, now time.Time) (seq uint64) {
 	text, _ := disk.ReadSmall(d, queue, 1<<10)
 	if _, err := fmt.Sscanf(string(text), "1 %x", &seq); err != nil || formatBound(seq) != string(text) {
-		return max(seqAt(now), firstSeq) + boundMargin
+		return max(spool.SeqAt(now), firstSeq) + boundMargin
 	}
 	return seq
 }

@@ -23,6 +23,21 @@ import (
 type Source interface {
 	// Location identifies the directory. It is a canonical URL without a secret.
 	Location() string
+	Reader
+
+	// Remove deletes a file if v is its current version. Otherwise it returns ErrChanged or ErrGone.
+	// On a server without conditional requests, a change between the comparison and the request is missed.
+	Remove(ctx context.Context, v Version) error
+	// Move is like Remove, but keeps the file under its name below dir, which it creates if necessary. dir is
+	// relative to the Source's directory, or starts with a slash for the root of the server or bucket.
+	// Move replaces nothing: if the name is taken, it adds a suffix. It may be repeated after any error.
+	Move(ctx context.Context, v Version, dir string) error
+	// Close closes the connections. No other call may be running.
+	Close() error
+}
+
+// Reader is the part of a Source that changes nothing. A copied directory implements only this part.
+type Reader interface {
 	// List calls page with the entries of the directory, in no particular order and up to about 1,000 at
 	// a time. It sends no request per file. The slice is valid only during the call, which must not use
 	// the Source. A name can appear twice if the directory changes meanwhile.
@@ -52,15 +67,6 @@ type Source interface {
 	//   - Any other error: the caller may resume. The error also matches ErrOpened if the server may have
 	//     consumed the file.
 	Read(ctx context.Context, v Version, have *io.SectionReader, w io.Writer) error
-	// Remove deletes a file if v is its current version. Otherwise it returns ErrChanged or ErrGone.
-	// On a server without conditional requests, a change between the comparison and the request is missed.
-	Remove(ctx context.Context, v Version) error
-	// Move is like Remove, but keeps the file under its name below dir, which it creates if necessary. dir is
-	// relative to the Source's directory, or starts with a slash for the root of the server or bucket.
-	// Move replaces nothing: if the name is taken, it adds a suffix. It may be repeated after any error.
-	Move(ctx context.Context, v Version, dir string) error
-	// Close closes the connections. No other call may be running.
-	Close() error
 }
 
 // The errors of a Source that are no Failure.

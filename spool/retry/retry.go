@@ -39,6 +39,8 @@ const (
 	Await
 	// AwaitMetered is Await over a link that may be metered.
 	AwaitMetered
+	// Imminent is for a query on the LAN about an event that is due within a few round trips, such as a new connection.
+	Imminent
 
 	policyCount
 )
@@ -57,6 +59,7 @@ func (p Policy) curve() curve {
 		Unsupported:  {2 * time.Second, 6 * time.Hour, 6 * time.Hour},
 		Await:        {time.Second, 30 * time.Second, 30 * time.Second},
 		AwaitMetered: {time.Minute, 5 * time.Minute, meteredLimit},
+		Imminent:     {5 * time.Millisecond, 5 * time.Millisecond, 500 * time.Millisecond},
 	}[p]
 }
 

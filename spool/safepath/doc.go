@@ -10,6 +10,8 @@
 // the next call. For several steps on one file or directory, such as a check and a change of owner,
 // open it once and use the methods of os.File, or [OpenIn].
 //
+// [Replace] is the atomic writer for all files outside the spools.
+//
 // The rule applies only to root, and only on Linux. For other users the kernel's permission checks
 // are sufficient. Hard links are left to the kernel's fs.protected_hardlinks.
 package safepath

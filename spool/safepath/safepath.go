@@ -1,7 +1,6 @@
 package safepath
 
 import (
-	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
@@ -199,37 +198,6 @@ func Rename(path, newPath string) error {
 		return os.Rename(path, newPath)
 	}
 	return rename(filepath.Clean(path), filepath.Clean(newPath))
-}
-
-// ReplaceFile atomically and durably replaces or creates a file. The file has its mode, regardless of the
-// umask, and its owner before it gets its name. An id of -1 keeps the default. A link at path is replaced.
-func ReplaceFile(path string, data []byte, mode fs.FileMode, uid, gid int) error {
-	return inParent(path, func(dir *os.Root, name string) error {
-		partial := "." + rand.Text() + ".tmp"
-		f, err := dir.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if err != nil {
-			return err
-		}
-		_, err = f.Write(data)
-		if err = errors.Join(err, setAccess(f, mode, uid, gid), f.Sync(), f.Close()); err == nil {
-			err = dir.Rename(partial, name)
-		}
-		if err != nil {
-			return errors.Join(err, dir.Remove(partial))
-		}
-		return syncDir(dir)
-	})
-}
-
-func syncDir(dir *os.Root) error {
-	if runtime.GOOS == "windows" { // it cannot sync a directory
-		return nil
-	}
-	f, err := dir.Open(".")
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // inParent calls use with the open parent and the last component of a path.

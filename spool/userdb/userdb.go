@@ -28,35 +28,61 @@ type User struct {
 	IsUnlisted bool
 }
 
+// IDs returns the arguments for a change of owner. Those of a nil User change nothing.
+func (u *User) IDs() (uid, gid int) {
+	if u == nil {
+		return -1, -1
+	}
+	return u.UID, u.GID
+}
+
 // Lookup returns a user by name or numeric id. Only a name can result in ErrUnknown.
-func Lookup(name string) (User, error) {
+func Lookup(name string) (*User, error) {
 	local, err := user.Lookup(name)
 	uid, isID := parseID(name)
 	switch {
 	case err == nil:
 		return fromLocal(local), nil
 	case isID:
-		return LookupID(uid)
+		return lookupID(uid)
 	case isNumber(name): // getent would truncate it to a valid id
-		return User{}, fmt.Errorf("user %q %w", name, ErrUnknown)
+		return nil, fmt.Errorf("user %q %w", name, ErrUnknown)
 	}
 	return fromNameService(name)
 }
 
-// LookupID returns the user with an id. If the name service fails, it returns the error and an unlisted user.
-func LookupID(uid int) (User, error) {
+// lookupID returns the user with an id. If the name service fails, it returns the error and an unlisted user.
+func lookupID(uid int) (*User, error) {
 	id := fmt.Sprint(uint32(uid))
 	if local, err := user.LookupId(id); err == nil {
 		return fromLocal(local), nil
 	}
 	u, err := fromNameService(id)
 	if err != nil {
-		u = User{Name: id, UID: uid, GID: uid, IsUnlisted: true}
+		u = &User{Name: id, UID: uid, GID: uid, IsUnlisted: true}
 	}
 	if errors.Is(err, ErrUnknown) {
 		return u, nil
 	}
 	return u, err
+}
+
+// ByID returns the user with an id. The user is unlisted if the name service fails.
+func ByID(uid int) *User {
+	u, _ := lookupID(uid)
+	return u
+}
+
+// GroupName returns the name of a group, or "" if it is unknown.
+func GroupName(gid int) string {
+	id := fmt.Sprint(uint32(gid))
+	if local, err := user.LookupGroupId(id); err == nil {
+		return local.Name
+	}
+	if fields, err := getent("group", id, 3); err == nil {
+		return fields[0]
+	}
+	return ""
 }
 
 // LookupGroup returns the id of a group that is given by name or numeric id.
@@ -77,8 +103,8 @@ func LookupGroup(name string) (int, error) {
 	return strconv.Atoi(fields[2])
 }
 
-func fromLocal(local *user.User) User {
-	u := User{Name: local.Username, Home: local.HomeDir}
+func fromLocal(local *user.User) *User {
+	u := &User{Name: local.Username, Home: local.HomeDir}
 	u.UID, _ = parseID(local.Uid)
 	u.GID, _ = parseID(local.Gid)
 	groups, _ := local.GroupIds() // without a group database the user has no supplementary groups
@@ -86,17 +112,17 @@ func fromLocal(local *user.User) User {
 	return u
 }
 
-func fromNameService(name string) (User, error) {
+func fromNameService(name string) (*User, error) {
 	fields, err := getent("passwd", name, 7) // name:password:uid:gid:comment:home:shell
 	if err != nil {
-		return User{}, fmt.Errorf("user %q %w", name, err)
+		return nil, fmt.Errorf("user %q %w", name, err)
 	}
 	ids := parseIDs(fields[2:4])
 	if len(ids) != 2 {
-		return User{}, fmt.Errorf("user %q has the invalid ids %q in the name service", name, fields[2:4])
+		return nil, fmt.Errorf("user %q has the invalid ids %q in the name service", name, fields[2:4])
 	}
 	groups, _ := query("id", "-G", "--", fields[0]) // as in fromLocal
-	return User{Name: fields[0], UID: ids[0], GID: ids[1], Groups: parseIDs(strings.Fields(groups)), Home: fields[len(fields)-2]}, nil
+	return &User{Name: fields[0], UID: ids[0], GID: ids[1], Groups: parseIDs(strings.Fields(groups)), Home: fields[len(fields)-2]}, nil
 }
 
 // getent returns the fields of an entry. Its error completes a sentence that begins with the name.

@@ -19,7 +19,7 @@ func fakeNameService(t *testing.T) {
 'passwd no-id') echo 'no-id:*::70513:::' ;;
 'passwd short') echo short ;;
 'passwd failing' | 'passwd 70003') exit 1 ;;
-'group domain users') echo 'domain users:*:70513:' ;;
+'group domain users' | 'group 70513') echo 'domain users:*:70513:' ;;
 *) exit 2 ;;
 esac`} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
@@ -32,12 +32,15 @@ func TestLookupAsksTheNameService(t *testing.T) {
 	fakeNameService(t)
 	dana := User{Name: "dana@corp", UID: 70001, GID: 70513, Groups: []int{70513, 70600}, Home: "/home/corp/dana"}
 	for name, want := range map[string]User{`CORP\dana`: dana, "70001": dana, "70002": {Name: "70002", UID: 70002, GID: 70002, IsUnlisted: true}} {
-		if got, err := Lookup(name); err != nil || !reflect.DeepEqual(got, want) {
+		if got, err := Lookup(name); err != nil || !reflect.DeepEqual(got, &want) {
 			t.Errorf("%s: got %+v (%v), want %+v", name, got, err, want)
 		}
 	}
 	if gid, err := LookupGroup("domain users"); gid != 70513 || err != nil {
 		t.Errorf("group: got %d, %v", gid, err)
+	}
+	if known, unknown := GroupName(70513), GroupName(70514); known != "domain users" || unknown != "" {
+		t.Errorf("got the group names %q and %q", known, unknown)
 	}
 }
 
@@ -56,6 +59,17 @@ func TestLookupWorksWithoutGetent(t *testing.T) {
 	for name, want := range map[string]error{"root": nil, "70002": nil, "nosuch": ErrUnknown} {
 		if _, err := Lookup(name); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", name, err, want)
+		}
+	}
+}
+
+func TestOperatorIsNeverRoot(t *testing.T) {
+	fakeNameService(t)
+	t.Setenv("DOAS_USER", "")
+	for name, isOperator := range map[string]bool{`CORP\dana`: true, "root": false, "nosuch": false, "": false} {
+		t.Setenv("SUDO_USER", name)
+		if got := Operator(); (got != nil) != isOperator {
+			t.Errorf("%q: got %+v", name, got)
 		}
 	}
 }

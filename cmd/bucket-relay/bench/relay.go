@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -56,7 +57,7 @@ func newRelay(dir string, ordered bool, collectorSettings string) (*relay, error
 		return nil, err
 	}
 	for range nodeFiles {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := reservePort()
 		if err != nil {
 			return nil, err
 		}
@@ -74,6 +75,18 @@ func newRelay(dir string, ordered bool, collectorSettings string) (*relay, error
 		}
 	}
 	return r, disk.ReplaceFile(d, keyFile, []byte(keyring.NewKey(time.Now()).Secret()+"\n"), 0o600)
+}
+
+// reservePort listens on a free port below the ephemeral range. The kernel could give an ephemeral port to another socket
+// before the node listens on it.
+func reservePort() (l net.Listener, err error) {
+	const first, count, attempts = 31800, 960, 100
+	for range attempts {
+		if l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+rand.IntN(count))); err == nil {
+			return l, nil
+		}
+	}
+	return nil, err
 }
 
 // relay sends the workload through two new nodes in dir and records the time taken.

@@ -1,17 +1,15 @@
 package setup
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
@@ -22,16 +20,9 @@ var ErrExists = errors.New("already exists")
 type Result struct {
 	Config  config.Config // as the node will load it
 	Written []string      // files that are new or have changed
-	Created []string      // new outboxes, inboxes and archives
+	Created []string      // new directories
 	Backups []string      // copies of replaced files
 	Grants  []Grant       // changes of permissions
-}
-
-// file is a file that a plan must write.
-type file struct {
-	path, text string
-	isSecret   bool
-	keepBackup bool
 }
 
 // Check returns the error that Apply would return because of existing files. It changes nothing.
@@ -43,62 +34,80 @@ func (p Plan) Check() error {
 // IsConfigured reports whether an earlier run has already written the plan's configuration.
 func (p Plan) IsConfigured() bool {
 	old, err := readRegular(p.ConfigFile)
-	return err == nil && strings.HasPrefix(old, p.configuration())
+	return err == nil && p.hasWritten(old)
+}
+
+// hasWritten reports whether a text begins with the plan's configuration. Versions before 0.7.0 recorded no default_dir.
+func (p Plan) hasWritten(text string) bool {
+	released := p
+	released.IsDirChosen = false
+	return strings.HasPrefix(text, p.configuration()) || strings.HasPrefix(text, released.configuration())
 }
 
 // WithExistingKey returns the plan with the network key of an earlier run that wrote the same
 // configuration. If there was no such run, or the key is missing or unreadable, the plan is unchanged.
 func (p Plan) WithExistingKey() Plan {
+	released := p
+	if released.FormsOnce = false; !p.IsConfigured() && released.IsConfigured() { // by a version before 0.7.0
+		p = released
+	}
 	if !p.IsMember() || !p.IsConfigured() {
 		return p
 	}
 	path, _ := p.secret()
-	if old, err := readRegular(path); err == nil && !hasOnlyComments(old) { // Check reports the error
+	if old, err := readRegular(path); err == nil && !HasOnlyComments(old) { // Check reports the error
 		p.Keys = old
 	}
 	return p
 }
 
-// Apply creates the directories and files, loads the resulting configuration, and gives the node's
-// user access to the named directories. It leaves files that already have the right content as they
-// are. After an error it has undone all changes.
+// Apply creates the directories and files, and gives the node's user access to the named directories. It leaves files
+// that already have the right content as they are. After an error it has undone all changes.
 // A Plan with a value that the loader rejects results in [config.Problems].
-func (p Plan) Apply() (_ Result, err error) {
-	files, err := p.files()
+func (p Plan) Apply(ctx context.Context) (Result, error) {
+	c, err := p.change()
 	if err != nil {
 		return Result{}, err
 	}
-	in := installer{owner: p.Owner}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, in.rollBack())
-		}
-	}()
-	if p.Existing != Renew {
-		if err := in.makeDirs(p); err != nil {
-			return Result{}, err
-		}
+	return c.Apply(ctx)
+}
+
+// change translates the plan.
+func (p Plan) change() (c *Change, err error) {
+	text, _ := os.ReadFile(p.ConfigFile) // files reports an error
+	c = &Change{Installed: Installed{Config: config.Config{File: p.ConfigFile}, Owner: p.Owner, file: p.ConfigFile, text: string(text), isPlanned: true}}
+	if c.files, err = p.files(); err != nil || p.Existing == Renew {
+		return c, err
 	}
-	for _, f := range files {
-		if err := in.write(f); err != nil {
-			return Result{}, err
+	c.dropIn, c.dataDir, c.isUserChosen = p.DropIn, p.DataDir, p.IsUserChosen
+	c.Skipped, c.firstDataDir = p.Skipped, p.firstDataDir
+	if p.DataDir != "" {
+		c.dirs = append(c.dirs, newDir{p.DataDir, 0o750, ownDir})
+	}
+	c.dirs = append(c.dirs, managedDirs(p.ManagedParents())...)
+	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
+		dir := newDir{s.Path, 0o755, ownDir}
+		if slices.Contains(p.SendDirs, s) || slices.Contains(p.CollectDirs, s) {
+			dir = namedSpool(s.Path)
 		}
+		c.dirs = append(c.dirs, dir)
 	}
-	if in.result.Config, err = load(p.ConfigFile); err != nil {
-		return Result{}, err
+	for _, s := range p.SendDirs {
+		c.Outboxes = append(c.Outboxes, Opened{Spool: s, Archive: p.Archive})
+		c.shared = append(c.shared, sharing{dir: s.Path, files: true, subdirectories: p.Local.Send.Subdirectories(s, p.Subdirectories)})
 	}
-	if p.Existing != Renew {
-		if err := in.writeDropIns(p.withDirsOf(in.result.Config)); err != nil {
-			return Result{}, err
-		}
-		if err := in.shareDirs(p); err != nil {
-			return Result{}, err
-		}
+	for _, s := range p.CollectDirs {
+		c.shared = append(c.shared, sharing{dir: s.Path, isInbox: true, subdirectories: p.Local.Collect.Subdirectories(s, p.Subdirectories)})
 	}
-	for _, path := range in.obsolete {
-		_ = safepath.Remove(path) // a leftover is as private as the original was
+	if p.Archive != "" {
+		c.dirs = append(c.dirs, namedArchive(p.Archive))
+		c.shared = append(c.shared, sharing{dir: p.Archive, subdirectories: p.Subdirectories || p.sendsTrees()})
 	}
-	return in.result, nil
+	// Only a new network key means a new network. A repeated run must not help a member that has lost its state.
+	if p.FormsOnce && len(c.files) > 0 && c.files[0].isSecret {
+		c.finish = p.writePermit
+	}
+	return c, nil
 }
 
 // load reads a configuration without the caller's environment, which the service will not have.
@@ -118,9 +127,9 @@ func (p Plan) files() (files []file, err error) {
 		switch {
 		case err != nil:
 			return nil, err
-		case strings.HasPrefix(old, f.text): // an earlier run wrote it, and the operator may have added to it
+		case strings.HasPrefix(old, f.text), !f.isSecret && p.hasWritten(old): // an earlier run wrote it, and the operator may have added to it
 			continue
-		case old != "" && hasOnlyComments(old):
+		case old != "" && HasOnlyComments(old):
 			if !f.isSecret {
 				f.text += "\n" + old
 			}
@@ -179,138 +188,12 @@ func readRegular(path string) (string, error) {
 	return string(raw), err
 }
 
-func hasOnlyComments(text string) bool {
+// HasOnlyComments reports whether a configuration is empty, as the package's sample is.
+func HasOnlyComments(text string) bool {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			return false
 		}
 	}
 	return true
-}
-
-// installer changes the file system and records how to undo each change.
-type installer struct {
-	owner    *Owner
-	result   Result
-	undo     []func() error // in the order of the changes
-	obsolete []string       // replaced files that are removed after a success
-}
-
-func (in *installer) rollBack() error {
-	var errs []error
-	for _, undo := range slices.Backward(in.undo) {
-		errs = append(errs, undo())
-	}
-	return errors.Join(errs...)
-}
-
-// makeDirs creates the missing directories. The node's user owns the directories that the node writes to.
-func (in *installer) makeDirs(p Plan) error {
-	if _, err := in.makeDir(filepath.Dir(p.ConfigFile), 0o755, nil); err != nil {
-		return err
-	}
-	if p.DataDir != "" {
-		if _, err := in.makeDir(p.DataDir, 0o750, in.owner); err != nil {
-			return err
-		}
-	}
-	if err := in.makeManagedParents(p); err != nil {
-		return err
-	}
-	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
-		mode, create := fs.FileMode(0o755), in.makeSpool
-		if slices.Contains(p.SendDirs, s) || slices.Contains(p.CollectDirs, s) {
-			mode, create = 0o750, in.makeNamedDir
-		}
-		if err := create(s.Path, mode); err != nil {
-			return err
-		}
-	}
-	if p.Archive == "" {
-		return nil
-	}
-	return in.makeNamedDir(p.Archive, 0o700) // an outbox's mode may be all that protects its files
-}
-
-func (in *installer) makeSpool(path string, mode fs.FileMode) error {
-	created, err := in.makeDir(path, mode, in.owner)
-	if created {
-		in.result.Created = append(in.result.Created, path)
-	}
-	return err
-}
-
-// makeDir creates a directory unless it exists. Missing parents belong to the caller. The modes do
-// not depend on the umask, because the node's user must be able to reach the directory.
-func (in *installer) makeDir(path string, mode fs.FileMode, owner *Owner) (created bool, err error) {
-	if _, err := safepath.Stat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
-		return false, err
-	}
-	if _, err := in.makeDir(filepath.Dir(path), 0o755, nil); err != nil {
-		return false, err
-	}
-	uid, gid := owner.ids()
-	if err := safepath.CreateDir(path, mode, uid, gid); err != nil {
-		return false, err
-	}
-	in.undo = append(in.undo, func() error { return safepath.Remove(path) })
-	return true, nil
-}
-
-// write replaces a file. The configuration is not public, because it may hold a proxy's password or
-// a webhook's URL.
-func (in *installer) write(f file) error {
-	if err := in.setAside(f); err != nil {
-		return err
-	}
-	mode := fs.FileMode(0o600)
-	uid, gid := in.owner.ids()
-	if !f.isSecret {
-		mode, uid = 0o640, -1
-	}
-	if err := safepath.ReplaceFile(f.path, []byte(strings.TrimSuffix(f.text, "\n")+"\n"), mode, uid, gid); err != nil {
-		return err
-	}
-	in.undo = append(in.undo, func() error { return safepath.Remove(f.path) })
-	in.result.Written = append(in.result.Written, f.path)
-	return nil
-}
-
-// changeOwner gives a directory to a user if it belongs to the user "from".
-func changeOwner(path string, from, to int) error {
-	dir, err := safepath.OpenDir(path)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = dir.Close() }() // a directory has no buffered content
-	if info, err := dir.Stat(); err != nil || ownerOf(info).UID != from {
-		return cmp.Or[error](err, &fs.PathError{Op: "chown", Path: path, Err: safepath.ErrReplaced})
-	}
-	return dir.Chown(to, -1)
-}
-
-// setAside renames an existing file to the first free name of FILE.bak, FILE.bak2 and so on.
-func (in *installer) setAside(f file) error {
-	backup := f.path + ".bak"
-	for n := 2; exists(backup); n++ {
-		backup = fmt.Sprintf("%s.bak%d", f.path, n)
-	}
-	err := datadir.Rename(f.path, backup)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return err
-	case f.keepBackup:
-		in.result.Backups = append(in.result.Backups, backup)
-	default:
-		in.obsolete = append(in.obsolete, backup)
-	}
-	in.undo = append(in.undo, func() error { return datadir.Rename(backup, f.path) })
-	return nil
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
 }

@@ -1,38 +1,52 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/edit"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
-// Change is a validated change of an installed node. [Installed.Add] and [Installed.Close] create it.
+// Change is everything that one command changes on the machine. [Installed.Add], [Installed.Close] and [Plan.Apply] create it.
 type Change struct {
 	Installed
 	Next              config.Config // the configuration afterwards
-	NewOwner          *Owner        // the node's user afterwards, or nil if the user stays
+	NewOwner          *userdb.User  // the node's user afterwards, or nil if the user stays
 	Edits             []Edit
 	Outboxes, Inboxes []Opened // the directories that the change names
 	Moved             []Spool  // the previous paths of the inboxes that move
 	NewDirs           []string // the directories to create
+	Skipped           []string // the copied directories whose existing files are not sent
 
 	draft        *edit.File
-	shared       []sharing // without their user
-	repairs      bool      // the change also gives access to configured directories that the node cannot use
+	dirs         []newDir
+	files        []file                 // the secret and the configuration, if they change
+	dataDir      string                 // the setting, or "" for the service's default
+	firstDataDir func(Result) string    // nil unless the node is new
+	finish       func(*installer) error // the last step, or nil
+	shared       []sharing              // without their user
+	repairs      bool                   // the change also gives access to configured directories that the node cannot use
+	closed       []sharing              // see findClosed
+	unavailable  []string
 	isUserChosen bool
 	applied      installer
 }
 
 // Edit is one change in the configuration file.
 type Edit struct {
-	Path    string   `json:"path"` // of the outbox or inbox
+	Path    string   `json:"path"` // of the outbox or inbox, or the name of an alarm
 	Effect  string   `json:"effect"`
 	Removed []string `json:"removed,omitempty"` // the lines of a removed entry
 }
@@ -44,14 +58,21 @@ type Opened struct {
 	Subdirectories    bool   `json:"subdirectories"`
 	HadSubdirectories bool   `json:"-"`
 	Archive           string `json:"archive,omitempty"`
+	IsCopied          bool   `json:"copy,omitempty"` // Path is a copied directory
 }
+
+// GainsFiles reports whether the node finds files in the directory that it did not look for before.
+func (o Opened) GainsFiles() bool { return o.IsNew || (o.Subdirectories && !o.HadSubdirectories) }
 
 func (n Installed) newChange() (*Change, error) {
 	draft, err := edit.Parse(n.text)
-	return &Change{Installed: n, Next: n.Config, draft: draft}, err
+	return &Change{Installed: n, Next: n.Config, draft: draft, dataDir: n.dataDirSetting()}, err
 }
 
 func (c *Change) validate() (err error) {
+	if len(c.Edits) > 0 {
+		c.files = []file{{path: c.file, text: c.draft.String(), edited: c.text}}
+	}
 	c.Next, err = c.load(c.Config.File, config.Draft{Text: c.draft.String(), NewDirs: c.NewDirs})
 	return err
 }
@@ -65,10 +86,14 @@ func (c *Change) use(s sharing, isNamed bool) {
 		if c.isConfigured(s.dir) && (!isNamed || c.Config.HasOpened(s.dir)) {
 			return // its disk may not be mounted, and files must not go to the mount point
 		}
-		c.NewDirs = append(c.NewDirs, s.dir)
+		dir := namedArchive(s.dir)
+		if s.files || s.isInbox {
+			dir = namedSpool(s.dir)
+		}
+		c.NewDirs, c.dirs = append(c.NewDirs, s.dir), append(c.dirs, dir)
 	}
 	if dir, err := LocalDir(s.dir); err == nil { // a configured path may have become a link to a home directory
-		s.dir = dir
+		s.dir, s.isConfigured, s.wasOpened = dir, c.isConfigured(dir), c.Config.HasOpened(dir)
 		c.shared = append(c.shared, s)
 	}
 }
@@ -79,39 +104,19 @@ func (c *Change) isConfigured(dir string) bool {
 }
 
 // User returns the node's user after the change, or nil for the caller.
-func (c *Change) User() *Owner {
-	if c.NewOwner != nil {
-		return c.NewOwner
-	}
-	return c.Owner
-}
-
-// servicePlan returns the plan from which the drop-ins are built. A moved inbox reads its ledger at the previous path.
-func (c *Change) servicePlan() Plan {
-	p := Plan{ConfigFile: c.Config.File, DropIn: c.dropIn, DataDir: c.dataDirSetting(), HTTP: c.Next.HTTP, Owner: c.User()}
-	p.IsUserChosen, p.changesUser = c.isUserChosen || c.Unit != nil && c.Unit.UserFile == c.dropIn, c.NewOwner != nil
-	if c.isUserOverridden() {
-		p.Owner = nil
-	}
-	p = p.withDirsOf(c.Next)
-	for _, s := range c.Moved {
-		if !isBelow(s.Path, p.configured...) {
-			p.configured = append(p.configured, s.Path)
-		}
-	}
-	return p
-}
+func (c *Change) User() *userdb.User { return cmp.Or(c.NewOwner, c.Owner) }
 
 // Files returns the files that [Change.Apply] would write or remove, and whether the service would need a restart.
 func (c *Change) Files() (paths []string, restart bool, err error) {
-	if len(c.Edits) > 0 {
-		paths = append(paths, c.file)
-	}
-	dropIns, err := c.servicePlan().changedDropIns()
-	for _, f := range dropIns {
+	dropIns, err := c.changedDropIns()
+	for _, f := range slices.Concat(c.files, dropIns) {
 		paths = append(paths, f.path)
+		if c.Unit != nil && f.path == c.dropIn {
+			old, _ := readRegular(f.path) // changedDropIns has read it
+			restart = service.NeedsRestart(old, f.text)
+		}
 	}
-	return paths, c.Unit != nil && slices.Contains(paths, c.dropIn), err
+	return paths, restart, err
 }
 
 // CheckAccess returns an error if the caller cannot create the directories or replace the files of the change. It
@@ -131,24 +136,34 @@ func (c *Change) CheckAccess() error {
 
 // Apply makes the change on disk. With NewOwner, the node must be stopped. After an error, Apply has undone all
 // changes. It writes the configuration last, so an interrupted change can be repeated.
-func (c *Change) Apply(ctx context.Context) ([]Grant, error) {
-	unlock, err := lockDir(filepath.Dir(c.file))
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
+func (c *Change) Apply(ctx context.Context) (_ Result, err error) {
 	c.applied = installer{owner: c.User()}
+	in, dir, unlock := &c.applied, filepath.Dir(c.file), func() {}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, in.rollBack())
+		}
+		unlock()
+	}()
+	if err := in.makeDir(dir, 0o755, nil); err != nil {
+		return Result{}, err
+	}
+	if unlock, err = lockDir(dir); err != nil {
+		return Result{}, err
+	}
+	repairAccess := func(in *installer) error { return c.repairAccess(ctx, in) }
+	skipExisting := func(in *installer) error { return c.skipExisting(ctx, in) }
 	for _, step := range []func(*installer) error{
-		c.checkUnedited, c.makeDirs, c.shareDirs, c.handOver,
-		func(in *installer) error { return c.repairAccess(ctx, in) },
-		func(in *installer) error { return in.writeDropIns(c.servicePlan()) },
-		c.writeConfig,
+		c.checkUnedited, c.makeDirs, c.loadNext, c.shareDirs, c.handOver, repairAccess, skipExisting, c.writeDropIns, c.writeFiles,
 	} {
-		if err := step(&c.applied); err != nil {
-			return nil, errors.Join(err, c.applied.rollBack())
+		if err := step(in); err != nil {
+			return Result{}, err
 		}
 	}
-	return c.applied.result.Grants, nil
+	for _, path := range in.obsolete {
+		_ = safepath.Remove(path) // a leftover is as private as the original was
+	}
+	return in.result, nil
 }
 
 // Undo reverts [Change.Apply], for a node that has rejected the change.
@@ -157,10 +172,13 @@ func (c *Change) Undo() error { return c.applied.rollBack() }
 // FinishMoves takes the previous paths of moved inboxes out of the drop-ins. Call it once the inboxes are open.
 func (c *Change) FinishMoves() error {
 	c.Moved = nil
-	return c.applied.writeDropIns(c.servicePlan())
+	return c.writeDropIns(&c.applied)
 }
 
 func (c *Change) checkUnedited(*installer) error {
+	if c.isPlanned {
+		return nil
+	}
 	text, err := readRegular(c.file)
 	if err == nil && text != c.text {
 		return fmt.Errorf("%s was edited in the meantime, so the command must be repeated", c.file)
@@ -169,115 +187,59 @@ func (c *Change) checkUnedited(*installer) error {
 }
 
 func (c *Change) makeDirs(in *installer) error {
-	if base := c.Next.Managed.BaseDir; c.repairs && c.isTrusted() && base != "" && !c.Next.AwaitsBaseDir() {
-		if err := in.makeManagedParents(Plan{Management: Managed, Dir: base}); err != nil {
-			return err
-		}
+	dirs := c.dirs
+	if c.repairs && c.isTrusted() && !preflight.AwaitsBaseDir(c.Next) {
+		dirs = append(managedDirs(c.Next.Managed.Parents()), dirs...)
 	}
-	for _, dir := range c.NewDirs {
-		mode := fs.FileMode(0o700) // an outbox's mode may be all that protects the files in its archive
-		if slices.Contains(spoolPaths(c.Next), dir) {
-			mode = 0o750
-		}
-		if err := in.makeNamedDir(dir, mode); err != nil {
+	for _, dir := range dirs {
+		if err := in.create(dir); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// shareDirs gives the node access to the named directories. It also lets the owners of outboxes into a new
-// archive, and the operator into every new directory that belongs to the node.
-func (c *Change) shareDirs(in *installer) error {
-	if in.owner == nil {
-		return nil
-	}
-	if c.NewOwner != nil { // before the handover, so that default ACLs name the new user
-		for _, s := range c.handedDirs() {
-			s.files = s.files || s.isInbox && c.Owner.Name != ServiceUser // a person keeps the unread files, which each must read
-			c.use(s, false)
+// loadNext loads the resulting configuration. The loader can test the file system of a new directory only now.
+func (c *Change) loadNext(in *installer) (err error) {
+	draft := config.Draft{Text: c.text, NewFiles: map[string]config.NewFile{}}
+	for _, f := range c.files {
+		if f.isSecret {
+			draft.NewFiles[f.path] = config.NewFile{Content: f.content(), Mode: 0o600}
+		} else {
+			draft.Text = f.text
 		}
 	}
-	for _, s := range c.shared {
-		users := []*Owner{in.owner}
-		if slices.Contains(c.NewDirs, s.dir) && OwnerOf(s.dir).UID == in.owner.UID {
-			users = append(users, Operator())
-		}
-		for _, o := range c.Outboxes {
-			if o.Archive == s.dir {
-				if s.subdirectories = s.subdirectories || o.Subdirectories; slices.Contains(c.NewDirs, s.dir) {
-					users = append(users, OwnerOf(o.Path))
-				}
-			}
-		}
-		if c.Config.HasOpened(s.dir) && !s.subdirectories && c.NewOwner == nil {
-			continue // an administrator may have arranged its permissions without ACLs
-		}
-		for _, s.user = range slices.DeleteFunc(users, func(u *Owner) bool { return u == nil || u.UID == 0 }) {
-			isOptional := s.user != in.owner || c.isConfigured(s.dir) // repairAccess tests a configured directory
-			if err := in.shareOrExplain(s); err != nil && (!isOptional || !errors.Is(err, errors.ErrUnsupported)) {
-				return err
-			}
-		}
+	if len(c.files) > 0 || c.isPlanned {
+		c.Next, err = c.load(c.Config.File, draft)
 	}
-	return nil
+	in.result.Config = c.Next
+	return err
 }
 
-// repairAccess shares the configured directories that the node's user cannot use.
-func (c *Change) repairAccess(ctx context.Context, in *installer) error {
-	if in.owner == nil || !c.repairs || !c.isTrusted() {
-		return nil
-	}
-	account, err := c.Next.ServiceAccount(ctx, strconv.Itoa(in.owner.UID))
-	if err != nil {
-		return err
-	}
-	cfg := c.Next
-	if c.Unit != nil {
-		service := *c.Unit
-		service.Apply(c.dropIn, c.servicePlan().dropIn())
-		cfg = cfg.InUnit(&service)
-	}
-	denied := cfg.InaccessibleDirs(account)
-	for _, s := range sharingsOf(c.Next, in.owner) {
-		if !slices.Contains(denied, s.dir) || c.Next.HasFault(s.dir) {
-			continue
-		}
-		if s.dir, err = LocalDir(s.dir); err != nil {
+func (c *Change) writeFiles(in *installer) error {
+	for i, f := range c.files {
+		if err := in.write(f); err != nil {
 			return err
 		}
-		if err := in.shareOrExplain(s); err != nil {
-			return err
-		}
+		in.result.Written = slices.Insert(in.result.Written, i, f.path) // before the drop-ins
 	}
-	return nil
-}
-
-// sharingsOf returns the access that a node's user needs to each outbox, archive and inbox.
-func sharingsOf(c config.Config, user *Owner) (all []sharing) {
-	for _, u := range c.Uploaders {
-		all = append(all, sharing{dir: u.Spool, user: user, files: true, subdirectories: u.Subdirectories})
-		if u.Archive != "" {
-			all = append(all, sharing{dir: u.Archive, user: user, subdirectories: u.Subdirectories})
-		}
-	}
-	for _, col := range inboxes(c) {
-		all = append(all, sharing{dir: col.Spool, user: user, isInbox: true, subdirectories: col.HasDirectories()})
-	}
-	return all
-}
-
-func (c *Change) writeConfig(in *installer) (err error) {
-	if len(c.Edits) == 0 {
+	if c.finish == nil {
 		return nil
 	}
-	// The loader can test the file system of a new directory only now.
-	if c.Next, err = c.load(c.Config.File, config.Draft{Text: c.draft.String()}); err != nil {
-		return err
+	return c.finish(in)
+}
+
+// checkReplaceable returns an error if the caller can neither create a path nor replace it and keep its owner.
+func checkReplaceable(path string) error {
+	if !perm.IsSupported {
+		return nil
 	}
-	if err := replaceContent(c.file, c.draft.String()); err != nil {
-		return err
+	dir := nearestExisting(filepath.Dir(path))
+	if err := perm.CheckWritable(dir + string(filepath.Separator) + "."); err != nil { // the dot follows a link
+		return fmt.Errorf("directory %s: %w", dir, err)
 	}
-	in.undo = append(in.undo, func() error { return replaceContent(c.file, c.text) })
+	if caller := os.Geteuid(); caller != 0 && exists(path) && perm.OwnerOf(path).UID != caller {
+		return fmt.Errorf("it belongs to another user: %w", fs.ErrPermission)
+	}
 	return nil
 }

@@ -1,18 +1,20 @@
 package setup
 
 import (
+	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/config/unit"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // installedSite sets up a managed site whose drop-ins are in the test's directory.
@@ -135,46 +137,42 @@ func TestDefaultDirOfAnOrdinaryUser(t *testing.T) {
 	}
 }
 
-func TestServiceRunsAsAnOwnerWhoGainsNothing(t *testing.T) {
-	top := t.TempDir()
-	if tier.IsRoot(t) {
-		mustSucceed(t, os.Chown(top, 61001, 61001))
-	}
-	own, owner := []string{top, top + "/new"}, OwnerOf(top).Name
-	for _, c := range []struct {
-		dirs           []string
-		operator       string
-		isMember, want bool
-	}{{own, "", false, true}, {own, owner, true, true}, {own, "61002", true, false}, {own, "", true, false}, {[]string{top, "/"}, owner, false, false}} {
-		t.Setenv("SUDO_USER", c.operator)
-		if got := soleOwner(c.dirs, c.isMember); (got != nil) != c.want {
-			t.Errorf("%+v: got %v", c, got)
-		}
-	}
+// fakeAccount makes the name service list one user, whose primary group is users.
+func fakeAccount(t *testing.T, uid int, shell string) {
+	t.Helper()
+	bin := t.TempDir()
+	t.Setenv("PATH", bin)
+	script := fmt.Sprintf("#!/bin/sh\ncase $1:$2 in passwd:dana | passwd:%d) echo 'dana:*:%[1]d:100::/:%s' ;; *) exit 2 ;; esac\n", uid, shell)
+	mustSucceed(t, os.WriteFile(bin+"/getent", []byte(script), 0o700))
 }
 
-func TestHandoverFollowsNoLinkAndCanBeUndone(t *testing.T) {
-	top, from := t.TempDir(), &Owner{UID: os.Geteuid()}
-	to := from
-	mustSucceed(t, os.MkdirAll(top+"/in/own", 0o700), os.Mkdir(top+"/in/third", 0o700), os.Mkdir(top+"/outside", 0o700), os.Symlink("../outside", top+"/in/link"))
-	third := from.UID
-	if tier.IsRoot(t) {
-		to, third = &Owner{UID: 61001}, 61002
-		mustSucceed(t, os.Chown(top+"/in/third", third, -1))
+func TestOnlyANewSiteRunsAsThePersonWhoOwnsItsDirectories(t *testing.T) {
+	if !tier.IsRoot(t) {
+		return
 	}
-	check := func(own int) {
-		t.Helper()
-		for name, want := range map[string]int{"in/own": own, "in/third": third, "outside": from.UID} {
-			if got := OwnerOf(filepath.Join(top, name)).UID; got != want {
-				t.Errorf("%s belongs to %d, want %d", name, got, want)
-			}
+	t.Setenv("SUDO_USER", "")
+	for name, c := range map[string]struct {
+		uid    int
+		shell  string
+		change func(*Plan)
+		want   bool
+	}{
+		"person":          {61001, "/bin/sh", func(*Plan) {}, true},
+		"system account":  {871, "/bin/sh", func(*Plan) {}, false},
+		"no login shell":  {61001, "/usr/sbin/nologin", func(*Plan) {}, false},
+		"member":          {61001, "/bin/sh", func(p *Plan) { p.Token, p.Keys = "", "key" }, false},
+		"two owners":      {61001, "/bin/sh", func(p *Plan) { p.SendDirs = append(p.SendDirs, Spool{"tracking", "/"}) }, false},
+		"configured node": {61001, "/bin/sh", func(p *Plan) { mustApply(t, *p) }, false},
+	} {
+		fakeAccount(t, c.uid, c.shell)
+		p, dir := sitePlan(t.TempDir()), t.TempDir()
+		p.Collect, p.SendDirs = nil, []Spool{{"tracking", dir}}
+		mustSucceed(t, os.Chown(dir, c.uid, -1))
+		c.change(&p)
+		if got := p.DefaultOwner(true); (got != nil) != c.want {
+			t.Errorf("%s: got %v", name, got)
 		}
 	}
-	var in installer
-	mustSucceed(t, in.handOver(handover{path: top + "/in", from: from, to: to}))
-	check(to.UID)
-	mustSucceed(t, in.rollBack())
-	check(from.UID)
 }
 
 func TestRootSharesNoPathThatAnotherUserHasConfigured(t *testing.T) {
@@ -189,18 +187,18 @@ func TestRootSharesNoPathThatAnotherUserHasConfigured(t *testing.T) {
 	}
 }
 
-func TestAddKeepsAChosenUser(t *testing.T) {
+func TestAddKeepsTheUser(t *testing.T) {
 	top := t.TempDir()
 	p := sitePlan(top)
 	p.Send, p.Collect = nil, nil
 	if mustApply(t, p); tier.IsRoot(t) {
 		mustSucceed(t, os.Chown(top, 65534, -1)) // nobody
 	}
-	for file, changes := range map[string]bool{"bucket-relay.service": OwnerOf(top).ForService() != nil, "50-setup.conf": false} {
+	for _, file := range []string{"bucket-relay.service", "50-setup.conf"} {
 		n := mustInspect(t, p)
-		n.Owner, n.Unit = &Owner{Name: ServiceUser, UID: 61002}, &unit.Unit{UserFile: file}
+		n.Owner, n.Unit = &userdb.User{Name: service.User, UID: 61002}, &service.Unit{UserFile: file}
 		c, err := n.Add(Addition{Send: []Spool{{"files", top + "/out"}}})
-		if mustSucceed(t, err); (c.NewOwner != nil) != changes {
+		if mustSucceed(t, err); c.NewOwner != nil {
 			t.Errorf("user from %s: got %v", file, c.NewOwner)
 		}
 	}
@@ -230,9 +228,9 @@ func TestOperatorCanUseADirectoryThatJoinCreates(t *testing.T) {
 	t.Setenv("SUDO_USER", "61002")
 	top := t.TempDir()
 	p := sitePlan(top)
-	p.SendDirs, p.Owner = []Spool{{"tracking", top + "/A"}}, OwnerOf(top)
+	p.SendDirs, p.Owner = []Spool{{"tracking", top + "/A"}}, perm.OwnerOf(top)
 	grants := mustApply(t, p).Grants
-	if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Path == top+"/A" && g.User == Operator().Name }) {
+	if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Path == top+"/A" && g.User == userdb.Operator().Name }) {
 		t.Errorf("got %v", grants)
 	}
 }

@@ -79,3 +79,11 @@ func Survey(dir string, subdirectories bool, isFinal func(name string) bool) (c 
 	})
 	return c, err
 }
+
+// isBelow reports whether a path is one of the parents or inside one.
+func isBelow(path string, parents ...string) bool {
+	return slices.ContainsFunc(parents, func(parent string) bool {
+		rel, err := filepath.Rel(parent, path)
+		return err == nil && filepath.IsLocal(rel)
+	})
+}

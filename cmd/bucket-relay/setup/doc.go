@@ -15,7 +15,8 @@
 // A plan may name other directories. Their owners and the node's user then get access to each other's
 // files through POSIX ACLs. [Share] does the same for any user.
 //
-// [Inspect] reads a configured node, and a [Change] adds, changes or closes its directories.
+// [Inspect] reads a configured node, whose directories can be added, changed or closed. Like a plan, that results
+// in a [Change], which does all writes and can undo them.
 //
 // The package opens no connections and starts no node.
 package setup

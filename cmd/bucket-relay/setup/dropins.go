@@ -7,16 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/service"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
-// sidecars are the commands that have a systemd template.
-var sidecars = []string{"each", "fetch"}
-
 // sidecarDirs returns the directories that hold the options and credentials of the templates' instances.
 func sidecarDirs(configFile string) (dirs []string) {
-	for _, name := range sidecars {
+	for _, name := range service.Sidecars() {
 		dirs = append(dirs, filepath.Join(filepath.Dir(configFile), name))
 	}
 	return dirs
@@ -29,39 +26,72 @@ func hasSidecars(configFile string) bool {
 	})
 }
 
-// withDirsOf returns a plan whose drop-ins also open the directories that were added to its configuration later.
-func (p Plan) withDirsOf(c config.Config) Plan {
-	p.configured = slices.DeleteFunc(c.WritableDirs(), func(dir string) bool { return dir == c.DataDir })
-	for _, dir := range p.configured {
-		if target, err := LocalDir(dir); err == nil && target != dir && !c.HasFault(dir) { // an entry with a symbolic link
-			p.configured = append(p.configured, target)
+// settings returns what the service needs after the change.
+func (c *Change) settings() service.Settings {
+	s := service.Settings{DataDir: c.dataDir, Closed: c.closedOutboxes(), Former: c.formerDirs(), MountPoints: service.MountPoints(c.Unit)}
+	isChosen := c.isUserChosen || c.Unit != nil && c.Unit.UserFile == c.dropIn
+	if user := c.User(); user != nil && !c.isUserOverridden() && (user.Name != service.User || isChosen) {
+		s.User = user
+	}
+	if address := LocalAddress(c.Next.HTTP); address != defaultLocalAddress {
+		s.Address = address
+	}
+	for _, dir := range c.Next.WritableDirs() {
+		if dir != c.Next.DataDir {
+			s.Dirs = append(s.Dirs, c.pathsToOpen(s, dir)...)
 		}
 	}
-	return p
+	for _, dir := range c.Next.CopiedDirs() {
+		s.Copied = append(s.Copied, c.pathsToOpen(s, dir)...)
+	}
+	for _, moved := range c.Moved { // the inbox reads its ledger at the previous path
+		if !isBelow(moved.Path, s.Dirs...) {
+			s.Dirs = append(s.Dirs, moved.Path)
+		}
+	}
+	return s
 }
 
-// changedDropIns returns the drop-ins of the node and the templates whose settings differ from the plan's.
+// pathsToOpen returns the paths that the sandbox must open for a configured directory, which may be a symbolic link.
+func (c *Change) pathsToOpen(s service.Settings, dir string) []string {
+	target, err := LocalDir(dir)
+	switch {
+	case err != nil || target == dir || c.Next.HasFault(dir):
+		return []string{dir}
+	case s.AvoidedMount(target) != "" && !service.IsPrivate(dir): // systemd would follow the link into that mount
+		return []string{target}
+	}
+	return []string{dir, target}
+}
+
+// changedDropIns returns the drop-ins of the node and the templates whose settings change.
 // A file without text must be removed.
-func (p Plan) changedDropIns() (changed []file, _ error) {
-	if p.DropIn == "" {
+func (c *Change) changedDropIns() (changed []file, _ error) {
+	if c.dropIn == "" {
 		return nil, nil
 	}
-	if p.Owner != nil && p.Owner.isUnlisted {
+	if c.Lost != nil && c.NewOwner == nil {
+		return nil, fmt.Errorf("%s; %s", c.Lost.Reason(), c.Lost.Remedy())
+	}
+	node := c.settings()
+	if err := node.Validate(); err != nil {
+		return nil, err
+	}
+	if node.User != nil && node.User.IsUnlisted {
 		return nil, fmt.Errorf("systemd cannot run the service as the user id %d, which has no account; "+
-			"check the name service, choose another --user, or run: sudo useradd --no-create-home --uid %[1]d relay-%[1]d", p.Owner.UID)
+			"check the name service, choose another --user, or run: sudo useradd --no-create-home --uid %[1]d relay-%[1]d", node.User.UID)
 	}
-	paths := []string{p.DropIn}
-	for _, name := range sidecars {
-		paths = append(paths, filepath.Join(p.DropIn, "..", "..", "bucket-relay-"+name+"@.service.d", filepath.Base(p.DropIn)))
-	}
-	for _, path := range paths {
+	for _, path := range service.DropIns(c.dropIn) {
 		old, err := readRegular(path)
 		if err != nil {
 			return nil, err
 		}
-		text := p.dropIn()
-		if path != p.DropIn {
-			text = p.sidecarDropIn(old)
+		text := node.DropIn()
+		if path != c.dropIn {
+			text = c.sidecarSettings(node, old).DropIn()
+		}
+		if text != "" {
+			text = "# Written by bucket-relay init, join, add or close. Make your own changes with systemctl edit.\n" + text
 		}
 		if !slices.Equal(settingsOf(old), settingsOf(text)) {
 			changed = append(changed, file{path: path, text: text})
@@ -70,14 +100,14 @@ func (p Plan) changedDropIns() (changed []file, _ error) {
 	return changed, nil
 }
 
-// sidecarDropIn returns the settings that give a template the node's user and directories, except the data
-// directory. Instances that already run as the packaged user keep it, because it owns their credentials.
-func (p Plan) sidecarDropIn(old string) string {
-	if hasSidecars(p.ConfigFile) && !p.changesUser && !strings.Contains(old, "\nUser=") {
-		p.Owner = nil
+// sidecarSettings gives a template the node's user and directories, except the data directory. Instances that already
+// run as the packaged user keep it, because it owns their credentials.
+func (c *Change) sidecarSettings(node service.Settings, old string) service.Settings {
+	keepsUser := hasSidecars(c.Config.File) && c.NewOwner == nil && !strings.Contains(old, "\nUser=")
+	if keepsUser || node.User != nil && node.User.Name == service.User {
+		node.User = nil
 	}
-	p.DataDir, p.HTTP, p.IsUserChosen = "", "", false
-	return p.dropIn()
+	return service.Settings{User: node.User, Dirs: node.Dirs, MountPoints: node.MountPoints}
 }
 
 // settingsOf returns the lines of a drop-in without comments, sorted.
@@ -85,16 +115,16 @@ func settingsOf(text string) []string {
 	return slices.DeleteFunc(slices.Sorted(strings.Lines(text)), func(line string) bool { return line[0] == '#' })
 }
 
-// writeDropIns replaces the drop-ins, and removes those that the plan does not need.
-func (in *installer) writeDropIns(p Plan) error {
-	files, err := p.changedDropIns()
+// writeDropIns replaces the drop-ins, and removes those that are no longer needed.
+func (c *Change) writeDropIns(in *installer) error {
+	files, err := c.changedDropIns()
 	if err != nil {
 		return err
 	}
 	for _, f := range files {
 		old, err := readRegular(f.path)
 		if err == nil {
-			_, err = in.makeDir(filepath.Dir(f.path), 0o755, nil)
+			err = in.makeDir(filepath.Dir(f.path), 0o755, nil)
 		}
 		if err == nil {
 			err = putDropIn(f.path, f.text)
@@ -115,4 +145,13 @@ func putDropIn(path, text string) error {
 		return safepath.Remove(path)
 	}
 	return safepath.ReplaceFile(path, []byte(text), 0o644, -1, -1) // systemd warns about a unit that is not public
+}
+
+// SandboxPaths returns the directories that the plan's drop-in opens.
+func (p Plan) SandboxPaths() []string {
+	dirs := append([]string{p.Archive}, p.ManagedParents()...)
+	for _, s := range slices.Concat(p.listedOutboxes(), p.listedInboxes()) {
+		dirs = append(dirs, s.Path)
+	}
+	return service.Settings{DataDir: p.DataDir, Dirs: dirs, MountPoints: service.MountPoints(nil)}.Opened()
 }

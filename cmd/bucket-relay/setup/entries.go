@@ -25,10 +25,15 @@ type Addition struct {
 	// Send and Collect have resolved paths. An empty path means the cluster's present directories, or else
 	// the default directory.
 	Send, Collect  []Spool
+	Copy           []Spool                 // with resolved paths
 	On, Off        config.OptionsByCluster // the inbox options to turn on and off
 	Subdirectories *bool
 	Archive        *string // a resolved path, or "" to delete delivered files
 	Dir            string  // the parent of default directories
+	Local          LocalOptions
+	Alarms         Alarms
+
+	options config.Options // of one directory; see narrowed
 }
 
 // Add returns the change that opens or changes outboxes and inboxes. It writes nothing.
@@ -42,16 +47,23 @@ func (n Installed) Add(a Addition) (*Change, error) {
 		c.use(sharing{dir: *a.Archive}, true)
 	}
 	for _, s := range a.Send {
-		if err := c.addOutbox(s, a); err != nil {
+		if err := c.addOutbox(s, a.narrowed(a.Local.Send, s)); err != nil {
+			return nil, err
+		}
+	}
+	for _, s := range a.Copy {
+		if err := c.addCopy(s, a.narrowed(a.Local.Copy, s)); err != nil {
 			return nil, err
 		}
 	}
 	for _, s := range a.Collect {
-		if err := c.addInbox(s, a); err != nil {
+		if err := c.addInbox(s, a.narrowed(a.Local.Collect, s)); err != nil {
 			return nil, err
 		}
 	}
-	c.chooseUser()
+	if err := c.addAlarms(a.Alarms); err != nil {
+		return nil, err
+	}
 	return c, nil
 }
 
@@ -66,15 +78,12 @@ func setting(name, value string) edit.Setting { return edit.Setting{Name: name, 
 func (c *Change) addOutbox(s Spool, a Addition) error {
 	serves := func(u config.Uploader) bool { return slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(s.Cluster)) }
 	found := slices.DeleteFunc(slices.Clone(c.Next.Uploaders), func(u config.Uploader) bool {
-		return !isPath(u.Spool, s.Path) && (s.Path != "" || !serves(u))
+		isOfCluster := s.Path == "" && serves(u) && u.Copy == ""
+		return !isPath(u.Spool, s.Path) && !isOfCluster
 	})
 	if len(found) == 0 {
-		// An entry ends the cluster's managed outbox, which may have queued files and writers.
-		if i := slices.IndexFunc(c.Next.Uploaders, serves); i >= 0 && c.Next.Uploaders[i].Managed && exists(c.Next.Uploaders[i].Spool) {
-			if err := c.appendOutbox(s.Cluster, c.Next.Uploaders[i]); err != nil {
-				return err
-			}
-			c.Edits[len(c.Edits)-1].Effect += "; it keeps the cluster's present outbox open"
+		if err := c.keepManagedOutbox(s.Cluster); err != nil {
+			return err
 		}
 		found = []config.Uploader{{
 			Spool:   cmp.Or(s.Path, filepath.Join(a.Dir, config.OutDir, s.Cluster)),
@@ -92,11 +101,23 @@ func (c *Change) addOutbox(s Spool, a Addition) error {
 	return c.validate()
 }
 
+// keepManagedOutbox lists a cluster's managed outbox, which may have queued files and writers. Another entry would end it.
+func (c *Change) keepManagedOutbox(cluster string) error {
+	for _, u := range c.Next.Uploaders {
+		if u.Managed && slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(cluster)) && exists(u.Spool) {
+			err := c.appendOutbox(cluster, u)
+			c.Edits[len(c.Edits)-1].Effect += "; it keeps the cluster's present outbox open"
+			return err
+		}
+	}
+	return nil
+}
+
 // changeOutbox applies an addition to one outbox. A new outbox has no name yet.
 func (c *Change) changeOutbox(s Spool, old config.Uploader, a Addition) error {
 	u := old
 	u.Subdirectories, u.Archive = *cmp.Or(a.Subdirectories, &old.Subdirectories), *cmp.Or(a.Archive, &old.Archive)
-	c.Outboxes = append(c.Outboxes, Opened{Spool{s.Cluster, u.Spool}, old.Name == "", u.Subdirectories, old.Subdirectories, u.Archive})
+	c.Outboxes = append(c.Outboxes, Opened{Spool{s.Cluster, u.Spool}, old.Name == "", u.Subdirectories, old.Subdirectories, u.Archive, false})
 	c.use(sharing{dir: cmp.Or(s.Path, u.Spool), files: true, subdirectories: u.Subdirectories}, s.Path != "")
 	var changes []edit.Setting
 	if u.Subdirectories != old.Subdirectories {
@@ -110,22 +131,44 @@ func (c *Change) changeOutbox(s Spool, old config.Uploader, a Addition) error {
 		}
 		changes = append(changes, setting("after.archive", scalar(u.Archive)))
 	}
-	if old.Name == "" || old.Managed && len(changes) > 0 {
-		return c.appendOutbox(s.Cluster, u)
+	if old.Managed && len(changes) == 0 && !a.options.HasValues() {
+		return nil
 	}
-	return c.set(uploaders, slices.IndexFunc(c.Next.ListedUploaders(), func(l config.Uploader) bool { return l.Spool == u.Spool }), u.Spool, changes)
+	index := slices.IndexFunc(c.Next.ListedUploaders(), func(l config.Uploader) bool { return l.Spool == u.Spool })
+	if old.Name == "" || old.Managed {
+		if err := c.appendOutbox(s.Cluster, u); err != nil {
+			return err
+		}
+		index, changes = lastEntry, nil
+	}
+	return c.set(config.OutboxSchema(), index, u.Spool, changes, a.options)
 }
 
 func (c *Change) appendOutbox(cluster string, u config.Uploader) error {
-	entry := []edit.Setting{setting("spool", scalar(u.Spool)), setting("nexthop", "[ { match: '', cluster: "+scalar(cluster)+" } ]")}
-	if u.Archive != "" {
-		entry = append(entry, setting("after", "{ archive: "+scalar(u.Archive)+" }"))
-	}
-	if u.Subdirectories {
-		entry = append(entry, setting("subdirectories", "true"))
-	}
+	entry := outboxEntry(Spool{cluster, u.Spool}, u.Archive, u.Subdirectories)
 	c.recordEntry(u.Spool, entry[2:])
 	return c.draft.Append(uploaders, entry...)
+}
+
+// outboxEntry returns the settings of a new outbox. The options follow the first two settings.
+func outboxEntry(s Spool, archive string, subdirectories bool) []edit.Setting {
+	entry := []edit.Setting{setting("spool", scalar(s.Path)), setting("nexthop", "[ { match: '', cluster: "+scalar(s.Cluster)+" } ]")}
+	if archive != "" {
+		entry = append(entry, setting("after", "{ archive: "+scalar(archive)+" }"))
+	}
+	if subdirectories {
+		entry = append(entry, setting("subdirectories", "true"))
+	}
+	return entry
+}
+
+// inboxEntry returns the settings of a new inbox. An empty address is the default.
+func inboxEntry(s Spool, address string, options []edit.Setting) []edit.Setting {
+	entry := []edit.Setting{setting("cluster", scalar(s.Cluster)), setting("spool", scalar(s.Path))}
+	if address != "" {
+		entry = append(entry, setting("address", scalar(address)))
+	}
+	return append(entry, options...)
 }
 
 // inboxes returns all inboxes of a configuration, including those that lack their right.
@@ -175,18 +218,20 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 		choose(name, on, o.Off, had, slices.Contains(a.On[s.Cluster], o.Name) || had && !slices.Contains(a.Off[s.Cluster], o.Name))
 	}
 	choose("subdirectories", "true", "false", old.Subdirectories, subdirectories)
-	c.Inboxes = append(c.Inboxes, Opened{Spool{s.Cluster, path}, isNew, subdirectories, old.Subdirectories, ""})
+	c.Inboxes = append(c.Inboxes, Opened{Spool{s.Cluster, path}, isNew, subdirectories, old.Subdirectories, "", false})
 	hasDirectories := subdirectories || old.BySender || slices.Contains(a.On[s.Cluster], config.OptionBySender)
 	c.use(sharing{dir: path, isInbox: true, subdirectories: hasDirectories}, s.Path != "")
-	if !isNew && (!old.Managed || len(changes) == 0) {
-		return c.set(collectors, slices.Index(c.Next.ListedCollectors(), old), old.Spool, changes)
+	if old.Managed && len(changes) == 0 && !a.options.HasValues() {
+		return nil
 	}
-	entry := []edit.Setting{setting("cluster", scalar(s.Cluster)), setting("spool", scalar(path))}
-	if address := c.collectorAddress(); address != "" {
-		entry = append(entry, setting("address", scalar(address)))
+	if !isNew && !old.Managed {
+		return c.set(config.InboxSchema(), slices.Index(c.Next.ListedCollectors(), old), old.Spool, changes, a.options)
 	}
 	c.recordEntry(path, all)
-	return c.draft.Append(collectors, append(entry, all...)...)
+	if err := c.draft.Append(collectors, inboxEntry(Spool{s.Cluster, path}, c.collectorAddress(), all)...); err != nil {
+		return err
+	}
+	return c.setOptions(config.InboxSchema(), lastEntry, path, a.options)
 }
 
 // collectorAddress returns the listen address of a new inbox, or "" for the default.
@@ -204,14 +249,14 @@ func (n Installed) collectorAddress() string {
 	return Plan{Advertise: cfg.Advertise}.collectorAddress()
 }
 
-func (c *Change) set(list string, index int, path string, changes []edit.Setting) error {
+func (c *Change) set(schema config.Schema, index int, path string, changes []edit.Setting, options config.Options) error {
 	for _, s := range changes {
-		if err := c.draft.Set(list, index, s); err != nil {
+		if err := c.draft.Set(schema.List, index, s); err != nil {
 			return err
 		}
 		c.Edits = append(c.Edits, Edit{Path: path, Effect: s.String()})
 	}
-	return nil
+	return c.setOptions(schema, index, path, options)
 }
 
 func (c *Change) recordEntry(path string, options []edit.Setting) {
@@ -257,9 +302,9 @@ func (c *Change) explainManaged(dir, flag string) error {
 
 func (c *Change) close(dir string) error {
 	for i, u := range c.Next.ListedUploaders() {
-		if isPath(u.Spool, dir) {
-			c.Outboxes = append(c.Outboxes, Opened{Spool: Spool{string(cmp.Or(u.Nexthop.Clusters()...)), u.Spool}})
-			return c.remove(uploaders, i, u.Spool)
+		if isPath(u.Dir(), dir) {
+			c.Outboxes = append(c.Outboxes, Opened{Spool: Spool{string(cmp.Or(u.Nexthop.Clusters()...)), u.Dir()}, IsCopied: u.Copy != ""})
+			return c.remove(uploaders, i, u.Dir())
 		}
 	}
 	for i, col := range c.Next.ListedCollectors() {
@@ -268,7 +313,8 @@ func (c *Change) close(dir string) error {
 			return c.remove(collectors, i, col.Spool)
 		}
 	}
-	if exists(filepath.Join(dir, ".relay")) || slices.Contains(spoolPaths(c.Config), dir) {
+	wasCopied := exists(c.Config.DefaultSpoolOf(dir))
+	if wasCopied || exists(filepath.Join(dir, ".relay")) || slices.Contains(spoolPaths(c.Config), dir) {
 		return nil
 	}
 	return fmt.Errorf("%s is not an outbox or inbox in %s, which has %s", dir, c.Config.File, cmp.Or(strings.Join(spoolPaths(c.Config), ", "), "none"))
@@ -295,7 +341,7 @@ func (c *Change) remove(list string, index int, path string) error {
 // spoolPaths returns the paths of all outboxes and inboxes.
 func spoolPaths(c config.Config) (paths []string) {
 	for _, u := range c.Uploaders {
-		paths = append(paths, u.Spool)
+		paths = append(paths, u.Dir())
 	}
 	for _, col := range inboxes(c) {
 		paths = append(paths, col.Spool)

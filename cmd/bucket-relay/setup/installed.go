@@ -8,9 +8,12 @@ import (
 	"os"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/config/unit"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // ErrNotConfigured is returned by [Inspect] for a machine that init or join must set up first.
@@ -19,23 +22,26 @@ var ErrNotConfigured = errors.New("this machine has no node yet")
 // Installed is a node that has a configuration. It may be running or stopped.
 type Installed struct {
 	Config config.Config
-	Owner  *Owner     // the node's user; nil is the caller
-	Unit   *unit.Unit // nil unless the node is the systemd service
+	Owner  *userdb.User  // the node's user; nil is the caller
+	Unit   *service.Unit // nil unless the node is the systemd service
+	// Lost is set if the service's account was deleted. Owner then describes that account.
+	Lost *preflight.LostUser
 
 	file      string // the configuration's path without symbolic links
 	text      string // its content
 	dropIn    string // as in Plan
 	overrides config.Overrides
+	isPlanned bool // a Plan describes the node, so Config has only its File
 }
 
-// Inspect reads the node whose configuration is at an absolute path. service may be nil.
+// Inspect reads the node whose configuration is at an absolute path. unit may be nil.
 // An invalid configuration results in [config.Problems].
-func Inspect(path string, service *unit.Unit) (n Installed, err error) {
-	n.Unit = service
+func Inspect(path string, unit *service.Unit) (n Installed, err error) {
+	n.Unit = unit
 	if n.file, err = safepath.EvalSymlinks(path); err == nil {
 		n.text, err = readRegular(n.file)
 	}
-	if errors.Is(err, fs.ErrNotExist) || err == nil && hasOnlyComments(n.text) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && HasOnlyComments(n.text) {
 		return n, fmt.Errorf("%w: %s is missing or has no settings", ErrNotConfigured, path)
 	} else if err != nil {
 		return n, err
@@ -43,15 +49,19 @@ func Inspect(path string, service *unit.Unit) (n Installed, err error) {
 	if n.Config, err = n.load(path, config.Draft{Text: n.text}); err != nil {
 		return n, err
 	}
-	if service != nil {
-		n.dropIn = DropInFile
-		n.Owner, err = LookupOwner(cmp.Or(service.User, "root"))
+	if unit != nil {
+		n.dropIn = service.DropInFile
+		if n.Lost = preflight.FindLostUser(n.Config, unit); n.Lost != nil {
+			n.Owner = n.Lost.User
+			return n, nil
+		}
+		n.Owner, err = LookupOwner(cmp.Or(unit.User, "root"))
 		return n, err
 	}
-	if path == ServiceConfig && os.Geteuid() == 0 && exists(DropInFile) { // systemd is not running, as in an image
-		n.dropIn = DropInFile
+	if path == ServiceConfig && os.Geteuid() == 0 && exists(service.DropInFile) { // systemd is not running, as in an image
+		n.dropIn = service.DropInFile
 	}
-	if n.Owner = n.processOwner(); n.Owner != nil && n.dataDirSetting() == "" && OwnerOf(n.Config.DataDir).UID != n.Owner.UID {
+	if n.Owner = n.processOwner(); n.Owner != nil && n.dataDirSetting() == "" && perm.OwnerOf(n.Config.DataDir).UID != n.Owner.UID {
 		n.overrides.DataDir = new(Plan{Owner: n.Owner}.ProcessDataDir(Result{Config: n.Config}))
 		n.Config, err = n.load(path, config.Draft{Text: n.text})
 	}
@@ -61,17 +71,17 @@ func Inspect(path string, service *unit.Unit) (n Installed, err error) {
 // load reads a configuration in the node's environment. A node that is not the service presumably has the caller's.
 func (n Installed) load(path string, d config.Draft) (config.Config, error) {
 	// A directory that is already unusable must not prevent a change, least of all its own closing.
-	d.Tolerates = func(dir string) bool { return d.Text == n.text || n.Config.HasFault(dir) }
-	if n.Unit != nil {
+	d.Tolerates = func(dir string) bool { return !n.isPlanned && d.Text == n.text || n.Config.HasFault(dir) }
+	if n.Unit != nil || n.isPlanned {
 		return d.Load(path, func(string) string { return "" }, n.overrides)
 	}
 	return d.Load(path, os.Getenv, n.overrides)
 }
 
 // processOwner returns the user of a node without systemd, or nil for the caller.
-func (n Installed) processOwner() *Owner {
+func (n Installed) processOwner() *userdb.User {
 	for _, path := range []string{n.Config.Security.KeyFile, n.Config.Security.TokenFile, n.Config.DataDir} {
-		if owner := OwnerOf(path); path != "" && owner.UID != 0 && os.Geteuid() == 0 {
+		if owner := perm.OwnerOf(path); path != "" && owner.UID != 0 && os.Geteuid() == 0 {
 			return owner
 		}
 	}
@@ -102,13 +112,14 @@ func (n Installed) Lacks(scope string) bool {
 }
 
 // LocalAddress returns the address at which commands on this machine reach the node.
-func (n Installed) LocalAddress() string { return Plan{HTTP: n.Config.HTTP}.LocalAddress() }
+func (n Installed) LocalAddress() string { return LocalAddress(n.Config.HTTP) }
 
 // isTrusted reports whether only the caller or root can have chosen the paths in the configuration. Otherwise
 // another user could list any directory there, and gain access to it.
-func (n Installed) isTrusted() bool { return isTrustedFile(n.file) }
+func (n Installed) isTrusted() bool { return IsTrustedFile(n.file) }
 
-func isTrustedFile(path string) bool {
+// IsTrustedFile reports whether the caller may take paths from a file: for root, no other user may be able to edit it.
+func IsTrustedFile(path string) bool {
 	info, err := safepath.Stat(path)
-	return os.Geteuid() != 0 || err == nil && ownerOf(info).UID == 0 && info.Mode()&0o022 == 0
+	return os.Geteuid() != 0 || err == nil && perm.Owner(info).UID == 0 && info.Mode()&0o022 == 0
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
@@ -24,7 +25,7 @@ func readInstances(configFile string) (all []instance) {
 		entries, _ := os.ReadDir(dir) // only the package creates it
 		for _, e := range entries {
 			command, options := filepath.Base(dir), filepath.Join(dir, e.Name(), "options")
-			if text, err := safepath.ReadFile(options); err == nil && isTrustedFile(options) {
+			if text, err := safepath.ReadFile(options); err == nil && IsTrustedFile(options) {
 				i := parseInstance(command, string(text))
 				i.unit, i.options = "bucket-relay-"+command+"@"+e.Name(), options
 				all = append(all, i)
@@ -111,9 +112,9 @@ func splitWords(text string) (words []string) {
 	return words
 }
 
-// handedDirs returns the directories that a new user needs: the node's, and those of each and fetch.
+// handedDirs returns the directories that a new user takes over from the node, each and fetch.
 func (c *Change) handedDirs() []sharing {
-	all := sharingsOf(c.Next, nil)
+	all := append(sharingsOf(c.Next, nil), c.closed...) // Withdraw reduces the new user's access to a closed outbox
 	for _, i := range readInstances(c.Config.File) {
 		for _, s := range []sharing{{dir: i.inbox, isInbox: true, subdirectories: true}, {dir: i.out, subdirectories: true}} {
 			if _, err := LocalDir(s.dir); err == nil && isDir(s.dir) {
@@ -138,7 +139,7 @@ func (c *Change) AffectedInstances() (all []string) {
 			}
 		}
 		for _, path := range i.otherPaths {
-			if c.NewOwner != nil && OwnerOf(path).UID == c.Owner.UID && !isBelow(path, filepath.Dir(i.options)) {
+			if c.NewOwner != nil && perm.OwnerOf(path).UID == c.Owner.UID && !isBelow(path, filepath.Dir(i.options)) {
 				all = append(all, fmt.Sprintf("The service %s will run as %s, but uses %s, which belongs to %s. Make sure that %[2]s can use it.",
 					i.unit, c.NewOwner.Name, path, c.Owner.Name))
 			}

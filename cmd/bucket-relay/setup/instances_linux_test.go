@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 func mustCreate(t *testing.T, path, text string) {
@@ -39,7 +41,7 @@ func TestChangeNamesTheInstancesThatItCutsOff(t *testing.T) {
 	if got := c.AffectedInstances(); len(got) > 0 {
 		t.Errorf("got %q", got)
 	}
-	c.Owner, c.NewOwner = OwnerOf(top), &Owner{Name: "bob"}
+	c.Owner, c.NewOwner = perm.OwnerOf(top), &userdb.User{Name: "bob"}
 	moved, moveErr := mustInspect(t, p).Add(inbox("/new"))
 	closed, closeErr := mustInspect(t, p).Close(top + "/old")
 	mustSucceed(t, moveErr, closeErr)
@@ -61,15 +63,19 @@ func TestNewUserGetsWhatTheServicesNeedAndNoMore(t *testing.T) {
 	mustSucceed(t, os.Symlink(top+"/private", out+"/.fetch"), os.Link(top+"/original", queue+"/linked"), os.Link(queue+"/own", queue+"/copy"))
 	c, err := mustInspect(t, p).Add(Addition{})
 	mustSucceed(t, err)
-	from, to := OwnerOf(top), OwnerOf(top)
+	from, to := perm.OwnerOf(top), perm.OwnerOf(top)
 	if tier.IsRoot(t) {
-		to = &Owner{UID: 61001, GID: 61001}
+		to = &userdb.User{UID: 61001, GID: 61001}
+	} else {
+		for _, path := range c.Config.Files() {
+			mustSucceed(t, os.Chmod(path, 0o600)) // only root can take a file from a shared group
+		}
 	}
 	c.Owner, c.NewOwner, c.applied = from, to, installer{owner: to}
 	defer func() { mustSucceed(t, c.Undo()) }()
 	mustSucceed(t, c.shareDirs(&c.applied), c.handOver(&c.applied))
-	for path, want := range map[string]*Owner{top + "/done/.each/lock": to, queue + "/own": to, top + "/private/file": from, top + "/original": from} {
-		if got := OwnerOf(path).UID; got != want.UID {
+	for path, want := range map[string]*userdb.User{top + "/done/.each/lock": to, queue + "/own": to, top + "/private/file": from, top + "/original": from} {
+		if got := perm.OwnerOf(path).UID; got != want.UID {
 			t.Errorf("%s belongs to %d, want %d", path, got, want.UID)
 		}
 	}

@@ -31,7 +31,7 @@ var (
 	ErrDamaged = errors.New("the invitation is incomplete or damaged; copy it again")
 	// ErrSeveral is returned for a text with more than one invitation.
 	ErrSeveral = errors.New("this text contains several invitations; keep only the one for this machine")
-	// ErrVersion is returned for an invitation in an unknown format, or with an unknown inbox option.
+	// ErrVersion is returned for an invitation in an unknown format, or with an unknown option.
 	ErrVersion = errors.New("the invitation comes from a newer version of bucket-relay; upgrade this machine")
 )
 
@@ -59,6 +59,9 @@ type Invitation struct {
 	Options fsm.InboxOptions `json:"options,omitempty"`
 	// Fallbacks maps a server to its URLs by IP address, for a site that cannot resolve its host name.
 	Fallbacks map[string][]string `json:"fallbacks,omitempty"`
+
+	// Alarms has the alarms of the inviting member, for a new member. Releases up to 0.6.0 ignore it.
+	Alarms Alarms `json:"alarms,omitzero"`
 }
 
 var (
@@ -128,6 +131,9 @@ func parseCompact(text string) (Invitation, error) {
 			return Invitation{}, ErrVersion
 		}
 	}
+	if inv.Alarms.check() != nil {
+		return Invitation{}, ErrVersion
+	}
 	return inv, inv.CheckNames()
 }
 
@@ -184,5 +190,5 @@ func (inv Invitation) isComplete() bool {
 		return err == nil && inv.Token == "" && len(inv.Seeds) > 0
 	}
 	_, _, err := keyring.FromToken(inv.Token)
-	return err == nil
+	return err == nil && inv.Alarms.IsZero()
 }

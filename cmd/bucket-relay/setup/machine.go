@@ -10,6 +10,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // DefaultManagement decides whether a site that has not opted out is managed. needsDir reports that it is
@@ -31,7 +34,7 @@ func (p Plan) DefaultManagement(isDirChosen bool) (m Management, needsDir bool) 
 // means the operator's home directory instead of root's.
 func ExpandDir(dir string) (string, error) {
 	return config.ExpandPath(dir, func(name string) string {
-		if operator := Operator(); name == "HOME" && operator != nil && config.StartedBySudo() {
+		if operator := userdb.Operator(); name == "HOME" && operator != nil && userdb.StartedBySudo() {
 			return operator.Home
 		}
 		return os.Getenv(name)
@@ -91,7 +94,7 @@ func DefaultDir(configFile string) string {
 	return ServiceDir
 }
 
-func ownsDir(dir string) bool { return OwnerOf(dir).UID == os.Geteuid() }
+func ownsDir(dir string) bool { return perm.OwnerOf(dir).UID == os.Geteuid() }
 
 // CheckDataDir returns an error if the data directory holds a node of another network.
 func (p Plan) CheckDataDir() error {
@@ -106,7 +109,7 @@ func (p Plan) CheckDataDir() error {
 // ProcessDataDir returns the data directory of a node that runs without systemd. The default depends on its user.
 func (p Plan) ProcessDataDir(r Result) string {
 	switch {
-	case p.DataDir != "" || p.Owner != nil && p.Owner.Name == ServiceUser:
+	case p.DataDir != "" || p.Owner != nil && p.Owner.Name == service.User:
 		return r.Config.DataDir
 	case p.Owner != nil:
 		return config.DefaultDataDir(func(name string) string { return map[string]string{"HOME": p.Owner.Home}[name] }, p.Owner.UID)
@@ -117,8 +120,8 @@ func (p Plan) ProcessDataDir(r Result) string {
 // PageAddress returns the URL of the node's web page.
 func (p Plan) PageAddress() string {
 	if !p.IsMember() {
-		return "http://" + p.LocalAddress() + "/"
+		return "http://" + LocalAddress(p.HTTP) + "/"
 	}
-	_, port, _ := net.SplitHostPort(p.LocalAddress()) // the loader has accepted it
+	_, port, _ := net.SplitHostPort(LocalAddress(p.HTTP)) // the loader has accepted it
 	return "https://" + net.JoinHostPort(p.Advertise, port) + "/"
 }

@@ -3,7 +3,6 @@ package setup
 import (
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -33,19 +32,26 @@ func (p Plan) ManagedParents() []string {
 	if p.Management != Managed {
 		return nil
 	}
-	return []string{filepath.Join(p.Dir, config.OutDir), filepath.Join(p.Dir, config.InDir)}
+	return config.Managed{BaseDir: p.Dir}.Parents()
 }
 
 // listedOutboxes returns the outboxes that need an entry in the configuration. An entry wins over the
 // centre's later changes, so there are as few as possible.
 func (p Plan) listedOutboxes() []Spool {
-	return slices.DeleteFunc(p.Outboxes(), func(s Spool) bool { return p.isDerived(s, keyring.ScopeSend, p.SendDirs) })
+	return slices.DeleteFunc(p.Outboxes(), func(s Spool) bool {
+		hasEntry := slices.ContainsFunc(p.CopyDirs, func(copied Spool) bool { return copied.Cluster == s.Cluster })
+		return !hasEntry && !p.Local.Send.needsEntry(s, p.Subdirectories) && p.isDerived(s, keyring.ScopeSend, p.SendDirs)
+	})
 }
 
 // listedInboxes is listedOutboxes for the inboxes. An inbox also needs an entry for an option that the token lacks.
 func (p Plan) listedInboxes() []Spool {
 	return slices.DeleteFunc(p.Inboxes(), func(s Spool) bool {
 		inToken := p.rights().Options[s.Cluster]
+		turnsOff := slices.ContainsFunc(p.Off[s.Cluster], func(option string) bool { return slices.Contains(inToken, option) })
+		if turnsOff || p.Local.Collect.needsEntry(s, p.Subdirectories) {
+			return false
+		}
 		return p.isDerived(s, keyring.ScopeCollect, p.CollectDirs) &&
 			!slices.ContainsFunc(p.Options[s.Cluster], func(option string) bool { return !slices.Contains(inToken, option) })
 	})
@@ -73,24 +79,4 @@ func (p Plan) writeManaged(y *document) {
 			y.line("  subdirectories: true")
 		}
 	}
-}
-
-// makeManagedParents lets the node's user create directories in the managed parents. An earlier version
-// has created them for root.
-func (in *installer) makeManagedParents(p Plan) error {
-	for _, dir := range p.ManagedParents() {
-		created, err := in.makeDir(dir, 0o755, in.owner)
-		if err != nil {
-			return err
-		}
-		if created || in.owner == nil || OwnerOf(dir).UID != 0 {
-			continue
-		}
-		if err := changeOwner(dir, 0, in.owner.UID); err != nil {
-			return err
-		}
-		in.undo = append(in.undo, func() error { return changeOwner(dir, in.owner.UID, 0) })
-		in.result.Grants = append(in.result.Grants, Grant{Path: dir, User: in.owner.Name, Effect: "owns this directory, and creates one in it for each cluster"})
-	}
-	return nil
 }

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // A user who was granted the parent can use the outbox of a later cluster.
@@ -15,19 +18,19 @@ func TestLaterOutboxInheritsAGrant(t *testing.T) {
 	p := sitePlan(t.TempDir())
 	p.Management = Managed
 	cfg := mustApply(t, p).Config
-	user := &Owner{Name: "alice", UID: os.Geteuid() + 12345}
+	user := &userdb.User{Name: "alice", UID: os.Geteuid() + 12345}
 	if _, err := Share(user, p.ManagedParents()...); errors.Is(err, errors.ErrUnsupported) || errors.Is(err, fs.ErrPermission) {
 		t.Skip(err)
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	cfg.WithRights(keyring.Token{ID: "1", Scopes: []string{"send:later"}}).CreateManaged()
+	preflight.CreateManaged(cfg.WithRights(keyring.Token{ID: "1", Scopes: []string{"send:later"}}))
 	later, err := os.Open(filepath.Join(p.Dir, "out", "later"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = later.Close() }()
-	if a, err := readACL(later, accessACL); err != nil || a.effective(subject{tagUser, uint32(user.UID)}) != mayAll {
+	if a, err := perm.ReadACL(later, perm.Access); err != nil || a.RightsOf(user, 0) != perm.All {
 		t.Errorf("got %v, %v", a, err)
 	}
 }

@@ -11,23 +11,17 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
-// Operator returns the user who runs this command through sudo or doas, or nil if root has logged in directly.
-func Operator() *Owner {
-	name := cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("DOAS_USER"))
-	if name == "" {
-		return nil
-	}
-	if user, err := LookupUser(name); err == nil && user.UID != 0 {
-		return user
-	}
-	return nil
-}
+// stateDirs are the directories that the program creates in an outbox or inbox.
+var stateDirs = []string{".relay", ".fetch", ".each", ".copy"}
 
 // nearestOwner returns the owner of a directory or, if it is missing, of its nearest ancestor.
-func nearestOwner(dir string) *Owner { return OwnerOf(nearestExisting(dir)) }
+func nearestOwner(dir string) *userdb.User { return perm.OwnerOf(nearestExisting(dir)) }
 
 // nearestExisting returns dir if it exists, or else its closest parent that exists.
 func nearestExisting(dir string) string {
@@ -37,71 +31,56 @@ func nearestExisting(dir string) string {
 	return dir
 }
 
-// makeNamedDir creates a directory that the operator has named. Inside a user's directory it belongs to that user,
-// as do its missing parents. Elsewhere it belongs to the node's user.
-func (in *installer) makeNamedDir(path string, mode fs.FileMode) error {
-	owner := nearestOwner(path)
-	if exists(path) || owner.UID == 0 || in.owner == nil {
-		return in.makeSpool(path, mode)
-	}
-	if err := in.makeNamedDir(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	_, err := in.makeDir(path, mode, owner)
-	in.result.Created = append(in.result.Created, path)
-	return err
-}
-
-// soleOwner returns the user as whom a node with an outbox should run, or nil for the service's own user.
+// soleOwner returns the user as whom a site with an outbox should run, or nil for the service's own user.
 // dirs has all outboxes and inboxes.
 //
 // Only their owner can read a private file or empty a copied tree, whatever the ACL of the outbox says. The
-// node's user can read the node's secret, so the secret must give that user nothing new. That is true of a site's
-// token if the user owns every directory. It is true of the network key only if the user also runs this
-// command with sudo. A setgid directory shows that an administrator has arranged access through a group.
-func soleOwner(dirs []string, isMember bool) *Owner {
+// node's user can read the site's token, which gives the owner of every directory nothing new. A setgid directory shows
+// that an administrator has arranged access through a group.
+func soleOwner(dirs []string) *userdb.User {
 	owner := nearestOwner(dirs[0])
-	if operator := Operator(); owner.UID == 0 || isMember && (operator == nil || operator.UID != owner.UID) {
-		return nil
-	}
 	for _, dir := range dirs {
-		if info, err := safepath.Stat(dir); nearestOwner(dir).UID != owner.UID || err == nil && info.Mode()&fs.ModeSetgid != 0 {
+		if nearestOwner(dir).UID != owner.UID || isSetgid(dir) {
 			return nil
 		}
 	}
 	return owner
 }
 
-// OutboxOwner returns the user as whom a new service should run so that it can send all of that user's files.
-// It returns nil if the service should keep its own user.
-func (p Plan) OutboxOwner() *Owner {
-	if len(p.SendDirs) == 0 || hasSidecars(p.ConfigFile) {
+func isSetgid(dir string) bool {
+	info, err := safepath.Stat(dir)
+	return err == nil && info.Mode()&fs.ModeSetgid != 0
+}
+
+// DefaultOwner returns the user as whom a node runs if the operator names none. hasUnit says that systemd can run it.
+//
+// A configured node keeps its user. A new site may run as the person who owns its directories. No other account is
+// ever chosen: a network key opens the whole network, and the account of another service may be exposed to attacks.
+func (p Plan) DefaultOwner(hasUnit bool) *userdb.User {
+	text, _ := readRegular(p.ConfigFile) // Check reports the error
+	if previous := p.PreviousOwner(); previous != nil || p.IsMember() || !HasOnlyComments(text) {
+		return cmp.Or(previous, p.Owner)
+	}
+	owner := p.treeOwner()
+	if hasUnit {
+		owner = cmp.Or(owner, p.outboxOwner())
+	}
+	if owner == nil || owner.UID == 0 || !owner.IsPerson() {
+		return p.Owner
+	}
+	return owner
+}
+
+// outboxOwner applies soleOwner to a new service.
+func (p Plan) outboxOwner() *userdb.User {
+	if len(p.SendDirs)+len(p.CopyDirs) == 0 || hasSidecars(p.ConfigFile) {
 		return nil
 	}
 	var dirs []string
-	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
+	for _, s := range slices.Concat(p.Outboxes(), p.CopyDirs, p.Inboxes()) {
 		dirs = append(dirs, s.Path)
 	}
-	return soleOwner(dirs, p.IsMember())
-}
-
-// chooseUser applies the rule of [Plan.OutboxOwner] to a service that gets an outbox or its subdirectories. It keeps a
-// user that the operator has chosen, or on which other files, groups or programs may depend.
-func (c *Change) chooseUser() {
-	if c.Unit == nil || c.Owner == nil || c.Owner.Name != ServiceUser || strings.HasSuffix(c.Unit.UserFile, ".conf") || !c.isTrusted() ||
-		!slices.ContainsFunc(c.Outboxes, func(o Opened) bool { return o.IsNew || o.Subdirectories && !o.HadSubdirectories }) {
-		return
-	}
-	const ownFiles = 2 // the configuration and the secret
-	dirs := spoolPaths(c.Next)
-	if len(c.Next.Files()) > ownFiles || hasSidecars(c.Config.File) ||
-		slices.ContainsFunc(c.Next.Collectors, func(col config.Collector) bool { return col.FileGroup != "" }) ||
-		slices.ContainsFunc(dirs, func(dir string) bool { return exists(dir+"/.relay/each") || exists(dir+"/.fetch") }) {
-		return
-	}
-	if owner := soleOwner(dirs, !c.IsSite()).ForService(); owner != nil && owner.UID != c.Owner.UID && c.missingDir() == "" {
-		c.NewOwner = owner
-	}
+	return soleOwner(dirs)
 }
 
 // missingDir returns a configured directory that is missing, has a fault or is an empty mount point, or "".
@@ -121,10 +100,11 @@ func (n Installed) isUserOverridden() bool {
 }
 
 // RunAs makes the change also set the node's user. nil is the caller.
-func (c *Change) RunAs(user *Owner) error {
+func (c *Change) RunAs(user *userdb.User) error {
 	c.NewOwner, c.isUserChosen = nil, true
+	isSame := user == c.Owner || user != nil && c.Owner != nil && user.UID == c.Owner.UID
 	switch {
-	case user == c.Owner || user != nil && c.Owner != nil && user.UID == c.Owner.UID:
+	case isSame && c.Lost == nil:
 		return nil
 	case c.Unit == nil || user == nil || c.Owner == nil:
 		return errors.New("the user can be changed only for the systemd service, and not from or to root")
@@ -136,17 +116,25 @@ func (c *Change) RunAs(user *Owner) error {
 		return fmt.Errorf("%s is not available, so its files cannot be given to %s; mount or close it first", c.missingDir(), user.Name)
 	}
 	c.NewOwner = user
+	c.findClosed()
 	return nil
 }
 
-// handover describes the entries at and below a path that pass from one user to another.
-type handover struct {
-	path      string
-	from, to  *Owner
-	group     bool // the user's group is replaced too, also in root's files
-	dirsOnly  bool // a change of owner would reset the time by which files are ordered or expire
-	noFollow  bool // the program chose the path's last name, so a link there is not the operator's
-	hasQueues bool // its subdirectories have users' files, which may have hard links elsewhere
+// ownerKeepsDirs reports whether the previous user is an account that has a use for its directories without the node.
+func (c *Change) ownerKeepsDirs() bool { return c.Owner.Name != service.User && !c.Owner.IsUnlisted }
+
+// keepsFileTimes reports whether the files of an outbox or archive stay as they are. A change would reset the time by
+// which they are ordered or expire. That matters less than the id of a deleted user, which the next account gets.
+func (c *Change) keepsFileTimes(s sharing) bool { return !s.isInbox && !c.Owner.IsUnlisted }
+
+// withBackups adds the copies that setAside has made.
+func withBackups(files []string) []string {
+	for _, path := range files {
+		for n := 1; exists(backupName(path, n)); n++ {
+			files = append(files, backupName(path, n))
+		}
+	}
+	return files
 }
 
 // handOver gives the node's files to its new user. A person keeps the directories and visible files that they own.
@@ -154,28 +142,74 @@ func (c *Change) handOver(in *installer) error {
 	if c.NewOwner == nil {
 		return nil
 	}
-	var all []handover
-	for _, path := range slices.Concat(c.Config.Files(), sidecarDirs(c.Config.File), []string{c.Config.DataDir}) {
-		all = append(all, handover{path: path, group: true})
-	}
-	if base := c.Config.Managed.BaseDir; base != "" {
-		for _, parent := range (Plan{Management: Managed, Dir: base}).ManagedParents() {
-			all = append(all, handover{path: parent, dirsOnly: true})
+	files := withBackups(c.Config.Files())
+	for _, path := range files {
+		if err := in.replaceReader(path, c.Owner, c.NewOwner); err != nil {
+			return err
 		}
+	}
+	var all []perm.Handover
+	hasQueues := map[string]bool{} // their subdirectories have users' files
+	for _, path := range slices.Concat(files, sidecarDirs(c.Config.File), []string{c.Config.DataDir}) {
+		all = append(all, perm.Handover{Path: path, Group: true})
+	}
+	// Other users may reach the visible files through the group, for as long as it exists.
+	isGroupDeleted := c.Owner.IsUnlisted && userdb.GroupName(c.Owner.GID) == ""
+	for _, parent := range c.Config.Managed.Parents() {
+		all = append(all, perm.Handover{Path: parent, Group: isGroupDeleted, DirsOnly: true})
 	}
 	for _, s := range c.handedDirs() {
-		for _, name := range []string{".relay", ".fetch", ".each"} {
-			all = append(all, handover{path: filepath.Join(s.dir, name), noFollow: true, hasQueues: name == ".relay" && !s.isInbox})
+		for _, name := range stateDirs { // the program chose these names, so a link is not the operator's
+			all = append(all, perm.Handover{Path: filepath.Join(s.dir, name), Group: isGroupDeleted || !isSetgid(s.dir), NoFollow: true})
 		}
-		if c.Owner.Name == ServiceUser {
-			all = append(all, handover{path: s.dir, dirsOnly: !s.isInbox})
+		if !c.ownerKeepsDirs() {
+			all = append(all, perm.Handover{Path: s.dir, Group: isGroupDeleted, DirsOnly: s.files || c.keepsFileTimes(s)})
+		} else if !s.isInbox {
+			hasQueues[filepath.Join(s.dir, ".relay")] = true
 		}
 	}
 	for _, h := range all {
-		h.from, h.to = c.Owner, c.NewOwner
-		if err := in.handOver(h); err != nil {
-			return fmt.Errorf("give %s to the user %s: %w", h.path, h.to.Name, err)
+		h.From, h.To = c.Owner, c.NewOwner
+		if err := in.handOver(h, hasQueues[h.Path]); err != nil {
+			return fmt.Errorf("give %s to the user %s: %w", h.Path, h.To.Name, err)
 		}
 	}
 	return nil
+}
+
+func (in *installer) handOver(h perm.Handover, hasQueues bool) (err error) {
+	if hasQueues {
+		if h.Keep, err = in.shareLinked(h); err != nil {
+			return err
+		}
+	}
+	undo, err := h.Apply()
+	if undo != nil {
+		in.undo = append(in.undo, undo)
+	}
+	return err
+}
+
+// shareLinked finds a person's queued files that also have a name elsewhere, and lets the new user read them.
+// A change of owner would take the original from that person.
+func (in *installer) shareLinked(h perm.Handover) (linked map[perm.FileID]bool, _ error) {
+	linked, names := map[perm.FileID]bool{}, map[perm.FileID][]string{}
+	err := walkVisible(h.Path, true, func(name string, isDir bool) error {
+		if info, err := os.Lstat(filepath.Join(h.Path, name)); err == nil && !isDir && filepath.Dir(name) != "." {
+			uid, _ := perm.IDs(info)
+			if id, links := perm.Identify(info); links > 1 && uid == h.From.UID {
+				names[id] = append(names[id], filepath.Join(filepath.Base(h.Path), name))
+				linked[id] = len(names[id]) < links
+			}
+		}
+		return nil
+	})
+	for id, isLinked := range linked {
+		if isLinked && err == nil {
+			err = perm.WithDir(filepath.Dir(h.Path), func(dir *os.File) error {
+				return in.permit(dir, names[id][0], []*userdb.User{h.From, h.To}, perm.Read, "may read this file")
+			})
+		}
+	}
+	return linked, err
 }

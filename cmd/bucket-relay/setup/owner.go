@@ -8,70 +8,28 @@ import (
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
-// ServiceUser is the user that the package creates and the systemd unit runs as.
-const ServiceUser = "bucket-relay"
-
-// Owner is a user of this machine, such as the user that runs the node.
-type Owner struct {
-	Name     string
-	UID, GID int
-	Groups   []int // supplementary groups
-	Home     string
-
-	isUnlisted bool // no database lists the id, so systemd rejects it
-}
-
 // LookupOwner returns the user with the given name or id, or nil for the caller. An empty name means
-// ServiceUser if the caller is root and that user exists, and otherwise the caller.
-func LookupOwner(name string) (*Owner, error) {
+// service.User if the caller is root and that user exists, and otherwise the caller.
+func LookupOwner(name string) (*userdb.User, error) {
 	isRoot := os.Geteuid() == 0
-	if name == "" {
-		if !isRoot {
-			return nil, nil
-		}
-		if _, err := userdb.Lookup(ServiceUser); errors.Is(err, userdb.ErrUnknown) {
-			return nil, nil
-		}
-		name = ServiceUser
+	if name == "" && !isRoot {
+		return nil, nil
 	}
-	o, err := LookupUser(name)
+	o, err := userdb.Lookup(cmp.Or(name, service.User))
 	switch {
+	case name == "" && errors.Is(err, userdb.ErrUnknown):
+		return nil, nil
 	case err != nil || o.UID == os.Geteuid():
 		return nil, err
 	case !isRoot:
 		return nil, errors.New("only root can create files for another user")
 	}
 	return o, nil
-}
-
-// LookupUser returns the user with the given name or numeric id, who may come from a name service.
-func LookupUser(name string) (*Owner, error) {
-	u, err := userdb.Lookup(name)
-	if err != nil {
-		return nil, err
-	}
-	return newOwner(u), nil
-}
-
-// ownerByID returns the user with an id, even if the user database does not list it.
-func ownerByID(uid int) *Owner {
-	u, _ := userdb.LookupID(uid) // after an error, u has only the id
-	return newOwner(u)
-}
-
-func newOwner(u userdb.User) *Owner {
-	return &Owner{Name: u.Name, UID: u.UID, GID: u.GID, Groups: u.Groups, Home: u.Home, isUnlisted: u.IsUnlisted}
-}
-
-// ForService returns o if systemd can run a service as that user, and otherwise nil.
-func (o *Owner) ForService() *Owner {
-	if o == nil || o.isUnlisted {
-		return nil
-	}
-	return o
 }
 
 // isHome reports whether a directory is the home of its owner. If the owner's home is unknown, as during an
@@ -81,7 +39,7 @@ func isHome(dir string) bool {
 	if err != nil {
 		return false
 	}
-	owner := ownerOf(info)
+	owner := perm.Owner(info)
 	if owner.Home == "" {
 		return filepath.Dir(dir) == "/home" || exists(filepath.Join(dir, ".ssh")) || exists(filepath.Join(dir, ".profile"))
 	}
@@ -90,25 +48,25 @@ func isHome(dir string) bool {
 }
 
 // PreviousOwner returns the user for whom an earlier run set up the node, or nil if there is none or it is root.
-func (p Plan) PreviousOwner() *Owner {
+func (p Plan) PreviousOwner() *userdb.User {
 	secret, _ := p.secret()
-	if owner := OwnerOf(secret); owner.UID != 0 {
+	if owner := perm.OwnerOf(secret); owner.UID != 0 {
 		return owner
 	}
 	return nil
 }
 
-// TreeOwner returns the user as whom a site with subdirectories should run, or nil for the default.
+// treeOwner returns the user as whom a site with subdirectories should run, or nil for the default.
 //
 // cp -r, tar and mv create directories that only their owner can take files out of, whatever the ACL
 // of the outbox says. If all directories belong to one user, the site's token lets that user do
-// no more than the directories already do. That is not true of a member's network key.
-func (p Plan) TreeOwner() *Owner {
-	if p.IsMember() || !p.Subdirectories || len(p.SendDirs) == 0 {
+// no more than the directories already do.
+func (p Plan) treeOwner() *userdb.User {
+	if !p.sendsTrees() || len(p.SendDirs) == 0 {
 		return nil
 	}
-	owner := OwnerOf(p.SendDirs[0].Path)
-	if owner.UID == 0 || slices.ContainsFunc(slices.Concat(p.Outboxes(), p.Inboxes()), func(s Spool) bool { return OwnerOf(s.Path).UID != owner.UID }) {
+	owner := perm.OwnerOf(p.SendDirs[0].Path)
+	if owner.UID == 0 || slices.ContainsFunc(slices.Concat(p.Outboxes(), p.Inboxes()), func(s Spool) bool { return perm.OwnerOf(s.Path).UID != owner.UID }) {
 		return nil
 	}
 	return owner
@@ -127,12 +85,4 @@ func (p Plan) ForeignPaths() (paths []string) {
 	}
 	paths = append(paths, p.ManagedParents()...)
 	return slices.DeleteFunc(paths, func(path string) bool { return !exists(path) })
-}
-
-// ids returns the arguments for a change of owner. Those of a nil Owner change nothing.
-func (o *Owner) ids() (uid, gid int) {
-	if o == nil {
-		return -1, -1
-	}
-	return o.UID, o.GID
 }

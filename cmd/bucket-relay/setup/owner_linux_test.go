@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 func TestUsersOfANameServiceAreFoundAndTheirHomesGuarded(t *testing.T) {
@@ -19,7 +20,7 @@ func TestUsersOfANameServiceAreFoundAndTheirHomesGuarded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, gid := range map[string]int{"dana": 70513, "70001": 70513, "70002": 70002} {
-		if u, err := LookupUser(name); err != nil || u.GID != gid {
+		if u, err := userdb.Lookup(name); err != nil || u.GID != gid {
 			t.Errorf("%s: got %+v, %v", name, u, err)
 		}
 	}

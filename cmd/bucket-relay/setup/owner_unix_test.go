@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // The test changes the process's umask, so it is not parallel. Only root can give files away.
@@ -20,7 +21,7 @@ func TestModesAndOwnersIgnoreTheUmask(t *testing.T) {
 	caller, node := os.Geteuid(), os.Geteuid()
 	if tier.IsRoot(t) {
 		node = 4242
-		p.Owner = &Owner{UID: node, GID: node}
+		p.Owner = &userdb.User{UID: node, GID: node}
 	}
 	mustApply(t, p)
 	for path, want := range map[string]struct {

@@ -10,17 +10,27 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/edit"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // Plan is an invitation together with the choices that belong to this machine.
 type Plan struct {
 	Invitation
-	ConfigFile string // absolute path; the token or network key is stored beside it
-	Dir        string // absolute path of the directory that holds the default outboxes and inboxes
-	Archive    string // absolute path of the archive of all outboxes, or empty to delete delivered files
-	DropIn     string // path of the systemd drop-in to maintain, or empty if the node is not the service
-	DataDir    string // absolute path, or empty for the default
-	Owner      *Owner // the node's user; nil is the caller
+	ConfigFile string       // absolute path; the token or network key is stored beside it
+	Dir        string       // absolute path of the directory that holds the default outboxes and inboxes
+	Archive    string       // absolute path of the archive of all outboxes, or empty to delete delivered files
+	DropIn     string       // path of the systemd drop-in to maintain, or empty if the node is not the service
+	DataDir    string       // absolute path, or empty for the default
+	Owner      *userdb.User // the node's user; nil is the caller
+
+	CopyDirs []Spool  // the directories that the node only reads
+	Skipped  []string // the paths among them whose existing files are not sent
+
+	Local LocalOptions
+	Off   config.OptionsByCluster // the invitation's inbox options that this machine turns off
+	// IsDirChosen makes the configuration record Dir, for later additions.
+	IsDirChosen bool
 
 	// HTTP, Raft and Gossip are listen addresses. An empty one means the default port: on every
 	// interface for a member, and on loopback for a site.
@@ -32,12 +42,13 @@ type Plan struct {
 
 	Management Management // only for a site
 
-	Existing Policy
-	// IsUserChosen makes the drop-in name even the default user, so that a later change keeps that user.
-	IsUserChosen bool
+	// FormsOnce is set for the first member, which gets network.bootstrap_once, and a permit with each new network key.
+	FormsOnce bool
+	Starts    bool // the command itself starts the node
 
-	configured  []string // further directories that the drop-ins must open
-	changesUser bool     // the credentials of each and fetch pass to Owner
+	Existing Policy
+	// IsUserChosen makes the drop-in name even the default user.
+	IsUserChosen bool
 }
 
 // Policy says what Apply does with a file that exists and has other content.
@@ -80,16 +91,16 @@ func (p Plan) spools(kind string, clusters []string, named []Spool) []Spool {
 // defaultLocalAddress is where commands look for the node of their machine.
 const defaultLocalAddress = "127.0.0.1:10088"
 
-// LocalAddress returns the address at which commands on this machine reach the node.
-func (p Plan) LocalAddress() string {
-	host, port, err := net.SplitHostPort(p.HTTP)
+// LocalAddress returns the address at which commands on this machine reach a node with the setting http.
+func LocalAddress(http string) string {
+	host, port, err := net.SplitHostPort(http)
 	switch {
 	case err != nil:
 		return defaultLocalAddress
 	case host == "" || net.ParseIP(host).IsUnspecified():
 		return "127.0.0.1:" + port
 	}
-	return p.HTTP
+	return http
 }
 
 // secret returns the path and the content of the file with the token or the network key.
@@ -106,45 +117,36 @@ func (p Plan) configuration() string {
 	y.line("# All settings: /usr/share/doc/bucket-relay/manual/configuration.md")
 	y.setting("name", p.Name)
 	y.setting("data_dir", p.DataDir)
+	if p.IsDirChosen && p.Management != Managed {
+		y.setting("default_dir", p.Dir)
+	}
 	y.setting("advertise", p.Advertise)
 	if p.IsMember() {
 		p.writeMember(&y)
 	} else {
 		p.writeSite(&y)
 	}
+	p.Alarms.write(&y)
 	p.writeManaged(&y)
 	for i, s := range p.listedOutboxes() {
-		if i == 0 {
-			y.line("uploaders:")
-		}
-		y.setting("  - spool", s.Path)
-		y.line("    nexthop: [ { match: '', cluster: " + scalar(s.Cluster) + " } ]")
-		if p.Archive != "" {
-			y.line("    after: { archive: " + scalar(p.Archive) + " }")
-		}
-		p.writeSubdirectories(&y)
+		y.entry(uploaders, i, withOptions(outboxEntry(s, p.Archive, p.Subdirectories), config.OutboxSchema(), p.Local.Send.of(s)))
+	}
+	for i, s := range p.CopyDirs {
+		y.entry(uploaders, len(p.listedOutboxes())+i, withOptions(copyEntry(s, p.Subdirectories), config.OutboxSchema(), p.Local.Copy.of(s)))
 	}
 	for i, s := range p.listedInboxes() {
-		if i == 0 {
-			y.line("collectors:")
-		}
-		y.setting("  - cluster", s.Cluster)
-		y.setting("    spool", s.Path)
-		y.setting("    address", p.collectorAddress())
+		var options []edit.Setting
 		for _, option := range config.InboxOptions() {
-			if slices.Contains(p.AllOptions()[s.Cluster], option.Name) {
-				y.line("    " + option.Setting)
+			if name, value, _ := strings.Cut(option.Setting, ": "); slices.Contains(p.AllOptions().Edited(nil, p.Off)[s.Cluster], option.Name) {
+				options = append(options, setting(name, value))
 			}
 		}
-		p.writeSubdirectories(&y)
+		if p.Subdirectories {
+			options = append(options, setting("subdirectories", "true"))
+		}
+		y.entry(collectors, i, withOptions(inboxEntry(s, p.collectorAddress(), options), config.InboxSchema(), p.Local.Collect.of(s)))
 	}
 	return y.String()
-}
-
-func (p Plan) writeSubdirectories(y *document) {
-	if p.Subdirectories {
-		y.line("    subdirectories: true")
-	}
 }
 
 func (p Plan) writeMember(y *document) {
@@ -155,6 +157,9 @@ func (p Plan) writeMember(y *document) {
 	y.line("network:")
 	y.list("  join", p.Seeds)
 	y.setting("  key_file", keyFile)
+	if p.FormsOnce {
+		y.line("  bootstrap_once: true")
+	}
 }
 
 func (p Plan) writeSite(y *document) {
@@ -192,6 +197,17 @@ func (d *document) line(text string) { d.WriteString(text + "\n") }
 func (d *document) setting(name, value string) {
 	if value != "" {
 		d.line(name + ": " + scalar(value))
+	}
+}
+
+// entry writes the entry with an index of a list.
+func (d *document) entry(list string, index int, settings []edit.Setting) {
+	if index == 0 {
+		d.line(list + ":")
+	}
+	d.line("  - " + settings[0].String())
+	for _, s := range settings[1:] {
+		d.line("    " + s.String())
 	}
 }
 

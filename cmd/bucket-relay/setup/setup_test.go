@@ -34,7 +34,7 @@ func sitePlan(dir string) Plan {
 
 func mustApply(t *testing.T, p Plan) Result {
 	t.Helper()
-	result, err := p.Apply()
+	result, err := p.Apply(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +156,7 @@ func TestApplyOverwritesOnlyOnRequest(t *testing.T) {
 		mustApply(t, p)
 		before, path := tree(t, dir), filepath.Join(dir, "etc", name)
 		change(&p)
-		if _, err := p.Apply(); !errors.Is(err, ErrExists) || !maps.Equal(tree(t, dir), before) {
+		if _, err := p.Apply(t.Context()); !errors.Is(err, ErrExists) || !maps.Equal(tree(t, dir), before) {
 			t.Errorf("%s: got %v and %v", name, err, tree(t, dir))
 		}
 		nodetest.MustWrite(t, path+".bak", "an earlier backup")
@@ -175,7 +175,7 @@ func TestFailedApplyChangesNothing(t *testing.T) {
 	before := tree(t, dir)
 	p := sitePlan(dir)
 	p.Existing, p.Send, p.Dir, p.HTTP = Replace, []string{"other"}, filepath.Join(dir, "new", "srv"), "no port"
-	_, err := p.Apply()
+	_, err := p.Apply(t.Context())
 	if _, ok := errors.AsType[config.Problems](err); !ok || !maps.Equal(tree(t, dir), before) {
 		t.Errorf("got %v and %v", err, tree(t, dir))
 	}
@@ -192,7 +192,7 @@ func TestRenewReplacesOnlyTheToken(t *testing.T) {
 		t.Errorf("got %v", tree(t, dir))
 	}
 	p.Name, p.Token = "truck-18", newToken()
-	if _, err := p.Apply(); err == nil || !maps.Equal(tree(t, dir), want) {
+	if _, err := p.Apply(t.Context()); err == nil || !maps.Equal(tree(t, dir), want) {
 		t.Errorf("another site's invitation: got %v and %v", err, tree(t, dir))
 	}
 }

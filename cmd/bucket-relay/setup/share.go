@@ -1,13 +1,20 @@
 package setup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // Grant is one change of permissions.
@@ -20,8 +27,8 @@ type Grant struct {
 // ShareError is returned if the ACL of a directory or of its content cannot be changed.
 type ShareError struct {
 	Dir   string
-	User  string // needs access
-	Owner *Owner // of the directory
+	User  string       // needs access
+	Owner *userdb.User // of the directory
 	Err   error
 }
 
@@ -36,83 +43,126 @@ func (e *ShareError) Unwrap() error { return e.Err }
 // sharing describes a directory that its owner shares with a user.
 type sharing struct {
 	dir            string // absolute, without symbolic links
-	user           *Owner
+	user           *userdb.User
 	isInbox        bool
 	files          bool // include the existing files
 	subdirectories bool // include the existing subdirectories
+	isUnused       bool // the node has files in the directory, but needs no access
+
+	isConfigured, wasOpened bool // by the node, before the change
 }
 
 // Share lets a user add, read and remove files in directories, including the existing files and
 // subdirectories. The owner of each directory can use the files that the user creates. No other user
 // gains access. After an error, which may be a [ShareError], Share has undone all changes.
-func Share(user *Owner, dirs ...string) ([]Grant, error) {
+func Share(user *userdb.User, dirs ...string) ([]Grant, error) {
 	var in installer
 	for _, dir := range dirs {
-		if err := in.shareOrExplain(sharing{dir: dir, user: user, isInbox: exists(filepath.Join(dir, ".relay", "ledger.db")), files: true, subdirectories: true}); err != nil {
+		if err := in.shareOrExplain(sharing{dir: dir, user: user, isInbox: hasLedger(dir), files: true, subdirectories: true}); err != nil {
 			return nil, errors.Join(err, in.rollBack())
 		}
 	}
 	return in.result.Grants, nil
 }
 
-// shareDirs gives the node's user access to the directories that the operator named, and gives the
-// owners of the outboxes access to a new archive.
-func (in *installer) shareDirs(p Plan) error {
-	if p.Owner == nil {
+// shareDirs gives the node access to the named directories. It also lets the owners of outboxes into a new
+// archive, and the operator into every new directory that belongs to the node.
+func (c *Change) shareDirs(in *installer) error {
+	if in.owner == nil {
 		return nil
 	}
-	var all []sharing
-	for _, s := range p.SendDirs {
-		all = append(all, sharing{dir: s.Path, user: p.Owner, files: true, subdirectories: p.Subdirectories})
-		if owner := OwnerOf(s.Path); slices.Contains(in.result.Created, p.Archive) && owner.UID != 0 {
-			all = append(all, sharing{dir: p.Archive, user: owner})
+	if c.NewOwner != nil { // before the handover, so that default ACLs name the new user
+		for _, s := range c.handedDirs() {
+			s.files = s.files || s.isInbox && c.ownerKeepsDirs() // a person keeps the unread files, which each must read
+			if !s.isUnused {
+				c.use(s, false)
+			}
 		}
 	}
-	for _, s := range p.CollectDirs {
-		all = append(all, sharing{dir: s.Path, user: p.Owner, isInbox: true, subdirectories: p.Subdirectories})
+	for _, s := range c.shared {
+		users, operator, isNew := []*userdb.User{in.owner}, userdb.Operator(), slices.Contains(in.result.Created, s.dir)
+		if isNew && perm.OwnerOf(s.dir).UID == in.owner.UID {
+			users = append(users, operator)
+		}
+		for _, o := range c.Outboxes {
+			if o.Archive == s.dir {
+				if s.subdirectories = s.subdirectories || o.Subdirectories; isNew {
+					users = append(users, perm.OwnerOf(o.Path))
+				}
+			}
+		}
+		wasWithdrawn := !s.isConfigured && perm.HasDefaultACL(s.dir) // by close
+		if s.wasOpened && !wasWithdrawn && !s.subdirectories && c.NewOwner == nil {
+			continue // an administrator may have arranged its permissions without ACLs
+		}
+		for _, s.user = range slices.DeleteFunc(users, func(u *userdb.User) bool { return u == nil || u.UID == 0 }) {
+			// A new node can still choose another archive. repairAccess tests a configured directory.
+			isOptional := s.user == operator || s.user != in.owner && !c.isPlanned || s.isConfigured
+			if err := in.shareOrExplain(s); err != nil && (!isOptional || !errors.Is(err, errors.ErrUnsupported)) {
+				return err
+			}
+		}
 	}
-	if p.Archive != "" {
-		all = append(all, sharing{dir: p.Archive, user: p.Owner, subdirectories: p.Subdirectories})
+	return nil
+}
+
+// repairAccess shares the configured directories that the node's user cannot use.
+func (c *Change) repairAccess(ctx context.Context, in *installer) error {
+	if in.owner == nil || !c.repairs || !c.isTrusted() {
+		return nil
 	}
-	for _, s := range all {
+	account, err := preflight.Account(ctx, c.Next, strconv.Itoa(in.owner.UID))
+	if err != nil || account == nil {
+		return err
+	}
+	check := preflight.Check{Config: c.Next, User: account}
+	if c.Unit != nil {
+		check.Unit = new(*c.Unit)
+		check.Unit.Apply(c.dropIn, c.settings().DropIn())
+	}
+	denied := check.InaccessibleDirs()
+	for _, s := range sharingsOf(c.Next, in.owner) {
+		if !slices.Contains(denied, s.dir) || c.Next.HasFault(s.dir) {
+			continue
+		}
+		if s.dir, err = LocalDir(s.dir); err != nil {
+			return err
+		}
 		if err := in.shareOrExplain(s); err != nil {
 			return err
 		}
 	}
-	return in.admitOperator(all)
+	return nil
 }
 
-// admitOperator lets the user who runs sudo into those directories that were just created for the node's user.
-func (in *installer) admitOperator(dirs []sharing) error {
-	operator := Operator()
-	for _, s := range dirs {
-		if s.user = operator; operator == nil || !slices.Contains(in.result.Created, s.dir) || OwnerOf(s.dir).UID != in.owner.UID {
+// sharingsOf returns the access that a node's user needs to each outbox, archive and inbox.
+func sharingsOf(c config.Config, user *userdb.User) (all []sharing) {
+	for _, u := range c.Uploaders {
+		if u.HasDefaultSpool {
 			continue
 		}
-		if err := in.shareOrExplain(s); err != nil && !errors.Is(err, errors.ErrUnsupported) { // the node works without it
-			return err
+		all = append(all, sharing{dir: u.Spool, user: user, files: true, subdirectories: u.Subdirectories})
+		if u.Archive != "" {
+			all = append(all, sharing{dir: u.Archive, user: user, subdirectories: u.Subdirectories})
 		}
 	}
-	return nil
+	for _, col := range inboxes(c) {
+		all = append(all, sharing{dir: col.Spool, user: user, isInbox: true, subdirectories: col.HasDirectories()})
+	}
+	return all
 }
 
 func (in *installer) shareOrExplain(s sharing) error {
-	err := in.share(s)
+	err := errors.ErrUnsupported
+	if perm.IsSupported {
+		err = perm.WithDir(s.dir, func(dir *os.File) error { return in.shareOpen(dir, s) })
+	}
 	if _, isLink := errors.AsType[*safepath.LinkError](err); isLink {
 		return err // it has its own remedy
 	} else if err != nil {
-		return &ShareError{Dir: s.dir, User: s.user.Name, Owner: OwnerOf(s.dir), Err: err}
+		return &ShareError{Dir: s.dir, User: s.user.Name, Owner: perm.OwnerOf(s.dir), Err: err}
 	}
 	return nil
-}
-
-// OwnerOf returns the owner of a directory, or root if it is unknown.
-func OwnerOf(dir string) *Owner {
-	info, err := safepath.Stat(dir)
-	if err != nil {
-		return &Owner{Name: "root"}
-	}
-	return ownerOf(info)
 }
 
 // walkVisible calls visit for the regular files and directories in dir, with their relative paths.

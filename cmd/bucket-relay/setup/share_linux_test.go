@@ -2,7 +2,6 @@ package setup
 
 import (
 	"errors"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -10,21 +9,23 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
-var guest = &Owner{Name: "guest", UID: 4242, GID: 4242}
+var guest = &userdb.User{Name: "guest", UID: 4242, GID: 4242}
 
-func mustReadACL(t *testing.T, path, attribute string) (a acl) {
+func mustReadACL(t *testing.T, path string, kind perm.Kind) perm.ACL {
 	t.Helper()
-	read := func(f *os.File, info fs.FileInfo) (err error) {
-		if a, err = readACL(f, attribute); attribute == accessACL {
-			a, err = readAccessACL(f, info)
-		}
-		return err
+	f, err := os.Open(path)
+	mustSucceed(t, err)
+	info, err := f.Stat()
+	mustSucceed(t, err)
+	a, err := perm.ReadACL(f, kind)
+	if kind == perm.Access {
+		a, err = perm.ReadAccess(f, info.Mode())
 	}
-	if err := withDir(filepath.Dir(path), func(dir *os.File) error { return withEntry(dir, filepath.Base(path), read) }); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err, f.Close())
 	return a
 }
 
@@ -58,12 +59,12 @@ func TestShareGivesAccessToOneUser(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for name, want := range map[string]permission{
-		"..": maySearch, ".": mayAll, "sub": mayAll, "old": mayRead, "sub/old": mayRead, "new": 6, stageDir + "/new": 6,
+	for name, want := range map[string]perm.Rights{
+		"..": perm.Search, ".": perm.All, "sub": perm.All, "old": perm.Read, "sub/old": perm.Read, "new": 6, stageDir + "/new": 6,
 		".hidden": 0, ".relay": 0, "../../" + filepath.Base(outside): 0,
 	} {
-		a := mustReadACL(t, filepath.Join(dir, name), accessACL)
-		if a.permissionsOf(guest, 0) != want || a.effective(owningGroup) != 0 || a[others] != 0 {
+		a := mustReadACL(t, filepath.Join(dir, name), perm.Access)
+		if a.RightsOf(guest, 0) != want || a.RightsOf(&userdb.User{UID: 4343}, 0) != 0 || a[perm.Others] != 0 {
 			t.Errorf("%s has the ACL %v; want %o for the guest and nothing for others", name, a, want)
 		}
 	}
@@ -74,7 +75,7 @@ func TestShareGivesAccessToOneUser(t *testing.T) {
 
 func TestShareGivesTheOwnerOnlyTheFilesOfOthers(t *testing.T) {
 	dir, outside := privateTree(t)
-	if grants, err := Share(OwnerOf(dir), dir); err != nil || len(grants) > 0 {
+	if grants, err := Share(perm.OwnerOf(dir), dir); err != nil || len(grants) > 0 {
 		t.Errorf("the owner of all files got %v, %v", grants, err)
 	}
 	if !tier.IsRoot(t) {
@@ -86,8 +87,8 @@ func TestShareGivesTheOwnerOnlyTheFilesOfOthers(t *testing.T) {
 	if _, err := Share(guest, dir); err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]permission{"old": mayRead, "sub": mayAll, "sub/old": mayRead, ".hidden": 0, "hard": 0} {
-		if a := mustReadACL(t, filepath.Join(dir, name), accessACL); a.permissionsOf(guest, 0) != want {
+	for name, want := range map[string]perm.Rights{"old": perm.Read, "sub": perm.All, "sub/old": perm.Read, ".hidden": 0, "hard": 0} {
+		if a := mustReadACL(t, filepath.Join(dir, name), perm.Access); a.RightsOf(guest, 0) != want {
 			t.Errorf("%s has the ACL %v; want %o for the owner of the directory", name, a, want)
 		}
 	}
@@ -104,12 +105,12 @@ func TestShareLetsAUserFetchAndDelete(t *testing.T) {
 	} else if err := errors.Join(err, mkdir(".relay/dead/new@1")); err != nil {
 		t.Fatal(err)
 	}
-	const mayList = mayRead | maySearch
-	for name, want := range map[string]permission{
+	const mayList = perm.Read | perm.Search
+	for name, want := range map[string]perm.Rights{
 		".relay": mayList, ".relay/queues": mayList, ".relay/queues/old@1": mayList, ".relay/dead/new@1": mayList,
-		".fetch": mayAll, ".fetch/1": mayAll, ".fetch/1/versions": mayRead | mayWrite,
+		".fetch": perm.All, ".fetch/1": perm.All, ".fetch/1/versions": perm.Read | perm.Write,
 	} {
-		if a := mustReadACL(t, filepath.Join(dir, name), accessACL); a.permissionsOf(guest, 0) != want || a[others] != 0 {
+		if a := mustReadACL(t, filepath.Join(dir, name), perm.Access); a.RightsOf(guest, 0) != want || a[perm.Others] != 0 {
 			t.Errorf("%s has the ACL %v; want %o for the guest and nothing for others", name, a, want)
 		}
 	}
@@ -120,21 +121,13 @@ func TestShareLetsAUserFetchAndDelete(t *testing.T) {
 
 func TestFailedShareChangesNothing(t *testing.T) {
 	dir, _ := privateTree(t)
-	before := mustReadACL(t, dir, accessACL)
+	before := mustReadACL(t, dir, perm.Access)
 	_, err := Share(guest, dir, filepath.Join(dir, "missing"))
 	if _, ok := errors.AsType[*ShareError](err); !ok {
 		t.Errorf("got %v", err)
 	}
-	if access, inherited := mustReadACL(t, dir, accessACL), mustReadACL(t, dir, defaultACL); !maps.Equal(access, before) || len(inherited) > 0 {
+	if access, inherited := mustReadACL(t, dir, perm.Access), mustReadACL(t, dir, perm.Default); !maps.Equal(access, before) || len(inherited) > 0 {
 		t.Errorf("the ACLs are %v and %v", access, inherited)
-	}
-}
-
-func TestWiderMaskGivesOthersNothing(t *testing.T) {
-	limited := subject{tagUser, 7}
-	a := acl{owningUser: mayAll, limited: mayAll, owningGroup: mayAll, mask: mayRead, others: 0}.with(guest.UID, mayAll)
-	if a.effective(limited) != mayRead || a.effective(owningGroup) != mayRead || a.permissionsOf(guest, 0) != mayAll {
-		t.Errorf("got %v", a)
 	}
 }
 

@@ -112,12 +112,12 @@ func TestFrozenDataDir(t *testing.T) {
 	d.run("fsfreeze", "--freeze", d.dir)
 	thaw := sync.OnceFunc(func() { d.run("fsfreeze", "--unfreeze", d.dir) })
 	defer thaw()
+	late := w.netInbox("late", "c")
+	w.client("site", []*node{n2}, late).startReady()
 	nodetest.Within(t, waitLimit, "the node to report its disk", func() (bool, string) {
 		st := frozen.status()
 		return strings.Contains(st.Reason, "has not responded"), fmt.Sprintf("%+v", st)
 	})
-	late := w.netInbox("late", "c")
-	w.client("site", []*node{n2}, late).startReady()
 	frozen.awaitCollectors("in", "late")
 	mustRelay(t, out, []*inbox{in, late}, 3)
 
@@ -125,6 +125,7 @@ func TestFrozenDataDir(t *testing.T) {
 	frozen.awaitReady()
 
 	d.cut()
+	w.client("other", []*node{n2}, w.netInbox("unused", "d")).startReady() // an idle follower seldom probes its disk
 	nodetest.Within(t, waitLimit, "the node to report the I/O error", func() (bool, string) {
 		st := frozen.status()
 		return st.Status == "stuck" && strings.Contains(st.Remedy, "then restart this node"), fmt.Sprintf("%+v", st)

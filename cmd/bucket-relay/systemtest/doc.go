@@ -39,8 +39,8 @@
 // pollCommand.
 //
 // Take ports from freePort. It uses 12000–21999, because other packages are tested at the same time:
-// nodetest.FreePort uses 4000–9999, the command's scripts use 11000–11999, and the demo's tests use
-// higher ports.
+// nodetest.FreePort uses 4000–9999, the command's scripts use 11000–11999, and the demo's tests and
+// the benchmark use higher ports.
 //
 // # Tiers
 //
@@ -57,6 +57,7 @@
 // Some full tests are skipped unless a variable names the programs that they run:
 //
 //   - BUCKET_RELAY_RELEASED=$(.ci/released) names the released binaries, for the tests TestReleased*.
+//   - BUCKET_RELAY_HAPROXY names the binary of HAProxy, for the tests in proxy_test.go.
 //   - BUCKET_RELAY_ORIGINAL names a checkout of bucket-relay for Node.js, with lib and node_modules, for the
 //     tests TestNodeJS*. They also need node in PATH. The tests TestLegacy* use fakes instead.
 //
@@ -76,4 +77,5 @@
 //
 // The tests fail if a declared point is missing from either table or is never reached. The points of
 // fetch are in spool/disk/crash_fetch.go, and crashpoint_fetch_test.go covers them without a table.
+// powercut_copy_root_test.go does the same for crash_copy.go.
 package systemtest

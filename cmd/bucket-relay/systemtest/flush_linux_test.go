@@ -75,6 +75,7 @@ func TestFlushSendsTheBacklogToACollectorThatStartsLater(t *testing.T) {
 		status, body := up.httpGet("/readyz?noleader")
 		return status == http.StatusServiceUnavailable, body
 	})
+	up.sendSIGTERM() // as from a preStop hook and the kubelet
 	down.startReady()
 	up.checkExit(0, "all files were delivered")
 	if got := inboxNames(t, in); len(got) != s.made() {

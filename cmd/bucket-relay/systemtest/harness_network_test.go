@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -355,6 +356,9 @@ func (n *node) httpDo(method, path, body string) (status int, response string) {
 		n.w.t.Fatal(err)
 	}
 	req.Header.Set("Content-Type", "application/json")
+	if token, err := os.ReadFile(filepath.Join(n.dataDir(), "local.token")); err == nil && method != http.MethodGet { // only a site has it
+		req.SetBasicAuth("", strings.TrimSpace(string(token)))
+	}
 	resp, err := client.Do(req)
 	if err != nil {
 		return 0, err.Error()

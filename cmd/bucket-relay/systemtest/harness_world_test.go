@@ -363,7 +363,7 @@ func (o *outbox) dead() []string { return listFiles(o.t, filepath.Join(o.dir, ".
 // waiting lists the files in the outbox itself.
 func (o *outbox) waiting() []string {
 	return slices.DeleteFunc(listFiles(o.t, o.dir), func(name string) bool {
-		return strings.HasPrefix(name, ".relay"+string(filepath.Separator))
+		return strings.HasPrefix(name, ".relay"+string(filepath.Separator)) || strings.HasPrefix(name, ".copy"+string(filepath.Separator))
 	})
 }
 

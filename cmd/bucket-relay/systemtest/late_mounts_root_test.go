@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -44,6 +45,10 @@ func TestSpoolsAreMountedLate(t *testing.T) {
 	mountTmpfs(t, out.dir, "size=16m")
 	mountTmpfs(t, in.dir, "size=16m")
 	drop("mounted")
+	awaitSpools(t, down, "a new mount hides unread files")
+	if err := diskguard.Confirm(in.dir); err != nil {
+		t.Fatal(err)
+	}
 	arrives("mounted")
 
 	if err := unix.Unmount(in.dir, unix.MNT_DETACH); err != nil {
@@ -59,4 +64,54 @@ func TestSpoolsAreMountedLate(t *testing.T) {
 		t.Fatal(err)
 	}
 	arrives("late")
+}
+
+// A bind mount within one file system is missing, first under a running node and then at its start.
+func TestInboxWaitsForItsBindMount(t *testing.T) {
+	needRoot(t)
+	waitingSlots.parallel(t)
+	w := newWorld(t)
+	out, in, volume := w.outbox("out", "c"), w.inbox("in", "c"), w.mkdir("volume")
+	detach := mustBind(t, volume, in.dir)
+	n := w.node("n", out, in)
+	n.startReady()
+	detach()
+	awaitSpools(t, n, "is on another disk or volume")
+	n.stop()
+	w.writeFile(filepath.Join(out.dir, "file"), "text")
+	n.start()
+	awaitUnready(t, n, "is on another disk or volume")
+	mustBind(t, volume, in.dir)
+	awaitFile(t, n, filepath.Join(volume, "file"))
+}
+
+// The disk returns with the same content as another device. The inbox is below its mount point.
+func TestInboxContinuesOnARepluggedDisk(t *testing.T) {
+	needRoot(t)
+	waitingSlots.parallel(t)
+	w := newWorld(t)
+	point, first, second := w.mkdir("usb"), w.mkdir("first"), w.mkdir("second")
+	mountTmpfs(t, first, "size=16m")
+	mountTmpfs(t, second, "size=16m")
+	detach := mustBind(t, first, point)
+	out, in := w.outbox("out", "c"), w.inbox("in", "c")
+	in.dir = w.mkdir("usb/in")
+	n := w.node("n", out, in)
+	n.startReady()
+	detach()
+	awaitSpools(t, n, "is not mounted")
+	if err := os.CopyFS(second, os.DirFS(first)); err != nil {
+		t.Fatal(err)
+	}
+	mustBind(t, second, point)
+	w.writeFile(filepath.Join(out.dir, "file"), "text")
+	awaitFile(t, n, filepath.Join(second, "in", "file"))
+}
+
+func awaitFile(t *testing.T, n *node, path string) {
+	t.Helper()
+	nodetest.Within(t, waitLimit, path+" to arrive", func() (bool, string) {
+		_, err := os.Stat(path)
+		return err == nil, n.tail()
+	})
 }

@@ -38,7 +38,7 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	nodes[1].kill()
 	nodes[2].kill()
 	elapsed := time.After(span)
-	warning := regexp.MustCompile(`level=WARN msg="problem persists" kind=node name=n1 .*reason="no leader: only 1 of 3 voters are reachable.* remedy="start n2, n3; `)
+	warning := regexp.MustCompile(`level=WARN msg="problem persists" kind=network name=quorum .*reason="no leader: only 1 of 3 voters are reachable.* remedy="start n2, n3; `)
 	nodetest.Within(t, waitLimit, "the warning about the lost quorum", func() (bool, string) {
 		lines := last.logged(from, "WARN")
 		return warning.MatchString(strings.Join(lines, "\n")), strings.Join(lines, "\n")

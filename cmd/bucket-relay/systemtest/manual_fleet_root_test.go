@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -142,15 +143,20 @@ func (hosts taskHosts) checkExchange(t *testing.T, sites ...string) {
 	t.Logf("all sites have sent and received after %v", time.Since(began).Round(time.Millisecond))
 }
 
-// checkSitesOnlyJoin fails unless each site runs one command, which is join, and has no file edited outside its outboxes.
+var tillCommand = regexp.MustCompile(`^echo \S+ \| sudo -u bucket-relay tee /srv/relay/out/\S+$`)
+
+// checkSitesOnlyJoin fails unless each site runs one command, which is join, and otherwise only writes to its outboxes.
 func checkSitesOnlyJoin(t *testing.T, page string) {
 	t.Helper()
 	joined := map[string]bool{}
 	for _, block := range codeBlock.FindAllStringSubmatch(page, -1) {
-		if file := hostFile.FindStringSubmatch(block[2]); file != nil && !slices.Contains(fleetHubs, file[1]) && !strings.HasPrefix(file[2], "/srv/relay/out/") {
+		if file := hostFile.FindStringSubmatch(block[2]); file != nil && !slices.Contains(fleetHubs, file[1]) {
 			t.Errorf("the page edits %s on %s", file[2], file[1])
 		}
 		for _, c := range hostPrompt.FindAllStringSubmatch(block[2], -1) {
+			if tillCommand.MatchString(c[2]) {
+				continue
+			}
 			if !slices.Contains(fleetHubs, c[1]) && (joined[c[1]] || !strings.HasPrefix(c[2], "sudo bucket-relay join ") || strings.ContainsAny(c[2], ";&|")) {
 				t.Errorf("the page runs a command on %s: %s", c[1], c[2])
 			}

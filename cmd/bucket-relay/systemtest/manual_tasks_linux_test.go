@@ -150,7 +150,7 @@ func (h *taskHost) run(line string) {
 		if start {
 			h.run("systemctl start bucket-relay")
 		}
-	case strings.HasPrefix(line, "bucket-relay add"):
+	case regexp.MustCompile(`^bucket-relay (add|key add|key remove|backup save)\b`).MatchString(line):
 		h.mustRun(line + " --config /etc/bucket-relay/relay.yaml")
 	case strings.Contains(line, "bucket-relay each"):
 		if h.each != nil {
@@ -211,7 +211,7 @@ func TestManualReplacesAFile(t *testing.T) {
 	hosts.addSite("shop", "prices", "/srv/current")
 	hosts.follow(t, "replace-a-file.md")
 
-	// Versions that have waited for the site arrive in order and leave no dead letter.
+	// Of the versions that have waited for the site, the last stays, and none becomes a dead letter.
 	hub, shop := hosts["hub"], hosts["shop"]
 	shop.stop()
 	for _, version := range []string{"one", "two", "three"} {

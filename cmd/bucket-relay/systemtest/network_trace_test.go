@@ -92,7 +92,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	errText := n1.awaitTrace("late.json", append(hop, at+`n2 .* was taken from outbox second`,
-		`now +n2 .* is waiting in outbox second for collector end on n3 since .*: .*; .*tr.*`, ` +remedy: .*end on n3.*`)...)
+		`now +n2 .* is waiting in outbox second for collector end on n3 since .*: .*; .*tr.*`, ` +remedy: start n3, .*`)...)
 	if !strings.HasPrefix(errText, "no results from n3: ") {
 		t.Errorf("warning for a dead node: %q", errText)
 	}

@@ -2,12 +2,15 @@ package systemtest
 
 import (
 	"encoding/json"
+	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
@@ -20,6 +23,15 @@ func (n *node) networkID() string {
 		n.w.t.Fatalf("status of %s: %v\n%s", n.name, err, text)
 	}
 	return status.NetworkID
+}
+
+// awaitMarker waits until the member has marked a directory, so that it waits for its network after a wipe.
+func (n *node) awaitMarker(dir string) {
+	n.w.t.Helper()
+	nodetest.Within(n.w.t, waitLimit, n.name+" to mark "+dir, func() (bool, string) {
+		_, err := os.Stat(filepath.Join(dir, ".relay", "in-network"))
+		return err == nil, fmt.Sprint(err)
+	})
 }
 
 // The commands come from "Replace the only member" in the manual. No site is restarted.
@@ -60,22 +72,31 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 			prices.put("queued")
 			hub.awaitOutput([]string{"queue", "ls", "--json"}, `"files": 1`)
 
+			hub.awaitMarker(prices.dir)
 			hub.kill()
 			hub.wipe()
 			w.emptyDir(orders.dir)
-			hub.startReady()
+			hub.start()
 			stolen.start()
-			hub.awaitOutput([]string{"status"}, "stuck", "shop, stolen", "bucket-relay sites adopt")
+			prices.put("waiting")
+			hub.awaitOutput([]string{"status"}, "waits for its network", "shop, stolen", "bucket-relay sites adopt")
 			hub.awaitOutput([]string{"queue", "ls"}, "is not registered", "bucket-relay sites adopt")
-			shop.awaitBody("/v1/status", "bucket-relay sites adopt")
+			shop.awaitBody("/v1/status", "member hub has no network yet")
 			adopt = append([]string{"sites", "adopt"}, adopt...)
-			if text, err := hub.cli(adopt...); err == nil || !strings.Contains(text, "--yes") || hub.networkID() == network {
+			if text, err := hub.cli(adopt...); err == nil || !strings.Contains(text, "--yes") || !strings.Contains(text, "would continue network "+network) {
 				t.Fatalf("without --yes: %v\n%s", err, text)
 			}
 			if text, _ := hub.cli("collectors"); strings.Contains(text, "prices") {
 				t.Errorf("a site has registered its collector in a network that it rejects:\n%s", text)
 			}
-			hub.mustChange(append(adopt, "--yes")...)
+			hub.awaitOutput([]string{"status"}, "waits for its network")
+			text, _ := hub.mustChange(append(adopt, "--yes")...)
+			if isPaused := strings.Contains(text, "resume outbox "+prices.name); isPaused == slices.Contains(adopt, "--snapshot") {
+				t.Fatalf("only an adoption without a snapshot must leave the outbox paused:\n%s", text)
+			} else if isPaused {
+				hub.awaitOutput([]string{"collectors"}, "prices")
+				hub.mustChange("resume", "outbox", prices.name)
+			}
 			if slices.Contains(adopt, "--snapshot") {
 				if text, err := hub.cli(append(adopt, "--yes")...); err == nil || !strings.Contains(text, "nothing was changed") {
 					t.Errorf("a second run has restored the snapshot again: %v\n%s", err, text)
@@ -89,6 +110,7 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 				}
 			}
 			in.awaitFile("queued")
+			in.awaitFile("waiting")
 			prices.put("list")
 			in.awaitFile("list")
 			stolen.awaitBody("/v1/status", "the token was revoked")
@@ -133,10 +155,13 @@ func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	out.put("before")
 	in.awaitFile("before")
 
+	hub.awaitMarker(in.dir)
 	hub.kill()
 	hub.wipe()
-	hub.startReady()
+	hub.start()
 	out.put("after")
+	hub.awaitOutput([]string{"sites", "adopt"}, "shop", "would form a new network")
+	hub.mustChange("sites", "adopt", "--yes") // opens the inbox, at which the site then states its network
 	hub.awaitOutput([]string{"status"}, "stuck", "shop", "bucket-relay sites adopt")
 	hub.awaitOutput([]string{"sites", "adopt"}, "would continue network "+shop.networkID())
 	hub.mustChange("sites", "adopt", "--yes")
@@ -144,7 +169,7 @@ func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	hub.awaitSite("shop", "recorded", func(s httpapi.Site) bool { return s.Rights != nil })
 }
 
-// The member that was reset has no network.join, like the first member of most networks.
+// The member that was reset has neither network.join nor a directory with a marker, so it forms a second network.
 func TestResetMemberCannotAdoptTheSitesOfARunningNetwork(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -92,3 +92,27 @@ func TestFilesHiddenByAMountAreReported(t *testing.T) {
 	})
 	awaitSpools(t, up, "is not mounted")
 }
+
+// The producer creates its directory on the bare mount point, and the disk is mounted at once.
+func TestFilesWrittenBeforeTheMountAreReported(t *testing.T) {
+	needRoot(t)
+	waitingSlots.parallel(t)
+	w := newWorld(t)
+	point, disk := w.mkdir("point"), w.mkdir("disk")
+	mountTmpfs(t, disk, "size=16m")
+	detach := mustBind(t, disk, point)
+	out := w.outbox("out", "c")
+	out.dir = w.mkdir("point/out")
+	n := w.node("n", out, w.inbox("in", "c"))
+	n.startReady()
+	n.stop()
+	detach()
+	n.start()
+	awaitUnready(t, n, "is not mounted")
+	w.writeFile(filepath.Join(w.mkdir("point/out"), "early"), "text")
+	mustBind(t, disk, point)
+	awaitSpools(t, n, `a mount hides the file "early"`)
+	n.stop()
+	n.startReady()
+	awaitSpools(t, n, `a mount hides the file "early"`)
+}

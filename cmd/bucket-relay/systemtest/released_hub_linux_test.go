@@ -109,7 +109,7 @@ func (h *releasedHub) finishKeyChange() {
 	}
 	h.hub.awaitMatch("key status", `site shop: approved`)
 	h.shop.startReady()
-	h.hub.awaitMatch("key status", `next: remove the old line`)
+	h.hub.awaitMatch("key status", `next: run 'bucket-relay key remove'`)
 	h.useKeys(h.newLine)
 	h.exchange("monday", h.shop)
 }

@@ -120,7 +120,7 @@ func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
 		t.Errorf("after its renewal: %d, %v", status, err)
 	}
 	checkStatus("after its renewal", "https    relay.example.com, www.example.com, until ")
-	if text, _ := n.cli("status"); strings.Contains(text, "warning") || strings.Count(n.output(), "expires on") != 1 {
+	if text, _ := n.cli("status"); strings.Contains(text, "expires on") || strings.Count(n.output(), "expires on") != 1 {
 		t.Errorf("the warning is repeated:\n%s\n%s", text, n.output())
 	}
 	if !strings.Contains(n.output(), "level=WARN msg=configuration") {

@@ -49,7 +49,7 @@ func (n *node) cli(args ...string) (out string, err error) {
 // cliCommand returns the command that cli runs.
 func (n *node) cliCommand(args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(n.w.t.Context(), relayBinary(n.w.t), append(args, "--addr", strings.TrimPrefix(n.admin, "http://"))...)
-	cmd.Env = os.Environ()
+	cmd.Env = append(os.Environ(), "BUCKET_RELAY_DATA_DIR="+n.dataDir())
 	token := filepath.Join(n.dataDir(), "token")
 	if _, err := os.Stat(token); err == nil { // client nodes and the members of an open network have none
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_TOKEN_FILE="+token)

@@ -174,7 +174,7 @@ func TestReleasedSitesFollowANewNetworkKeyAfterTheirUpgrade(t *testing.T) {
 	for _, s := range sites {
 		restart(s.node, "")
 	}
-	hub.awaitMatch("key status", `next: remove the old line`)
+	hub.awaitMatch("key status", `next: run 'bucket-relay key remove'`)
 	f.useKeys(f.newLine)
 	f.exchange("tuesday", sites...)
 }
@@ -197,7 +197,7 @@ func TestReleasedMemberBlocksKeyCarryUntilItsUpgrade(t *testing.T) {
 	old.startReady()
 	hub.awaitMatch("key carry --before now", `approved `)
 	for _, m := range f.members {
-		m.awaitMatch("key status", `next: remove the old line`)
+		m.awaitMatch("key status", `next: run 'bucket-relay key remove'`)
 	}
 	f.useKeys(f.newLine)
 	f.exchange("tuesday", shop)

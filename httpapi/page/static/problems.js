@@ -12,7 +12,7 @@ let unfolded = false;
 
 export function drawProblems({ problems, summary }) {
   const urgent = problems.rows.filter((p) => p.status === 'stuck' || p.status === 'down').length;
-  const others = problems.rows.length - urgent;
+  const others = problems.rows.filter((p) => p.status !== 'advice').length - urgent;
   $('problems').className = `card ${urgent ? 'stuck' : others ? 'waiting' : 'ok'}`;
   setText($('verdict'), urgent ? `${count(urgent, 'problem needs', 'problems need')} attention` : others ? 'Nothing is stuck' : 'Everything is working');
   const fine = summary.files ? 'Queued files are on their way.' : summary.retained ? 'All files are delivered, and some are not processed yet.' : 'No files are waiting.';

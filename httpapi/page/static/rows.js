@@ -78,12 +78,14 @@ function nodeBody(row) {
   };
 }
 
+const copied = (c) => join(`copy of ${c.path}`, `${files(Math.max(0, c.files - c.backlog))} done`, c.backlog && `${size(c.backlog_bytes)} to go`);
+
 // spoolList lists the outboxes and inboxes of a node or site. nodeID and mayOperate are functions.
 export function spoolList(nodeID, mayOperate) {
   const update = (e, s) => {
     const [row, queues] = e.children;
     const unread = s.files ? `${files(s.files)} unread${s.oldest_s >= 1 ? `, oldest ${duration(s.oldest_s)}` : ''}` : '';
-    describe(row, s, `${s.kind} ${s.label}`, join(s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter'),
+    describe(row, s, `${s.kind} ${s.label}`, join(s.copy ? copied(s.copy) : s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter'),
       s.saved_bytes && `patches saved ${size(s.saved_bytes)}`, s.previous_version_bytes && `${size(s.previous_version_bytes)} of previous versions`,
       retained(s.retained), s.acknowledge && `acknowledges ${s.acknowledge} files`, unprotected(s.unprotected)),
       s.last_file && ['last file ', when(s.last_file)], s.idle_since && `no file for ${duration(Math.max(0, secondsSince(s.idle_since)))}`);

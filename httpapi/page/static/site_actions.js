@@ -91,8 +91,27 @@ function clusterChoices(input, loading) {
   return box;
 }
 
+// settingsOf is like optionsOf for the settings of an outbox.
+const settingsOf = (all = {}, cluster) => (Object.hasOwn(all, cluster) ? all[cluster] : {});
+
+// outboxFields returns the inputs for the settings of one outbox. The node validates their values.
+function outboxFields(cluster, settings) {
+  const text = (name, label, example) => labelled(label, Object.assign(textInput(`${name}-${cluster}`, settings[name], example), { name }));
+  return el('details', { className: 'outbox', open: Object.keys(settings).length > 0 }, el('summary', {}, `Options for sending to ${cluster}`),
+    text('rate', 'Rate', 'no limit, or such as 200KB/s'), text('send_window', 'Send window', 'always, or such as 22:00-06:00 Europe/Berlin'),
+    checkbox('Deliver the files in order (ordered)', { name: 'ordered', defaultChecked: settings.ordered === 'true' }));
+}
+
+// changedSettings returns the inputs of outboxFields that differ from before, by cluster. An empty value restores the default.
+function changedSettings(outboxes, before) {
+  const valueOf = (input) => (input.type === 'checkbox' ? String(input.checked || '') : input.value.trim());
+  const changesOf = (box) => [...box.querySelectorAll('input')].map((input) => [input.name, valueOf(input)])
+    .filter(([name, value]) => value !== (settingsOf(before, box.dataset.id)[name] ?? ''));
+  return Object.fromEntries([...outboxes.children].filter((box) => changesOf(box).length).map((box) => [box.dataset.id, Object.fromEntries(changesOf(box))]));
+}
+
 // rightsFields returns the inputs for a site's rights, and a function that reads them.
-function rightsFields({ send = [], collect = [], options }) {
+function rightsFields({ send = [], collect = [], options, send_options: settings }) {
   const sends = textInput('send', send.join(', '), 'clusters, separated by commas'), collects = textInput('collect', collect.join(', '), 'clusters, separated by commas');
   const boxes = el('div'), known = existingClusters();
   const boxesOf = (cluster) => el('div', {}, ...Object.entries(OPTION_EFFECTS).map(([name, effect]) =>
@@ -108,14 +127,20 @@ function rightsFields({ send = [], collect = [], options }) {
   const isChecked = (cluster, name) => [...boxes.querySelectorAll(':checked')].some((box) => box.value === `${cluster},${name}`);
   collects.addEventListener('input', drawOptions);
   drawOptions();
+  const outboxes = el('div');
+  const drawOutboxes = () => syncList(outboxes, without(words(sends), ['*']), (cluster) => cluster, (cluster) => outboxFields(cluster, settingsOf(settings, cluster)), () => {});
+  sends.addEventListener('input', drawOutboxes);
+  drawOutboxes();
   return {
-    fields: [labelled('Sends to', sends), clusterChoices(sends, known), labelled('Collects', collects), clusterChoices(collects, known), boxes],
+    fields: [labelled('Sends to', sends), clusterChoices(sends, known), labelled('Collects', collects), clusterChoices(collects, known), boxes, outboxes],
     read() {
       const { clusters, typed } = parseCollects(collects.value, collect);
       const [misplaced] = parseCollects(sends.value, send).typed.keys();
-      if (misplaced) throw new Error(`Sends to has \`${misplaced}\`, but only an inbox has options. Put the option under Collects.`);
+      if (misplaced) throw new Error(`Sends to has \`${misplaced}\`, but only an inbox has that option. Put it under Collects.`);
+      const setting = without(words(sends).slice(1), send).find((word) => word === 'ordered' || word.includes('='));
+      if (setting) throw new Error(`Sends to has \`${setting}\`. Choose it under Options for sending instead.`);
       if ([...typed.keys()].some((option) => option.startsWith('*,'))) throw new Error('An option needs the name of one cluster instead of `*`.');
-      return { send: words(sends), collect: clusters, options: optionsWhere(clusters, isChecked) };
+      return { send: words(sends), collect: clusters, options: optionsWhere(clusters, isChecked), send_options: changedSettings(outboxes, settings) };
     },
   };
 }
@@ -132,8 +157,14 @@ async function unknownClusters({ send = [], collect }) {
 // inboxNames adds the options of its inbox to each cluster.
 export const inboxNames = ({ collect = [], options }) => collect.map((cluster) => (optionsOf(options, cluster).length ? `${cluster} (${options[cluster].join(', ')})` : cluster));
 
+// outboxNames adds the settings of its outbox to each cluster.
+export const outboxNames = ({ send = [], send_options: settings }) => send.map((cluster) => {
+  const all = Object.entries(settingsOf(settings, cluster)).map(([name, value]) => (value === 'true' ? name : `${name}=${value}`));
+  return all.length ? `${cluster} (${all.join(', ')})` : cluster;
+});
+
 function describeRights(rights) {
-  return `sends to ${rights.send?.join(', ') || 'no cluster'}; collects ${inboxNames(rights).join(', ') || 'no cluster'}${rights.renews ? '; its token renews itself' : ''}`;
+  return `sends to ${outboxNames(rights).join(', ') || 'no cluster'}; collects ${inboxNames(rights).join(', ') || 'no cluster'}${rights.renews ? '; its token renews itself' : ''}`;
 }
 
 export function inviteSite() {
@@ -190,7 +221,7 @@ function showInvitation(name, made) {
     },
   }, 'Copy');
   openDialog(el('form', {}, title(`Invitation for ${name}`), p('Keep it as secret as a password. It is shown only once.'), text,
-    p('At the site, run `sudo bucket-relay join` and paste it. The site appears in the list when it has started.'),
+    p('At the site, run `sudo bucket-relay join --start` and paste it. The site appears in the list when it has started.'),
     p(`To cancel the invitation, run \`bucket-relay token revoke ${made.token_id}\`.`, 'soft'), ...warnings(made), el('p', { className: 'buttons' }, closeButton('Close'), copy)));
 }
 
@@ -207,7 +238,8 @@ export function changeSite(site) {
     const onlyIn = (a, b) => optionsWhere(after.collect, (cluster, name) => without(optionsOf(a.options, cluster), optionsOf(b.options, cluster)).includes(name));
     request.options = onlyIn(after, before);
     request.stop_options = onlyIn(before, after);
-    const changes = ['send', 'stop_send', 'collect', 'stop_collect', 'options', 'stop_options'].flatMap((kind) => Object.keys(request[kind]));
+    request.send_options = after.send_options;
+    const changes = ['send', 'send_options', 'stop_send', 'collect', 'stop_collect', 'options', 'stop_options'].flatMap((kind) => Object.keys(request[kind]));
     if (!request.renew && !changes.length) throw new Error('Nothing has been changed.');
     const planned = await setRights({ ...request, dry_run: true });
     if (!planned.changed) throw new Error('The site already has these rights.');

@@ -7,7 +7,7 @@ import { badge, el, message, setButtons, setChildren, setText, syncList, when } 
 import { backlog, count, join, number, retained, timestamp } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { spoolList } from './rows.js';
-import { changeSite, inboxNames, inviteSite, replaceDevice, revokeSite } from './site_actions.js';
+import { changeSite, inboxNames, inviteSite, outboxNames, replaceDevice, revokeSite } from './site_actions.js';
 import { state } from './state.js';
 
 const STATUSES = ['stuck', 'silent', 'late', 'waiting', 'ok'];
@@ -22,7 +22,8 @@ export const siteHeading = () => heading(...COLUMNS.slice(1).map(([title]) => ti
 export function siteCells(s) {
   const clusters = (verb, names, last) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '),
     last && el('span', { className: 'soft' }, ' · last ', when(last)));
-  const all = cells(s, [clusters('sends', s.sends, s.last_sent), clusters('collects', inboxNames({ collect: s.collects || [], options: s.rights?.options }), s.last_received),
+  const all = cells(s, [clusters('sends', outboxNames({ send: s.sends || [], send_options: s.rights?.send_options }), s.last_sent),
+    clusters('collects', inboxNames({ collect: s.collects || [], options: s.rights?.options }), s.last_received),
     s.late && el('span', { className: 'line warn' }, `expected file missing: ${s.late.join(', ')}`),
     s.rights_note && el('span', { className: 'line warn', title: s.rights_note }, `rights: ${s.rights_state}`)],
     s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,

@@ -41,22 +41,30 @@ func (s *Store) Err() error {
 	return s.guard.poison
 }
 
-// probeInterval is how often an idle disk is probed.
-const probeInterval = time.Second
+// The times for which a disk may be idle before it is probed. A probe costs 16 to 46 KiB of writes on ext4.
+const (
+	// LeaderProbeInterval applies while a hung disk would hold up other voters.
+	LeaderProbeInterval = 6 * time.Second
+	// ProbeInterval applies otherwise. Any write of raft detects a hung disk sooner.
+	ProbeInterval = 10 * time.Minute
+)
 
-// ProbeLoop probes the disk whenever it has been idle for probeInterval. It returns when ctx ends or
-// the disk fails.
-func (s *Store) ProbeLoop(ctx context.Context) {
+// ProbeLoop probes the idle disk. It returns when ctx ends or the disk fails.
+func (s *Store) ProbeLoop(ctx context.Context, leadsOthers func() bool) {
 	for {
-		if idle := s.guard.idle(); idle >= probeInterval {
-			if s.guard.do(ctx, "probe", s.Disk.Probe) != nil {
-				return
-			}
+		select {
+		case <-time.After(LeaderProbeInterval - s.guard.idle()%LeaderProbeInterval):
+		case <-ctx.Done():
+			return
+		}
+		interval := ProbeInterval
+		if leadsOthers() {
+			interval = LeaderProbeInterval
+		}
+		if s.guard.idle() < interval {
 			continue
 		}
-		select {
-		case <-time.After(probeInterval - s.guard.idle()):
-		case <-ctx.Done():
+		if err := s.guard.do(ctx, "probe", s.Disk.Probe); err != nil {
 			return
 		}
 	}

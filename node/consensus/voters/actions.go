@@ -121,8 +121,8 @@ func (s *situation) additions() []Action {
 	return actions
 }
 
-// removals removes nonvoters that are unneeded, replaced or permanently dead, and voters that have
-// been dead for DeadAfter.
+// removals removes nonvoters that are unneeded, replaced or expendable. A dead voter stays until a
+// standby voter has taken its vote.
 //
 // An unneeded nonvoter is removed only while it responds and has the whole log, so that it learns
 // of its removal. Raft does not send the removal entry to a server that is still catching up, and a
@@ -133,15 +133,12 @@ func (s *situation) removals() []Action {
 		actions = append(actions, Action{Step: Remove, Server: v, Reason: reason})
 	}
 	for _, v := range s.Servers {
-		dead := s.deadFor(v.ID)
 		switch {
 		case s.member[v.ID].Leaving: // handled by leaving
-		case v.Voter && dead >= s.policy.DeadAfter && s.safeWithout(v.ID):
-			remove(v, fmt.Sprintf("dead for %s", s.policy.DeadAfter))
 		case v.Voter:
 		case s.replaced(v.ID):
 			remove(v, "replaced by a new node with the same name")
-		case dead >= s.policy.DeadAfter:
+		case s.isExpendable(v.ID):
 			remove(v, fmt.Sprintf("dead for %s", s.policy.DeadAfter))
 		case !slices.Contains(s.standbys, v.ID) && s.healthy(v.ID) && s.Contacts[v.ID].Lag == 0:
 			remove(v, "there are enough voters and standby voters")
@@ -189,8 +186,8 @@ func (s *situation) putNodes() []Action {
 	return actions
 }
 
-// deleteNodes deletes permanently gone nodes and their collectors from the catalogue, once they are
-// no longer in the raft configuration.
+// deleteNodes deletes permanently gone nodes from the catalogue, once they are no longer in the raft
+// configuration. Only a node that is leaving takes collectors with it.
 func (s *situation) deleteNodes() []Action {
 	var actions []Action
 	for _, n := range s.Nodes {
@@ -201,9 +198,9 @@ func (s *situation) deleteNodes() []Action {
 		switch {
 		case s.member[n.ID].Leaving:
 			reason = "the node is leaving the network"
-		case s.replaced(n.ID) && s.handedOver(n.ID):
+		case s.replaced(n.ID) && !s.Collecting[n.ID]:
 			reason = "replaced by a new node with the same name"
-		case s.deadFor(n.ID) >= s.policy.DeadAfter:
+		case s.isExpendable(n.ID):
 			reason = fmt.Sprintf("dead for %s", s.policy.DeadAfter)
 		default:
 			continue

@@ -20,7 +20,7 @@ var testPolicy = Policy{MaxVoters: 5, DeadAfter: 72 * time.Hour}
 func scene(spec string) *situation {
 	now, self := time.Unix(1_000_000, 0), ""
 	var members []Member
-	state, remembered := State{NetworkID: "net", Contacts: make(map[string]Contact)}, make(memory)
+	state, remembered := State{NetworkID: "net", Contacts: make(map[string]Contact), Collecting: make(map[string]bool)}, make(memory)
 	for _, word := range strings.Fields(spec) {
 		what, marks, _ := strings.Cut(word, ":")
 		id, kind := what[:len(what)-1], what[len(what)-1]
@@ -57,6 +57,8 @@ func scene(spec string) *situation {
 				m.NetworkID = value
 			case "old": // the state needs a level that the node does not support
 				m.Level, state.Level = 1, 2
+			case "inbox":
+				state.Collecting[id] = true
 			case "forgotten":
 				known = false
 			case "new":
@@ -152,14 +154,20 @@ func TestDecide(t *testing.T) {
 		{"leader leaves, the standby took over", "1V:leaving 2V", "transfer leadership 2"},
 		{"leader leaves, last of all", "1V:leaving", ""},
 
-		{"dead for long", "1V 2V 3V 4V 5V:dead=72h", "remove 5"},
-		{"dead for almost as long", "1V 2V 3V 4V 5V:dead=71h", ""},
+		{"dead for long", "1V 2V 3V 4N:dead=72h", "remove 4"},
+		{"dead for almost as long", "1V 2V 3V 4N:dead=71h", ""},
+		{"dead for long, with an inbox", "1V 2V 3V 4N:dead=72h,inbox", ""},
+		{"voter of three dead for long", "1V 2V 3V:dead=72h", ""},
+		{"voter of five dead for long", "1V 2V 3V 4V 5V:dead=72h", ""},
+		{"voter dead for long, standby not ready", "1V 2V 3V:dead=72h 4N:lag=1000", ""},
+		{"third member dead for long before it voted", "1V 2N 3N:dead=72h", ""},
 		{"four voters become three", "1V 2V 3V 4V", "demote 4"},
 		{"dead for long, no healthy majority without", "1V 2V 3V:silent=1s 4V:dead=80h 5V:dead=80h", ""},
-		{"nonvoter dead for long", "1V 2N:dead=72h", "remove 2"},
-		{"follower dead for long", "1V 2F:dead=72h", "delete node 2"},
+		{"only standby dead for long", "1V 2N:dead=72h", ""},
+		{"follower dead for long", "1V 2V 3V 4V 5V 6F:dead=72h", "delete node 6"},
+		{"follower dead for long, with an inbox", "1V 2V 3V 4V 5V 6F:dead=72h,inbox", ""},
 		{"forgotten by gossip", "1V 2V 3V:forgotten,dead=1h", ""},
-		{"forgotten by gossip for long", "1V 2F:forgotten,dead=72h", "delete node 2"},
+		{"forgotten by gossip for long", "1V 2V 3V 4F:forgotten,dead=72h", "delete node 4"},
 		{"no demotion while a voter is silent", "1V 2V 3V 4V:silent=1s", ""},
 
 		{"wiped", "1V 2V 3V:dead=15s 4F:name=n3,alive=15s,new", "put node 4, add nonvoter 4"},
@@ -168,6 +176,10 @@ func TestDecide(t *testing.T) {
 		{"wiped, a voter again", "1V 2V 3V:dead=20s 4V:name=n3", "demote 3"},
 		{"wiped, old node demoted", "1V 2V 3N:dead=20s 4V:name=n3", "remove 3"},
 		{"wiped, old node removed", "1V 2V 3F:dead=20s 4V:name=n3", "delete node 3"},
+		{"wiped, the new node lacks an inbox", "1V 2V 3F:dead=80h,inbox 4V:name=n3,inbox", ""},
+		{"wiped, the new node is dead too", "1V 2V 3F:dead=2h,inbox 4N:name=n3,dead=1h 5V", ""},
+		{"wiped, with a standby", "1V 2V 3V:dead=20s 4V:name=n3 5N", "demote 3"},
+		{"wiped, and counted among five", "1V 2V 3V:dead=20s 4V:name=n3 5V", "demote 3"},
 		{"wiped, same address", "1V 2V 3V:dead=15s,raft=x:1,conf=x:1 4F:name=n3,alive=15s,raft=x:1", "set address 3 3.invalid:1"},
 		{"wiped of five", "1V 2V 3V 4V 5V:dead=15s 6F:name=n5,alive=15s", "add nonvoter 6"},
 		{"name clash", "1V 2N 3F:name=n2,new", ""},

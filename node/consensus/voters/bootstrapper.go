@@ -3,6 +3,7 @@ package voters
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -67,6 +68,22 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 	b.SetReason("")
 }
 
+// FormAlone bootstraps a network of only this node, regardless of Expect. It fails if the node has a network or
+// sees another member. It may be called while Run is running.
+func (b *Bootstrapper) FormAlone(ctx context.Context) error {
+	switch v := b.survey(); {
+	case b.HasState() || v.network != "":
+		return errors.New("this node already belongs to a network")
+	case len(v.others) > 0:
+		return errors.New("this node has found " + names(v.others))
+	default:
+		if reason := b.form(ctx, []Member{v.self}); reason != "" {
+			return errors.New(reason)
+		}
+		return ctx.Err()
+	}
+}
+
 // try makes one attempt and returns the reason why there is no network yet.
 func (b *Bootstrapper) try(ctx context.Context) string {
 	v := b.survey()
@@ -78,7 +95,7 @@ func (b *Bootstrapper) try(ctx context.Context) string {
 	case len(v.networked) > 0:
 		return "waiting to be added to the network of " + names(v.networked)
 	case b.Expect == 0 && len(v.others) == 0:
-		return "waiting to join a network: no node in network.join responds"
+		return "waiting to join a network: no other member responds"
 	case b.Expect == 0:
 		return "waiting to join a network: no network has formed yet on " + names(v.others) + v.missingExpectHint()
 	case v.differing.ID != "":

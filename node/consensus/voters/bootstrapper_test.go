@@ -89,7 +89,7 @@ func TestJoinOnlyNeverForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		one := v.start("1", 0)
-		wantReason(t, one, "no node in network.join responds")
+		wantReason(t, one, "no other member responds")
 		v.start("2", 0)
 		wantNetworks(t, v, time.Hour)
 		wantReason(t, one, "no network has formed yet on n2; to form one, set bootstrap_expect")

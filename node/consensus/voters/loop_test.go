@@ -191,17 +191,17 @@ func TestLoopTriesAnotherNonvoter(t *testing.T) {
 // Each new leader restarts the timer of a server that gossip does not know.
 func TestNewLeaderRestartsTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, c := healthyVoters(t, "1", "2", "3")
-		c.forget("3")
-		f.silent["3"] = true
+		f, c := healthyVoters(t, "1", "2", "3", "4")
+		c.forget("4")
+		f.silent["4"] = true
 		r, stop := lead(t, f, c, nil)
-		after(t, f, 170*time.Minute)
+		after(t, f, 170*time.Minute, "demote 4")
 		stop()
 		if len(r.Reasons()) > 0 {
 			t.Error("reasons remain after the leadership has ended")
 		}
 		lead(t, f, c, nil)
 		after(t, f, 170*time.Minute)
-		after(t, f, 20*time.Minute, "remove 3", "demote 2", "delete 3")
+		after(t, f, 20*time.Minute, "remove 4", "delete 4")
 	})
 }

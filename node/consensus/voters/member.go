@@ -10,18 +10,18 @@ import (
 
 // Member is gossip's view of one node.
 type Member struct {
-	ID         string    // UUID; also the raft server id
-	Name       string    // human-readable name
-	Raft       string    // current host:port of its raft listener
-	HTTP       string    // host:port of its admin API
-	NetworkID  string    // empty until the node knows its network
-	Generation uint64    // increases with every start
-	Expect     int       // its bootstrap_expect; 0 if not set
-	HasState   bool      // the node has raft state on disk
-	Alive      bool      // gossip sees the node
-	Leaving    bool      // the node has announced that it is leaving permanently
-	Level      int       // highest level of the replicated state that its version supports
-	Since      time.Time // when Alive last changed, on this process's clock
+	ID          string    // UUID; also the raft server id
+	Name        string    // human-readable name
+	Raft        string    // current host:port of its raft listener
+	HTTP        string    // host:port of its admin API
+	NetworkID   string    // empty until the node knows its network
+	Incarnation uint64    // increases with every start
+	Expect      int       // its bootstrap_expect; 0 if not set
+	HasState    bool      // the node has raft state on disk
+	Alive       bool      // gossip sees the node
+	Leaving     bool      // the node has announced that it is leaving permanently
+	Level       int       // highest level of the replicated state that its version supports
+	Since       time.Time // when Alive last changed, on this process's clock
 }
 
 // Members provides the gossip member list. Its methods must not block and must be safe for

@@ -24,7 +24,7 @@ type model struct {
 }
 
 func newModel(voters int) *model {
-	m := &model{now: time.Unix(1_000_000, 0), state: State{NetworkID: "net"}, silent: make(map[string]bool)}
+	m := &model{now: time.Unix(1_000_000, 0), state: State{NetworkID: "net", Collecting: make(map[string]bool)}, silent: make(map[string]bool)}
 	for range voters {
 		id := m.join("")
 		i := m.index(id)
@@ -141,6 +141,14 @@ func (m *model) check(t *rapid.T, before *situation, a Action) {
 	if a.Step == Demote && before.healthy(a.Server.ID) && len(before.voters)%2 == 1 && len(before.voters) <= testPolicy.MaxVoters {
 		t.Fatalf("%v demotes a healthy voter out of %d", a, len(before.voters))
 	}
+	if id := a.subject(); !before.member[id].Leaving {
+		if a.Step == DeleteNode && before.Collecting[id] {
+			t.Fatalf("%v deletes inboxes", a)
+		}
+		if tolerates := func(s *situation) int { return (len(s.staying()) - 1) / 2 }; tolerates(after) < tolerates(before) && !before.replaced(id) {
+			t.Fatalf("%v leaves %d of %d voters", a, len(after.voters), len(before.voters))
+		}
+	}
 }
 
 // randomEvent advances the clock and applies a random event.
@@ -149,7 +157,7 @@ func (m *model) randomEvent(t *rapid.T) {
 	i := rapid.IntRange(0, len(m.members)-1).Draw(t, "member")
 	member := &m.members[i]
 	leader := member.ID == m.self
-	switch rapid.SampledFrom([]string{"join", "join", "die", "die", "return", "return", "leave", "silence", "hear", "wipe", "move", "forget"}).Draw(t, "event") {
+	switch rapid.SampledFrom([]string{"join", "join", "die", "die", "return", "return", "leave", "silence", "hear", "wipe", "move", "forget", "collect"}).Draw(t, "event") {
 	case "join":
 		if len(m.members) < 12 {
 			m.join("")
@@ -173,6 +181,8 @@ func (m *model) randomEvent(t *rapid.T) {
 				m.silent[member.ID] = false
 			}
 		}
+	case "collect":
+		m.state.Collecting[member.ID] = m.state.Collecting[member.ID] || member.Alive
 	case "hear":
 		m.silent[member.ID] = false
 	case "wipe":
@@ -250,33 +260,36 @@ func (m *model) heal(t *rapid.T) {
 // checkConverged checks the configuration and the catalogue of a settled network.
 func (m *model) checkConverged(t *rapid.T) {
 	p := m.evaluate()
-	eligible := 0
-	for _, member := range m.members {
-		if member.Alive && !member.Leaving {
-			eligible++
-		}
-		if _, in := p.server[member.ID]; in && !member.Alive && member.ID != p.self {
-			t.Fatalf("a dead server is left: %v", member)
-		}
-	}
 	if p.member[p.self].Leaving {
 		return // no node could take over
 	}
-	want := min(eligible, testPolicy.MaxVoters)
-	if len(p.Servers) != want {
-		t.Fatalf("%d servers for %d members: %v\n%+v\n%v", len(p.Servers), eligible, p.Servers, m.members, p.reasons())
+	eligible, deadVoters, deadServers := 0, 0, 0
+	for _, id := range p.allIDs() {
+		server, isServer := p.server[id]
+		_, isListed := p.node[id]
+		switch {
+		case p.member[id].Leaving:
+		case p.alive(id) && !isListed:
+			t.Fatalf("%s is not in the catalogue", id)
+		case p.alive(id):
+			eligible++
+		case (isServer || isListed) && testPolicy.KeepReason(id, p.State) == "", isServer && p.replaced(id):
+			t.Fatalf("the dead node %s is left: %v", id, p.Servers)
+		case server.Voter:
+			deadVoters++
+			deadServers++
+		case isServer:
+			deadServers++
+		}
 	}
-	if want%2 == 0 {
-		want--
+	if want := min(eligible, testPolicy.MaxVoters); len(p.Servers)-deadServers != want {
+		t.Fatalf("%d living servers for %d members: %v\n%+v\n%v", len(p.Servers)-deadServers, eligible, p.Servers, m.members, p.reasons())
 	}
-	if len(p.voters) != want {
-		t.Fatalf("%d voters of %d members: %v", len(p.voters), eligible, p.Servers)
-	}
-	if len(p.Nodes) != eligible {
-		t.Fatalf("%d nodes in the catalogue for %d members", len(p.Nodes), eligible)
+	if want := testPolicy.possibleVoters(eligible + deadVoters); len(p.voters) != want || deadVoters > 0 && len(p.voters)-deadVoters < eligible {
+		t.Fatalf("%d voters, %d of them dead, of %d living members: %v", len(p.voters), deadVoters, eligible, p.Servers)
 	}
 	for _, server := range p.Servers {
-		if server.Address != p.member[server.ID].Raft {
+		if p.alive(server.ID) && server.Address != p.member[server.ID].Raft {
 			t.Fatalf("%s has the address %s, want %s", server.ID, server.Address, p.member[server.ID].Raft)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // reasons explains, by node id, why members and servers are not healthy voters. The texts stay the
-// same while the situation does.
+// same while the situation does. An absent member has none, because package network explains it on every member.
 func (s *situation) reasons() map[string]string {
 	reasons := make(map[string]string)
 	for _, id := range s.allIDs() {
@@ -29,12 +29,6 @@ func (s *situation) reason(id string) string {
 		return "leaving; remains a raft server until a majority of the other voters is healthy"
 	case m.Leaving:
 		return "" // nothing to report
-	case s.replaced(id):
-		return "dead; replaced by a new node with the same name"
-	case s.deadFor(id) > 0 && server.Voter:
-		return fmt.Sprintf("dead; a standby voter, if there is one, replaces it after %s", swapAfter)
-	case s.deadFor(id) > 0:
-		return fmt.Sprintf("dead; will be removed after %s", s.policy.DeadAfter)
 	case !s.alive(id) || server.Voter:
 		return ""
 	case !in:
@@ -87,17 +81,17 @@ func (s *situation) hasPendingTimer() bool {
 			return true
 		case in && id != s.self && dead == 0 && (!s.isCaughtUp(id) || !server.Voter && !slices.Contains(s.standbys, id)):
 			return true
-		case server.Voter && m.Leaving, s.memory[id].handover.successor != "":
+		case server.Voter && m.Leaving:
 			return true
 		}
 	}
 	return false
 }
 
-// replaced reports whether a dead node's name has passed to another node.
+// replaced reports whether a dead node's name has passed to another node that is not dead.
 func (s *situation) replaced(id string) bool {
 	holder, ok := s.holder[s.name(id)]
-	return ok && holder != id && s.deadFor(id) > 0
+	return ok && s.deadFor(id) > 0 && s.deadFor(holder) == 0
 }
 
 // name returns a node's normalized name from gossip, or from the catalogue if gossip has forgotten

@@ -11,7 +11,7 @@ import (
 // Policy limits the number of voters and the time for which dead servers are kept.
 type Policy struct {
 	MaxVoters int           // odd
-	DeadAfter time.Duration // how long a server must be dead before it is removed
+	DeadAfter time.Duration // how long a server must be dead before it is removed; see KeepReason
 }
 
 const (
@@ -23,13 +23,6 @@ const (
 	// silentAfter is how long a nonvoter may be unresponsive before another node is tried in its
 	// place.
 	silentAfter = time.Minute
-	// startGrace is how long the collectors of a replaced node stay in the table if its successor
-	// has registered no collector yet. The successor may still be opening its spools.
-	startGrace = 10 * time.Minute
-	// successorGrace is how long the collectors of a replaced node stay in the table once its successor
-	// has registered a collector. The successor is then running and retries its other registrations
-	// at least every 5 s, so a short time is enough.
-	successorGrace = 15 * time.Second
 	// maxLag is how many log entries a server may lag by and still count as caught up, as in
 	// Consul's autopilot.
 	maxLag = 250
@@ -95,7 +88,6 @@ func (s *situation) classify() {
 		}
 	}
 	s.standbys = s.chooseStandbys()
-	s.trackHandovers()
 }
 
 // alive reports whether gossip sees a node. The leader is always alive.
@@ -216,7 +208,6 @@ type absence struct {
 	deadSince   time.Time // since when neither has had contact
 	heard       time.Time // last time that the node was not a silent nonvoter
 	silentSince time.Time // since when the node has been a nonvoter that is alive but unresponsive
-	handover    handover
 }
 
 // remember updates the memory from s and attaches it to s. It drops nodes that are no longer in

@@ -24,12 +24,15 @@ func (s *situation) readyStandbys() []string {
 // target returns the desired number of voters: the largest odd number that the voters and the ready
 // nonvoters can reach, up to MaxVoters. It goes from 1 to 3 only when two nonvoters are ready,
 // because with two voters the failure of either stops the network.
+// A replaced voter and its successor count once, or the replaced voter would never be demoted.
 func (s *situation) target() int {
-	n := min(s.policy.MaxVoters, len(s.staying())+len(s.readyStandbys()))
-	if n%2 == 0 {
-		n--
+	candidates, seats := append(s.staying(), s.readyStandbys()...), 0
+	for _, id := range candidates {
+		if !s.replaced(id) || !slices.Contains(candidates, s.holder[s.name(id)]) {
+			seats++
+		}
 	}
-	return max(1, n)
+	return s.policy.possibleVoters(seats)
 }
 
 // promotions promotes ready nonvoters while there are fewer live voters than the target. A dead

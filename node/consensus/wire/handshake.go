@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 )
 
 // handshake begins every connection and ensures that raft requests reach only the intended node.
@@ -16,8 +18,12 @@ import (
 //
 // The dialler sends its first request without waiting for the reply. A listener that rejects the
 // handshake replies and closes the connection without reading further.
+//
+// After the first generation, the network id has the suffix "@GENERATION". Releases before 0.7.0 take that for another
+// network, and state no generation themselves, so they neither send entries to a newer generation nor accept any.
 type handshake struct {
 	network, to, from string
+	generation        uint64
 }
 
 const (
@@ -29,18 +35,20 @@ const (
 type reply byte
 
 const (
-	accepted     reply = 0
-	otherNode    reply = 1
-	otherNetwork reply = 2
-	otherVersion reply = 3
+	accepted        reply = 0
+	otherNode       reply = 1
+	otherNetwork    reply = 2
+	otherVersion    reply = 3
+	otherGeneration reply = 4
 )
 
 // Reasons for rejecting a connection.
 var (
-	errOtherNode    = errors.New("the address now belongs to another node")
-	errOtherNetwork = errors.New("the nodes belong to different networks")
-	errOtherVersion = errors.New("unsupported raft handshake version")
-	errNoHandshake  = errors.New("not a raft connection")
+	errOtherNode       = errors.New("the address now belongs to another node")
+	errOtherNetwork    = errors.New("the nodes belong to different networks")
+	errOtherVersion    = errors.New("unsupported raft handshake version")
+	errOtherGeneration = errors.New("the nodes belong to different generations of the network")
+	errNoHandshake     = errors.New("not a raft connection")
 )
 
 func (r reply) err() error {
@@ -53,6 +61,8 @@ func (r reply) err() error {
 		return errOtherNetwork
 	case otherVersion:
 		return errOtherVersion
+	case otherGeneration:
+		return errOtherGeneration
 	}
 	return fmt.Errorf("unknown handshake reply %d", byte(r))
 }
@@ -70,7 +80,11 @@ func readReply(r io.Reader) error {
 
 func (h handshake) encode() []byte {
 	b := append([]byte(handshakeMagic), handshakeVersion)
-	for _, s := range []string{h.network, h.to, h.from} {
+	network := h.network
+	if h.generation > 0 {
+		network += "@" + strconv.FormatUint(h.generation, 10)
+	}
+	for _, s := range []string{network, h.to, h.from} {
 		b = append(b, byte(len(s)))
 		b = append(b, s...)
 	}
@@ -102,6 +116,15 @@ func readHandshake(r io.Reader) (handshake, error) {
 		}
 		*s = string(b)
 	}
+	network, suffix, found := strings.Cut(h.network, "@")
+	if !found {
+		return h, nil
+	}
+	generation, err := strconv.ParseUint(suffix, 10, 64)
+	if err != nil || generation == 0 || suffix != strconv.FormatUint(generation, 10) {
+		return handshake{}, errNoHandshake
+	}
+	h.network, h.generation = network, generation
 	return h, nil
 }
 

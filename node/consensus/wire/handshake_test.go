@@ -14,7 +14,7 @@ import (
 )
 
 func TestHandshakeRoundTrips(t *testing.T) {
-	want := handshake{network: "net", to: "n2", from: "n1"}
+	want := handshake{network: "net", generation: 7, to: "n2", from: "n1"}
 	r := bytes.NewReader(append(want.encode(), "rest"...))
 	got, err := readHandshake(r)
 	if err != nil || got != want {
@@ -31,7 +31,11 @@ func TestHandshakeIsTheSameInEveryVersion(t *testing.T) {
 	if want := "BRraft\x01\x03net\x02n2\x05node1"; got != want {
 		t.Errorf("the handshake is %q, but older nodes expect %q", got, want)
 	}
-	if replies := []reply{accepted, otherNode, otherNetwork, otherVersion}; !slices.Equal(replies, []reply{0, 1, 2, 3}) {
+	got = string(handshake{network: "net", generation: 12, to: "n2", from: "node1"}.encode())
+	if want := "BRraft\x01\x06net@12\x02n2\x05node1"; got != want {
+		t.Errorf("the handshake of a later generation is %q, but older nodes reject only %q", got, want)
+	}
+	if replies := []reply{accepted, otherNode, otherNetwork, otherVersion, otherGeneration}; !slices.Equal(replies, []reply{0, 1, 2, 3, 4}) {
 		t.Errorf("the reply codes changed to %v", replies)
 	}
 }
@@ -43,9 +47,10 @@ func TestReadHandshakeRejectsInvalidInput(t *testing.T) {
 		sent []byte
 		err  error
 	}{
-		"other protocols":       {[]byte("GET / HTTP/1.1\r\n\r\n"), errNoHandshake},
-		"a newer version":       {newer, errOtherVersion},
-		"a handshake cut short": {handshake{to: "n2"}.encode()[:10], io.ErrUnexpectedEOF},
+		"other protocols":                {[]byte("GET / HTTP/1.1\r\n\r\n"), errNoHandshake},
+		"a generation that is no number": {handshake{network: "net@x"}.encode(), errNoHandshake},
+		"a newer version":                {newer, errOtherVersion},
+		"a handshake cut short":          {handshake{to: "n2"}.encode()[:10], io.ErrUnexpectedEOF},
 	} {
 		if _, err := readHandshake(bytes.NewReader(c.sent)); !errors.Is(err, c.err) {
 			t.Errorf("%s: %v, want %v", name, err, c.err)
@@ -70,14 +75,44 @@ func TestHandshakeReply(t *testing.T) {
 		network string
 		want    reply
 	}{
-		"intended node":                    {handshake{"net", "n2", "n1"}, "net", accepted},
-		"listener has no network id":       {handshake{"net", "n2", "n1"}, "", accepted},
-		"dialler has no network id":        {handshake{"", "n2", "n1"}, "net", accepted},
-		"another node":                     {handshake{"net", "n3", "n1"}, "net", otherNode},
-		"intended node in another network": {handshake{"old", "n2", "n1"}, "net", otherNetwork},
+		"intended node":                    {handshake{"net", "n2", "n1", 0}, "net", accepted},
+		"listener has no network id":       {handshake{"net", "n2", "n1", 0}, "", accepted},
+		"dialler has no network id":        {handshake{"", "n2", "n1", 0}, "net", accepted},
+		"another node":                     {handshake{"net", "n3", "n1", 0}, "net", otherNode},
+		"intended node in another network": {handshake{"old", "n2", "n1", 0}, "net", otherNetwork},
 	} {
 		if got := c.h.replyFor("n2", c.network); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+// fixedGeneration is a Generation that never changes.
+type fixedGeneration uint64
+
+func (g fixedGeneration) Current() uint64              { return uint64(g) }
+func (g fixedGeneration) Admit(generation uint64) bool { return generation == uint64(g) }
+
+func TestOnlyTheSameGenerationConnects(t *testing.T) {
+	for _, c := range []struct {
+		listener, dialler fixedGeneration
+		want              error
+	}{{5, 5, nil}, {5, 0, errOtherGeneration}, {0, 5, errOtherGeneration}, {5, 6, errOtherGeneration}} {
+		listener, dialler := streams(t, "net")
+		listener.generation, dialler.generation = c.listener, c.dialler
+		go echo(listener)
+		conn, err := dialler.Dial(target("n2", listener.Addr().String()), time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.want == nil { // a rejected connection may be reset if it has unread data
+			_, err = conn.Write([]byte{1})
+		}
+		if err == nil {
+			_, err = conn.Read(make([]byte, 1))
+		}
+		if !errors.Is(err, c.want) {
+			t.Errorf("generation %d dials generation %d: %v, want %v", c.dialler, c.listener, err, c.want)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -16,14 +17,15 @@ import (
 // stream implements raft.StreamLayer. It begins each connection with a handshake, and closes all
 // connections when the node withdraws. It is safe for concurrent use.
 type stream struct {
-	listener  net.Listener
-	network   Network
-	addr      address
-	self      string        // node id
-	networkID func() string // returns "" if unknown; must not block
-	timeout   time.Duration // for dialling, and for receiving a handshake
-	log       *slog.Logger
-	name      func(id string) string // for the log
+	listener   net.Listener
+	network    Network
+	addr       address
+	self       string        // node id
+	networkID  func() string // returns "" if unknown; must not block
+	generation Generation
+	timeout    time.Duration // for dialling, and for receiving a handshake
+	log        *slog.Logger
+	name       func(id string) string // for the log
 
 	mu      sync.Mutex
 	down    error // why connections are rejected; nil if they are allowed
@@ -61,7 +63,8 @@ func listen(ctx context.Context, cfg Config) (*stream, error) {
 	}
 	return &stream{
 		listener: ln, network: cfg.Network, addr: address(net.JoinHostPort(host, port)),
-		self: cfg.NodeID, networkID: cfg.NetworkID, timeout: cfg.scale(dialTimeout), log: cfg.Logger, name: cfg.displayName,
+		self: cfg.NodeID, networkID: cfg.NetworkID, generation: cmp.Or[Generation](cfg.Generation, firstGeneration{}),
+		timeout: cfg.scale(dialTimeout), log: cfg.Logger, name: cfg.displayName,
 		conns: make(map[net.Conn]struct{}), replied: make(map[string]reply),
 	}, nil
 }
@@ -103,7 +106,7 @@ func (s *stream) sendHandshake(ctx context.Context, c net.Conn, id string) error
 	if err := c.SetDeadline(deadline); err != nil {
 		return err
 	}
-	if _, err := c.Write(handshake{network: s.networkID(), to: id, from: s.self}.encode()); err != nil {
+	if _, err := c.Write(handshake{network: s.networkID(), generation: s.generation.Current(), to: id, from: s.self}.encode()); err != nil {
 		return err
 	}
 	return c.SetDeadline(time.Time{})
@@ -148,6 +151,9 @@ func (s *stream) receive(c net.Conn) error {
 // reply decides on a handshake. It logs a rejection unless the dialler got the same one last time.
 func (s *stream) reply(h handshake, remote net.Addr) reply {
 	r := h.replyFor(s.self, s.networkID())
+	if r == accepted && !s.generation.Admit(h.generation) {
+		r = otherGeneration
+	}
 	s.mu.Lock()
 	before := s.replied[h.from]
 	if len(s.replied) >= maxReplied {

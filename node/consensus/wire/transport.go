@@ -24,6 +24,8 @@ type Config struct {
 	// according to gossip. Both return "" if the value is unknown, and must not block.
 	NetworkID func() string
 	Address   func(nodeID string) string
+	// Generation may be nil, which stands for the first generation.
+	Generation Generation
 	// DisplayName returns a node's name for the log. If it is nil, the log shows node ids.
 	DisplayName func(nodeID string) string
 	// Multiplier scales every timeout.
@@ -31,6 +33,20 @@ type Config struct {
 	Logger     *slog.Logger
 	RaftLogger hclog.Logger // for raft.NetworkTransport
 }
+
+// Generation is the generation of the network to which a node's log belongs. Its methods are safe for concurrent use.
+type Generation interface {
+	// Current returns the node's generation.
+	Current() uint64
+	// Admit reports whether the node accepts the log of a generation. If so, Current keeps that value.
+	Admit(generation uint64) bool
+}
+
+// firstGeneration is the Generation of a network that has never been restored.
+type firstGeneration struct{}
+
+func (firstGeneration) Current() uint64              { return 0 }
+func (firstGeneration) Admit(generation uint64) bool { return generation == 0 }
 
 // Timeouts, before Config.Multiplier.
 const (

@@ -115,6 +115,9 @@ func (v View) Status(st *httpapi.Status) {
 	}
 }
 
+// Problems renders the conditions in a list of problems.
+func (v View) Problems(problems []httpapi.ListedProblem) { renderAll(v, problems) }
+
 // Spools renders the conditions in outboxes and inboxes.
 func (v View) Spools(spools []httpapi.Spool) {
 	for i := range spools {

@@ -43,7 +43,7 @@ func TestRemedyIsRenderedForItsReader(t *testing.T) {
 		{skip, service, hq, "`bucket-relay queue skip prices@shop-4 --node hq-2`"},
 		{skip, service, Viewer{Place: service}.View(), "`sudo bucket-relay queue skip prices@prices-e87b`"},
 		{skip, service, Viewer{Place: site}.View(), "`sudo bucket-relay queue skip prices@prices-e87b` on hq-2"},
-		{skip, site, hq, "`bucket-relay queue skip prices@prices-e87b` on shop-1"}, // the site has not known the name
+		{skip, site, hq, "`sudo bucket-relay queue skip prices@prices-e87b` on shop-1"}, // the site has not known the name
 		{skip, openSite, hq, "`bucket-relay queue skip prices@shop-4 --site shop-1`"},
 		{skip, openSite, hq.OfSite(httpapi.Site{Name: "shop-1~n9"}), "`bucket-relay queue skip prices@shop-4 --site shop-1~n9`"},
 		{skip, openSite, hq.OfSite(httpapi.Site{Name: "shop-1", Revoked: true}), "`bucket-relay queue skip prices@prices-e87b` on shop-1"},

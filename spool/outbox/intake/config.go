@@ -61,6 +61,8 @@ type Config struct {
 	// Moved, if set, is called when an event shows that the directory was renamed. It must not
 	// block.
 	Moved func()
+	// Kept is set for a directory that keeps its files after they are taken. It excludes Ordered.
+	Kept Kept
 	// Bounds limits memory use and the work of one Find. The zero value selects DefaultBounds.
 	Bounds Bounds
 }

@@ -61,12 +61,14 @@ type Finder struct {
 	wake          chan struct{}
 	wantPass      atomic.Bool
 	wantScheduled atomic.Bool // the next pass is a scheduled one
+	lostWatch     atomic.Bool
 	events        eventQueue
 	records       reasonRecords
 	watch         *watcher // nil without events
 	fs            disk.FileSystem
 	opens         *openFiles // nil where leases work for every file, and without events
 	clock         fileClock
+	flush         flushState
 	order         *ordering // nil unless Config.Ordered is set; it then replaces events and pass
 
 	pass      *pass     // nil between passes
@@ -219,6 +221,7 @@ func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (read
 		f.observed.clearMovedIn()
 	}
 	f.followSchedule()
+	f.followFlush()
 	// Reserve a quarter for the pass, so that a busy producer does not starve older files.
 	if f.isPassPending() {
 		r.maxReady -= r.maxReady / 4
@@ -318,6 +321,10 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	}
 	if why := f.rejectReason(name, st, err); why.Text != "" {
 		f.leaveInPlace(r, name, st, why)
+		return
+	}
+	if f.isTaken(r, name, st) {
+		f.forget(name)
 		return
 	}
 	if ino, back := f.returned[name]; back && movedIn {

@@ -52,6 +52,9 @@ func (f *Finder) continuePass(r *findState) error {
 			f.planRecount()
 			f.endPass()
 			f.records.endPass()
+			if f.cfg.Kept != nil {
+				f.cfg.Kept.EndPass()
+			}
 			return nil
 		}
 		if err != nil {
@@ -134,6 +137,9 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 		return
 	}
 	f.records.markSeen(e.Name)
+	if f.cfg.Kept != nil {
+		f.cfg.Kept.Listed(e)
+	}
 	if _, back := f.returned[e.Name]; !back && f.events.has(e.Name) { // the event shows how the file arrived, and causes its own check
 		return
 	}

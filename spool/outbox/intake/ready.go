@@ -101,11 +101,14 @@ func (f *Finder) checkReady(file *File, st disk.Stat) (why Reason, after time.Du
 		if why := f.checkDoneFile(file.Name); why.Text != "" {
 			return why, 0
 		}
+		if f.hasOutdatedDoneFile(file) {
+			return OutdatedDoneFile, 0
+		}
 		return f.checkReadable(file.Name), 0
 	case Quiet:
 		return f.checkSettled(file, f.cfg.Settle, now)
 	}
-	if file.movedIn && f.opens.state(file.Name) != writing {
+	if file.movedIn && f.opens.state(file.Name) != writing && !f.isKeptOpen(file) {
 		return Reason{}, 0 // the claim asks for a lease after its rename
 	}
 	return f.checkSettled(file, f.cfg.Grace, now)

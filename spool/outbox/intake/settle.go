@@ -32,7 +32,7 @@ func (f *Finder) checkSettled(file *File, settle time.Duration, now time.Time) (
 	case state == closed:
 		return Reason{}, 0
 	}
-	left := file.remaining(f.cfg.SettleUnseen, now)
+	left := file.remaining(f.unseenWait(state), now)
 	if left <= 0 {
 		return Reason{}, 0
 	}

@@ -48,6 +48,9 @@ type reasonRecord struct {
 	pass uint64    // the last pass that saw the file
 	// putBacks counts the consecutive claims that ended with the file back under its name.
 	putBacks int
+	// busySince is when the Finder first saw that the file is being written. It is zero for other reasons.
+	busySince time.Time
+	busyFor   time.Duration // from then until the last check
 }
 
 // claimFailed reports whether an earlier attempt to claim the file failed.
@@ -109,7 +112,11 @@ func (rs *reasonRecords) put(name string, why Reason, at time.Time, inPass bool)
 	if was.putBacks >= maxPutBacks {
 		at = was.at // every claim changes the ctime
 	}
-	n := reasonRecord{why, at, rs.pass, was.putBacks}
+	n := reasonRecord{Reason: why, at: at, pass: rs.pass, putBacks: was.putBacks}
+	if why == Settling || why == Unconfirmed || why == HasWriter {
+		n.busySince = earlier(was.busySince, time.Now())
+		n.busyFor = time.Since(n.busySince)
+	}
 	if known || len(rs.files) < rs.max {
 		rs.files[name] = n
 	} else if inPass {

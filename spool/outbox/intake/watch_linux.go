@@ -198,6 +198,7 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		case mask&unix.IN_IGNORED != 0 && isSubdir:
 			delete(w.subdirs, watch)
 		case mask&unix.IN_IGNORED != 0:
+			w.f.lostWatch.Store(true)
 			w.f.reportUnwatched(unix.ENOENT) // the directory is gone; the next pass reports details
 			wake = true
 		case mask&unix.IN_MOVE_SELF != 0:

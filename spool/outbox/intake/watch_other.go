@@ -12,6 +12,8 @@ func (f *Finder) Watch() {
 	}
 }
 
+func canLeaseAnyFile() bool { return false }
+
 func (w *watcher) drain()           {}
 func (w *watcher) add(string) error { return nil }
 func (w *watcher) close() error     { return nil }

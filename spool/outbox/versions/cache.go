@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"sync"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -45,6 +46,8 @@ type Usage struct {
 	Versions int
 	Bytes    int64  // including patches
 	Fault    string // why files cannot be added or removed; usually empty
+	// IsTooSmall reports that a file was recently sent whole, because the cache had no space for its base or its patch.
+	IsTooSmall bool
 }
 
 // Cache holds the previous versions of one outbox. It is safe for concurrent use, and needs no Close.
@@ -56,7 +59,7 @@ type Cache struct {
 // Open returns the cache in the directory .relay of an outbox, limited to maxBytes. A limit of 0 empties the cache
 // and keeps it empty. The cache is usable even after an error, which means that earlier versions may be lost.
 func Open(relay disk.Dir, maxBytes int64) (*Cache, error) {
-	c := &Cache{store: store{relay: relay, maxBytes: maxBytes, maxSlots: maxSlots, byDigest: map[spool.Digest]*version{}}}
+	c := &Cache{store: store{relay: relay, maxBytes: maxBytes, maxSlots: maxSlots, byDigest: map[spool.Digest]*version{}, evicted: map[Slot]time.Time{}}}
 	err := c.store.load()
 	c.Trim()
 	return c, err
@@ -67,6 +70,9 @@ func (c *Cache) Usage() Usage {
 	u := Usage{Versions: int(c.store.count.Load()), Bytes: c.store.bytes.Load()}
 	if fault := c.store.fault.Load(); fault != nil {
 		u.Fault = *fault
+	}
+	if at := c.store.lastMiss.Load(); at != nil {
+		u.IsTooSmall = time.Since(*at) < missReported
 	}
 	return u
 }
@@ -172,7 +178,7 @@ func (c *Cache) build(v *version, p *patch, f disk.File, build BuildFunc) {
 	defer close(p.ready)
 	content, err := c.store.open(v.name)
 	if err == nil {
-		w := bufio.NewWriterSize(patchWriter{c, p, f}, chunkBytes)
+		w := bufio.NewWriterSize(patchWriter{c, v, p, f}, chunkBytes)
 		if err = build(w, v.Version, content); err == nil {
 			err = w.Flush()
 		}
@@ -193,6 +199,7 @@ func (c *Cache) build(v *version, p *patch, f disk.File, build BuildFunc) {
 // patchWriter reserves space as a patch grows, because its size is not known in advance.
 type patchWriter struct {
 	cache *Cache
+	base  *version
 	patch *patch
 	file  disk.File
 }
@@ -200,7 +207,7 @@ type patchWriter struct {
 // Write implements io.Writer.
 func (w patchWriter) Write(p []byte) (int, error) {
 	w.cache.mu.Lock()
-	err := w.cache.store.reserve(&w.patch.entry, int64(len(p)))
+	err := w.cache.store.reserve(w.base, w.patch, int64(len(p)))
 	w.cache.mu.Unlock()
 	if err != nil {
 		return 0, err

@@ -102,22 +102,22 @@ func TestVersionStaysUntilItsLastSlotMovesOn(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	f := newFixture(t, 10)
-	f.must(errors.Join(f.keep("a", "1111"), f.keep("b", "2222"), f.keep("a", "1111"), f.keep("c", "3333")))
+	f.must(errors.Join(f.keep("a", "0000"), f.keep("b", "2222"), f.keep("a", "1111"), f.keep("c", "3333")))
 	f.want("ac", 8)
 	if err := f.keep("c", "larger than the cache"); !errors.Is(err, ErrNoSpace) {
 		t.Fatal(err)
 	}
 	f.want("a", 4)
 	f.store.maxSlots = 2
-	f.must(errors.Join(f.keep("b", "2"), f.keep("c", "3")))
-	f.want("bc", 2)
+	f.must(errors.Join(f.keep("d", "2"), f.keep("c", "3")))
+	f.want("ac", 5)
 	f.reopen(0)
 	f.want("", 0)
 }
 
 func TestCacheShrinksWithTheFreeSpace(t *testing.T) {
 	f := newFixture(t, 100)
-	f.must(errors.Join(f.keep("a", "1111"), f.keep("b", "2222")))
+	f.must(errors.Join(f.keep("a", "1111"), f.keep("b", "0000"), f.keep("b", "2222")))
 	trimAt := func(free int64) {
 		f.disk.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: free, TotalBytes: 1000} })
 		f.Trim()

@@ -4,10 +4,11 @@
 //	<outbox>/.relay/versions/
 //	  v1-<SHA-256>            a copy of a delivered file, shared by all slots that hold this content
 //	  s1-<slot>-<SHA-256>     an empty file: the [Slot] holds this version
+//	  r1-<SHA-256>            an empty file: the version is recurring, because its name has had another
 //	  p1-<number>             a patch
 //
-// A version is removed, with its patches, when no slot holds it. If space is short, the least recently used
-// version goes first. [Open] removes all patches, and every file that it does not understand.
+// A version is removed, with its patches, when no slot holds it. If space is short, recurring
+// versions go last. [Open] removes all patches, and every file that it does not understand.
 //
 // Nothing is synced, and any file may be lost or damaged at any time. A user of the [Cache] must verify a version
 // against its digest.

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -14,20 +13,23 @@ import (
 
 // The prefixes of the file names. The digit is the version of the format.
 const (
-	versionPrefix = "v1-"
-	slotPrefix    = "s1-"
-	patchPrefix   = "p1-"
+	versionPrefix   = "v1-"
+	slotPrefix      = "s1-"
+	recurringPrefix = "r1-"
+	patchPrefix     = "p1-"
 )
 
 func versionName(d spool.Digest) string { return versionPrefix + d.String() }
+
+func recurringName(d spool.Digest) string { return recurringPrefix + d.String() }
 
 func slotName(s Slot, d spool.Digest) string {
 	return slotPrefix + hex.EncodeToString(s[:]) + "-" + d.String()
 }
 
-func parseVersionName(name string) (d spool.Digest, ok bool) {
-	err := d.UnmarshalText([]byte(strings.TrimPrefix(name, versionPrefix)))
-	return d, err == nil && name == versionName(d)
+func parseDigestName(prefix, name string) (d spool.Digest, ok bool) {
+	err := d.UnmarshalText([]byte(strings.TrimPrefix(name, prefix)))
+	return d, err == nil && name == prefix+d.String()
 }
 
 func parseSlotName(name string) (s Slot, d spool.Digest, ok bool) {
@@ -42,13 +44,12 @@ func parseSlotName(name string) (s Slot, d spool.Digest, ok bool) {
 func (st *store) load() error {
 	var found []*version
 	var others []string
-	written := map[*version]time.Time{}
 	err := st.inDir(false, func(d disk.Dir) error {
 		return disk.Each(d, func(e disk.Entry) error {
-			if digest, ok := parseVersionName(e.Name); ok {
+			if digest, ok := parseDigestName(versionPrefix, e.Name); ok {
 				if stat, err := d.Stat(e.Name); err == nil && stat.Size > 0 {
 					v := newVersion(Version{digest, stat.Size})
-					found, written[v] = append(found, v), stat.MTime
+					found, v.delivered = append(found, v), stat.MTime
 					return nil
 				}
 			}
@@ -57,16 +58,16 @@ func (st *store) load() error {
 		})
 	})
 	st.record(err)
-	slices.SortFunc(found, func(a, b *version) int { return written[a].Compare(written[b]) })
+	slices.SortFunc(found, func(a, b *version) int { return a.delivered.Compare(b.delivered) })
 	for _, v := range found {
 		close(v.ready)
-		v.reserved = v.Size
-		st.bytes.Add(v.Size)
 		st.add(v)
 	}
 	for _, name := range others {
 		if s, digest, ok := parseSlotName(name); ok && st.byDigest[digest] != nil && st.slots.get(s) == nil {
 			st.hold(s, st.byDigest[digest])
+		} else if digest, ok := parseDigestName(recurringPrefix, name); ok && st.byDigest[digest] != nil {
+			st.byDigest[digest].recurs = true
 		} else {
 			st.remove(name)
 		}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -37,7 +38,10 @@ type version struct {
 	Version
 	holders map[Slot]struct{}
 	patches []*patch // oldest first
-	use     *list.Element
+	age     *list.Element
+
+	delivered time.Time // when a collector last received it
+	recurs    bool      // its name has had another version, so the next one is likely
 }
 
 type patch struct {
@@ -57,43 +61,60 @@ type store struct {
 	count, bytes atomic.Int64
 	fault        atomic.Pointer[string] // see Usage.Fault
 	byDigest     map[spool.Digest]*version
-	byUse        list.List // of *version, the least recently used first
-	lastPatch    uint64    // the number in the name of the newest patch
-	leftovers    []string  // files that could not be removed
+	byAge        list.List                 // of *version, sorted by delivered
+	evicted      map[Slot]time.Time        // version.delivered of slots that are empty for lack of space
+	lastMiss     atomic.Pointer[time.Time] // when such a slot last got a new version
+	lastPatch    uint64                    // the number in the name of the newest patch
+	leftovers    []string                  // files that could not be removed
 }
 
 // assign makes a slot hold a version. If the version is new, the caller must write it to f, and then close f
 // and ready.
 func (st *store) assign(s Slot, of Version) (v *version, f disk.File, err error) {
 	if v = st.slots.get(s); v != nil && v.Version == of {
-		st.byUse.MoveToBack(v.use)
+		st.touch(v)
 		return v, nil, nil
 	}
-	st.vacate(s) // first, so that the new version can use the space
-	for st.slots.len() >= st.maxSlots || len(st.byDigest) >= maxVersions {
-		st.drop(st.oldest())
-	}
+	previous := st.takePrevious(s) // first, so that the new version can use the space
+	need := resources{slots: 1}
 	if v = st.byDigest[of.Digest]; v == nil {
+		need.bytes, need.versions = of.Size, 1
+	}
+	if err := st.evictFor(need, st.expendable(previous), v); err != nil {
+		st.recordEviction(s, time.Now())
+		return nil, nil, err
+	}
+	if v == nil {
 		if v, f, err = st.createVersion(of); err != nil {
 			return nil, nil, err
 		}
 	}
-	st.byUse.MoveToBack(v.use)
+	st.touch(v)
 	st.hold(s, v)
-	if marker, err := st.create(slotName(s, of.Digest)); err == nil { // without it, a restart empties the slot
-		_ = marker.Close()
+	st.createMarker(slotName(s, of.Digest))
+	if !previous.IsZero() {
+		st.setRecurring(v)
 	}
 	return v, f, nil
 }
 
+// touch records a delivery of a version.
+func (st *store) touch(v *version) {
+	v.delivered = time.Now()
+	st.byAge.MoveToBack(v.age)
+}
+
+// createMarker creates an empty file. If that fails, a restart forgets what the name records.
+func (st *store) createMarker(name string) {
+	if marker, err := st.create(name); err == nil {
+		_ = marker.Close()
+	}
+}
+
 func (st *store) createVersion(of Version) (*version, disk.File, error) {
 	v := newVersion(of)
-	if err := st.reserve(&v.entry, of.Size); err != nil {
-		return nil, nil, err
-	}
 	f, err := st.create(v.name)
 	if err != nil {
-		st.bytes.Add(-v.reserved)
 		return nil, nil, err
 	}
 	_ = f.Reserve(of.Size) // so that capacity sees the space as used; the writes report a full disk
@@ -106,7 +127,9 @@ func newVersion(of Version) *version {
 }
 
 func (st *store) add(v *version) {
-	st.byDigest[v.Digest], v.use = v, st.byUse.PushBack(v)
+	st.byDigest[v.Digest], v.age = v, st.byAge.PushBack(v)
+	v.reserved = v.Size
+	st.bytes.Add(v.Size)
 	st.count.Add(1)
 }
 
@@ -121,7 +144,7 @@ func (st *store) patchOf(v *version, target spool.Digest) (p *patch, f disk.File
 	if v.released {
 		return nil, nil, ErrMissing
 	}
-	st.byUse.MoveToBack(v.use)
+	st.setRecurring(v)
 	if i := slices.IndexFunc(v.patches, func(p *patch) bool { return p.target == target }); i >= 0 {
 		return v.patches[i], nil, nil
 	}
@@ -167,8 +190,11 @@ func (st *store) drop(v *version) {
 	for s := range v.holders {
 		st.vacate(s)
 	}
+	if v.recurs {
+		st.remove(recurringName(v.Digest))
+	}
 	delete(st.byDigest, v.Digest)
-	st.byUse.Remove(v.use)
+	st.byAge.Remove(v.age)
 	st.count.Add(-1)
 }
 
@@ -184,16 +210,16 @@ func (st *store) capacity() int64 {
 	return min(st.maxBytes, (sp.FreeBytes+st.bytes.Load()-2*sp.Reserve())/spaceDivisor)
 }
 
-// reserve adds n bytes to an entry, and drops versions to make room.
-func (st *store) reserve(e *entry, n int64) error {
-	capacity := st.capacity()
-	if e.released || e.reserved+n > capacity {
+// reserve adds n bytes to a patch. A patch saves bytes now, so any version except its base gives way.
+func (st *store) reserve(base *version, p *patch, n int64) error {
+	if p.released {
 		return ErrNoSpace
 	}
-	if st.shrinkTo(capacity - n); e.released { // a patch goes with its version
-		return ErrNoSpace
+	if err := st.evictFor(resources{bytes: n}, st.all, base); err != nil {
+		st.lastMiss.Store(new(time.Now()))
+		return err
 	}
-	e.reserved += n
+	p.reserved += n
 	st.bytes.Add(n)
 	return nil
 }
@@ -206,14 +232,6 @@ func (st *store) release(e *entry) {
 		st.bytes.Add(-e.reserved)
 	}
 }
-
-func (st *store) shrinkTo(bytes int64) {
-	for st.byUse.Len() > 0 && st.bytes.Load() > bytes {
-		st.drop(st.oldest())
-	}
-}
-
-func (st *store) oldest() *version { return st.byUse.Front().Value.(*version) }
 
 // inDir calls do with the cache's directory.
 func (st *store) inDir(create bool, do func(disk.Dir) error) error {

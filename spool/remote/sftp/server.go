@@ -95,30 +95,45 @@ type Server struct {
 
 // New validates the configuration and reads its files. It does not contact the server.
 func New(cfg Config) (*Server, error) {
-	u, err := url.Parse(cfg.URL)
+	s, err := newServer(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.newLogin(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// serverAt returns a Server that has only the parts of its URL.
+func serverAt(address string) (*Server, error) {
+	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "sftp" || u.Hostname() == "" || u.User.Username() == "" || u.RawQuery != "" || u.Fragment != "" {
 		return nil, errors.New("the URL must have the form sftp://USER@HOST[:PORT]/DIRECTORY")
 	}
 	if _, has := u.User.Password(); has {
 		return nil, errors.New("the URL must not contain a password, because other users can see it: use --password-file")
 	}
-	if err := cfg.validateOptions(); err != nil {
+	s := &Server{user: u.User.Username(), address: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "22")), dir: path.Clean(u.Path)}
+	if s.dir == "/~" || strings.HasPrefix(s.dir, "/~/") {
+		s.dir = path.Clean("." + s.dir[2:])
+	}
+	return s, nil
+}
+
+// newServer is like New, but reads no file.
+func newServer(cfg Config) (*Server, error) {
+	s, err := serverAt(cfg.URL)
+	if err = cmp.Or(err, cfg.validateOptions()); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, user: u.User.Username(), address: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "22")), dir: path.Clean(u.Path)}
 	if s.temp, err = parseTempName(cfg.TempName); err != nil {
 		return nil, err
 	}
 	if s.knownHosts, err = cfg.knownHostsFiles(); err != nil {
 		return nil, err
 	}
-	if s.dir == "/~" || strings.HasPrefix(s.dir, "/~/") {
-		s.dir = path.Clean("." + s.dir[2:])
-	}
-	s.pool.dial = s.dial
-	if _, err := s.newLogin(); err != nil {
-		return nil, err
-	}
+	s.cfg, s.pool.dial = cfg, s.dial
 	return s, nil
 }
 

@@ -38,6 +38,15 @@ func NewSource(cfg Config) (*Source, error) {
 // Close closes the connections. No other call may be running.
 func (s *Source) Close() error { return s.server.Close() }
 
+// Location returns the [Source.Location] for a URL. It needs no credentials.
+func Location(address string) (string, error) {
+	server, err := serverAt(address)
+	if err != nil {
+		return "", err
+	}
+	return (&Source{server: server}).Location(), nil
+}
+
 // Location implements remote.Source.
 func (s *Source) Location() string {
 	u := url.URL{Scheme: "sftp", User: url.User(s.server.user), Host: strings.ToLower(s.server.address), Path: s.server.dir}

@@ -1,7 +1,9 @@
 package assess
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
@@ -12,6 +14,8 @@ type KeyStatus struct {
 	Plain   []string     `json:"plain,omitempty"` // nodes without a network key
 	Settled bool         `json:"settled"`         // all nodes have the same single network key
 	Next    string       `json:"next"`            // the operator's next step
+	// Unknown lists the members that the queried node has not heard from since its start.
+	Unknown []string `json:"unknown,omitempty"`
 	httpapi.KeyDependents
 }
 
@@ -25,7 +29,17 @@ type keyHolders struct {
 // could not list the dependents of the old network keys.
 func KeyStatusOf(all httpapi.Members, dependents httpapi.KeyDependents, listed bool) (s KeyStatus) {
 	s.KeyDependents = dependents
-	members := slices.DeleteFunc(slices.Clone(all.Members), func(m httpapi.Member) bool { return !m.NeedsNetworkKey() })
+	var members []httpapi.Member
+	for _, m := range all.Members {
+		hasGossiped := m.Address != "" || len(m.Keys) > 0
+		switch {
+		case !m.NeedsNetworkKey():
+		case m.State == "failed" && !hasGossiped:
+			s.Unknown = append(s.Unknown, cmp.Or(m.Name, m.NodeID))
+		default:
+			members = append(members, m)
+		}
+	}
 	for _, m := range members {
 		if len(m.Keys) == 0 {
 			s.Plain = append(s.Plain, m.Name)
@@ -53,7 +67,7 @@ func KeyStatusOf(all httpapi.Members, dependents httpapi.KeyDependents, listed b
 			complete++
 		}
 	}
-	s.Settled = len(s.Keys) == 1 && complete == 1
+	s.Settled = len(s.Keys) == 1 && complete == 1 && len(s.Unknown) == 0
 	s.Next = s.nextStep(complete, listed)
 	return s
 }
@@ -65,17 +79,22 @@ func (s KeyStatus) nextStep(complete int, listed bool) string {
 	}
 	const keep = "keep the old network key, and "
 	switch {
+	case len(s.Keys)+len(s.Plain) == 0:
+		return "repeat this command when the node has joined its network"
 	case len(s.Keys) == 0:
 		return "the network has no network key; see 'bucket-relay key --help'"
 	case complete == 0:
-		return "copy the network key to the nodes that lack it, and reload or restart them"
+		return "run 'bucket-relay key add FILE' with the newest network key on the nodes that lack it; a node without a network key needs network.key_file and a restart"
 	case len(s.Keys[0].Missing) > 0:
-		return "add the new key to the nodes that lack it, and reload"
+		return "run 'bucket-relay key add FILE' with the network key " + s.Keys[0].ID + " on " + strings.Join(s.Keys[0].Missing, ", ")
+	case len(s.Unknown) > 0:
+		return "repeat this command when 'bucket-relay members' shows " + strings.Join(s.Unknown, ", ") + " as alive; " +
+			"if a running member stays failed, compare 'bucket-relay key status' there"
 	case has(httpapi.CarryLockedOut) && complete == 1:
-		return "for each site above, run 'bucket-relay invite SITE --replace', or 'bucket-relay sites rm SITE' if it is retired; " +
-			"if the old network key is still secret, you can instead put it back and run 'bucket-relay key carry --before now'"
+		return "for each site that is locked out, run 'bucket-relay invite SITE --replace', or 'bucket-relay sites rm SITE' if it is retired; " +
+			"if the old network key is still secret, you can instead put it back with 'bucket-relay key add FILE' and run 'bucket-relay key carry --before now'"
 	case s.Settled:
-		return "nothing to do; all nodes have only this network key"
+		return "nothing to do; all nodes have only this network key; if it is new, run 'bucket-relay backup save FILE'"
 	case !listed:
 		return keep + "upgrade the members; this member cannot list the sites and tokens that depend on it"
 	case has(httpapi.CarryUnapproved):
@@ -84,13 +103,23 @@ func (s KeyStatus) nextStep(complete int, listed bool) string {
 	case has(httpapi.CarryUpgrade):
 		return keep + "upgrade the sites that are too old"
 	case has(httpapi.CarryUnnamed) || len(s.Tokens) > 0:
-		return keep + "replace the tokens above"
+		return keep + "replace the tokens that 'bucket-relay key status' lists"
 	case has(httpapi.CarryApproved, httpapi.CarryUnsaved):
-		return keep + "wait until the sites above have stored their new tokens"
+		return keep + "wait until the approved sites have stored their new tokens"
 	case s.TokensError != "":
 		return keep + "repeat this command when the network has a leader"
 	case has(httpapi.CarryUnrecorded):
-		return "if the sites above are yours, run 'bucket-relay sites adopt'; otherwise remove the old line from each key file, and run 'bucket-relay reload --yes'"
+		return "if the sites without a record are yours, run 'bucket-relay sites adopt'; otherwise run 'bucket-relay key remove --yes' on " + s.holdersOfOldKeys()
 	}
-	return "remove the old line from each key file, and reload"
+	return "run 'bucket-relay key remove' on " + s.holdersOfOldKeys()
+}
+
+// holdersOfOldKeys lists the members that have a network key other than the newest.
+func (s KeyStatus) holdersOfOldKeys() string {
+	var names []string
+	for _, k := range s.Keys[1:] {
+		names = append(names, k.Nodes...)
+	}
+	slices.SortFunc(names, httpapi.CompareNames)
+	return strings.Join(slices.Compact(names), ", ")
 }

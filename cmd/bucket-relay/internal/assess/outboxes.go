@@ -42,7 +42,7 @@ func WhyPauseHasNoEffect(ctx context.Context, node *httpapi.Client, p httpapi.Pa
 	if err != nil {
 		return ""
 	}
-	outboxes := slices.DeleteFunc(all.Spools, func(s httpapi.Spool) bool { return s.Kind != httpapi.KindOutbox })
+	outboxes := slices.DeleteFunc(all.Spools, func(s httpapi.Spool) bool { return s.Kind != httpapi.KindOutbox || s.Closed })
 	sendsTo := func(s httpapi.Spool) bool { // a stopped outbox may list no targets
 		return s.State != "" || slices.ContainsFunc(s.Targets, func(t httpapi.Target) bool { return t.Collector == p.Name })
 	}

@@ -25,6 +25,8 @@ const (
 type Archive struct {
 	Manifest
 	Snapshot []byte
+	// OmittedRecords has the copied directories whose record was too large to save. It is not stored.
+	OmittedRecords []string
 }
 
 // Manifest describes a member and its paths. All paths are absolute.
@@ -131,6 +133,23 @@ func (a Archive) entry(path string) Entry {
 		}
 	}
 	return Entry{}
+}
+
+// beginsWithManifest reports whether r is an archive of any version, even a truncated one.
+func beginsWithManifest(r io.Reader) bool {
+	compressed, err := gzip.NewReader(r)
+	if err != nil {
+		return false
+	}
+	content := tar.NewReader(compressed)
+	if header, err := content.Next(); err != nil || header.Name != manifestName {
+		return false
+	}
+	var m struct {
+		NodeID  string `json:"node_id"`
+		DataDir string `json:"data_dir"`
+	}
+	return json.NewDecoder(io.LimitReader(content, maxBytes)).Decode(&m) == nil && m.NodeID != "" && m.DataDir != ""
 }
 
 func unpack(r io.Reader) (map[string][]byte, error) {

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"archive/tar"
 	"bytes"
+	"compress/gzip"
 	"errors"
 	"io/fs"
 	"os"
@@ -15,6 +17,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 func must(t *testing.T, errs ...error) {
@@ -40,11 +44,13 @@ func mustLoseMember(t *testing.T) (a Archive, root string) {
 	} {
 		mustWrite(t, filepath.Join(root, name), name)
 	}
+	mustWrite(t, root+"/data/node.json", `{"node_id":"n1"}`)
 	mustWrite(t, root+"/bucket-relay/each/a/options", `ARGS="`+root+`/srv/in --out='`+root+`/srv/next step' -- cat"`)
 	in, err := os.Open(root + "/srv/in")
 	must(t, err, os.Chmod(root+"/srv/in", fs.ModeSetgid|0o770))
-	acl := []ACLEntry{{Tag: 1, Bits: 7}, {tagUser, 5, Account{ID: 4711}}, {Tag: 4}, {Tag: 0x10, Bits: 7}, {Tag: 0x20}}
-	if err := errors.Join(writeACL(in, accessACL, acl), writeACL(in, defaultACL, acl), in.Close()); !hasNoACL(err) {
+	acl := []ACLEntry{{Tag: 1, Bits: 7}, {perm.TagUser, 5, Account{ID: 4711}}, {Tag: 4}, {Tag: 0x10, Bits: 7}, {Tag: 0x20}}
+	shared := Permissions{Mode: fs.ModeSetgid | 0o770, User: Account{ID: -1}, Group: Account{ID: -1}, ACL: acl, DefaultACL: acl}
+	if err := errors.Join(shared.apply(in), in.Close()); !errors.Is(err, errors.ErrUnsupported) {
 		must(t, err)
 	}
 	snapshot, err := os.ReadFile("../../../../node/testdata/network.snap")
@@ -81,7 +87,13 @@ func TestRestoreRecreatesWhatASuccessorNeeds(t *testing.T) {
 			t.Errorf("%s: want restored = %t", name, want)
 		}
 	}
+	if id, err := datadir.ReadIdentity(a.identityFile()); err != nil || id.NodeID != "n1" || id.NetworkGeneration == 0 {
+		t.Errorf("the identity is %+v, %v; want the saved id in a new generation", id, err)
+	}
 	for _, want := range a.Entries {
+		if want.Path == a.identityFile() {
+			want.content, _ = os.ReadFile(want.Path) // checked above
+		}
 		if got, err := readEntry(want.Path, want.Kind); isBelow(want.Path, root) && !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v; want %+v", got, err, want)
 		}
@@ -149,14 +161,74 @@ func TestMissingDirectoryFailsTheBackupWithARemedy(t *testing.T) {
 	}
 }
 
-func TestBackupIsNotSavedInAnOutbox(t *testing.T) {
-	root := t.TempDir()
-	must(t, os.MkdirAll(root+"/out/sub", 0o750), os.Mkdir(root+"/outside", 0o750), os.Symlink("out", root+"/link"))
-	cfg := config.Config{DataDir: t.TempDir(), Uploaders: []config.Uploader{{Spool: root + "/out"}}}
-	for dir, wantRejected := range map[string]bool{"out": true, "out/sub": true, "link": true, "outside": false} {
-		_, err := Collect(Source{Config: cfg, Output: filepath.Join(root, dir, "hub.tar.gz")})
-		if (err != nil) != wantRejected || wantRejected && !strings.Contains(err.Error(), "would send the network key") {
-			t.Errorf("%s: got %v, want rejected = %t", dir, err, wantRejected)
+func TestBackupOmitsEarlierBackupsUnderAnyName(t *testing.T) {
+	earlier, root := mustLoseMember(t)
+	raw, err := earlier.Encode()
+	must(t, err)
+	var other bytes.Buffer
+	compressed := gzip.NewWriter(&other)
+	content := tar.NewWriter(compressed)
+	must(t, content.WriteHeader(&tar.Header{Name: manifestName, Size: 2}))
+	_, err = content.Write([]byte("{}"))
+	must(t, err, content.Close(), compressed.Close())
+
+	files := []struct {
+		name, content string
+		isSaved       bool
+	}{
+		{"data/monday", string(raw), false},
+		{"data/old/truncated.tar.gz", string(raw[:len(raw)-10]), false},
+		{"bucket-relay/hub.tar.gz", string(raw), false},
+		{"bucket-relay/backup.tar.gz", other.String(), true},
+		{"bucket-relay/relay.yaml", "", true},
+	}
+	for _, f := range files {
+		mustWrite(t, filepath.Join(root, f.name), f.content)
+	}
+	a, err := Collect(Source{Config: config.Config{File: earlier.Config, DataDir: earlier.DataDir}})
+	must(t, err)
+	for _, f := range files {
+		if got := a.entry(filepath.Join(root, f.name)).Path != ""; got != f.isSaved {
+			t.Errorf("%s: saved = %t, want %t", f.name, got, f.isSaved)
+		}
+	}
+}
+
+func TestRestoreNeedsNoDirectoryForTemporaryFiles(t *testing.T) {
+	a, root := mustLoseMember(t)
+	t.Setenv("TMPDIR", root+"/missing")
+	_, err := a.Restore(Options{})
+	must(t, err)
+	must(t, filepath.WalkDir(filepath.Dir(root), func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, safepath.PartialSuffix) {
+			t.Errorf("%s was left behind", path)
+		}
+		return err
+	}))
+}
+
+func TestDryRunFindsPermissionsThatCannotBeSet(t *testing.T) {
+	a, root := mustLoseMember(t)
+	a.Entries[slices.IndexFunc(a.Entries, func(e Entry) bool { return e.Path == a.Config })].ACL = []ACLEntry{{Tag: 0x7f}}
+	for _, dryRun := range []bool{true, false} {
+		_, err := a.Restore(Options{DryRun: dryRun})
+		left, _ := os.ReadDir(filepath.Dir(root))
+		if !errors.Is(err, ErrObstacles) || !strings.Contains(err.Error(), "cannot set the permissions") || len(left) > 0 {
+			t.Errorf("dry run %t: got %v and the files %v", dryRun, err, left)
+		}
+	}
+}
+
+func TestAccountsOfANameServiceAreSavedByName(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	getent := "#!/bin/sh\ncase $2 in first.last | 70001) echo 'first.last:*:70001:70001:::' ;; *) exit 2 ;; esac\n"
+	must(t, os.WriteFile(dir+"/getent", []byte(getent), 0o700))
+	for _, isGroup := range []bool{false, true} {
+		saved := accountOf(70001, isGroup)
+		saved.ID = 1234 // as on another machine
+		if id, err := saved.localID(); id != 70001 || err != nil {
+			t.Errorf("%+v: got %d, %v", saved, id, err)
 		}
 	}
 }

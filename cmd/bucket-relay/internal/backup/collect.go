@@ -9,12 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
@@ -24,8 +25,11 @@ const program = "bucket-relay"
 // unsaved lists the entries of a data directory that a successor must not get. All others are saved.
 var unsaved = []string{
 	datadir.RaftDir, datadir.TableFile, // the snapshot replaces them
-	datadir.LockFile, datadir.TokenFile, datadir.PausesFile, // they belong to the lost process
-	datadir.LedgersFile, datadir.InboxesFile, datadir.DirectoriesFile, datadir.FormersFile, // they describe the lost disks
+	datadir.LockFile, datadir.TokenFile, datadir.LocalTokenFile, datadir.PausesFile, datadir.AbsentFile, // they belong to the lost process
+	datadir.LedgersFile, datadir.InboxesFile, datadir.DirectoriesFile, datadir.FormersFile, datadir.OutboxesFile, // they describe the lost disks
+	datadir.StraysFile, // it does too
+	datadir.PermitFile, // it would let a successor form a second network
+	datadir.BackupFile, // it describes the previous backup
 	datadir.HistoryDir, "lost+found",
 }
 
@@ -36,18 +40,14 @@ type Source struct {
 	Raft     string // its advertised raft address
 	Snapshot []byte
 	UnitDir  string // the directory with the operator's systemd units; "" to save none
-	Output   string // absolute path of the archive, which must not contain its predecessor; "" for a stream
 }
 
 // Collect reads a member's files. It fails if a file is unreadable or a configured directory is missing.
-// It rejects an Output in an outbox.
+// It omits earlier backups.
 func Collect(s Source) (Archive, error) {
-	if outbox := s.outboxOfOutput(); outbox != "" {
-		return Archive{}, fmt.Errorf("the outbox %s would send the network key to its receivers; choose another directory, and encrypt the archive before you send it", outbox)
-	}
-	cfg, c := s.Config, collector{entries: map[string]Entry{}, skip: map[string]bool{s.Output: true}}
-	for _, dir := range spoolsOf(cfg) {
-		if err := c.addSpool(dir); errors.Is(err, fs.ErrNotExist) {
+	cfg, c := s.Config, collector{entries: map[string]Entry{}, skip: map[string]bool{}}
+	for _, dir := range slices.DeleteFunc(cfg.WritableDirs(), func(dir string) bool { return dir == cfg.DataDir }) {
+		if err := c.addSpool(dir); errors.Is(err, fs.ErrNotExist) || mount.IsUnreachable(err) {
 			return Archive{}, fmt.Errorf("%w; a backup records the permissions of each configured directory, so mount or restore it, or remove it from %s", err, cfg.File)
 		} else if err != nil {
 			return Archive{}, err
@@ -56,8 +56,9 @@ func Collect(s Source) (Archive, error) {
 	for _, name := range unsaved {
 		c.skip[filepath.Join(cfg.DataDir, name)] = true
 	}
-	errs := []error{c.addTree(cfg.DataDir)}
-	for _, file := range filesOf(cfg) {
+	omitted, err := c.addCopies(cfg)
+	errs := []error{err, c.addTree(cfg.DataDir)}
+	for _, file := range cfg.Files() {
 		errs = append(errs, c.add(file, KindFile))
 	}
 	if dir := filepath.Dir(cfg.File); filepath.Base(dir) == program { // any other directory may hold unrelated files
@@ -68,45 +69,11 @@ func Collect(s Source) (Archive, error) {
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return Archive{}, err
 	}
-	return Archive{Snapshot: s.Snapshot, Manifest: Manifest{
+	return Archive{Snapshot: s.Snapshot, OmittedRecords: omitted, Manifest: Manifest{
 		Version: formatVersion, Saved: time.Now().UTC().Truncate(time.Second), Name: cfg.Name, NodeID: s.NodeID, Raft: s.Raft,
 		Config: cfg.File, DataDir: cfg.DataDir, Units: units, Listen: withoutEmpty([]string{cfg.Raft, cfg.Gossip}),
 		Entries: slices.SortedFunc(maps.Values(c.entries), func(a, b Entry) int { return strings.Compare(a.Path, b.Path) }),
 	}}, nil
-}
-
-// outboxOfOutput returns the outbox that would contain the archive, or "".
-func (s Source) outboxOfOutput() string {
-	dir, err := filepath.EvalSymlinks(filepath.Dir(s.Output))
-	if err != nil || s.Output == "" {
-		return "" // the write reports a missing directory
-	}
-	for _, u := range s.Config.Uploaders {
-		if outbox, err := filepath.EvalSymlinks(u.Spool); err == nil && (dir == outbox || isBelow(dir, outbox)) {
-			return u.Spool
-		}
-	}
-	return ""
-}
-
-// spoolsOf returns the outboxes, archives and inboxes.
-func spoolsOf(cfg config.Config) (dirs []string) {
-	for _, u := range cfg.Uploaders {
-		dirs = append(dirs, u.Spool, u.Archive)
-	}
-	for _, c := range cfg.Collectors {
-		dirs = append(dirs, c.Spool)
-	}
-	return withoutEmpty(dirs)
-}
-
-// filesOf returns the configuration file and the files that it names.
-func filesOf(cfg config.Config) []string {
-	files := []string{cfg.File, cfg.Security.KeyFile, cfg.Security.HTTPS.CertFile, cfg.Security.HTTPS.KeyFile}
-	for _, hook := range cfg.Notify {
-		files = append(files, hook.URLFile)
-	}
-	return withoutEmpty(files)
 }
 
 func withoutEmpty(paths []string) []string {
@@ -138,25 +105,20 @@ func (c collector) add(path string, kind Kind) error {
 
 func readEntry(path string, kind Kind) (Entry, error) {
 	e := Entry{Path: path, Kind: kind}
-	f, err := safepath.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block
-	if err != nil {
-		return e, err
-	}
-	defer func() { _ = f.Close() }() // only read
-	info, err := f.Stat()
-	switch {
-	case err != nil:
-		return e, err
-	case kind != KindFile && !info.IsDir():
-		return e, fmt.Errorf("%s is not a directory; move it away", path)
-	case kind == KindFile && !info.Mode().IsRegular():
-		return e, fmt.Errorf("%s is not a regular file; move it away", path)
-	case kind == KindFile:
-		if e.content, err = readLimited(f); err != nil {
-			return e, fmt.Errorf("read %s: %w", path, err)
+	err := perm.WithFile(path, func(f *os.File, info fs.FileInfo) (err error) {
+		switch {
+		case kind != KindFile && !info.IsDir():
+			return fmt.Errorf("%s is not a directory; move it away", path)
+		case kind == KindFile && !info.Mode().IsRegular():
+			return fmt.Errorf("%s is not a regular file; move it away", path)
+		case kind == KindFile:
+			if e.content, err = readLimited(f); err != nil {
+				return fmt.Errorf("read %s: %w", path, err)
+			}
 		}
-	}
-	e.Permissions, err = readPermissions(f, info)
+		e.Permissions, err = readPermissions(f, info)
+		return err
+	})
 	return e, err
 }
 
@@ -167,7 +129,7 @@ func (c collector) addSpool(dir string) error {
 	}
 	c.skip[dir] = true
 	for e := c.entries[dir]; e.Path != ""; e = c.entries[filepath.Dir(e.Path)] {
-		if e.Mount = isMount(e.Path); e.Mount {
+		if e.Mount, _ = mount.IsPoint(e.Path); e.Mount {
 			c.entries[e.Path] = e
 			break
 		}
@@ -175,16 +137,16 @@ func (c collector) addSpool(dir string) error {
 	return nil
 }
 
-// addTree adds a file, or a directory with its content. It omits sockets, devices and temporary files.
+// addTree adds a file, or a directory with its content. It omits sockets, devices, temporary files and backups.
 func (c collector) addTree(path string) error {
-	if c.skip[path] || strings.HasSuffix(path, ".tmp") {
+	if c.skip[path] || strings.HasSuffix(path, safepath.PartialSuffix) {
 		return nil
 	}
 	info, err := safepath.Stat(path)
 	switch {
 	case err != nil:
 		return err
-	case info.Mode().IsRegular():
+	case info.Mode().IsRegular() && !isBackup(path):
 		return c.add(path, KindFile)
 	case !info.IsDir():
 		return nil
@@ -203,6 +165,15 @@ func (c collector) addTree(path string) error {
 		}
 	}
 	return nil
+}
+
+// isBackup reports whether a file begins like an archive. The caller reports a file that cannot be read.
+func isBackup(path string) (is bool) {
+	_ = perm.WithFile(path, func(f *os.File, _ fs.FileInfo) error {
+		is = beginsWithManifest(f)
+		return nil
+	})
+	return is
 }
 
 // addSidecarDirs adds the directories that the arguments of the units of each and fetch name.

@@ -1,12 +1,16 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os/user"
+	"os"
 	"slices"
-	"strconv"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // Permissions holds the owner, mode and POSIX ACLs of a path. Only Linux has more than the mode.
@@ -35,24 +39,51 @@ type Account struct {
 	IsGroup bool   `json:"is_group,omitempty"`
 }
 
+// namedAccounts caches the results of accountOf, because a name service may take seconds for each file.
+var namedAccounts sync.Map
+
+// accountOf returns a user or group of this machine.
+func accountOf(id uint32, isGroup bool) Account {
+	unnamed := Account{ID: int(id), IsGroup: isGroup}
+	if cached, ok := namedAccounts.Load(unnamed); ok {
+		return cached.(Account)
+	}
+	a := unnamed
+	if isGroup {
+		a.Name = userdb.GroupName(a.ID)
+	} else if u := userdb.ByID(a.ID); !u.IsUnlisted {
+		a.Name = u.Name
+	}
+	namedAccounts.Store(unnamed, a)
+	return a
+}
+
 // localID returns the account's id on this machine.
-func (a Account) localID() (int, error) {
+func (a Account) localID() (id int, err error) {
+	kind := "user"
 	switch {
 	case a.Name == "":
 		return a.ID, nil
 	case a.IsGroup:
-		g, err := user.LookupGroup(a.Name)
-		if err != nil {
-			return 0, fmt.Errorf("the group %s does not exist on this machine; create it", a.Name)
-		}
-		return strconv.Atoi(g.Gid)
+		kind = "group"
+		id, err = userdb.LookupGroup(a.Name)
+	default:
+		var u *userdb.User
+		u, err = userdb.Lookup(a.Name)
+		id, _ = u.IDs()
 	}
-	u, err := user.Lookup(a.Name)
-	if err != nil {
-		return 0, fmt.Errorf("the user %s does not exist on this machine; create it", a.Name)
+	if errors.Is(err, userdb.ErrUnknown) {
+		return 0, fmt.Errorf("the %s %s %w; create it", kind, a.Name, userdb.ErrUnknown)
 	}
-	return strconv.Atoi(u.Uid)
+	return id, err
 }
+
+func (p Permissions) equal(q Permissions) bool {
+	sameOwner := p.User == q.User && p.Group == q.Group
+	return sameOwner && p.Mode == q.Mode && slices.Equal(p.ACL, q.ACL) && slices.Equal(p.DefaultACL, q.DefaultACL)
+}
+
+func (p Permissions) hasACL() bool { return len(p.ACL)+len(p.DefaultACL) > 0 }
 
 // accounts returns all users and groups that the permissions name.
 func (p Permissions) accounts() []Account {
@@ -68,4 +99,52 @@ func (p Permissions) LocalOwner() (uid, gid int, err error) {
 	uid, userErr := p.User.localID()
 	gid, groupErr := p.Group.localID()
 	return uid, gid, errors.Join(userErr, groupErr)
+}
+
+func readPermissions(f *os.File, info fs.FileInfo) (Permissions, error) {
+	p := Permissions{Mode: info.Mode() & savedModeBits}
+	if !perm.IsSupported {
+		return p, nil
+	}
+	a, err := perm.AttributesOf(f, info)
+	p.User, p.Group = accountOf(uint32(a.UID), false), accountOf(uint32(a.GID), true)
+	p.ACL, p.DefaultACL = savedACL(a.Access), savedACL(a.Default)
+	return p, err
+}
+
+// apply gives an open file or directory the permissions. It also removes inherited ACLs.
+func (p Permissions) apply(f *os.File) error {
+	if !perm.IsSupported {
+		return os.Chmod(f.Name(), p.Mode&savedModeBits)
+	}
+	uid, gid, ownerErr := p.LocalOwner()
+	access, accessErr := localACL(p.ACL)
+	inherited, inheritedErr := localACL(p.DefaultACL)
+	if err := cmp.Or(ownerErr, accessErr, inheritedErr); err != nil {
+		return err
+	}
+	return perm.Attributes{Mode: p.Mode & savedModeBits, UID: uid, GID: gid, Access: access, Default: inherited}.Apply(f)
+}
+
+func savedACL(a perm.ACL) (entries []ACLEntry) {
+	for _, s := range a.Subjects() {
+		e := ACLEntry{Tag: s.Tag, Bits: uint16(a[s])}
+		if s.IsNamed() {
+			e.Account = accountOf(s.ID, s.Tag == perm.TagGroup)
+		}
+		entries = append(entries, e)
+	}
+	return entries
+}
+
+func localACL(entries []ACLEntry) (perm.ACL, error) {
+	a := perm.ACL{}
+	for _, e := range entries {
+		id, err := e.Account.localID()
+		if err != nil {
+			return nil, err
+		}
+		a[perm.Subject{Tag: e.Tag, ID: uint32(id)}] = perm.Rights(e.Bits)
+	}
+	return a, nil
 }

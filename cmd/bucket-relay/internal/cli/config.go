@@ -2,13 +2,17 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/service"
 )
 
 // ConfigFlag adds --config to cmd. The help mentions $BUCKET_RELAY_CONFIG, but this function does
@@ -58,4 +62,20 @@ func ConfigPathFlag(cmd *cobra.Command, usage string, creates bool) func() strin
 		}
 		return setup.DefaultConfig(creates)
 	}
+}
+
+// InspectNode reads the node of this machine, for a command that changes it. path is the value of [ConfigPathFlag].
+func InspectNode(ctx context.Context, path string) (setup.Installed, error) {
+	path, err := setup.ExpandDir(path)
+	if err == nil {
+		path, err = filepath.Abs(path)
+	}
+	if err != nil {
+		return setup.Installed{}, Usage(err)
+	}
+	unit := service.Local().Unit(ctx, path)
+	if unit != nil && os.Geteuid() != 0 {
+		return setup.Installed{}, fmt.Errorf("%s belongs to the systemd service; run the command with sudo", path)
+	}
+	return setup.Inspect(path, unit)
 }

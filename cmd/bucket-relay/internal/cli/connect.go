@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -8,14 +10,41 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // connect returns a client for the node at addr.
 func connect(cmd *cobra.Command, addr string) (*httpapi.Client, error) {
-	a, err := credentials.Find()
+	return connectWith(credentials.Find, cmd, addr)
+}
+
+// ConfiguredNodeCommand is like [NodeCommand], for a command that works on the running node of a configuration. The
+// command takes the node's address from the configuration, and its token from the configured data directory. --addr and
+// the variables for the address and the token take precedence.
+func ConfiguredNodeCommand(cmd *cobra.Command, load func() (config.Config, error), run func(context.Context, *Call, config.Config) error) *cobra.Command {
+	addr := cmd.Flags().String("addr", os.Getenv(AddrVar), "address of the node: host, host:port or URL ($"+AddrVar+"; default: http in the configuration)")
+	NoCompletion(cmd, "addr")
+	addProxyFlag(cmd)
+	return LocalCommand(cmd, func(ctx context.Context, c *Call) error {
+		cfg, err := load()
+		if err != nil {
+			return err
+		}
+		find := func() (httpapi.Access, error) { return credentials.FindIn(cfg.DataDir) }
+		if c.Node, err = connectWith(find, cmd, cmp.Or(*addr, setup.LocalAddress(cfg.HTTP))); err != nil {
+			return Usage(err)
+		}
+		defer c.Node.Close()
+		return run(ctx, c, cfg)
+	})
+}
+
+func connectWith(find func() (httpapi.Access, error), cmd *cobra.Command, addr string) (*httpapi.Client, error) {
+	a, err := find()
 	if err == nil {
 		a.Route, err = ProxyRoute(cmd)
 	}

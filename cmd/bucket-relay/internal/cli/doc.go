@@ -1,5 +1,5 @@
 // Package cli has the parts that all commands share: the [Call], common flags, shell completion, questions on the
-// terminal, errors and exit codes.
+// terminal, the protection of printed secrets, errors and exit codes.
 //
 // A command that queries a node consists of one value and one function:
 //

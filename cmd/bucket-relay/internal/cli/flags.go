@@ -17,3 +17,9 @@ const InboxOptionsHelp = `Options of an inbox follow the value of --collect, as 
              and send it again if the inbox is lost; not together with replace
   by-sender  each sender has a directory, as in shop-3/sales.csv
   replace    a new file replaces an unread file of the same name`
+
+// SendOptionsHelp explains the options of --send that the centre can choose.
+const SendOptionsHelp = `Options of a site's outbox follow the value of --send, as in sales,rate=1MB/s:
+  ordered            deliver the files in the order in which they were completed
+  rate=RATE          send at most this many bytes, such as 200KB/s
+  send_window=TIMES  send only then, as in 'sales,send_window="Sat,Sun Local"'`

@@ -8,13 +8,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // CommandLine returns a command of this program that the operator can paste into the same shell. If the running
 // command has sudo, so has the result, with the variables that select the node and the token.
 func CommandLine(args ...string) string {
 	var words []string
-	if config.StartedBySudo() {
+	if userdb.StartedBySudo() {
 		words = append(words, "sudo")
 		for _, name := range []string{AddrVar, credentials.TokenVar, "BUCKET_RELAY_DATA_DIR"} { // sudo does not inherit them
 			if value := os.Getenv(name); value != "" {

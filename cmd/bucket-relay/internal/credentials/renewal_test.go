@@ -23,7 +23,7 @@ func TestCommandOnASiteUsesTheTokenOfTheNewNetworkKey(t *testing.T) {
 		if err := errors.Join(datadir.WriteSecret(file, inFile), datadir.WriteSecret(filepath.Join(dir, config.RenewedTokenFile), carried)); err != nil {
 			t.Fatal(err)
 		}
-		if got, _, err := findToken(); err != nil || got != want {
+		if got, _, err := findToken(dataDirs()); err != nil || got != want {
 			t.Errorf("got %q and %v, want %q", got, err, want)
 		}
 	}

@@ -30,13 +30,21 @@ const (
 
 // Find returns a command's credentials for a network that has a network key: the token in the
 // file $BUCKET_RELAY_TOKEN_FILE, or else the token that a local node keeps for commands. Without a
-// token the command uses plain HTTP, like a node without a network key.
-func Find() (httpapi.Access, error) {
-	text, identity, err := findIdentity()
-	if err != nil || text == "" {
+// token the command uses plain HTTP, like a node without a network key, and presents [LocalToken] to a site.
+func Find() (httpapi.Access, error) { return FindIn(dataDirs()...) }
+
+// FindIn is like Find, for a local node that has one of the given data directories.
+func FindIn(dirs ...string) (httpapi.Access, error) {
+	text, identity, err := findIdentity(dirs)
+	if err != nil {
 		return httpapi.Access{}, err
 	}
-	return ForToken(text, identity, nil, nil), nil
+	var a httpapi.Access
+	if text != "" {
+		a = ForToken(text, identity, nil, nil)
+	}
+	a.LocalToken = LocalToken(dirs...)
+	return a, nil
 }
 
 // ForCollectors is like Find, for sending files. The command does not show its token to a
@@ -44,7 +52,7 @@ func Find() (httpapi.Access, error) {
 // presents a certificate instead, which a member issues for the token.
 // If alwaysTunnel is set, all connections pass through a gateway.
 func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster string, alwaysTunnel bool) (httpapi.Access, error) {
-	text, identity, err := findIdentity()
+	text, identity, err := findIdentity(dataDirs())
 	if err != nil {
 		return httpapi.Access{}, err
 	}
@@ -119,7 +127,7 @@ func ForToken(text string, identity *keyring.Identity, certErr error, revoked fu
 				return nil, fmt.Errorf("cannot get a certificate to authenticate to site %s: %w", node, certErr)
 			}
 			conn, err := guard.DialNamed(ctx, hostPort, name, func(ctx context.Context) (net.Conn, error) { return dial(ctx, hostPort) })
-			if errors.Is(err, keyring.ErrPlain) {
+			if errors.Is(err, keyring.ErrPlain) && !errors.Is(err, keyring.ErrHungUp) {
 				err = plainNodeError{hostPort}
 			}
 			return conn, err
@@ -141,8 +149,8 @@ func (plainNodeError) Is(target error) bool { return target == keyring.ErrPlain 
 
 // findIdentity returns the token, or "" if there is none, and the identity that verifies nodes for
 // it.
-func findIdentity() (text string, identity *keyring.Identity, err error) {
-	text, path, err := findToken()
+func findIdentity(dirs []string) (text string, identity *keyring.Identity, err error) {
+	text, path, err := findToken(dirs)
 	if err != nil || text == "" {
 		return "", nil, err
 	}
@@ -152,7 +160,7 @@ func findIdentity() (text string, identity *keyring.Identity, err error) {
 	return text, identity, nil
 }
 
-func findToken() (text, path string, err error) {
+func findToken(dirs []string) (text, path string, err error) {
 	if path = os.Getenv(TokenVar); path != "" {
 		raw, err := os.ReadFile(path)
 		if err != nil {
@@ -160,7 +168,7 @@ func findToken() (text, path string, err error) {
 		}
 		return withRenewal(strings.TrimSpace(string(raw))), path, err
 	}
-	for _, dir := range dataDirs() {
+	for _, dir := range dirs {
 		path = filepath.Join(dir, datadir.TokenFile)
 		raw, err := os.ReadFile(path)
 		if err == nil {

@@ -4,18 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
-
-const serviceName = "bucket-relay.service"
 
 // Action is the way in which a node gets a change.
 type Action string
@@ -34,7 +32,8 @@ type Update struct {
 	Node     *httpapi.Client  // nil while the node does not respond
 	Reloaded httpapi.Reloaded // set by Apply
 
-	change *setup.Change
+	change  *setup.Change
+	manager service.Manager
 }
 
 // PlanUpdate finds the node and chooses the action. It changes nothing. The caller must call [Update.Close].
@@ -43,15 +42,15 @@ func PlanUpdate(ctx context.Context, change *setup.Change) (*Update, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &Update{Action: Stopped, Files: files, change: change}
+	u := &Update{Action: Stopped, Files: files, change: change, manager: service.Local()}
 	if u.connect(ctx) == nil {
 		u.Action = Reload
 	}
 	if change.Unit == nil {
 		return u, nil
 	}
-	pid, err := systemctl(ctx, "show", "--value", "--property=MainPID", serviceName)
-	if err == nil && pid != "0" && (restart || u.Node == nil || !reaches(pid, change.Next.WritableDirs())) {
+	isRunning, reaches, err := u.manager.Reaches(ctx, change.Next.WritableDirs())
+	if isRunning && (restart || u.Node == nil || !reaches) {
 		u.Action = Restart
 	} else if err == nil && u.Node != nil && change.NewOwner != nil {
 		err = errors.New("the node was started without systemd, and must be stopped before its user changes")
@@ -63,20 +62,6 @@ func PlanUpdate(ctx context.Context, change *setup.Change) (*Update, error) {
 	return u, nil
 }
 
-// reaches reports whether the sandbox of a running process has opened all directories that exist. It may be older
-// than the drop-in.
-func reaches(pid string, dirs []string) bool {
-	return !slices.ContainsFunc(dirs, func(dir string) bool {
-		outside, err := os.Stat(dir)
-		if err != nil {
-			return false
-		}
-		path := "/proc/" + pid + "/root" + dir
-		inside, err := os.Stat(path)
-		return errors.Is(err, os.ErrNotExist) || err == nil && (!os.SameFile(inside, outside) || isReadOnly(path) && !isReadOnly(dir))
-	})
-}
-
 // Close releases the connection to the node.
 func (u *Update) Close() {
 	if u.Node != nil {
@@ -86,26 +71,34 @@ func (u *Update) Close() {
 }
 
 func (u *Update) connect(ctx context.Context) (err error) {
+	u.Close()
+	u.Node, _, err = Connect(ctx, u.change.Installed)
+	return err
+}
+
+// Connect returns a client for the node of this machine, and the node's status. The caller must close the client.
+func Connect(ctx context.Context, n setup.Installed) (*httpapi.Client, httpapi.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	u.Close()
-	cfg := u.change.Config
-	u.Node, _, err = connectLocal(ctx, u.change.LocalAddress(), cfg.DataDir, cfg.Security.KeyFile != "")
-	return err
+	return connectLocal(ctx, n.LocalAddress(), n.Config.DataDir, n.Config.Security.KeyFile != "")
 }
 
 // Apply makes the change, and reloads or restarts the node. It returns once the node responds. The function
 // "explain" completes an error after which nothing has changed.
-func (u *Update) Apply(ctx context.Context, explain func(error) error) (grants []setup.Grant, err error) {
+func (u *Update) Apply(ctx context.Context, explain func(error) error) (_ []setup.Grant, err error) {
 	ctx = context.WithoutCancel(ctx) // an interrupt must not leave the services stopped
+	if err := u.checkRestart(ctx); err != nil {
+		return nil, explain(err)
+	}
 	if u.change.NewOwner != nil {
-		units, stopErr := stopUnits(ctx)
-		defer func() { err = errors.Join(err, forUnits(ctx, "start", units)) }()
+		resume, stopErr := u.manager.Suspend(ctx)
+		defer func() { err = errors.Join(err, resume()) }()
 		if stopErr != nil {
 			return nil, stopErr
 		}
 	}
-	if grants, err = u.change.Apply(ctx); err != nil {
+	result, err := u.change.Apply(ctx)
+	if err != nil {
 		return nil, explain(err)
 	}
 	rejected, err := u.activate(ctx)
@@ -116,16 +109,38 @@ func (u *Update) Apply(ctx context.Context, explain func(error) error) (grants [
 	}
 	if len(u.change.Moved) > 0 && u.change.Unit != nil && u.inboxesAreOpen(ctx) {
 		if err = u.change.FinishMoves(); err == nil {
-			_, err = systemctl(ctx, "daemon-reload")
+			err = u.manager.Refresh(ctx)
 		}
 	}
-	return grants, err
+	withdrawn, withdrawErr := u.change.Withdraw()
+	if withdrawErr != nil {
+		withdrawErr = fmt.Errorf("the change was made, but some access remains: %w\nRemove the cause, and run 'sudo bucket-relay grant --remove USER DIRECTORY'", withdrawErr)
+	}
+	return append(result.Grants, withdrawn...), errors.Join(err, withdrawErr)
+}
+
+// checkRestart returns an error if a restart would drop a network key that is in use. Only the running node still has
+// such a network key.
+func (u *Update) checkRestart(ctx context.Context) error {
+	if u.Action != Restart || u.Node == nil || u.change.Config.Security.Keys == nil {
+		return nil
+	}
+	// The restart corrects or reports whatever makes these requests fail.
+	status, _ := u.Node.Status(ctx)
+	if !slices.ContainsFunc(status.Keys, func(id string) bool { return !u.change.Config.Security.Keys.Has(id) }) {
+		return nil
+	}
+	if done, _ := u.Node.ReloadWith(ctx, httpapi.ReloadRequest{AvoidLockout: true}); !done.Cancelled {
+		return nil
+	}
+	return fmt.Errorf("the change needs a restart, which would remove a network key that is still in use, because %s lacks it; first follow the remedy in %s",
+		u.change.Config.Security.KeyFile, message.Run("status"))
 }
 
 // activate makes the node use the files on disk. rejected reports that the node cannot work with them.
 func (u *Update) activate(ctx context.Context) (rejected bool, err error) {
 	if u.change.Unit != nil && (u.Action == Restart || slices.ContainsFunc(u.Files, func(path string) bool { return strings.HasSuffix(path, ".conf") })) {
-		if _, err := systemctl(ctx, "daemon-reload"); err != nil {
+		if err := u.manager.Refresh(ctx); err != nil {
 			return false, err
 		}
 	}
@@ -145,7 +160,7 @@ func (u *Update) activate(ctx context.Context) (rejected bool, err error) {
 }
 
 func (u *Update) restart(ctx context.Context) (exited bool, err error) {
-	if _, err := systemctl(ctx, "restart", serviceName); err != nil {
+	if err := u.manager.Restart(ctx); err != nil {
 		return true, err
 	}
 	var backoff retry.Backoff
@@ -153,7 +168,7 @@ func (u *Update) restart(ctx context.Context) (exited bool, err error) {
 		if err := u.connect(ctx); err == nil || time.Now().After(deadline) {
 			return false, err
 		}
-		if err := serviceStopped(ctx); err != nil {
+		if err := u.manager.CheckRunning(ctx); err != nil {
 			return true, err
 		}
 	}
@@ -163,7 +178,7 @@ func (u *Update) restart(ctx context.Context) (exited bool, err error) {
 func (u *Update) undo(ctx context.Context, cause error) error {
 	var stopErr error
 	if u.Action == Restart {
-		_, stopErr = systemctl(ctx, "stop", serviceName)
+		stopErr = u.manager.Stop(ctx)
 	}
 	undoErr := u.change.Undo()
 	_, err := u.activate(ctx)
@@ -179,34 +194,4 @@ func (u *Update) inboxesAreOpen(ctx context.Context) bool {
 	}
 	all, err := u.Node.Spools(ctx)
 	return err == nil && !slices.ContainsFunc(all.Spools, func(s httpapi.Spool) bool { return s.Kind == httpapi.KindInbox && s.State != "" })
-}
-
-// stopUnits stops the node and the instances of each and fetch. It returns the units that were running.
-func stopUnits(ctx context.Context) (units []string, _ error) {
-	list, err := systemctl(ctx, "list-units", "--plain", "--no-legend", "--full", "--state=active,activating,reloading",
-		serviceName, "bucket-relay-each@*", "bucket-relay-fetch@*")
-	if err != nil {
-		return nil, err
-	}
-	for line := range strings.Lines(list) {
-		name, _, _ := strings.Cut(strings.TrimSpace(line), " ")
-		units = append(units, name)
-	}
-	return units, forUnits(ctx, "stop", units)
-}
-
-func forUnits(ctx context.Context, verb string, units []string) (err error) {
-	if len(units) > 0 {
-		_, err = systemctl(ctx, append([]string{verb}, units...)...)
-	}
-	return err
-}
-
-// systemctl runs that program and returns its output.
-func systemctl(ctx context.Context, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, "systemctl", args...).Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		err = fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(exit.Stderr)))
-	}
-	return strings.TrimSpace(string(out)), err
 }

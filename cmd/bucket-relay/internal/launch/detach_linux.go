@@ -5,12 +5,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // detached returns the attributes of a node that outlives the terminal. Like the systemd unit, it
 // gives another user CAP_LEASE, if this process may pass that on.
-func detached(user *setup.Owner) *syscall.SysProcAttr {
+func detached(user *userdb.User) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true}
 	if user == nil {
 		return attr

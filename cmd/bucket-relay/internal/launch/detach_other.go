@@ -5,11 +5,11 @@ package launch
 import (
 	"syscall"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // detached returns the attributes of a node that outlives the terminal.
-func detached(user *setup.Owner) *syscall.SysProcAttr {
+func detached(user *userdb.User) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true}
 	if user != nil {
 		attr.Credential = &syscall.Credential{Uid: uint32(user.UID), Gid: uint32(user.GID)}

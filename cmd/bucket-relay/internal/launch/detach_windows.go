@@ -5,10 +5,10 @@ import (
 
 	"golang.org/x/sys/windows"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // detached returns the attributes of a node that outlives the console. The node always runs as the caller.
-func detached(*setup.Owner) *syscall.SysProcAttr {
+func detached(*userdb.User) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: windows.DETACHED_PROCESS | windows.CREATE_NEW_PROCESS_GROUP}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/service"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
@@ -51,7 +52,8 @@ func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Start
 	var stopped func() error
 	var err error
 	if o.UseSystemd {
-		stopped, err = startService(ctx, len(r.Written) > 0)
+		err = service.Local().Enable(ctx, len(r.Written) > 0) // it may be running with the previous configuration
+		stopped = func() error { return service.Local().CheckRunning(ctx) }
 	} else {
 		stopped, err = s.startProcess(ctx, p, r)
 	}
@@ -94,9 +96,7 @@ func (s *Started) startProcess(ctx context.Context, p setup.Plan, r setup.Result
 	if err != nil {
 		return nil, err
 	}
-	if s.Log = filepath.Join(filepath.Dir(p.ConfigFile), "relay.log"); p.ConfigFile == setup.ServiceConfig && os.Geteuid() == 0 {
-		s.Log = "/var/log/bucket-relay.log"
-	}
+	s.Log = LogFile(p.ConfigFile)
 	log, err := safepath.OpenFile(s.Log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
@@ -131,6 +131,14 @@ func (s *Started) startProcess(ctx context.Context, p setup.Plan, r setup.Result
 	}, nil
 }
 
+// LogFile returns the log of a node that runs as a background process.
+func LogFile(configFile string) string {
+	if configFile == setup.ServiceConfig && os.Geteuid() == 0 {
+		return "/var/log/bucket-relay.log"
+	}
+	return filepath.Join(filepath.Dir(configFile), "relay.log")
+}
+
 // DataDir returns the data directory of the started node.
 func (o Options) DataDir(p setup.Plan, r setup.Result) string {
 	if o.UseSystemd {
@@ -141,7 +149,7 @@ func (o Options) DataDir(p setup.Plan, r setup.Result) string {
 
 // localStatus returns the status of the plan's node. It fails if another node has the address.
 func localStatus(ctx context.Context, p setup.Plan, dataDir string) (httpapi.Status, error) {
-	client, status, err := connectLocal(ctx, p.LocalAddress(), dataDir, p.IsMember())
+	client, status, err := connectLocal(ctx, setup.LocalAddress(p.HTTP), dataDir, p.IsMember())
 	if err == nil {
 		client.Close()
 	}
@@ -150,7 +158,7 @@ func localStatus(ctx context.Context, p setup.Plan, dataDir string) (httpapi.Sta
 
 // connectLocal returns a client for the node that has a data directory, and that node's status.
 func connectLocal(ctx context.Context, address, dataDir string, hasKey bool) (*httpapi.Client, httpapi.Status, error) {
-	var access httpapi.Access
+	access := httpapi.Access{LocalToken: credentials.LocalToken(dataDir)}
 	if hasKey {
 		raw, err := safepath.ReadFile(filepath.Join(dataDir, datadir.TokenFile))
 		if err != nil {

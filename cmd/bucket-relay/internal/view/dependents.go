@@ -11,8 +11,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// PrintDependents prints an indented line for each site and token that depends on a network key.
+// PrintDependents prints an indented line for each member, site and token that depends on a network key.
 func PrintDependents(c *cli.Call, w io.Writer, all httpapi.KeyDependents) {
+	for _, name := range all.Members {
+		fmt.Fprintf(w, "  member %s: is not known to have the new network key; run %s there\n", console.Printable(name), cli.Suggest("key", "add", "FILE"))
+	}
 	for _, s := range all.Sites {
 		fmt.Fprintln(w, console.Printable(fmt.Sprintf("  site %s: %s", s.Name, describeDependent(c, s))))
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // PrintFateOfFiles says what happens to the files for and from a revoked device.
@@ -73,4 +74,19 @@ func (w WaitingFiles) describe(collector string) (text string) {
 		text += "members retain " + console.Count(n, "file that is", "files that are") + " delivered and not processed; "
 	}
 	return text
+}
+
+// WarnOfAbsentMembers names the members that a revocation has not reached, with the network's advice about each. It
+// prints nothing if the node does not list its problems.
+func WarnOfAbsentMembers(ctx context.Context, c *cli.Call) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	list, _ := c.Node.Problems(ctx) // the revocation is made in any case
+	absent := slices.DeleteFunc(list.Problems, func(p httpapi.ListedProblem) bool { return p.Code != spool.CodeAbsent })
+	if len(absent) > 0 {
+		fmt.Fprintln(c.Stderr, "warning: these members get the revocation only when they are back in the network; a member that serves sites meanwhile still grants access:")
+	}
+	for _, p := range absent {
+		fmt.Fprintf(c.Stderr, "  %s\n", console.Printable(p.Sentence()))
+	}
 }

@@ -47,7 +47,13 @@ func siteStatusText(s httpapi.Site) string {
 	return ConditionText(s.Condition()) + "; " + late
 }
 
-func sinceContact(s httpapi.Site) string { return console.Age(max(0, time.Since(s.LastContact))) }
+// sinceContact returns the column CONTACT. It omits a contact that is known only from a backup.
+func sinceContact(s httpapi.Site) string {
+	if !s.Restored.IsZero() {
+		return "-"
+	}
+	return ageOf(&s.LastContact)
+}
 
 // oldestAge returns the age of the oldest file in a site's backlog.
 func oldestAge(s httpapi.Site) string { return ageOf(s.Oldest) }
@@ -84,7 +90,10 @@ func tokenLeft(s httpapi.Site) string {
 
 // DescribeSite summarizes a site in one line, for the commands that list more than sites.
 func DescribeSite(s httpapi.Site) string {
-	text := fmt.Sprintf("site, version %s, last contact %s ago", cmp.Or(s.Version, "unknown"), sinceContact(s))
+	text := "site, version " + cmp.Or(s.Version, "unknown")
+	if s.Restored.IsZero() {
+		text += ", last contact " + sinceContact(s) + " ago"
+	}
 	if s.Version != "" {
 		text += fmt.Sprintf(", backlog %d", s.Backlog)
 	}

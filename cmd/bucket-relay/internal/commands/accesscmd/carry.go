@@ -47,12 +47,27 @@ Use 'bucket-relay sites revoke' for such a device.`,
 		if err != nil {
 			return cli.Usage(fmt.Errorf("--before: %w", err))
 		}
-		done, err := c.Node.CarrySites(ctx, httpapi.KeyCarry{Before: at, Sites: c.Args, DryRun: *dryRun})
+		done, err := carrySites(ctx, c.Node, httpapi.KeyCarry{Before: at, Sites: c.Args, DryRun: *dryRun})
 		if errors.Is(err, httpapi.ErrNotFound) && len(c.Args) == 0 {
 			err = fmt.Errorf("%w; this command needs members of version 0.6.0 or later that have a network key", err)
 		}
 		return cli.FailUnless(len(done.Rejected) == 0, cli.Show(c, done, err, func(w io.Writer, done httpapi.KeyCarried) { printCarried(c, w, done) }))
 	})
+}
+
+// gossipDelay covers the time until a member learns that another has added a network key.
+const gossipDelay = 2 * time.Second
+
+// carrySites repeats a request for a short time while a member seems to lack the new network key, because a script
+// runs key carry directly after the last key add.
+func carrySites(ctx context.Context, node *httpapi.Client, req httpapi.KeyCarry) (done httpapi.KeyCarried, err error) {
+	waiting, cancel := context.WithTimeout(ctx, gossipDelay)
+	defer cancel()
+	_ = cli.PollUntil(waiting, func() (bool, error) { // err has the last result
+		done, err = node.CarrySites(ctx, req)
+		return !errors.Is(err, httpapi.ErrConflict), nil
+	})
+	return done, err
 }
 
 func parseBefore(text string) (time.Time, error) {

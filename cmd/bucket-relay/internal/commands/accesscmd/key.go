@@ -39,13 +39,14 @@ To secure a network:
 
 To replace the network key:
 
-  1. Add a line with a new key to the file on every member, in any order, and
-     run 'bucket-relay reload' on each.
+  1. Generate a new network key, and run 'bucket-relay key add FILE' with it on
+     every member.
   2. Run 'bucket-relay key carry --before TIME' for the sites, and give the
-     holders of other tokens new ones.
-  3. When 'bucket-relay key status' shows that nothing depends on the old key,
-     remove the old line from every file, and reload again.`,
-	}, newKeyNew(), newKeyStatus(), newKeyCarry(), newKeyCA())
+     holders of other tokens new ones. 'bucket-relay key status' lists them.
+  3. Run 'bucket-relay key remove' on every member. It refuses while anything
+     depends on the old network key.
+  4. Run 'bucket-relay backup save FILE'.`,
+	}, newKeyNew(), newKeyAdd(), newKeyStatus(), newKeyCarry(), newKeyRemove(), newKeyCA())
 }
 
 func newKeyStatus() *cobra.Command {
@@ -73,11 +74,14 @@ have the same single key.`,
 
 func printKeyStatus(c *cli.Call, w io.Writer, s assess.KeyStatus) {
 	for _, k := range s.Keys {
-		fmt.Fprintf(w, "%s  %d of %s", k.ID, len(k.Nodes), console.Count(len(k.Nodes)+len(k.Missing), "node", "nodes"))
+		fmt.Fprintf(w, "%s  %d of %s", k.ID, len(k.Nodes), console.Count(len(k.Nodes)+len(k.Missing)+len(s.Unknown), "node", "nodes"))
 		if len(k.Missing) > 0 {
 			fmt.Fprintf(w, "; missing: %s", console.Printable(strings.Join(k.Missing, ", ")))
 		}
 		fmt.Fprintln(w)
+	}
+	if len(s.Unknown) > 0 {
+		fmt.Fprintf(w, "not heard from since this node started: %s\n", console.Printable(strings.Join(s.Unknown, ", ")))
 	}
 	if len(s.Plain) > 0 {
 		fmt.Fprintf(w, "without a key: %s\n", console.Printable(strings.Join(s.Plain, ", ")))
@@ -97,11 +101,15 @@ func newKeyNew() *cobra.Command {
 network, so store it in a file that only the node's user can read.`,
 		Example: `  (umask 077; bucket-relay key new > network.key)`,
 	}, func(_ context.Context, c *cli.Call) error {
+		if err := c.ProtectOutput(); err != nil {
+			return err
+		}
 		key := keyring.NewKey(time.Now())
 		if c.JSON {
 			return c.PrintJSON(map[string]string{"key": key.Secret(), "id": key.ID().String()})
 		}
-		fmt.Fprintf(c.Stderr, "%s: copy this network key to a file of mode 0600 on every member, and set network.key_file to that file\n", key.ID())
+		fmt.Fprintf(c.Stderr, "%s: copy this network key to a file of mode 0600 on every member, and set network.key_file to that file; "+
+			"to replace a network key, run %s with it instead\n", key.ID(), cli.Suggest("key", "add", "FILE"))
 		fmt.Fprintln(c.Stdout, key.Secret())
 		return nil
 	})

@@ -89,6 +89,9 @@ created, no member can be downgraded to a version without that support.`,
 		if len(req.Scopes) == 0 {
 			return cli.Usage(errors.New("give at least one scope: --send CLUSTER, --collect CLUSTER, --read or --admin"))
 		}
+		if err := c.ProtectOutput(); err != nil {
+			return err
+		}
 		made, err := c.Node.NewToken(ctx, req)
 		if err != nil {
 			return err
@@ -270,6 +273,7 @@ rotate the network key.`,
 			return lookup.WithSiteHint(ctx, c, err, "revoke")
 		}
 		printRevokedCollectors(ctx, c)
+		view.WarnOfAbsentMembers(ctx, c)
 		return c.Done("revoked", c.Args[0], "token %s is revoked")
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // probeTimeout limits the wait for each member of the saved network.
@@ -29,10 +30,25 @@ const probeTimeout = 2 * time.Second
 const survivorWait = 6 * time.Second
 
 // rejoinAdvice lists the cases in which a node that rejoins would wait forever.
-const rejoinAdvice = `It becomes ready when the other members have added it. If that does not happen:
+const rejoinAdvice = `It takes the current table from the other members, and is ready when they have added it. If that does not happen:
   - At a new address, correct advertise, set network.join to another member, and restart the node.
+  - If the network key was replaced after the backup, run 'bucket-relay key add FILE' with another member's key file,
+    and then 'bucket-relay key remove'.
   - If the network had only two members, the other may have no quorum; see 'bucket-relay recover --help'.
   - If all members are lost, stop every restored node, move this node's data directory away, and restore with --alone.
+`
+
+// lossAdvice lists the steps after a restore that continues from the table of the backup.
+const lossAdvice = `Later changes are lost. Once the node runs:
+  - Repeat each later 'bucket-relay sites revoke'. Until then, those devices have access again.
+  - When the sites have returned, run 'bucket-relay sites adopt'. It lists later invitations and changes of rights.
+  - If the network key was replaced after the backup, the sites stay silent. Run 'bucket-relay key add FILE' with the
+    new network key, and then 'bucket-relay key remove'.
+`
+
+// aloneAdvice continues lossAdvice for a network that had other members.
+const aloneAdvice = `  - Restore each other member with --rejoin, or run 'bucket-relay remove NAME' here if it gets no successor.
+    If a member returns with its data directory instead, run 'bucket-relay rejoin' there.
 `
 
 // restored is the JSON output of backup restore.
@@ -41,18 +57,25 @@ type restored struct {
 	Network string    `json:"network"`
 	Saved   time.Time `json:"saved"`
 	backup.Result
-	Units   []string        `json:"units,omitempty"`
-	Next    []string        `json:"next,omitempty"` // the commands that start the node and the units
-	Started *launch.Started `json:"started,omitempty"`
-	DryRun  bool            `json:"dry_run,omitempty"`
+	Units    []string        `json:"units,omitempty"`
+	Next     []string        `json:"next,omitempty"` // the commands that start the node and the units
+	Started  *launch.Started `json:"started,omitempty"`
+	DryRun   bool            `json:"dry_run,omitempty"`
+	Warnings []string        `json:"warnings,omitempty"`
 
-	startCommand string // set with Started
+	startCommand     string // set with Started
+	mayBeUnreachable bool   // the node advertises an address that this machine does not have
+}
+
+func (r *restored) warn(format string, args ...any) {
+	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
 // restoreFlags holds the flags of backup restore.
 type restoreFlags struct {
 	backup.Options
 	alone, start bool
+	user         string
 }
 
 func newRestore() *cobra.Command {
@@ -61,15 +84,18 @@ func newRestore() *cobra.Command {
 		Short: "Make this machine the successor of a lost member",
 		Long: `Restore a backup to its original paths. The node then continues the lost
 member's network, and the sites reconnect by themselves. This machine needs the
-lost member's address. Never start the lost member again.
+lost member's address.
 
 The command first checks for missing users, missing mounts and existing files,
-and changes nothing if it finds any. Restore only an archive that you trust,
-because it names the paths to write.
+and changes nothing if it finds any. It keeps read-only files that have the
+saved content, such as a container's secrets. It warns if this machine lacks the
+advertised address. Restore only an archive that you trust, because it names the
+paths to write.
 
-If the network had other members, give --rejoin or --alone. Members that joined
-after the backup count too: without --rejoin, the network would split, or return
-to the table of the backup and lose later revocations.`,
+If the network had other members, give --rejoin if one of them still exists, or
+--alone if all are lost. Without --rejoin, the node starts a new generation of
+the network from the table of the backup. A member that returns later passes its
+revocations on, and is stuck until you run 'bucket-relay rejoin' there.`,
 		Example: `  sudo bucket-relay backup restore hub.tar.gz --start
   sudo bucket-relay backup restore hub.tar.gz --dry-run`,
 		Args:              cobra.ExactArgs(1),
@@ -77,10 +103,12 @@ to the table of the backup and lose later revocations.`,
 	}
 	var f restoreFlags
 	cmd.Flags().BoolVar(&f.start, "start", false, "start the node and the units of each and fetch")
-	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "check the archive and this machine, and change nothing")
+	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "do all checks of the restore, and change nothing")
 	cmd.Flags().BoolVar(&f.Rejoin, "rejoin", false, "omit the table, because other members still have it")
 	cmd.Flags().BoolVar(&f.alone, "alone", false, "continue the network, because all its members are lost")
-	cmd.Flags().BoolVar(&f.Force, "force", false, "replace existing files, keeping each as FILE.bak, and skip the checks for mounts and running members")
+	cmd.Flags().BoolVar(&f.Force, "force", false, "replace existing files, keeping each as FILE.bak; skip read-only files, and the checks for mounts and running members")
+	cmd.Flags().StringVar(&f.user, "user", "", "give the node, its directories and its units to this user (default: the user of the saved name)")
+	cli.NoCompletion(cmd, "user")
 	return cli.LocalCommand(cmd, f.run)
 }
 
@@ -92,23 +120,46 @@ func (f *restoreFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return err
 	}
+	if archive, err = f.applyUser(archive); err != nil {
+		return err
+	}
 	table, err := node.InspectSnapshot(bytes.NewReader(archive.Snapshot))
 	if err != nil {
 		return err
 	}
-	if err := f.checkMembers(ctx, c.Stderr, archive.Manifest, table.Nodes); err != nil {
-		return err
-	}
+	membersErr := f.checkMembers(ctx, c.Stderr, archive.Manifest, table.Nodes)
+	options := f.Options
+	options.DryRun = f.DryRun || membersErr != nil // a check on a spare machine finds the running member, and needs the other results too
 	out := restored{Name: archive.Name, Network: table.NetworkID, Saved: archive.Saved, Units: archive.Units, DryRun: f.DryRun}
-	if out.Result, err = archive.Restore(f.Options); errors.Is(err, backup.ErrObstacles) {
-		return err
-	} else if err != nil {
+	out.Result, err = archive.Restore(options)
+	switch {
+	case membersErr != nil && err == nil && f.DryRun:
+		return fmt.Errorf("%w\nThe archive is complete, and this machine can take its files", membersErr)
+	case membersErr != nil || errors.Is(err, backup.ErrObstacles):
+		return errors.Join(membersErr, err)
+	case err != nil:
 		return fmt.Errorf("%w\nRemove the cause and repeat the command before you start the node", err)
 	}
-	if !f.DryRun {
-		err = f.finish(ctx, c, archive, &out)
+	for _, path := range out.Skipped {
+		out.warn("%s is read-only and differs from the backup, so the node gets it as it is", path)
 	}
-	return cmp.Or(cli.Show(c, out, nil, f.print), err)
+	err = f.finish(ctx, archive, &out)
+	err = cmp.Or(cli.Show(c, out, nil, f.print), err)
+	for _, warning := range out.Warnings {
+		fmt.Fprintln(c.Stderr, "warning:", warning)
+	}
+	return err
+}
+
+func (f *restoreFlags) applyUser(archive backup.Archive) (backup.Archive, error) {
+	if f.user == "" {
+		return archive.ForUser(nil)
+	}
+	user, err := userdb.Lookup(f.user)
+	if err != nil {
+		return archive, cli.Usage(fmt.Errorf("--user: %w", err))
+	}
+	return archive.ForUser(user)
 }
 
 func readArchive(c *cli.Call) (backup.Archive, error) {
@@ -125,7 +176,7 @@ func readArchive(c *cli.Call) (backup.Archive, error) {
 
 // checkMembers prevents two networks with one id, as far as this machine can detect the other one.
 func (f *restoreFlags) checkMembers(ctx context.Context, progress io.Writer, self backup.Manifest, members []node.SnapshotNode) error {
-	if f.Rejoin || f.DryRun {
+	if f.Rejoin {
 		return nil
 	}
 	var others []string
@@ -169,6 +220,7 @@ func (f *restoreFlags) print(w io.Writer, r restored) {
 	list("directory", r.Created)
 	list("file", r.Written)
 	list("old file", r.Backups)
+	list("kept", r.Kept)
 	list("unit", r.Units)
 	saved := r.Saved.Local().Format(view.ExpiryLayout)
 	if r.DryRun {
@@ -178,14 +230,16 @@ func (f *restoreFlags) print(w io.Writer, r restored) {
 	fmt.Fprintf(w, "\nThe member %s is restored as of %s.\n", r.Name, saved)
 	isReady := r.Started != nil && r.Started.Ready
 	if !f.Rejoin {
-		fmt.Fprintln(w, "Repeat each later revocation and 'sites set'. For devices that were invited later, run 'sites adopt --yes'.")
+		fmt.Fprint(w, lossAdvice)
 	} else if !isReady {
 		fmt.Fprint(w, rejoinAdvice)
 	}
 	if f.alone {
-		fmt.Fprintln(w, "Restore each other member with --rejoin, or use 'bucket-relay remove' if it gets no successor.")
+		fmt.Fprint(w, aloneAdvice)
 	}
-	if isReady {
+	if isReady && r.mayBeUnreachable {
+		fmt.Fprintln(w, "The node is ready, but its sites may be unable to reach it.")
+	} else if isReady {
 		fmt.Fprintf(w, "The node is ready, and its sites reconnect by themselves. Its page is at %s\n", r.Started.Page)
 	}
 	if s := r.Started; s != nil && s.PID != 0 {

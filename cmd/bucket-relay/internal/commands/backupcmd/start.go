@@ -3,40 +3,84 @@ package backupcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
-	"os/exec"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/backup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
-// finish checks the restored configuration. It then starts the node and its units, or lists the commands that do.
-func (f *restoreFlags) finish(ctx context.Context, c *cli.Call, a backup.Archive, out *restored) error {
-	cfg, err := config.Load(a.Config, os.Getenv, config.Overrides{DataDir: &a.DataDir})
+// finish checks that the restored node can start. It then starts the node and its units, or lists the commands that do.
+// A dry run does the same checks.
+func (f *restoreFlags) finish(ctx context.Context, a backup.Archive, out *restored) error {
+	draft, err := a.Draft(out.Result)
 	if err != nil {
 		return err
 	}
-	if cfg.Name != a.Name {
-		fmt.Fprintf(c.Stderr, "warning: the member was called %s, and takes the name %s on this machine; to keep the name, set `name: %[1]s` in %[3]s\n", a.Name, cfg.Name, a.Config)
+	savedHost, _, _ := net.SplitHostPort(a.Raft) // an empty host is ignored
+	cfg, needsAdvertise, err := loadWithAdvertise(savedHost, config.Overrides{DataDir: &a.DataDir}, func(flags config.Overrides) (config.Config, error) {
+		return draft.Load(a.Config, os.Getenv, flags)
+	})
+	if err != nil { // not wrapped, because the report of an invalid configuration says that nothing was done
+		return cli.WithExitCode(errors.New("the restored node cannot start on this machine until you correct its configuration:\n"+err.Error()), 2)
 	}
-	plan, err := planOf(a, cfg)
+	if cfg.Name != a.Name {
+		out.warn("the member was called %s, and takes the name %s on this machine; to keep the name, set `name: %[1]s` in %[3]s", a.Name, cfg.Name, a.Config)
+	}
+	if cause := backup.CheckAdvertised(ctx, (*dial.Machine)(nil), cfg); cause != nil {
+		out.mayBeUnreachable = true
+		out.warn("%v. %s", cause, f.addressRemedy(a.Config))
+	}
+	plan, err := planOf(a, cfg, draft)
 	if err != nil {
 		return err
 	}
 	useSystemd := a.Config == setup.ServiceConfig && plan.Owner != nil && launch.PlanService(ctx, &plan, true, true)
 	out.Next = startCommands(a, plan.Owner, useSystemd)
+	if needsAdvertise && !useSystemd {
+		out.Next[0] += " --advertise " + config.ShellWord(cfg.Advertise)
+	}
+	listenErr := backup.CheckListeners(ctx, cfg)
+	if listenErr != nil && !f.start {
+		out.warn("%v", listenErr)
+	}
 	switch {
 	case f.Rejoin && cfg.Name != a.Name:
 		return fmt.Errorf("the node cannot take its place yet; before you start it, make sure that %s has `name: %s`", a.Config, a.Name)
 	case !f.start:
 		return nil
+	case listenErr != nil:
+		return listenErr
+	case !useSystemd && needsAdvertise:
+		return fmt.Errorf("--start cannot start the node, because %s has no advertise; start the node with --advertise", a.Config)
+	case !useSystemd && backup.IsReadOnly(launch.LogFile(a.Config)):
+		return fmt.Errorf("--start cannot start the node, because its log %s would be read-only; start the node as before, such as in its container", launch.LogFile(a.Config))
+	case f.DryRun:
+		return nil
 	}
+	return start(ctx, a, plan, cfg, useSystemd, out)
+}
+
+// addressRemedy says what to do about an advertised address that this machine does not have.
+func (f *restoreFlags) addressRemedy(configFile string) string {
+	const explanation = "That is correct if NAT, a load balancer or a container's published ports lead the address here. " +
+		"Otherwise no other node can reach this one: give the address to this machine, or point its name here. "
+	if f.Rejoin {
+		return explanation + "To use another address, set advertise and network.join in " + configFile + "."
+	}
+	return explanation + "To use another address, set advertise in " + configFile + ", and network.servers on each site."
+}
+
+// start starts the node and its units.
+func start(ctx context.Context, a backup.Archive, plan setup.Plan, cfg config.Config, useSystemd bool, out *restored) (err error) {
 	out.Started, err = launch.Start(ctx, plan, setup.Result{Config: cfg, Written: out.Written}, launch.Options{UseSystemd: useSystemd})
 	if out.Started != nil {
 		out.startCommand, out.Next = out.Next[0], out.Next[1:]
@@ -44,18 +88,18 @@ func (f *restoreFlags) finish(ctx context.Context, c *cli.Call, a backup.Archive
 	if err != nil || !useSystemd || len(a.Units) == 0 {
 		return err
 	}
-	if text, err := exec.CommandContext(ctx, "systemctl", append([]string{"enable", "--now", "--"}, a.Units...)...).CombinedOutput(); err != nil {
-		return fmt.Errorf("systemctl enable: %w: %s", err, strings.TrimSpace(string(text)))
+	if err := service.Local().EnableSidecars(ctx, a.Units); err != nil {
+		return err
 	}
 	out.Next = nil
 	return nil
 }
 
 // planOf describes the restored node to package launch.
-func planOf(a backup.Archive, cfg config.Config) (setup.Plan, error) {
+func planOf(a backup.Archive, cfg config.Config, draft config.Draft) (setup.Plan, error) {
 	p := setup.Plan{ConfigFile: a.Config, DataDir: a.DataDir, HTTP: cfg.HTTP, Advertise: cmp.Or(cfg.Advertised(cfg.HTTP), "localhost")}
 	if cfg.Security.KeyFile != "" {
-		keys, err := safepath.ReadFile(cfg.Security.KeyFile)
+		keys, err := draft.ReadFile(cfg.Security.KeyFile)
 		if err != nil {
 			return p, err
 		}
@@ -66,15 +110,15 @@ func planOf(a backup.Archive, cfg config.Config) (setup.Plan, error) {
 	switch {
 	case err != nil || uid == 0 || os.Geteuid() != 0:
 	case node.User.Name == "":
-		p.Owner = &setup.Owner{Name: fmt.Sprint("#", uid), UID: uid, GID: gid}
+		p.Owner = &userdb.User{Name: fmt.Sprint("#", uid), UID: uid, GID: gid}
 	default:
-		p.Owner, err = setup.LookupUser(node.User.Name)
+		p.Owner, err = userdb.Lookup(node.User.Name)
 	}
 	return p, err
 }
 
 // startCommands returns the command that starts the node, followed by the command for any further units.
-func startCommands(a backup.Archive, owner *setup.Owner, useSystemd bool) []string {
+func startCommands(a backup.Archive, owner *userdb.User, useSystemd bool) []string {
 	start := "bucket-relay start --config " + config.ShellWord(a.Config) + " --data-dir " + config.ShellWord(a.DataDir)
 	if useSystemd {
 		start = "sudo systemctl daemon-reload && sudo systemctl enable --now bucket-relay"

@@ -232,11 +232,17 @@ func describeStep(s httpapi.Step, wide bool) string {
 	case httpapi.StepTaken:
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
+		if s.Superseded {
+			return "was delivered to " + recipient + peer + ", which kept a newer version" + attemptsText(s)
+		}
 		if s.Repeated {
 			return "was confirmed by " + recipient + peer + ", which had already published it" + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
 		}
 		return "was delivered to " + recipient + peer + publishedAs(s) + savedText(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
+		if s.Superseded {
+			return "reached " + recipient + fromSender(s) + ", but the inbox kept a newer version"
+		}
 		return "was published in the inbox of " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
 	case httpapi.StepRetained, httpapi.StepProcessed, httpapi.StepFailed, httpapi.StepDiscarded:
 		return describeOutcomeStep(s, queue)

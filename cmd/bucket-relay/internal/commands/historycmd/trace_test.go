@@ -36,3 +36,15 @@ func TestOnlyAFileOfTheNodesOwnOutboxLacksTheMark(t *testing.T) {
 		}
 	}
 }
+
+func TestSupersededVersionIsNotShownAsPublished(t *testing.T) {
+	for got, want := range map[string]string{
+		annotatedName(httpapi.Delivery{Name: "a", Superseded: true}):                     "a (superseded)",
+		describeStep(httpapi.Step{Step: httpapi.StepDelivered, Superseded: true}, false): "which kept a newer version",
+		describeStep(httpapi.Step{Step: httpapi.StepReceived, Superseded: true}, false):  "the inbox kept a newer version",
+	} {
+		if !strings.HasSuffix(got, want) {
+			t.Errorf("%q does not end in %q", got, want)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -24,13 +26,15 @@ func NewHealth() *cobra.Command {
 		Long: `Show the health of the network as the leader sees it. For each node, the table
 shows whether it is alive, whether it is a voter, when it last responded to the
 leader, and how many log entries it is behind (LAG). Below the table are the
-number of nodes that can fail before the quorum is lost, the sites that depend on
-one member, and any warnings.
+number of nodes that can fail before the quorum is lost, and the problems that this
+member knows: its own, and those of the network and its sites.
 
 Without a quorum, the table of collectors cannot change, but nodes continue to
 deliver files with their last copy of it.
 
-The exit code is 1 if the network is not healthy.`,
+The exit code is 1 if the network is not healthy: it has no leader, a member is
+down, or a warning or critical problem is about the members. To check for all
+problems, use "bucket-relay status --check".`,
 		Example: `  bucket-relay health
   bucket-relay health --json | jq .failure_tolerance`,
 	}, func(ctx context.Context, c *cli.Call) error {
@@ -62,15 +66,28 @@ func printHealth(w io.Writer, h httpapi.Health) {
 		leader = "leader " + console.Printable(h.Leader)
 	}
 	fmt.Fprintf(w, "%s, %s: %s\n", leader, console.Count(h.Voters, "voter", "voters"), toleranceText(h))
-	for _, group := range h.DependentSites {
-		fmt.Fprintf(w, "warning: %s: %s\n", firstNames(group.Sites), console.Printable(group.Note()))
-	}
-	for _, text := range h.Warnings {
-		fmt.Fprintf(w, "warning: %s\n", console.Printable(text))
+	for _, line := range problemLines(h) {
+		fmt.Fprintln(w, console.Printable(line))
 	}
 	if !h.Healthy {
 		fmt.Fprintln(w, "not healthy")
 	}
+}
+
+// problemLines describes the list of problems, after the warnings that it does not have. Those explain a missing leader,
+// or come from a member of version 0.6.0 or older, which has no list.
+func problemLines(h httpapi.Health) (lines []string) {
+	if h.Problems == nil {
+		for _, group := range h.DependentSites {
+			lines = append(lines, "warning: "+firstNames(group.Sites)+": "+group.Note())
+		}
+	}
+	for _, text := range h.Warnings {
+		if !slices.ContainsFunc(h.Problems, func(p httpapi.ListedProblem) bool { return p.Sentence() == text }) {
+			lines = append(lines, "warning: "+text)
+		}
+	}
+	return append(lines, view.ProblemLines(h.Problems, httpapi.ListedProblem.Sentence)...)
 }
 
 // firstNames lists the first few names, and counts the others.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -120,17 +121,48 @@ other collectors of the cluster, or stay in queues that 'bucket-relay queue ls'
 shows as stuck on each sender. 'bucket-relay sites --problems' lists the sites
 with such a queue. See 'bucket-relay collectors rm --help'.
 
-The removal is rejected if the remaining voters would have no quorum. A node
-that has been unreachable for 72 hours is removed automatically.`,
+No later file is queued for these collectors, so a node that returns has a gap.
+To keep its inboxes, start a new node with its name instead.
+
+The removal is rejected if the remaining voters would have no quorum. After
+network.dead_after (72 hours), the network removes an unreachable member by
+itself only if it has no inbox and adds no failure tolerance.`,
 		Example:           `  bucket-relay remove n3`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteMembers)),
 	}, func(ctx context.Context, c *cli.Call) error {
 		lost := lookup.CollectorsOfNode(ctx, c.Node, c.Args[0])
+		before, _ := c.Node.Members(ctx) // the removal reports a failure
 		if err := c.Node.RemoveMember(ctx, c.Args[0]); err != nil {
 			return lookup.WithSiteHint(ctx, c, err, "rm")
 		}
 		view.WarnOfRemovedCollectors(c, c.Stderr, lost)
+		if len(lost) > 0 {
+			fmt.Fprintln(c.Stderr, "warning: no later file is queued for these collectors, even if the node returns")
+		}
+		if voters, remaining := votersAround(before.Members, c.Args[0]); remaining < voters {
+			fmt.Fprintf(c.Stderr, "warning: the network goes from %d voters to %d, and then tolerates the loss of %s; add a member\n",
+				voters, remaining, console.Count((remaining-1)/2, "voter", "voters"))
+		}
 		return c.Done("removed", c.Args[0], "node %s is removed")
 	})
+}
+
+// votersAround returns the number of voters before and after the removal of a node, which is a name or a node id.
+// Another member that runs takes the node's vote. Otherwise the number falls to the next odd one.
+func votersAround(members []httpapi.Member, node string) (before, after int) {
+	for _, m := range members {
+		isVoter := m.Role == httpapi.RoleVoter || m.Role == httpapi.RoleLeader
+		isRemoved := m.NodeID == node || strings.EqualFold(m.Name, node)
+		if isVoter {
+			before++
+		}
+		if !isRemoved && (isVoter || m.State == "alive") {
+			after++
+		}
+	}
+	if after >= before {
+		return before, before
+	}
+	return before, after - (after+1)%2
 }

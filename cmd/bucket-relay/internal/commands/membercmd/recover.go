@@ -29,28 +29,27 @@ majority of the voters is permanently lost. If they may return, wait for them:
 files are still delivered without a quorum, and only changes to the table of
 collectors are blocked.
 
-  1. Stop all remaining voters. If the only voter is lost, stop the nonvoter.
-  2. Run this command on each of them without --yes. It changes nothing and
-     prints the last term and index of the node's raft log.
-  3. Choose the node with the highest term, and among those the highest index.
-     Run the command there with --yes, and start that node. It becomes the
-     leader of a one-node network.
-  4. Put that node's gossip address in network.join of the other nodes, or they
-     form new networks. Wipe their data directories, and start them. They join
-     as new nodes. Use 'bucket-relay remove' for nodes that get no successor.
+  1. Stop the remaining members.
+  2. Run this command with --yes on one of them, and start that node. It starts
+     a new generation of the network, and is its leader.
+  3. Start the other members. Each asks you to run 'bucket-relay rejoin'. So
+     does a lost member that returns later.
 
-Changes to the table that the chosen node has not received are lost. Outboxes
-and inboxes are not affected.
+'rejoin' keeps a member's revocations, and lists the other changes that the
+chosen node had not received. To lose the fewest, choose the node with the
+highest generation, then term, then index. Without --yes, the command prints
+them and changes nothing. Outboxes and inboxes are not affected.
 
-The command fails if the node is running. It also fails if other voters respond,
-unless you give --force.`,
+The command fails if the node is running. Unless you give --force, it also fails
+if another voter or standby voter responds, or if a node at its address rejects
+the token in the data directory. That token lasts about a month.`,
 		Example: `  bucket-relay recover --data-dir /var/lib/bucket-relay
   bucket-relay recover --data-dir /var/lib/bucket-relay --yes
   bucket-relay recover --data-dir ~/.local/state/bucket-relay   # without root`,
 	}
 	var cfg node.RecoverConfig
 	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", os.Getenv(dataDirVar), "the node's data directory ($"+dataDirVar+")")
-	cmd.Flags().BoolVar(&cfg.Force, "force", false, "recover even if other voters respond")
+	cmd.Flags().BoolVar(&cfg.Force, "force", false, "recover even if other members respond")
 	yes := cmd.Flags().Bool("yes", false, "perform the recovery instead of a dry run")
 	cli.CompleteFlag(cmd, "data-dir", cli.Directories)
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
@@ -69,7 +68,7 @@ unless you give --force.`,
 		err = errors.Join(err, cli.Show(c, found, nil, printRecovery))
 		switch {
 		case errors.Is(err, node.ErrOthersAnswer):
-			return fmt.Errorf("%w\nIf these voters are a majority, no recovery is needed: start this node. Otherwise stop them first, or add --force", err)
+			return fmt.Errorf("%w\nIf they and this node are a majority of the voters, no recovery is needed: start this node. Otherwise stop them first, or add --force", err)
 		case err != nil:
 			return err
 		case !found.Done:
@@ -81,7 +80,7 @@ unless you give --force.`,
 
 func printRecovery(w io.Writer, r node.Recovery) {
 	fmt.Fprintf(w, "node %s (%s) of network %s\n", console.Printable(r.Name), console.Printable(r.NodeID), console.Printable(r.NetworkID))
-	fmt.Fprintf(w, "last index %d, term %d\n", r.LastIndex, r.LastTerm)
+	fmt.Fprintf(w, "last index %d, term %d, generation %d\n", r.LastIndex, r.LastTerm, r.Generation)
 	var names []string
 	t := console.NewTable("OTHER", "VOTER", "HTTP", "ANSWERS", "NODE ID")
 	for _, s := range r.Servers {
@@ -96,8 +95,8 @@ func printRecovery(w io.Writer, r node.Recovery) {
 	}
 	fmt.Fprintln(w, "this node is now the only voter; start it")
 	if len(names) > 0 {
-		fmt.Fprintln(w, "for a lost member with a backup, run 'bucket-relay backup restore FILE --rejoin --start' at its old address; otherwise:")
-		fmt.Fprintln(w, "  put this node's gossip address in network.join of the other nodes; a wiped node without network.join forms a new network")
-		fmt.Fprintf(w, "  wipe the data directories of these nodes before they start again: %s\n", strings.Join(names, ", "))
+		fmt.Fprintf(w, "then, for each of the other members (%s, and any further one that 'bucket-relay health' lists):\n", strings.Join(names, ", "))
+		fmt.Fprintln(w, "  if it has its data directory, start it and run 'bucket-relay rejoin' there")
+		fmt.Fprintln(w, "  if it is lost, run 'bucket-relay backup restore FILE --rejoin --start' at its address, or 'bucket-relay remove NAME' here")
 	}
 }

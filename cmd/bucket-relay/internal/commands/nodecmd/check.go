@@ -4,14 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/config/unit"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/node/service"
 )
 
 // NewCheck returns the command check.
@@ -32,7 +33,8 @@ file may be meant for another machine; --json counts them as "obstacles".
 When root runs the check on Linux, it tests the permissions of the user that
 owns data_dir, with the groups of the systemd service. Use --user to test
 another user. If the service runs this configuration, the check also reports
-the directories that its sandbox hides or makes read-only.
+the directories that its sandbox hides or makes read-only, and the disks and
+shares without which systemd could not start it.
 
 On a site with the setting managed, the check also lists the outboxes and
 inboxes that the site derives from its token.
@@ -55,12 +57,13 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 		}
 		var obstacles config.Problems
 		if err == nil {
-			account, err := cfg.ServiceAccount(ctx, *userName)
+			account, err := preflight.Account(ctx, cfg, *userName)
 			if err != nil {
 				return cli.Usage(fmt.Errorf("--user: %w", err))
 			}
-			obstacles = node.ObstaclesFor(ctx, cfg.InUnit(unit.Read(ctx, cfg.File)), account)
-			cfg.Warnings = append(cfg.Warnings, obstacles...)
+			check := preflight.Check{Config: cfg, User: account, Unit: service.Local().Unit(ctx, cfg.File)}
+			obstacles = check.Obstacles(ctx)
+			cfg.Warnings = slices.Concat(cfg.Warnings, check.Risks(), obstacles)
 		}
 		if c.JSON {
 			return printCheck(c, cfg, len(obstacles), err)

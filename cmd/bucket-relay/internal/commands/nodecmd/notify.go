@@ -19,9 +19,9 @@ func NewNotify() *cobra.Command {
 		Use:   "notify",
 		Short: "Test the webhooks for notifications",
 		Long: `A node posts a message to each of its webhooks when something becomes stuck, and
-again when it recovers. To add a webhook, configure it and reload:
+again when it recovers. To add a webhook, run:
 
-  notify: [ { url: 'https://chat.example.com/hooks/KEY' } ]`,
+  sudo bucket-relay add --notify https://chat.example.com/hooks/KEY`,
 	}, newNotifyTest())
 }
 

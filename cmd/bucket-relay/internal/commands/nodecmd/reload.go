@@ -38,16 +38,17 @@ not change the exit code.
 
 An inbox with a new path keeps its collector and the files queued for it.
 
-If the reload would remove a network key that sites or tokens depend on, the
-command lists them and asks first. Without a terminal, it needs --yes to lock
-out a site, and only warns about tokens.
+If the reload would remove a network key that members, sites or tokens depend
+on, the command lists them and asks first. Without a terminal, it needs --yes to
+lock out a member or a site, and only warns about tokens.
 
-SIGHUP also reloads the configuration. It never asks, and reports the result
-only in the log.`,
+SIGHUP also reloads the configuration, and reports the result in the log. It
+never asks: the node keeps a network key that is in use, applies the other
+changes, and is stuck until you resolve that.`,
 		Example: `  bucket-relay reload
   bucket-relay reload --json | jq .restart`,
 	}
-	yes := cmd.Flags().Bool("yes", false, "do not ask before removing a network key that sites or tokens depend on")
+	yes := cmd.Flags().Bool("yes", false, "do not ask before removing a network key that is still in use")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		done, err := reloadWithConsent(ctx, c, *yes)
 		if p, ok := errors.AsType[*httpapi.Problem](err); ok && len(p.Mistakes) > 0 {
@@ -71,7 +72,7 @@ only in the log.`,
 	})
 }
 
-// reloadWithConsent reloads the node. If that locks out sites or tokens, it first lists them, and asks unless yes is set.
+// reloadWithConsent reloads the node. If that locks out members, sites or tokens, it first lists them, and asks unless yes is set.
 func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Reloaded, error) {
 	done, err := c.Node.ReloadWith(ctx, httpapi.ReloadRequest{AvoidLockout: true})
 	if err != nil || !done.Cancelled || done.Lockout == nil {
@@ -82,7 +83,7 @@ func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Relo
 	if !yes {
 		isInvitation := func(t httpapi.DependentToken) bool { return t.Site != "" } // a restored member may not list its site yet
 		// An empty answer on a terminal is also ErrNoAnswer, so the default of the question equals that of a script.
-		proceeds, question := len(done.Lockout.Sites) == 0 && !slices.ContainsFunc(done.Lockout.Tokens, isInvitation), "Continue? [y/N] "
+		proceeds, question := len(done.Lockout.Members)+len(done.Lockout.Sites) == 0 && !slices.ContainsFunc(done.Lockout.Tokens, isInvitation), "Continue? [y/N] "
 		if proceeds {
 			question = "Continue? [Y/n] "
 		}
@@ -93,11 +94,11 @@ func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Relo
 			return done, err
 		}
 		if !proceeds {
-			return done, cli.Usage(fmt.Errorf("nothing was changed, but a restart would lock them out; put the line back into the key file and follow %s, or run %s",
-				c.Suggest("key", "status"), c.Suggest("reload", "--yes")))
+			return done, cli.Usage(fmt.Errorf("nothing was changed, but a restart would lock them out; put the network key back with %s and follow %s, or run %s",
+				cli.Suggest("key", "add", "FILE"), c.Suggest("key", "status"), c.Suggest("reload", "--yes")))
 		}
 	}
-	return c.Node.Reload(ctx)
+	return c.Node.ReloadWith(ctx, httpapi.ReloadRequest{AllowLockout: true})
 }
 
 // nameSpools renders the lines about outboxes and inboxes again, with names instead of paths. Version 0.6.0 and older

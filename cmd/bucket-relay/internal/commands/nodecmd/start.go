@@ -67,7 +67,8 @@ Signals:
 
 Unsent files stay in their outboxes for the next start, and the log counts them.
 If an outbox is on a temporary volume, set --flush-timeout. The node then sends
-its files before it stops, and exits with 3 if any file stays.
+its files before it stops, and exits with 3 if any file stays. A second SIGTERM
+does not end that flush, but SIGINT does.
 
 To write a CPU profile for 'go tool pprof', set $BUCKET_RELAY_CPUPROFILE to a
 file name.`,
@@ -148,12 +149,17 @@ func start(ctx context.Context, cfg config.Config, version string, flush time.Du
 	defer signal.Stop(reload)
 	ctx, restore := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer restore()
+	if flush > 0 { // a preStop hook and the kubelet may each send SIGTERM, which must not end the flush
+		ignored := make(chan os.Signal, 1)
+		signal.Notify(ignored, syscall.SIGTERM)
+		defer signal.Stop(ignored)
+	}
 	// A signal during the start leaves the node its time to flush: a short job may end before its sidecar is ready.
 	opening, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	deadline := make(chan time.Time, 1)
 	context.AfterFunc(ctx, func() {
-		restore() // a second signal now terminates the process
+		restore() // a second signal now terminates the process, unless it is ignored above
 		deadline <- time.Now().Add(flush)
 		time.AfterFunc(flush, cancel)
 	})
@@ -172,6 +178,9 @@ func start(ctx context.Context, cfg config.Config, version string, flush time.Du
 	if err != nil {
 		return err
 	}
+	if flush > 0 {
+		n.WarnIfFlushIsShort(flush)
+	}
 	err = serve(ctx, n, reload, log)
 	signaled := ctx.Err() != nil
 	restore()
@@ -186,7 +195,7 @@ func start(ctx context.Context, cfg config.Config, version string, flush time.Du
 
 // flushAndClose sends the node's backlog until the deadline, and sets the exit code.
 func flushAndClose(n *node.Node, deadline time.Time, log *slog.Logger) error {
-	log.Info("stopping: sending the files in the outboxes; a second signal stops the node immediately", "timeout", time.Until(deadline).Round(time.Second))
+	log.Info("stopping: sending the files in the outboxes; SIGINT stops the node immediately", "timeout", time.Until(deadline).Round(time.Second))
 	err := n.FlushAndClose(deadline)
 	if errors.Is(err, node.ErrUndelivered) {
 		return cli.WithExitCode(err, exitUndelivered)

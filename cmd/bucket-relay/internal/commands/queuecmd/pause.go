@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os/user"
 	"slices"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // NewPause returns the command pause.
@@ -50,7 +50,7 @@ if it matches only one queue.
 	why := cmd.Flags().String("why", "", "reason for the pause, shown in the node's status")
 	cli.NoCompletion(cmd, "for", "why")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		change := httpapi.PauseChange{Kind: c.Args[0], Name: c.Args[1], Why: *why, By: currentUser()}
+		change := httpapi.PauseChange{Kind: c.Args[0], Name: c.Args[1], Why: *why, By: userdb.LoginName()}
 		if cmd.Flags().Changed("for") {
 			if *span <= 0 {
 				return cli.Usage(fmt.Errorf("--for %s: want a positive duration", *span))
@@ -214,13 +214,4 @@ func resumeName(ctx context.Context, c *cli.Call, node string) (known lookup.Col
 	known.CollectorNames, known.Queues = known.WithNamesOf(list.Queues), append(known.Queues, queues...)
 	name, err = pauseName(ctx, c, known, func(context.Context, *httpapi.Client) ([]string, error) { return queues, nil })
 	return known, name, err
-}
-
-// currentUser returns the current user's name, or "" if it is unknown.
-func currentUser() string {
-	u, err := user.Current()
-	if err != nil {
-		return ""
-	}
-	return u.Username
 }

@@ -21,6 +21,7 @@ import (
 
 const resendHelp = `Send files from the archives of a node's outboxes again, under their original
 names and oldest first. Run the command against the node that sent the files.
+A copied directory counts as an archive, from the time when each file was found.
 The archive stays unchanged. Files that are not archived yet, because they wait
 for another collector or are dead letters there, are included. An ordered outbox
 repeats the order in which its files were completed.
@@ -168,6 +169,9 @@ func describeResend(recipient string, found httpapi.Resent) string {
 		to = "to collector " + console.Printable(recipient)
 	}
 	files := console.Count(found.Files-found.Unarchived, "archived file", "archived files")
+	if found.Copied > 0 {
+		files = console.Count(found.Files-found.Unarchived, "file", "files")
+	}
 	if found.Unarchived > 0 {
 		files += " and " + console.Count(found.Unarchived, "file", "files") + " that other collectors have yet to receive"
 	}

@@ -19,7 +19,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-const addHelp = `Give the node of this machine another outbox or inbox, or change one. The command
+func addHelp() string {
+	return `Give the node of this machine another outbox or inbox, or change one. The command
 creates the directory, arranges permissions and the service's sandbox, edits the
 configuration, and reloads or restarts the node. It keeps the file's comments,
 and prints any command that the other end needs. Repeating it changes nothing.
@@ -29,12 +30,16 @@ a new one under --dir. With another directory, --send adds a second outbox, and
 --collect moves the inbox. An outbox MOVES its files. If the directory already
 has some, the command asks first.
 
-` + cli.InboxOptionsHelp + `
-Turn a setting off with CLUSTER,no-OPTION, --subdirectories=false or
---no-archive. Whatever the flags do not name stays as it is.
+` + copyHelp + `
+
+` + optionsHelp() + `
+Whatever the flags do not name stays as it is.
+
+` + alarmsHelp() + `
 
 Without flags, the command opens the directories that you have added to the
-configuration yourself. 'bucket-relay close' removes an outbox or inbox.`
+configuration yourself. 'bucket-relay close' removes what this command adds.`
+}
 
 // addFlags holds the flags of add.
 type addFlags struct {
@@ -43,33 +48,45 @@ type addFlags struct {
 	dir, archive, user string
 	noArchive          bool
 	sites              []string
+	alarms             alarmFlags
 }
 
 // NewAdd returns the command add.
 func NewAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add [--send CLUSTER=DIRECTORY] [--collect CLUSTER=DIRECTORY]",
-		Short: "Add an outbox or inbox to this machine, or change one",
-		Long:  addHelp,
+		Short: "Add an outbox, inbox or alarm to this machine, or change one",
+		Long:  addHelp(),
 		Example: `  sudo bucket-relay add --send replies=~/to-a --site a
   sudo bucket-relay add --send files=/srv/A --subdirectories --archive ~/sent
-  sudo bucket-relay add --collect files,by-sender --dry-run`,
+  sudo bucket-relay add --copy prices=/srv/exports --site 'shop-*'
+  sudo bucket-relay add --collect files,by-sender --dry-run
+  sudo bucket-relay add --send sales,ordered,rate=1MB/s
+  sudo bucket-relay add --notify https://chat.example.com/hooks/KEY
+  sudo bucket-relay add --expect 'sales,from=shop-*,every=1h'`,
 	}
-	f, flags := &addFlags{spoolFlags: addSpoolFlags(cmd), changeFlags: addChangeFlags(cmd)}, cmd.Flags()
+	f, flags := &addFlags{spoolFlags: addSpoolFlags(cmd).addCopyFlags(cmd), changeFlags: addChangeFlags(cmd)}, cmd.Flags()
 	flags.StringVar(&f.dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: as for init or join)")
 	flags.StringVar(&f.archive, "archive", "", "move delivered files from the outboxes of --send to this `directory` instead of deleting them")
 	flags.BoolVar(&f.noArchive, "no-archive", false, "delete delivered files again; the archive keeps its files")
 	flags.StringVar(&f.user, "user", "", "run the service as this user, who can then read its token or network key")
-	flags.StringArrayVar(&f.sites, "site", nil, "on a member, let the sites with this `name` or pattern collect from the clusters of --send, and send to those of --collect; can be repeated")
+	flags.StringArrayVar(&f.sites, "site", nil, "on a member, let the sites with this `name` or pattern collect from the clusters of --send and --copy, and send to those of --collect; can be repeated")
+	flags.StringArrayVar(&f.alarms.notify, "notify", nil, "test a webhook and report problems to it, as `url[,option]...`; can be repeated")
+	flags.StringArrayVar(&f.alarms.expect, "expect", nil, "on a member, report files that do not arrive, as `cluster,option...`; can be repeated")
+	cli.CompleteFlag(cmd, "expect", cli.CompleteFromNode(lookup.CompleteClusters))
 	cli.CompleteFlag(cmd, "dir", cli.Directories)
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
 	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
-	cli.NoCompletion(cmd, "user")
+	cli.NoCompletion(cmd, "user", "notify")
 	return cli.LocalCommand(cmd, f.run)
 }
 
 func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
-	change, err := f.plan(ctx, c)
+	alarms, err := f.alarms.parse(ctx, c)
+	if err != nil {
+		return err
+	}
+	change, err := f.plan(ctx, c, alarms)
 	if err != nil {
 		return err
 	}
@@ -86,10 +103,22 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return explainChange(err, nil)
 	}
+	ofCopies, err := f.chooseForChange(ctx, c, change, f.yes || f.dryRun)
+	if err != nil {
+		return err
+	}
+	consequences = append(consequences, ofCopies...)
 	if len(rights) > 1 {
 		consequences = append(consequences, "The rights of these sites will change: "+strings.Join(rights, ", ")+".")
 	}
 	next := otherEndSteps(ctx, update.Node, change, f.sites) // a restarted node may not know the network yet
+	next = append(next, f.alarms.stepsForMembers(ctx, update.Node, change, "add")...)
+	var tested []testedWebhook
+	if !f.dryRun {
+		if tested, err = testWebhooks(ctx, change, alarms.Notify); err != nil {
+			return err
+		}
+	}
 	out, err := f.apply(ctx, c, change, update, consequences)
 	if err != nil {
 		return err
@@ -100,17 +129,20 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 			rightsErr = fmt.Errorf("the rights of the sites were not changed: %w; repeat the command", err)
 		}
 	}
-	out.Sites, out.Next = append(out.Sites, rights...), append(out.Next, next...)
+	out.Sites, out.Next, out.Tested = append(out.Sites, rights...), append(out.Next, next...), tested
 	for _, o := range change.Outboxes {
-		if !f.dryRun && (o.IsNew || o.Subdirectories != o.HadSubdirectories) {
+		if !f.dryRun && !o.IsCopied && (o.IsNew || o.Subdirectories != o.HadSubdirectories) {
 			noteUnreadable(c.Stderr, o.Path, change.User(), o.Subdirectories, change.Unit != nil)
 		}
+	}
+	if len(f.copy) > 0 && !f.dryRun {
+		warnOfUnreadableCopies(ctx, c.Stderr, change)
 	}
 	return cmp.Or(rightsErr, showChanged(c, out))
 }
 
 // plan returns the change that the flags ask for.
-func (f *addFlags) plan(ctx context.Context, c *cli.Call) (*setup.Change, error) {
+func (f *addFlags) plan(ctx context.Context, c *cli.Call, alarms setup.Alarms) (*setup.Change, error) {
 	a, err := f.addition(c.Cmd.Flags().Changed("subdirectories"))
 	if err != nil {
 		return nil, cli.Usage(err)
@@ -122,9 +154,10 @@ func (f *addFlags) plan(ctx context.Context, c *cli.Call) (*setup.Change, error)
 	if len(f.sites) > 0 && node.IsSite() {
 		return nil, cli.Usage(errors.New("--site applies only on a member, and this machine is a site"))
 	}
-	if a.Dir, err = absolutePath(cmp.Or(f.dir, node.Config.Managed.BaseDir, setup.DefaultDir(node.Config.File))); err != nil {
+	if a.Dir, err = absolutePath(cmp.Or(f.dir, node.Config.DefaultDir, node.Config.Managed.BaseDir, setup.DefaultDir(node.Config.File))); err != nil {
 		return nil, cli.Usage(fmt.Errorf("--dir: %w", err))
 	}
+	a.Alarms = alarms
 	change, err := node.Add(a)
 	if err != nil {
 		return nil, explainRejected(err)
@@ -148,7 +181,7 @@ func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error
 		return a, errors.New("--archive contradicts --no-archive")
 	case (f.archive != "" || f.noArchive) && len(f.send) == 0:
 		return a, errors.New("--archive and --no-archive need an outbox; add --send CLUSTER")
-	case (hasSubdirectories || len(f.sites) > 0 || f.dir != "") && len(f.send)+len(f.collect) == 0:
+	case (hasSubdirectories || len(f.sites) > 0 || f.dir != "") && len(f.send)+len(f.copy)+len(f.collect) == 0:
 		return a, errors.New("name the outbox or inbox with --send CLUSTER or --collect CLUSTER")
 	case f.noArchive:
 		a.Archive = new("")
@@ -161,9 +194,6 @@ func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error
 	if hasSubdirectories {
 		a.Subdirectories = &f.subdirectories
 	}
-	if f.collect, a.On, a.Off, err = setup.CutOptionChanges(f.collect); err != nil {
-		return a, err
-	}
 	inv := setup.Invitation{Name: "node"} // only the clusters and directories are used
 	if err := f.addTo(&inv, setup.LocalDir); err != nil {
 		return a, err
@@ -171,8 +201,10 @@ func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error
 	if len(inv.Send) < len(clustersOf(f.send)) || len(inv.Collect) < len(clustersOf(f.collect)) {
 		return a, errors.New("an outbox or inbox needs the name of one cluster instead of *")
 	}
+	a.Local, a.On, a.Off = f.options, f.on, f.off
 	a.Send, a.Collect = withDirectories(inv.Send, inv.SendDirs), withDirectories(inv.Collect, inv.CollectDirs)
-	return a, nil
+	a.Copy, err = f.copies()
+	return a, err
 }
 
 // withDirectories returns the named directories, and an entry without a path for each other cluster.
@@ -191,9 +223,13 @@ func withDirectories(clusters []string, named []setup.Spool) []setup.Spool {
 
 // consequencesOfAdd describes the existing files that a change would send or leave behind.
 func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error) {
+	if lost := change.Lost; lost != nil && lost.User.IsUnlisted {
+		all = append(all, fmt.Sprintf("The user %s was not found, so %s gets its outboxes, inboxes and archives. Do not continue if the name service is down.",
+			lost.User.Name, change.User().Name))
+	}
 	isFinal := func(name string) bool { return spool.IncompleteSuffix(name) == "" }
 	for _, o := range change.Outboxes {
-		if !o.IsNew && (!o.Subdirectories || o.HadSubdirectories) {
+		if o.IsCopied || !o.GainsFiles() {
 			continue
 		}
 		content, err := setup.Survey(o.Path, o.Subdirectories, isFinal)
@@ -217,5 +253,5 @@ func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error
 			all = append(all, fmt.Sprintf("The inbox for the cluster %s will move, and leave %s in %s.", s.Cluster, console.Count(content.Files, "unread file", "unread files"), s.Path))
 		}
 	}
-	return all, nil
+	return append(all, expiryOfChange(change)...), nil
 }

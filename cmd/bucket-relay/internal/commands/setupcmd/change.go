@@ -13,15 +13,18 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/edit"
-	"github.com/bucket-relay/bucket-relay/node/config/unit"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/node/service"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // changeFlags holds the flags that add and close share.
@@ -47,19 +50,15 @@ func absolutePath(path string) (string, error) {
 
 // inspect reads the node that the flags name.
 func (f *changeFlags) inspect(ctx context.Context) (setup.Installed, error) {
-	path, err := absolutePath(f.config())
-	if err != nil {
-		return setup.Installed{}, cli.Usage(err)
-	}
-	service := unit.Read(ctx, path)
-	if service != nil && os.Geteuid() != 0 {
-		return setup.Installed{}, fmt.Errorf("%s belongs to the systemd service; run the command with sudo", path)
-	}
-	node, err := setup.Inspect(path, service)
+	node, err := cli.InspectNode(ctx, f.config())
 	if errors.Is(err, setup.ErrNotConfigured) {
 		return node, fmt.Errorf("%w\nSet the machine up with %s or %s, or name its configuration with --config", err, cli.Suggest("init"), cli.Suggest("join"))
 	} else if errors.Is(err, fs.ErrPermission) {
 		return node, explainChange(err, nil)
+	}
+	if hung := node.Config.HungDirs(); len(hung) > 0 { // a change examines every directory
+		return node, fmt.Errorf("the disk or share of %s does not respond; nothing was changed\n"+
+			"Bring it back, or detach it with 'sudo umount --lazy --no-canonicalize MOUNTPOINT'", hung[0])
 	}
 	return node, err
 }
@@ -80,7 +79,7 @@ func explainRejected(err error) error {
 }
 
 // explainChange adds the remedy to an error after which nothing has changed. user is the node's user.
-func explainChange(err error, user *setup.Owner) error {
+func explainChange(err error, user *userdb.User) error {
 	_, isInvalid := errors.AsType[config.Problems](err)
 	_, notShared := errors.AsType[*setup.ShareError](err)
 	switch {
@@ -114,6 +113,8 @@ type changed struct {
 	Waiting  []string       `json:"waiting"` // the inboxes for which the site has no right
 	Next     []nextStep     `json:"next"`
 
+	Tested []testedWebhook `json:"tested,omitempty"`
+
 	address, secret string
 }
 
@@ -132,7 +133,7 @@ func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Chan
 	if update.Action == launch.Stopped && change.Unit != nil {
 		out.Next = append(out.Next, nextStep{"Start the node", "sudo systemctl start bucket-relay"})
 	}
-	consequences = append(consequences, change.AffectedInstances()...)
+	consequences = slices.Concat(consequences, change.AffectedInstances(), change.SkippedDirs())
 	for _, line := range consequences {
 		fmt.Fprintln(c.Stderr, line)
 	}
@@ -158,6 +159,14 @@ func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Chan
 	out.Changed = len(update.Reloaded.Changed) > 0
 	for _, setting := range update.Reloaded.Restart {
 		fmt.Fprintf(c.Stderr, "warning: an earlier edit needs a restart: %s\n", setting)
+	}
+	if kept := update.Reloaded.KeptKeys; kept != "" {
+		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(kept))
+	}
+	if err == nil && change.Unit != nil {
+		for _, risk := range (preflight.Check{Config: change.Next, Unit: service.Local().Unit(ctx, change.Config.File)}).Risks() {
+			fmt.Fprintf(c.Stderr, "warning: %s\n", risk)
+		}
 	}
 	return out, err
 }
@@ -200,6 +209,9 @@ func printChanged(w io.Writer, c changed) {
 			line("", text)
 		}
 	}
+	for _, t := range c.Tested {
+		line("tested", t.Webhook+" accepted a test message"+t.describeResponse())
+	}
 	printGrants(w, c.Grants)
 	if c.User != "" {
 		line("user", "the service runs as "+c.User+", who can read "+c.secret+"; --user names another user")
@@ -212,6 +224,10 @@ func printChanged(w io.Writer, c changed) {
 			line("moved", s.Path+": is no longer an inbox, and keeps its unread files")
 		}
 		for _, o := range c.Outboxes {
+			if o.IsCopied {
+				line("copy", describeCopy(o.Spool))
+				continue
+			}
 			line("outbox", o.Path+": files that you put here are moved to the cluster "+o.Cluster)
 		}
 		for _, o := range c.Inboxes {

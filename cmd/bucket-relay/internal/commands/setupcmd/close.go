@@ -2,6 +2,7 @@ package setupcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -17,25 +18,37 @@ import (
 // NewClose returns the command close.
 func NewClose() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "close DIRECTORY...",
-		Short: "Stop using an outbox or inbox, and keep its files",
+		Use:   "close DIRECTORY... | --notify URL | --expect NAME",
+		Short: "Stop using an outbox, inbox or alarm, and keep all files",
 		Long: `Remove outboxes or inboxes from the configuration and from the service's sandbox,
-and reload or restart the node. The command deletes no file and changes no
-permissions. 'bucket-relay add' opens a directory again, with default settings.
-The command therefore prints the settings that it removes.
+and reload or restart the node. The command deletes no file. It removes the ACL
+entries of the node's user, who may still list a closed outbox.
+'bucket-relay add' opens a directory again, with default settings. The command
+therefore prints the settings that it removes.
 
 An outbox keeps its undelivered files in its .relay directory, and sends them
-when it is added again. If it may have such files, the command asks first.
+when it is added again. If it may have such files, the command asks first. The
+node reports any files in a closed outbox until you remove the directory.
+
+A copied directory keeps its record, so adding it again repeats no file.
 
 Senders keep queueing files for a closed inbox. The command prints how to end
 that.`,
 		Example: `  sudo bucket-relay close /srv/A
-  sudo bucket-relay close ~/to-a --dry-run`,
-		Args:              cobra.MinimumNArgs(1),
+  sudo bucket-relay close ~/to-a --dry-run
+  sudo bucket-relay close --notify 0 --expect sales`,
+		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: cli.Directories,
 	}
 	f := addChangeFlags(cmd)
+	var alarms alarmFlags
+	cmd.Flags().StringArrayVar(&alarms.notify, "notify", nil, "remove the webhook with this `url` or position, as in notify[0]; - reads the URL; can be repeated")
+	cmd.Flags().StringArrayVar(&alarms.expect, "expect", nil, "remove the expectation with this `name`; can be repeated")
+	cli.NoCompletion(cmd, "notify", "expect")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		if len(c.Args) == 0 && alarms.isEmpty() {
+			return cli.Usage(errors.New("name a directory, or give --notify or --expect"))
+		}
 		node, err := f.inspect(ctx)
 		if err != nil {
 			return err
@@ -53,6 +66,9 @@ that.`,
 		if err != nil {
 			return explainRejected(err)
 		}
+		if err := alarms.close(ctx, c, change); err != nil {
+			return err
+		}
 		update, err := launch.PlanUpdate(ctx, change)
 		if err != nil {
 			return err
@@ -67,15 +83,27 @@ that.`,
 			return err
 		}
 		out.Closed, out.Next = true, append(out.Next, closingSteps(change, running.Spools)...)
+		out.Next = append(out.Next, alarms.stepsForMembers(ctx, update.Node, change, "close")...)
 		return showChanged(c, out)
 	})
 }
 
 // consequencesOfClose describes the files that would stay in closed outboxes.
 func consequencesOfClose(change *setup.Change, running []httpapi.Spool) (all []string) {
-	const kept = " They stay in the directory or in its .relay, and nothing reports them until you add the outbox again."
 	for _, o := range change.Outboxes {
-		i := slices.IndexFunc(running, func(s httpapi.Spool) bool { return s.Path == o.Path && s.State == "" })
+		kept := " They stay in the directory or in its .relay, and the node reports them until you add the outbox again or remove them."
+		if !change.CanWatch(o.Path) {
+			kept = " They stay in the directory or in its .relay. The service loses its access to this disk or share, so check for them yourself."
+		}
+		if o.IsCopied {
+			kept = " They are sent when you add the directory again."
+		}
+		i := slices.IndexFunc(running, func(s httpapi.Spool) bool {
+			if s.Copy != nil {
+				s.Path = s.Copy.Path
+			}
+			return s.Path == o.Path && s.State == ""
+		})
 		if i < 0 {
 			all = append(all, o.Path+" is not running, and may have undelivered files."+kept)
 		} else if n := max(running[i].Queued, running[i].InFlight) + running[i].Dead + running[i].Retained.Files; n > 0 {

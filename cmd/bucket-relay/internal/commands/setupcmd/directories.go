@@ -18,18 +18,26 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/service"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // spoolFlags holds the flags with which init, invite, join and add describe outboxes and inboxes.
 type spoolFlags struct {
-	send, collect  []string // CLUSTER or CLUSTER=DIRECTORY; addTo removes the options of an inbox
-	subdirectories bool
+	send, collect                []string // CLUSTER or CLUSTER=DIRECTORY; addTo removes the options
+	copy                         []string // CLUSTER=DIRECTORY
+	subdirectories, skipExisting bool
+
+	// addTo sets the following fields.
+	options setup.LocalOptions
+	on, off config.OptionsByCluster
 }
 
 func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
 	f, flags := &spoolFlags{}, cmd.Flags()
-	flags.StringArrayVar(&f.send, "send", nil, "give the node an outbox, as `cluster[=directory]`; can be repeated")
+	flags.StringArrayVar(&f.send, "send", nil, "give the node an outbox, as `cluster[=directory][,option]...`; can be repeated")
 	flags.StringArrayVar(&f.collect, "collect", nil, "give the node an inbox, as `cluster[=directory][,option]...`; can be repeated")
 	flags.BoolVar(&f.subdirectories, "subdirectories", false, "also send and receive the files in subdirectories")
 	cli.CompleteFlag(cmd, "send", cli.CompleteFromNode(lookup.CompleteClusters))
@@ -41,7 +49,7 @@ func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
 // cluster. The function "resolve" checks and normalizes a directory.
 func (f *spoolFlags) addTo(inv *setup.Invitation, resolve func(string) (string, error)) error {
 	inv.Subdirectories = inv.Subdirectories || f.subdirectories
-	if err := f.takeOptions(inv); err != nil {
+	if err := f.takeOptions(inv, resolve); err != nil {
 		return cli.Usage(err)
 	}
 	if err := addSpools(&inv.Send, &inv.SendDirs, f.send, resolve); err != nil {
@@ -69,9 +77,6 @@ func addSpools(clusters *[]string, dirs *[]setup.Spool, values []string, resolve
 		if dir == "" || cluster == "*" {
 			return fmt.Errorf("%q: want CLUSTER or CLUSTER=DIRECTORY, with the name of one cluster", value)
 		}
-		if err := setup.CheckNoOption(value); err != nil {
-			return fmt.Errorf("%q: %w", value, err)
-		}
 		dir, err := resolve(dir)
 		if err != nil {
 			return fmt.Errorf("%s: %w", cluster, err)
@@ -97,7 +102,7 @@ func clustersOf(values []string) (clusters []string) {
 
 // scopes returns the scopes that a site's token needs for the flags.
 func (f *spoolFlags) scopes() []string {
-	return setup.ClusterScopes(clustersOf(f.send), clustersOf(f.collect))
+	return setup.ClusterScopes(clustersOf(slices.Concat(f.send, f.copy)), clustersOf(f.collect))
 }
 
 // checkPermitted rejects a cluster that a site's token does not permit.
@@ -112,8 +117,12 @@ func (f *spoolFlags) checkPermitted(inv setup.Invitation) error {
 	for _, scope := range f.scopes() {
 		verb, cluster, _ := strings.Cut(scope, ":")
 		if !slices.Contains(token.Scopes, scope) && !slices.Contains(token.Scopes, verb+":*") {
-			return cli.Usage(fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with `sudo bucket-relay invite %s --%[2]s %[4]s --replace` on a member",
-				strings.Join(token.Scopes, " "), verb, inv.Name, config.ShellWord(cluster)))
+			flag := verb
+			if verb == "send" && slices.Contains(clustersOf(f.copy), cluster) {
+				flag = "copy"
+			}
+			return cli.Usage(fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with `sudo bucket-relay invite %s --%s %s --replace` on a member",
+				strings.Join(token.Scopes, " "), flag, inv.Name, verb, config.ShellWord(cluster)))
 		}
 	}
 	return nil
@@ -136,9 +145,9 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 	if p.Existing == setup.Renew || p.IsConfigured() {
 		return nil
 	}
-	var consequences []string
+	consequences := expiryOfPlan(p)
 	for _, s := range p.SendDirs {
-		content, err := setup.Survey(s.Path, p.Subdirectories, func(name string) bool { return spool.IncompleteSuffix(name) == "" })
+		content, err := setup.Survey(s.Path, p.Local.Send.Subdirectories(s, p.Subdirectories), func(name string) bool { return spool.IncompleteSuffix(name) == "" })
 		if err != nil {
 			return explainSetup(err, p)
 		}
@@ -166,13 +175,17 @@ func describeMove(s setup.Spool, files int, archive string) string {
 	return start + " and deleted here; to keep a copy of each in an archive, add --archive DIRECTORY."
 }
 
-// confirmSetup asks on the terminal whether to continue, and returns an error unless the answer is yes.
-func confirmSetup(ctx context.Context, c cli.Call) error {
+func askOnTerminal(ctx context.Context, c cli.Call, question string) (string, error) {
 	if tty, err := os.Open("/dev/tty"); err == nil { // standard input may have held the invitation
 		defer func() { _ = tty.Close() }() // only read
 		c.Stdin = tty
 	}
-	answer, err := cli.Ask(ctx, &c, "Continue? [y/N] ")
+	return cli.Ask(ctx, &c, question)
+}
+
+// confirmSetup asks on the terminal whether to continue, and returns an error unless the answer is yes.
+func confirmSetup(ctx context.Context, c cli.Call) error {
+	answer, err := askOnTerminal(ctx, c, "Continue? [y/N] ")
 	switch {
 	case errors.Is(err, cli.ErrNoAnswer):
 		return cli.Usage(errors.New("not confirmed; add --yes to continue without a question; nothing was changed"))
@@ -190,8 +203,8 @@ func noteSkippedDirs(w io.Writer, dir string, content setup.Content) {
 }
 
 // noteUnreadable explains the cases in which an ACL cannot help a node whose user does not own an outbox.
-func noteUnreadable(w io.Writer, dir string, user *setup.Owner, subdirectories, isService bool) {
-	owner := setup.OwnerOf(dir)
+func noteUnreadable(w io.Writer, dir string, user *userdb.User, subdirectories, isService bool) {
+	owner := perm.OwnerOf(dir)
 	if user == nil || owner.UID == user.UID {
 		return
 	}
@@ -202,24 +215,9 @@ func noteUnreadable(w io.Writer, dir string, user *setup.Owner, subdirectories, 
 	if subdirectories {
 		what += ", or a directory that is copied or moved in,"
 	}
-	fmt.Fprintf(w, "note: %s waits in %s until you run: %s\n", what, dir, grantCommand(user.Name, dir))
-	if owner.UID != 0 && isService && user.Name == setup.ServiceUser { // otherwise the present user's files would wait instead
-		fmt.Fprintf(w, "note: to avoid that, run the service as the directory's owner, who can then read its token or network key: sudo bucket-relay add --user %s\n", config.ShellWord(owner.Name))
+	fmt.Fprintf(w, "note: %s would wait in %s until you run: %s\n", what, dir, grantCommand(user.Name, dir))
+	if owner.UID != 0 && isService && user.Name == service.User { // otherwise the present user's files would wait instead
+		fmt.Fprintf(w, "note: to avoid that, run the service as the directory's owner, who can then read its token or network key and use all its directories: "+
+			"sudo bucket-relay add --user %s\n", config.ShellWord(owner.Name))
 	}
-}
-
-// takeOptions moves the options in the values of --collect to the invitation.
-func (f *spoolFlags) takeOptions(inv *setup.Invitation) error {
-	for i, value := range f.collect {
-		rest, options, err := setup.CutInboxOptions(value, config.InboxOptionNames())
-		if err != nil {
-			return err
-		}
-		cluster, _, _ := strings.Cut(rest, "=")
-		f.collect[i], inv.Options = rest, inv.Options.Edited(config.OptionsByCluster{cluster: options}, nil)
-	}
-	if err := config.CheckInboxOptions(inv.AllOptions()); err != nil {
-		return fmt.Errorf("--collect: %w", err)
-	}
-	return nil
 }

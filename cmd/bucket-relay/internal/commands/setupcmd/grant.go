@@ -13,11 +13,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // NewGrant returns the command grant.
 func NewGrant() *cobra.Command {
-	return cli.LocalCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "grant USER DIRECTORY...",
 		Short: "Let a user add, read and remove files in an outbox or inbox",
 		Long: `Let USER add, read and remove files in each DIRECTORY, including its existing
@@ -33,12 +36,19 @@ Root follows a symbolic link only if root or the target's owner owns the link.
 
 The command adds entries to POSIX access control lists (ACLs) and prints each
 change. It takes effect at once, without a restart or a new login. The node
-sends a file that was unreadable after its next scan, by default within 10 s.`,
+sends a file that was unreadable after its next scan, by default within 10 s.
+
+With --remove, the command removes the entries of USER from DIRECTORY and from
+everything in it. USER keeps the rights of an owner, a group or all users, and
+can still pass through the parent directories.`,
 		Example: `  sudo bucket-relay grant alice /srv/relay/in/orders
-  sudo bucket-relay grant bucket-relay /srv/scans`,
+  sudo bucket-relay grant bucket-relay /srv/scans
+  sudo bucket-relay grant --remove alice /srv/relay/in/orders`,
 		Args: cobra.MinimumNArgs(2),
-	}, func(_ context.Context, c *cli.Call) error {
-		user, err := setup.LookupUser(c.Args[0])
+	}
+	remove := cmd.Flags().Bool("remove", false, "withdraw the access instead")
+	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		user, err := userdb.Lookup(c.Args[0])
 		if err != nil {
 			return cli.Usage(err)
 		}
@@ -47,6 +57,9 @@ sends a file that was unreadable after its next scan, by default within 10 s.`,
 			if dirs[i], err = setup.LocalDir(arg); err != nil {
 				return cli.Usage(err)
 			}
+		}
+		if *remove {
+			return removeGrant(ctx, c, user, dirs)
 		}
 		grants, err := setup.Share(user, dirs...)
 		switch {
@@ -62,6 +75,34 @@ sends a file that was unreadable after its next scan, by default within 10 s.`,
 			}
 		})
 	})
+}
+
+func removeGrant(ctx context.Context, c *cli.Call, user *userdb.User, dirs []string) error {
+	grants, err := setup.Unshare(user, dirs...)
+	if err != nil {
+		return explainChange(err, nil)
+	}
+	for _, dir := range dirs {
+		if perm.OwnerOf(dir).UID == user.UID {
+			fmt.Fprintf(c.Stderr, "warning: %s owns %s, and so can still use it\n", user.Name, console.Printable(dir))
+		}
+	}
+	if len(grants) > 0 {
+		warnOfServiceUser(c.Stderr, service.Local().Unit(ctx, setup.ServiceConfig), user, dirs)
+	}
+	return cli.Show(c, granted{append([]setup.Grant{}, grants...)}, nil, func(w io.Writer, g granted) {
+		printGrants(w, g.Grants)
+		if len(g.Grants) == 0 {
+			fmt.Fprintf(w, "%s has no granted access\n", user.Name)
+		}
+	})
+}
+
+// warnOfServiceUser warns if the user who has lost access runs the service. unit may be nil.
+func warnOfServiceUser(w io.Writer, unit *service.Unit, user *userdb.User, dirs []string) {
+	if unit != nil && (unit.User == user.Name || unit.User == fmt.Sprint(user.UID)) {
+		fmt.Fprintf(w, "warning: the service runs as %s; if it still needs this access, run: %s\n", user.Name, grantCommand(user.Name, dirs...))
+	}
 }
 
 // grantCommand returns the command line that gives a user access to directories.

@@ -26,7 +26,10 @@ machine. Add the others with 'bucket-relay invite' and 'bucket-relay join'.
 The node listens on every interface. Other machines reach it by its host name,
 unless you give --advertise.
 
-` + cli.InboxOptionsHelp + `
+The node forms its network once, in the data directory that the command
+prepares. With any other empty data directory, it waits for that network.
+
+` + optionsHelp() + `
 
 ` + directoriesHelp + `
 
@@ -40,7 +43,7 @@ the network key and starts the node.`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	spools := addSpoolFlags(cmd)
+	spools := addSpoolFlags(cmd).addCopyFlags(cmd)
 	machine := machineFlags(cmd)
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) (err error) {
 		inv := setup.Invitation{Keys: keyring.NewKey(time.Now()).Secret()}
@@ -52,10 +55,15 @@ the network key and starts the node.`,
 		if err := spools.addTo(&inv, setup.LocalDir); err != nil {
 			return err
 		}
+		if err := spools.planCopies(machine, &inv); err != nil {
+			return err
+		}
+		machine.choices.Local, machine.choices.Off = spools.options, spools.off
 		plan, err := machine.plan(ctx, inv, false)
 		if err != nil {
 			return err
 		}
+		plan.FormsOnce = plan.KnowsDataDir() // a node that cannot find its permit would never form the network
 		if machine.start && !machine.force { // without --start, scripts may rely on a second run failing
 			plan = plan.WithExistingKey()
 		}
@@ -67,6 +75,9 @@ the network key and starts the node.`,
 			return err
 		}
 		if err := machine.confirmDirectories(ctx, c, plan, nil); err != nil {
+			return err
+		}
+		if err := spools.chooseForPlan(ctx, c, &plan, machine.yes); err != nil {
 			return err
 		}
 		return machine.apply(ctx, c, plan)

@@ -7,14 +7,12 @@ import (
 	"io"
 	"net"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
@@ -34,6 +32,7 @@ CLUSTER=DIRECTORY names a directory on the invited machine, which 'join' can
 override. The invitation also carries --subdirectories. To change a site's
 clusters or options later, use 'bucket-relay sites set'.
 
+` + cli.SendOptionsHelp + `
 ` + cli.InboxOptionsHelp + `
 With processed, a machine that runs version 0.4.0 rejects the invitation.
 
@@ -50,8 +49,9 @@ the new device starts and takes over its name and its collectors. The network
 does not know the old device's directories or its --server addresses, so give
 them again.
 
-With --member, the invitation contains the network key. Run the command on a
-member's machine, as a user who can read the key file.
+With --member, the invitation contains the network key, and this member's
+webhooks and expectations. Run the command on a member's machine, as a user who
+can read the key file.
 
 Keep an invitation as secret as a password. If standard output is a file, the
 command makes it private. To cancel all invitations and tokens of a site, run
@@ -111,6 +111,10 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 	if inv.Servers, err = serverURLs(o.servers); err != nil {
 		return cli.Usage(err)
 	}
+	sendOptions, err := o.takeSendOptions()
+	if err != nil {
+		return cli.Usage(err)
+	}
 	if err := o.spools.addTo(&inv, setup.RemoteDir); err != nil {
 		return err
 	}
@@ -119,12 +123,14 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 		return err
 	}
 	if !o.dryRun {
-		protectOutput(c)
+		if err := c.ProtectOutput(); err != nil {
+			return err
+		}
 	}
 	if o.replace {
 		req := httpapi.SiteReplacement{
 			Send: clustersOf(o.spools.send), Collect: clustersOf(o.spools.collect), Options: inv.Options,
-			Subdirectories: inv.Subdirectories, DryRun: o.dryRun,
+			SendOptions: sendOptions, Subdirectories: inv.Subdirectories, DryRun: o.dryRun,
 		}
 		if c.Cmd.Flags().Changed("expires") {
 			req.Valid = valid.String()
@@ -137,8 +143,23 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 	}
 	return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{
 		Scopes: o.spools.scopes(), Valid: valid.String(), Site: inv.Name, Renew: !c.Cmd.Flags().Changed("expires"),
-		Options: inv.Options, Subdirectories: inv.Subdirectories,
+		Options: inv.Options, SendOptions: sendOptions.Edited(nil), Subdirectories: inv.Subdirectories,
 	})
+}
+
+// takeSendOptions removes the options from the values of --send, and returns them. It rejects all options that an
+// invitation cannot carry.
+func (o *inviteFlags) takeSendOptions() (options config.SendOptions, err error) {
+	if _, _, off, err := setup.ParseOptionChanges(o.spools.collect); err != nil {
+		return nil, err
+	} else if len(off) > 0 {
+		return nil, errors.New("--collect: an invitation cannot turn an option off; use 'bucket-relay sites set'")
+	}
+	o.spools.send, options, err = setup.ParseSendChanges(o.spools.send, true)
+	if o.member && len(options) > 0 {
+		return nil, errors.New("a member chooses the options of its outboxes itself; give them to 'bucket-relay join'")
+	}
+	return options, err
 }
 
 // invited is the JSON output of invite.
@@ -192,6 +213,7 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 	chooseSiteServers(c, &inv, members)
 	noteUsedName(ctx, c, inv.Name)
 	token, err := c.Node.NewToken(ctx, req)
+	err = cli.ExplainSendOptions(err, c.Node, req.SendOptions)
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // release 0.4.0; join applies the options
 		token, err = c.Node.NewToken(ctx, httpapi.TokenRequest{Scopes: req.Scopes, Valid: req.Valid, Site: req.Site})
 	}
@@ -225,7 +247,7 @@ func describeInvitation(c *cli.Call, w io.Writer, inv setup.Invitation, req http
 		fmt.Fprintf(w, "note: a member is too old to renew tokens; after its upgrade, run %s\n",
 			c.Suggest("sites", "set", inv.Name, "--renew"))
 	}
-	fmt.Fprintf(w, "invitation for the site %s: %s, through %s, %s\n", inv.Name, describeScopes(token.Scopes, inv.Options), strings.Join(inv.Servers, " and "), validity)
+	fmt.Fprintf(w, "invitation for the site %s: %s, through %s, %s\n", inv.Name, describeScopes(token.Scopes, inv.Options, req.SendOptions), strings.Join(inv.Servers, " and "), validity)
 }
 
 // noteUsedName points to --replace if a site or a valid invitation already has the name. It prints nothing if
@@ -269,7 +291,7 @@ func inviteMember(c *cli.Call, inv setup.Invitation, members []httpapi.Member, c
 	if err != nil {
 		return err
 	}
-	inv.Keys = string(keys)
+	inv.Keys, inv.Alarms = string(keys), setup.AlarmsOf(cfg)
 	if len(inv.Servers) == 0 {
 		inv.Servers = httpapi.ChooseServers(members, inv.Name, setup.MaxServers)
 		warnAboutLoopback(c, members)
@@ -279,23 +301,6 @@ func inviteMember(c *cli.Call, inv setup.Invitation, members []httpapi.Member, c
 	}
 	fmt.Fprintf(c.Stderr, "invitation for the member %s: it contains the network key, so keep it secret, and pass it to 'sudo bucket-relay join' on %[1]s\n", inv.Name)
 	return cli.Show(c, invited{Invitation: inv.Text(), Name: inv.Name, Servers: inv.Servers}, nil, printInvited)
-}
-
-// protectOutput makes standard output private if it is a file. A shell creates it readable by everyone.
-func protectOutput(c *cli.Call) {
-	f, ok := console.Raw(c.Stdout).(*os.File)
-	if !ok || runtime.GOOS == "windows" {
-		return
-	}
-	info, err := f.Stat()
-	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o077 == 0 {
-		return
-	}
-	if err := f.Chmod(info.Mode() &^ 0o077); err != nil {
-		fmt.Fprintf(c.Stderr, "warning: other users can read the output file: %v\n", err)
-		return
-	}
-	fmt.Fprintln(c.Stderr, "note: the output file is now readable only by its owner")
 }
 
 func warnAboutLoopback(c *cli.Call, members []httpapi.Member) {
@@ -321,12 +326,14 @@ func serverURLs(addresses []string) (urls []string, err error) {
 	return urls, nil
 }
 
-// describeScopes lists scopes, each with the options of its inbox, as in collect:orders,processed.
-func describeScopes(scopes []string, options config.OptionsByCluster) string {
+// describeScopes lists scopes, each with the options of its outbox or inbox, as in collect:orders,processed.
+func describeScopes(scopes []string, options config.OptionsByCluster, sendOptions config.SendOptions) string {
 	words := slices.Clone(scopes)
 	for i, scope := range scopes {
 		if cluster, ok := strings.CutPrefix(scope, keyring.ScopeCollect); ok {
 			words[i] = strings.Join(append([]string{scope}, options[cluster]...), ",")
+		} else if cluster, ok := strings.CutPrefix(scope, keyring.ScopeSend); ok {
+			words[i] = config.Options(sendOptions[cluster]).After(scope)
 		}
 	}
 	return strings.Join(words, " ")

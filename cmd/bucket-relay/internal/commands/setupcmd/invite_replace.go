@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -22,6 +23,8 @@ type replacementPreview struct {
 	Replaces httpapi.RevokedSite `json:"replaces"`
 	DryRun   bool                `json:"dry_run"`
 
+	SendOptions config.SendOptions `json:"send_options,omitempty"` // of its outboxes
+
 	Subdirectories bool      `json:"subdirectories,omitempty"`
 	Renews         bool      `json:"renews"`
 	Expires        time.Time `json:"expires,omitzero"` // of a token that does not renew itself
@@ -30,7 +33,7 @@ type replacementPreview struct {
 func newReplacementPreview(r httpapi.ReplacedSite) replacementPreview {
 	p := replacementPreview{
 		Name: r.Old.Name, Scopes: r.Request.Scopes, Options: r.Request.Options, Replaces: r.Old, DryRun: true,
-		Subdirectories: r.Request.Subdirectories, Renews: r.Request.Renew,
+		Subdirectories: r.Request.Subdirectories, Renews: r.Request.Renew, SendOptions: r.Request.SendOptions,
 	}
 	if valid, err := time.ParseDuration(r.Request.Valid); err == nil && !p.Renews {
 		p.Expires = time.Now().Add(valid).UTC().Truncate(time.Second)
@@ -39,7 +42,7 @@ func newReplacementPreview(r httpapi.ReplacedSite) replacementPreview {
 }
 
 func (p replacementPreview) print(w io.Writer) {
-	fmt.Fprintf(w, "this would invite a new device for the site %s: %s\n", p.Name, describeScopes(p.Scopes, p.Options))
+	fmt.Fprintf(w, "this would invite a new device for the site %s: %s\n", p.Name, describeScopes(p.Scopes, p.Options, p.SendOptions))
 	if p.Subdirectories {
 		fmt.Fprintln(w, "its outboxes and inboxes would include subdirectories")
 	}
@@ -56,7 +59,7 @@ func (p replacementPreview) print(w io.Writer) {
 func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, members []httpapi.Member, req httpapi.SiteReplacement) error {
 	result, err := c.Node.ReplaceSite(ctx, inv.Name, req)
 	if err != nil {
-		return explainReplacement(ctx, c, inv.Name, err)
+		return explainReplacement(ctx, c, inv.Name, cli.ExplainSendOptions(err, c.Node, req.SendOptions))
 	}
 	name, scopes := result.Old.Name, result.Request.Scopes
 	if req.DryRun {

@@ -33,7 +33,7 @@ it uses a directory outside --dir that only the invitation names.
 
 ` + directoriesHelp + `
 
-` + cli.InboxOptionsHelp + `
+` + optionsHelp() + `
 
 Nothing is changed if no server can be verified, or if a file exists with other
 content. A configuration that has only comments, as the package installs it, is
@@ -46,12 +46,13 @@ A site uses a tunnel, so it needs no open port and connects only to the HTTP
 ports of its servers. A configured site that is locked out needs an invitation
 from 'bucket-relay invite NAME --replace', and --renew.`,
 		Example: `  sudo bucket-relay join a.invite --send files=/srv/A --start
+  sudo bucket-relay join lab.invite --copy runs=/data/instrument --start
   sudo bucket-relay join --proxy http://proxy:3128 < truck-17.invite
   ssh n1 sudo bucket-relay invite n2 --member | sudo bucket-relay join
   bucket-relay join laptop.invite --send photos=~/outgoing --archive ~/sent --start`,
 		Args: cobra.MaximumNArgs(1),
 	}
-	spools := addSpoolFlags(cmd)
+	spools := addSpoolFlags(cmd).addCopyFlags(cmd)
 	machine := machineFlags(cmd)
 	flags := cmd.Flags()
 	proxy := flags.String("proxy", "", "reach the servers through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
@@ -72,6 +73,10 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 		if err := chooseDirectories(&inv, spools, *renew); err != nil {
 			return err
 		}
+		if err := spools.planCopies(machine, &inv); err != nil {
+			return err
+		}
+		machine.choices.Local, machine.choices.Off = spools.options, spools.off
 		plan, err := machine.plan(ctx, inv, !inv.IsMember() && !*noTunnel)
 		if err != nil {
 			return err
@@ -81,11 +86,18 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 			plan.Existing = setup.Renew
 		} else if !inv.IsMember() {
 			plan.Management = machine.management(c, plan, *unmanaged)
+			plan.KeepInvitedOptions()
+		}
+		for _, s := range plan.UnorderedCopies() {
+			fmt.Fprintf(c.Stderr, "warning: the invitation asks for ordered delivery to %s, but the files of --copy arrive in any order; use --send to keep the order\n", s.Cluster)
 		}
 		if err := machine.verify(ctx, c, &plan); err != nil {
 			return err
 		}
 		if err := machine.confirmDirectories(ctx, c, plan, invitedRisks(plan, spools)); err != nil {
+			return err
+		}
+		if err := spools.chooseForPlan(ctx, c, &plan, machine.yes); err != nil {
 			return err
 		}
 		return machine.apply(ctx, c, plan)
@@ -145,7 +157,7 @@ func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error 
 	case inv.IsMember():
 		unused, reason = []string{"proxy", "no-tunnel", "renew", "unmanaged"}, "applies only to a site, but the invitation is for a member"
 	case renew:
-		unused = append(unused, "force", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel", "send", "collect", "subdirectories", "archive", "start", "unmanaged")
+		unused = append(unused, "force", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel", "send", "copy", "skip-existing", "collect", "subdirectories", "archive", "start", "unmanaged")
 		reason = "cannot be combined with --renew, which keeps the configuration"
 	case !cmd.Flags().Changed("no-tunnel") && cmd.Flags().Changed("advertise"):
 		return errors.New("--advertise needs --no-tunnel, because a site with a tunnel has no address")

@@ -17,10 +17,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
-	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/config/unit"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/node/service"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 )
 
 // directoriesHelp is the part of the help that init and join share.
@@ -28,6 +29,8 @@ const directoriesHelp = `With CLUSTER=DIRECTORY, the outbox or inbox is a direct
 command gives the node's user and the directory's owner access to each other's
 files, opens the directory for the systemd service, and prints each change.
 An outbox MOVES its files. If it already has some, the command asks first.
+
+` + copyHelp + `
 
 With --start, the command enables and starts the service, and waits until the
 node is ready. Without root or systemd, it starts a background process.`
@@ -51,7 +54,7 @@ func machineFlags(cmd *cobra.Command) *machine {
 	flags.BoolVar(&m.start, "start", false, "start the node and wait until it is ready")
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
 	flags.StringVar(&m.choices.DataDir, "data-dir", "", "directory for the node's identity and state")
-	flags.StringVar(&m.user, "user", "", "user that runs the node (default: you; with sudo, "+setup.ServiceUser+", or the owner of all directories of a node that sends)")
+	flags.StringVar(&m.user, "user", "", "user that runs the node (default: you; with sudo, "+service.User+", or the person who owns all directories of a site that sends)")
 	flags.StringVar(&m.choices.Advertise, "advertise", "", "IP address or DNS name at which other nodes reach this node (default: the host name)")
 	flags.StringVar(&m.choices.HTTP, "http", "", "host:port of the admin API (default: :10088 for a member, "+config.DefaultHTTP+" for a site)")
 	flags.StringVar(&m.choices.Raft, "raft", "", "a member's host:port for raft (default: :10089)")
@@ -68,8 +71,8 @@ func machineFlags(cmd *cobra.Command) *machine {
 // plan combines the flags with an invitation.
 func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (p setup.Plan, err error) {
 	p = m.choices
-	p.Invitation, p.ConfigFile, p.Tunnel = inv, m.config(), tunnel
-	p.Dir = cmp.Or(p.Dir, setup.DefaultDir(p.ConfigFile))
+	p.Invitation, p.ConfigFile, p.Tunnel, p.Starts = inv, m.config(), tunnel, m.start
+	p.IsDirChosen, p.Dir = p.Dir != "", cmp.Or(p.Dir, setup.DefaultDir(p.ConfigFile))
 	if m.force {
 		p.Existing = setup.Replace
 	}
@@ -143,6 +146,7 @@ type configured struct {
 	Backups  []string        `json:"backups"`
 	Outboxes []setup.Spool   `json:"outboxes"`
 	Inboxes  []setup.Spool   `json:"inboxes"`
+	Copies   []setup.Spool   `json:"copies,omitempty"`
 	Warnings []cli.Finding   `json:"warnings"`
 	Next     []nextStep      `json:"next"`
 	Grants   []setup.Grant   `json:"grants"`
@@ -155,7 +159,7 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	if paths := p.ForeignPaths(); m.start && len(paths) > 0 {
 		return m.explainOtherUser(p, paths)
 	}
-	result, err := p.Apply()
+	result, err := p.Apply(ctx)
 	if err != nil {
 		return explainSetup(err, p)
 	}
@@ -171,7 +175,7 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	warnings := warningsFor(ctx, p, result.Config)
 	out := configured{
 		Name: p.Name, Role: "site", Config: p.ConfigFile, Written: append([]string{}, result.Written...), Backups: append([]string{}, result.Backups...),
-		Outboxes: p.Outboxes(), Inboxes: p.Inboxes(), Warnings: cli.Findings(warnings),
+		Outboxes: p.Outboxes(), Inboxes: p.Inboxes(), Copies: p.CopyDirs, Warnings: cli.Findings(warnings),
 		Grants: append([]setup.Grant{}, result.Grants...), Opened: []string{}, Started: running, Next: nextSteps(p, result, running),
 	}
 	if p.IsMember() {
@@ -186,12 +190,15 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	for _, w := range warnings {
 		fmt.Fprintf(c.Stderr, "warning: %s\n", w)
 	}
-	if m.user == "" && p.Owner != nil && p.Owner.Name != setup.ServiceUser {
+	if !p.Alarms.IsZero() {
+		fmt.Fprintf(c.Stderr, "note: the node has the alarms of the inviting member: %s\n", describeAlarms(p.Alarms))
+	}
+	if m.user == "" && p.Owner != nil && p.Owner.Name != service.User {
 		fmt.Fprintf(c.Stderr, "note: the node runs as %s, who owns its directories and can read %s; --user names another user\n", p.Owner.Name, secretName(p.IsMember()))
 	}
 	if p.Existing != setup.Renew {
 		for _, s := range p.SendDirs {
-			noteUnreadable(c.Stderr, s.Path, p.Owner, p.Subdirectories, p.DropIn != "")
+			noteUnreadable(c.Stderr, s.Path, p.Owner, p.Local.Send.Subdirectories(s, p.Subdirectories), p.DropIn != "")
 		}
 	}
 	return cmp.Or(cli.Show(c, out, nil, printConfigured), startErr)
@@ -207,24 +214,24 @@ func (m *machine) explainOtherUser(p setup.Plan, paths []string) error {
 		command, first = "sudo bucket-relay add --user "+config.ShellWord(p.Owner.Name), "Run"
 	}
 	return fmt.Errorf("the node's files belong to the user %s; nothing was changed\n%s this command to give them to %s, and try again:\n  %s",
-		setup.OwnerOf(paths[0]).Name, first, p.Owner.Name, command)
+		perm.OwnerOf(paths[0]).Name, first, p.Owner.Name, command)
 }
 
 // warningsFor returns what 'check' would report, except that a new member may have no spools yet.
 func warningsFor(ctx context.Context, p setup.Plan, cfg config.Config) config.Problems {
 	warnings := slices.DeleteFunc(slices.Clone(cfg.Warnings), func(w config.Problem) bool { return p.IsMember() && w.Line == 0 })
-	var account *config.Account
+	check := preflight.Check{Config: cfg}
 	if p.Owner != nil {
-		account, _ = cfg.ServiceAccount(ctx, p.Owner.Name) // on failure, test the caller's permissions
+		check.User, _ = preflight.Account(ctx, cfg, p.Owner.Name) // on failure, test the caller's permissions
 	}
 	if p.DropIn != "" {
-		cfg = cfg.InUnit(unit.Read(ctx, p.ConfigFile))
+		check.Unit = service.Local().Unit(ctx, p.ConfigFile)
 	}
-	obstacles := node.ObstaclesFor(ctx, cfg, account)
+	obstacles := check.Obstacles(ctx)
 	if p.DropIn != "" && p.DataDir == "" { // systemd gives the default data directory to the unit's user
 		obstacles = slices.DeleteFunc(obstacles, func(o config.Problem) bool { return o.Inaccessible == cfg.DataDir })
 	}
-	return append(warnings, obstacles...)
+	return slices.Concat(warnings, check.Risks(), obstacles)
 }
 
 func printConfigured(w io.Writer, c configured) {
@@ -240,6 +247,9 @@ func printConfigured(w io.Writer, c configured) {
 	}
 	for _, s := range c.Outboxes {
 		fmt.Fprintf(w, "outbox   %s: files that you put here are moved to the cluster %s\n", s.Path, s.Cluster)
+	}
+	for _, s := range c.Copies {
+		fmt.Fprintf(w, "copy     %s\n", describeCopy(s))
 	}
 	for _, s := range c.Inboxes {
 		fmt.Fprintf(w, "inbox    %s: files for the cluster %s arrive here\n", s.Path, s.Cluster)

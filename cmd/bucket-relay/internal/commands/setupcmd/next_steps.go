@@ -8,17 +8,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // accessSteps returns the command that gives a user access to the directories that belong to the node or to root.
 func accessSteps(p setup.Plan, grants []setup.Grant) []nextStep {
 	var dirs []string
-	user := setup.Operator()
+	user := userdb.Operator()
 	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
 		if user != nil && slices.ContainsFunc(grants, func(g setup.Grant) bool { return g.Path == s.Path && g.User == user.Name }) {
 			continue
 		}
-		if uid := setup.OwnerOf(s.Path).UID; p.Owner != nil && (uid == 0 || uid == p.Owner.UID && p.Owner.Name == setup.ServiceUser) {
+		if uid := perm.OwnerOf(s.Path).UID; p.Owner != nil && (uid == 0 || uid == p.Owner.UID && p.Owner.Name == service.User) {
 			dirs = append(dirs, s.Path)
 		}
 	}
@@ -41,14 +44,14 @@ type nextStep struct {
 // nextSteps returns the commands that remain. s is nil unless the node has been started.
 func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
 	sudo, kill, address := "", "kill ", ""
-	if p.Owner != nil || config.StartedBySudo() {
+	if p.Owner != nil || userdb.StartedBySudo() {
 		sudo, kill = "sudo ", "sudo kill "
 	}
-	if p.IsMember() && p.DataDir != "" {
+	if p.DataDir != "" {
 		sudo += "BUCKET_RELAY_DATA_DIR=" + config.ShellWord(p.DataDir) + " "
 	}
-	if p.HTTP = r.Config.HTTP; p.LocalAddress() != cli.DefaultAddr { // a renewal has no flag for it
-		address = " --addr " + config.ShellWord(p.LocalAddress())
+	if local := setup.LocalAddress(r.Config.HTTP); local != cli.DefaultAddr { // a renewal has no flag for it
+		address = " --addr " + config.ShellWord(local)
 	}
 	if p.Existing == setup.Renew {
 		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}
@@ -69,7 +72,7 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
 	}
 	if len(p.Collect) > 0 {
 		invite := sudo + "bucket-relay invite NAME --send " + config.ShellWord(p.Collect[0])
-		if p.Subdirectories {
+		if p.Local.Collect.Subdirectories(p.Inboxes()[0], p.Subdirectories) {
 			invite += " --subdirectories"
 		}
 		steps = append(steps, nextStep{"Invite a machine that sends files here", invite + address + " > NAME.invite"})
@@ -91,7 +94,7 @@ func startCommand(p setup.Plan, r setup.Result) string {
 // processCommand returns the command that runs the node without systemd.
 func processCommand(p setup.Plan, r setup.Result) string {
 	command := "bucket-relay start --config " + config.ShellWord(p.ConfigFile)
-	if p.Owner == nil && config.StartedBySudo() {
+	if p.Owner == nil && userdb.StartedBySudo() {
 		return "sudo " + command
 	}
 	if p.Owner == nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // networkTimeout limits the wait for a node that has no contact with its network, as after a restart.
@@ -238,7 +239,7 @@ func remoteCommand(change *setup.Change, args ...string) string {
 	for _, arg := range args {
 		command += " " + config.ShellWord(arg)
 	}
-	if change.Owner != nil || config.StartedBySudo() {
+	if change.Owner != nil || userdb.StartedBySudo() {
 		return "sudo " + command
 	}
 	return command

@@ -57,7 +57,7 @@ func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, hint string) 
 	return servers, nil
 }
 
-const verifyHint = "Check that this machine can reach these addresses. A site behind a proxy needs --proxy, and 'bucket-relay invite --server' " +
+const verifyHint = "Check that this machine can reach these addresses. A site that must use an HTTP proxy needs --proxy, and 'bucket-relay invite --server' " +
 	"names other addresses. To configure the machine without a connection, use --offline."
 
 // renewHint replaces verifyHint for a renewal, which does not use the servers of the invitation.
@@ -74,7 +74,7 @@ func verifyFailure(err error) string {
 	switch {
 	case errors.Is(err, keyring.ErrOtherKey):
 		return "the server belongs to another network, or the network key has been replaced"
-	case errors.Is(err, keyring.ErrPlain):
+	case errors.Is(err, keyring.ErrPlain) && !errors.Is(err, keyring.ErrHungUp):
 		return "the server does not use encryption, so it is not a member of this network"
 	}
 	return err.Error()

@@ -50,6 +50,7 @@ The command's exit code decides what happens to the file:
             becomes a dead letter after --tries attempts, four hours by default.
             Termination by a signal or by --timeout also counts as a failure.
 
+A restart retries the waiting files at once, without using up an attempt.
 On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and
 'bucket-relay dead retry' returns them to the inbox.
 
@@ -84,6 +85,8 @@ RELAY_NAME and the output use the name without its number.
 
 ` + eachToHelp + `
 
+` + serviceHelp + `
+
 After SIGTERM or Ctrl-C, running commands have --grace to finish. A second
 signal terminates them. An attempt that is terminated this way does not count.`
 
@@ -91,11 +94,13 @@ signal terminates them. An attempt that is terminated this way does not count.`
 func NewEach() *cobra.Command {
 	var cfg each.Config
 	var to destinationFlags
+	var asService serviceFlags
 	cmd := &cobra.Command{
 		Use:   "each INBOX [flags] {-- COMMAND [ARG…] | --to URL}",
 		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
 		Long:  eachHelp,
 		Example: `  bucket-relay each /srv/orders/in -- import-order {}
+  sudo bucket-relay each /srv/orders/in --start -- /usr/local/bin/import-order {}
   bucket-relay each /srv/in --out /srv/out -- jq -c .items
   bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order {}
   bucket-relay each /srv/in --ordered --by-sender --parallel 8 -- import-sales {}
@@ -103,7 +108,7 @@ func NewEach() *cobra.Command {
   bucket-relay each /srv/in --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
   bucket-relay each /srv/in --to sftp://acme@partner.example.com/drop --identity id_ed25519 --known-hosts hosts`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if to.url != "" && len(args) == 1 {
+			if (to.url != "" || asService.stop) && len(args) == 1 {
 				return nil
 			}
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
@@ -124,24 +129,44 @@ func NewEach() *cobra.Command {
 	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")
 	cmd.Flags().BoolVar(&cfg.BySender, "by-sender", false, "with --ordered, keep the order only among the files of one sender")
 	cli.GroupFlags(cmd, "Flags for the order of files", "ordered", "key", "by-sender")
+	asService.register(cmd)
 	to.register(cmd)
 	cli.CompleteFlag(cmd, "out", cli.Directories)
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		cfg.Inbox, cfg.Command = c.Args[0], c.Args[1:]
-		server, err := to.open()
-		if err != nil {
-			return cli.Usage(err)
-		}
-		if server != nil {
-			defer func() { _ = server.Close() }() // all uploads have ended
-			cfg.To = server
-		}
-		if err := cfg.Validate(); err != nil {
-			return cli.Usage(err)
-		}
-		return runEach(ctx, c, cfg)
+		return dispatchEach(ctx, c, &cfg, &to, &asService)
 	})
+}
+
+// dispatchEach validates the command line, and then runs it, checks it or changes its service.
+func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destinationFlags, asService *serviceFlags) error {
+	if err := asService.validate(c.Cmd.Flags(), to.url); err != nil {
+		return cli.Usage(err)
+	}
+	startsUpload := asService.start && to.url != "" // only the service has all that the destination needs
+	if asService.stop || startsUpload {
+		return asService.run(ctx, c, eachJob(cfg, to))
+	}
+	server, err := to.open()
+	if err != nil {
+		return cli.Usage(err)
+	}
+	if server != nil {
+		defer func() { _ = server.Close() }() // all uploads have ended
+		cfg.To = server
+	}
+	if err := cfg.Validate(); err != nil {
+		return cli.Usage(err)
+	}
+	switch {
+	case asService.start:
+		return asService.run(ctx, c, eachJob(cfg, to))
+	case asService.check:
+		return asService.finishCheck(c, each.Check(ctx, *cfg))
+	}
+	cfg.Service = ownService()
+	return runEach(ctx, c, *cfg)
 }
 
 // runEach processes files until a signal arrives. A second signal terminates the running commands.

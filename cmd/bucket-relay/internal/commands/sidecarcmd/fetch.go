@@ -53,6 +53,8 @@ fetched is retried in each round and holds up no other, unless --ordered is set.
 stopped for good, run it once more with --retire. For runs from cron, add --every
 to --once, and the node reports when two runs are missing.
 
+` + serviceHelp + `
+
 Exit codes, of which 3 occurs only with --once, --dry-run and --skip-existing:
 
   0  Success, even if there was no new file.
@@ -71,6 +73,7 @@ const (
 type fetchFlags struct {
 	cfg                                fetch.Config
 	server                             serverFlags
+	asService                          serviceFlags
 	every                              string
 	match, exclude                     []string
 	once, dryRun, skipExisting, retire bool
@@ -87,7 +90,8 @@ func NewFetch() *cobra.Command {
   bucket-relay fetch s3://orders/incoming/ --out /srv/out --skip-existing
   bucket-relay fetch s3://orders/incoming/ --out /srv/out --every '0 6-18 * * MON-FRI Europe/Paris'
   bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --known-hosts hosts --delete
-  bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --once --move-to done`,
+  bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --once --move-to done
+  sudo bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --start`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -111,6 +115,7 @@ func NewFetch() *cobra.Command {
 	cli.GroupFlags(cmd, "Flags that select files", "match", "exclude", "subdirectories", "skip-existing")
 	cli.GroupFlags(cmd, "Flags that say when a file is complete", "settle", "done-file", "accept-older-done-file")
 	cli.GroupFlags(cmd, "Flags that change the server", "delete", "move-to")
+	o.asService.register(cmd)
 	o.server.register(cmd, false)
 	cli.CompleteFlag(cmd, "out", cli.Directories)
 	cli.NoCompletion(cmd, "every", "settle", "done-file", "match", "exclude", "parallel", "move-to")
@@ -118,8 +123,11 @@ func NewFetch() *cobra.Command {
 }
 
 func (o *fetchFlags) run(ctx context.Context, c *cli.Call) error {
-	if err := o.parse(c.Cmd.Flags(), c.Args[0]); err != nil {
+	if err := errors.Join(o.asService.validate(c.Cmd.Flags(), c.Args[0]), o.parse(c.Cmd.Flags(), c.Args[0])); err != nil {
 		return cli.Usage(err)
+	}
+	if o.asService.start || o.asService.stop {
+		return o.asService.run(ctx, c, o.job(ctx, c))
 	}
 	if o.retire {
 		return fetchExit(o.retireSource(ctx, c))
@@ -132,6 +140,9 @@ func (o *fetchFlags) run(ctx context.Context, c *cli.Call) error {
 	o.cfg.Source, o.cfg.CredentialFiles = source, o.server.sftp.cfg.CredentialFiles()
 	if err := errors.Join(rejectWildcards(c.Args[0]), o.cfg.Validate()); err != nil {
 		return cli.Usage(err)
+	}
+	if o.asService.check {
+		return o.asService.finishCheck(c, fetch.Check(ctx, o.cfg))
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
 	defer stop()
@@ -169,6 +180,9 @@ func fetchExit(err error) error {
 // parse completes the configuration, except for its source.
 func (o *fetchFlags) parse(flags *pflag.FlagSet, url string) error {
 	var errs []error
+	if o.cfg.Out == "" && (o.retire || o.asService.start || o.asService.stop) {
+		errs = append(errs, errors.New("--out is missing: specify the fetcher's outbox"))
+	}
 	for _, pair := range [][2]string{{"dry-run", "skip-existing"}, {"retire", "dry-run"}, {"retire", "skip-existing"}} {
 		if flags.Changed(pair[0]) && flags.Changed(pair[1]) {
 			errs = append(errs, fmt.Errorf("--%s cannot be combined with --%s", pair[0], pair[1]))
@@ -216,14 +230,7 @@ func parseFetchSchedule(text string) (func(time.Time) time.Time, error) {
 
 // retireSource retires a fetcher. The URL that `spools` prints needs no credentials, which may be gone by now.
 func (o *fetchFlags) retireSource(ctx context.Context, c *cli.Call) error {
-	if o.cfg.Out == "" {
-		return cli.Usage(errors.New("--out is missing: specify the fetcher's outbox"))
-	}
-	location := c.Args[0]
-	if source, err := o.server.openSource(location); err == nil {
-		location = source.Location()
-		_ = source.Close() // it has no connection
-	}
+	location := o.location(c.Args[0])
 	err := fetch.Retire(o.cfg.Out, location)
 	if errors.Is(err, fs.ErrNotExist) { // the argument is not repeated, because it may contain a password
 		known, _ := fetch.Fetchers(o.cfg.Out)

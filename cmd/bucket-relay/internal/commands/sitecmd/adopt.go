@@ -28,8 +28,15 @@ network key and address as the lost member.
 Without --yes, the command changes nothing and lists the sites that have
 contacted this member. With --yes, the member takes the id of their network and
 records their tokens. If a site connects later, 'bucket-relay status' names it,
-and you repeat the command. After 'backup restore', only the devices that were
-invited after the backup need this command.
+and you repeat the command.
+
+After a restore or a recovery, the command records the devices that were invited
+after the backup. It also lists each later 'sites set' that a site's token
+proves, and takes it with --yes. Until then, the site keeps its rights. To
+overrule such a change, name its cluster or option in 'sites set'.
+
+A member that waits for its network forms one with --yes, even without sites.
+If other nodes may return, the command pauses the outboxes until you resume them.
 
 --snapshot also restores the clusters, collectors, rights and revocations.
 Without it, a revoked site has access again unless you name it in --revoke, and
@@ -62,17 +69,17 @@ a collector misses the files that are sent before it has registered again.`,
 		if errors.Is(err, httpapi.ErrMethod) { // it takes "adopt" for the name of a site
 			return fmt.Errorf("the member at %s runs an older version that cannot adopt sites; upgrade it", c.Node.Addr())
 		}
-		if err == nil && snap != nil && result.Replaces == "" { // a restore would undo all later changes
+		if err == nil && snap != nil && !changesNetwork(result) { // a restore would undo all later changes
 			return fmt.Errorf("this member already belongs to the network of %s, so nothing was changed; "+
 				"omit --snapshot to adopt further sites, or run %s to return to the snapshot's state", *file, c.Suggest("snapshot", "restore", *file))
 		}
 		if err == nil && *yes {
-			result, err = restore.AdoptSites(ctx, c.Node, restore.WithoutRevoked(req, result, saved), snap)
+			result, err = restore.AdoptSites(ctx, c.Node, restore.WithoutRevoked(req, result, saved), snap, result.Forms)
 		}
 		if err := cli.Show(c, result, err, func(w io.Writer, result httpapi.AdoptedSites) { printAdoption(c, w, result, saved) }); err != nil {
 			return err
 		}
-		if !*yes && (result.Replaces != "" || len(result.Sites) > 0) {
+		if !*yes && (changesNetwork(result) || len(result.Sites)+len(result.Rights) > 0) {
 			return cli.Usage(errors.New("nothing was changed; add --yes to confirm"))
 		}
 		return nil
@@ -101,24 +108,50 @@ func printAdoption(c *cli.Call, w io.Writer, result httpapi.AdoptedSites, saved 
 				console.Printable(s.Name), c.Suggest("token", "revoke", id))
 		}
 	}
+	printAdoptedRights(c, w, result)
 	switch network := console.Printable(result.Network); {
-	case result.Replaces == "" && t.Empty():
+	case result.Forms && result.Replaces == "" && (!result.DryRun || network == ""):
+		printNewNetwork(w, result)
+	case !changesNetwork(result) && t.Empty() && len(result.Rights) == 0:
 		fmt.Fprintln(w, "no site waits for an adoption")
-	case result.Replaces == "" && !result.DryRun:
+	case !changesNetwork(result) && t.Empty():
+	case !changesNetwork(result) && !result.DryRun:
 		fmt.Fprintln(w, "the tokens of these sites are recorded")
-	case result.Replaces == "":
+	case !changesNetwork(result):
 	case result.DryRun:
 		fmt.Fprintf(w, "this member would continue network %s; that network must have no other member\n", network)
 	default:
 		fmt.Fprintf(w, "this member continues network %s; its sites reconnect by themselves\n", network)
 	}
 	switch {
-	case result.Replaces == "":
+	case !changesNetwork(result):
 	case saved.NetworkID != "":
 		fmt.Fprintln(w, "a device that is newer than the snapshot takes over from the site's former device, whose token is revoked")
-		fmt.Fprintln(w, "repeat each 'sites revoke' and 'sites set' that is newer than the snapshot")
+		fmt.Fprintln(w, "repeat each 'sites revoke' that is newer than the snapshot")
+		fmt.Fprintln(w, "a site with newer rights keeps them; after it has reconnected, "+c.Suggest("sites", "adopt")+" lists them")
 	default:
 		fmt.Fprintln(w, "without a snapshot, earlier revocations are lost: revoke each stolen or replaced device again")
 		fmt.Fprintln(w, "a site's collector misses the files that are sent before "+c.Suggest("collectors")+" lists it")
 	}
+	printPaused(c, w, result.Paused)
 }
+
+// printAdoptedRights prints the changes of rights that the tokens of sites prove.
+func printAdoptedRights(c *cli.Call, w io.Writer, result httpapi.AdoptedSites) {
+	if len(result.Rights) == 0 {
+		return
+	}
+	t := console.NewTable("SITE", "TOKEN", "ADDRESS", "CHANGE")
+	for _, s := range result.Rights {
+		t.Add(s.Name, s.Token, s.Address, describeRightsChange(s.Before, s.After))
+	}
+	t.Print(w)
+	if result.DryRun {
+		fmt.Fprintln(w, "the sites' tokens have these changes, and the network has lost them; to overrule one, name it in "+c.Suggest("sites", "set")+" first")
+	} else {
+		fmt.Fprintln(w, "the network has these changes again")
+	}
+}
+
+// changesNetwork reports whether an adoption gives the member a network that it did not have.
+func changesNetwork(result httpapi.AdoptedSites) bool { return result.Replaces != "" || result.Forms }

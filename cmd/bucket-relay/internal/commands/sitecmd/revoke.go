@@ -23,7 +23,9 @@ such as 'shop-*'. The command asks before it revokes several sites.
 
 It revokes all tokens of the site, including renewed tokens and unused
 invitations. All nodes then close the site's tunnels and connections. A node
-that is disconnected from the network does so when it reconnects.
+that is disconnected from the network does so when it reconnects. The command
+names such members. A restore of an earlier backup loses the revocation, so save
+a new backup.
 
 A token that was created while a member ran a version before 0.5.0 is found only
 if the site used it last. 'bucket-relay token ls' shows any other such token
@@ -63,9 +65,13 @@ back in service, run 'bucket-relay invite SITE --replace'. To retire it, run
 				return err
 			}
 		}
-		return cli.Show(c, result, nil, func(w io.Writer, result httpapi.RevokedSites) {
+		err = cli.Show(c, result, nil, func(w io.Writer, result httpapi.RevokedSites) {
 			printRevokedSites(c, w, result, func() view.WaitingFiles { return view.CountWaiting(ctx, c.Node, result.Sites) })
 		})
+		if !result.DryRun {
+			view.WarnOfAbsentMembers(ctx, c)
+		}
+		return err
 	})
 }
 

@@ -23,7 +23,7 @@ import (
 
 func newSitesSet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "set SITE... [--send CLUSTER] [--collect CLUSTER[,OPTION]...]",
+		Use:   "set SITE... [--send CLUSTER[,OPTION]...] [--collect CLUSTER[,OPTION]...]",
 		Short: "Change what sites may send and collect",
 		Long: `Change what sites may send and collect, without a login on the sites. SITE is a
 name, or a pattern such as 'shop-*'. Whatever the flags do not name stays as it
@@ -32,11 +32,12 @@ is. The command asks before it changes several sites.
 For each new cluster, a site opens the outbox out/CLUSTER or the inbox
 in/CLUSTER in its base directory, which is /srv/relay by default. A site that is
 offline does so when it returns. 'bucket-relay sites' shows which sites have not
-caught up. An entry in a site's own configuration wins over these changes.
+caught up. A site's own configuration wins over these changes.
 
+` + cli.SendOptionsHelp + `
 ` + cli.InboxOptionsHelp + `
 An option with no- in front, as in CLUSTER,no-processed, turns that option off.
-A value with only such options adds no inbox.
+A value with only such options adds no outbox or inbox.
 
 --no-send and --no-collect withdraw a right at once, even from a site that is
 offline. The site closes the outbox or inbox, and its files stay on its disk.
@@ -44,6 +45,7 @@ If you add the right again, the inbox returns with its options.
 
 The exit code is 1 if a matching site had to be skipped.`,
 		Example: `  bucket-relay sites set 'shop-*' --send alarms --collect prices,replace
+  bucket-relay sites set 'shop-*' --send sales,rate=200KB/s
   bucket-relay sites set depot --collect orders,processed
   bucket-relay sites set shop-4 --no-collect prices --dry-run
   bucket-relay sites set '*' --renew --yes`,
@@ -91,7 +93,7 @@ type rightsFlags struct {
 
 func addRightsFlags(cmd *cobra.Command) *rightsFlags {
 	f, flags := &rightsFlags{}, cmd.Flags()
-	flags.StringArrayVar(&f.send, "send", nil, "let the sites send to this `cluster`; can be repeated")
+	flags.StringArrayVar(&f.send, "send", nil, "let the sites send to a cluster, as `cluster[,option]...`; can be repeated")
 	flags.StringArrayVar(&f.collect, "collect", nil, "let the sites collect for a cluster, as `cluster[,option]...`; can be repeated")
 	flags.StringArrayVar(&f.noSend, "no-send", nil, "withdraw the right to send to this `cluster`; can be repeated")
 	flags.StringArrayVar(&f.noCollect, "no-collect", nil, "withdraw the right to collect for this `cluster`; can be repeated")
@@ -107,8 +109,11 @@ func addRightsFlags(cmd *cobra.Command) *rightsFlags {
 
 // change checks the flags and converts them to a request without sites.
 func (f *rightsFlags) change(cmd *cobra.Command) (httpapi.SiteChange, error) {
-	change := httpapi.SiteChange{Send: f.send, StopSend: f.noSend, StopCollect: f.noCollect, Renew: f.renew}
+	change := httpapi.SiteChange{StopSend: f.noSend, StopCollect: f.noCollect, Renew: f.renew}
 	var err error
+	if change.Send, change.SendOptions, err = setup.ParseSendChanges(f.send, false); err != nil {
+		return change, err
+	}
 	if change.Collect, change.Options, change.StopOptions, err = setup.ParseOptionChanges(f.collect); err != nil {
 		return change, err
 	}
@@ -127,7 +132,8 @@ func (f *rightsFlags) change(cmd *cobra.Command) (httpapi.SiteChange, error) {
 
 // checkSiteChange rejects a change that is empty, contradicts itself or names anything but clusters.
 func checkSiteChange(change httpapi.SiteChange) error {
-	clusters := slices.Concat(change.Send, change.Collect, change.StopSend, change.StopCollect, config.OptionsByCluster(change.StopOptions).Clusters())
+	clusters := slices.Concat(change.Send, change.Collect, change.StopSend, change.StopCollect,
+		config.OptionsByCluster(change.StopOptions).Clusters(), config.SendOptions(change.SendOptions).Clusters())
 	for _, cluster := range clusters {
 		switch {
 		case strings.Contains(cluster, "="):
@@ -157,7 +163,7 @@ func setSites(ctx context.Context, c *httpapi.Client, change httpapi.SiteChange)
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusMethodNotAllowed {
 		err = fmt.Errorf("the member at %s runs an older version that cannot change sites; upgrade the members first", c.Addr())
 	}
-	return result, err
+	return result, cli.ExplainSendOptions(err, c, change.SendOptions)
 }
 
 // applySiteChange asks for confirmation, and makes the change for the sites that it changed in the dry run. The
@@ -284,6 +290,10 @@ func changeNotes(c *cli.Call, s httpapi.SiteChanged, site httpapi.Site) (notes [
 		notes = append(notes, "has not joined yet, and catches up when it does")
 	case site.Managed == "":
 		notes = append(notes, httpapi.NoteUpgrade)
+	case len(s.After.SendOptions) > 0 && !site.AppliesSendOptions:
+		notes = append(notes, httpapi.NoteUpgradeOutboxes)
+	case site.Managed == httpapi.ManagedOff && !config.SendOptions(s.Before.SendOptions).Equal(s.After.SendOptions):
+		notes = append(notes, "opted out with 'managed: false', so it ignores the options of its outboxes; set them there with 'bucket-relay add'")
 	case gains && site.Managed == httpapi.ManagedToken:
 		notes = append(notes, httpapi.NoteBaseDir)
 	case gains && site.Managed == httpapi.ManagedOff:
@@ -297,7 +307,7 @@ func changeNotes(c *cli.Call, s httpapi.SiteChanged, site httpapi.Site) (notes [
 		notes = append(notes, "a new inbox can miss the files that are sent before "+c.Suggest("collectors")+" lists it")
 	}
 	if len(added(s.After.Send, s.Before.Send)) > 0 {
-		notes = append(notes, "files that are not sent yet stay in the site's outbox")
+		notes = append(notes, "files that are not sent yet stay in the site's outbox, and keep the site stuck")
 	}
 	if len(s.RemovedCollectors) > 0 {
 		notes = append(notes, "received files stay in the site's inbox; files that still wait for it keep their senders stuck until you add the right again or drop them; "+cli.Suggest("queue", "ls")+" on a sender shows how")
@@ -314,6 +324,7 @@ func describeRightsChange(before, after httpapi.SiteRights) string {
 		}
 	}
 	list("sends", added(before.Send, after.Send))
+	parts = append(parts, describeSendOptions(before, after)...)
 	list("collects", added(before.Collect, after.Collect))
 	for _, option := range config.InboxOptionNames() {
 		list(optionEffects[option], added(clustersWith(option, before.Options), clustersWith(option, after.Options)))
@@ -333,6 +344,23 @@ func describeRightsChange(before, after httpapi.SiteRights) string {
 		parts = append(parts, "renews its token, which lasts "+console.Age(lifetime))
 	}
 	return cmp.Or(strings.Join(parts, "; "), "gets a new token")
+}
+
+// describeSendOptions lists the changed options of the outboxes that a site keeps.
+func describeSendOptions(before, after httpapi.SiteRights) (parts []string) {
+	all := config.SendOptions(before.SendOptions).Edited(after.SendOptions)
+	for _, cluster := range added(added(after.Send, before.Send), all.Clusters()) {
+		changed := config.Options{}
+		for name := range all[cluster] {
+			if value := after.SendOptions[cluster][name]; value != before.SendOptions[cluster][name] {
+				changed[name] = value
+			}
+		}
+		if len(changed) > 0 {
+			parts = append(parts, "sends "+cluster+" with "+strings.Join(changed.Words(), ","))
+		}
+	}
+	return parts
 }
 
 // added returns the elements of after that before lacks.

@@ -36,8 +36,9 @@ works once, within 5 minutes. The browser then stays logged in for 12 hours, or
 until you log out or the node restarts.
 
 The session has the rights of the command's token, limited to what the page
-does. On a member's machine, run the command as root or as the node's user. If
-the page needs no login, the command prints its plain address.
+does. On a node's machine, run the command as root or as the node's user. If the
+page needs no login, the command prints its plain address. Without a login, the
+page of a site is read-only.
 
 The session may invite sites only with --invite, because an invitation stays
 valid after the session has ended.
@@ -51,7 +52,7 @@ authority, or give the node a certificate of your own with the setting https.`,
   sudo bucket-relay page --invite
   sudo bucket-relay page --host relay.example.com`,
 	}
-	host := cmd.Flags().String("host", "", "host or host:port by which the browser reaches the node (default: the advertised address, or --addr)")
+	host := cmd.Flags().String("host", "", "host or host:port by which the browser reaches the node (default: the address for sites, or --addr)")
 	invite := cmd.Flags().Bool("invite", false, "let the session invite new sites; needs the scope admin")
 	cli.NoCompletion(cmd, "host")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
@@ -82,6 +83,9 @@ authority, or give the node a certificate of your own with the setting https.`,
 		to.Path = "/"
 		valid := time.Duration(link.ValidS) * time.Second
 		if link.Code != "" {
+			if err := c.ProtectOutput(); err != nil {
+				return err
+			}
 			to.Path, to.Fragment = httpapi.PathLogin, link.Code
 			result.Expires = time.Now().Add(valid).UTC().Truncate(time.Second)
 		}
@@ -98,6 +102,8 @@ func explainLink(c *cli.Call, link *url.URL, valid time.Duration) {
 	w := c.Stderr
 	if valid > 0 {
 		fmt.Fprintf(w, "\nOpen this link within %.0f minutes. It works once, and logs in anyone who opens it.\n", valid.Minutes())
+	}
+	if valid > 0 && link.Scheme == "https" {
 		fmt.Fprintf(w, `The browser warns about the certificate unless it trusts the network's own
 authority. The connection is encrypted, but the browser cannot verify the node.
 Continue only on a network that you trust. To avoid the warning, import the output

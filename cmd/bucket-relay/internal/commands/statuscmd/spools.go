@@ -169,11 +169,17 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 	}
 	t.Add(fmt.Sprintf("%s %s", s.Kind, view.WithID(s.CollectorName, s.Name, wide)), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, view.Oldest(s.Queued+s.InFlight, s.OldestS), state)
 	view.AddRemedy(t, s.Remedy)
+	if s.Each != nil {
+		addFailedCommand(t, s.Each.Failed)
+	}
 	if len(s.Targets) == 0 { // a site's report has only the total
 		view.AddRetained(t, s.Retained)
 	}
 	if s.Inbox != nil {
 		view.AddUnprotected(t, s.Inbox.Unprotected)
+	}
+	if s.Copy != nil {
+		addCopy(t, *s.Copy)
 	}
 	for _, f := range s.Fetchers {
 		addFetcher(t, f, s)
@@ -201,6 +207,15 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 	}
 }
 
+func addFailedCommand(t *console.Table, f httpapi.FailedCommand) {
+	if f.LastLine != "" {
+		t.Add("  command's last line", "", "", "", "", f.LastLine)
+	}
+	if f.LogCommand != "" {
+		t.Add("  command's log", "", "", "", "", f.LogCommand)
+	}
+}
+
 // addTarget adds the row of a collector, and its remedy unless the outbox's row already shows it.
 func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide bool) {
 	c := target.Condition()
@@ -213,6 +228,9 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 	}
 	if target.DeliveredBytes > 0 && target.WireBytes > 0 {
 		state += fmt.Sprintf("; %s delivered, %s on the wire", console.Bytes(int64(target.DeliveredBytes)), console.Bytes(int64(target.WireBytes)))
+	}
+	if target.Superseded > 0 {
+		state += fmt.Sprintf("; %d superseded by newer versions", target.Superseded)
 	}
 	if target.SavedBytes > 0 {
 		state += "; patches saved " + console.Bytes(int64(target.SavedBytes))
@@ -229,6 +247,24 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 	if target.Unprotected != "" {
 		t.AddNote("unprotected: " + target.Unprotected)
 	}
+}
+
+// addCopy adds the row of a copied directory.
+func addCopy(t *console.Table, c httpapi.Copy) {
+	state := fmt.Sprintf("%d of %s done", max(0, c.Files-c.Backlog), console.Count(c.Files, "file", "files"))
+	if c.Backlog > 0 {
+		state += ", " + console.Bytes(c.BacklogBytes) + " to go"
+	}
+	if c.Scanning {
+		state += "; not scanned completely"
+	}
+	if c.BufferFull {
+		state += "; copy_buffer is full"
+	}
+	if c.Unanswered > 0 {
+		state += "; no response yet from " + console.Count(c.Unanswered, "inbox", "inboxes")
+	}
+	t.Add("  copy of "+c.Path, strconv.Itoa(c.Backlog), "", "", "", state)
 }
 
 // addFetcher adds the row of a fetcher. It does not repeat a problem that the outbox's row shows.

@@ -26,19 +26,20 @@ func NewStatus() *cobra.Command {
 node is not ready, the output gives the reason, and the exit code is 1.
 
 The status is the worst status of the node's outboxes, its inboxes, its
-connection to the network and the files that its setting expect describes:
+network and the files that its setting expect describes:
 
   ok        There is no problem.
   waiting   There is a problem that should clear up without an operator.
   stuck     An operator must act. The line "remedy" says how.
 
 With --check, the command is a Nagios plugin. It prints one line with
-performance data, then any remedy, and has these exit codes:
+performance data, any remedy, and the node's other problems. On a member, the
+problems include those of the network and its sites. The exit codes are:
 
-  0  OK        Nothing is stuck, and no file is late.
-  1  WARNING   A file has waited for longer than --warn-after. Pauses and
-               send windows do not count. Or the files that an outbox retains
-               until they are processed use half of a limit.
+  0  OK        No problem is a warning or critical, and no file is late.
+  1  WARNING   A problem is a warning, such as an absent member. Or a file has
+               waited for longer than --warn-after. Pauses and send windows
+               do not count.
   2  CRITICAL  Something is stuck, or the node does not respond.
   3  UNKNOWN   The check itself failed, for example for lack of a token.`,
 		Example: `  bucket-relay status

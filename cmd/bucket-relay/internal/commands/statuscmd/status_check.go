@@ -46,6 +46,10 @@ type checked struct {
 	Summary string          `json:"summary"`
 	Remedy  string          `json:"remedy,omitempty"`
 	Backlog *assess.Backlog `json:"backlog,omitempty"` // nil if the node did not respond
+	// Problems is the node's list. For version 0.6.0 and older, it has only the worst problem.
+	Problems []httpapi.ListedProblem `json:"problems,omitempty"`
+
+	others []httpapi.ListedProblem // the problems that Summary does not describe
 }
 
 // runCheck prints the state of a node, and returns it unless it is checkOK.
@@ -83,33 +87,75 @@ func checkNode(ctx context.Context, node *httpapi.Client, warnAfter time.Duratio
 	if err != nil {
 		return checkUnknown, checked{}, err
 	}
+	if status.Status == "" {
+		return checkUnknown, checked{}, fmt.Errorf("node %s has version %s, which reports no status; upgrade it", status.Name, status.Version)
+	}
+	list, err := node.Problems(ctx)
+	if errors.Is(err, httpapi.ErrNotFound) {
+		list, err = releasedProblems(status, spools.Spools), nil
+	}
+	if err != nil {
+		return checkUnknown, checked{}, err
+	}
 	b := assess.BacklogOf(spools.Spools, queues.Queues)
 	b.WarnAfterS = warnAfter.Seconds()
-	condition := status.Condition()
-	switch {
-	case status.Status == "":
-		return checkUnknown, checked{}, fmt.Errorf("node %s has version %s, which reports no status; upgrade it", status.Name, status.Version)
-	case condition.Status == spool.StatusStuck:
-		return checkCritical, checked{Summary: status.Name + " is " + view.ConditionTextWithAge(condition), Remedy: condition.Remedy, Backlog: &b}, nil
-	case b.OldestS > b.WarnAfterS:
-		summary := fmt.Sprintf("%s: a file has waited for %s in %s", status.Name, console.Age(console.Seconds(b.OldestS)), b.Where)
-		if b.Cause.Reason != "" {
-			summary += ": " + b.Cause.Reason
-		}
-		return checkWarning, checked{Summary: summary, Remedy: b.Cause.Remedy, Backlog: &b}, nil
-	}
-	if i := slices.IndexFunc(spools.Spools, func(s httpapi.Spool) bool { return s.Code == spool.CodeRetained && s.Source != httpapi.SourceQueue }); i >= 0 {
-		s := spools.Spools[i]
-		return checkWarning, checked{Summary: fmt.Sprintf("%s: outbox %s: %s", status.Name, s.Name, s.Reason), Remedy: s.Remedy, Backlog: &b}, nil
-	}
-	summary := fmt.Sprintf("%s: %s queued", status.Name, console.Count(b.Files, "file", "files")) + view.AndRetained(b.Retained)
-	if !condition.OK() {
-		summary += "; " + view.ConditionText(condition)
-	}
-	return checkOK, checked{Summary: summary, Backlog: &b}, nil
+	state, result := judge(status.Name, list.Problems, b)
+	return state, result, nil
 }
 
-// printChecked prints the status line with its performance data, and the remedy on a second line.
+// judge returns the state for the highest severity in a node's list. The only other input is the age of the oldest
+// file, because the caller chooses its limit.
+func judge(node string, problems []httpapi.ListedProblem, b assess.Backlog) (checkState, checked) {
+	result := checked{Backlog: &b, Problems: problems, others: problems}
+	var worst httpapi.ListedProblem
+	if len(problems) > 0 {
+		worst = problems[0]
+	}
+	condition := worst.Condition()
+	condition.Reason = worst.Summary()
+	switch {
+	case worst.Severity == spool.SeverityCritical:
+		result.Summary, result.Remedy, result.others = node+" is "+view.ConditionTextWithAge(condition), worst.Remedy, problems[1:]
+		if worst.Kind == httpapi.SourceSite { // the member itself works
+			result.Summary = node + ": a site is " + view.ConditionTextWithAge(condition)
+		}
+		return checkCritical, result
+	case b.OldestS > b.WarnAfterS:
+		result.Summary, result.Remedy = fmt.Sprintf("%s: a file has waited for %s in %s", node, console.Age(console.Seconds(b.OldestS)), b.Where), b.Cause.Remedy
+		if b.Cause.Reason != "" {
+			result.Summary += ": " + b.Cause.Reason
+		}
+		result.others = slices.DeleteFunc(slices.Clone(problems), func(p httpapi.ListedProblem) bool { return strings.Contains(result.Summary, p.Reason) })
+		return checkWarning, result
+	case worst.Severity == spool.SeverityWarning:
+		result.Summary, result.Remedy, result.others = node+": "+worst.Summary(), worst.Remedy, problems[1:]
+		return checkWarning, result
+	}
+	result.Summary = fmt.Sprintf("%s: %s queued", node, console.Count(b.Files, "file", "files")) + view.AndRetained(b.Retained)
+	if worst.Severity == spool.SeverityNotice {
+		result.Summary, result.others = result.Summary+"; "+view.ConditionText(condition), problems[1:]
+	}
+	return checkOK, result
+}
+
+// releasedProblems returns the worst problem of a node of version 0.6.0 or older, which has no list.
+func releasedProblems(status httpapi.Status, spools []httpapi.Spool) httpapi.ProblemList {
+	p := httpapi.ListedProblem{Severity: spool.SeverityNotice, Kind: httpapi.SourceNode, Name: status.Name}
+	p.SetCondition(status.Condition())
+	nearLimit := slices.IndexFunc(spools, func(s httpapi.Spool) bool { return s.Code == spool.CodeRetained && s.Source != httpapi.SourceQueue })
+	switch {
+	case status.Status == httpapi.StatusStuck:
+		p.Severity = spool.SeverityCritical
+	case nearLimit >= 0:
+		p.Severity, p.Kind, p.Name = spool.SeverityWarning, string(httpapi.KindOutbox), spools[nearLimit].Name
+		p.SetCondition(spools[nearLimit].Condition())
+	case status.Condition().OK():
+		return httpapi.ProblemList{}
+	}
+	return httpapi.ProblemList{Problems: []httpapi.ListedProblem{p}}
+}
+
+// printChecked prints the status line with its performance data, the remedy on a second line, and then the other problems.
 func printChecked(w io.Writer, c checked) {
 	fmt.Fprintf(w, "BUCKET-RELAY %s - %s", c.State, pluginText(c.Summary))
 	if b := c.Backlog; b != nil {
@@ -118,6 +164,9 @@ func printChecked(w io.Writer, c checked) {
 	fmt.Fprintln(w)
 	if c.Remedy != "" {
 		fmt.Fprintln(w, "remedy: "+pluginText(c.Remedy))
+	}
+	for _, line := range view.ProblemLines(c.others, httpapi.ListedProblem.Summary) {
+		fmt.Fprintln(w, pluginText(line))
 	}
 }
 
@@ -143,5 +192,8 @@ func ReportCheck(w io.Writer, err error) int {
 
 // isUnreachable distinguishes a node that is down from a node that the command's token does not match.
 func isUnreachable(err error) bool {
+	if errors.Is(err, keyring.ErrHungUp) { // as a proxy does while the node is down
+		return true
+	}
 	return !errors.Is(err, keyring.ErrOtherKey) && !errors.Is(err, keyring.ErrPlain)
 }

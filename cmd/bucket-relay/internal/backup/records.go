@@ -1,0 +1,29 @@
+package backup
+
+import (
+	"path/filepath"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/coverage"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
+)
+
+// records returns the files of the data directory that tell the node about the restore: its state is in a backup, and
+// no site has returned yet.
+func (a Archive) records() ([]Entry, error) {
+	described, err := coverage.Describe(a.Snapshot, nil, a.Saved)
+	if err != nil {
+		return nil, err
+	}
+	latest := Entry{Path: filepath.Join(a.DataDir, datadir.BackupFile), Kind: KindFile, Permissions: a.NodePermissions()}
+	if latest.content, err = coverage.Encode(described); err != nil {
+		return nil, err
+	}
+	sites := a.entry(filepath.Join(a.DataDir, datadir.SitesFile))
+	if sites.Path == "" {
+		return []Entry{latest}, nil
+	}
+	sites.content, err = fleet.MarkRestored(sites.content, time.Now())
+	return []Entry{latest, sites}, err
+}

@@ -1,0 +1,149 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
+)
+
+// copyHelp is the part of the help that init, join and add share.
+const copyHelp = `With --copy, the node only reads the directory, and sends each new or changed
+file once. The command changes no permissions there. It asks whether to send the
+existing files: --yes sends them, and --skip-existing does not.`
+
+// addCopyFlags adds the flags that an invitation cannot carry, because only a machine's operator may publish its files.
+func (f *spoolFlags) addCopyFlags(cmd *cobra.Command) *spoolFlags {
+	cmd.Flags().StringArrayVar(&f.copy, "copy", nil, "send each new file of a directory and leave it there, as `cluster=directory[,option]...`; can be repeated")
+	cmd.Flags().BoolVar(&f.skipExisting, "skip-existing", false, "do not send the files that a directory of --copy has now")
+	cli.CompleteFlag(cmd, "copy", cli.CompleteFromNode(lookup.CompleteClusters))
+	return f
+}
+
+// copies returns the directories of --copy.
+func (f *spoolFlags) copies() ([]setup.Spool, error) {
+	if f.skipExisting && len(f.copy) == 0 {
+		return nil, errors.New("--skip-existing needs --copy")
+	}
+	inv := setup.Invitation{Name: "node"} // only the clusters and directories are used
+	if err := addSpools(&inv.Send, &inv.SendDirs, f.copy, setup.CopiedDir); err != nil {
+		return nil, fmt.Errorf("--copy %w", err)
+	}
+	for _, value := range f.copy {
+		if !strings.Contains(value, "=") {
+			return nil, fmt.Errorf("--copy %q: want CLUSTER=DIRECTORY", value)
+		}
+	}
+	return inv.SendDirs, inv.CheckNames()
+}
+
+// planCopies gives the machine its copied directories. They replace the outboxes that only the invitation asks for.
+func (f *spoolFlags) planCopies(m *machine, inv *setup.Invitation) (err error) {
+	if m.choices.CopyDirs, err = f.copies(); err != nil {
+		return cli.Usage(err)
+	}
+	isReplaced := func(cluster string) bool {
+		return slices.Contains(clustersOf(f.copy), cluster) && !slices.Contains(clustersOf(f.send), cluster)
+	}
+	inv.Send = slices.DeleteFunc(inv.Send, isReplaced)
+	inv.SendDirs = slices.DeleteFunc(inv.SendDirs, func(s setup.Spool) bool { return isReplaced(s.Cluster) })
+	return nil
+}
+
+// chooseForPlan decides about the existing files of a new node's copied directories.
+func (f *spoolFlags) chooseForPlan(ctx context.Context, c *cli.Call, p *setup.Plan, yes bool) error {
+	if p.IsConfigured() {
+		return nil
+	}
+	for _, s := range p.CopyDirs {
+		if skips, err := f.skips(ctx, c, s, p.Local.Copy.Subdirectories(s, p.Subdirectories), yes); err != nil {
+			return err
+		} else if skips {
+			p.Skipped = append(p.Skipped, s.Path)
+		}
+	}
+	return nil
+}
+
+// chooseForChange is chooseForPlan for add. It returns the consequences for directories that have a record.
+func (f *spoolFlags) chooseForChange(ctx context.Context, c *cli.Call, change *setup.Change, yes bool) (consequences []string, _ error) {
+	for _, o := range change.Outboxes {
+		switch {
+		case !o.IsCopied || !o.GainsFiles():
+		case change.HasRecord(o.Path) && f.skipExisting:
+			return nil, cli.Usage(fmt.Errorf("%s has been copied before, and --skip-existing applies only the first time; nothing was changed", o.Path))
+		case change.HasRecord(o.Path):
+			consequences = append(consequences, o.Path+" has been copied before. All its files that were neither sent nor skipped will be sent.")
+		default:
+			if skips, err := f.skips(ctx, c, o.Spool, o.Subdirectories, yes); err != nil {
+				return nil, err
+			} else if skips {
+				change.Skipped = append(change.Skipped, o.Path)
+			}
+		}
+	}
+	return consequences, nil
+}
+
+// skips describes the existing files of a directory, and reports whether the operator wants them skipped.
+func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, subdirectories, yes bool) (bool, error) {
+	files, size, err := copydir.Survey(ctx, copydir.Existing{Dir: s.Path, Subdirectories: subdirectories})
+	isPartial := errors.Is(err, copydir.ErrUnreadableDir)
+	switch {
+	case isPartial && f.skipExisting:
+		return false, fmt.Errorf("cannot skip the files in %s: %w; make it readable, or send the existing files with --yes; nothing was changed", s.Path, err)
+	case isPartial:
+		fmt.Fprintf(c.Stderr, "warning: in %s, %v, so its files are not counted; make it readable, or match it with `ignore`\n", s.Path, err)
+	case err != nil:
+		return false, fmt.Errorf("count the files in %s: %w; nothing was changed", s.Path, err)
+	}
+	if !subdirectories {
+		content, _ := setup.Survey(s.Path, false, func(string) bool { return true }) // it has just been read
+		noteSkippedDirs(c.Stderr, s.Path, content)
+	}
+	fmt.Fprintf(c.Stderr, "%s contains %s (%s).\n", s.Path, console.Count(files, "file", "files"), console.Bytes(size))
+	if isEmpty := files == 0 && !isPartial; isEmpty || f.skipExisting || yes {
+		return f.skipExisting, nil
+	}
+	answer, err := askOnTerminal(ctx, *c, "Send them to the cluster "+s.Cluster+" too? [y/n] ")
+	if err != nil && !errors.Is(err, cli.ErrNoAnswer) {
+		return false, err
+	}
+	switch strings.ToLower(answer) {
+	case "y", "yes":
+		return false, nil
+	case "n", "no":
+		return true, nil
+	}
+	return false, cli.Usage(errors.New("add --yes to send the existing files, or --skip-existing to send only new and changed files; nothing was changed"))
+}
+
+func describeCopy(s setup.Spool) string {
+	return s.Path + ": new and changed files are copied to the cluster " + s.Cluster
+}
+
+// warnOfUnreadableCopies prints why the node cannot read a copied directory.
+func warnOfUnreadableCopies(ctx context.Context, w io.Writer, change *setup.Change) {
+	check := preflight.Check{Config: change.Next}
+	if user := change.User(); user != nil {
+		check.User, _ = preflight.Account(ctx, change.Next, user.Name) // on failure, test the caller's permissions
+	}
+	if change.Unit != nil {
+		check.Unit = service.Local().Unit(ctx, change.Config.File)
+	}
+	for _, p := range check.UnreadableCopies() {
+		fmt.Fprintf(w, "warning: %s\n", p)
+	}
+}

@@ -1,0 +1,101 @@
+package setupcmd
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// optionsHelp is the part of the help that init, join and add share.
+func optionsHelp() string {
+	return `Settings follow a comma, under their names in the configuration, as in
+sales,ordered,rate=1MB/s. no-NAME restores the default. A value with a comma
+needs quotes of its own, as in 'sales,send_window="Sat,Sun Europe/Berlin"'.
+` + listOptions("--send and --copy", config.OutboxSchema()) + "\n" + listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp
+}
+
+// listOptions lists the options of a flag on indented lines.
+func listOptions(flag string, schema config.Schema) string {
+	const width = 80
+	text, line := "", "  "+flag+":"
+	for _, name := range schema.Names() {
+		if len(line)+len(name)+2 > width {
+			text, line = text+line+"\n", "   "
+		}
+		line += " " + name + ","
+	}
+	return text + strings.TrimSuffix(line, ",")
+}
+
+// takeOptions removes the options from the values of the flags. The invitation gets the options that a token can carry.
+func (f *spoolFlags) takeOptions(inv *setup.Invitation, resolve func(string) (string, error)) (err error) {
+	if f.options.Send, err = f.cutOptions("--send", f.send, config.OutboxSchema(), resolve); err != nil {
+		return err
+	}
+	if f.options.Copy, err = f.cutOptions("--copy", f.copy, config.OutboxSchema(), setup.CopiedDir); err != nil {
+		return err
+	}
+	if f.options.Collect, err = f.cutOptions("--collect", f.collect, config.InboxSchema(), resolve); err != nil {
+		return err
+	}
+	inv.Options = inv.Options.Edited(f.on, nil)
+	if err := cmp.Or(config.CheckOptionChange(f.on, f.off), config.CheckInboxOptions(inv.AllOptions().Edited(nil, f.off))); err != nil {
+		return fmt.Errorf("--collect: %w", err)
+	}
+	return nil
+}
+
+// cutOptions is takeOptions for the values of one flag.
+func (f *spoolFlags) cutOptions(flag string, values []string, schema config.Schema, resolve func(string) (string, error)) (setup.SpoolOptions, error) {
+	all := setup.SpoolOptions{}
+	for i, text := range values {
+		v, err := setup.ParseValue(flag, text, schema)
+		if err != nil {
+			return nil, err
+		}
+		values[i] = v.Target
+		f.on, f.off = f.on.Edited(config.OptionsByCluster{v.Cluster: v.On}, nil), f.off.Edited(config.OptionsByCluster{v.Cluster: v.Off}, nil)
+		s := setup.Spool{Cluster: v.Cluster}
+		if _, dir, hasDir := strings.Cut(v.Target, "="); hasDir {
+			s.Path, _ = resolve(dir) // addSpools reports the error
+		}
+		if all[s], err = all[s].Merged(v.Options); err != nil {
+			return nil, fmt.Errorf("%s %s: %w", flag, v.Cluster, err)
+		}
+	}
+	return all, nil
+}
+
+// expiryOfPlan describes the existing files that the option keep would delete from a new node's archive.
+func expiryOfPlan(p setup.Plan) []string {
+	if p.Archive == "" || !slices.ContainsFunc(p.Outboxes(), p.Local.Send.Expires) {
+		return nil
+	}
+	return describeExpiry(p.Archive)
+}
+
+// expiryOfChange is like expiryOfPlan for each archive that keeps its files for a shorter time than before.
+func expiryOfChange(change *setup.Change) (all []string) {
+	for _, u := range change.Next.Uploaders {
+		expiredAsEarly := func(old config.Uploader) bool { return old.Archive == u.Archive && old.Keep > 0 && old.Keep <= u.Keep }
+		if u.Keep > 0 && !slices.ContainsFunc(change.Config.Uploaders, expiredAsEarly) {
+			all = append(all, describeExpiry(u.Archive)...)
+		}
+	}
+	return all
+}
+
+func describeExpiry(archive string) []string {
+	content, _ := setup.Survey(archive, true, func(string) bool { return true }) // applying the change reports the error
+	if content.Files == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("The archive %s contains %s. The option keep DELETES each file there when it is old enough.",
+		archive, console.Count(content.Files, "file", "files"))}
+}

@@ -1,0 +1,152 @@
+package sidecarcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/instance"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
+)
+
+// eachJob describes the service of each. An inbox has at most one. cfg holds the values of the flags.
+func eachJob(cfg *each.Config, to *destinationFlags) job {
+	watch := each.Watch{Inbox: cfg.Inbox}
+	return job{
+		newCommand: NewEach, url: to.url, server: &to.serverFlags,
+		nameHint: cmp.Or(accountOf(to.url), filepath.Base(strings.TrimSuffix(canonicalDir(cfg.Inbox), "/in"))),
+		identify: func(flags *pflag.FlagSet) []string { return []string{canonicalDir(flags.Arg(0))} },
+		isWorking: func() bool {
+			activity, _ := watch.Activity() // the check reports an unusable inbox
+			return !activity.Started.IsZero()
+		},
+		complete: func(p *instance.Plan) (string, []string, error) { return completeEach(p, cfg) },
+		afterStop: func() []string {
+			if counts, _ := watch.Count(); counts.Waiting+counts.Dead > 0 { // the node reports an unreadable journal
+				files := console.Count(counts.Waiting+counts.Dead, "unfinished file", "unfinished files")
+				return []string{fmt.Sprintf("%s/.relay/each keeps %s; see %s", cfg.Inbox, files, cli.Suggest("spools"))}
+			}
+			return nil
+		},
+	}
+}
+
+func completeEach(p *instance.Plan, cfg *each.Config) (inbox string, command []string, err error) {
+	if inbox, err = openSpool(p, cfg.Inbox, "--collect"); err != nil {
+		return "", nil, err
+	}
+	if cfg.Grace > each.DefaultGrace {
+		p.Settings.Grace = cfg.Grace
+	}
+	p.Journals = []string{filepath.Join(inbox, ".relay", "each")}
+	if cfg.Out != "" {
+		if cfg.Out, err = openSpool(p, cfg.Out, "--send"); err != nil {
+			return "", nil, err
+		}
+		p.Journals = append(p.Journals, filepath.Join(cfg.Out, ".each"))
+	}
+	if len(cfg.Command) == 0 {
+		return inbox, nil, nil
+	}
+	command, err = p.OpenCommand(cfg.Command)
+	return inbox, append([]string{"--"}, command...), err
+}
+
+// ownService returns the commands for the packaged unit that runs this process, if there is one.
+func ownService() each.Service {
+	unit := os.Getenv(service.UnitVariable)
+	if unit == "" {
+		return each.Service{}
+	}
+	return each.Service{LogCommand: logCommand(unit), RestartCommand: "sudo systemctl restart " + config.ShellWord(unit)}
+}
+
+// job describes the service of fetch. A source has at most one for each outbox.
+func (o *fetchFlags) job(ctx context.Context, c *cli.Call) job {
+	address := c.Args[0]
+	return job{
+		newCommand: NewFetch, url: address, server: &o.server, identify: identifyFetch, nameHint: accountOf(address),
+		isWorking: func() bool {
+			all, _ := fetch.Fetchers(o.cfg.Out) // the check reports an unusable outbox
+			return slices.ContainsFunc(all, func(f fetch.Fetcher) bool { return f.IsRunning && f.Source == o.location(address) })
+		},
+		complete: func(p *instance.Plan) (_ string, _ []string, err error) {
+			o.cfg.Out, err = openSpool(p, o.cfg.Out, "--send")
+			return address, nil, err
+		},
+		afterStop: func() []string {
+			location := o.location(address)
+			if err := fetch.Retire(o.cfg.Out, location); err != nil {
+				return []string{fmt.Sprintf("the fetcher is not retired (%v); if %s lists it, run the command shown there", err, cli.Suggest("spools"))}
+			}
+			_ = reportDeadLetters(ctx, c, o.cfg.Out, location) // the node reports them too
+			return nil
+		},
+	}
+}
+
+// accountOf returns the user of an SFTP URL or the bucket of an S3 URL, or else "".
+func accountOf(address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return ""
+	}
+	return cmp.Or(u.User.Username(), u.Hostname())
+}
+
+// location returns the name under which an outbox knows a source. It needs no credentials.
+func (o *fetchFlags) location(address string) string {
+	if location, err := sftp.Location(address); err == nil {
+		return location
+	}
+	source, err := o.server.openSource(address)
+	if err != nil {
+		return address
+	}
+	defer func() { _ = source.Close() }() // it has no connection
+	return source.Location()
+}
+
+func identifyFetch(flags *pflag.FlagSet) []string {
+	source, err := sftp.Location(flags.Arg(0))
+	if err != nil {
+		source = strings.TrimSuffix(flags.Arg(0), "/") + "/"
+	}
+	identity := []string{source, "--out", canonicalDir(flags.Lookup("out").Value.String())}
+	if endpoint := flags.Lookup("endpoint").Value.String(); endpoint != "" {
+		identity = append(identity, "--endpoint", strings.TrimSuffix(endpoint, "/"))
+	}
+	return identity
+}
+
+// openSpool opens an inbox or outbox for the service. addFlag is the flag of the command add that creates it.
+func openSpool(p *instance.Plan, dir, addFlag string) (string, error) {
+	path, err := p.Open(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%s does not exist; correct the path, or create it with %s", dir, cli.Suggest("add", addFlag, "CLUSTER="+canonicalDir(dir)))
+	}
+	return path, err
+}
+
+func canonicalDir(dir string) string {
+	if resolved, err := setup.ResolveDir(dir); err == nil {
+		return resolved
+	}
+	return filepath.Clean(dir)
+}

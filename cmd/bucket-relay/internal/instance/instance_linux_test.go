@@ -1,0 +1,113 @@
+package instance
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
+)
+
+func newTestPlan() *Plan {
+	return NewPlan(service.Instance{Command: "each", Name: "x"}, service.Definition{User: &userdb.User{UID: 4711, GID: 4711}})
+}
+
+func TestOnlyTheArgumentsAreReplaced(t *testing.T) {
+	args := []string{"/srv/a b", "--", `it's "$x" \`, "two\nlines"}
+	for _, old := range []string{"", "ARGS=/srv/in -- echo it's\n", "ARGS=\"a \\\" \n b\"\n", " ARGS='a\nb'\nARGS=c \\\n d\n"} {
+		got := withArgs(withArgs("# note\n"+old+"MY_ARGS='1'\n", args), args)
+		if !slices.Equal(setup.ArgumentsInOptions(got), args) || withoutArgs(got) != "# note\nMY_ARGS='1'\n" {
+			t.Errorf("%q became %q", old, got)
+		}
+	}
+}
+
+func TestFreeName(t *testing.T) {
+	taken := []Installed{{Instance: service.Instance{Name: "acme"}}}
+	for hint, want := range map[string]string{"acme": "acme-2", "../a b%i": "a-b-i", "注文": "files"} {
+		if got := FreeName(hint, taken); got != want {
+			t.Errorf("%q: got %q, want %q", hint, got, want)
+		}
+	}
+}
+
+func TestCommandOpensThePathsThatItNames(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	if err := os.MkdirAll("done", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, dir+"/done/rules.txt", "")
+	for _, c := range []struct{ arg, want, opened string }{
+		{arg: "."}, {arg: "/"}, {arg: "/dev/null"}, {arg: "s/a/b/"}, {arg: "/^a/d"}, {arg: "done"}, {arg: "https://example.com/tmp"},
+		{arg: "done/rules.txt", want: dir + "/done/rules.txt"},
+		{arg: "--to=done/", want: "--to=" + dir + "/done/", opened: dir + "/done"},
+		{arg: "-t" + dir + "/done", opened: dir + "/done"},
+		{arg: "file://" + dir + "/done/", opened: dir + "/done"},
+		{arg: dir + "/done/new/a.log", opened: dir + "/done"},
+		{arg: `gzip >` + dir + `/done/"$RELAY_NAME".gz`, opened: dir + "/done"},
+	} {
+		if c.want == "" {
+			c.want = c.arg
+		}
+		p := newTestPlan()
+		got, err := p.OpenCommand([]string{"sh", c.arg})
+		if err != nil || got[1] != c.want || strings.Join(p.Settings.Writable, " ") != c.opened {
+			t.Errorf("%q: got %q with %+v, %v", c.arg, got, p.Settings, err)
+		}
+	}
+}
+
+func TestServiceGetsOnlyItsAWSProfile(t *testing.T) {
+	home := t.TempDir()
+	for _, assignment := range os.Environ() {
+		if name, _, _ := strings.Cut(assignment, "="); IsAWSVariable(name) {
+			t.Setenv(name, "")
+		}
+	}
+	t.Setenv("HOME", home)
+	t.Setenv("AWS_PROFILE", "partner")
+	if err := os.MkdirAll(home+"/.aws", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, home+"/.aws/credentials", "[default]\na = 1\n[partner]\na = 2\n[other]\na = 3\n")
+	p := newTestPlan()
+	err := p.InheritAWS()
+	if got := p.credentials[p.Variables["AWS_SHARED_CREDENTIALS_FILE"]]; err != nil || string(got) != "[partner]\na = 2\n" || p.Variables["AWS_PROFILE"] != "partner" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	p = newTestPlan()
+	if p.Variables["AWS_CONFIG_FILE"] = home + "/missing"; p.InheritAWS() == nil {
+		t.Error("a missing file is accepted")
+	}
+}
+
+func TestWritableFileOpensItsDirectory(t *testing.T) {
+	dir, p := t.TempDir(), newTestPlan()
+	p.definition.User.UID = os.Geteuid()
+	nodetest.MustWrite(t, dir+"/all.csv", "")
+	if got, err := p.Open(dir + "/all.csv"); err != nil || got != dir+"/all.csv" || !slices.Equal(p.Settings.Writable, []string{dir}) {
+		t.Errorf("got %q with %+v, %v", got, p.Settings, err)
+	}
+}
+
+func TestCommandSharesTheTemporaryDirectories(t *testing.T) {
+	for _, dir := range []string{"/tmp", "/var/tmp/done", "/srv/done"} {
+		got := service.InstanceSettings{Writable: []string{dir}, RunsCommand: true}.DropIn("each")
+		if !strings.Contains(got, "PrivateTmp=no") || strings.Contains(got, "BindPaths") {
+			t.Errorf("%s: %s", dir, got)
+		}
+	}
+}
+
+func TestVariableOpensItsPath(t *testing.T) {
+	dir, p := t.TempDir(), newTestPlan()
+	p.Variables = map[string]string{"OUT": dir + "/new file", "PATH": "/usr/local/bin:/bin", "TOKEN": "/x9/y"}
+	if _, err := p.OpenCommand([]string{"sh"}); err != nil || !slices.Equal(p.Settings.Writable, []string{dir}) {
+		t.Errorf("got %+v, %v", p.Settings, err)
+	}
+}

@@ -1,0 +1,122 @@
+package setup
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/edit"
+)
+
+// LocalOptions has the options that go into this machine's configuration, for each kind of directory.
+type LocalOptions struct{ Send, Copy, Collect SpoolOptions }
+
+// SpoolOptions maps directories to their options. A key without a path stands for each directory of its cluster.
+type SpoolOptions map[Spool]config.Options
+
+func (o SpoolOptions) of(s Spool) config.Options {
+	all := config.Options{}
+	maps.Copy(all, o[Spool{Cluster: s.Cluster}])
+	maps.Copy(all, o[s])
+	return all
+}
+
+// optionSubdirectories is the one option that also decides about permissions and questions.
+const optionSubdirectories = "subdirectories"
+
+// Subdirectories reports whether a directory includes its subdirectories. Its option wins over the flag.
+func (o SpoolOptions) Subdirectories(s Spool, flag bool) bool {
+	if value, isNamed := o.of(s)[optionSubdirectories]; isNamed {
+		return value == "true"
+	}
+	return flag
+}
+
+// needsEntry reports whether the options make a directory differ from a managed directory.
+func (o SpoolOptions) needsEntry(s Spool, subdirectories bool) bool {
+	return o.of(s).HasValues() || o.Subdirectories(s, subdirectories) != subdirectories
+}
+
+// narrowed returns the addition for one directory.
+func (a Addition) narrowed(all SpoolOptions, s Spool) Addition {
+	a.options = all.of(s)
+	if _, isNamed := a.options[optionSubdirectories]; isNamed {
+		a.Subdirectories = new(all.Subdirectories(s, false))
+		delete(a.options, optionSubdirectories)
+	}
+	return a
+}
+
+// withOptions returns the settings of a new entry with options, which replace the settings of the same names.
+func withOptions(entry []edit.Setting, schema config.Schema, options config.Options) []edit.Setting {
+	for _, s := range schema.Settings(options) {
+		outer, inner, isNested := strings.Cut(s.Name, ".")
+		i := slices.IndexFunc(entry, func(old edit.Setting) bool { return old.Name == outer })
+		switch {
+		case isNested && s.Value == "":
+		case isNested && i >= 0:
+			entry[i].Value = strings.TrimSuffix(entry[i].Value, " }") + ", " + inner + ": " + s.Value + " }"
+		case isNested:
+			entry = append(entry, setting(outer, "{ "+inner+": "+s.Value+" }"))
+		case i >= 0:
+			entry[i] = s
+		default:
+			entry = append(entry, s)
+		}
+	}
+	return slices.DeleteFunc(entry, func(s edit.Setting) bool { return s.Value == "" })
+}
+
+// lastEntry is the index of an entry that has just been appended.
+const lastEntry = -1
+
+// setOptions applies options to an entry of the draft. subject names the entry in [Change.Edits].
+func (c *Change) setOptions(schema config.Schema, index int, subject string, options config.Options) error {
+	for _, s := range schema.Settings(options) {
+		switch changed, err := c.draft.Update(schema.List, index, s); {
+		case err != nil:
+			return err
+		case changed && s.Value == "":
+			c.Edits = append(c.Edits, Edit{Path: subject, Effect: s.Name + " removed"})
+		case changed:
+			c.Edits = append(c.Edits, Edit{Path: subject, Effect: s.String()})
+		}
+	}
+	return nil
+}
+
+// Expires reports whether the options start to delete the old files of a directory's archive.
+func (o SpoolOptions) Expires(s Spool) bool { return o.of(s)["keep"] != "" }
+
+// KeepInvitedOptions gives the outboxes of a site that has opted out of management the options of its invitation, because
+// the node will not take them from its token. The site's own options win.
+func (p *Plan) KeepInvitedOptions() {
+	if p.Management != OptedOut {
+		return
+	}
+	for cluster, invited := range p.rights().SendOptions {
+		ofCopies := maps.Clone(invited)
+		delete(ofCopies, "ordered") // see UnorderedCopies
+		p.Local.Send, p.Local.Copy = p.Local.Send.withDefaults(cluster, invited), p.Local.Copy.withDefaults(cluster, ofCopies)
+	}
+}
+
+func (o SpoolOptions) withDefaults(cluster string, defaults config.Options) SpoolOptions {
+	all, key := SpoolOptions{}, Spool{Cluster: cluster}
+	maps.Copy(all, o)
+	all[key] = config.Options{}
+	maps.Copy(all[key], defaults)
+	maps.Copy(all[key], o[key])
+	return all
+}
+
+// UnorderedCopies returns the copied directories for which the invitation asks for an order, which they cannot keep.
+func (p Plan) UnorderedCopies() []Spool {
+	return slices.DeleteFunc(slices.Clone(p.CopyDirs), func(s Spool) bool { return p.rights().SendOptions[s.Cluster]["ordered"] != "true" })
+}
+
+// sendsTrees reports whether any outbox includes its subdirectories.
+func (p Plan) sendsTrees() bool {
+	return slices.ContainsFunc(p.Outboxes(), func(s Spool) bool { return p.Local.Send.Subdirectories(s, p.Subdirectories) })
+}

@@ -1,0 +1,211 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// This file parses CLUSTER[=DIRECTORY][,OPTION]..., the value of --send, --copy and --collect.
+
+// Value is a parsed value of such a flag.
+type Value struct {
+	Cluster string
+	Target  string // CLUSTER or CLUSTER=DIRECTORY
+	// On and Off name the [config.InboxOptions], which a token can carry. Options has all other settings.
+	On, Off []string
+	Options config.Options
+}
+
+// ParseValue parses the value of a flag for an entry of the given schema.
+func ParseValue(flag, text string, schema config.Schema) (Value, error) {
+	v := Value{Target: text[:optionsStart(text, schema)]}
+	v.Cluster, _, _ = strings.Cut(v.Target, "=")
+	if v.Target == text {
+		return v, nil
+	}
+	err := v.parseOptions(text[len(v.Target)+1:], schema)
+	switch isUnknown := errors.Is(err, config.ErrUnknownOption); {
+	case isUnknown && v.Target == v.Cluster:
+		err = fmt.Errorf("%w\nFor several clusters, repeat %s", err, flag)
+	case isUnknown:
+		err = fmt.Errorf("%w\nIf the comma belongs to the directory's name, end the name with a slash", err)
+	case err == nil && v.Cluster == "*":
+		err = errors.New("an option needs the name of one cluster")
+	case err == nil:
+		return v, nil
+	case v.Target == v.Cluster && strings.Contains(text, "=/"):
+		err = fmt.Errorf("%w; put the options after the directory, as in CLUSTER=DIRECTORY,OPTION", err)
+	}
+	return v, fmt.Errorf("%s %q: %w", flag, text, err)
+}
+
+func (v *Value) parseOptions(text string, schema config.Schema) error {
+	words, err := config.SplitOptions(text)
+	if err != nil {
+		return err
+	}
+	var others []string
+	for _, word := range words {
+		typed, _, _ := strings.Cut(word, "=")
+		switch name, isOff := inboxOption(word, schema); {
+		case name != "" && isOff:
+			v.Off = append(v.Off, name)
+		case name != "":
+			v.On = append(v.On, name)
+		case isInboxOption(typed, schema):
+			return fmt.Errorf("%s takes no value", typed)
+		default:
+			others = append(others, word)
+		}
+	}
+	if v.Options, err = schema.Parse(others); err != nil {
+		return err
+	}
+	for _, o := range config.InboxOptions() {
+		setting, _, _ := strings.Cut(o.Setting, ": ")
+		value, isNamed := v.Options[setting]
+		if isNamed && slices.Contains(v.On, o.Name) {
+			return fmt.Errorf("%s is given twice, with different values", setting)
+		}
+		if isNamed && value == "" { // the option may come from a token
+			v.Off = append(v.Off, o.Name)
+		}
+	}
+	return nil
+}
+
+// inboxOption returns the name of the [config.InboxOption] that a word spells in its short form or as a setting, or "".
+func inboxOption(word string, schema config.Schema) (name string, isOff bool) {
+	if schema.List != collectors {
+		return "", false
+	}
+	for _, o := range config.InboxOptions() {
+		switch optionName(word) {
+		case o.Name, optionName(strings.Replace(o.Setting, ": ", "=", 1)):
+			return o.Name, false
+		case "no-" + o.Name, o.Name + "=false":
+			return o.Name, true
+		}
+	}
+	return "", false
+}
+
+func optionName(word string) string {
+	return strings.ReplaceAll(strings.ToLower(strings.TrimSpace(word)), "_", "-")
+}
+
+func isInboxOption(word string, schema config.Schema) bool {
+	name, _ := inboxOption(word, schema)
+	return name != ""
+}
+
+// optionsStart returns the position of the comma before the first option, or the length of the text. A comma belongs to
+// the directory if that directory exists, or if a slash follows it before the first NAME=VALUE.
+func optionsStart(text string, schema config.Schema) int {
+	first := strings.IndexAny(text+",", ",=")
+	if first == len(text) || text[first] == ',' {
+		return first
+	}
+	start := len(text)
+	for i := first + 1 + existingPrefix(text[first+1:], schema); i < len(text); i++ {
+		if os.IsPathSeparator(text[i]) {
+			start = len(text)
+		} else if text[i] == ',' {
+			if start = min(start, i); beginsWithSetting(text[i+1:], schema) || followsDirectory(text[first+1:i], text[i+1:]) {
+				break
+			}
+		}
+	}
+	return start
+}
+
+// existingPrefix returns the length of the longest existing path with a comma at the start of a text. As in earlier
+// releases, an inbox option at the end of such a path is still an option.
+func existingPrefix(text string, schema config.Schema) int {
+	for end := len(text); strings.Contains(text[:end], ","); end = strings.LastIndexAny(text[:end], `,/\`) {
+		path, _ := ExpandDir(text[:end]) // the caller reports an invalid path
+		if last := text[strings.LastIndexByte(text[:end], ',')+1 : end]; exists(path) && !isInboxOption(last, schema) {
+			return end
+		}
+	}
+	return 0
+}
+
+// followsDirectory reports whether the text after a comma is meant as options of the existing directory before it. A
+// wrong option with a slash would otherwise name a new directory, and the files of the existing one would stay unsent.
+func followsDirectory(dir, rest string) bool {
+	path, _ := ExpandDir(dir) // the caller reports an invalid path
+	beforeSlash, _, _ := strings.Cut(rest, "/")
+	hasValue := strings.Contains(beforeSlash, "=") || strings.Contains(rest+",", "B/s,")
+	hasFinalSlash := strings.Contains(rest+",", "/,")
+	return hasValue && !hasFinalSlash && exists(path)
+}
+
+// beginsWithSetting reports whether a text begins with NAME=VALUE, even misspelled, instead of the rest of a path.
+func beginsWithSetting(text string, schema config.Schema) bool {
+	word, _, _ := strings.Cut(text, ",")
+	name, value, hasValue := strings.Cut(word, "=")
+	if !hasValue || strings.ContainsAny(name, `/\`) {
+		return false
+	}
+	if strings.HasSuffix(value, "/") {
+		return schema.IsPattern(name)
+	}
+	isRate := strings.HasSuffix(value, "/s")
+	return isRate || schema.Nearest(name) != ""
+}
+
+// ParseSendChanges splits the values of --send in 'invite' and 'sites set' into the targets, and the options that
+// the centre chooses. A value that only restores defaults has no target, unless keepsAll is set.
+func ParseSendChanges(values []string, keepsAll bool) (targets []string, options config.SendOptions, _ error) {
+	for _, text := range values {
+		v, err := ParseValue("--send", text, config.OutboxSchema())
+		if err != nil {
+			return nil, nil, err
+		}
+		if keepsAll || len(v.Options) == 0 || v.Options.HasValues() || v.Target != v.Cluster {
+			targets = append(targets, v.Target)
+		}
+		if len(v.Options) == 0 {
+			continue
+		}
+		if options == nil {
+			options = config.SendOptions{}
+		}
+		if options[v.Cluster], err = v.Options.Merged(options[v.Cluster]); err != nil {
+			return nil, nil, fmt.Errorf("--send %s: %w", v.Cluster, err)
+		}
+	}
+	if err := config.CheckSendOptions(options, false); err != nil {
+		return nil, nil, fmt.Errorf("--send: %w", err)
+	}
+	return targets, options, nil
+}
+
+// ParseOptionChanges splits the values of --collect in 'sites set' into the clusters to add, the options to turn
+// on, and the options to turn off. A value that only turns options off adds no cluster.
+func ParseOptionChanges(values []string) (clusters []string, on, off config.OptionsByCluster, _ error) {
+	for _, text := range values {
+		v, err := ParseValue("--collect", text, config.InboxSchema())
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		if len(v.Options) > 0 {
+			return nil, nil, nil, fmt.Errorf("--collect %q: the centre can set only %s; give %s to 'bucket-relay join' or 'bucket-relay add' on that machine",
+				text, strings.Join(config.InboxOptionNames(), ", "), strings.Join(v.Options.Words(), ","))
+		}
+		if len(v.Off) == 0 || len(v.On) > 0 {
+			clusters = append(clusters, v.Target)
+		}
+		on, off = on.Edited(config.OptionsByCluster{v.Cluster: v.On}, nil), off.Edited(config.OptionsByCluster{v.Cluster: v.Off}, nil)
+	}
+	if err := config.CheckOptionChange(on, off); err != nil {
+		return nil, nil, nil, fmt.Errorf("--collect: %w", err)
+	}
+	return clusters, on, off, nil
+}

@@ -1,0 +1,86 @@
+package setup
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+func checkValues(t *testing.T, schema config.Schema, cases map[string]string) {
+	t.Helper()
+	for text, want := range cases {
+		v, err := ParseValue("--flag", text, schema)
+		got := fmt.Sprint(v.Target, " ", v.On, v.Options)
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+}
+
+func TestOptionsOfAnOutbox(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, dir := range []string{"old,ordered", "old,name=x", "data"} {
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkValues(t, config.OutboxSchema(), map[string]string{
+		"s,ordered,rate=1MB/s":                          "s [] map[ordered:true rate:1MB/s]",
+		"s=/a,ordered,rate=1MB/s":                       "s=/a [] map[ordered:true rate:1MB/s]",
+		"s,No-Max-Age,watch=false":                      "map[max_age: watch:false]",
+		`s=/a,send_window="Sat,Sun Asia/Tokyo",ordered`: "s=/a [] map[ordered:true send_window:Sat,Sun Asia/Tokyo]",
+		"s,send_window=Sat,send_window=Sun":             "map[send_window:Sat;Sun]",
+		"s=/a,ignore=^tmp/":                             "s=/a [] map[ignore:^tmp/]",
+
+		"s=/a,b/c,ordered":         "s=/a,b/c [] map[ordered:true]",
+		"s=/a,ordered/":            "s=/a,ordered/ [] map[]",
+		"s=/y=1,month=2/out":       "s=/y=1,month=2/out [] map[]",
+		"s=/a,name=x/":             "s=/a,name=x/ [] map[]",
+		"s=old,ordered":            "s=old,ordered [] map[]",
+		"s=old,name=x/new,ordered": "s=old,name=x/new [] map[ordered:true]",
+
+		"s=data,2024/out":                        "s=data,2024/out [] map[]",
+		"s=data,month=2/out/":                    "s=data,month=2/out/ [] map[]",
+		"s=data,ordered,hours=Sat Europe/Berlin": "not an option",
+		"s=data,archive=/a/b":                    "not an option",
+		"s=data,1MB/s":                           "not an option",
+
+		"s,orderd":              `did you mean "ordered"?`,
+		"s=/a,rat=1MB/s":        `did you mean "rate"?`,
+		"s=/a,bandwidth=1MB/s":  "the options are name, ",
+		"s,send_window=Sat,Sun": "in quotes",
+		`s,filter="a`:           "closing quote",
+		"s,rate":                "needs a value",
+		"s,rate=fast":           "does not end in /s",
+		"s,rate=8Mb/s":          "not bits",
+		"s,ordered,no-ordered":  "given twice",
+		"s,no-rate=1":           "takes no value",
+		"s,name=a\nb":           "control character",
+	})
+}
+
+func TestOptionsOfAnInbox(t *testing.T) {
+	checkValues(t, config.InboxSchema(), map[string]string{
+		"replace":                      "replace []",
+		"p,numbered,file_mode=0644":    "p [] map[file_mode:0644 numbered:true]",
+		"p,on_conflict=replace":        "p [replace] map[]",
+		"p,replace,on_conflict=reject": "given twice",
+		"p=/a,b":                       `"b" is not an option`,
+		"p=/a,b/,replace":              "p=/a,b/ [replace]",
+		"p=/a,b,replace":               `"b" is not an option`,
+		"p=/a,replace,":                `"" is not an option`,
+		"p=/a, Replace":                "p=/a [replace]",
+		"p=/a,BY_sender":               "p=/a [by-sender]",
+		"p=/a,replace/":                "p=/a,replace/ []",
+		"p,replace=/a":                 "put the options after the directory",
+		"p,alarms,replace":             "repeat --flag",
+		"p,procesed":                   `did you mean "processed"?`,
+		"*,replace":                    "needs the name of one cluster",
+	})
+}

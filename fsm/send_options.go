@@ -1,0 +1,71 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+)
+
+// SendOptions maps a cluster to the settings of a site's outbox for it, as in {"sales": {"rate": "200KB/s"}}.
+// The table only stores the texts. Package config defines their meaning, so a new setting needs no feature level.
+type SendOptions map[string]map[string]string
+
+// MaxSendOptionBytes limits all names and values of [SendOptions], because a site's token carries them in a header.
+const MaxSendOptionBytes = 8 << 10
+
+// Clusters returns the sorted clusters.
+func (o SendOptions) Clusters() []string { return slices.Sorted(maps.Keys(o)) }
+
+// Equal reports whether each cluster has the same settings.
+func (o SendOptions) Equal(p SendOptions) bool { return maps.EqualFunc(o, p, maps.Equal) }
+
+// Edited returns a copy with some settings changed. An empty value removes a setting. The copy has no cluster
+// without settings, and is nil if no setting is left.
+func (o SendOptions) Edited(changes SendOptions) (out SendOptions) {
+	for _, cluster := range append(o.Clusters(), changes.Clusters()...) {
+		settings := map[string]string{}
+		maps.Copy(settings, o[cluster])
+		maps.Copy(settings, changes[cluster])
+		maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
+		if len(settings) == 0 {
+			continue
+		}
+		if out == nil {
+			out = SendOptions{}
+		}
+		out[cluster] = settings
+	}
+	return out
+}
+
+// Bytes returns the size that [MaxSendOptionBytes] limits.
+func (o SendOptions) Bytes() (n int) {
+	for cluster, settings := range o {
+		n += len(cluster)
+		for name, value := range settings {
+			n += len(name) + len(value)
+		}
+	}
+	return n
+}
+
+// check validates the settings in the grant of a token.
+func (o SendOptions) check(token string) error {
+	if o.Bytes() > MaxSendOptionBytes {
+		return fail(ErrInvalid, "grant %s has too many settings of outboxes", token)
+	}
+	for _, cluster := range o.Clusters() {
+		for _, name := range append([]string{cluster}, slices.Sorted(maps.Keys(o[cluster]))...) {
+			if err := CheckIdent(name); err != nil {
+				return fail(ErrInvalid, "name in grant %s %v", token, err)
+			}
+		}
+	}
+	return nil
+}
+
+// ActiveSendOptions is like [Grant.ActiveOptions] for the outboxes.
+func (g Grant) ActiveSendOptions() SendOptions {
+	active := maps.Clone(g.SendOptions)
+	maps.DeleteFunc(active, func(cluster string, _ map[string]string) bool { return !g.Allows("send:" + cluster) })
+	return active.Edited(nil)
+}

@@ -1,0 +1,62 @@
+package transfer
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"net/http"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// headerInbox is in the response to methodWho of an inbox that replaces files. Its value changes with the inbox's ledger, and
+// is inboxNotOpen while there is none.
+const (
+	headerInbox  = "Relay-Inbox"
+	inboxNotOpen = "-"
+)
+
+// InboxState is what the sender of a copied directory needs to know about an inbox.
+type InboxState struct {
+	Replaces bool
+	ID       string // empty unless Replaces is set, and for version 0.6.0 or earlier
+}
+
+// WithInboxID makes the collector of an inbox that replaces files state its id. ledger returns nil until the inbox is open.
+func WithInboxID(collector http.Handler, ledger func() *spool.SpoolID) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == methodWho {
+			w.Header().Set(headerInbox, inboxID(ledger()))
+		}
+		collector.ServeHTTP(w, r)
+	})
+}
+
+// inboxID is a hash, because a client without credentials gets the header too.
+func inboxID(ledger *spool.SpoolID) string {
+	if ledger == nil {
+		return inboxNotOpen
+	}
+	sum := sha256.Sum256([]byte(ledger.String()))
+	return hex.EncodeToString(sum[:8])
+}
+
+// InboxState asks a collector about its inbox. The request is safe for every kind of collector.
+func (c *Client) InboxState(ctx context.Context, to link.Endpoint) (InboxState, error) {
+	resp, body, err := fetch(ctx, c.oneShot, c.newRequest(methodWho, to, ""), to, firstByteTimeout)
+	if err != nil || isNodeRejection(resp, body) {
+		return InboxState{}, err
+	}
+	if resp.StatusCode != http.StatusMethodNotAllowed {
+		return InboxState{}, errorFromProblem(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
+	}
+	id := resp.Header.Get(headerInbox)
+	if id != "" && fsm.CheckIdent(id) != nil {
+		return InboxState{}, errors.New("its inbox is not open")
+	}
+	return InboxState{Replaces: resp.Header.Get(headerPatches) == formatBool(true), ID: id}, nil
+}

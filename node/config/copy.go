@@ -1,0 +1,138 @@
+package config
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+const (
+	// RoleCopy is the role of a directory that the node only reads.
+	RoleCopy = "the copied directory"
+	// CopiesDir is the directory in data_dir that has the default outboxes of copied directories.
+	CopiesDir = "copies"
+
+	defaultCopyBuffer = 1 << 30
+	minCopyBuffer     = 1 << 20
+)
+
+// Dir returns the directory in which the producer puts its files.
+func (u Uploader) Dir() string { return cmp.Or(u.Copy, u.Spool) }
+
+// ListedSpool returns Spool, or "" if the outbox is a part of data_dir.
+func (u Uploader) ListedSpool() string {
+	if u.HasDefaultSpool {
+		return ""
+	}
+	return u.Spool
+}
+
+// CopiedDirs returns the directories that the node only reads, sorted.
+func (c Config) CopiedDirs() (dirs []string) {
+	for _, u := range c.Uploaders {
+		if u.Copy != "" {
+			dirs = append(dirs, u.Copy)
+		}
+	}
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
+}
+
+// DefaultSpoolOf returns the outbox of a copied directory. It depends only on the path, so that a new name or new rules keep
+// the record.
+func (c Config) DefaultSpoolOf(copied string) string {
+	sum := sha256.Sum256([]byte(copied))
+	return filepath.Join(c.DataDir, CopiesDir, hex.EncodeToString(sum[:8]))
+}
+
+// completeCopies sets the defaults of copied directories.
+func (c *Config) completeCopies() {
+	for i := range c.Uploaders {
+		u := &c.Uploaders[i]
+		if u.Copy == "" {
+			continue
+		}
+		if u.CopyBuffer = cmp.Or(u.CopyBuffer, defaultCopyBuffer); u.Spool == "" {
+			u.Spool, u.HasDefaultSpool = c.DefaultSpoolOf(u.Copy), true
+		}
+	}
+}
+
+// checkCopy rejects the settings of an uploader that need or contradict `copy`.
+func checkCopy(k checker, u Uploader) {
+	if u.Copy == "" {
+		if u.CopyBuffer != 0 {
+			k.problem("copy_buffer", "remove the setting", "copy_buffer applies only to an entry with copy")
+		}
+		return
+	}
+	if u.CopyBuffer < minCopyBuffer {
+		k.problem("copy_buffer", "use at least 1MiB", "copy_buffer is too small (%d bytes)", u.CopyBuffer)
+	}
+	if u.Archive != "" {
+		k.problem("after", "remove after; files can be resent from the copied directory", "an archive contradicts copy: the files already stay where they are")
+	}
+	if u.Ordered {
+		k.problem("ordered", "remove ordered; an inbox that replaces files keeps the newest version without it",
+			"ordered contradicts copy: a file can change or vanish while it waits for its turn")
+	}
+}
+
+// copyCollision is collision for a copied directory u.
+func copyCollision(u, v Directory) (message, remedy string) {
+	overlaps := u.contains(v) || v.contains(u)
+	reachesInbox := len(u.clusters) == 0 || slices.Contains(u.clusters, cmp.Or(v.clusters...)) // an expression may choose any cluster
+	switch {
+	case v.Role == RoleCopy && sameDir(u, v):
+		return fmt.Sprintf("%s is copied twice", u.Path), "use one entry whose rule names both clusters"
+	case v.Role == RoleDataDir && (overlaps || within(u, v)):
+		return fmt.Sprintf("%s %s overlaps data_dir, so the node would send its own state", u.Role, u.Path), "use separate directories"
+	case v.Role == roleOutbox && overlaps:
+		return fmt.Sprintf("%s %s overlaps the outbox %s, which removes its files", u.Role, u.Path, v.Path), "use separate directories"
+	case v.Role == roleInbox && overlaps && reachesInbox:
+		return fmt.Sprintf("%s %s overlaps the inbox %s, so files would be relayed in an endless loop", u.Role, u.Path, v.Path),
+			"use separate directories, or rules that name only other clusters"
+	}
+	return "", ""
+}
+
+// followCopies adds the clusters that the files of a copied directory reach through this node's inboxes and other copied
+// directories.
+func followCopies(dirs []Directory) {
+	for i := range dirs {
+		u := &dirs[i]
+		for n := 0; u.Role == RoleCopy && n < len(u.clusters); n++ {
+			for _, next := range onwardClusters(dirs, u.clusters[n]) {
+				if !slices.Contains(u.clusters, next) {
+					u.clusters = append(slices.Clip(u.clusters), next)
+				}
+			}
+		}
+	}
+}
+
+func onwardClusters(dirs []Directory, from fsm.ClusterName) (onward []fsm.ClusterName) {
+	for _, inbox := range dirs {
+		if inbox.Role != roleInbox || !slices.Contains(inbox.clusters, from) {
+			continue
+		}
+		for _, u := range dirs {
+			if u.Role == RoleCopy && (u.contains(inbox) || inbox.contains(u)) {
+				onward = append(onward, u.clusters...)
+			}
+		}
+	}
+	return onward
+}
+
+// ReadAccessRemedy says how a user gets access to a copied directory, whose permissions no command changes.
+func ReadAccessRemedy(user string) message.Text {
+	return message.Format("let user %s read the files and enter their directories, for example through their group or the options of the mount; "+
+		"or run the service as their owner with %s", user, message.Run("add").With("--user", message.Choice("OWNER")).AsRoot())
+}

@@ -1,5 +1,0 @@
-//go:build !linux
-
-package config
-
-func hasDefaultACL(string) bool { return false }

@@ -1,0 +1,163 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Options maps the names of settings to their values, as a command line spells them in sales,ordered,rate=1MB/s. An
+// empty value restores the default. Semicolons separate the items of a list.
+type Options map[string]string
+
+const listSeparator = ";"
+
+// ErrUnknownOption is returned for a word that is not an option.
+var ErrUnknownOption = errors.New("is not an option")
+
+func (o Options) names() []string { return slices.Sorted(maps.Keys(o)) }
+
+// HasValues reports whether any option does more than restore a default.
+func (o Options) HasValues() bool {
+	return slices.ContainsFunc(o.names(), func(name string) bool { return o[name] != "" })
+}
+
+// Merged returns the options of both o and p, which must not contradict each other.
+func (o Options) Merged(p Options) (Options, error) {
+	all := Options{}
+	maps.Copy(all, o)
+	for _, name := range p.names() {
+		if value, isNamed := o[name]; isNamed && value != p[name] {
+			return nil, fmt.Errorf("%s is given twice, with different values", name)
+		}
+		all[name] = p[name]
+	}
+	return all, nil
+}
+
+// Words returns the options as [Schema.Parse] reads them, sorted by name.
+func (o Options) Words() (words []string) {
+	for _, name := range o.names() {
+		switch value := o[name]; {
+		case value == "":
+			words = append(words, "no-"+name)
+		case value == "true":
+			words = append(words, name)
+		case strings.Contains(value, `",`):
+			words = append(words, name+"='"+value+"'")
+		case strings.ContainsAny(value, `,"'`):
+			words = append(words, name+`="`+value+`"`)
+		default:
+			words = append(words, name+"="+value)
+		}
+	}
+	return words
+}
+
+// After returns the value of a flag: a subject, such as a cluster, and the options.
+func (o Options) After(subject string) string {
+	return strings.Join(append([]string{subject}, o.Words()...), ",")
+}
+
+// SplitOptions splits a text at its commas. A value in quotes, as in NAME="a,b", keeps its commas and loses the quotes.
+func SplitOptions(text string) (words []string, _ error) {
+	for text += ","; text != ""; {
+		word, rest, _ := strings.Cut(text, ",")
+		if name, value, _ := strings.Cut(word, "="); strings.IndexAny(value, `"'`) == 0 {
+			quoted, after, isClosed := strings.Cut(text[len(name)+2:], value[:1]+",")
+			if !isClosed {
+				return nil, fmt.Errorf("the value of %s lacks its closing quote", quote(name))
+			}
+			word, rest = name+"="+quoted, after
+		}
+		words, text = append(words, word), rest
+	}
+	return words, nil
+}
+
+// optionName normalizes a name, which may have any case, and - in place of _.
+func optionName(word string) string {
+	return strings.ReplaceAll(strings.ToLower(strings.TrimSpace(word)), "-", "_")
+}
+
+// Parse reads words of the forms NAME, NAME=VALUE and no-NAME. Repeating the name of a list adds an item.
+func (s Schema) Parse(words []string) (Options, error) {
+	o := Options{}
+	for i, word := range words {
+		name, value, err := s.parseWord(word)
+		if followsValue := i > 0 && strings.Contains(words[i-1], "="); followsValue && errors.Is(err, ErrUnknownOption) {
+			return nil, fmt.Errorf("%w\nPut a value that has a comma in quotes, as in 'NAME=\"a,b\"'", err)
+		} else if err != nil {
+			return nil, err
+		}
+		if earlier, isRepeated := o[name]; isRepeated && earlier != value {
+			if _, isList := s.zero(name).([]string); !isList || earlier == "" || value == "" {
+				return nil, fmt.Errorf("%s is given twice, with different values", name)
+			}
+			value = earlier + listSeparator + value
+		}
+		o[name] = value
+	}
+	c, err := s.decode(o)
+	return o, cmp.Or(err, c.Warnings.first()) // an ambiguous value is easy to type again
+}
+
+func (s Schema) parseWord(word string) (name, value string, _ error) {
+	typed, value, hasValue := strings.Cut(word, "=")
+	name, restores := strings.CutPrefix(optionName(typed), "no_")
+	switch _, isSwitch := s.zero(name).(bool); {
+	case s.zero(name) == nil:
+		return "", "", s.unknown(typed)
+	case restores && hasValue:
+		return "", "", fmt.Errorf("no-%s restores the default, and takes no value", name)
+	case restores:
+		return name, "", nil
+	case isSwitch && !hasValue:
+		return name, "true", nil
+	case value == "":
+		return "", "", fmt.Errorf("%s needs a value, as in %[1]s=VALUE; no-%[1]s restores the default", name)
+	case !isPrintable(value):
+		return "", "", fmt.Errorf("the value of %s has a control character or invalid UTF-8", name)
+	}
+	return name, value, nil
+}
+
+func isPrintable(value string) bool {
+	return utf8.ValidString(value) && !strings.ContainsFunc(value, unicode.IsControl)
+}
+
+// spellings returns the names of the options, and the short forms that an inbox has.
+func (s Schema) spellings() []string {
+	if s.List == InboxSchema().List {
+		return append(s.Names(), OptionReplace, OptionProcessed)
+	}
+	return s.Names()
+}
+
+// Nearest returns the option that a word names or misspells, or "".
+func (s Schema) Nearest(word string) string {
+	name, restores := strings.CutPrefix(optionName(word), "no_")
+	near := closestMatch(name, s.spellings())
+	if restores && near != "" {
+		return "no-" + near
+	}
+	return near
+}
+
+func (s Schema) unknown(word string) error {
+	if near := s.Nearest(word); near != "" {
+		return fmt.Errorf("%s %w of %s; did you mean %q?", quote(word), ErrUnknownOption, s.Noun, near)
+	}
+	return fmt.Errorf("%s %w of %s; the options are %s", quote(word), ErrUnknownOption, s.Noun, strings.Join(s.spellings(), ", "))
+}
+
+// HasSameValue reports whether an option has the same value in o and other, apart from the order of a list.
+func (o Options) HasSameValue(name string, other Options) bool {
+	items := func(value string) []string { return slices.Sorted(strings.SplitSeq(value, listSeparator)) }
+	return slices.Equal(items(o[name]), items(other[name]))
+}

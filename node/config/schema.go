@@ -1,0 +1,174 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/goccy/go-yaml/ast"
+
+	"github.com/bucket-relay/bucket-relay/node/config/edit"
+)
+
+// Schema describes the entries of one list of the configuration, for commands that take their settings as [Options].
+// It comes from the entry's tags and from the file's reader, so a new setting is an option without further code.
+type Schema struct {
+	List string // the list's name in the file
+	Noun string // one entry, as in "an outbox"
+
+	entry    reflect.Type
+	read     func(fileReader, ast.Node, string)
+	reserved []string          // settings that identify the entry or need a directory, and so have their own syntax
+	parents  map[string]string // the mappings of nested settings
+}
+
+// OutboxSchema describes outboxes and copied directories.
+func OutboxSchema() Schema {
+	return Schema{"uploaders", "an outbox", reflect.TypeFor[Uploader](), fileReader.uploaders, []string{"copy", "after"}, map[string]string{"keep": "after"}}
+}
+
+// InboxSchema describes inboxes.
+func InboxSchema() Schema {
+	return Schema{"collectors", "an inbox", reflect.TypeFor[Collector](), fileReader.collectors, []string{"cluster"}, nil}
+}
+
+// WebhookSchema describes the entries of notify.
+func WebhookSchema() Schema {
+	return Schema{"notify", "a webhook", reflect.TypeFor[Webhook](), fileReader.notify, []string{"url", "url_file"}, nil}
+}
+
+// ExpectSchema describes the entries of expect.
+func ExpectSchema() Schema {
+	return Schema{"expect", "an expectation", reflect.TypeFor[Expectation](), fileReader.expect, []string{"cluster"}, nil}
+}
+
+// simpleFields returns the fields of an entry that can be options.
+func (s Schema) simpleFields(entry reflect.Value) []settingField {
+	return slices.DeleteFunc(taggedFields(entry), func(f settingField) bool {
+		return f.value.Kind() == reflect.Struct || slices.Contains(s.reserved, f.name)
+	})
+}
+
+// Names returns the names of all options.
+func (s Schema) Names() (names []string) {
+	for _, f := range s.simpleFields(reflect.Zero(s.entry)) {
+		names = append(names, f.name)
+	}
+	return names
+}
+
+// zero returns the zero value of an option's field, or nil for an unknown name.
+func (s Schema) zero(name string) any {
+	for _, f := range s.simpleFields(reflect.Zero(s.entry)) {
+		if f.name == name {
+			return f.value.Interface()
+		}
+	}
+	return nil
+}
+
+// IsPattern reports whether a word names an option whose value is a regular expression.
+func (s Schema) IsPattern(word string) bool {
+	_, is := s.zero(optionName(word)).(*regexp.Regexp)
+	return is
+}
+
+// Settings converts options to YAML, in the order of the schema. An empty value stays empty.
+func (s Schema) Settings(o Options) (all []edit.Setting) {
+	for _, name := range s.Names() {
+		if value, isNamed := o[name]; isNamed {
+			all = append(all, edit.Setting{Name: join(s.parents[name], name), Value: s.yaml(name, value)})
+		}
+	}
+	return all
+}
+
+// literal matches the booleans and integers that need no quotes.
+var literal = regexp.MustCompile(`^(true|false|-?[0-9]+)$`)
+
+func (s Schema) yaml(name, value string) string {
+	if value == "" {
+		return ""
+	}
+	switch s.zero(name).(type) {
+	case bool, int:
+		if literal.MatchString(value) {
+			return value
+		}
+	case []string:
+		items := strings.Split(value, listSeparator)
+		for i, item := range items {
+			items[i] = strconv.Quote(strings.TrimSpace(item))
+		}
+		return "[" + strings.Join(items, ", ") + "]"
+	}
+	return strconv.Quote(value)
+}
+
+// decode returns a Config whose only entry has the given options. It rejects unknown names and malformed values. Ranges,
+// contradictions and nested settings depend on the whole entry, and are left to the caller.
+func (s Schema) decode(o Options) (c Config, _ error) {
+	for _, name := range o.names() {
+		if s.zero(name) == nil {
+			return c, s.unknown(name)
+		}
+	}
+	var settings []string
+	for _, one := range s.Settings(o) {
+		if one.Value != "" && !strings.Contains(one.Name, ".") {
+			settings = append(settings, one.String())
+		}
+	}
+	r := newReader("")
+	s.read(fileReader{reader: r, c: &c}, r.document([]byte("- { "+strings.Join(settings, ", ")+" }")), s.List)
+	c.source.positions, c.Warnings = r.positions, r.warnings
+	return c, r.problems.first()
+}
+
+// Check rejects unknown options and malformed values.
+func (s Schema) Check(o Options) error {
+	_, err := s.decode(o)
+	return err
+}
+
+// first returns the first problem without its position, or nil.
+func (ps Problems) first() error {
+	if len(ps) == 0 {
+		return nil
+	}
+	return errors.New(ps[0].Message + "; " + ps[0].Remedy)
+}
+
+// optionsOf returns the simple settings of an entry that are not zero.
+func (s Schema) optionsOf(entry reflect.Value) Options {
+	o := Options{}
+	for _, f := range s.simpleFields(entry) {
+		if f.value.IsZero() {
+			continue
+		}
+		o[f.name] = fmt.Sprint(f.value.Interface())
+		switch v := f.value.Interface().(type) {
+		case []string:
+			o[f.name] = strings.Join(slices.Sorted(slices.Values(v)), listSeparator)
+		case time.Duration:
+			o[f.name] = strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(v.String())
+		}
+	}
+	return o
+}
+
+// Options returns the webhook's settings, without its URL.
+func (w Webhook) Options() Options { return WebhookSchema().optionsOf(reflect.ValueOf(w)) }
+
+// Options returns the expectation's settings, without its cluster.
+func (e Expectation) Options() Options {
+	if e.Name == e.Cluster {
+		e.Name = ""
+	}
+	return ExpectSchema().optionsOf(reflect.ValueOf(e))
+}

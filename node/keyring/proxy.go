@@ -1,0 +1,108 @@
+package keyring
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"syscall"
+)
+
+// Errors for a proxy in front of a node.
+var (
+	// ErrForeignTLS is returned when a TLS server that is not a node responds.
+	ErrForeignTLS = errors.New("a proxy terminates TLS, or the address leads to another server")
+	// ErrProxyHeader is returned at both ends of a connection that starts with a header of the PROXY protocol.
+	ErrProxyHeader = errors.New("a proxy adds a PROXY protocol header, which nodes do not accept; turn off send-proxy or proxy_protocol at the proxy")
+	// ErrHungUp is returned when the peer closes the connection during the handshake. The error also matches
+	// ErrPlain, because the raft and gossip ports of a node without a network key do the same.
+	ErrHungUp = errors.New("the connection was closed during the TLS handshake")
+
+	// errOldMember is returned when a member presents its certificate for browsers, and memberName does not lead to it.
+	errOldMember = errors.New("the member runs version 0.6.0 or earlier, which a proxy cannot route to by its host name; " +
+		"upgrade it, or let the proxy also route " + memberName + " to it")
+)
+
+// IsProxyFault reports whether a connection has failed because of a proxy's configuration.
+func IsProxyFault(err error) bool {
+	return errors.Is(err, ErrForeignTLS) || errors.Is(err, ErrProxyHeader)
+}
+
+const (
+	// The first bytes of the two versions of HAProxy's PROXY protocol.
+	proxyV1, proxyV2 = "PROXY ", "\r\n\r\n\x00\r\nQUIT\n"
+	// proxyRejection is the response to a PROXY header. A TLS client sees only its first five bytes. It has no
+	// spaces, so that the error of net/http quotes all of it.
+	proxyRejection = "PROXY-protocol-header-not-accepted\r\n"
+)
+
+// peek reads the first byte of a connection, and more for as long as the bytes may start a PROXY header.
+func peek(conn net.Conn) (first []byte, isProxyHeader bool, err error) {
+	for strings.HasPrefix(proxyV1, string(first)) || strings.HasPrefix(proxyV2, string(first)) {
+		if string(first) == proxyV1 || string(first) == proxyV2 {
+			return first, true, nil
+		}
+		var next [1]byte
+		if _, err := io.ReadFull(conn, next[:]); err != nil {
+			if len(first) > 0 {
+				break // the next read repeats the error
+			}
+			return nil, false, err
+		}
+		first = append(first, next[0])
+	}
+	return first, false, nil
+}
+
+// rejectProxyHeader reports the header to the client, which cannot see it. It then waits for the client to
+// close, because closing a socket with unread data resets the connection, and the proxy would drop the response.
+func rejectProxyHeader(conn *peekedConn) {
+	_, _ = io.WriteString(conn, proxyRejection) // the connection is rejected in any case
+	_ = conn.CloseWrite()
+	_, _ = io.CopyN(io.Discard, conn, maxHandshakeBytes)
+}
+
+// explainDetour returns the cause of a handshake that has not reached a node's own certificate, so that another server
+// name may succeed. It returns nil for all other failures. host is the result of routableName, and name is the expected
+// certificate name. The unverified certificate only selects the message.
+func explainDetour(err error, host, name string) error {
+	route := "the name " + host
+	if host == "" {
+		route = "connections without a host name"
+	}
+	foreign := fmt.Errorf("%w; a proxy must pass TLS through to the node (TCP mode) for %s", ErrForeignTLS, route)
+	if rejected, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		switch cert := rejected.UnverifiedCertificates[0]; {
+		case !strings.HasPrefix(cert.Issuer.CommonName, caPrefix):
+			return foreign
+		case name == memberName && peerOf(cert) == Peer{}:
+			return errOldMember
+		}
+		return nil
+	}
+	if record, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+		if strings.HasPrefix(proxyRejection, string(record.RecordHeader[:])) {
+			return ErrProxyHeader
+		}
+		return ErrPlain
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return hungUpError{route}
+	}
+	// A member rejects a client only after the handshake. A client node also sends an alert while it has no certificate.
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" && name == memberName {
+		return fmt.Errorf("%w (%w)", foreign, alert.Err)
+	}
+	return nil
+}
+
+// hungUpError is ErrHungUp with its possible causes.
+type hungUpError struct{ route string }
+
+func (e hungUpError) Error() string {
+	return fmt.Sprintf("%v: a proxy has no working server for %s, or the peer does not use encryption and needs the network key", ErrHungUp, e.route)
+}
+
+func (hungUpError) Is(target error) bool { return target == ErrHungUp || target == ErrPlain }

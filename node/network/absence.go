@@ -1,0 +1,272 @@
+package network
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+const (
+	// absenceGrace is how long a member may be absent before that is a problem. A restart takes less time, and so does
+	// the promotion of a standby voter.
+	absenceGrace = 45 * time.Second
+	// takeoverTime is how long a new node may take to open and take over the inboxes of the member that it replaces.
+	takeoverTime = 10 * time.Minute
+)
+
+// MemberProblem is an absent member, or the loss of redundancy that absent members cause.
+type MemberProblem struct {
+	Name  string // of the member, with its id if another member has the name; empty for lost redundancy
+	Since time.Time
+	spool.Condition
+}
+
+// MemberProblems returns a problem for each member that has been absent for 45 s, sorted by name, and then one if the
+// network can lose no more voters. It needs no leader and does not block. It returns nil unless the node is a member.
+func (n *Network) MemberProblems() []MemberProblem { return n.census().problems() }
+
+// BriefAbsences returns the absent members that [Network.MemberProblems] omits because they may be restarting.
+func (n *Network) BriefAbsences() (all []MemberProblem) {
+	c := n.census()
+	for _, a := range c.absent {
+		if !a.hasLasted {
+			all = append(all, MemberProblem{a.label(), a.since, c.condition(a)})
+		}
+	}
+	return all
+}
+
+// remedy returns advice for the operator if no majority of the voters is reachable, and nil otherwise.
+func (m *Member) remedy() message.Text { return m.census().quorumRemedy() }
+
+// AbsenceRemedy returns the remedy for a queue whose collector belongs to an absent member. It returns nil for any other
+// collector, and unless this node is a member.
+func (l LoopbackCheck) AbsenceRemedy(id fsm.CollectorID) message.Text {
+	c := l.census()
+	for _, a := range c.absent {
+		if slices.Contains(a.inboxes, id) {
+			return c.condition(a).RemedyText()
+		}
+	}
+	return nil
+}
+
+// census returns the member's census, or the zero value on other nodes.
+func (n *Network) census() census {
+	if m, _ := n.parts(); m != nil {
+		return m.census()
+	}
+	return census{}
+}
+
+// absenceState says why a member is absent. All advice about the member follows from it; see [census.advise].
+type absenceState int
+
+const (
+	// stateStopped is a member that is stopped, has failed or is cut off. It votes again when it returns.
+	stateStopped absenceState = iota
+	// stateReplaced is a member whose name a running node with another id has. It never returns.
+	stateReplaced
+	// stateOlder is a member whose raft log belongs to an older generation. It votes again only after it has rejoined.
+	stateOlder
+)
+
+// absence is a member that this node cannot reach.
+type absence struct {
+	id, name   string
+	sharesName bool
+	isUnnamed  bool // this node has never learned the name, so name is "at HOST"
+	state      absenceState
+	since      time.Time
+	hasLasted  bool       // this process has missed the member for absenceGrace
+	replacedAt time.Time  // when gossip found the successor; zero unless the state is stateReplaced
+	older      olderState // valid in stateOlder
+	isRunning  bool       // it responds, although it is not part of this generation
+	isVoter    bool
+	inboxes    []fsm.CollectorID // sorted
+	kept       string            // see [voters.Policy.KeepReason]
+}
+
+// label returns the name, with the id if another member has the name.
+func (a absence) label() string {
+	if a.sharesName {
+		return a.name + " (" + a.id + ")"
+	}
+	return a.name
+}
+
+// subject returns the member as a remedy names it.
+func (a absence) subject() message.Subject {
+	if a.isUnnamed {
+		return message.Word("the member " + a.name)
+	}
+	return message.Member(a.name)
+}
+
+// removeCommand returns the command that removes the member.
+func (a absence) removeCommand() message.Command {
+	if a.sharesName || a.isUnnamed {
+		return message.RunOnMember("remove", message.Word(a.id))
+	}
+	return message.RunOnMember("remove", message.Member(a.name))
+}
+
+// advice describes an absent member to an operator.
+type advice struct {
+	summary string       // completes "member NAME is …"
+	remedy  message.Text // may need a quorum
+	stuck   message.Text // why an operator must act; nil while the absence may end by itself
+}
+
+// census is this node's view of the absent members at one moment. Its methods are pure.
+type census struct {
+	now       time.Time
+	self      string // node id
+	dataDir   string
+	deadAfter time.Duration
+	absent    []absence  // sorted by name
+	voters    int        // absent ones included; 0 if this node does not know the voters
+	survivors []survivor // sorted by name
+	// indexes has the table index of each survivor that has responded, by node id, while the network needs a recovery.
+	indexes map[string]uint64
+	// defers is set on a node outside raft that finds no leader. It knows the voters only from gossip, so it leaves all
+	// advice about the quorum to a survivor.
+	defers   bool
+	deferred time.Time // since when defers has been set; zero otherwise
+}
+
+// survivor is a reachable raft server.
+type survivor struct {
+	id, name, http string
+	isVoter        bool
+}
+
+// advise derives the advice about a member from its state.
+func (c census) advise(a absence) advice {
+	switch a.state {
+	case stateReplaced:
+		return c.adviseReplaced(a)
+	case stateOlder:
+		return c.adviseOlder(a)
+	default:
+		return c.adviseStopped(a)
+	}
+}
+
+func (c census) adviseStopped(a absence) advice {
+	adv := advice{summary: "down or unreachable", remedy: message.Format("start %s, or check the network path to it; if it is "+
+		"permanently lost, start a node with its name, its inbox paths, network.join and an empty data_dir", a.subject())}
+	if a.isUnnamed { // this node cannot recognize a successor, and may be one itself
+		adv.remedy = message.Format("start %s, or check the network path to it; if it runs or is permanently lost, run %s on a voter and follow its remedy",
+			a.subject(), message.Run("status").Mention())
+	}
+	if a.kept == "" || !a.hasLasted || c.now.Sub(a.since) < c.deadAfter {
+		return adv
+	}
+	adv.stuck = message.Format("it is not removed after network.dead_after, because %s", a.kept)
+	if c.hasQuorum() {
+		adv.remedy = message.Format("%s; if it gets no successor, run %s", adv.remedy, a.removeCommand())
+	}
+	return adv
+}
+
+func (c census) adviseReplaced(a absence) advice {
+	successor := message.Member(a.name)
+	adv := advice{summary: "replaced by a new node with its name"}
+	switch {
+	case c.now.Sub(a.replacedAt) < takeoverTime || !c.hasQuorum():
+		adv.remedy = message.Format("wait until the new node %s has taken its place", successor)
+	case a.isVoter || len(a.inboxes) == 0:
+		adv.stuck = message.Of("the new node has not taken its place")
+		adv.remedy = message.Format("%s shows why the new node %s does not vote", message.RunOnMember("health"), successor)
+	default:
+		var inboxes []message.Subject
+		for _, id := range a.inboxes {
+			inboxes = append(inboxes, message.CollectorID(id))
+		}
+		adv.stuck = message.Format("the new node has not taken over %s", list(inboxes))
+		adv.remedy = message.Format("give the new node %s each of these inboxes with its former path or id, and it receives the queued "+
+			"files; if they are no longer needed, run %s", successor, a.removeCommand())
+	}
+	return adv
+}
+
+// problems implements [Network.MemberProblems].
+func (c census) problems() (all []MemberProblem) {
+	for _, a := range c.absent {
+		if a.hasLasted {
+			all = append(all, MemberProblem{a.label(), a.since, c.condition(a)})
+		}
+	}
+	if lost := c.redundancy(); !lost.OK() {
+		all = append(all, MemberProblem{"", lost.Since, lost})
+	}
+	return all
+}
+
+// describe returns the state of an absent member and the start of its absence.
+func (c census) describe(a absence) string {
+	if a.isRunning {
+		return c.advise(a).summary
+	}
+	return c.advise(a).summary + "; no contact since " + formatTime(a.since)
+}
+
+// condition describes an absent member. Without a quorum, the remedy is that of the quorum, unless the member only needs
+// to be started and has no vote.
+func (c census) condition(a absence) spool.Condition {
+	adv := c.advise(a)
+	if a.isVoter || a.state != stateStopped {
+		adv.remedy = message.First(c.quorumRemedy(), adv.remedy)
+	}
+	out := spool.Waiting(spool.CodeAbsent, "member "+a.label()+" is "+c.describe(a), adv.remedy)
+	if adv.stuck != nil {
+		out.SetReason("%s; %s", out.ReasonText(), adv.stuck)
+	}
+	if adv.stuck != nil || (a.isVoter && c.needsRecovery()) {
+		out.Status = spool.StatusStuck
+	}
+	out.Since = a.since
+	return out
+}
+
+// redundancy reports that absent voters have left the network without any failure tolerance.
+func (c census) redundancy() spool.Condition {
+	if c.defers && c.now.Sub(c.deferred) >= absenceGrace {
+		out := spool.Waiting(spool.CodeRedundancy, "the network has had no leader since "+formatTime(c.deferred), c.quorumRemedy())
+		out.Since = c.deferred
+		return out
+	}
+	lost := slices.DeleteFunc(c.absentVoters(), func(a absence) bool { return !a.hasLasted })
+	tolerated := c.voters - voters.Quorum(c.voters)
+	if c.defers || tolerated <= 0 || len(lost) < tolerated {
+		return spool.Condition{}
+	}
+	slices.SortStableFunc(lost, func(x, y absence) int { return x.since.Compare(y.since) })
+	last := lost[tolerated-1] // its absence used up the tolerance
+	reason := fmt.Sprintf("the network has had no spare voter since %s: %d of %d voters are reachable", formatTime(last.since), c.votes(), c.voters)
+	if c.hasQuorum() {
+		reason += ", and if one more fails, it accepts no changes"
+	}
+	out := spool.Waiting(spool.CodeRedundancy, reason, c.condition(last).RemedyText())
+	out.Since = last.since
+	return out
+}
+
+// list joins subjects with commas.
+func list(subjects []message.Subject) (text message.Text) {
+	for i, s := range subjects {
+		if i > 0 {
+			text = message.Format("%s, ", text)
+		}
+		text = message.Format("%s%s", text, s)
+	}
+	return text
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

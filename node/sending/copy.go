@@ -1,0 +1,144 @@
+package sending
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// copying runs the copier of an outbox.
+type copying struct {
+	*copydir.Copier
+	inboxes *inboxWatch
+	cancel  context.CancelFunc
+	done    chan struct{} // closed when the copier has ended
+}
+
+// startCopying does not access the copied directory, so a hung share delays neither the node nor the queued files.
+func (o *Outboxes) startCopying(r *role, routes delivery.Routes) *copying {
+	ctx, cancel := context.WithCancel(context.Background()) // a flush outlasts o.life
+	c := &copying{cancel: cancel}
+	c.Copier = copydir.New(copydir.Config{
+		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
+		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), MountPoint: o.hostMountPoint, Logger: r.log,
+	}, copierRoutes(routes))
+	c.inboxes = newInboxWatch(ctx, r.links, c.SetInbox)
+	c.done = diskguard.Background(func() { c.Run(ctx) })
+	return c
+}
+
+// copierRoutes gives a held outbox no targets, so that its backlog waits for a complete table.
+func copierRoutes(routes delivery.Routes) copydir.Routes {
+	out := routes.ForCopier()
+	if _, isHeld := routes.Rules.(heldRules); isHeld {
+		out.Targets, out.Listed = nil, nil
+	}
+	return out
+}
+
+func (o *Outboxes) openCopied(path string) (disk.Dir, error) {
+	if err := o.mounts.Host().CheckVisible(path); err != nil {
+		return nil, err
+	}
+	if o.checkDirectory != nil {
+		if err := o.checkDirectory(path); err != nil {
+			return nil, err
+		}
+	}
+	return o.mounts.Host().Open(path)
+}
+
+func (o *Outboxes) hostMountPoint(path string) string {
+	if host := o.mounts.Host(); host != nil {
+		return host.MountPoint(path)
+	}
+	point, _ := mount.PointOf(path) // an unknown mount point is not checked
+	return point
+}
+
+// stop abandons a copier whose directory hangs. Its lock keeps a successor waiting. c may be nil.
+func (c *copying) stop() {
+	if c != nil {
+		c.cancel()
+		c.inboxes.wait()
+		diskguard.ClosedBy(c.done, time.Now().Add(diskguard.CheckWait))
+	}
+}
+
+// awaitScan reports whether a new pass has ended before ctx. c may be nil.
+func (c *copying) awaitScan(ctx context.Context) bool {
+	if c == nil {
+		return true
+	}
+	c.Scan()
+	return pollUntil(ctx, flushPoll, func() bool { return c.Status().IsUpToDate })
+}
+
+// createDefaultSpool durably creates the outbox of a copied directory in the data directory.
+func createDefaultSpool(path string) error {
+	dirs, err := sidecar.OpenOutbox(disk.Open, filepath.Dir(filepath.Dir(path)), datadir.CopiesDir, filepath.Base(path))
+	if err != nil {
+		return err
+	}
+	return dirs.Close()
+}
+
+// resendCopied adds the selected files of a copied directory to its backlog.
+func (r *role) resendCopied(ctx context.Context, req httpapi.Resend, pattern spool.Pattern, resend *delivery.Resend, tally *resendTally) error {
+	if diskguard.IsStalled(r.copying.Monitor()) {
+		return diskguard.ErrStalled
+	}
+	before := tally.Files
+	err := r.copying.Resend(ctx, copydir.Resend{To: resend.Queue(), DryRun: req.DryRun, Selects: func(f outbox.Archived) bool {
+		isTooNew := !req.Until.IsZero() && !f.At.Before(req.Until)
+		if f.At.Before(req.Since) || isTooNew || !pattern.Matches(f.Name) {
+			return false
+		}
+		return tally.selects(f, resend.Skips(f))
+	}})
+	if tally.Copied += tally.Files - before; err == nil && !req.DryRun {
+		tally.Queued += tally.Files - before
+	}
+	return err
+}
+
+// maxLocated bounds the files of a copied directory in one trace.
+const maxLocated = 1000
+
+// locateCopied adds a step for each file of a copied directory that is not queued yet.
+func (r *role) locateCopied(ctx context.Context, search *trace.Search, steps unclaimedSteps) error {
+	if r.copying == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, diskguard.ReloadWait)
+	defer cancel()
+	found, err := r.copying.Waiting(ctx, func(name string) bool { return search.Wanted.Matches(spool.ID{}, name) }, maxLocated)
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, Name: name, Spool: r.name}
+		step.SetCondition(steps.describe(map[intake.Reason]intake.Count{found[name]: {N: 1, Sample: name}})[0].Condition)
+		search.Add(step)
+		if err := search.CheckLimit(); err != nil {
+			return err
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("search the backlog of %s: %w", r.cfg.Copy, err)
+	}
+	return nil
+}

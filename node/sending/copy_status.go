@@ -1,0 +1,123 @@
+package sending
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
+)
+
+// CopyStatus is a snapshot of a copied directory.
+type CopyStatus struct {
+	copydir.Status
+	// Unanswered counts the inboxes that could not be asked whether they need the current files.
+	Unanswered int
+}
+
+// stats returns the counts of an outbox, including the files that wait in its copied directory. copied is nil without one.
+func (r *role) stats() (st outbox.Stats, copied *CopyStatus) {
+	if r.copying == nil {
+		return r.outbox.Stats(), nil
+	}
+	copied = &CopyStatus{r.copying.Status(), r.copying.inboxes.unanswered()} // first, because its files move to the outbox
+	st = r.outbox.Stats()
+	st.Unclaimed += copied.Backlog.Files
+	st.Fallbacks = append(st.Fallbacks, copied.Fallbacks...)
+	for why, count := range copied.Waiting {
+		if why.Kind == intake.Intended { // such a file stays for good, and is no backlog
+			continue
+		}
+		if why == intake.Settling || why == intake.Unconfirmed || why == intake.HasWriter {
+			count.Oldest = time.Time{} // an old file passes through these states too, and Restless has the files that stay in them
+		}
+		st.Unclaimed += count.N
+		count.N += st.Waiting[why].N
+		st.Waiting[why] = count
+	}
+	for why, count := range copied.Rejected {
+		count.N += st.Rejected[why].N
+		st.Rejected[why] = count
+	}
+	if at := copied.Backlog.Oldest; !at.IsZero() && at.Before(cmp.Or(st.Oldest, time.Now())) {
+		st.Oldest = at
+	}
+	return st, copied
+}
+
+// leftOut returns the files that the configuration excludes.
+func (c *CopyStatus) leftOut() map[intake.Reason]intake.Count {
+	left := maps.Clone(c.Waiting)
+	maps.DeleteFunc(left, func(why intake.Reason, _ intake.Count) bool { return why.Kind != intake.Intended })
+	return left
+}
+
+// issues returns the problems of the copied directory itself.
+func (c *copying) issues(s Status) (all []health.Issue) {
+	subject, dir, st := s.subject(), s.Config.Copy, s.Copy
+	warn := func(cause, reason string, remedy message.Text, files intake.Count) {
+		if files.Sample != "" {
+			reason += " (example file: " + files.Sample + ")"
+		}
+		all = append(all, subject.Issue(cause, spool.Waiting(spool.CodeCopy, reason, remedy)).Affecting(files.N, files.Oldest))
+	}
+	switch {
+	case diskguard.IsStalled(c.Monitor()):
+		all = append(all, diskguard.StallIssue(subject, dir))
+	case st.Err != nil:
+		all = append(all, subject.Issue("copy", copyCondition(s.Config, st.Err)))
+	case st.IsEmpty:
+		warn("empty", "the copied directory "+dir+" has become empty",
+			message.Of("check that its disk or share is mounted; files that return unchanged are not sent again, and any file ends this warning"), intake.Count{})
+	}
+	if st.Restless.N > 0 {
+		warn("restless", fmt.Sprintf("files are not copied, because they have been open or changing for %.0f minutes", copydir.RestlessTime.Minutes()),
+			message.Of("they are sent when they are finished; for a log or a database, match the file with `ignore`, and let its program write rotated files or dumps"), st.Restless)
+	}
+	if st.Missed.N > 0 {
+		warn("missed", "files were deleted or renamed before they could be copied",
+			message.Of("the node's log has their names; restore them if they are needed; keep files for longer, or raise copy_buffer; this warning ends after a day"), st.Missed)
+	}
+	if len(st.Unlisted) > 0 {
+		warn("unlisted", "files wait in the copied directory for an inbox that is draining, or has left the table or the rules",
+			message.Format("start an inbox for its cluster, and let its queue empty; %s shows how", message.Run("queue ls")), intake.Count{})
+	}
+	isDelivering := s.Stats.Claimed > 0 // the queues then explain any wait
+	if len(st.Full) > 0 && !isDelivering && s.Stats.Dead+s.Stats.Retained > 0 {
+		warn("buffer", "dead letters or files that are not processed yet fill copy_buffer, so further files wait",
+			message.Of("retry or remove the dead letters, let the consumer process its files, or raise copy_buffer"), intake.Count{N: st.Backlog.Files})
+	}
+	return all
+}
+
+// copyCondition explains why a copier has stopped. No remedy asks for write access to the copied directory.
+func copyCondition(cfg config.Uploader, err error) spool.Condition {
+	if errors.Is(err, spool.ErrLocked) {
+		return spool.Stuck(spool.CodeDisk, "an earlier operation on "+cfg.Copy+" has not returned", "repair its disk or share, or restart the node")
+	}
+	if _, isSource := errors.AsType[copydir.SourceError](err); !isSource {
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok { // the name of a staged file differs in each attempt
+			err = fmt.Errorf("cannot write copies to %s: %w", cfg.Spool, pathErr.Err)
+		}
+		return diskguard.Explain(cfg.Spool, err)
+	}
+	c := diskguard.Explain(cfg.Copy, err)
+	c.SetReason("cannot read the copied directory: %s", c.ReasonText())
+	if errors.Is(err, fs.ErrPermission) {
+		c.SetRemedy("%s", readAccessRemedy())
+	}
+	return c
+}
+
+func readAccessRemedy() message.Text { return config.ReadAccessRemedy(userdb.OwnName()) }

@@ -1,0 +1,252 @@
+package sending
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// This file reports stray files: files that a producer writes to an outbox's path while its disk is not mounted. The
+// mount will hide them. They are not sent, because they would overtake the files that are queued on the disk, and the
+// node often may not write to a bare mount point.
+
+// strayRecord describes the stray files of one outbox.
+type strayRecord struct {
+	Files   int    `json:"files"`
+	Example string `json:"example"` // the name of one file; empty if the directory is unreadable, which counts as one file
+	Place   string `json:"place"`   // see bareDir.place
+	Hidden  bool   `json:"hidden,omitempty"`
+	Oldest  int64  `json:"oldest,omitempty"` // the earliest modification time, in Unix nanoseconds
+	// Abandoned is the fingerprint of the files whose report an operator has ended. Each start finds them again.
+	Abandoned string `json:"abandoned,omitempty"`
+}
+
+func (r strayRecord) fingerprint() string { return fmt.Sprintf("%d:%d", r.Files, r.Oldest) }
+
+func selectionOf(c config.Uploader) outbox.Selection {
+	return outbox.Selection{Subdirectories: c.Subdirectories, Ignore: c.Ignore, Filter: c.Filter}
+}
+
+// bareDir is an outbox's path on the file system underneath its mount. It stays readable after the mount, so files that
+// were written just before the mount are counted too.
+type bareDir struct {
+	nearest disk.Dir // the directory itself, or its nearest parent if it is missing or unreadable
+	below   []string // the components from there
+	place   string   // identifies the directory across restarts
+}
+
+func openBareDir(path string) (*bareDir, error) {
+	var below []string
+	nearest, err := disk.Open(path)
+	needsParent := func(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) }
+	for needsParent(err) && filepath.Dir(path) != path {
+		path, below = filepath.Dir(path), append([]string{filepath.Base(path)}, below...)
+		nearest, err = disk.Open(path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	origin, err := mount.OriginOf(path)
+	if err == nil {
+		err = disk.CheckPathLeadsTo(disk.Open, path, nearest) // a mount may have come in between
+	}
+	if err != nil {
+		return nil, errors.Join(err, nearest.Close())
+	}
+	return newBareDir(nearest, origin, below), nil
+}
+
+func newBareDir(nearest disk.Dir, origin mount.Origin, below []string) *bareDir {
+	return &bareDir{nearest: nearest, below: below, place: origin.FileSystem + ":" + filepath.Join(origin.Dir, strings.Join(below, "/"))}
+}
+
+func (b *bareDir) count(sent outbox.Selection) (strayRecord, error) {
+	found, err := outbox.CountUnclaimed(b.nearest, b.below, sent)
+	return strayRecord{Files: found.Files, Example: found.Example, Place: b.place, Oldest: found.Oldest.UnixNano()}, err
+}
+
+// isLocked reports whether an unreadable directory is root's. Administrators keep producers out of a mount point that way.
+func (b *bareDir) isLocked() bool {
+	if len(b.below) == 0 {
+		return false
+	}
+	st, err := b.nearest.Stat(b.below[0])
+	return err == nil && st.UID == 0
+}
+
+func (b *bareDir) close() {
+	if b != nil {
+		_ = b.nearest.Close() // it was only read
+	}
+}
+
+// strayWatch follows the stray files of one outbox.
+type strayWatch struct {
+	task   diskguard.Task
+	bare   *bareDir                    // may be nil; used only in task
+	record atomic.Pointer[strayRecord] // never nil
+}
+
+func newStrayWatch(record strayRecord) *strayWatch {
+	w := new(strayWatch)
+	w.record.Store(&record)
+	return w
+}
+
+// set replaces the record, except for the abandoned files.
+func (w *strayWatch) set(record strayRecord) {
+	record.Abandoned = w.record.Load().Abandoned
+	w.record.Store(&record)
+}
+
+// update counts the stray files. mountErr is the result of Mounts.CheckSpool, and now is what the outbox's path led to
+// before that check. update takes ownership of now.
+func (w *strayWatch) update(now *bareDir, mountErr error, sent outbox.Selection) {
+	if w.bare != nil && w.bare.place != now.place {
+		w.count(sent)
+	}
+	record := *w.record.Load()
+	if record.Files > 0 && record.Place != now.place {
+		record.Hidden = true
+		w.record.Store(&record)
+		now.close()
+		return
+	}
+	w.bare.close()
+	w.bare = now
+	if isStillStray := record.Files > 0 && mountErr != nil; isStillStray || diskguard.AwaitsMount(mountErr) {
+		w.count(sent)
+	} else {
+		w.forget()
+	}
+}
+
+// count keeps the previous record if the directory cannot be read, unless that record has no files.
+func (w *strayWatch) count(sent outbox.Selection) {
+	found, err := w.bare.count(sent)
+	switch {
+	case err == nil || found.Files > 0:
+		w.set(found)
+	case errors.Is(err, fs.ErrPermission) && w.record.Load().Files == 0 && !w.bare.isLocked():
+		w.set(strayRecord{Files: 1, Place: w.bare.place})
+	}
+}
+
+func (w *strayWatch) forget() {
+	w.bare.close()
+	w.bare = nil
+	w.set(strayRecord{})
+}
+
+// checkStrays updates and saves the stray files of all outboxes. The caller holds o.changing.
+func (o *Outboxes) checkStrays() {
+	records := map[string]strayRecord{}
+	for _, c := range o.Configuration() {
+		if o.strayWatches[c.Spool] == nil && o.mayHaveStrays(c.Spool) {
+			o.strayWatches[c.Spool] = newStrayWatch(o.straysSaved.Get(c.Spool))
+		} else if abandoned := o.straysSaved.Get(c.Spool).Abandoned; abandoned != "" {
+			records[c.Spool] = strayRecord{Abandoned: abandoned}
+		}
+	}
+	for path, w := range o.strayWatches {
+		c, isConfigured := o.configured(path)
+		if record := *w.record.Load(); !isConfigured && record.Hidden {
+			o.closed.strays[path] = record
+		}
+		isIdle := false
+		hasEnded := w.task.Run(diskguard.CheckWait, func() {
+			if isConfigured {
+				o.updateStrays(w, c)
+			} else {
+				w.forget()
+			}
+			isIdle = w.bare == nil
+		})
+		record := *w.record.Load()
+		if record.Files > 0 || record.Abandoned != "" {
+			records[path] = record
+		}
+		if record.Files == 0 && hasEnded && isIdle {
+			delete(o.strayWatches, path)
+		}
+	}
+	o.locked(func() { o.strays = records })
+	if err := o.straysSaved.Replace(records); err != nil { // the next check retries
+		o.log.Debug("cannot record the files under the mounts of outboxes", "err", err)
+	}
+}
+
+func (o *Outboxes) mayHaveStrays(path string) bool {
+	if r := o.at(path); o.straysSaved.Get(path).Files > 0 || r != nil && r.awayReason.Load() != nil {
+		return true
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.pending[path] != nil && diskguard.AwaitsMount(o.pending[path].cause)
+}
+
+func (o *Outboxes) updateStrays(w *strayWatch, c config.Uploader) {
+	now, err := openBareDir(c.Spool)
+	if err != nil {
+		return // the outbox reports its own state, and the record stays
+	}
+	mountErr := o.mounts.CheckSpool(c.Spool, outbox.ReadSpoolID)
+	if disk.CheckPathLeadsTo(disk.Open, now.nearest.Path(), now.nearest) != nil {
+		now.close() // a mount has come in between, so mountErr describes another directory
+		return
+	}
+	w.update(now, mountErr, selectionOf(c))
+	r := o.at(c.Spool)
+	isInUse := r != nil && r.outbox.IsAt(c.Spool) // otherwise a confirmation is meant for the new disk
+	if isInUse && w.record.Load().Hidden && diskguard.TakeConfirmation(c.Spool) {
+		w.record.Store(&strayRecord{Abandoned: w.record.Load().fingerprint()})
+		w.forget()
+	}
+}
+
+// closeStrays counts the stray files a last time, and releases their directories.
+func (o *Outboxes) closeStrays() {
+	o.changing.Lock()
+	defer o.changing.Unlock()
+	o.checkStrays()
+	for _, w := range o.strayWatches {
+		w.task.Run(diskguard.CheckWait, w.forget)
+	}
+	clear(o.strayWatches)
+}
+
+// strayIssuesLocked reports the stray files of an outbox.
+func (o *Outboxes) strayIssuesLocked(c config.Uploader) []health.Issue {
+	record := o.strays[c.Spool]
+	if record.Files == 0 {
+		return nil
+	}
+	files := fmt.Sprintf("%d files, such as %q,", record.Files, record.Example)
+	if record.Example == "" {
+		files = "any files (the node may not list them)"
+	} else if record.Files == 1 {
+		files = fmt.Sprintf("the file %q", record.Example)
+	}
+	condition := spool.Stuck(spool.CodeDisk, fmt.Sprintf("its disk is not mounted, and mounting it will hide %s in %s", files, c.Spool),
+		"move the files to another directory, mount the disk, and move them back")
+	if record.Hidden {
+		condition = spool.Stuck(spool.CodeDisk, fmt.Sprintf("a mount hides %s written to %s while its disk was missing", files, c.Spool),
+			message.Format("reach the files through a bind mount of the file system underneath, and move them into the outbox; "+
+				"if this message stays, or to abandon the files, run %s", diskguard.ConfirmCommand(c.Spool)))
+	}
+	issue := health.Subject{Kind: health.KindOutbox, Name: c.Name}.Issue("stray", condition)
+	issue.Files = record.Files
+	return []health.Issue{issue}
+}

@@ -1,0 +1,182 @@
+package sending
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
+)
+
+// This file finds the stray files that were written while the node was stopped. Only root can look underneath a mount,
+// so the service gets a report from a step that runs before its start.
+
+// strayReportFile has a strayReport. Only the service's user can read it, because it has file names.
+const strayReportFile = "/run/bucket-relay-strays.json"
+
+type strayReport struct {
+	Version  int                    `json:"version"`
+	Outboxes map[string]strayRecord `json:"outboxes"`
+}
+
+// RemoveStrayReport removes the result of [WriteStrayReport].
+func RemoveStrayReport() { _ = safepath.Remove(strayReportFile) } // it is usually missing
+
+// WriteStrayReport searches underneath the mounts of open and closed outboxes, and leaves the result for the next start
+// of the service, which runs as user. After an error, the report may be incomplete.
+func WriteStrayReport(open []config.Uploader, closed []string, user string) error {
+	outboxes := map[string]outbox.Selection{}
+	for _, path := range closed {
+		outboxes[path] = outbox.Selection{Subdirectories: true}
+	}
+	for _, c := range open {
+		outboxes[c.Spool] = selectionOf(c)
+	}
+	found, searchErr := searchStrays(outboxes, diskguard.ReloadWait)
+	if len(found) == 0 {
+		return searchErr
+	}
+	reader, err := userdb.Lookup(cmp.Or(user, "0"))
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(strayReport{Version: 1, Outboxes: found})
+	return errors.Join(searchErr, err, safepath.ReplaceFile(strayReportFile, text, 0o400, reader.UID, -1))
+}
+
+func readStrayReport() (map[string]strayRecord, error) {
+	text, err := safepath.ReadFile(strayReportFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	var report strayReport
+	if err == nil {
+		err = json.Unmarshal(text, &report)
+	}
+	return report.Outboxes, err
+}
+
+// findEarlierStrays takes over the stray files that root finds at the start. The caller holds o.changing.
+func (o *Outboxes) findEarlierStrays() {
+	var found map[string]strayRecord
+	var err error
+	if o.mounts.Host() != nil {
+		found, err = readStrayReport()
+	} else if os.Geteuid() == 0 {
+		outboxes := map[string]outbox.Selection{}
+		for path, k := range o.closed.known {
+			outboxes[path] = k.selection()
+		}
+		for _, c := range o.Configuration() {
+			outboxes[c.Spool] = selectionOf(c)
+		}
+		found, err = searchStrays(outboxes, diskguard.CheckWait)
+	}
+	if err != nil { // as in most containers
+		o.log.Debug("cannot look underneath the mounts of outboxes", "err", err)
+	}
+	o.adoptStrays(found)
+}
+
+func (o *Outboxes) adoptStrays(found map[string]strayRecord) {
+	for path, record := range found {
+		saved := o.straysSaved.Get(path)
+		_, isConfigured := o.configured(path)
+		isNewOutbox := o.mounts.Saved()[path].ID == ""
+		switch {
+		case record.fingerprint() == saved.Abandoned:
+		case !record.Hidden && (isNewOutbox || saved.Files > 0):
+		case isConfigured:
+			record.Abandoned = saved.Abandoned
+			o.strayWatches[path] = newStrayWatch(record)
+		default:
+			o.closed.strays[path] = record
+		}
+	}
+}
+
+// searchStrays searches all outboxes concurrently. It skips an outbox whose search hangs.
+func searchStrays(outboxes map[string]outbox.Selection, timeout time.Duration) (map[string]strayRecord, error) {
+	type search struct {
+		done   chan struct{}
+		record strayRecord
+		err    error
+	}
+	searches, deadline := map[string]*search{}, time.Now().Add(timeout)
+	for path, sent := range outboxes {
+		s := new(search)
+		s.done = diskguard.Background(func() { s.record, s.err = searchOutbox(path, sent) })
+		searches[path] = s
+	}
+	found := map[string]strayRecord{}
+	var errs []error
+	for path, s := range searches {
+		if !diskguard.ClosedBy(s.done, deadline) {
+			continue
+		}
+		if s.record.Files > 0 {
+			found[path] = s.record
+		}
+		if s.err != nil {
+			errs = append(errs, fmt.Errorf("look for hidden files in %s: %w", path, s.err))
+		}
+	}
+	return found, errors.Join(errs...)
+}
+
+// searchOutbox counts the files underneath all mounts of one outbox. If there are none, it counts the files in a bare
+// mount point, because the mount may still come before the node starts.
+func searchOutbox(path string, sent outbox.Selection) (found strayRecord, err error) {
+	if found, err = countLayers(path, sent); found.Files > 0 { // first, because it does not access the mounted disk
+		return found, err
+	}
+	if resolved, linkErr := safepath.EvalSymlinks(path); linkErr == nil && resolved != path {
+		found, err = countLayers(resolved, sent)
+	}
+	if _, idErr := safepath.Stat(filepath.Join(path, ".relay")); found.Files > 0 || !errors.Is(idErr, fs.ErrNotExist) {
+		return found, err
+	}
+	if bare, openErr := openBareDir(path); openErr == nil { // the node reports the errors of a visible directory
+		defer bare.close()
+		found, _ = bare.count(sent)
+	}
+	return found, err
+}
+
+// countLayers adds up the files underneath each mount at or above path.
+func countLayers(path string, sent outbox.Selection) (found strayRecord, err error) {
+	for _, parent := range mount.CoveredFrom(path) {
+		layer, layerErr := countCovered(parent, path, sent)
+		if err = errors.Join(err, layerErr); layer.Files > 0 {
+			layer.Files, layer.Hidden = layer.Files+found.Files, true
+			found = layer
+		}
+	}
+	return found, err
+}
+
+// countCovered counts the files that path would have without the mounts below parent.
+func countCovered(parent, path string, sent outbox.Selection) (strayRecord, error) {
+	origin, err := mount.OriginOf(parent)
+	if err != nil {
+		return strayRecord{}, err
+	}
+	dir, err := mount.OpenUncovered(parent)
+	if err != nil {
+		return strayRecord{}, err
+	}
+	bare := newBareDir(dir, origin, strings.Split(strings.TrimPrefix(path[len(parent):], "/"), "/"))
+	defer bare.close()
+	return bare.count(sent)
+}

@@ -1,0 +1,119 @@
+package status
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// This file finds the issues that belong to the network and not to this node. Each member finds them by itself.
+
+// The subjects of the issues of the whole network.
+var (
+	subjectQuorum = health.Subject{Kind: health.KindNetwork, Name: "quorum"}
+	subjectVoters = health.Subject{Kind: health.KindNetwork, Name: "voters"}
+)
+
+// memberIssues returns the absent members, the lost redundancy, the members with a removed network key, and advice
+// on the number of voters.
+func (r *Reporter) memberIssues() (all []health.Issue) {
+	for _, p := range slices.Concat(r.cfg.Network.MemberProblems(), r.cfg.Network.KeyProblems()) {
+		all = append(all, memberIssue(p))
+	}
+	members, _ := r.cfg.Network.Members() // it fails on a node that is no member
+	voters := 0
+	for _, m := range members.Members {
+		if m.Role == httpapi.RoleVoter || m.Role == httpapi.RoleLeader {
+			voters++
+		}
+	}
+	if voters > 0 && voters%2 == 0 {
+		reason := fmt.Sprintf("%d voters tolerate only as many failures as %d voters do", voters, voters-1)
+		if voters == 2 {
+			reason = "if one of the 2 voters fails, the network cannot accept changes, but files are still delivered"
+		}
+		all = append(all, subjectVoters.Issue("even", spool.Waiting(spool.CodeVoters, reason, "add a node")))
+	}
+	return all
+}
+
+// briefAbsences returns a notice for each absent member that may be restarting. It has the cause of the later warning.
+func (r *Reporter) briefAbsences() (all []health.Issue) {
+	for _, p := range r.cfg.Network.BriefAbsences() {
+		issue := memberIssue(p)
+		issue.Status, issue.IsMinor = spool.StatusWaiting, true
+		all = append(all, issue)
+	}
+	return all
+}
+
+func memberIssue(p network.MemberProblem) health.Issue {
+	if p.Name == "" {
+		return subjectVoters.Issue(string(p.Code), p.Condition)
+	}
+	return health.Subject{Kind: health.KindMember, Name: p.Name}.Issue(string(p.Code), p.Condition)
+}
+
+// clusterIssues returns an issue for each cluster that has an unreachable collector, or none that accepts files. It also
+// covers idle clusters, whose queues have no issue. A site has only a part of the table, and leaves this to the members.
+func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site) (all []health.Issue) {
+	if r.cfg.IsClient {
+		return nil
+	}
+	failing := map[string]bool{} // by the id of a collector
+	for _, s := range outboxes {
+		for _, q := range s.Queues {
+			if q.State == delivery.StateBackoff {
+				failing[string(q.Collector)] = true
+			}
+		}
+	}
+	for _, site := range sites {
+		for _, id := range site.Collectors {
+			failing[id] = failing[id] || site.IsLockedOut() // the table lists it as alive until it misses heartbeats
+		}
+	}
+	clusters, absences := r.cfg.Network.Clusters().Clusters, r.cfg.Network.Loopback()
+	for _, name := range slices.Sorted(maps.Keys(clusters)) {
+		if c := availability(name, clusters[name], failing, absences.AbsenceRemedy); !c.OK() {
+			all = append(all, health.Subject{Kind: health.KindCluster, Name: name}.Issue("availability", c))
+		}
+	}
+	return all
+}
+
+// availability describes a cluster. absenceRemedy returns the advice about a collector's member, or nil unless it is absent.
+func availability(name string, cluster httpapi.Cluster, failing map[string]bool, absenceRemedy func(fsm.CollectorID) message.Text) spool.Condition {
+	var remedy message.Text
+	total, reachable, active := len(cluster.Collectors), 0, 0
+	for _, c := range cluster.Collectors {
+		if !c.Alive || failing[c.ID] {
+			remedy = message.First(remedy, absenceRemedy(fsm.CollectorID(c.ID)))
+			continue
+		}
+		if reachable++; c.State == fsm.StateActive {
+			active++
+		}
+	}
+	remedy = message.First(remedy, message.Of("check the nodes of the collectors, and the network path to them; files wait in their outboxes until then"))
+	switch {
+	case total == 0:
+		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no collectors", "start a collector in this cluster; files for it wait until then")
+	case reachable == 0:
+		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no reachable collector", remedy)
+	case active == 0:
+		return spool.Waiting(spool.CodeUnavailable, "all reachable collectors of cluster "+name+" are draining", "stop draining a collector, or start another one")
+	case reachable < total:
+		return spool.Waiting(spool.CodeUnavailable, fmt.Sprintf("only %d of the %d collectors of cluster %s can be reached", reachable, total, name), remedy)
+	}
+	return spool.Condition{}
+}

@@ -1,0 +1,101 @@
+package copydir
+
+import (
+	"context"
+	"maps"
+	"time"
+)
+
+const (
+	// A record is forgotten when its file has been absent for keepAbsent, and more than maxAbsent files are.
+	keepAbsent = 90 * 24 * time.Hour
+	maxAbsent  = 100_000
+	// missedTime is how long a file that was deleted too early is reported.
+	missedTime = 24 * time.Hour
+	// maxLoggedMissed bounds the names of such files in the node's log within missedTime.
+	maxLoggedMissed = 1000
+)
+
+// recordAbsences applies a complete pass to the records. An empty or partly unreadable directory proves no deletion.
+func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
+	isPartial := pass.hasUnreadDir && c.cfg.Intake.Subdirectories
+	now, isTrusted := time.Now(), pass.entries > 0 && !isPartial
+	if isTrusted {
+		if err := c.findMissed(ctx); err != nil {
+			return err
+		}
+	}
+	var expired []sum
+	c.missed.N = 0
+	maps.DeleteFunc(c.torn, func(name string, _ time.Time) bool {
+		r := c.ledger.records.get(sumOf(name))
+		return r == nil || !r.isListed
+	})
+	for r := range c.ledger.records.all {
+		wasListed, absence := r.isListed, now.Sub(time.Unix(int64(r.AbsentAt), 0))
+		switch r.isListed = false; {
+		case wasListed && r.AbsentAt != 0:
+			r.AbsentAt, r.IsMissed = 0, false
+			c.ledger.setRecord(*r)
+		case r.IsMissed && absence < missedTime:
+			c.missed.N++
+		case wasListed || !isTrusted:
+		case r.AbsentAt == 0:
+			r.AbsentAt = uint32(now.Unix())
+			c.ledger.setRecord(*r)
+		case absence >= keepAbsent:
+			expired = append(expired, r.Key)
+		}
+		if err := c.ledger.commitIfLarge(); err != nil {
+			return err
+		}
+	}
+	for _, key := range expired[min(len(expired), maxAbsent):] {
+		c.ledger.setRecord(record{Key: key})
+		if err := c.ledger.commitIfLarge(); err != nil {
+			return err
+		}
+	}
+	return c.ledger.commit()
+}
+
+// findMissed records the files that have vanished since the last pass, although a target has yet to get them.
+func (c *Copier) findMissed(ctx context.Context) error {
+	from, firstDue := c.ledger.head, c.ledger.firstCursor()
+	hasVanished := func(r *record) bool { return !r.isListed && r.AbsentAt == 0 }
+	for r := range c.ledger.records.all {
+		if mayBeDue := r.Version >= firstDue || !r.owed.isEmpty(); mayBeDue && hasVanished(r) {
+			from = min(from, r.Version)
+		}
+	}
+	return c.ledger.eachCurrent(ctx, from, func(e entry, r record) error {
+		if !hasVanished(&r) || c.cfg.excludes(e.Name) || !c.awaitsFirstCopy(e, r) {
+			return nil
+		}
+		st, err := c.dir.Tree.Stat(e.Name)
+		if hasReturned := err == nil && st.Mode.IsRegular(); hasReturned || ctx.Err() != nil {
+			return ctx.Err()
+		}
+		c.markMissed(e.Name, &r)
+		c.ledger.setRecord(r)
+		return c.ledger.commitIfLarge()
+	})
+}
+
+// awaitsFirstCopy reports whether a version is owed, or due for another reason than a refill or a resend.
+func (c *Copier) awaitsFirstCopy(e entry, r record) bool {
+	for _, f := range c.ledger.feeds {
+		if f.Lane.isPermanent() && f.wants(e, nil) {
+			return true
+		}
+	}
+	return !r.owed.isEmpty()
+}
+
+// markMissed reports a file that was deleted too early. The caller stores the record.
+func (c *Copier) markMissed(name string, r *record) {
+	r.IsMissed, r.AbsentAt = true, uint32(time.Now().Unix())
+	if c.missed.N, c.missed.Sample = c.missed.N+1, name; c.missed.N <= maxLoggedMissed {
+		c.cfg.Logger.Warn("a file was deleted or renamed before it could be copied", "name", name)
+	}
+}

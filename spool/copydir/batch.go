@@ -1,0 +1,187 @@
+package copydir
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+)
+
+const (
+	// A batch ends at batchBytes or batchRecipients, so that sending starts early and memory is bounded.
+	batchBytes      = 32 << 20
+	batchRecipients = 1 << 16
+	// minSyncAll is the number of entries from which a batch shares one sync of the file system.
+	minSyncAll = 16
+)
+
+// batch performs the steps P2 to P4 for consecutive entries.
+type batch struct {
+	*Copier
+	id         string // distinguishes its staged files from the files of a recorded batch
+	free       disk.Space
+	syncsAll   bool
+	files      []outbox.Staged
+	staged     map[targetSet][]string
+	served     map[*feed]bool // the feeds that have taken an entry
+	bytes      int64
+	recipients int
+}
+
+// advanceFeeds gives each due feed one batch. Feeds at nearby entries share it, so a broadcast reads a file once.
+func (c *Copier) advanceFeeds(ctx context.Context) error {
+	if err := c.updateUsage(false); err != nil {
+		return err
+	}
+	for due := c.dueFeeds(); len(due) > 0; {
+		b := &batch{Copier: c, id: rand.Text()[:13], free: c.space(), staged: map[targetSet][]string{}, served: map[*feed]bool{}}
+		reached, err := b.fill(ctx, due)
+		if err != nil {
+			return err
+		}
+		if err := b.queue(); err != nil {
+			return err
+		}
+		due = due[reached:]
+	}
+	return nil
+}
+
+// fill stages the entries from the cursor of the first feed on, and returns how many of the feeds it has reached.
+func (b *batch) fill(ctx context.Context, due []*feed) (reached int, err error) {
+	entries, err := b.ledger.log.entriesFrom(due[0].Cursor)
+	if err != nil {
+		return 0, err
+	}
+	if len(entries) == 0 { // a compaction has removed the last entries
+		entries = []entry{{Seq: b.ledger.head - 1}}
+	}
+	b.syncsAll = len(entries) >= minSyncAll && b.canSyncAll()
+	for _, e := range entries {
+		for reached < len(due) && due[reached].Cursor <= e.Seq {
+			reached++
+		}
+		if err := b.take(ctx, e, due[:reached]); err != nil {
+			return 0, err
+		}
+		if b.bytes >= batchBytes || b.recipients >= batchRecipients {
+			break
+		}
+	}
+	for _, f := range due[:reached] {
+		if f.Cursor == b.ledger.head && !f.Lane.isPermanent() {
+			b.ledger.endFeed(f)
+		} else if b.served[f] { // the others can skip the same entries again after a restart
+			b.ledger.setFeed(f)
+		}
+	}
+	return reached, nil
+}
+
+// take moves the feeds past an entry, except for the feeds that want it and are full.
+func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
+	r := *cmp.Or(b.ledger.recordOf(e), &record{})
+	pools := b.lazyPools(e, r)
+	var targets []string
+	var needsDigest, isFirstCopy bool
+	for _, f := range feeds {
+		switch {
+		case f.isFull:
+			continue
+		case r.Version == 0 || !f.wants(e, pools):
+		case f.Lane == laneSkipped:
+			b.served[f], needsDigest = true, !r.IsRead
+		case !b.accepts(f, b.free, r.Size):
+			f.isFull, f.nextSize = true, r.Size
+			continue
+		default:
+			b.served[f], targets = true, append(targets, f.Target)
+			isFirstCopy = isFirstCopy || f.Lane != laneRefill
+		}
+		f.Cursor = e.Seq + 1
+	}
+	switch {
+	case len(targets) > 0:
+		if !b.isDue(e, pools) {
+			b.backlog.remove(r.Size, time.UnixMilli(e.At))
+		}
+		return b.copy(ctx, e, r, targets, isFirstCopy)
+	case needsDigest:
+		b.bytes += r.Size
+		if digest, err := b.digest(ctx, r.versionOf(e)); err == nil { // otherwise the provisional digest stays
+			r.Digest, r.IsRead = digest, true
+			b.ledger.setRecord(r)
+		}
+	}
+	return ctx.Err()
+}
+
+// copy stages a file for its targets, or records that it is owed to them.
+func (b *batch) copy(ctx context.Context, e entry, r record, targets []string, isFirstCopy bool) error {
+	name := stagedName(b.id, e, r)
+	digest, err := b.stage(ctx, name, e, r)
+	if err != nil {
+		if !b.postpone(e.Name, time.UnixMilli(e.At), err) {
+			return err
+		}
+		if errors.Is(err, remote.ErrGone) {
+			r.AbsentAt, r.isListed = cmp.Or(r.AbsentAt, uint32(time.Now().Unix())), false
+			if isFirstCopy && !r.IsMissed {
+				b.markMissed(e.Name, &r)
+			}
+		}
+		r.owed = r.owed.with(targets)
+		b.ledger.setRecord(r)
+		return disk.RemoveIfExists(b.store.Stage, name)
+	}
+	delete(b.torn, e.Name)
+	if !r.IsRead {
+		r.Digest, r.IsRead = digest, true
+		b.ledger.setRecord(r)
+	}
+	file, set := outbox.Staged{Entry: name, Name: e.Name}, targetSet{}.with(targets)
+	for _, target := range set.list() {
+		file.To = append(file.To, intake.Recipient{Queue: target, Fixed: target != poolOf(target)})
+		b.usage[target].add(r.Size)
+	}
+	b.files, b.staged[set] = append(b.files, file), append(b.staged[set], name)
+	b.bytes, b.recipients = b.bytes+r.Size, b.recipients+len(targets)
+	b.free.FreeBytes, b.free.FreeInodes = b.free.FreeBytes-max(r.Size, minCost), b.free.FreeInodes-1
+	return nil
+}
+
+// queue completes step P2, and performs P3 and P4.
+func (b *batch) queue() error {
+	if len(b.files) == 0 {
+		return b.ledger.commit()
+	}
+	if b.syncsAll {
+		if err := b.store.Stage.SyncAll(); err != nil {
+			return err
+		}
+	}
+	if err := b.store.Stage.Sync(); err != nil { // a recorded name without its file would count as queued
+		return err
+	}
+	disk.Crash(disk.PointCopyStaged)
+	b.ledger.staged, b.ledger.pending.Staged = b.staged, b.staged
+	if err := b.ledger.commit(); err != nil {
+		return err
+	}
+	disk.Crash(disk.PointCopyRecorded)
+	if err := b.cfg.Enqueue(disk.WithLongNames(b.store.Stage), b.files); err != nil {
+		return err
+	}
+	disk.Crash(disk.PointCopyQueued)
+	left, err := b.clearStage()
+	if err == nil && left > 0 {
+		return errors.New("cannot move copies into their queues; the node's log has the cause")
+	}
+	return err
+}

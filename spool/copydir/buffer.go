@@ -1,0 +1,92 @@
+package copydir
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+const (
+	// minCost is the least that a file counts towards the buffer, which therefore also bounds the inodes.
+	minCost = 64 << 10
+	// measurePause is the time after which a buffer is measured again although only a few files have left it.
+	measurePause = 10 * time.Second
+	// scarceShare shrinks all buffers by this factor while less than this fraction of the disk is free.
+	scarceShare = 16
+)
+
+var errNoSpace = errors.New("cannot be copied: the outbox's disk has too little free space")
+
+// usage is an upper bound of the space that the outbox holds for a target.
+type usage struct {
+	bytes    int64
+	files    int
+	measured time.Time // zero before the first measurement
+}
+
+func (u *usage) add(size int64) { u.bytes, u.files = u.bytes+max(size, minCost), u.files+1 }
+
+// isOutdated reports whether enough files have left to pay for a measurement.
+func (u *usage) isOutdated(held int) bool {
+	left := u.files - held
+	return left > 0 && (left >= u.files/4 || time.Since(u.measured) >= measurePause)
+}
+
+// updateUsage measures the targets that are new or may have space again, and releases their feeds. Otherwise a usage
+// only grows, unless withEmptied is set.
+func (c *Copier) updateUsage(withEmptied bool) error {
+	held, space := c.cfg.Outbox.CountHeld(), c.space()
+	for _, f := range c.ledger.feeds {
+		u := c.usage[f.Target]
+		isEmptied := withEmptied && held[f.Target] == 0
+		if matters := f.isFull || f.isUnlisted || isEmptied; u == nil || (matters && u.isOutdated(held[f.Target])) {
+			u = &usage{measured: time.Now()}
+			if err := c.cfg.Outbox.EachHeld(f.Target, u.add); err != nil {
+				return err
+			}
+			c.usage[f.Target] = u
+		}
+	}
+	for _, f := range c.ledger.feeds {
+		f.isFull = f.isFull && !c.accepts(f, space, f.nextSize)
+	}
+	return nil
+}
+
+// accepts reports whether a feed may take a file. Urgent files have a second buffer. A file that does not fit on the disk waits
+// for the target's other files to leave.
+func (c *Copier) accepts(f *feed, space disk.Space, size int64) bool {
+	limit, used := c.cfg.BufferBytes, c.usage[f.Target].bytes
+	if space.FreeBytes < space.TotalBytes/scarceShare {
+		limit /= scarceShare
+	}
+	if f.Lane == laneUrgent {
+		used /= 2
+	}
+	mayFitLater := !fits(space, size) && size < space.FreeBytes+used
+	return used == 0 || (used < limit && !mayFitLater)
+}
+
+func (c *Copier) mayHaveSpace() bool {
+	held := c.cfg.Outbox.CountHeld()
+	return slices.ContainsFunc(c.fullTargets(), func(target string) bool { return c.usage[target].isOutdated(held[target]) })
+}
+
+func (c *Copier) fullTargets() (targets []string) {
+	for _, f := range c.ledger.feeds {
+		if f.isFull {
+			targets = append(targets, f.Target)
+		}
+	}
+	return targets
+}
+
+func (c *Copier) space() disk.Space {
+	space, _ := c.store.Stage.Space() // if it is unknown, only the buffers limit the copies
+	return space
+}
+
+// fits leaves twice the reserve, so that an inbox on the same disk keeps working.
+func fits(space disk.Space, size int64) bool { return space.Shortage(2*space.Reserve(), size) == "" }

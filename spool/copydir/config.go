@@ -1,0 +1,38 @@
+package copydir
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// Config configures a Copier. All fields are required.
+type Config struct {
+	// Dir is the copied directory.
+	Dir string
+	// Intake determines when a file is ready. It must not be ordered.
+	Intake intake.Config
+	// Outbox sends the copies, and its directory holds the state.
+	Outbox *outbox.Outbox
+	// Enqueue calls Outbox.Enqueue. It may replace a cluster's pool among the recipients with one of its collectors.
+	Enqueue func(from disk.Dir, files []outbox.Staged) error
+	// BufferBytes limits the copies that wait for one target. The last file may exceed it.
+	BufferBytes int64
+	// OpenSource opens Dir, and OpenOutbox opens the directory of Outbox.
+	OpenSource, OpenOutbox func(path string) (disk.Dir, error)
+	// MountPoint returns the mount point of a directory, or "" if it is unknown.
+	MountPoint func(path string) string
+	Logger     *slog.Logger
+}
+
+var errExcluded = errors.New("is excluded by the settings")
+
+// excludes reports whether the finder skips a file, which may have been recorded under earlier settings.
+func (c *Config) excludes(name string) bool {
+	isTooDeep := !c.Intake.Subdirectories && strings.Contains(name, "/")
+	return isTooDeep || intake.Ignores(c.Intake.Ignore, name, false)
+}

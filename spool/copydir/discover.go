@@ -1,0 +1,126 @@
+package copydir
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+)
+
+// maxTorn bounds Copier.torn.
+const maxTorn = 1024
+
+// discover performs step P1 for the next ready files.
+func (c *Copier) discover(ctx context.Context) (more bool, err error) {
+	d := c.dir
+	ready, more, err := d.finder.Find(ctx, batchFiles, func(f intake.File) intake.File {
+		routed := c.routes.route(f)
+		isUnrouted := len(routed.To) == 0 && routed.Reason.Kind != intake.Intended
+		d.isEmpty, d.awaitsRoute = false, d.awaitsRoute || isUnrouted
+		return routed
+	})
+	if err != nil || ctx.Err() != nil {
+		return false, cmp.Or(ctx.Err(), error(SourceError{err}))
+	}
+	for _, f := range ready {
+		if err := c.examine(ctx, f); err == nil {
+			d.finder.Claimed(f)
+		} else if !c.postpone(f.Name, f.Stat.Changed(), err) {
+			return false, err
+		}
+	}
+	if err := c.ledger.commit(); err != nil {
+		return false, err
+	}
+	if len(ready) > 0 {
+		disk.Crash(disk.PointCopyListed)
+	}
+	if pass := d.ended; pass != nil {
+		d.ended, c.backlog.isStale = nil, c.backlog.isStale || c.backlog.hasSuperseded
+		return more, c.recordAbsences(ctx, *pass)
+	}
+	return more, nil
+}
+
+// examine compares a ready file with its record, and adds the entry that it needs.
+func (c *Copier) examine(ctx context.Context, f *intake.File) error {
+	key := sumOf(f.Name)
+	old := *cmp.Or(c.ledger.records.get(key), &record{})
+	isSame, err := c.hasContent(ctx, f, old)
+	if err != nil {
+		return err
+	}
+	if !isSame {
+		e := entry{Name: f.Name, To: queuesOf(f.To)}
+		if c.routes.Urgent != nil && c.routes.Urgent(f.Name) {
+			e.Lane = laneUrgent
+		}
+		c.ledger.setRecord(record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: c.ledger.addEntry(e), isListed: true})
+		c.backlog.add(f.Stat.Size, time.Now())
+		c.backlog.hasSuperseded = c.backlog.hasSuperseded || old.Version != 0
+		return nil
+	}
+	delete(c.torn, f.Name)
+	next := old
+	if next.Stamp, next.owed = stampOf(f.Stat), (targetSet{}); next != old {
+		c.repeat(f.Name, old, old.owed.list())
+		c.ledger.setRecord(next)
+	}
+	return nil
+}
+
+// hasContent reports whether a file is still the recorded version. It reads an owed file in any case, so that a lasting
+// failure adds no entries.
+func (c *Copier) hasContent(ctx context.Context, f *intake.File, r record) (bool, error) {
+	if r.Version == 0 || r.Size != f.Stat.Size {
+		return false, nil
+	}
+	v, isOwed := versionOf(f.Name, f.Stat), !r.owed.isEmpty()
+	if isOwed && !fits(c.space(), r.Size) {
+		return false, errNoSpace
+	}
+	if r.IsRead || isOwed {
+		if digest, err := c.digest(ctx, v); err != nil || r.IsRead {
+			return digest == r.Digest, err
+		}
+	}
+	if r.IsSkipped {
+		return r.Digest == provisionalDigest(v), nil
+	}
+	return !isOwed && r.Stamp == stampOf(f.Stat), nil // no target has the version, so a new entry duplicates nothing
+}
+
+func (c *Copier) digest(ctx context.Context, v remote.Version) (sum, error) {
+	h := sha256.New()
+	err := c.dir.Read(ctx, v, nil, h)
+	return sum(h.Sum(nil)), cmp.Or(ctx.Err(), err)
+}
+
+// postpone hands a file that could not be read back to the finder. It reports false if the error concerns all files.
+func (c *Copier) postpone(name string, since time.Time, err error) bool {
+	unreadable, isUnreadable := errors.AsType[unreadableError](err)
+	switch {
+	case errors.Is(err, errExcluded): // the finder returns the file if the settings include it again
+	case isUnreadable:
+		c.dir.finder.Leave(name, unreadable.reason(), since)
+	case errors.Is(err, errNoSpace):
+		c.dir.finder.Leave(name, intake.Reason{
+			Code: "no-space", Text: errNoSpace.Error(), Remedy: "free space on the disk of " + c.cfg.Outbox.Dir() + ", or match the files with `ignore`",
+		}, since)
+	case errors.Is(err, remote.ErrChanged):
+		if c.torn[name].IsZero() && len(c.torn) < maxTorn {
+			c.torn[name] = time.Now()
+		}
+		c.dir.finder.Recheck(name)
+	case errors.Is(err, remote.ErrGone):
+		c.dir.finder.Recheck(name)
+	default:
+		return false
+	}
+	return true
+}

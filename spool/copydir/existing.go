@@ -1,0 +1,91 @@
+package copydir
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// ErrUnreadableDir is returned when Survey or SkipExisting has covered everything except some subdirectories.
+var ErrUnreadableDir = errors.New(intake.UnreadableDir.Text)
+
+// Existing selects the files that a directory has when it is set up.
+type Existing struct {
+	Dir            string
+	Subdirectories bool
+	Ignore         *regexp.Regexp // may be nil
+}
+
+// Survey returns the number and the total size of the files, without lock files and temporary files.
+func Survey(ctx context.Context, in Existing) (files int, bytes int64, err error) {
+	err = in.each(ctx, func(v remote.Version) error {
+		files, bytes = files+1, bytes+v.Size
+		return nil
+	})
+	return files, bytes, err
+}
+
+// SkipExisting writes a log in which the present files are skipped. The caller stores it at LogPath before the first Run.
+func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
+	t := transaction{Format: logFormat, Head: 1, Feeds: []*feed{{feedID: feedID{Lane: laneSkipped}}}}
+	flush := func() error {
+		text, err := json.Marshal(&t)
+		if t = (transaction{Head: t.Head}); err == nil {
+			_, err = w.Write(sidecar.AppendLine(nil, string(text)))
+		}
+		return err
+	}
+	err := in.each(ctx, func(v remote.Version) error {
+		etag, err := strconv.ParseUint(v.ETag, 16, 64)
+		t.Entries = append(t.Entries, entry{Seq: t.Head, Name: v.Name, At: time.Now().UnixMilli(), Lane: laneSkipped})
+		t.addRecord(record{Key: sumOf(v.Name), Digest: provisionalDigest(v), Stamp: stamp(etag), Size: v.Size, Version: t.Head, IsSkipped: true})
+		if t.Head++; err != nil || len(t.Entries) < batchFiles {
+			return err
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
+func (in Existing) each(ctx context.Context, visit func(remote.Version) error) error {
+	dir, err := disk.Open(in.Dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = dir.Close() }() // it was only read
+	enter := func(name string) bool { return in.Subdirectories && !intake.Ignores(in.Ignore, name, true) }
+	var unreadable string
+	err = Source{Tree: disk.NewTree(dir)}.List(ctx, enter, func(page []remote.Entry) error {
+		for _, e := range page {
+			if e.Kind == remote.Unlisted {
+				unreadable = e.Name
+			}
+			isUnfinished := isScratch(e.Name) || spool.IncompleteSuffix(e.Name) != ""
+			isSendable := e.Kind == remote.Regular && spool.CheckPath(e.Name) == nil
+			if isSendable && !isUnfinished && !intake.Ignores(in.Ignore, e.Name, false) {
+				if err := visit(e.Version); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	if errors.Is(err, remote.ErrPartial) {
+		return fmt.Errorf("%q %w", unreadable, ErrUnreadableDir)
+	}
+	return err
+}

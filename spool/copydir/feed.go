@@ -1,0 +1,217 @@
+package copydir
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// lane separates the entries of a target that must not wait behind each other.
+type lane string
+
+const (
+	laneNormal  lane = ""
+	laneUrgent  lane = "urgent"  // files of high priority
+	laneRepeat  lane = "repeat"  // owed and resent files
+	laneRefill  lane = "refill"  // all current files, for an inbox that replaces files; no entry has this lane
+	laneSkipped lane = "skipped" // files that are read only for their digest; the feed has no target
+)
+
+// isPermanent reports whether the lane's feeds remain at the end of the log.
+func (l lane) isPermanent() bool { return l == laneNormal || l == laneUrgent }
+
+type feedID struct {
+	Target string `json:"target"`
+	Lane   lane   `json:"lane,omitempty"`
+}
+
+// feed is the position of a target in one lane of the log.
+type feed struct {
+	feedID
+	Cursor uint64 `json:"cursor"` // the entries below this seq are done
+	// Settled is a cursor at which the outbox had no files for the target.
+	Settled uint64 `json:"settled,omitempty"`
+	// Joined is the seq from which the inbox has received all entries, so a refill ends there.
+	Joined  uint64 `json:"joined,omitempty"`
+	Inbox   string `json:"inbox,omitempty"` // in laneNormal, the last id from SetInbox
+	IsEnded bool   `json:"ended,omitempty"`
+
+	isFull     bool  // its next file waits for buffer space
+	nextSize   int64 // of that file
+	isUnlisted bool  // the routes lack its target
+}
+
+// wants reports whether an entry is still due in the feed. pools returns the clusters that the current rules choose.
+func (f *feed) wants(e entry, pools func() []string) bool {
+	switch {
+	case e.Seq < f.Cursor:
+		return false
+	case f.Lane == laneRefill:
+		return e.Seq < f.Joined && e.Lane != laneRepeat && slices.Contains(pools(), poolOf(f.Target))
+	case f.Lane != e.Lane:
+		return false
+	case f.Lane == laneRepeat:
+		return slices.Contains(e.To, f.Target)
+	}
+	return f.Lane == laneSkipped || slices.Contains(e.To, poolOf(f.Target))
+}
+
+func (c *Copier) lazyPools(e entry, r record) func() []string {
+	return sync.OnceValue(func() []string { return c.routes.poolsOf(e, r.Size) })
+}
+
+// SetInbox states that a target is an inbox that replaces files. The target gets the current files that it lacks: those from
+// before it joined, or all of them if the id has changed. An older node states only a prefix of its id.
+func (c *Copier) SetInbox(target, id string) { c.ask(func(r *requests) { r.inboxes[target] = id }) }
+
+// updateFeeds starts and ends feeds according to the routes and the inboxes.
+func (c *Copier) updateFeeds(ctx context.Context, asked requests) error {
+	if c.routes != asked.routes {
+		c.routes = asked.routes
+		c.applyRoutes()
+	}
+	for target, id := range asked.inboxes {
+		if f := c.ledger.feeds[feedID{target, laneNormal}]; f != nil && f.Inbox != id {
+			c.refill(f, id)
+		}
+	}
+	if err := c.updateUsage(asked.scan); err != nil {
+		return err
+	}
+	if asked.scan {
+		c.recordSettled()
+	}
+	for _, f := range c.ledger.feeds {
+		if c.isRetired(f) {
+			if err := c.retire(ctx, f); err != nil {
+				return err
+			}
+		}
+	}
+	return c.ledger.commit()
+}
+
+func (c *Copier) applyRoutes() {
+	l, isTarget := c.ledger, map[string]bool{}
+	var joined uint64 // stays 0 for the first targets, for which the operator has skipped any earlier files
+	for id := range l.feeds {
+		if id.Lane.isPermanent() {
+			joined = l.head
+		}
+	}
+	for _, targets := range c.routes.Targets {
+		for _, target := range targets {
+			isTarget[target] = true
+			for _, id := range []feedID{{target, laneNormal}, {target, laneUrgent}} {
+				if isNeeded := id.Lane == laneNormal || c.routes.Urgent != nil; isNeeded && l.feeds[id] == nil {
+					l.setFeed(&feed{feedID: id, Cursor: l.head, Settled: l.head, Joined: joined})
+				}
+			}
+		}
+	}
+	for _, f := range l.feeds {
+		isRepeatable := f.Lane == laneRepeat && c.routes.Listed[f.Target]
+		f.isUnlisted = !isTarget[f.Target] && !isRepeatable && f.Lane != laneSkipped
+	}
+}
+
+func (c *Copier) refill(f *feed, inbox string) {
+	l, previous := c.ledger, f.Inbox
+	f.Inbox = inbox
+	l.setFeed(f)
+	if previous != "" {
+		if isUpgrade := strings.HasPrefix(inbox, previous) || strings.HasPrefix(previous, inbox); isUpgrade {
+			return
+		}
+		for _, lane := range []lane{laneNormal, laneUrgent} { // the refill includes their backlog
+			if live := l.feeds[feedID{f.Target, lane}]; live != nil {
+				live.Cursor, live.Joined, live.isFull = l.head, l.head, false
+				l.setFeed(live)
+			}
+		}
+	}
+	if f.Joined > 1 {
+		c.cfg.Logger.Info("sending the current files to an inbox that is new or has a new disk", "queue", f.Target)
+		l.setFeed(&feed{feedID: feedID{f.Target, laneRefill}, Joined: f.Joined, isUnlisted: f.isUnlisted})
+		c.backlog.isStale = true
+	}
+}
+
+// repeat makes a recorded version due for some targets again.
+func (c *Copier) repeat(name string, r record, targets []string) {
+	if len(targets) == 0 {
+		return
+	}
+	seq := c.ledger.addEntry(entry{Name: name, Lane: laneRepeat, To: targets, Repeats: r.Version})
+	c.backlog.add(r.Size, time.Now())
+	for _, target := range targets {
+		if id := (feedID{target, laneRepeat}); c.ledger.feeds[id] == nil {
+			c.ledger.setFeed(&feed{feedID: id, Cursor: seq, Settled: seq, isUnlisted: !c.routes.Listed[target]})
+		}
+	}
+}
+
+// isRetired reports whether a target has left for good: its queue is empty, and its cluster does not wait for an inbox.
+func (c *Copier) isRetired(f *feed) bool {
+	if !f.isUnlisted || len(c.routes.Listed) == 0 {
+		return false
+	}
+	others, isRouted := c.routes.Targets[poolOf(f.Target)]
+	awaitsInbox := isRouted && len(others) == 0
+	hasNewMode := f.Target == poolOf(f.Target) && len(others) > 0 // the usage of a pool includes the new targets
+	return hasNewMode || (!awaitsInbox && c.usage[f.Target].bytes == 0)
+}
+
+// retire ends a feed. Its files go to the cluster's other inboxes if all of them have joined later. The files that no target
+// has received are routed again like new files.
+func (c *Copier) retire(ctx context.Context, f *feed) error {
+	heirs, joined, dropped := c.routes.Targets[poolOf(f.Target)], uint64(math.MaxUint64), 0
+	for _, heir := range heirs {
+		joined = min(joined, c.ledger.feeds[feedID{heir, laneNormal}].Joined)
+	}
+	err := c.ledger.eachCurrent(ctx, f.Cursor, func(e entry, r record) error {
+		switch {
+		case f.Lane == laneRefill || !f.wants(e, nil):
+			return nil
+		case !r.IsRead && !r.IsSkipped:
+			c.ledger.setRecord(record{Key: r.Key})
+			c.dir.finder.Rescan()
+		case len(heirs) > 0 && r.Version < joined:
+			r.owed = r.owed.with(heirs)
+			c.ledger.setRecord(r)
+			c.dir.finder.Rescan()
+		default:
+			dropped++
+		}
+		return c.ledger.commitIfLarge()
+	})
+	if err != nil {
+		return err
+	}
+	if dropped > 0 {
+		c.cfg.Logger.Warn("files are no longer copied to an inbox that has left the table or the rules", "queue", f.Target, "files", dropped,
+			"remedy", message.Format("if it needs them, run %s", message.Run("resend").Mention()).String())
+	}
+	c.ledger.endFeed(f)
+	c.backlog.isStale = true
+	return nil
+}
+
+// dueFeeds returns the feeds that can advance, sorted by cursor.
+func (c *Copier) dueFeeds() (due []*feed) {
+	for _, f := range c.ledger.feeds {
+		if isHeld := f.isFull || f.isUnlisted || c.dir.isEmpty; f.Cursor < c.ledger.head && !isHeld {
+			due = append(due, f)
+		}
+	}
+	slices.SortFunc(due, func(a, b *feed) int {
+		return cmp.Or(cmp.Compare(a.Cursor, b.Cursor), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Lane, b.Lane))
+	})
+	return due
+}

@@ -1,0 +1,149 @@
+package copydir
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+func TestOfflineInboxTakesBoundedSpaceAndDelaysNoOther(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{first, second}
+		r.write(numbered(20)...)
+		r.startWithBuffer(3)
+		r.want(first, numbered(20)...)
+		for range 2 {
+			r.wantStatus("the whole backlog", func(s Status) bool { return s.Backlog.Files == 17 && s.Backlog.Bytes == 34 })
+			r.start()
+		}
+		r.want(second, numbered(20)...)
+		r.want(first)
+		r.wantStatus("no backlog", func(s Status) bool { return s.Backlog == Backlog{} && len(s.Full) == 0 })
+	})
+}
+
+func TestDeadLettersFillTheBuffer(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write(numbered(3)...)
+		r.startWithBuffer(1)
+		q, err := r.box.Queue(first)
+		r.must(err)
+		items, err := q.Dequeue(r.t.Context(), 1)
+		r.must(err)
+		_, err = q.DeadLetter(r.t.Context(), items, []outbox.Reason{{Reason: "rejected"}})
+		r.must(err)
+		r.start()
+		r.want(first)
+	})
+}
+
+func TestUrgentFilePassesTheBacklog(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write(numbered(5)...)
+		r.startWithBuffer(2)
+		r.write("urgent=1")
+		if r.scan(); !slices.Contains(r.take(first), "urgent=1") {
+			t.Error("the urgent file waits")
+		}
+	})
+}
+
+func TestFilesThatChangeInTheBacklog(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{first, second}
+		r.write("a=1")
+		r.startWithBuffer(1)
+		r.write("touched=1", "changed=1", "deleted=1")
+		r.scan()
+		r.want(first, "a=1", "touched=1", "changed=1", "deleted=1")
+		r.wantReason("changed", "backlog")
+		r.write("touched=1", "changed=2")
+		r.must(os.Remove(r.path("deleted")))
+		r.want(second, "a=1", "touched=1", "changed=2")
+		r.start()
+		r.wantStatus("a missed file", func(s Status) bool { return s.Missed.N == 1 })
+		r.write("deleted=1")
+		r.scan()
+		r.want(second, "deleted=1")
+		r.want(first, "changed=2")
+		r.wantStatus("no missed file", func(s Status) bool { return s.Missed.N == 0 })
+	})
+}
+
+func TestRefill(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a=1", "deleted=1")
+		r.startWithBuffer(2)
+		r.must(os.Remove(r.path("deleted")))
+		r.setTargets(first, second)
+		r.write("b=2")
+		r.scan()
+		r.want(second, "b=2")
+		for _, step := range [][]string{{"node/", "a=1"}, {"node/disk1"}, {"node/disk1"}, {"node/disk2", "a=1", "b=2"}} {
+			r.start()
+			r.SetInbox(second, step[0])
+			r.settle()
+			r.want(second, step[1:]...)
+		}
+		r.want(first, "a=1", "deleted=1", "b=2")
+		r.wantStatus("no missed file", func(s Status) bool { return s.Missed.N == 0 })
+	})
+}
+
+func TestSuccessorGetsTheBacklog(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a=1")
+		r.startWithBuffer(1)
+		r.write(numbered(3)...)
+		r.scan()
+		r.setTargets()
+		r.want(first, "a=1")
+		r.scan()
+		r.wantStatus("a missing inbox", func(s Status) bool { return len(s.Unlisted) > 0 && s.Backlog.Files == 3 })
+		r.setTargets(second)
+		r.want(second, numbered(3)...)
+	})
+}
+
+func TestResendIsDurableAndSurvivesCompaction(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{first, second}
+		r.write(numbered(5)...)
+		r.startWithBuffer(2)
+		r.want(first, numbered(5)...)
+		r.must(r.Resend(r.t.Context(), Resend{To: first, Selects: func(f outbox.Archived) bool { return f.Name != "d/04" }}))
+		r.must(r.call(r.t.Context(), func() error { return r.ledger.compact(r.t.Context()) }))
+		r.start()
+		r.want(first, numbered(4)...)
+		r.want(second, numbered(5)...)
+	})
+}
+
+func TestExcludedFilesLeaveTheBacklogAndTheRefill(t *testing.T) {
+	for name, exclude := range map[string]func(*Config){
+		"ignore":         func(c *Config) { c.Intake.Ignore = regexp.MustCompile("^d/") },
+		"subdirectories": func(c *Config) { c.Intake.Subdirectories = false },
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(r *rig) {
+				r.write("a=1")
+				r.startWithBuffer(1)
+				r.write("d/b=2")
+				r.scan()
+				r.adjust, r.targets = exclude, []string{first, second}
+				r.start()
+				r.SetInbox(second, "disk")
+				r.scan()
+				r.want(second, "a=1")
+				r.want(first, "a=1")
+				r.wantStatus("nothing due or missed", func(s Status) bool { return s.Backlog.Files+s.Missed.N == 0 })
+				r.startWithBuffer(1)
+				r.want(first, "d/b=2")
+				r.want(second, "d/b=2")
+			})
+		})
+	}
+}

@@ -1,0 +1,262 @@
+package copydir
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// Names below an outbox; see the package comment.
+const (
+	stateName = ".copy"
+	stageName = "stage"
+	logName   = "log"
+	// LogPath is the path of the log in its outbox. A copy of the file is usable even if it is made during a write.
+	LogPath = stateName + "/" + logName
+)
+
+const (
+	logFormat = 1
+	// batchFiles is the number of files that share a transaction.
+	batchFiles = 1024
+)
+
+// entry says that a version of a file is due for some targets.
+type entry struct {
+	Seq  uint64 `json:"seq"`
+	Name string `json:"name"`
+	At   int64  `json:"at"` // when it was added, in Unix milliseconds
+	Lane lane   `json:"lane,omitempty"`
+	// To has the pools of the file's clusters. In laneRepeat, it has the targets themselves.
+	To      []string `json:"to,omitempty"`
+	Repeats uint64   `json:"repeats,omitempty"` // in laneRepeat, the version
+}
+
+// transaction is one line of the log, so it applies completely or not at all.
+type transaction struct {
+	Format  int                    `json:"format,omitempty"`
+	Outbox  string                 `json:"outbox,omitempty"` // the id of the outbox that has the queued files
+	Head    uint64                 `json:"head,omitempty"`
+	Entries []entry                `json:"entries,omitempty"`
+	Records map[targetSet][]record `json:"records,omitempty"` // by record.owed
+	Feeds   []*feed                `json:"feeds,omitempty"`
+	Staged  map[targetSet][]string `json:"staged,omitempty"` // the names in stage/, by their targets
+}
+
+func (t *transaction) items() int {
+	n := len(t.Entries) + len(t.Feeds)
+	for _, records := range t.Records {
+		n += len(records)
+	}
+	return n
+}
+
+func (t *transaction) addRecord(r record) {
+	if t.Records == nil {
+		t.Records = map[targetSet][]record{}
+	}
+	t.Records[r.owed] = append(t.Records[r.owed], r)
+}
+
+// ledger is the state that the log describes. The entries stay on disk. A change applies to the memory at once, and is
+// durable after commit. After any error, the ledger must be closed and opened again.
+type ledger struct {
+	dir     disk.Dir
+	log     *logFile
+	records recordSet
+	feeds   map[feedID]*feed
+	outbox  string
+	head    uint64                 // the seq of the next entry
+	staged  map[targetSet][]string // of the last batch
+	pending transaction
+	changed map[sum]struct{} // the keys of the records that the next commit writes
+	// compacted is the number of items that the last compaction has left.
+	compacted int
+}
+
+// openLedger loads or creates the log. It replaces the file with a copy, because the last line may be torn, or exist only
+// in the page cache after a failed sync.
+func openLedger(dir disk.Dir) (*ledger, error) {
+	l := &ledger{dir: dir, feeds: map[feedID]*feed{}, head: 1, changed: map[sum]struct{}{}}
+	var err error
+	l.log, err = replaceLog(dir, func(next *logFile) error {
+		old, err := dir.Open(logName)
+		if errors.Is(err, fs.ErrNotExist) {
+			return next.append(&transaction{Format: logFormat})
+		}
+		if err != nil {
+			return err
+		}
+		defer func() { _ = old.Close() }() // it was only read
+		return l.load(old, next)
+	})
+	return l, err
+}
+
+func (l *ledger) load(old io.Reader, next *logFile) error {
+	damaged, _, err := sidecar.ReadLines(old, func(text string) error {
+		var t transaction
+		err := json.Unmarshal([]byte(text), &t)
+		if isOtherFormat := next.size == 0 && t.Format != logFormat; err != nil || isOtherFormat {
+			return damagedLog(l.dir)
+		}
+		l.apply(&t)
+		return next.appendText(&t, text)
+	})
+	if err == nil && (damaged > 0 || next.size == 0) {
+		return damagedLog(l.dir)
+	}
+	return err
+}
+
+func (l *ledger) apply(t *transaction) {
+	l.head, l.outbox = max(l.head, t.Head), cmp.Or(t.Outbox, l.outbox)
+	for owed, records := range t.Records {
+		for _, r := range records {
+			r.owed = owed
+			l.records.put(r)
+		}
+	}
+	for _, f := range t.Feeds {
+		l.storeFeed(f)
+	}
+	if len(t.Staged) > 0 {
+		l.staged = t.Staged
+	}
+}
+
+func (l *ledger) storeFeed(f *feed) {
+	if l.feeds[f.feedID] = f; f.IsEnded {
+		delete(l.feeds, f.feedID)
+	}
+}
+
+func (l *ledger) setFeed(f *feed) {
+	l.storeFeed(f)
+	l.pending.Feeds = append(l.pending.Feeds, f)
+}
+
+func (l *ledger) endFeed(f *feed) {
+	f.IsEnded = true
+	l.setFeed(f)
+}
+
+// firstCursor returns the seq below which all feeds are done.
+func (l *ledger) firstCursor() uint64 {
+	first := l.head
+	for _, f := range l.feeds {
+		first = min(first, f.Cursor)
+	}
+	return first
+}
+
+func (l *ledger) setRecord(r record) {
+	l.records.put(r)
+	l.changed[r.Key] = struct{}{}
+}
+
+// addEntry returns the seq of the new entry.
+func (l *ledger) addEntry(e entry) uint64 {
+	e.Seq, e.At = l.head, time.Now().UnixMilli()
+	l.head++
+	l.pending.Entries = append(l.pending.Entries, e)
+	return e.Seq
+}
+
+// recordOf returns the record of an entry, or nil if a later version has superseded the entry.
+func (l *ledger) recordOf(e entry) *record {
+	if r := l.records.get(sumOf(e.Name)); r != nil && r.Version == cmp.Or(e.Repeats, e.Seq) {
+		return r
+	}
+	return nil
+}
+
+// eachCurrent visits the committed entries from a seq on that are not superseded. It omits entries that visit adds.
+func (l *ledger) eachCurrent(ctx context.Context, from uint64, visit func(entry, record) error) error {
+	for end := l.head; from < end && ctx.Err() == nil; {
+		entries, err := l.log.entriesFrom(from)
+		if err != nil || len(entries) == 0 {
+			return err
+		}
+		for _, e := range entries {
+			if r := l.recordOf(e); r != nil && e.Seq < end {
+				if err := visit(e, *r); err != nil {
+					return err
+				}
+			}
+			from = e.Seq + 1
+		}
+	}
+	return ctx.Err()
+}
+
+func (l *ledger) commit() error {
+	t := l.pending
+	for key := range l.changed {
+		t.addRecord(*cmp.Or(l.records.get(key), &record{Key: key}))
+	}
+	if t.Head = l.head; t.items() == 0 && t.Outbox == "" {
+		return nil
+	}
+	l.pending = transaction{}
+	clear(l.changed)
+	if err := l.log.append(&t); err != nil {
+		return err
+	}
+	return l.log.file.Sync()
+}
+
+// commitIfLarge bounds the transactions of a long series of independent changes.
+func (l *ledger) commitIfLarge() error {
+	if max(len(l.changed), len(l.pending.Entries)) < batchFiles {
+		return nil
+	}
+	return l.commit()
+}
+
+// isBloated reports whether most of the log is obsolete. A file needs an entry and a record.
+func (l *ledger) isBloated() bool {
+	return l.log.items > 2*max(l.compacted, 2*l.records.count+len(l.feeds))+4*batchFiles
+}
+
+// compact rewrites the log without its obsolete parts. Nothing may be staged or uncommitted.
+func (l *ledger) compact(ctx context.Context) error {
+	next, err := replaceLog(l.dir, func(next *logFile) error {
+		t := transaction{Format: logFormat, Outbox: l.outbox, Head: l.head, Feeds: slices.Collect(maps.Values(l.feeds))}
+		err := l.eachCurrent(ctx, 0, func(e entry, r record) error {
+			if e.Lane != laneRepeat {
+				t.addRecord(r)
+			} else if !l.awaitsRepeat(e) {
+				return nil
+			}
+			if t.Entries = append(t.Entries, e); len(t.Entries) < batchFiles {
+				return nil
+			}
+			defer func() { t = transaction{} }()
+			return next.append(&t)
+		})
+		return errors.Join(err, next.append(&t), l.close()) // Windows cannot replace an open file
+	})
+	if err == nil {
+		l.log, l.compacted = next, next.items
+	}
+	return err
+}
+
+func (l *ledger) awaitsRepeat(e entry) bool {
+	return slices.ContainsFunc(e.To, func(target string) bool {
+		f := l.feeds[feedID{target, laneRepeat}]
+		return f != nil && f.Cursor <= e.Seq
+	})
+}
+
+func (l *ledger) close() error { return l.log.file.Close() }

@@ -1,0 +1,141 @@
+package copydir
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+	"unique"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+)
+
+// sum is the first half of a SHA-256.
+type sum [16]byte
+
+func sumOf(text string) sum {
+	full := sha256.Sum256([]byte(text))
+	return sum(full[:])
+}
+
+func (s sum) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, s[:]), nil }
+
+func (s *sum) UnmarshalText(text []byte) error {
+	if len(text) != 2*len(s) {
+		return hex.ErrLength
+	}
+	_, err := hex.Decode(s[:], text)
+	return err
+}
+
+// stamp is a hash of a file's size and times. It omits the device and the inode, which a remount can change.
+type stamp uint64
+
+func stampOf(st disk.Stat) stamp {
+	fields := make([]byte, 0, 24)
+	for _, n := range [...]int64{st.Size, st.MTime.UnixNano(), st.Changed().UnixNano()} {
+		fields = binary.BigEndian.AppendUint64(fields, uint64(n))
+	}
+	full := sha256.Sum256(fields)
+	return stamp(binary.BigEndian.Uint64(full[:]))
+}
+
+func (s stamp) String() string { return strconv.FormatUint(uint64(s), 16) }
+
+// targetSet is a sorted list of targets. Equal sets share their memory, and the zero value is empty.
+type targetSet struct{ joined unique.Handle[string] }
+
+func (s targetSet) isEmpty() bool { return s == targetSet{} }
+
+func (s targetSet) list() []string {
+	if s.isEmpty() {
+		return nil
+	}
+	return strings.Fields(s.joined.Value())
+}
+
+func (s targetSet) with(targets []string) targetSet {
+	if len(targets) == 0 {
+		return s
+	}
+	all := append(s.list(), targets...)
+	slices.Sort(all)
+	return targetSet{unique.Make(strings.Join(slices.Compact(all), " "))}
+}
+
+func (s targetSet) MarshalText() ([]byte, error) { return []byte(strings.Join(s.list(), " ")), nil }
+
+func (s *targetSet) UnmarshalText(text []byte) error {
+	*s = targetSet{}.with(strings.Fields(string(text)))
+	return nil
+}
+
+// record describes the latest version of a name. It has a fixed size, because all records are in memory.
+type record struct {
+	Key sum `json:"key"` // of the name
+	// Digest is the sum of the content if IsRead. Until then, a skipped version has the result of provisionalDigest.
+	Digest    sum       `json:"digest,omitzero"`
+	Stamp     stamp     `json:"stamp,omitempty"`
+	Size      int64     `json:"size,omitempty"`
+	Version   uint64    `json:"version,omitempty"` // the seq of the version's first entry; 0 removes the record
+	owed      targetSet // the targets whose feeds have passed the version without sending it
+	AbsentAt  uint32    `json:"absent_at,omitempty"` // the Unix time since which the name is missing, or 0
+	IsRead    bool      `json:"read,omitempty"`
+	IsSkipped bool      `json:"skipped,omitempty"`
+	IsMissed  bool      `json:"missed,omitempty"` // the file was deleted before an inbox got its copy
+	isListed  bool      // by the current pass
+}
+
+// provisionalDigest recognizes a skipped file after a chmod or a restore, until its content has been read.
+func provisionalDigest(v remote.Version) sum { return sumOf(fmt.Sprint(v.Size, v.ModTime.Unix())) }
+
+// recordSet holds records in sorted buckets. A map would need up to twice the memory.
+type recordSet struct {
+	buckets [1 << 12][]record
+	count   int
+}
+
+func (s *recordSet) locate(key sum) (bucket *[]record, index int, found bool) {
+	bucket = &s.buckets[int(binary.BigEndian.Uint16(key[:]))%len(s.buckets)]
+	index, found = sort.Find(len(*bucket), func(i int) int { return bytes.Compare(key[:], (*bucket)[i].Key[:]) })
+	return bucket, index, found
+}
+
+// get returns nil for an unknown key. The result is valid until the next put.
+func (s *recordSet) get(key sum) *record {
+	if bucket, i, found := s.locate(key); found {
+		return &(*bucket)[i]
+	}
+	return nil
+}
+
+func (s *recordSet) put(r record) {
+	switch bucket, i, found := s.locate(r.Key); {
+	case found && r.Version == 0:
+		*bucket, s.count = slices.Delete(*bucket, i, i+1), s.count-1
+	case found:
+		(*bucket)[i] = r
+	case r.Version != 0:
+		if n := len(*bucket); n == cap(*bucket) { // Insert would double the capacity
+			*bucket = append(make([]record, 0, n+n/8+1), *bucket...)
+		}
+		*bucket, s.count = slices.Insert(*bucket, i, r), s.count+1
+	}
+}
+
+// all yields the records. The caller must not add or remove any.
+func (s *recordSet) all(yield func(*record) bool) {
+	for _, bucket := range &s.buckets {
+		for i := range bucket {
+			if !yield(&bucket[i]) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package copydir
+
+import (
+	"regexp"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// Routes says where files go. It must not change after [Copier.SetRoutes].
+type Routes struct {
+	// Admit is as for [intake.Finder.Find]. The recipients are pools of clusters that have Targets.
+	Admit func(intake.File) intake.File
+	// Final matches the names that are sent although they look like lock files or temporary files. It may be nil.
+	Final *regexp.Regexp
+	// Urgent reports whether a name has high priority. It may be nil.
+	Urgent func(name string) bool
+	// Targets has the targets of each cluster that the rules can select, by the name of the cluster's pool.
+	Targets map[string][]string
+	// Listed has the queues of all collectors in the table, and their pools. While it is empty, no feed ends.
+	Listed map[string]bool
+}
+
+// route is Admit for a file that may be a working file.
+func (r *Routes) route(f intake.File) intake.File {
+	if isAllowed := r.Final != nil && r.Final.MatchString(f.Name); isScratch(f.Name) && !isAllowed {
+		return intake.File{Reason: reasonScratch, Final: true} // no rename is expected
+	}
+	return r.Admit(f)
+}
+
+// poolsOf returns the pools of the clusters that the rules choose for a recorded file. While one of them has no inbox,
+// the earlier choice stands.
+func (r *Routes) poolsOf(e entry, size int64) []string {
+	routed := r.route(intake.File{Name: e.Name, Stat: disk.Stat{Size: size}})
+	if routed.Reason.Cluster != "" {
+		return e.To
+	}
+	return queuesOf(routed.To)
+}
+
+// poolOf returns the name of the pool of a target's cluster.
+func poolOf(target string) string {
+	cluster, _, _ := outbox.CutQueueName(target)
+	return outbox.QueueName(cluster, "")
+}
+
+func queuesOf(to []intake.Recipient) []string {
+	queues := make([]string, len(to))
+	for i, recipient := range to {
+		queues[i] = recipient.Queue
+	}
+	return queues
+}

@@ -1,0 +1,163 @@
+package copydir
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+)
+
+const (
+	pageSize   = 1000
+	bufferSize = 128 << 10
+	// minCloneSize is the size from which a reflink is cheaper than a write.
+	minCloneSize = 64 << 10
+)
+
+var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+
+// Source reads a directory tree. It implements [remote.Reader], and leaves out hidden names. The ETag of a version
+// covers its size and its exact times.
+type Source struct {
+	Tree *disk.Tree
+	// ChecksWriters makes Read treat a file that is open for writing as changed.
+	ChecksWriters bool
+}
+
+// List implements remote.Reader.
+func (s Source) List(ctx context.Context, enter func(dir string) bool, page func([]remote.Entry) error) error {
+	walk, err := s.Tree.Walk(nil)
+	if err != nil {
+		return err
+	}
+	walk.Skip = func(dir string) bool { return enter == nil || !enter(dir) }
+	var entries []remote.Entry
+	var partial error
+	err = disk.EachOf(walk, func(e disk.Entry) error {
+		listed := remote.Entry{Version: remote.Version{Name: e.Name}}
+		switch st, err := s.Tree.Stat(e.Name); {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil
+		case e.Type.IsDir():
+			listed.Kind, listed.Problem, partial = remote.Unlisted, rejection(intake.UnreadableDir.Text), remote.ErrPartial
+		case err != nil:
+			listed.Kind, listed.Problem = remote.Irregular, rejection(disk.RootCauseText(err))
+		case !st.Mode.IsRegular():
+			listed.Kind, listed.Problem = remote.Irregular, rejection(disk.DescribeType(st.Mode))
+		default:
+			listed.Version = versionOf(e.Name, st)
+		}
+		if entries = append(entries, listed); len(entries) < pageSize {
+			return ctx.Err()
+		}
+		defer func() { entries = entries[:0] }()
+		return page(entries)
+	})
+	if err != nil {
+		return err
+	}
+	return cmp.Or(page(entries), partial)
+}
+
+// Read implements remote.Reader. It compares only the ETag of v.
+func (s Source) Read(ctx context.Context, v remote.Version, have *io.SectionReader, w io.Writer) error {
+	f, err := s.open(v)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	disk.KeepAccessTime(f)
+	if staged, ok := w.(*stagedWriter); ok {
+		staged.begin(f)
+	}
+	var offset int64
+	if have != nil {
+		offset = have.Size()
+	}
+	buffer := buffers.Get().(*[bufferSize]byte)
+	defer buffers.Put(buffer)
+	for size := f.Opened().Size; offset < size; {
+		n, err := f.ReadAt(buffer[:min(bufferSize, size-offset)], offset)
+		if err != nil {
+			return readError(err)
+		}
+		if _, err := w.Write(buffer[:n]); err != nil || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		}
+		offset += int64(n)
+	}
+	return s.checkUnchanged(v)
+}
+
+// checkUnchanged opens the file again, because only an open makes NFS ask its server. A lease blocks writers, so it is
+// not held during the read.
+func (s Source) checkUnchanged(v remote.Version) error {
+	f, err := s.open(v)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	if s.ChecksWriters {
+		if busy, _ := f.Writer(); busy { // without a lease, the settle time is the evidence
+			return remote.ErrChanged
+		}
+	}
+	return nil
+}
+
+func (s Source) open(v remote.Version) (disk.File, error) {
+	if !remote.IsRelativePath(v.Name) {
+		return nil, remote.NotARelativePath()
+	}
+	f, err := s.Tree.Open(v.Name)
+	if err != nil {
+		return nil, readError(err)
+	}
+	if stampOf(f.Opened()).String() != v.ETag {
+		_ = f.Close() // it was not used
+		return nil, remote.ErrChanged
+	}
+	return f, nil
+}
+
+func versionOf(name string, st disk.Stat) remote.Version {
+	return remote.Version{Name: name, Size: st.Size, ModTime: st.MTime.UTC().Truncate(time.Second), ETag: stampOf(st).String()}
+}
+
+func readError(err error) error {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return remote.ErrGone
+	case errors.Is(err, io.EOF):
+		return remote.ErrChanged
+	}
+	return unreadableError{rejection(disk.RootCauseText(err)), err}
+}
+
+func rejection(reason string) *remote.Failure {
+	return &remote.Failure{Cause: remote.Rejected, Reason: reason}
+}
+
+// unreadableError is the failure of one file, with the system's error.
+type unreadableError struct {
+	failure *remote.Failure
+	cause   error
+}
+
+func (e unreadableError) Error() string { return e.cause.Error() }
+func (e unreadableError) Unwrap() error { return e.failure }
+
+func (e unreadableError) reason() intake.Reason {
+	why := intake.Unreadable(e.cause)
+	if why.Code == intake.CodeDenied && !errors.Is(e.cause, fs.ErrPermission) {
+		why.Code, why.Remedy = "read-error", "check the disk or share, and whether a program locks the files; each scan tries again"
+	}
+	return why
+}

@@ -1,0 +1,116 @@
+package copydir
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// RestlessTime is how long a file may be open or keep changing before it is reported.
+const RestlessTime = 10 * time.Minute
+
+// Status is a snapshot of a Copier.
+type Status struct {
+	// Stats describes the files that are not ready or cannot be sent.
+	intake.Stats
+	// Err is why no file is copied. It is a SourceError, or an error of the outbox's disk.
+	Err     error
+	Backlog Backlog
+	// Recorded counts the files that have been sent or skipped, or are in the backlog. It includes deleted files.
+	Recorded int
+	// Full has the targets whose buffer is full, and Unlisted the targets with a backlog that the routes lack.
+	Full, Unlisted []string
+	// Restless counts the files that have been open or changing for RestlessTime.
+	Restless intake.Count
+	// Missed counts the files that were deleted before they could be copied, within the last day.
+	Missed intake.Count
+	// IsEmpty reports that all files have vanished from the directory.
+	IsEmpty bool
+	// IsUpToDate reports that no pass or event is pending.
+	IsUpToDate bool
+}
+
+// view is what a step leaves for other goroutines. Its maps and slices do not change.
+type view struct {
+	Status
+	finder *intake.Finder // may be nil
+	torn   map[string]time.Time
+}
+
+func (c *Copier) publish(err error) {
+	v := view{Status: Status{Err: err, Backlog: c.backlog.Backlog, Missed: c.missed}, torn: maps.Clone(c.torn)}
+	if c.ledger != nil {
+		v.Recorded, v.Full = c.ledger.records.count, c.fullTargets()
+		hasTable := c.routes != nil && len(c.routes.Targets) > 0
+		for _, f := range c.ledger.feeds {
+			if hasTable && f.isUnlisted && f.Cursor < c.ledger.head && v.Backlog.Files > 0 {
+				v.Unlisted = append(v.Unlisted, f.Target)
+			}
+		}
+	}
+	if c.dir != nil {
+		v.finder, v.IsEmpty, v.IsUpToDate = c.dir.finder, c.dir.isEmpty, c.dir.finder.IsUpToDate()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.view = v
+}
+
+func (c *Copier) currentView() view {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := c.view
+	v.IsUpToDate = v.IsUpToDate && !c.asked.forceScan
+	return v
+}
+
+// Status never waits for a disk.
+func (c *Copier) Status() Status {
+	v := c.currentView()
+	if v.finder == nil {
+		return v.Status
+	}
+	v.Stats = v.finder.Stats()
+	busy := v.finder.Busy(RestlessTime)
+	maps.Copy(busy, v.torn)
+	for name, since := range busy {
+		if time.Since(since) < RestlessTime {
+			continue
+		}
+		if v.Restless.N++; v.Restless.N == 1 || name < v.Restless.Sample {
+			v.Restless.Sample, v.Restless.Oldest = name, since
+		}
+	}
+	return v.Status
+}
+
+// The reasons that Waiting adds to the reasons of package intake.
+var (
+	reasonBacklog = intake.Reason{Kind: intake.Intended, Text: "is in the backlog of the copied directory, behind the queued files"}
+	reasonSkipped = intake.Reason{Kind: intake.Intended, Text: "existed when the directory was set up, and was skipped"}
+	reasonMissed  = intake.Reason{Code: "missed", Text: "was deleted before it could be copied", Remedy: "restore the file"}
+)
+
+// Waiting returns why the matching files are not queued, for up to limit files.
+func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, limit int) (map[string]intake.Reason, error) {
+	found := map[string]intake.Reason{}
+	if finder := c.currentView().finder; finder != nil {
+		found = finder.Reasons(matches, limit)
+	}
+	return found, c.call(ctx, func() error {
+		return c.ledger.eachCurrent(ctx, 0, func(e entry, r record) error {
+			switch {
+			case len(found) >= limit || !matches(e.Name) || found[e.Name].Text != "":
+			case r.IsMissed:
+				found[e.Name] = reasonMissed
+			case c.isDue(e, c.lazyPools(e, r)):
+				found[e.Name] = reasonBacklog
+			case r.IsSkipped:
+				found[e.Name] = reasonSkipped
+			}
+			return nil
+		})
+	})
+}

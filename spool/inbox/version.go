@@ -1,0 +1,123 @@
+package inbox
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// errSuperseded is returned for a staged file that gets a receipt but does not replace the newer version.
+var errSuperseded = errors.New("the inbox has a newer version")
+
+// version identifies one version of a file under ConflictReplace. It is stored in the file's tag, so it stays the same
+// even if a consumer writes to the file.
+type version struct {
+	id       spool.ID
+	mtime    time.Time
+	position spool.Position // zero if the sender has stated none
+	arrived  time.Time      // by the inbox's clock; zero in a tag of version 0.6.0 or earlier
+}
+
+// tagLines returns the version as lines of a tag.
+func (v version) tagLines() string {
+	return fmt.Sprintf("\n%s %d%s%d %s", v.id, v.mtime.UnixNano(), spool.PositionTag, v.arrived.UnixMicro(), v.position)
+}
+
+func versionOf(tag string) (v version, ok bool) {
+	id, nanos := tagFields(tag, "\n")
+	n, err := strconv.ParseInt(nanos, 10, 64)
+	if err != nil {
+		return version{}, false
+	}
+	v.mtime = time.Unix(0, n)
+	micros, position := tagFields(tag, spool.PositionTag)
+	if n, err := strconv.ParseInt(micros, 10, 64); err == nil {
+		v.arrived = time.UnixMicro(n)
+	}
+	v.position, _ = spool.ParsePosition(position) // it is optional
+	v.id, err = spool.ParseID(id)
+	return v, err == nil
+}
+
+// tagFields returns the two fields of the first line that follows prefix.
+func tagFields(tag, prefix string) (first, second string) {
+	_, line, _ := strings.Cut(tag, prefix)
+	line, _, _ = strings.Cut(line, "\n")
+	first, second, _ = strings.Cut(line, " ")
+	return first, second
+}
+
+// versionAt reads the version of a file. It reports false if the file is unreadable or has none.
+func versionAt(d disk.Dir, name string) (version, bool) {
+	f, err := d.Open(name)
+	if err != nil {
+		return version{}, false
+	}
+	defer func() { _ = f.Close() }() // nothing was written
+	return versionOf(f.Tag())
+}
+
+// latestSeq returns an upper bound of the seq of the first claim.
+func (v version) latestSeq() uint64 { return cmp.Or(v.position.Seq, v.id.Seq) }
+
+// written returns the modification time, unless that is later than the claim and therefore wrong.
+func (v version) written() time.Time {
+	if seq := v.latestSeq(); seq >= spool.FirstTimedSeq && spool.TimeOfSeq(seq).Before(v.mtime) {
+		return spool.TimeOfSeq(seq)
+	}
+	return v.mtime
+}
+
+// supersedes reports whether the published version v is newer than a staged version.
+func (v version) supersedes(staged version) bool {
+	if v.id.Spool != staged.id.Spool {
+		// The clock of v's sender may be ahead, but v was written before it arrived.
+		arrivedEarlier := !v.arrived.IsZero() && v.arrived.Before(staged.written())
+		return v.written().After(staged.written()) && !arrivedEarlier
+	}
+	switch {
+	case staged.position.IsExact() && v.position.IsExact():
+		return cmp.Or(cmp.Compare(v.position.Run, staged.position.Run), cmp.Compare(v.position.Seq, staged.position.Seq)) > 0
+	case staged.position.IsExact() && staged.position.Seq > v.latestSeq():
+		return false
+	case v.mtime.Equal(staged.mtime):
+		return v.id.Epoch == staged.id.Epoch && v.latestSeq() > staged.latestSeq()
+	}
+	return v.written().After(staged.written())
+}
+
+// checkVersion returns errSuperseded or spool.ErrNewer if the file that a staged file would replace is newer. It runs
+// right before the rename, because that file may not be published yet when the group is prepared. An unreadable file
+// is replaced.
+func (in *Inbox) checkVersion(from string, r row) error {
+	existing, ok := versionAt(in.dirs.root, r.publishedAs)
+	if !ok {
+		return nil
+	}
+	staged, ok := versionAt(in.dirs.stage, from)
+	if !ok || !existing.supersedes(staged) {
+		return nil
+	}
+	// Without a position, a retry of an old version looks like a deliberate return to it. The sender keeps the file.
+	mayBeLater := staged.id.Epoch != existing.id.Epoch || staged.id.Seq > existing.latestSeq()
+	if staged.id.Spool == existing.id.Spool && staged.position.IsZero() && mayBeLater {
+		return spool.ErrNewer
+	}
+	return errSuperseded
+}
+
+// supersede performs S6 for a superseded item. The result is the same as if the item had been published just before the
+// newer version. After an error, the state of the item is unknown.
+func (in *Inbox) supersede(r *row) error {
+	r.superseded = true
+	if err := in.dirs.stage.Remove(r.key.stageName()); err != nil {
+		return err
+	}
+	return in.dirs.stage.Sync() // recovery would publish a stage file that returns
+}

@@ -1,0 +1,123 @@
+package mount
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// fakeSource has tables in which DISK stands for a temporary directory.
+type fakeSource struct {
+	disk, host, own string
+	changed         bool
+	tornReads       int // so many reads coincide with a change, and miss the host's disk
+}
+
+func (s *fakeSource) Read() (host, own string, _ error) {
+	r := strings.NewReplacer("DISK", strings.ReplaceAll(s.disk, " ", `\040`))
+	if s.tornReads > 0 {
+		s.tornReads, s.changed = s.tornReads-1, true
+		return rootFS, r.Replace(rootFS + s.own), nil
+	}
+	return r.Replace(rootFS + s.host), r.Replace(rootFS + s.own), nil
+}
+
+func (s *fakeSource) Changed() (changed bool) {
+	changed, s.changed = s.changed, false
+	return changed
+}
+
+func newSource(t testing.TB, host, own string) *fakeSource {
+	t.Helper()
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err == nil {
+		err = os.MkdirAll(dir+"/my disk/in", 0o750)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &fakeSource{disk: dir + "/my disk", host: host, own: own}
+}
+
+const (
+	rootFS    = "1 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw\n"
+	firstDisk = "2 1 8:16 / DISK rw shared:2 - ext4 /dev/sdb rw\n"
+	otherDisk = "4 1 8:32 / DISK rw - ext4 /dev/sdc rw\n"
+	elsewhere = "2 1 8:16 / /elsewhere rw - ext4 /dev/sdb rw\n"
+	opened    = firstDisk + "3 2 8:16 /in DISK/in rw - ext4 /dev/sdb rw\n"
+	bareDir   = "3 1 8:1 DISK/in DISK/in rw - ext4 /dev/sda1 rw\n"
+	automount = "5 1 0:40 / DISK rw - autofs systemd-1 rw,fd=5,timeout=0,direct\n"
+	expiring  = "5 1 0:40 / DISK rw - autofs systemd-1 rw,fd=5,timeout=60,direct\n"
+	share     = automount + "6 5 0:41 / DISK rw - nfs4 server:/ rw\n"
+
+	subvolume   = "2 1 0:30 /@data DISK rw - btrfs /dev/sdb rw\n"
+	inSubvolume = "3 1 0:30 /@data/in DISK/in rw - btrfs /dev/sdb rw\n"
+)
+
+func TestCheckComparesWithTheHost(t *testing.T) {
+	const accepted, unmounted, other = "<nil>", "has unmounted", "another disk or directory"
+	for _, c := range []struct{ name, host, own, hostNow, ownNow, want string }{
+		{"unchanged", firstDisk, opened, firstDisk, opened, accepted},
+		{"unmounted", firstDisk, opened, "", opened, unmounted},
+		{"unmounted before the first read", "", opened, "", opened, unmounted},
+		{"mounted again", "", opened, firstDisk, opened, accepted},
+		{"swapped", firstDisk, opened, otherDisk, opened, unmounted},
+		{"moved", firstDisk, opened, elsewhere, opened, other},
+		{"mounted later on the host only", "", bareDir, otherDisk, bareDir, other},
+		{"mounted later over the bind mount", "", bareDir, otherDisk, bareDir + otherDisk, accepted},
+		{"directory renamed", firstDisk, opened, firstDisk, strings.Replace(opened, " /in ", " /old ", 1), other},
+		{"bound to another path", elsewhere, opened, elsewhere, opened, accepted},
+		{"bound to another path and unmounted", elsewhere, opened, "", opened, unmounted},
+		{"idle network share", share, share, automount, share, accepted},
+		{"automounted disk", firstDisk, opened, automount, opened, unmounted},
+		{"idle automounted disk", firstDisk, opened, expiring, opened, accepted},
+		{"idle automounted bind mount", firstDisk, opened, elsewhere + expiring, opened, accepted},
+		{"mount point with a common prefix", firstDisk, opened, firstDisk + "7 2 8:32 / DISK/i rw - ext4 /dev/sdc rw\n", opened, accepted},
+		{"btrfs subvolume", subvolume, inSubvolume, subvolume, inSubvolume, accepted},
+		{"other btrfs subvolume", subvolume, inSubvolume, strings.Replace(subvolume, "@data", "@old", 1), inSubvolume, other},
+		{"invalid table", firstDisk, opened, "x\n", opened, "invalid line"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newSource(t, c.host, c.own)
+			v := New(s, "relay")
+			s.host, s.own, s.changed = c.hostNow, c.ownNow, true
+			for range 2 { // the second call sees no change
+				if got := fmt.Sprint(v.Check(s.disk + "/in")); !strings.Contains(got, c.want) {
+					t.Errorf("got %s, want %s", got, c.want)
+				}
+			}
+		})
+	}
+}
+
+func TestOnlyAHiddenDirectoryNeedsARestart(t *testing.T) {
+	for own, want := range map[string]string{firstDisk: "<nil>", "2 1 0:50 / DISK ro - tmpfs tmpfs ro\n": "systemctl restart relay"} {
+		s := newSource(t, firstDisk, own)
+		if got := fmt.Sprint(New(s, "relay").CheckVisible(s.disk + "/missing")); !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestChangeDuringAReadRaisesNoAlarm(t *testing.T) {
+	s := newSource(t, firstDisk, opened)
+	v := New(s, "relay")
+	s.changed, s.tornReads = true, 2
+	if err := v.Check(s.disk + "/in"); err != nil {
+		t.Error(err)
+	}
+}
+
+// The host has 1,000 other mounts, as with many containers.
+func BenchmarkCheck(b *testing.B) {
+	others := strings.Repeat("9 1 0:60 / /var/lib/containers/storage/overlay/merged rw - overlay overlay rw\n", 1000)
+	s := newSource(b, firstDisk+others, opened+others)
+	v := New(s, "relay")
+	for b.Loop() {
+		if err := v.Check(s.disk + "/in"); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

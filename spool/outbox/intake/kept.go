@@ -1,0 +1,85 @@
+package intake
+
+import (
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// Kept is the record of a directory that keeps its files after they are taken. Find calls its methods.
+type Kept interface {
+	// Has reports whether this version of a file has been taken. Only a pass asks, because an event can reveal a
+	// change that the metadata does not show.
+	Has(name string, st disk.Stat) bool
+	// Listed is called for each entry of a pass that is neither hidden nor ignored.
+	Listed(e disk.Entry)
+	// EndPass is called when a pass has listed the whole directory.
+	EndPass()
+}
+
+// OutdatedDoneFile is the reason of a kept file whose .done file may belong to an earlier version.
+var OutdatedDoneFile = Reason{Code: "outdated-done-file", Text: "not ready: its .done file is older than the file"}
+
+// Recheck checks a name again after the settle time. It must not be called during Find, and ScheduleWake must follow.
+func (f *Finder) Recheck(name string) {
+	now := time.Now()
+	f.observe(&findState{}, &File{Name: name, since: now}, disk.Stat{MTime: now}, Settling, f.cfg.Grace)
+}
+
+// Reasons returns why the matching files are not taken, for up to limit files.
+func (f *Finder) Reasons(matches func(name string) bool, limit int) map[string]Reason {
+	f.records.mu.Lock()
+	defer f.records.mu.Unlock()
+	found := map[string]Reason{}
+	for name, n := range f.records.files {
+		if len(found) < limit && matches(name) {
+			found[name] = n.asOf(time.Now())
+		}
+	}
+	return found
+}
+
+// Leave records why a file is not taken. The next event or pass checks it again.
+func (f *Finder) Leave(name string, why Reason, since time.Time) {
+	f.records.put(name, why, since, false)
+}
+
+// IsListing reports whether a pass has open directories. It must not be called during Find.
+func (f *Finder) IsListing() bool { return f.pass != nil }
+
+// HasLostWatch reports whether events have ended because the directory was removed or unmounted.
+func (f *Finder) HasLostWatch() bool { return f.lostWatch.Load() }
+
+// Busy returns the files that checks have found open or changing for at least the given time, each with the first check.
+func (f *Finder) Busy(atLeast time.Duration) map[string]time.Time {
+	f.records.mu.Lock()
+	defer f.records.mu.Unlock()
+	busy := map[string]time.Time{}
+	for name, n := range f.records.files {
+		if n.busyFor >= atLeast {
+			busy[name] = n.busySince
+		}
+	}
+	return busy
+}
+
+func (f *Finder) isTaken(r *findState, name string, st disk.Stat) bool {
+	return f.cfg.Kept != nil && r.inPass && f.cfg.Kept.Has(name, st)
+}
+
+// isKeptOpen replaces the lease that a claim requests after its rename.
+func (f *Finder) isKeptOpen(file *File) bool {
+	if f.cfg.Kept == nil {
+		return false
+	}
+	busy, _ := IsOpenForWriting(f.dir, file.Name) // without a lease, the rename is the evidence
+	return busy
+}
+
+func (f *Finder) hasOutdatedDoneFile(file *File) bool {
+	if f.cfg.Kept == nil {
+		return false
+	}
+	done, err := f.dir.Stat(file.Name + DoneSuffix)
+	return err != nil || done.MTime.Before(file.Stat.MTime)
+}
