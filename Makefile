@@ -1,7 +1,7 @@
 # `make` without a target lists the targets.
 # Only Go is needed, except for `race` (a C compiler), `root` (root),
-# `arm` (root, qemu-user and faketime), `benchmarks` (see .ci/benchmarks), `release-check` (the same),
-# and `demo-compose` and `containers` (docker and docker-compose).
+# `arm` (root, qemu-user and faketime), `benchmarks` (see .ci/benchmarks), `debian13` (root and debootstrap),
+# `release-check` (all of these), and `demo-compose` and `containers` (docker and docker-compose).
 
 SHELL   := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -70,7 +70,7 @@ root: ## run the root tier: power cuts, full disks and emulated links (needs roo
 	@$(TESTENV) .ci/with-programs $(TESTS) root -- $(TESTFLAGS)
 
 .PHONY: release-check
-release-check: cross arm ## test what CI leaves to a release: other platforms, and the comparisons with other tools (needs root)
+release-check: cross arm debian13 ## test what CI leaves to a release: other platforms, and the comparisons with other tools (needs root)
 	$(MAKE) benchmarks BENCHPARTS=local BENCHMARKS= BENCHFLAGS="--scale 0.01 --runs 1"
 	$(MAKE) benchmarks BENCHPARTS=links BENCHMARKS= LINKFLAGS="--scale 0.01 --profiles lte --workloads readings,large,second,idle"
 
@@ -89,6 +89,10 @@ cross: ## build for every platform into dist/
 arm: ## test the 32-bit ARM build under qemu-arm: dates after 2038 and a file above 4 GiB (needs root)
 	GOOS=linux GOARCH=arm $(GOBUILD) -o dist/bucket-relay-linux-arm ./cmd/bucket-relay
 	.ci/arm
+
+.PHONY: debian13
+debian13: ## test the package and the service on Debian 13 (needs root and debootstrap)
+	.ci/debian13
 
 .PHONY: packages
 packages: export ARCHS ?= amd64 arm64 arm

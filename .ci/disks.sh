@@ -21,7 +21,7 @@ follow_remedy() {
 # stays FILE waits until the sender has tried to deliver a file, and fails unless the sender still has it.
 stays() {
   reports a backoff
-  on a "sudo find /data/disk/spool usb-out -name '*$1' | grep -q ." || fail "the sender has given $1 to a disk that is not mounted"
+  on a "sudo find /disk/spool usb-out -name '*$1' | grep -q ." || fail "the sender has given $1 to a disk that is not mounted"
 }
 
 # arrives PATH waits for a file on b. The reload ends the sender's backoff, also if it reports a stuck outbox.
@@ -37,26 +37,26 @@ set_up_disks() {
   new_disk b second
   new_disk b stick
   # systemd shares the mounts on a real host, but not in a container.
-  on_both 'sudo mount --make-rshared /; sudo mkdir -p /data/disk; sudo mount first.img /data/disk'
+  on_both 'sudo mount --make-rshared /; sudo mkdir -p /disk; sudo mount first.img /disk'
   on b 'mkdir usb; sudo mount stick.img usb; sudo rmdir usb/*'
-  on b 'sudo bucket-relay init --collect files=/data/disk/spool --collect usb=$HOME/usb --user bob --start' >/dev/null
+  on b 'sudo bucket-relay init --collect files=/disk/spool --collect usb=$HOME/usb --user bob --start' >/dev/null
   on a "umask 077; echo $(on b 'sudo bucket-relay invite a --send files --send usb >a.invite; cat a.invite') >a.invite; mkdir usb-out"
-  on a 'sudo bucket-relay join a.invite --send files=/data/disk/spool --send usb=$HOME/usb-out --user alice --start' >/dev/null
+  on a 'sudo bucket-relay join a.invite --send files=/disk/spool --send usb=$HOME/usb-out --user alice --start' >/dev/null
 }
 
 # use_released_drop_in gives b the settings that version 0.5.0 wrote.
 use_released_drop_in() {
-  on b 'printf "%s\n" [Service] User=$(id -u) Group=$(id -g) ProtectHome=tmpfs ReadWritePaths=\"-/data/disk/spool\" BindPaths=\"-$HOME/usb\" |
+  on b 'printf "%s\n" [Service] User=$(id -u) Group=$(id -g) ProtectHome=tmpfs ReadWritePaths=\"-/disk/spool\" BindPaths=\"-$HOME/usb\" |
     sudo tee /etc/systemd/system/bucket-relay.service.d/50-setup.conf >/dev/null; sudo systemctl daemon-reload; sudo systemctl restart bucket-relay'
 }
 
 # unmount_inboxes NAME unmounts both disks of b, and sends a file to each inbox before the periodic check can notice.
 unmount_inboxes() {
-  on a "echo before $1 | tee /data/disk/spool/before-$1 >usb-out/before-$1"
-  arrives "/data/disk/spool/before-$1 usb/before-$1"
-  on b 'sudo umount /data/disk usb'
-  on a "echo $1 | tee /data/disk/spool/$1.data >usb-out/$1.usb"
-  reports b 'has unmounted the disk of /data/disk/spool'
+  on a "echo before $1 | tee /disk/spool/before-$1 >usb-out/before-$1"
+  arrives "/disk/spool/before-$1 usb/before-$1"
+  on b 'sudo umount /disk usb'
+  on a "echo $1 | tee /disk/spool/$1.data >usb-out/$1.usb"
+  reports b 'has unmounted the disk of /disk/spool'
   reports b 'has unmounted the disk of /home/bob/usb'
   stays "$1.data"
   stays "$1.usb"
@@ -67,26 +67,34 @@ disks() {
   local began=$SECONDS
   set_up_disks
   unmount_inboxes remounted
-  on b 'sudo mount first.img /data/disk; sudo mount stick.img usb'
-  arrives '/data/disk/spool/remounted.data usb/remounted.usb'
+  on b 'sudo mount first.img /disk; sudo mount stick.img usb'
+  arrives '/disk/spool/remounted.data usb/remounted.usb'
 
   use_released_drop_in
   unmount_inboxes swapped
-  on b 'sudo mount second.img /data/disk'
+  on b 'sudo mount second.img /disk'
   follow_remedy b
-  arrives /data/disk/spool/swapped.data
+  reports b 'sudo bucket-relay confirm /disk/spool'
+  stays swapped.data
+  on b 'sudo bucket-relay confirm /disk/spool' >/dev/null
+  arrives /disk/spool/swapped.data
   reports b 'is not mounted at /home/bob/usb' # the restart must not turn the bare mount point into the inbox
   stays swapped.usb
   on b 'sudo mount stick.img usb'
   arrives usb/swapped.usb
 
-  on a 'sudo umount /data/disk; mv usb-out away'
+  on a 'sudo umount /disk; mv usb-out away'
   reports a 'another disk or directory at /home/alice/usb-out'
-  reports a 'has unmounted the disk of /data/disk/spool'
+  reports a 'has unmounted the disk of /disk/spool'
   follow_remedy a
-  reports a 'is not mounted at /data/disk'
-  on a 'sudo mount first.img /data/disk; echo late >/data/disk/spool/late'
-  arrives /data/disk/spool/late
+  reports a 'is not mounted at /disk'
+  on a 'sudo install -d -o alice /disk/spool; echo early >/disk/spool/early'
+  on a 'sudo mount first.img /disk; echo late >/disk/spool/late'
+  arrives /disk/spool/late
+  reports a 'a mount hides the file "early"'
+  on a 'mkdir under; sudo mount --bind / under; mv under/disk/spool/early /disk/spool; sudo umount -l under'
+  arrives /disk/spool/early
+  retry on a 'state=$(sudo bucket-relay spools); [[ $state != *"a mount hides"* ]]'
   on a 'mv away usb-out; echo hidden >usb-out/hidden'
   reports a '/home/alice/usb-out was missing when the service started'
   follow_remedy a

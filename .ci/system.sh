@@ -1,17 +1,21 @@
 # Functions that start a temporary copy of this system. Call them as root, in new mount, network and
 # PID namespaces. The copy is in memory and disappears with the namespaces.
 
-# copy_system DIR mounts an overlay of the root file system at DIR/root.
+# copy_system DIR mounts an overlay of the root file system at DIR/root. $SYSTEM_ROOT selects another system,
+# which gets the checkout and the directory $debs from this one.
 copy_system() {
-  local top=$1
+  local top=$1 dir
   mkdir "$top"
   mount -t tmpfs tmpfs "$top"
   mkdir "$top"/{upper,work,root}
-  mount -t overlay -o "lowerdir=/,upperdir=$top/upper,workdir=$top/work" overlay "$top"/root
+  mount -t overlay -o "lowerdir=${SYSTEM_ROOT:-/},upperdir=$top/upper,workdir=$top/work" overlay "$top"/root
   mount -t proc proc "$top"/root/proc
   mount --rbind /dev "$top"/root/dev
   mount -t tmpfs tmpfs "$top"/root/run
   mount -t tmpfs tmpfs "$top"/root/srv
+  for dir in ${SYSTEM_ROOT:+"$PWD" ${debs:+"$debs"}}; do
+    mount --bind --mkdir "$dir" "$top/root$dir"
+  done
   ip link set lo up
 }
 
@@ -27,5 +31,6 @@ boot() {
   mount -t cgroup2 cgroup2 "$root"/sys/fs/cgroup
   rm -rf "$root"/etc/systemd/system/*.wants
   ln -s /dev/null "$root"/etc/systemd/system/systemd-tmpfiles-setup.service # it would empty /tmp, where the checkout may be
+  ln -sf /dev/null "$root"/etc/systemd/system/tmp.mount # it would hide /tmp
   exec env -i container=other PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot "$root" /lib/systemd/systemd --system --unit="$2"
 }

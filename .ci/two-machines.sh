@@ -122,6 +122,29 @@ own_user() {
   retry on b 'grep secret /srv/B/waits; grep own /srv/B/own'
 }
 
+# user_without_rights can see a site's status, but cannot change the site.
+user_without_rights() {
+  on a 'sudo -u nobody bucket-relay status >/dev/null; ! sudo -u nobody bucket-relay pause outbox /srv/A --for 1h 2>/dev/null' ||
+    fail "another user cannot read the site's status, or can pause it"
+}
+
+# deleted_user deletes the service's account. One command hands the node over.
+deleted_user() {
+  on a 'sudo useradd leaver; sudo bucket-relay add --user leaver --yes >/dev/null
+    sudo mkdir -p /data/disk; sudo mount -t tmpfs -o mode=755 disk /data/disk
+    sudo bucket-relay add --send files=/data/disk/out --archive /data/kept --yes; echo kept >/data/disk/out/kept
+    sudo bucket-relay add --collect replies=/data/former --yes' >/dev/null
+  retry on a 'sudo cat /data/kept/kept'
+  on a 'sudo bucket-relay close /data/disk/out --yes; sudo bucket-relay add --collect replies=~/from-b --yes
+    sudo systemctl stop bucket-relay; sudo userdel leaver' >/dev/null
+  says a 'sudo bucket-relay check --config /etc/bucket-relay/relay.yaml' 'leaver no longer exists'
+  on a 'sudo bucket-relay add --user alice --yes >/dev/null; sudo systemctl start bucket-relay; echo inherited >/srv/A/inherited'
+  retry on b 'cat /srv/B/inherited'
+  says a 'echo [$(sudo find /etc/bucket-relay /var/lib/bucket-relay /srv/A /srv/relay /data ~ -nouser -o -nogroup 2>/dev/null)]' '[]'
+  says a 'acls=$(sudo getfacl -Rsp /etc/bucket-relay /srv /data ~); echo [$(grep -B6 -E "user:[0-9]+:" <<<"$acls")]' '[]'
+  says a 'sudo useradd newcomer; sudo -u newcomer touch /srv/A/intruder' 'Permission denied'
+}
+
 # edited_by_hand adds directories with an editor. The messages name the sandbox, and their remedy works.
 edited_by_hand() {
   local check='sudo bucket-relay check --config /etc/bucket-relay/relay.yaml'
@@ -144,7 +167,7 @@ rejected_change() {
 
 # moved_inbox moves an inbox out of a directory that only the drop-in opens, and back.
 moved_inbox() {
-  on a 'sudo bucket-relay add --collect replies=/data/replies; ! grep from-b /etc/systemd/system/bucket-relay.service.d/*'
+  on a 'sudo bucket-relay add --collect replies=/data/replies; ! grep Paths=.*from-b /etc/systemd/system/bucket-relay.service.d/*'
   on b 'echo moved >to-a/moved'
   retry on a 'cat /data/replies/moved'
   on a 'sudo bucket-relay add --collect replies=~/from-b --yes'
@@ -158,18 +181,27 @@ two_machines() {
   next_wishes
   templates
   own_user
+  user_without_rights
+  deleted_user
   rejected_change
   moved_inbox
   edited_by_hand
   on a 'echo unread >from-b/unread'
   run_section $page 'Close a directory'
-  on a 'cat from-b/unread; ! grep from-b /etc/systemd/system/bucket-relay*.d/*'
-  says b "echo [\$(sudo ls -A /proc/$(main_pid b)/root/home/bob)]" '[edited]'
+  on a 'cat from-b/unread; ! grep Paths=.*from-b /etc/systemd/system/bucket-relay*.d/*'
+  says b "echo [\$(sudo ls -A /proc/$(main_pid b)/root/home/bob)]" '[edited to-a]'
+  on b 'echo forgotten >to-a/forgotten'
+  reports b 'not configured as an outbox any more'
+  on b 'mv to-a was-to-a'
+  retry on b 'state=$(sudo bucket-relay spools); [[ $state != *"(closed)"* ]]'
   on a "echo $(on b 'sudo bucket-relay invite a --send files') >a.invite"
   on a 'sudo bucket-relay join a.invite --renew; [[ $(stat -c %U /etc/bucket-relay/token) == alice ]]' || fail "a renewal took the token from the node's user"
 
   reset_both
   disks
+
+  reset_both
+  options
 
   reset_both
   run_section $page 'Without root or systemd'

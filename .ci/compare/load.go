@@ -66,8 +66,8 @@ type trial struct {
 	source, target string // both within dir
 }
 
-// measureOthers runs one trial for each of the other tools.
-func (s setup) measureOthers(ctx context.Context, l load, tools []*tool) (failed error) {
+// measureTrials runs one trial for each tool.
+func (s setup) measureTrials(ctx context.Context, l load, tools []*tool) (failed error) {
 	originals := filepath.Join(s.dir, "originals")
 	if err := l.create(originals); err != nil {
 		return err

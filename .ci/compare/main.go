@@ -66,15 +66,15 @@ func (s setup) measure(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(s.dir)) }()
-	loads, relayRows, otherRows := s.loads(), relayTools(), otherTools()
+	loads, quickStart, relayRows, otherRows := s.loads(), []*tool{quickStartTool()}, relayTools(), otherTools()
 	var failed error
 	for run := range s.runs {
 		for _, l := range loads {
 			fmt.Fprintf(os.Stderr, "run %d of %d: %d x %d bytes\n", run+1, s.runs, l.files, l.bytes)
-			ordered := slices.Clone(otherRows)
+			ordered := slices.Concat(quickStart, otherRows)
 			sides := []func() error{
 				func() error { return s.measureRelay(ctx, l, relayRows) },
-				func() error { return s.measureOthers(ctx, l, ordered) },
+				func() error { return s.measureTrials(ctx, l, ordered) },
 			}
 			if run%2 == 1 { // a trial affects the next one, so alternate the order
 				slices.Reverse(sides)
@@ -88,11 +88,11 @@ func (s setup) measure(ctx context.Context) (err error) {
 			}
 		}
 	}
-	relayOnly, err := s.bench(ctx, "latency,queue", s.scale/2, s.runs, false)
+	relayOnly, err := s.bench(ctx, "latency,queue", s.scale/2, s.runs)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	printTable(os.Stdout, loads, append(relayRows, otherRows...))
+	printTable(os.Stdout, loads, slices.Concat(quickStart, relayRows, otherRows))
 	printBatches(os.Stdout, loads, otherRows)
 	printNotes(os.Stdout, relayOnly, versions, time.Since(begun))
 	return errors.Join(failed, err)

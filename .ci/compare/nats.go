@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// natsTransfer moves the files through JetStream with file storage. With syncAlways, the
+// natsTransfer moves the files through JetStream with file storage and TLS. With syncAlways, the
 // server syncs each message before it confirms it. With durable, the consumer syncs.
 func natsTransfer(syncAlways, durable bool) transferFunc {
 	return func(ctx context.Context, t trial) (_ result, err error) {
@@ -27,6 +27,11 @@ func natsTransfer(syncAlways, durable bool) transferFunc {
 		}
 		config := filepath.Join(t.dir, "nats.conf")
 		text := fmt.Sprintf("listen: %q\njetstream { store_dir: %q, %s }\n", address, filepath.Join(t.dir, "nats"), settings)
+		cert, key := filepath.Join(t.dir, "cert.pem"), filepath.Join(t.dir, "key.pem")
+		if err := createCertificate(ctx, cert, key); err != nil {
+			return result{}, err
+		}
+		text += fmt.Sprintf("tls { cert_file: %q, key_file: %q }\n", cert, key)
 		if err := os.WriteFile(config, []byte(text), 0o640); err != nil {
 			return result{}, err
 		}
@@ -35,7 +40,7 @@ func natsTransfer(syncAlways, durable bool) transferFunc {
 			return result{}, err
 		}
 		defer func() { err = errors.Join(err, stop()) }()
-		conn, err := nats.Connect("nats://" + address)
+		conn, err := nats.Connect("tls://"+address, nats.RootCAs(cert))
 		if err != nil {
 			return result{}, err
 		}
@@ -49,6 +54,12 @@ func natsTransfer(syncAlways, durable bool) transferFunc {
 		}
 		return t.viaStreams(ctx, js, durable)
 	}
+}
+
+// createCertificate writes a self-signed certificate for the loopback address, and its private key.
+func createCertificate(ctx context.Context, cert, key string) error {
+	return run(ctx, "openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=nats",
+		"-addext", "subjectAltName=IP:127.0.0.1", "-out", cert, "-keyout", key)
 }
 
 // viaStreams sends each file as one message. Each publisher has its own stream,

@@ -54,9 +54,9 @@ type (
 )
 
 // bench runs bucket-relay bench, which makes its own files and compares every copy.
-func (s setup) bench(ctx context.Context, workloads string, scale float64, runs int, key bool) (r report, err error) {
+func (s setup) bench(ctx context.Context, workloads string, scale float64, runs int) (r report, err error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "bucket-relay"), "bench", "--json", "--dir", s.dir,
-		"--workload", workloads, "--scale", fmt.Sprint(scale), "--runs", fmt.Sprint(runs), fmt.Sprint("--key=", key))
+		"--workload", workloads, "--scale", fmt.Sprint(scale), "--runs", fmt.Sprint(runs))
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // bench must stop its nodes
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
@@ -66,22 +66,19 @@ func (s setup) bench(ctx context.Context, workloads string, scale float64, runs 
 	return r, errors.Join(err, json.Unmarshal(out, &r)) // a failed bench still reports its other workloads
 }
 
-// measureRelay measures the relay without and with a network key. Both runs also measure the best durable copy.
-func (s setup) measureRelay(ctx context.Context, l load, rows []*tool) (failed error) {
-	plain, keyed, limit := rows[0], rows[1], rows[2]
-	for _, relay := range []*tool{plain, keyed} {
-		r, err := s.bench(ctx, l.workload, l.scale, 1, relay == keyed)
-		if err != nil {
-			relay.record(l, math.Inf(1), 0)
-			limit.record(l, math.Inf(1), 0)
-			failed = errors.Join(failed, err)
-			continue
-		}
-		if len(r.Rows) != 1 || r.Rows[0].Files != l.files {
-			return errors.Join(failed, fmt.Errorf("bucket-relay bench measured %+v, not %d files", r.Rows, l.files))
-		}
-		relay.record(l, r.Rows[0].Relay.Seconds.Median, 0)
-		limit.record(l, r.Rows[0].Limit.Seconds.Median, 0)
+// measureRelay measures the unencrypted relay and the best durable copy.
+func (s setup) measureRelay(ctx context.Context, l load, rows []*tool) error {
+	relay, limit := rows[0], rows[1]
+	r, err := s.bench(ctx, l.workload, l.scale, 1)
+	if err != nil {
+		relay.record(l, math.Inf(1), 0)
+		limit.record(l, math.Inf(1), 0)
+		return err
 	}
-	return failed
+	if len(r.Rows) != 1 || r.Rows[0].Files != l.files {
+		return fmt.Errorf("bucket-relay bench measured %+v, not %d files", r.Rows, l.files)
+	}
+	relay.record(l, r.Rows[0].Relay.Seconds.Median, 0)
+	limit.record(l, r.Rows[0].Limit.Seconds.Median, 0)
+	return nil
 }

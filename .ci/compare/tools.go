@@ -34,16 +34,21 @@ func (t *tool) record(l load, seconds float64, syncs int) {
 	t.syncs[l.workload] += syncs
 }
 
-// relayTools returns the rows that bucket-relay bench measures: the relay, the relay with a
-// network key, and the best durable copy.
+// quickStartTool returns the row of the relay as its users set it up.
+func quickStartTool() *tool {
+	return &tool{
+		name:     "**bucket-relay**",
+		powerCut: "no loss; [duplicates only in an interval of milliseconds](guarantees.md)",
+		backlog:  "on disk, in one queue per collector; files stay there while an inbox is full",
+		transfer: quickStartTransfer,
+	}
+}
+
+// relayTools returns the rows that bucket-relay bench measures: the unencrypted relay, and the best durable copy.
 func relayTools() []*tool {
 	return []*tool{
 		{
-			name:     "**bucket-relay**",
-			powerCut: "no loss; [duplicates only in a window of milliseconds](guarantees.md)",
-			backlog:  "on disk, in one queue per collector; files stay there while an inbox is full",
-		}, {
-			name: "the same with a [network key](security.md)", powerCut: "the same", backlog: "the same",
+			name: "the same without encryption or a tunnel", powerCut: "the same", backlog: "the same",
 		}, {
 			name:     "best durable copy, in one process",
 			powerCut: "no loss",
@@ -59,7 +64,7 @@ func otherTools() []*tool {
 	const largestNSQ = 1<<20 - 1<<10 // nsqd's --max-msg-size, minus space for the name
 	return []*tool{
 		{
-			name:     "NSQ",
+			name:     "NSQ, unencrypted",
 			powerCut: "loses confirmed messages that are in memory, and recently written files",
 			backlog:  "10,000 in memory, the rest on disk until it is full; then publishing fails",
 			transfer: nsqTransfer(false), largest: largestNSQ,
@@ -69,7 +74,7 @@ func otherTools() []*tool {
 			backlog:  "the same",
 			transfer: nsqTransfer(true), largest: largestNSQ,
 		}, {
-			name:     "NATS JetStream",
+			name:     "NATS JetStream with TLS",
 			powerCut: "can lose confirmed messages of the last 2 minutes, and recently written files",
 			backlog:  "on disk, in the stream, up to its limit; then publishing fails or the oldest are dropped, as configured",
 			transfer: natsTransfer(false, false),
@@ -84,7 +89,7 @@ func otherTools() []*tool {
 			backlog:  "the same",
 			transfer: natsTransfer(true, true),
 		}, {
-			name:     "`rsync --remove-source-files`",
+			name:     "`rsync --remove-source-files` over ssh",
 			powerCut: "loses files: it removes sources without a sync",
 			backlog:  "in the source directory, until the next run",
 			transfer: rsyncTransfer(),
@@ -94,13 +99,5 @@ func otherTools() []*tool {
 			backlog:  "the same",
 			transfer: rsyncTransfer("--fsync"),
 		},
-	}
-}
-
-func rsyncTransfer(more ...string) transferFunc {
-	return func(ctx context.Context, t trial) (result, error) {
-		begin := time.Now()
-		err := run(ctx, "rsync", append(more, "--archive", "--remove-source-files", t.source+"/", t.target+"/")...)
-		return result{took: time.Since(begin)}, err
 	}
 }

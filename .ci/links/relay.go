@@ -5,6 +5,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
@@ -43,6 +44,11 @@ func startRelay(b *testbed, relay string, tunnel bool) error {
 	if b.replaces {
 		settings += ", on_conflict: replace"
 	}
+	site := siteConfig
+	if b.copies {
+		settings += ", subdirectories: true"
+		site = strings.Replace(site, "spool:", "subdirectories: true, copy:", 1)
+	}
 	save := func(file string, args ...string) error {
 		cmd := b.command(b.link.Centre, relay, args...)
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_DATA_DIR="+b.path("centre"))
@@ -68,5 +74,5 @@ func startRelay(b *testbed, relay string, tunnel bool) error {
 	if err := save("token", "token", "new", "--send", "c"); err != nil {
 		return err
 	}
-	return start(b.link.Site, "site", siteConfig)
+	return start(b.link.Site, "site", site)
 }

@@ -80,6 +80,9 @@ func rsyncLoop(b *testbed) error {
 // rsyncOnce copies the waiting files and then removes them. That is faster on a distant link than
 // --remove-source-files, which limits the number of files in flight.
 func rsyncOnce(b *testbed) error {
+	if b.copies {
+		return b.runLogged("rsync", b.command(b.link.Site, "rsync", "-az", "--rsh=ssh -F ssh_config", outboxDir+"/", wan.CentreAddress+":"+b.path(inboxDir)+"/"))
+	}
 	entries, err := os.ReadDir(b.path(outboxDir))
 	if err != nil || len(entries) == 0 {
 		return err

@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// printTables prints one table each for the backlogs, the steady workloads and the new versions.
+// printTables prints one table each for the backlogs, the steady workloads, the new versions and the trees.
 func printTables(w io.Writer, workloads []*workload, tools []*tool, trials []*trial) {
-	var backlogs, steadies, versions [][]string
+	var backlogs, steadies, versions, trees [][]string
 	for _, load := range workloads {
 		row := []string{"`" + load.profile.Name + "`", load.title}
 		for _, tool := range tools {
@@ -23,6 +23,8 @@ func printTables(w io.Writer, workloads []*workload, tools []*tool, trials []*tr
 			row = append(row, formatCell(load, runs))
 		}
 		switch {
+		case load.copies:
+			trees = append(trees, row)
 		case load.replaces:
 			versions = append(versions, row)
 		case load.class == steady:
@@ -40,6 +42,7 @@ func printTables(w io.Writer, workloads []*workload, tools []*tool, trials []*tr
 	printTable(w, "Time until the last file has arrived, and in brackets IP bytes per payload byte:", append(slices.Clone(head), "bare time"), backlogs)
 	printTable(w, "IP bytes in steady operation, and in brackets the median latency:", head, steadies)
 	printTable(w, "IP bytes for the second version of a file:", head, versions)
+	printTable(w, "A tree that stays at the site; rsync runs with -az, and the site's own costs are from the first run:", head, trees)
 }
 
 func printTable(w io.Writer, caption string, head []string, rows [][]string) {
@@ -62,7 +65,7 @@ func formatCell(w *workload, runs []*trial) string {
 		}
 		times, bytes, releases = append(times, t.result.took), append(bytes, t.result.bytes), append(releases, t.result.release)
 	}
-	return w.format(result{median(times), median(bytes), median(releases)})
+	return w.format(result{median(times), median(bytes), median(releases), runs[0].result.detail})
 }
 
 func median[T time.Duration | float64](values []T) T {

@@ -39,6 +39,7 @@ type testbed struct {
 	retains         bool // the site keeps each file until the consumer has taken it
 	consumerStopped bool
 	replaces        bool // the inbox replaces files
+	copies          bool // the site keeps its files, in a tree
 
 	ctx     context.Context // ends at close, or with an error as soon as a tool fails
 	fail    context.CancelCauseFunc

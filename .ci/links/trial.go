@@ -30,6 +30,7 @@ type result struct {
 	took    time.Duration
 	bytes   float64
 	release time.Duration // from the last arrival until the site has released a backlog; 0 if it retains nothing
+	detail  string        // further figures of one run
 }
 
 func (t *trial) String() string {
@@ -84,7 +85,7 @@ func (t *trial) measure(ctx context.Context, o options) (r result, err error) {
 		}
 		err = errors.Join(err, b.close())
 	}()
-	b.replaces = t.workload.replaces
+	b.replaces, b.copies = t.workload.replaces, t.workload.copies
 	if err := t.tool.start(b); err != nil {
 		return r, fmt.Errorf("start: %w", err)
 	}

@@ -27,6 +27,7 @@ type workload struct {
 	class    class
 	bare     time.Duration // the link's bare time, if the payload is incompressible
 	replaces bool          // the inbox replaces files
+	copies   bool          // the site keeps its files, in a tree
 	measure  func(*testbed) (result, error)
 	format   func(result) string
 }
@@ -63,6 +64,7 @@ func selectWorkloads(o options) []*workload {
 		newVersion("1 % of a price list's rows have changed", scaled(150_000), priceLists),
 		newVersion("50 rows of an SQLite database have changed", scaled(100_000), databases),
 		newVersion("A log has grown by 2 %", scaled(100_000), growingLogs))
+	all = append(all, treeWorkloads(scaled(treeFiles), window)...)
 	return slices.DeleteFunc(all, func(w *workload) bool { return !slices.Contains(o.workloads, w.name) })
 }
 
@@ -93,7 +95,7 @@ func backlog(name, title string, p wan.Profile, files int, generate func() []wan
 		if err != nil {
 			return result{}, err
 		}
-		return result{took, float64(b.link.Counts().Bytes()) / float64(wan.TotalBytes(files)), release}, b.verify(files)
+		return result{took: took, bytes: float64(b.link.Counts().Bytes()) / float64(wan.TotalBytes(files)), release: release}, b.verify(files)
 	}
 	return w
 }
