@@ -1,6 +1,29 @@
 package systemtest
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+// mustSetClusterAmong sets a cluster's mode at the leader of the nodes. A released member that knows no leader would
+// forward the request to any leader in gossip, so the request is marked as forwarded already.
+func mustSetClusterAmong(t *testing.T, name string, mode fsm.Mode, nodes ...*node) {
+	t.Helper()
+	ctx := httpapi.Forward(t.Context(), "set-"+name)
+	nodetest.Within(t, waitLimit, "cluster "+name+" to be set at the leader", func() (bool, string) {
+		client, err := httpapi.NewClientWith(httpapi.Access{}, awaitLeader(t, nodes...).admin)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		err = client.SetCluster(ctx, name, httpapi.ClusterSpec{Mode: mode})
+		return err == nil, fmt.Sprint(err)
+	})
+}
 
 // Two released members return after a recovery on the third. They are a majority of the former voters.
 func TestReleasedMembersDoNotOverwriteANewerGeneration(t *testing.T) {
@@ -28,8 +51,7 @@ func TestReleasedMembersDoNotOverwriteANewerGeneration(t *testing.T) {
 		hub.mustSetCluster("prices", "one")
 		n2.start()
 		n3.start()
-		// The follower may not know its leader yet, and would then forward the request to hub.
-		awaitLeader(t, n2, n3).mustSetCluster("older", "all")
+		mustSetClusterAmong(t, "older", "all", n2, n3)
 		hub.awaitMatch("status", `member n[23] is of an older generation`, `upgrade it`)
 		if table := hub.table(); table.Clusters["prices"].Mode != "one" || len(table.Clusters) != 1 {
 			t.Fatalf("the released members have changed the newer table: %+v", table)
