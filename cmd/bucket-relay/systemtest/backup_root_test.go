@@ -35,6 +35,10 @@ func (p pod) must(errs ...error) {
 func newPod(t *testing.T, version string, files map[string]string) pod {
 	p := pod{t, t.TempDir()}
 	program, err := os.ReadFile(relayBinary(t))
+	// A process that another test starts now would inherit the files that are open for writing. Until its exec, the
+	// volume could not become read-only, and the program could not run.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	p.must(err, os.Chmod(p.root, 0o755), os.WriteFile(p.root+"/bucket-relay", program, 0o755))
 	for _, volume := range []string{"/data", "/inbox"} {
 		mountTmpfs(t, p.root+volume, fmt.Sprintf("size=64m,mode=2775,gid=%d", imageUser))
