@@ -50,6 +50,10 @@ func TestSpoolsAreMountedLate(t *testing.T) {
 		t.Fatal(err)
 	}
 	arrives("mounted")
+	nodetest.Within(t, waitLimit, "the node to record the new mount", func() (bool, string) {
+		_, err := os.Stat(filepath.Join(in.dir, ".relay-confirmed"))
+		return os.IsNotExist(err), down.tail()
+	})
 
 	if err := unix.Unmount(in.dir, unix.MNT_DETACH); err != nil {
 		t.Fatal(err)
