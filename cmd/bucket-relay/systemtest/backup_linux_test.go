@@ -294,6 +294,7 @@ func TestDryRunEndsLikeTheRestore(t *testing.T) {
 	hub, key := w.member("hub"), w.networkKey("key")
 	withKey(key, hub)
 	hub.startReady()
+	hub.awaitOutput([]string{"snapshot", "save", filepath.Join(w.dir, "snap")}, "1 node") // the restore probes the listed members
 	archive := hub.saveBackup()
 	wantSameFromDryRun(t, 1, "may still be running", archive)
 
