@@ -88,6 +88,7 @@ disks() {
   reports a 'has unmounted the disk of /disk/spool'
   follow_remedy a
   reports a 'is not mounted at /disk'
+  on a 'sudo bucket-relay reload &>/dev/null || true' # waits for the end of the start, from which the node watches /disk
   on a 'sudo install -d -o alice /disk/spool; echo early >/disk/spool/early'
   on a 'sudo mount first.img /disk; echo late >/disk/spool/late'
   arrives /disk/spool/late
