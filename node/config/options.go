@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 )
 
 // Options maps the names of settings to their values, as a command line spells them in sales,ordered,rate=1MB/s. An
@@ -160,4 +163,38 @@ func (s Schema) unknown(word string) error {
 func (o Options) HasSameValue(name string, other Options) bool {
 	items := func(value string) []string { return slices.Sorted(strings.SplitSeq(value, listSeparator)) }
 	return slices.Equal(items(o[name]), items(other[name]))
+}
+
+// rateLike matches a rate, even with a wrong unit.
+var rateLike = regexp.MustCompile(`(?i)^[\d.]+ ?[kmgt]?i?(b|bit)/(s|sec|min|h)$`)
+
+// IsUnlikePath reports whether a word after a comma is meant as an option, even if it has a slash. Release 0.6.0 reads
+// date=1/c and rate=8000/c as the rest of a path, so a name is not enough: the value must have a syntax of its own.
+func (s Schema) IsUnlikePath(word string) bool {
+	typed, value, hasValue := strings.Cut(word, "=")
+	if !hasValue || strings.ContainsAny(typed, `/\`) {
+		return rateLike.MatchString(word)
+	}
+	name := optionName(typed)
+	field := s.zero(name)
+	_, isPattern := field.(*regexp.Regexp)
+	_, isList := field.([]string)
+	isQuoted := strings.IndexAny(value, `"'`) == 0
+	switch {
+	case field != nil && isQuoted, isPattern && strings.ContainsAny(value, `^$*?|([\`):
+		return true
+	case strings.HasSuffix(value, "/"):
+		return false
+	case isList, field != nil && strings.Contains(value, "*"): // a schedule
+		return true
+	case name == "rate" && strings.HasSuffix(value, "/s"), rateLike.MatchString(value):
+		return true
+	}
+	isAbsolute := strings.HasPrefix(value, "/") || strings.HasPrefix(value, "~/")
+	return isAbsolute || isWindowWithZone(value)
+}
+
+func isWindowWithZone(value string) bool {
+	_, err := sendwindow.Parse(value)
+	return err == nil && strings.Contains(value, " ") && strings.Contains(value, "/")
 }

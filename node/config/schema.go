@@ -72,12 +72,6 @@ func (s Schema) zero(name string) any {
 	return nil
 }
 
-// IsPattern reports whether a word names an option whose value is a regular expression.
-func (s Schema) IsPattern(word string) bool {
-	_, is := s.zero(optionName(word)).(*regexp.Regexp)
-	return is
-}
-
 // Settings converts options to YAML, in the order of the schema. An empty value stays empty.
 func (s Schema) Settings(o Options) (all []edit.Setting) {
 	for _, name := range s.Names() {

@@ -105,7 +105,7 @@ func isInboxOption(word string, schema config.Schema) bool {
 }
 
 // optionsStart returns the position of the comma before the first option, or the length of the text. A comma belongs to
-// the directory if that directory exists, or if a slash follows it before the first NAME=VALUE.
+// the directory if that directory exists, or if a slash follows it that is not a part of an option's value.
 func optionsStart(text string, schema config.Schema) int {
 	first := strings.IndexAny(text+",", ",=")
 	if first == len(text) || text[first] == ',' {
@@ -116,7 +116,8 @@ func optionsStart(text string, schema config.Schema) int {
 		if os.IsPathSeparator(text[i]) {
 			start = len(text)
 		} else if text[i] == ',' {
-			if start = min(start, i); beginsWithSetting(text[i+1:], schema) || followsDirectory(text[first+1:i], text[i+1:]) {
+			word, _, _ := strings.Cut(text[i+1:], ",")
+			if start = min(start, i); schema.IsUnlikePath(word) {
 				break
 			}
 		}
@@ -134,30 +135,6 @@ func existingPrefix(text string, schema config.Schema) int {
 		}
 	}
 	return 0
-}
-
-// followsDirectory reports whether the text after a comma is meant as options of the existing directory before it. A
-// wrong option with a slash would otherwise name a new directory, and the files of the existing one would stay unsent.
-func followsDirectory(dir, rest string) bool {
-	path, _ := ExpandDir(dir) // the caller reports an invalid path
-	beforeSlash, _, _ := strings.Cut(rest, "/")
-	hasValue := strings.Contains(beforeSlash, "=") || strings.Contains(rest+",", "B/s,")
-	hasFinalSlash := strings.Contains(rest+",", "/,")
-	return hasValue && !hasFinalSlash && exists(path)
-}
-
-// beginsWithSetting reports whether a text begins with NAME=VALUE, even misspelled, instead of the rest of a path.
-func beginsWithSetting(text string, schema config.Schema) bool {
-	word, _, _ := strings.Cut(text, ",")
-	name, value, hasValue := strings.Cut(word, "=")
-	if !hasValue || strings.ContainsAny(name, `/\`) {
-		return false
-	}
-	if strings.HasSuffix(value, "/") {
-		return schema.IsPattern(name)
-	}
-	isRate := strings.HasSuffix(value, "/s")
-	return isRate || schema.Nearest(name) != ""
 }
 
 // ParseSendChanges splits the values of --send in 'invite' and 'sites set' into the targets, and the options that

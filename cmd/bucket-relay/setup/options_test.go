@@ -38,6 +38,10 @@ func TestOptionsOfAnOutbox(t *testing.T) {
 		"s,send_window=Sat,send_window=Sun":             "map[send_window:Sat;Sun]",
 		"s=/a,ignore=^tmp/":                             "s=/a [] map[ignore:^tmp/]",
 
+		`s=/a,ignore="tmp/old"`:        "s=/a [] map[ignore:tmp/old]",
+		"s=/a,cron_time=*/5 * * * * *": "s=/a [] map[cron_time:",
+		"s=/a,name=x,rate=5000/s":      "s=/a [] map[name:x rate:5000/s]",
+
 		"s=/a,b/c,ordered":         "s=/a,b/c [] map[ordered:true]",
 		"s=/a,ordered/":            "s=/a,ordered/ [] map[]",
 		"s=/y=1,month=2/out":       "s=/y=1,month=2/out [] map[]",
@@ -83,4 +87,21 @@ func TestOptionsOfAnInbox(t *testing.T) {
 		"p,procesed":                   `did you mean "processed"?`,
 		"*,replace":                    "needs the name of one cluster",
 	})
+}
+
+// Release 0.6.0 accepts a new directory unless its last element has a comma.
+func TestReleasedPathWithACommaKeepsItsMeaning(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("present", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, schema := range []config.Schema{config.OutboxSchema(), config.InboxSchema()} {
+		for _, rest := range []string{
+			"date=1/c", "date=1/s", "rate=8000/c", "name=John Doe/c", "filter=red/c", "id=7,port=2/c", "ordered,day=Mon,b/c", "tz=Europe/Berlin", "rate=1MB/s/",
+		} {
+			for _, target := range []string{"x=missing," + rest, "x=present," + rest} {
+				checkValues(t, schema, map[string]string{target: target + " [] map[]", target + ",subdirectories": target + " [] map[subdirectories:true]"})
+			}
+		}
+	}
 }

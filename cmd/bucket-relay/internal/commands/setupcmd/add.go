@@ -236,6 +236,7 @@ func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error
 		if err != nil {
 			return nil, err
 		}
+		noteOptionsInPath(c.Stderr, o.Path)
 		noteSkippedDirs(c.Stderr, o.Path, content)
 		if content.Files > 0 {
 			all = append(all, describeMove(o.Spool, content.Files, o.Archive))

@@ -151,6 +151,7 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 		if err != nil {
 			return explainSetup(err, p)
 		}
+		noteOptionsInPath(c.Stderr, s.Path)
 		noteSkippedDirs(c.Stderr, s.Path, content)
 		if content.Files > 0 {
 			consequences = append(consequences, describeMove(s, content.Files, p.Archive))

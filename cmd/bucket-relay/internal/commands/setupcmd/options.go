@@ -3,6 +3,9 @@ package setupcmd
 import (
 	"cmp"
 	"fmt"
+	"io"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -98,4 +101,18 @@ func describeExpiry(archive string) []string {
 	}
 	return []string{fmt.Sprintf("The archive %s contains %s. The option keep DELETES each file there when it is old enough.",
 		archive, console.Count(content.Files, "file", "files"))}
+}
+
+// optionLike matches the part of a path that may be a mistyped option.
+var optionLike = regexp.MustCompile(`,[\w-]+=.*`)
+
+// noteOptionsInPath points out a new directory whose name may be meant as an option.
+func noteOptionsInPath(w io.Writer, dir string) {
+	part := optionLike.FindString(dir)
+	if part == "" {
+		return
+	}
+	if _, err := os.Stat(dir); err != nil {
+		fmt.Fprintf(w, "note: %q is a part of the new directory's path; an option's value with a slash needs quotes, as in 'NAME=\"a/b\"'\n", part)
+	}
 }
