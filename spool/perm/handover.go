@@ -13,12 +13,13 @@ import (
 
 // Handover describes the entries at and below a path that pass from one user to another.
 type Handover struct {
-	Path     string // may be missing; no symbolic link below it is followed
-	From, To *userdb.User
-	Group    bool            // the user's group is replaced too, also in root's files
-	DirsOnly bool            // a change of owner would reset the time by which files are ordered or expire
-	NoFollow bool            // a symbolic link at Path is not followed either
-	Keep     map[FileID]bool // files that keep their owner
+	Path      string // may be missing; no symbolic link below it is followed
+	From, To  *userdb.User
+	Group     bool            // the user's group is replaced too, also in root's files
+	DirsOnly  bool            // a change of owner would reset the time by which files are ordered or expire
+	NoFollow  bool            // a symbolic link at Path is not followed either
+	PlainOnly bool            // only directories, and regular files with one name: another name may be outside Path
+	Keep      map[FileID]bool // files that keep their owner
 }
 
 // Apply changes the owner of the entries that belong to the previous user. Even after an error, it may return a
@@ -51,8 +52,10 @@ func (h Handover) choose(info fs.FileInfo) (uid, gid int, change bool) {
 	if h.Group && oldGID == h.From.GID && (oldUID == h.From.UID || oldUID == 0) {
 		gid = h.To.GID
 	}
-	id, _ := Identify(info)
-	isKept := h.Keep[id] || h.DirsOnly && !info.IsDir()
+	id, names := Identify(info)
+	isPlainFile := info.Mode().IsRegular() && names == 1
+	isExcluded := h.DirsOnly || (h.PlainOnly && !isPlainFile)
+	isKept := h.Keep[id] || (isExcluded && !info.IsDir())
 	return uid, gid, !isKept && (uid != oldUID || gid != oldGID)
 }
 

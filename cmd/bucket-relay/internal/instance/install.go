@@ -56,12 +56,13 @@ func (p *Plan) Install(ctx context.Context, checkFlags []string, isWorking func(
 	return fmt.Errorf("the service %s is installed, but has stopped:\n%s", p.Unit(), p.Log(ctx))
 }
 
-// takeJournals gives root's files in the journals to the service's user. undo is never nil.
+// takeJournals gives root's files in the journals to the service's user. Links and special files keep their owner,
+// because they may stand for something outside the journal. undo is never nil.
 func (p *Plan) takeJournals() (undo func() error, err error) {
 	var steps []func() error
 	for _, path := range p.Journals {
 		wasRoots := perm.OwnerOf(path).UID == 0 // otherwise undoing would also take the service's own files
-		step, failure := perm.Handover{Path: path, From: userdb.ByID(0), To: p.definition.User, NoFollow: true}.Apply()
+		step, failure := perm.Handover{Path: path, From: userdb.ByID(0), To: p.definition.User, NoFollow: true, PlainOnly: true}.Apply()
 		if err = errors.Join(err, failure); step != nil && wasRoots {
 			steps = append(steps, step)
 		}

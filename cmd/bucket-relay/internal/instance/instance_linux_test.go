@@ -1,14 +1,18 @@
 package instance
 
 import (
+	"errors"
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/spool/perm"
 	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
@@ -109,5 +113,25 @@ func TestVariableOpensItsPath(t *testing.T) {
 	p.Variables = map[string]string{"OUT": dir + "/new file", "PATH": "/usr/local/bin:/bin", "TOKEN": "/x9/y"}
 	if _, err := p.OpenCommand([]string{"sh"}); err != nil || !slices.Equal(p.Settings.Writable, []string{dir}) {
 		t.Errorf("got %+v, %v", p.Settings, err)
+	}
+}
+
+func TestServiceGetsOnlyTheJournalsOwnFiles(t *testing.T) {
+	dir, p := t.TempDir(), newTestPlan()
+	t.Chdir(dir)
+	caller, heir := os.Geteuid(), os.Geteuid()
+	if tier.IsRoot(t) {
+		heir = p.definition.User.UID
+	}
+	err := errors.Join(os.MkdirAll("each/try", 0o700), os.WriteFile("each/id", nil, 0o600), os.WriteFile("other", nil, 0o600),
+		os.Link("other", "each/linked"), os.Symlink("../other", "each/symlink"), syscall.Mkfifo("each/pipe", 0o600))
+	p.Journals = []string{dir + "/each"}
+	if _, failure := p.takeJournals(); err != nil || failure != nil {
+		t.Fatal(err, failure)
+	}
+	for name, want := range map[string]int{"each": heir, "each/try": heir, "each/id": heir, "other": caller, "each/symlink": caller, "each/pipe": caller} {
+		if info, err := os.Lstat(name); err != nil || perm.Owner(info).UID != want {
+			t.Errorf("%s does not belong to user %d: %v", name, want, err)
+		}
 	}
 }
