@@ -50,6 +50,11 @@ func TestCommandOpensThePathsThatItNames(t *testing.T) {
 		{arg: "."}, {arg: "/"}, {arg: "/dev/null"}, {arg: "s/a/b/"}, {arg: "/^a/d"}, {arg: "done"}, {arg: "https://example.com/tmp"},
 		{arg: "done/rules.txt", want: dir + "/done/rules.txt"},
 		{arg: "--to=done/", want: "--to=" + dir + "/done/", opened: dir + "/done"},
+		{arg: "done/new.log", want: dir + "/done/new.log", opened: dir + "/done"},
+		{arg: "./", want: dir + "/", opened: dir},
+		{arg: "-tdone/", want: "-t" + dir + "/done/", opened: dir + "/done"},
+		{arg: "rules=@done/rules.txt", want: "rules=@" + dir + "/done/rules.txt"},
+		{arg: "cd " + dir + " && load --rules=done/rules.txt", opened: dir},
 		{arg: "-t" + dir + "/done", opened: dir + "/done"},
 		{arg: "file://" + dir + "/done/", opened: dir + "/done"},
 		{arg: dir + "/done/new/a.log", opened: dir + "/done"},
@@ -133,5 +138,20 @@ func TestServiceGetsOnlyTheJournalsOwnFiles(t *testing.T) {
 		if info, err := os.Lstat(name); err != nil || perm.Owner(info).UID != want {
 			t.Errorf("%s does not belong to user %d: %v", name, want, err)
 		}
+	}
+}
+
+func TestRelativePathInAScriptOrVariable(t *testing.T) {
+	dir, p := t.TempDir(), newTestPlan()
+	t.Chdir(dir)
+	nodetest.MustWrite(t, dir+"/load.py", "")
+	for _, script := range []string{`python3 load.py "$1"`, `gzip >./"$RELAY_NAME".gz`, `./load.py --all`, `./load.py --log=./log`} {
+		if _, err := newTestPlan().OpenCommand([]string{"sh", "-c", script}); err == nil || !strings.Contains(err.Error(), "use an absolute path") {
+			t.Errorf("%s: got %v", script, err)
+		}
+	}
+	p.Variables = map[string]string{"LOG": "./log", "TZ": "Asia/Tokyo"}
+	if _, err := p.OpenCommand([]string{"sh"}); err != nil || p.Variables["LOG"] != dir+"/log" || p.Variables["TZ"] != "Asia/Tokyo" {
+		t.Errorf("got %v, %v", p.Variables, err)
 	}
 }

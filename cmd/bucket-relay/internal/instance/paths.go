@@ -20,6 +20,10 @@ import (
 var (
 	// embeddedPath matches an absolute path inside an argument, such as the script of sh -c.
 	embeddedPath = regexp.MustCompile(`"(/[^"$]*)|'(/[^']*)|(?:^|[\s=<>@]|(?:^|\s)-[A-Za-z]|file://)(/[^\s"'$;|&<>()]*)`)
+	// scriptWord matches a word of a script, or the value of a flag.
+	scriptWord = regexp.MustCompile(`[^\s"'=@;|&<>()]+`)
+	// valuePrefix matches the text before a path in -tDIRECTORY and in curl's @FILE.
+	valuePrefix = regexp.MustCompile(`^(-[A-Za-z]|@)`)
 	// systemPath matches the paths that an argument never opens. Many are not meant as paths, as in `tr / _`.
 	systemPath = regexp.MustCompile(`^/(etc|usr|var|var/lib|run|home|(dev|proc|sys)(/.*)?)?$`)
 	// secretPath matches the directories with the secrets of the node or of all instances.
@@ -137,41 +141,96 @@ func (p *Plan) noteProgram(path string) {
 	}
 }
 
-// openVariables opens the variables' values that are absolute paths. Lists such as PATH open nothing.
+// openVariables opens the variables' values that are paths, and makes them absolute. Lists such as PATH open nothing.
 func (p *Plan) openVariables() error {
 	for _, name := range slices.Sorted(maps.Keys(p.Variables)) {
-		if value := p.Variables[name]; filepath.IsAbs(value) && !strings.Contains(value, ":") {
-			if err := p.openNearest(value); err != nil {
-				return fmt.Errorf("--env %s: %w", name, err)
-			}
+		var err error
+		switch value := p.Variables[name]; {
+		case strings.Contains(value, ":"):
+		case isRelativePath(value):
+			p.Variables[name], err = p.openRelative(value)
+		case filepath.IsAbs(value):
+			err = p.openNearest(value)
+		}
+		if err != nil {
+			return fmt.Errorf("--env %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
 func (p *Plan) openArgument(arg string) (string, error) {
-	value := arg
-	if _, after, ok := strings.Cut(arg, "="); ok && !exists(arg) {
-		value = after
-	}
-	isPunctuation := strings.Trim(value, "./") == "" // as in `jq .`
+	value := valueOf(arg)
+	isOneWord := exists(value) || scriptWord.FindString(value) == value
 	switch {
+	case isOneWord && isRelativePath(value):
+		path, err := p.openRelative(value)
+		return strings.TrimSuffix(arg, value) + path, err
 	case !exists(value):
-		return arg, p.openEmbedded(arg)
-	case isPunctuation, systemPath.MatchString(filepath.Clean(value)):
-		return arg, nil
-	case !strings.ContainsAny(value, "./"): // it may be a subcommand
+		return arg, errors.Join(checkNoRelativePath(arg), p.openEmbedded(arg))
+	case !filepath.IsAbs(value): // it may be a subcommand, or the filter in `jq .`
 		p.Notes = append(p.Notes, fmt.Sprintf("the service has another working directory; if %s is meant as a path, repeat the command with ./%[1]s", value))
 		return arg, nil
+	case systemPath.MatchString(filepath.Clean(value)):
+		return arg, nil
 	}
-	path, err := p.Require(value)
-	if err != nil || filepath.IsAbs(value) {
-		return arg, err
+	_, err := p.Require(value)
+	return arg, err
+}
+
+// valueOf returns an argument without a prefix such as --to=, -t or @.
+func valueOf(arg string) string {
+	if exists(arg) {
+		return arg
 	}
-	if strings.HasSuffix(value, "/") {
+	if name, value, ok := strings.Cut(arg, "="); ok && scriptWord.FindString(name) == name {
+		arg = value
+	}
+	if value := valuePrefix.ReplaceAllString(arg, ""); isRelativePath(value) {
+		return value
+	}
+	return arg
+}
+
+// isRelativePath reports whether a word depends on the caller's working directory: it has a slash and begins with a
+// directory there, or it is the name of a file there and has an extension.
+func isRelativePath(word string) bool {
+	if first, _, hasSlash := strings.Cut(word, "/"); hasSlash {
+		return first != "" && exists(first+"/")
+	}
+	return strings.Trim(word, ".") != "" && strings.Contains(word, ".") && exists(word)
+}
+
+// openRelative opens a relative path that need not exist yet, and returns the absolute path.
+func (p *Plan) openRelative(relative string) (string, error) {
+	path, err := filepath.Abs(relative)
+	if err != nil {
+		return "", err
+	}
+	if exists(path) && !systemPath.MatchString(path) {
+		_, err = p.Require(path)
+	} else {
+		p.Notes = append(p.Notes, fmt.Sprintf("the service has another working directory, so it gets %s in place of %s", path, relative))
+		err = p.openNearest(path)
+	}
+	if strings.HasSuffix(relative, "/") {
 		path += "/"
 	}
-	return strings.TrimSuffix(arg, value) + path, nil
+	return path, err
+}
+
+// checkNoRelativePath rejects a script with a relative path, unless the script changes its directory first. Replacing
+// the path would need the quoting rules of the script's language.
+func checkNoRelativePath(script string) error {
+	for _, word := range scriptWord.FindAllString(embeddedPath.ReplaceAllString(script, " "), -1) {
+		if word == "cd" {
+			break
+		}
+		if isRelativePath(word) {
+			return fmt.Errorf("the service has another working directory, and would not find %s; use an absolute path, or put the command into a script", word)
+		}
+	}
+	return nil
 }
 
 // openEmbedded opens the absolute paths in a text.
