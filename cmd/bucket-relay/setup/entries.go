@@ -22,16 +22,15 @@ const (
 
 // Addition describes outboxes and inboxes as they should be. Whatever it does not name stays as it is.
 type Addition struct {
-	// Send and Collect have resolved paths. An empty path means the cluster's present directories, or else
-	// the default directory.
-	Send, Collect  []Spool
-	Copy           []Spool                 // with resolved paths
-	On, Off        config.OptionsByCluster // the inbox options to turn on and off
-	Subdirectories *bool
-	Archive        *string // a resolved path, or "" to delete delivered files
-	Dir            string  // the parent of default directories
-	Local          LocalOptions
-	Alarms         Alarms
+	// Send, Copy and Collect have resolved paths. An empty path means the cluster's present directories, or else
+	// the default directory of an outbox or inbox.
+	Send, Copy, Collect []Spool
+	On, Off             config.OptionsByCluster // the inbox options to turn on and off
+	Subdirectories      *bool
+	Archive             *string // a resolved path, or "" to delete delivered files
+	Dir                 string  // the parent of default directories
+	Local               LocalOptions
+	Alarms              Alarms
 
 	options config.Options // of one directory; see narrowed
 }
@@ -52,7 +51,7 @@ func (n Installed) Add(a Addition) (*Change, error) {
 		}
 	}
 	for _, s := range a.Copy {
-		if err := c.addCopy(s, a.narrowed(a.Local.Copy, s)); err != nil {
+		if err := c.addCopies(s, a); err != nil {
 			return nil, err
 		}
 	}
@@ -65,6 +64,33 @@ func (n Installed) Add(a Addition) (*Change, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// addCopies applies an addition to one copied directory, or without a path to each copied directory of the cluster.
+func (c *Change) addCopies(s Spool, a Addition) error {
+	paths := []string{s.Path}
+	if s.Path == "" {
+		paths = c.copiedTo(s.Cluster)
+	}
+	if len(paths) == 0 {
+		return fmt.Errorf("no directory is copied to the cluster %s yet; use --copy %[1]s=DIRECTORY", s.Cluster)
+	}
+	for _, path := range paths {
+		if err := c.addCopy(Spool{s.Cluster, path}, a.narrowed(a.Local.Copy, s)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copiedTo returns the directories that are copied to a cluster.
+func (c *Change) copiedTo(cluster string) (paths []string) {
+	for _, u := range c.Next.Uploaders {
+		if u.Copy != "" && slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(cluster)) {
+			paths = append(paths, u.Copy)
+		}
+	}
+	return paths
 }
 
 // isPath reports whether a configured path leads to a resolved one.
@@ -82,6 +108,10 @@ func (c *Change) addOutbox(s Spool, a Addition) error {
 		return !isPath(u.Spool, s.Path) && !isOfCluster
 	})
 	if len(found) == 0 {
+		changesPresent := s.Path == "" && (len(a.options) > 0 || a.Subdirectories != nil)
+		if copied := c.copiedTo(s.Cluster); changesPresent && len(copied) > 0 {
+			return fmt.Errorf("the cluster %s has the copied directory %s and no outbox; change that directory with --copy %[1]s, or add an outbox with --send %[1]s=DIRECTORY", s.Cluster, copied[0])
+		}
 		if err := c.keepManagedOutbox(s.Cluster); err != nil {
 			return err
 		}

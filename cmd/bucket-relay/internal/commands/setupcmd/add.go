@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,10 +26,10 @@ creates the directory, arranges permissions and the service's sandbox, edits the
 configuration, and reloads or restarts the node. It keeps the file's comments,
 and prints any command that the other end needs. Repeating it changes nothing.
 
-CLUSTER without a directory means the cluster's present outbox or inbox, or else
-a new one under --dir. With another directory, --send adds a second outbox, and
---collect moves the inbox. An outbox MOVES its files. If the directory already
-has some, the command asks first.
+CLUSTER without a directory means the cluster's present directory, or else a new
+outbox or inbox under --dir. With another directory, --send adds a second
+outbox, and --collect moves the inbox. An outbox MOVES its files. If the
+directory already has some, the command asks first.
 
 ` + copyHelp + `
 
@@ -203,8 +204,19 @@ func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error
 	}
 	a.Local, a.On, a.Off = f.options, f.on, f.off
 	a.Send, a.Collect = withDirectories(inv.Send, inv.SendDirs), withDirectories(inv.Collect, inv.CollectDirs)
-	a.Copy, err = f.copies()
+	a.Copy, err = f.newAndPresentCopies()
 	return a, err
+}
+
+// newAndPresentCopies returns the directories of --copy, and an entry without a path for each other cluster of that flag.
+func (f *addFlags) newAndPresentCopies() ([]setup.Spool, error) {
+	named := *f.spoolFlags
+	named.copy = slices.DeleteFunc(slices.Clone(f.copy), func(value string) bool { return !strings.ContainsAny(value, `=/\~*`) })
+	if f.skipExisting && len(named.copy) < len(f.copy) {
+		return nil, errors.New("--skip-existing needs --copy CLUSTER=DIRECTORY")
+	}
+	dirs, err := named.copies()
+	return withDirectories(clustersOf(f.copy), dirs), err
 }
 
 // withDirectories returns the named directories, and an entry without a path for each other cluster.
