@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -94,6 +96,39 @@ func (n Installed) dataDirSetting() string {
 		return ""
 	}
 	return n.Config.DataDir
+}
+
+// DefaultDir returns the parent of the outboxes and inboxes that are added without a path.
+func (n Installed) DefaultDir() string {
+	return cmp.Or(n.Config.DefaultDir, n.Config.Managed.BaseDir, n.impliedDir(), DefaultDir(n.Config.File))
+}
+
+// impliedDir returns DIR if every outbox is DIR/out/CLUSTER and every inbox is DIR/in/CLUSTER, or else "". Versions
+// before 0.7.0 have left no other record of --dir.
+func (n Installed) impliedDir() string {
+	if !n.isTrusted() || slices.ContainsFunc(spoolPaths(n.Config), n.Config.HasFault) { // its disk may not be mounted
+		return ""
+	}
+	var parents []string
+	record := func(path, kind, cluster string) {
+		parent := filepath.Dir(filepath.Dir(path))
+		if path != filepath.Join(parent, kind, cluster) {
+			parent = ""
+		}
+		parents = append(parents, parent)
+	}
+	for _, u := range n.Config.Uploaders {
+		if u.Copy == "" {
+			record(u.Spool, config.OutDir, string(cmp.Or(u.Nexthop.Clusters()...)))
+		}
+	}
+	for _, col := range inboxes(n.Config) {
+		record(col.Spool, config.InDir, string(col.Cluster))
+	}
+	if parents = slices.Compact(parents); len(parents) != 1 || CheckShareable(parents[0]) != nil {
+		return ""
+	}
+	return parents[0]
 }
 
 // IsSite reports whether the node is a site.

@@ -38,3 +38,18 @@ func TestInvitationOfASiteHasNoAlarms(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestUnrecordedDirFollowsFromTheDirectories(t *testing.T) {
+	p, _ := installedSite(t)
+	n := mustInspect(t, p)
+	n.Config.Managed.BaseDir = ""
+	if got := n.DefaultDir(); got != p.Dir {
+		t.Errorf("got %s, want %s", got, p.Dir)
+	}
+	for _, outbox := range []string{"/elsewhere/out/tracking", p.Dir + "/out/other", p.Dir + "/in/tracking"} {
+		n.Config.Uploaders[0].Spool = outbox
+		if got := n.DefaultDir(); got != DefaultDir(p.ConfigFile) {
+			t.Errorf("with the outbox %s: got %s", outbox, got)
+		}
+	}
+}

@@ -155,7 +155,7 @@ func (f *addFlags) plan(ctx context.Context, c *cli.Call, alarms setup.Alarms) (
 	if len(f.sites) > 0 && node.IsSite() {
 		return nil, cli.Usage(errors.New("--site applies only on a member, and this machine is a site"))
 	}
-	if a.Dir, err = absolutePath(cmp.Or(f.dir, node.Config.DefaultDir, node.Config.Managed.BaseDir, setup.DefaultDir(node.Config.File))); err != nil {
+	if a.Dir, err = absolutePath(cmp.Or(f.dir, node.DefaultDir())); err != nil {
 		return nil, cli.Usage(fmt.Errorf("--dir: %w", err))
 	}
 	a.Alarms = alarms
