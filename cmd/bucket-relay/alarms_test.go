@@ -45,7 +45,7 @@ func TestAddAndCloseAWebhook(t *testing.T) {
 	check("add --notify "+good+" --notify "+good+"2", 0, "notify[1] accepted a test message", 2, 2)
 	check("add --json --notify -,silent_after=18h", 0, "silent_after", 2, 1)
 	check("close --notify 2", 2, "a position from 0 to 1", 2, 0)
-	check("close --notify "+good+" --notify 1", 0, "notify[1]: entry removed", 0, 0)
+	check("close --notify "+good+" --notify 1", 0, "notify[1]: entry removed; it posted to 127.0.0.1\n", 0, 0)
 	if err := os.Chmod(file, 0o644); err == nil && runtime.GOOS == "linux" {
 		check("add --notify "+good, 2, "all users can read", 0, 0)
 	}

@@ -27,6 +27,15 @@ type Webhook struct {
 	SilentAfter time.Duration `setting:"silent_after"`
 }
 
+// Host returns the host name in the URL, for an operator who can read the configuration. It must not be logged.
+func (w Webhook) Host() string {
+	u, err := url.Parse(string(w.URL))
+	if err != nil {
+		return ""
+	}
+	return u.Hostname()
+}
+
 // WebhookFormat selects the body that a webhook receives.
 type WebhookFormat string
 

@@ -170,7 +170,7 @@ func (c *Change) CloseWebhook(which string) error {
 		if err := c.draft.Remove(config.WebhookSchema().List, index); err != nil {
 			return err
 		}
-		c.Edits = append(c.Edits, Edit{Path: config.WebhookName(i), Effect: "entry removed"}) // its lines have the URL
+		c.Edits = append(c.Edits, Edit{Path: config.WebhookName(i), Effect: "entry removed; it posted to " + w.Host()}) // its lines have the URL
 		return c.validate()
 	}
 	if len(c.Config.Notify) == 0 {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
@@ -140,4 +142,20 @@ func (f alarmFlags) stepsForMembers(ctx context.Context, node *httpapi.Client, c
 // describeAlarms counts the alarms of an invitation.
 func describeAlarms(all setup.Alarms) string {
 	return console.Count(len(all.Notify), "webhook", "webhooks") + " and " + console.Count(len(all.Expect), "expectation", "expectations")
+}
+
+// noteUnknownClusters points out the expectations whose cluster may be misspelled. node is nil if it is stopped.
+func noteUnknownClusters(ctx context.Context, w io.Writer, node *httpapi.Client, cfg config.Config, expected []setup.Alarm) {
+	for _, a := range expected {
+		cluster, place := a.Subject, "this node"
+		hasInbox := slices.ContainsFunc(cfg.Collectors, func(col config.Collector) bool { return string(col.Cluster) == cluster })
+		if !hasInbox && node != nil {
+			if table, err := node.Clusters(ctx, 0, 0); err == nil {
+				hasInbox, place = len(table.Clusters[cluster].Collectors) > 0, "the network"
+			}
+		}
+		if !hasInbox {
+			fmt.Fprintf(w, "note: %s has no inbox for the cluster %s; if the name is wrong, run %s\n", place, cluster, cli.Suggest("close", "--expect", a.Name()))
+		}
+	}
 }
