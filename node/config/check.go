@@ -92,6 +92,12 @@ func (k checker) problem(key, remedy, format string, args ...any) {
 	k.ps.add(k.c.At(join(k.path, key), k.path), remedy, format, args...)
 }
 
+// contradiction is like problem for a setting that excludes another setting of the same entry.
+func (k checker) contradiction(key, other, remedy, format string, args ...any) {
+	k.problem(key, remedy, format, args...)
+	k.ps.rewordForOptions(fmt.Sprintf("%s; give only one of the two, and remove an earlier setting with no-%s or no-%s", fmt.Sprintf(format, args...), key, other))
+}
+
 // missing records that a required setting is absent. It does nothing if the setting is present,
 // because an invalid value has already been reported.
 func (k checker) missing(key, remedy string) {

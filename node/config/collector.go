@@ -198,7 +198,7 @@ func checkAcknowledge(k checker, col Collector) {
 		return
 	}
 	if col.OnConflict == "replace" {
-		k.problem("acknowledge", "remove one of the two settings",
+		k.contradiction("acknowledge", "on_conflict", "remove one of the two settings",
 			"acknowledge: processed contradicts on_conflict: replace: a file that is replaced before it is read would count as processed")
 	}
 	if err, ok := errors.AsType[*spool.RemedyError](inbox.CheckTags(col.Spool)); ok {

@@ -107,6 +107,7 @@ func (e Expectation) checkTimes(k checker) {
 		}
 	case !k.given("window"):
 		k.problem("", "add a window such as '22:00-06:00 Europe/Berlin', or every: 15m", "window or every is missing")
+		k.ps.rewordForOptions("window or every is missing; add one after a comma, as in every=15m or window=22:00-06:00")
 	default:
 		if windows, err := sendwindow.Parse(e.Window...); err != nil {
 			k.problem("window", remedyWindow, "window %v", err)

@@ -118,7 +118,7 @@ func checkWebhookFormat(w Webhook, k checker) {
 	case FormatAuto, FormatJSON, FormatSlack, FormatMattermost:
 	case FormatDiscord, FormatTeams, FormatNtfy:
 		if w.TextOnly {
-			k.problem("text_only", "remove text_only", "text_only cannot be combined with the format %s", w.Format)
+			k.contradiction("text_only", "format", "remove text_only", "text_only cannot be combined with the format %s", w.Format)
 		}
 	default:
 		k.problem("format", "use json, slack, mattermost, discord, teams or ntfy, or remove format", "the format of %s is unknown", k.path)

@@ -20,7 +20,7 @@ type Options map[string]string
 
 const listSeparator = ";"
 
-// ErrUnknownOption is returned for a word that is not an option.
+// ErrUnknownOption is returned for a word that is not an option, unless another kind of directory has that option.
 var ErrUnknownOption = errors.New("is not an option")
 
 func (o Options) names() []string { return slices.Sorted(maps.Keys(o)) }
@@ -107,7 +107,23 @@ func (s Schema) Parse(words []string) (Options, error) {
 		o[name] = value
 	}
 	c, err := s.decode(o)
-	return o, cmp.Or(err, c.Warnings.first()) // an ambiguous value is easy to type again
+	if err != nil {
+		return o, cmp.Or(s.suggestLongerName(o), err)
+	}
+	return o, c.Warnings.first() // an ambiguous value is easy to type again
+}
+
+// suggestLongerName returns an error if a malformed value fits an option whose name has a further word, or else nil.
+func (s Schema) suggestLongerName(o Options) error {
+	for _, name := range o.names() {
+		err := s.Check(Options{name: o[name]})
+		for _, longer := range s.Names() {
+			if err != nil && strings.HasSuffix(longer, "_"+name) && s.Check(Options{longer: o[name]}) == nil {
+				return fmt.Errorf("%w, or did you mean %q?", err, longer)
+			}
+		}
+	}
+	return nil
 }
 
 func (s Schema) parseWord(word string) (name, value string, _ error) {
@@ -142,8 +158,8 @@ func (s Schema) spellings() []string {
 	return s.Names()
 }
 
-// Nearest returns the option that a word names or misspells, or "".
-func (s Schema) Nearest(word string) string {
+// nearest returns the option that a word names or misspells, or "".
+func (s Schema) nearest(word string) string {
 	name, restores := strings.CutPrefix(optionName(word), "no_")
 	near := closestMatch(name, s.spellings())
 	if restores && near != "" {
@@ -152,8 +168,25 @@ func (s Schema) Nearest(word string) string {
 	return near
 }
 
+// flagWith returns the flag for the kind of directory that has an option, or "".
+func flagWith(word string) string {
+	switch name := strings.TrimPrefix(optionName(word), "no_"); {
+	case slices.Contains(SendSchema().spellings(), name):
+		return "--send"
+	case slices.Contains(CopySchema().spellings(), name):
+		return "--copy"
+	case slices.Contains(InboxSchema().spellings(), name):
+		return "--collect"
+	}
+	return ""
+}
+
 func (s Schema) unknown(word string) error {
-	if near := s.Nearest(word); near != "" {
+	isDirectory := s.List == OutboxSchema().List || s.List == InboxSchema().List
+	if flag := flagWith(word); isDirectory && flag != "" {
+		return fmt.Errorf("%s is not an option of %s; it belongs to %s", quote(word), s.Noun, flag)
+	}
+	if near := s.nearest(word); near != "" {
 		return fmt.Errorf("%s %w of %s; did you mean %q?", quote(word), ErrUnknownOption, s.Noun, near)
 	}
 	return fmt.Errorf("%s %w of %s; the options are %s", quote(word), ErrUnknownOption, s.Noun, strings.Join(s.spellings(), ", "))

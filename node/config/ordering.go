@@ -19,15 +19,15 @@ func checkOrdered(k checker, u Uploader) {
 		}
 	}
 	if u.MaxAge != 0 {
-		k.problem("max_age", fmt.Sprintf("remove max_age; %s gives up on a file that blocks its queue", message.Run("queue skip").Mention()),
+		k.contradiction("max_age", "ordered", fmt.Sprintf("remove max_age; %s gives up on a file that blocks its queue", message.Run("queue skip").Mention()),
 			"max_age contradicts ordered: later files would be delivered without a file that has expired")
 	}
 	if u.Subdirectories {
-		k.problem("subdirectories", "remove subdirectories, and put the files into the outbox itself",
+		k.contradiction("subdirectories", "ordered", "remove subdirectories, and put the files into the outbox itself",
 			"subdirectories contradicts ordered: the node cannot tell in which order the files of a new directory were completed")
 	}
 	if u.Ready == string(intake.DoneFile) {
-		k.problem("ready", "remove ready, and rename each file into the outbox; a .done file is then delivered after its data file",
+		k.contradiction("ready", "ordered", "remove ready, and rename each file into the outbox; a .done file is then delivered after its data file",
 			"ready: done-file contradicts ordered: a claim that is interrupted changes the time of the .done files, which is the only record of their order")
 	}
 }
@@ -38,16 +38,16 @@ func checkNumbered(k checker, col Collector) {
 		return
 	}
 	if col.Subdirectories {
-		k.problem("subdirectories", "remove one of the two settings",
+		k.contradiction("subdirectories", "numbered", "remove one of the two settings",
 			"subdirectories contradicts numbered: files in different directories cannot be sorted by name")
 	}
 	if col.BySender {
 		each := message.Run("each").With("--ordered").With("--by-sender")
-		k.problem("by_sender", fmt.Sprintf("remove by_sender; %s tells the senders of a numbered inbox apart", each.Mention()),
+		k.contradiction("by_sender", "numbered", fmt.Sprintf("remove by_sender; %s tells the senders of a numbered inbox apart", each.Mention()),
 			"by_sender contradicts numbered: files in different directories cannot be sorted by name")
 	}
 	if col.OnConflict == "reject" || col.OnConflict == "replace" {
-		k.problem("on_conflict", "remove on_conflict",
+		k.contradiction("on_conflict", "numbered", "remove on_conflict",
 			"on_conflict: %s contradicts numbered: every file gets a new name, so no name is ever in use", col.OnConflict)
 	}
 }

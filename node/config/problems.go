@@ -25,9 +25,17 @@ type Problem struct {
 	// Inaccessible is the configured directory if the problem is that a user cannot use it.
 	Inaccessible string
 
-	stops  [2]string     // the directories that a fault stops; empty for other problems. See faults.go.
-	remedy *message.Text // the structure of Remedy, or nil; a pointer keeps Problem comparable
+	stops      [2]string     // the directories that a fault stops; empty for other problems. See faults.go.
+	remedy     *message.Text // the structure of Remedy, or nil; a pointer keeps Problem comparable
+	forOptions string        // replaces Message and Remedy in ForOptions, or is empty
 }
+
+// ForOptions describes the problem to an operator who has typed [Options]. It omits the position, which refers to a
+// text that was not written.
+func (p Problem) ForOptions() string { return cmp.Or(p.forOptions, p.Message+"; "+p.Remedy) }
+
+// rewordForOptions sets the result of [Problem.ForOptions] for the last problem.
+func (ps Problems) rewordForOptions(text string) { ps[len(ps)-1].forOptions = text }
 
 // String formats the problem as "FILE:LINE:COL: MESSAGE; REMEDY", omitting unknown parts.
 func (p Problem) String() string { return p.Text().String() }

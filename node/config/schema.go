@@ -32,6 +32,17 @@ func OutboxSchema() Schema {
 	return Schema{"uploaders", "an outbox", reflect.TypeFor[Uploader](), fileReader.uploaders, []string{"copy", "after"}, map[string]string{"keep": "after"}}
 }
 
+// SendSchema is [OutboxSchema] without the settings that need a copied directory.
+func SendSchema() Schema { return OutboxSchema().without("an outbox", "copy_buffer") }
+
+// CopySchema is [OutboxSchema] without the settings that contradict a copied directory.
+func CopySchema() Schema { return OutboxSchema().without("a copied directory", "ordered", "keep") }
+
+func (s Schema) without(noun string, names ...string) Schema {
+	s.Noun, s.reserved = noun, slices.Concat(s.reserved, names)
+	return s
+}
+
 // InboxSchema describes inboxes.
 func InboxSchema() Schema {
 	return Schema{"collectors", "an inbox", reflect.TypeFor[Collector](), fileReader.collectors, []string{"cluster"}, nil}
@@ -135,7 +146,7 @@ func (ps Problems) first() error {
 	if len(ps) == 0 {
 		return nil
 	}
-	return errors.New(ps[0].Message + "; " + ps[0].Remedy)
+	return errors.New(ps[0].ForOptions())
 }
 
 // optionsOf returns the simple settings of an entry that are not zero.
@@ -154,6 +165,13 @@ func (s Schema) optionsOf(entry reflect.Value) Options {
 		}
 	}
 	return o
+}
+
+// IsOn reports whether a setting of the outbox is a switch that is on.
+func (u Uploader) IsOn(name string) bool {
+	return slices.ContainsFunc(settingsOf(&u), func(f settingField) bool {
+		return f.name == name && f.value.Kind() == reflect.Bool && f.value.Bool()
+	})
 }
 
 // Options returns the webhook's settings, without its URL.

@@ -290,6 +290,7 @@ func (f fileReader) after(u *Uploader) decodeFunc {
 			f.mapping(n, path, field{"archive", f.path(&u.Archive)}, field{"keep", f.duration(&u.Keep)})
 			if !f.positions.given(join(path, "archive")) {
 				f.problems.add(f.at(n), remedyAfter, "after.archive is missing")
+				f.problems.rewordForOptions("keep needs an archive; add --archive DIRECTORY")
 			}
 			return
 		}

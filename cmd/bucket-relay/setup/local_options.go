@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/edit"
 )
@@ -119,4 +120,31 @@ func (p Plan) UnorderedCopies() []Spool {
 // sendsTrees reports whether any outbox includes its subdirectories.
 func (p Plan) sendsTrees() bool {
 	return slices.ContainsFunc(p.Outboxes(), func(s Spool) bool { return p.Local.Send.Subdirectories(s, p.Subdirectories) })
+}
+
+// LeftOn returns the names of the switches that are on in a configuration although the options have no-NAME.
+func (o LocalOptions) LeftOn(cfg config.Config) (names []string) {
+	for _, u := range cfg.Uploaders {
+		all := o.Send
+		if u.Copy != "" {
+			all = o.Copy
+		}
+		for s, options := range all {
+			for name, value := range options {
+				if value == "" && u.IsOn(name) && s.selects(u) {
+					names = append(names, name)
+				}
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// selects reports whether a key of [SpoolOptions] stands for an outbox or a copied directory.
+func (s Spool) selects(u config.Uploader) bool {
+	if s.Path != "" {
+		return isPath(u.Dir(), s.Path)
+	}
+	return slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(s.Cluster))
 }

@@ -55,6 +55,8 @@ func TestOptionsOfAnOutbox(t *testing.T) {
 		"s=data,archive=/a/b":                    "not an option",
 		"s=data,1MB/s":                           "not an option",
 
+		"s,numbered":            "it belongs to --collect",
+		"s,window=22:00-06:00":  `did you mean "send_window"?`,
 		"s,orderd":              `did you mean "ordered"?`,
 		"s=/a,rat=1MB/s":        `did you mean "rate"?`,
 		"s=/a,bandwidth=1MB/s":  "the options are name, ",

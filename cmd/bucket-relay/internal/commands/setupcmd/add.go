@@ -115,6 +115,7 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 	next := otherEndSteps(ctx, update.Node, change, f.sites) // a restarted node may not know the network yet
 	next = append(next, f.alarms.stepsForMembers(ctx, update.Node, change, "add")...)
 	noteUnknownClusters(ctx, c.Stderr, update.Node, change.Next, alarms.Expect)
+	noteSwitchesLeftOn(c.Stderr, f.options, change.Next)
 	var tested []testedWebhook
 	if !f.dryRun {
 		if tested, err = testWebhooks(ctx, change, alarms.Notify); err != nil {

@@ -71,7 +71,7 @@ func explainRejected(err error) error {
 	if problems, ok := errors.AsType[config.Problems](err); ok {
 		lines := make([]string, len(problems))
 		for i, p := range problems {
-			lines[i] = p.Message + "; " + p.Remedy // the position refers to a text that was not written
+			lines[i] = p.ForOptions()
 		}
 		err = errors.New(strings.Join(lines, "\n"))
 	}

@@ -122,7 +122,10 @@ func checkMachine(p setup.Plan) error {
 // explainSetup adds the remedy to an error of package setup.
 func explainSetup(err error, p setup.Plan) error {
 	sharing, notShared := errors.AsType[*setup.ShareError](err)
+	_, isInvalid := errors.AsType[config.Problems](err)
 	switch {
+	case isInvalid && p.Existing != setup.Renew: // a renewal reads the existing file
+		return explainRejected(err)
 	case notShared && sharing.Owner.UID != 0 && sharing.Owner.UID != p.Owner.UID:
 		return fmt.Errorf("%w; nothing was changed\nRun the node as the directory's owner, which needs no ACL: repeat the command with --user %s", err, config.ShellWord(sharing.Owner.Name))
 	case notShared:
@@ -190,6 +193,7 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	for _, w := range warnings {
 		fmt.Fprintf(c.Stderr, "warning: %s\n", w)
 	}
+	noteSwitchesLeftOn(c.Stderr, p.Local, result.Config)
 	if !p.Alarms.IsZero() {
 		fmt.Fprintf(c.Stderr, "note: the node has the alarms of the inviting member: %s\n", describeAlarms(p.Alarms))
 	}

@@ -20,7 +20,8 @@ func optionsHelp() string {
 	return `Settings follow a comma, under their names in the configuration, as in
 sales,ordered,rate=1MB/s. no-NAME restores the default. A value with a comma
 needs quotes of its own, as in 'sales,send_window="Sat,Sun Europe/Berlin"'.
-` + listOptions("--send and --copy", config.OutboxSchema()) + "\n" + listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp
+` + listOptions("--send", config.SendSchema()) + "\n" + listOptions("--copy", config.CopySchema()) + "\n" +
+		listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp
 }
 
 // listOptions lists the options of a flag on indented lines.
@@ -38,10 +39,10 @@ func listOptions(flag string, schema config.Schema) string {
 
 // takeOptions removes the options from the values of the flags. The invitation gets the options that a token can carry.
 func (f *spoolFlags) takeOptions(inv *setup.Invitation, resolve func(string) (string, error)) (err error) {
-	if f.options.Send, err = f.cutOptions("--send", f.send, config.OutboxSchema(), resolve); err != nil {
+	if f.options.Send, err = f.cutOptions("--send", f.send, config.SendSchema(), resolve); err != nil {
 		return err
 	}
-	if f.options.Copy, err = f.cutOptions("--copy", f.copy, config.OutboxSchema(), setup.CopiedDir); err != nil {
+	if f.options.Copy, err = f.cutOptions("--copy", f.copy, config.CopySchema(), setup.CopiedDir); err != nil {
 		return err
 	}
 	if f.options.Collect, err = f.cutOptions("--collect", f.collect, config.InboxSchema(), resolve); err != nil {
@@ -114,5 +115,12 @@ func noteOptionsInPath(w io.Writer, dir string) {
 	}
 	if _, err := os.Stat(dir); err != nil {
 		fmt.Fprintf(w, "note: %q is a part of the new directory's path; an option's value with a slash needs quotes, as in 'NAME=\"a/b\"'\n", part)
+	}
+}
+
+// noteSwitchesLeftOn explains each no-NAME that has not turned its setting off.
+func noteSwitchesLeftOn(w io.Writer, options setup.LocalOptions, cfg config.Config) {
+	for _, name := range options.LeftOn(cfg) {
+		fmt.Fprintf(w, "note: %s stays on, because no-%[1]s restores the default or the centre's value; %[1]s=false turns it off\n", name)
 	}
 }
