@@ -24,6 +24,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/preflight"
 	"github.com/bucket-relay/bucket-relay/node/service"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
 	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
@@ -52,15 +53,36 @@ func absolutePath(path string) (string, error) {
 func (f *changeFlags) inspect(ctx context.Context) (setup.Installed, error) {
 	node, err := cli.InspectNode(ctx, f.config())
 	if errors.Is(err, setup.ErrNotConfigured) {
-		return node, fmt.Errorf("%w\nSet the machine up with %s or %s, or name its configuration with --config", err, cli.Suggest("init"), cli.Suggest("join"))
+		return node, explainNotConfigured(err, f.config(), setup.UserConfig())
 	} else if errors.Is(err, fs.ErrPermission) {
 		return node, explainChange(err, nil)
 	}
 	if hung := node.Config.HungDirs(); len(hung) > 0 { // a change examines every directory
-		return node, fmt.Errorf("the disk or share of %s does not respond; nothing was changed\n"+
-			"Bring it back, or detach it with 'sudo umount --lazy --no-canonicalize MOUNTPOINT'", hung[0])
+		return node, fmt.Errorf("the disk or share of %s does not respond; nothing was changed\n%s", hung[0], hungRemedy(hung[0], mount.ListAttached()))
 	}
 	return node, err
+}
+
+// explainNotConfigured names the file that init would write. own is the default of an ordinary user, or "" for root.
+func explainNotConfigured(err error, path, own string) error {
+	if _, missing := os.Stat(own); own != "" && missing != nil && path == setup.ServiceConfig {
+		err = fmt.Errorf("%w: %s is missing, and the service has no settings either", setup.ErrNotConfigured, own)
+	}
+	return fmt.Errorf("%w\nSet the machine up with %s or %s, or name its configuration with --config", err, cli.Suggest("init"), cli.Suggest("join"))
+}
+
+// hungRemedy names the innermost mount that holds a directory. It cannot follow links, because the lookup would hang.
+func hungRemedy(dir string, mounts []mount.Attached) string {
+	point := ""
+	for _, m := range mounts {
+		if m.Holds(dir) && len(m.Point) > len(point) {
+			point = m.Point
+		}
+	}
+	if point == "" {
+		return "Bring it back, or find its mount point with `findmnt` and pass that path to `sudo umount --lazy --no-canonicalize`"
+	}
+	return "Bring it back, or detach it with `sudo umount --lazy --no-canonicalize " + config.ShellWord(point) + "`"
 }
 
 // explainRejected completes the error of a change that is not possible.

@@ -1,10 +1,13 @@
 package setupcmd
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/mount"
 )
 
 // The result decides whether add exits with 1, or reports that the inbox waits for its right.
@@ -22,6 +25,24 @@ func TestFailureOfAnInboxIsRecognizedWithAndWithoutStructure(t *testing.T) {
 	} {
 		if got := isAboutInbox(*c.done, c.failure, "/in"); got != c.want {
 			t.Errorf("%s: got %t", c.failure, got)
+		}
+	}
+}
+
+func TestRemedyForAHungDirectoryNamesItsMount(t *testing.T) {
+	mounts := []mount.Attached{{Point: "/mnt/a/b"}, {Point: "/mnt/a"}, {Point: "/mnt/a/b/other"}}
+	for dir, want := range map[string]string{"/mnt/a/b/out": " /mnt/a/b`", "/mnt/a/bc": " /mnt/a`", "/srv/link": "findmnt"} {
+		if got := hungRemedy(dir, mounts); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s", dir, got)
+		}
+	}
+}
+
+func TestMissingNodeNamesTheFileOfAnOrdinaryUser(t *testing.T) {
+	own := t.TempDir() + "/relay.yaml"
+	for path, want := range map[string]bool{setup.ServiceConfig: true, "chosen.yaml": false} {
+		if err := explainNotConfigured(setup.ErrNotConfigured, path, own); strings.Contains(err.Error(), own) != want {
+			t.Errorf("%s: got %v", path, err)
 		}
 	}
 }
