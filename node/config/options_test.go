@@ -66,6 +66,9 @@ func TestFileWinsOverEachSendOption(t *testing.T) {
 		return "uploaders: [ { spool: own, nexthop: [ { match: '', cluster: " + cluster + " } ]" + settings + " } ]\n"
 	}
 	describe := func(c Config) string {
+		if u := c.Uploaders[0]; u.HasCentralWindow != (len(u.SendWindow) > 0) { // no entry has a window of its own
+			t.Errorf("HasCentralWindow is %t with the window %v", u.HasCentralWindow, u.SendWindow)
+		}
 		return fmt.Sprint(c.Uploaders[0].Rate, c.Uploaders[0].Ordered, c.Uploaders[0].SendWindow, c.Overridden)
 	}
 	for settings, want := range map[string]string{

@@ -78,6 +78,7 @@ func (c *Config) resetSendOptions() {
 		for _, name := range c.source.central[u.Spool] {
 			settingOf(&c.Uploaders[i], name).SetZero()
 		}
+		c.Uploaders[i].HasCentralWindow = false
 	}
 	c.source.central = map[string][]string{}
 }
@@ -127,6 +128,7 @@ func (c *derivation) applySendOption(i int, name string, value reflect.Value) bo
 	if startsToExpire := expiresUnsent(u) && !expiresUnsent(c.Uploaders[i]); startsToExpire || checkAlone(u) != nil {
 		return false
 	}
+	u.HasCentralWindow = u.HasCentralWindow || name == "send_window"
 	c.Uploaders[i], c.source.central[u.Spool] = u, append(c.source.central[u.Spool], name)
 	return true
 }

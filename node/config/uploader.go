@@ -79,6 +79,8 @@ type Uploader struct {
 	// SendWindow lists the periods in which files without high priority are sent, in the format of
 	// sendwindow.Parse. The default, none, means always.
 	SendWindow []string `setting:"send_window"`
+	// HasCentralWindow is set if SendWindow comes from the site's token instead of the file.
+	HasCentralWindow bool `setting:"-"`
 	// Compress says when connections to collectors are compressed: "auto" (default), "never" or
 	// "always".
 	Compress string `setting:"compress"`

@@ -57,9 +57,9 @@ func (d diagnosis) sending() spool.Condition {
 	case state == StatePaused:
 		return q.pause
 	case state == StateBackoff:
-		return period.annotate(d.failing(), q.u.cfg.SendWindow)
+		return period.annotate(d.failing(), &q.u.cfg)
 	case period.closed && d.files > q.schedule.FilesInFlight():
-		return period.condition(q.u.cfg.SendWindow)
+		return period.condition(&q.u.cfg)
 	case q.dir == nil:
 		return healthy
 	}
@@ -208,7 +208,7 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 			message.Format("start a collector in that cluster, or move the files to another cluster with %s",
 				message.Run("queue move", message.Queue(p.files.Name())).With("--to", message.Choice("CLUSTER@"))))
 	case period.closed && !p.files.HasUrgent():
-		return period.condition(p.u.cfg.SendWindow)
+		return period.condition(&p.u.cfg)
 	case !slices.ContainsFunc(r.members[p.cluster], func(q *queue) bool { return q.available(now) }):
 		return spool.Waiting(spool.CodeRetrying, message.Format("no collector of cluster %s is accepting files", p.cluster),
 			message.Format("if this persists, check the collectors of cluster %s and their nodes", message.Cluster(p.cluster)))

@@ -21,7 +21,9 @@ type Config struct {
 	Rate      int64         // rate limit of the links in bytes per second; 0 for no limit
 	// SendWindow says when files without high priority may be sent. The zero value is always open.
 	SendWindow sendwindow.Windows
-	Network    func() string // returns the id of the table's network, or ""
+	// HasCentralWindow says that the centre has chosen SendWindow, so the remedy is a command on a member.
+	HasCentralWindow bool
+	Network          func() string // returns the id of the table's network, or ""
 	// OwnAddrs returns the IP addresses of this machine. It must not block, and may be nil.
 	OwnAddrs func() []netip.Addr
 	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It

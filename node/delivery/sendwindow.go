@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // windowCheckInterval is the longest time between two readings of the wall clock. Timers follow
@@ -78,17 +78,20 @@ func (u *Uploader) advancePeriod(was *sendPeriod, now time.Time) {
 func (p *sendPeriod) holds(f *file) bool { return p.closed && !f.Urgent() }
 
 // condition describes files that wait for the next window.
-func (p *sendPeriod) condition(ws sendwindow.Windows) spool.Condition {
-	c := spool.Waiting(spool.CodeSendWindow, fmt.Sprintf("outside the send window until %s", p.until.Format("Mon 2006-01-02 15:04 MST")),
-		fmt.Sprintf("to send earlier, change send_window (%s) and reload", ws))
+func (p *sendPeriod) condition(cfg *Config) spool.Condition {
+	remedy := message.Format("to send earlier, change send_window (%s) and reload", cfg.SendWindow.String())
+	if cfg.HasCentralWindow {
+		remedy = message.Format("to send earlier, change send_window (%s) with %s on a member", cfg.SendWindow.String(), message.Run("sites set").Mention())
+	}
+	c := spool.Waiting(spool.CodeSendWindow, fmt.Sprintf("outside the send window until %s", p.until.Format("Mon 2006-01-02 15:04 MST")), remedy)
 	c.Since = p.since
 	return c
 }
 
 // annotate adds a closed window to the reason of another condition.
-func (p *sendPeriod) annotate(c spool.Condition, ws sendwindow.Windows) spool.Condition {
+func (p *sendPeriod) annotate(c spool.Condition, cfg *Config) spool.Condition {
 	if p.closed {
-		c.SetReason("%s; %s", c.ReasonText(), p.condition(ws).ReasonText())
+		c.SetReason("%s; %s", c.ReasonText(), p.condition(cfg).ReasonText())
 	}
 	return c
 }

@@ -219,3 +219,11 @@ func TestLatenessExcludesClosedWindowsAndPauses(t *testing.T) {
 		b.stop()
 	})
 }
+
+func TestRemedyNamesTheOwnerOfTheSendWindow(t *testing.T) {
+	for isCentral, want := range map[bool]string{false: "reload", true: "sites set"} {
+		if got := new(sendPeriod).condition(&Config{HasCentralWindow: isCentral}).Remedy; !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

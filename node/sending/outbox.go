@@ -82,7 +82,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	own := o.common
 	own.MaxConn, own.MaxLoaded, own.MaxAge, own.Spool, own.Logger = maxConn, c.Window, c.MaxAge, c.Name, log
 	own.Rate = c.Rate
-	own.SendWindow = window
+	own.SendWindow, own.HasCentralWindow = window, c.HasCentralWindow
 	u := delivery.Open(own, ob, open, o.routesOf(c, table))
 	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, links: links, rate: rate, log: log, monitor: monitor}
 	r.mount, _ = mount.PointOf(c.Spool)
