@@ -1,7 +1,10 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -35,8 +38,9 @@ func (s Site) RightsState() (word, note string) {
 	case s.Rights != nil && s.Rights.State == RightsPending:
 		return "pending", "not caught up with 'sites set' yet; that happens at the next contact"
 	case len(s.Overridden) > 0 && len(s.Unopened) == 0:
+		chosen := cmp.Or(strings.Join(s.OptionFlags(s.Overridden...), " "), "none")
 		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") +
-			" differs from the options of 'sites set', and wins; change its options there with " + message.Run("add").Mention().String()
+			" differs from the options of 'sites set' (" + chosen + "), and wins; change its options there with " + message.Run("add").Mention().String()
 	case s.Managed == ManagedToken:
 		return "no-base-dir", NoteBaseDir
 	case s.Managed == ManagedOff && len(s.Unopened) > 0:
@@ -47,4 +51,32 @@ func (s Site) RightsState() (word, note string) {
 		return "pending", "no directory for " + strings.Join(s.Unopened, ", ")
 	}
 	return "current", ""
+}
+
+// OptionFlags returns the options that the centre has chosen for some clusters of the site, or by default for all of
+// them. Each item is a flag with its value, such as "--send sales,ordered".
+func (s Site) OptionFlags(clusters ...string) (flags []string) {
+	if s.Rights == nil {
+		return nil
+	}
+	add := func(flag, cluster string, words []string) {
+		if isWanted := len(clusters) == 0 || slices.Contains(clusters, cluster); isWanted && len(words) > 0 {
+			flags = append(flags, flag+" "+cluster+","+strings.Join(words, ","))
+		}
+	}
+	for _, cluster := range slices.Sorted(maps.Keys(s.Rights.SendOptions)) {
+		var words []string
+		for name, value := range s.Rights.SendOptions[cluster] {
+			if strings.ContainsAny(value, ",; ") {
+				value = `"` + value + `"`
+			}
+			words = append(words, strings.TrimSuffix(name+"="+value, "=true"))
+		}
+		slices.Sort(words)
+		add("--send", cluster, words)
+	}
+	for _, cluster := range slices.Sorted(maps.Keys(s.Rights.Options)) {
+		add("--collect", cluster, s.Rights.Options[cluster])
+	}
+	return flags
 }

@@ -31,6 +31,24 @@ func printRightsNotes(w io.Writer, sites []httpapi.Site) {
 	notes.print(w)
 }
 
+// printOptions lists the options that the centre has chosen, with the sites that share them.
+func printOptions(w io.Writer, sites []httpapi.Site) {
+	const maxLines = 10 // each site may have a cluster of its own
+	var notes siteNotes
+	for _, s := range sites {
+		if s.Revoked {
+			continue
+		}
+		for _, flag := range s.OptionFlags() {
+			notes.add("the centre sets "+flag, s.Name)
+		}
+	}
+	notes[:min(len(notes), maxLines)].print(w)
+	if len(notes) > maxLines {
+		fmt.Fprintf(w, "and %d more; --json lists all options\n", len(notes)-maxLines)
+	}
+}
+
 // printAddresses says how many sites have all addresses of the members, if there are several.
 func printAddresses(w io.Writer, list httpapi.SiteList) {
 	var urls []string

@@ -74,6 +74,7 @@ them or gives each its own token. They still send and receive files.`,
 			cli.PrintOr(w, view.SitesTable(list.Sites), empty)
 			printRightsNotes(w, list.Sites)
 			if !*problems {
+				printOptions(w, list.Sites)
 				printAddresses(w, list)
 			}
 		})
