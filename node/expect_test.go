@@ -110,7 +110,7 @@ func TestMissingFileIsReportedAcrossALeaderChange(t *testing.T) {
 		})
 		expect(members[leader], "sales*.csv")
 		await("the other settings", members[leader:leader+1], func(st httpapi.Status) bool {
-			return strings.Contains(strings.Join(st.Warnings, "\n"), "the setting expect of "+st.Name+" differs from that of n")
+			return strings.Contains(strings.Join(st.Warnings, "\n"), "the setting expect differs between "+st.Name+" and n")
 		})
 		await("the late sites", members[leader:leader+1], missing("shop-2", "shop-3"))
 		await("the webhook", members[leader:leader+1], func(httpapi.Status) bool { return received.Has("from 2 of 3 senders (shop-2, shop-3)") })

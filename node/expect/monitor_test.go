@@ -336,17 +336,17 @@ func TestMembersWithDifferentSettings(t *testing.T) {
 		n.n2.settings = new(checksums([]config.Expectation{steady}, []config.Webhook{hooks[1], {URL: hooks[0].URL, URLFile: "/etc/hook"}}))
 		want("07-01 12:00", "")
 		n.n2.settings = new(checksums([]config.Expectation{nightly}, hooks))
-		want("07-01 12:01", "the setting expect of n1 differs from that of n2", "notice")
-		want("07-01 12:11", "the setting expect of n1 differs from that of n2", "critical")
+		want("07-01 12:01", "the setting expect differs between n1 and n2", "notice")
+		want("07-01 12:11", "the setting expect differs between n1 and n2", "critical")
 		n.n2.settings = new(checksums([]config.Expectation{steady}, hooks[:1]))
-		want("07-01 12:12", "the setting notify of n1 differs from that of n2", "notice")
+		want("07-01 12:12", "the setting notify differs between n1 and n2", "notice")
 		n.n2.settings, n.n2.isOlder = nil, true
 		want("07-01 12:13", "an older version without the setting expect runs on n2", "notice")
 
 		n.monitor.Configure(nil, hooks)
 		want("07-01 12:14", "")
 		n.n2.settings = &httpapi.SharedSettings{}
-		want("07-01 12:15", "the setting notify of n1 differs from that of n2", "advice")
+		want("07-01 12:15", "the setting notify differs between n1 and n2", "advice")
 		if body, err := json.Marshal(n.monitor.settings); err != nil || len(body) > len(`{"notify":"0123","webhooks":2}`) {
 			n.t.Errorf("the checksum %s could confirm a guessed URL: %v", body, err)
 		}

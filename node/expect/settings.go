@@ -24,7 +24,7 @@ const (
 	// rolloutGrace is how long the members may differ in expect before that needs an operator.
 	rolloutGrace = 10 * time.Minute
 	// notifyBytes is the length of the checksum of the webhooks. Their URLs are secrets, and a longer checksum
-	// would confirm a guess. This one fits one guess in 65,536, and misses a difference as rarely.
+	// would confirm a guess. This length fits one guess in 65,536, and misses a difference as rarely.
 	notifyBytes = 2
 	expectBytes = 8
 )
@@ -144,7 +144,7 @@ func (c *comparison) differences(self string, others []query.Member, now time.Ti
 
 // differs returns the condition for a setting in which other members differ from this member.
 func differs(setting, self string, others []string, d dependence) spool.Condition {
-	reason := fmt.Sprintf("the setting %s of %s differs from that of %s", setting, self, list(others))
+	reason := fmt.Sprintf("the setting %s differs between %s and %s", setting, self, list(others))
 	if d.member != "" {
 		return spool.Waiting(spool.CodeConfiguration, reason+", so alarms would end with the loss of "+d.member, d.cure)
 	}
