@@ -100,7 +100,7 @@ func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) 
 	}
 	read := &peekedConn{Conn: conn, first: first, left: unlimited}
 	if isProxyHeader {
-		rejectProxyHeader(read)
+		rejectProxyHeader(read, proxyRejection)
 		return nil, ErrProxyHeader
 	}
 	if first[0] != tlsHandshake {

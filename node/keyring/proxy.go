@@ -1,7 +1,9 @@
 package keyring
 
 import (
+	"bufio"
 	"crypto/tls"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -56,12 +58,28 @@ func peek(conn net.Conn) (first []byte, isProxyHeader bool, err error) {
 	return first, false, nil
 }
 
-// rejectProxyHeader reports the header to the client, which cannot see it. It then waits for the client to
-// close, because closing a socket with unread data resets the connection, and the proxy would drop the response.
-func rejectProxyHeader(conn *peekedConn) {
-	_, _ = io.WriteString(conn, proxyRejection) // the connection is rejected in any case
+// rejectProxyHeader reports the header to the client, which cannot see it. It first waits for the client's own bytes,
+// because an HTTP client discards an earlier response. It then waits for the client to close, because closing a socket
+// with unread data resets the connection, and the proxy would drop the response.
+func rejectProxyHeader(conn *peekedConn, response string) {
+	in := bufio.NewReader(io.LimitReader(conn, maxHandshakeBytes))
+	skipProxyHeader(in)
+	_, _ = in.ReadByte() // the connection is rejected in any case
+	_, _ = io.WriteString(conn, response)
 	_ = conn.CloseWrite()
-	_, _ = io.CopyN(io.Discard, conn, maxHandshakeBytes)
+	_, _ = io.Copy(io.Discard, in)
+}
+
+// skipProxyHeader reads a PROXY header. After an error, the next read fails too.
+func skipProxyHeader(in *bufio.Reader) {
+	if start, _ := in.Peek(len(proxyV1)); string(start) == proxyV1 {
+		_, _ = in.ReadSlice('\n')
+		return
+	}
+	var fixed [len(proxyV2) + 4]byte // ends with the length of the addresses
+	if _, err := io.ReadFull(in, fixed[:]); err == nil {
+		_, _ = in.Discard(int(binary.BigEndian.Uint16(fixed[len(fixed)-2:])))
+	}
 }
 
 // explainDetour returns the cause of a handshake that has not reached a node's own certificate, so that another server
