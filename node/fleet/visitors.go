@@ -46,6 +46,11 @@ func (v visitor) isCalled(name string) bool {
 // isForeign reports whether the site is known to belong to a network other than own.
 func (v visitor) isForeign(own string) bool { return v.Network != "" && v.Network != own }
 
+// isUnrecorded reports whether the token names a site and has no record.
+func (v visitor) isUnrecorded(view fsm.View) bool {
+	return v.Grant.Site != "" && !view.HasToken(v.Token.ID)
+}
+
 // visitors remembers the last visit with each token. Only the network key can create tokens, which bounds its size.
 // The zero value is empty. Safe for concurrent use.
 type visitors struct {
@@ -114,7 +119,7 @@ func NewOrphans(sites *Tracker) *Orphans {
 }
 
 // CheckVisit records a site's poll. It returns ErrWrongNetwork if the site states another network, and ErrNoLeader if
-// only the site has one.
+// only the site has one. It returns ErrUnavailable to make a site repeat its first poll.
 func (o *Orphans) CheckVisit(visit Visit) error {
 	own := o.cfg.NetworkID()
 	if own == "" {
@@ -124,7 +129,20 @@ func (o *Orphans) CheckVisit(visit Visit) error {
 	if visit.Network != "" && visit.Network != own {
 		return httpapi.Problemf(httpapi.ErrWrongNetwork, "member %s belongs to another network (%s), but this node belongs to network %s", o.cfg.Name, own, visit.Network)
 	}
+	if o.needsFirstPoll(o.visitors.get(visit.Token.ID)) {
+		return httpapi.Problemf(httpapi.ErrUnavailable, "member %s has no record of this node's token, and needs the id of its network", o.cfg.Name)
+	}
 	return nil
+}
+
+// needsFirstPoll reports whether a site waits for an adoption, but this member has missed the poll in which the site
+// states its network. A node serves its saved table before its member is open, and such polls are not recorded.
+func (o *Orphans) needsFirstPoll(v visitor) bool {
+	if v.hasChecked || v.Network != "" {
+		return false
+	}
+	view, complete := o.tokenView()
+	return complete && v.isUnrecorded(view)
 }
 
 // RecordOtherNetwork records that the holder of a token has addressed a collector of another network. Sites
@@ -151,8 +169,7 @@ func (o *Orphans) list(withUndecided bool) []visitor {
 	}
 	table, _ := o.cfg.Table()
 	return o.visitors.recent(time.Now(), func(v visitor) bool {
-		isUnrecorded := v.Grant.Site != "" && !view.HasToken(v.Token.ID)
-		return !table.IsRevoked(v.Token.ID) && (isUnrecorded || v.isForeign(view.NetworkID) || withUndecided && v.Network == "")
+		return !table.IsRevoked(v.Token.ID) && (v.isUnrecorded(view) || v.isForeign(view.NetworkID) || withUndecided && v.Network == "")
 	})
 }
 

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -92,5 +93,40 @@ func TestAdoptionWithdrawsTheRightsOfEarlierTokens(t *testing.T) {
 			grant, _ := n.mustMember().View().Table.Grant(token)
 			return len(grant.Withdrawn) == 1 && len(grant.Scopes) == 1, fmt.Sprint(grant, body)
 		})
+	})
+}
+
+// The first polls of both sites have arrived before the member was open.
+func TestUnrecordedSiteRepeatsAMissedFirstPoll(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		const recorded, unrecorded = "0123456789abcdef", "fedcba9876543210"
+		n, scopes := mustOpenAlone(t), []string{"send:c"}
+		eventually(t, "a network id", func() (bool, string) { return n.ID() != "", "" })
+		if err := n.mustRecords().PutToken(t.Context(), httpapi.Token{ID: recorded, Scopes: scopes, Made: time.Now(), Expires: time.Now().Add(time.Hour)}); err != nil {
+			t.Fatal(err)
+		}
+		for i, poll := range []struct {
+			token, network string
+			want           error
+		}{
+			{recorded, "", nil},
+			{unrecorded, "", httpapi.ErrUnavailable},
+			{unrecorded, "", httpapi.ErrUnavailable}, // the site repeats the poll without its tag
+			{unrecorded, n.ID(), nil},
+			{unrecorded, "", nil},
+		} {
+			err := n.mustMember().Orphans().CheckVisit(fleet.Visit{
+				Token: fsm.Token{ID: poll.token, Scopes: scopes, ExpiresMS: 1 << 60}, Grant: fsm.Grant{Site: "shop"},
+				Network: poll.network, IsLongPoll: poll.network == "",
+			})
+			if !errors.Is(err, poll.want) {
+				t.Errorf("poll %d: got %v, want %v", i, err, poll.want)
+			}
+		}
+		resp := apitest.RequestWithBody(n.confirming(), http.MethodPost, "/v1/sites/adopt", `{"dry_run":true}`, nil)
+		if body := apitest.MustRead(t, resp); resp.StatusCode != http.StatusOK || !strings.Contains(body, unrecorded) {
+			t.Errorf("the plan is %d %s", resp.StatusCode, body)
+		}
 	})
 }
