@@ -36,7 +36,8 @@ func (o *Outboxes) startCopying(r *role, routes delivery.Routes) *copying {
 	c := &copying{cancel: cancel}
 	c.Copier = copydir.New(copydir.Config{
 		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
-		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), MountPoint: o.hostMountPoint, Logger: r.log,
+		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log,
+		MountPoint: o.hostMountPoint, MountsBelow: o.mounts.Host().PointsBelow,
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r.links, c.SetInbox)
 	c.done = diskguard.Background(func() { c.Run(ctx) })

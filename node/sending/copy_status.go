@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"path/filepath"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -80,6 +81,10 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 	case st.IsEmpty:
 		warn("empty", "the copied directory "+dir+" has become empty",
 			message.Of("check that its disk or share is mounted; files that return unchanged are not sent again, and any file ends this warning"), intake.Count{})
+	}
+	for _, point := range st.Unmounted {
+		warn("unmounted "+point, "no file system is mounted at "+filepath.Join(dir, point)+", so its files are not copied",
+			message.Format("mount it, and copying continues; if the mount is no longer needed, delete %s", filepath.Join(s.Config.Spool, copydir.SubmountsPath)), intake.Count{})
 	}
 	if st.Restless.N > 0 {
 		warn("restless", fmt.Sprintf("files are not copied, because they have been open or changing for %.0f minutes", copydir.RestlessTime.Minutes()),

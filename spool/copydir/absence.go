@@ -16,9 +16,10 @@ const (
 	maxLoggedMissed = 1000
 )
 
-// recordAbsences applies a complete pass to the records. An empty or partly unreadable directory proves no deletion.
+// recordAbsences applies a complete pass to the records. A directory that is empty, or partly unreadable or
+// unmounted, proves no deletion.
 func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
-	isPartial := pass.hasUnreadDir && c.cfg.Intake.Subdirectories
+	isPartial := (pass.hasUnreadDir && c.cfg.Intake.Subdirectories) || len(c.dir.mounts.missing) > 0
 	now, isTrusted := time.Now(), pass.entries > 0 && !isPartial
 	if isTrusted {
 		if err := c.findMissed(ctx); err != nil {

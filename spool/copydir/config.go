@@ -26,10 +26,12 @@ type Config struct {
 	OpenSource, OpenOutbox func(path string) (disk.Dir, error)
 	// MountPoint returns the mount point of a directory, or "" if it is unknown.
 	MountPoint func(path string) string
-	Logger     *slog.Logger
+	// MountsBelow returns the mount points below a directory, as relative paths with slashes.
+	MountsBelow func(path string) []string
+	Logger      *slog.Logger
 }
 
-var errExcluded = errors.New("is excluded by the settings")
+var errExcluded = errors.New("is excluded by the settings, or not mounted")
 
 // excludes reports whether the finder skips a file, which may have been recorded under earlier settings.
 func (c *Config) excludes(name string) bool {

@@ -25,6 +25,7 @@ type directory struct {
 	Source
 	handle      *handle
 	identity    disk.Stat
+	mounts      submounts
 	finder      *intake.Finder
 	records     *recordSet
 	isScheduled bool
@@ -41,7 +42,8 @@ type passResult struct {
 	hasUnreadDir bool // a subdirectory was unreadable, or subdirectories are off
 }
 
-// openDirectory opens the directory at the configured path. It starts a new finder if that is another directory than before.
+// openDirectory opens the directory at the configured path. It starts a new finder if that is another directory than before,
+// or if the mounts below it have changed.
 func (c *Copier) openDirectory() error {
 	return c.monitor.Run(func() error {
 		opened, err := c.monitor.Wrap(c.cfg.OpenSource)(c.cfg.Dir)
@@ -52,10 +54,14 @@ func (c *Copier) openDirectory() error {
 		if err != nil {
 			return errors.Join(err, opened.Close())
 		}
+		mounts, err := c.checkSubmounts(opened)
+		if err != nil {
+			return errors.Join(err, opened.Close())
+		}
 		switch {
-		case c.dir == nil || !c.dir.isWatching(st):
+		case c.dir == nil || !c.dir.isWatching(st) || !c.dir.mounts.equals(mounts):
 			c.closeDirectory()
-			return c.watch(opened, st)
+			return c.watch(opened, st, mounts)
 		case c.dir.handle.Dir != nil:
 			return opened.Close()
 		}
@@ -64,7 +70,7 @@ func (c *Copier) openDirectory() error {
 	})
 }
 
-func (c *Copier) watch(opened disk.Dir, identity disk.Stat) error {
+func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) error {
 	on, err := disk.FileSystemOf(c.cfg.Dir)
 	if err == nil {
 		err = c.checkMount()
@@ -74,7 +80,7 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat) error {
 		return err
 	}
 	cfg := c.cfg.Intake
-	d := &directory{handle: &handle{Dir: opened, path: c.cfg.Dir}, identity: identity, records: &c.ledger.records, isScheduled: cfg.Scheduled}
+	d := &directory{handle: &handle{Dir: opened, path: c.cfg.Dir}, identity: identity, mounts: mounts, records: &c.ledger.records, isScheduled: cfg.Scheduled}
 	d.Source = Source{disk.NewTree(disk.GuardLeases(d.handle, on)), cfg.Ready.ChecksWriters()}
 	cfg.Kept, cfg.Moved = d, c.Scan
 	cfg.Bounds.Count, cfg.Bounds.Dirs = 0, math.MaxInt // the entries ahead of a pass are no backlog, and nextScan limits its cost

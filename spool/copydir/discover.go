@@ -19,6 +19,9 @@ const maxTorn = 1024
 func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 	d := c.dir
 	ready, more, err := d.finder.Find(ctx, batchFiles, func(f intake.File) intake.File {
+		if d.mounts.isUnmounted(f.Name) {
+			return intake.File{Reason: reasonUnmounted, Final: true}
+		}
 		routed := c.routes.route(f)
 		isUnrouted := len(routed.To) == 0 && routed.Reason.Kind != intake.Intended
 		d.isEmpty, d.awaitsRoute = false, d.awaitsRoute || isUnrouted
@@ -105,7 +108,7 @@ func (c *Copier) digest(ctx context.Context, v remote.Version) (sum, error) {
 func (c *Copier) postpone(name string, since time.Time, err error) bool {
 	unreadable, isUnreadable := errors.AsType[unreadableError](err)
 	switch {
-	case errors.Is(err, errExcluded): // the finder returns the file if the settings include it again
+	case errors.Is(err, errExcluded): // the finder returns the file when it is included or mounted again
 	case isUnreadable:
 		c.dir.finder.Leave(name, unreadable.reason(), since)
 	case errors.Is(err, errNoSpace):

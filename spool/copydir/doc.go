@@ -21,6 +21,7 @@
 //	  lock
 //	  log      one transaction on each line: <CRC-32C> <JSON>; the first line is {"format":1}
 //	  mount    the copied directory and its mount point, separated by a NUL
+//	  mounts   the copied directory and the mount points below it, separated by NULs
 //	  stage/   <batch>.<seq>.<hash of the name>
 //
 // The type transaction defines the JSON. A later record or feed replaces the earlier one with its key.

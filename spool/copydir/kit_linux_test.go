@@ -36,6 +36,7 @@ type rig struct {
 	targets    []string
 	adjust     func(*Config)
 	mountPoint atomic.Value
+	submounts  atomic.Value                            // separated by spaces
 	onRead     atomic.Pointer[func(name string) error] // for the files at the top of src
 	lists      atomic.Int64
 	stop       func()
@@ -49,6 +50,7 @@ func run(t *testing.T, test func(r *rig)) {
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, src: disktest.MemDir(t), out: disktest.MemDir(t), faults: disktest.New(t), targets: []string{first}, adjust: func(*Config) {}, stop: func() {}}
 	r.mountPoint.Store("/mnt")
+	r.submounts.Store("")
 	r.setFree(1 << 40)
 	t.Cleanup(func() { r.stop() })
 	return r
@@ -90,6 +92,7 @@ func (r *rig) start() {
 	cfg := Config{
 		Dir: r.src, Outbox: r.box, Enqueue: r.box.Enqueue, BufferBytes: 1 << 30, Intake: intake.Config{Subdirectories: true},
 		OpenOutbox: r.faults.Open, Logger: slog.New(slog.DiscardHandler), MountPoint: func(string) string { return fmt.Sprint(r.mountPoint.Load()) },
+		MountsBelow: func(string) []string { return strings.Fields(fmt.Sprint(r.submounts.Load())) },
 		OpenSource: func(path string) (disk.Dir, error) {
 			d, err := disk.Open(path)
 			return observedDir{d, r}, err

@@ -1,31 +1,50 @@
 package copydir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-const mountName = "mount"
+const (
+	mountName     = "mount"
+	submountsName = "mounts"
+	// SubmountsPath is the path in an outbox of the file that lists the expected mounts below the copied directory.
+	SubmountsPath = stateName + "/" + submountsName
+)
+
+// reasonUnmounted is the reason of a file underneath a missing mount. Status.Unmounted reports the problem.
+var reasonUnmounted = intake.Reason{Kind: intake.Intended, Text: "is in a directory whose file system is not mounted"}
+
+// submounts has the sorted mount points below the copied directory.
+type submounts struct{ present, missing []string }
+
+func (s submounts) equals(other submounts) bool {
+	return slices.Equal(s.present, other.present) && slices.Equal(s.missing, other.missing)
+}
+
+// isUnmounted reports whether a file belongs to a missing mount.
+func (s submounts) isUnmounted(name string) bool {
+	return slices.ContainsFunc(s.missing, func(point string) bool { return strings.HasPrefix(name+"/", point+"/") })
+}
 
 // checkMount records the directory's mount point, and fails if the path now leads underneath that mount. Files there are
 // not the producer's, and could replace newer versions.
 func (c *Copier) checkMount() error {
-	stored, err := disk.ReadSmall(c.store.Parent, mountName, 1<<16)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	stored, err := c.loadPoints(mountName)
+	if err != nil {
 		return err
 	}
-	dir, was, _ := strings.Cut(string(stored), "\x00")
-	if dir != c.cfg.Dir {
-		was = ""
-	}
-	now := c.cfg.MountPoint(c.cfg.Dir)
+	was, now := cmp.Or(stored...), c.cfg.MountPoint(c.cfg.Dir)
 	if now == "" || now == was {
 		return nil
 	}
@@ -35,5 +54,61 @@ func (c *Copier) checkMount() error {
 			Remedy: message.Format("mount it, and copying continues; if the files have moved to the present disk, delete %s", filepath.Join(c.store.Parent.Path(), mountName)),
 		}
 	}
-	return disk.ReplaceFile(c.store.Parent, mountName, []byte(c.cfg.Dir+"\x00"+now), 0o640)
+	return c.savePoints(mountName, now)
+}
+
+// checkSubmounts records the mounts below the directory, and finds the recorded mounts that are missing.
+func (c *Copier) checkSubmounts(top disk.Dir) (s submounts, _ error) {
+	if !c.cfg.Intake.Subdirectories {
+		return s, nil
+	}
+	stored, err := c.loadPoints(submountsName)
+	if err != nil {
+		return s, err
+	}
+	mounted := c.cfg.MountsBelow(c.cfg.Dir)
+	expected := slices.DeleteFunc(slices.Concat(stored, mounted), func(point string) bool {
+		isHidden := strings.Contains("/"+point, "/.")
+		return isHidden || intake.Ignores(c.cfg.Intake.Ignore, point, true)
+	})
+	slices.Sort(expected)
+	expected = slices.Compact(expected)
+	for _, point := range expected {
+		if slices.Contains(mounted, point) || c.automounts(top, point) {
+			s.present = append(s.present, point)
+		} else {
+			s.missing = append(s.missing, point)
+		}
+	}
+	if slices.Equal(stored, expected) {
+		return s, nil
+	}
+	return s, c.savePoints(submountsName, expected...)
+}
+
+// automounts opens a mount point, and reports whether that has restored a mount that had expired.
+func (c *Copier) automounts(top disk.Dir, point string) bool {
+	dir, err := disk.NewTree(top).OpenDir(point)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = dir.Close() }() // it was not read
+	return slices.Contains(c.cfg.MountsBelow(c.cfg.Dir), point)
+}
+
+// loadPoints returns the mount points in a file, or none if they belong to another copied directory.
+func (c *Copier) loadPoints(file string) ([]string, error) {
+	stored, err := disk.ReadSmall(c.store.Parent, file, 1<<20)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if fields := strings.Split(string(stored), "\x00"); fields[0] == c.cfg.Dir {
+		return fields[1:], nil
+	}
+	return nil, nil
+}
+
+func (c *Copier) savePoints(file string, points ...string) error {
+	text := strings.Join(append([]string{c.cfg.Dir}, points...), "\x00")
+	return disk.ReplaceFile(c.store.Parent, file, []byte(text), 0o640)
 }

@@ -41,7 +41,7 @@ func (r record) versionOf(e entry) remote.Version {
 
 // stage copies the recorded version of a file into stage/. After an error, the caller removes the copy.
 func (b *batch) stage(ctx context.Context, name string, e entry, r record) (digest sum, err error) {
-	if b.cfg.excludes(e.Name) {
+	if b.cfg.excludes(e.Name) || b.dir.mounts.isUnmounted(e.Name) {
 		return digest, errExcluded
 	}
 	if !fits(b.free, r.Size) {

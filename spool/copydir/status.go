@@ -26,6 +26,8 @@ type Status struct {
 	Restless intake.Count
 	// Missed counts the files that were deleted before they could be copied, within the last day.
 	Missed intake.Count
+	// Unmounted has the subdirectories whose mount is missing.
+	Unmounted []string
 	// IsEmpty reports that all files have vanished from the directory.
 	IsEmpty bool
 	// IsUpToDate reports that no pass or event is pending.
@@ -51,6 +53,7 @@ func (c *Copier) publish(err error) {
 		}
 	}
 	if c.dir != nil {
+		v.Unmounted = c.dir.mounts.missing
 		v.finder, v.IsEmpty, v.IsUpToDate = c.dir.finder, c.dir.isEmpty, c.dir.finder.IsUpToDate()
 	}
 	c.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -200,6 +201,27 @@ func (v *View) MountPoint(path string) string {
 		return ""
 	}
 	return now.host.mountOf(dir).point
+}
+
+// PointsBelow returns the host's mount points below a directory, as relative paths with slashes. A nil View uses the
+// table of this process. A system without a mount table has none.
+func (v *View) PointsBelow(path string) (points []string) {
+	dir, err := resolve(path)
+	if err != nil {
+		return nil
+	}
+	var now tables
+	if v == nil {
+		now.host, _ = readOwnTable()
+	} else {
+		_, now, _ = v.load() // Check reports the error
+	}
+	for _, m := range now.host {
+		if rest, isBelow := strings.CutPrefix(m.point, strings.TrimSuffix(dir, "/")+"/"); isBelow && rest != "" {
+			points = append(points, rest)
+		}
+	}
+	return points
 }
 
 func (v *View) restart() string { return fmt.Sprintf("run `sudo systemctl restart %s`", v.unit) }

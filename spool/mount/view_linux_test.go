@@ -121,3 +121,12 @@ func BenchmarkCheck(b *testing.B) {
 		}
 	}
 }
+
+func TestPointsBelowOmitsTheMountsOfTheSandbox(t *testing.T) {
+	s := newSource(t, firstDisk, opened)
+	for dir, want := range map[string]string{filepath.Dir(s.disk): "[my disk]", s.disk: "[]"} {
+		if got := fmt.Sprint(New(s, "unit").PointsBelow(dir)); got != want {
+			t.Errorf("%s: got %s, want %s", dir, got, want)
+		}
+	}
+}
