@@ -57,23 +57,17 @@ func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all [
 // remedy returns the remedy of a reason with its command, or nil if it has none. sample names one of the files.
 func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 	collectors := s.table.Clusters[fsm.ClusterName(why.Cluster)].Collectors
+	if remedy := s.copiedRemedy(why); remedy != nil {
+		return remedy
+	}
 	switch {
 	case why == reasonHeld:
 		return heldRemedy(s.name)
 	case why.Code == intake.CodeDirectory && s.cluster != "":
-		value := string(s.cluster) + "=" + s.path
-		if strings.Contains(s.path, ",") {
-			value += "/" // otherwise add reads an option after the comma
-		}
-		add := message.Run("add").With("--send", message.Word(value)).With("--subdirectories")
-		if s.isCopied {
-			add = message.Run("add").With("--copy", message.Word(value)).With("--subdirectories")
-		}
+		add := message.Run("add").With("--send", s.flagValue()).With("--subdirectories")
 		return message.Format("to send the files in these directories, run %s; otherwise match the directories with `ignore`, or move them elsewhere", add)
 	case why.Code == intake.CodeUnclaimable && why.Rejected:
 		return message.Format("%s; %s gives the permission; %s", why.Remedy, message.Grant(userdb.OwnName(), s.path), lastingAccess())
-	case why.Code == intake.CodeDenied && s.isCopied:
-		return readAccessRemedy()
 	case why.Code == intake.CodeDenied:
 		return message.Format("%s, for example with %s; %s", why.Remedy, message.Grant(userdb.OwnName(), s.path), lastingAccess())
 	case why.Code == intake.CodeNameEncoding:
@@ -87,6 +81,40 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 		return message.Format("stop draining one of them, for example with %s, or %s", undo, why.Remedy)
 	}
 	return nil
+}
+
+// copiedRemedy replaces the remedies that would change a copied directory. It returns nil for all others.
+func (s unclaimedSteps) copiedRemedy(why intake.Reason) message.Text {
+	const ignore = "to leave them out, match them with `ignore`"
+	if !s.isCopied {
+		return nil
+	}
+	switch why.Code {
+	case intake.CodeDirectory:
+		if s.cluster == "" {
+			return message.Of("enable `subdirectories` to send the files in these directories; " + ignore)
+		}
+		add := message.Run("add").With("--copy", s.flagValue()).With("--subdirectories")
+		return message.Format("to send the files in these directories, run %s; %s", add, ignore)
+	case intake.CodeDenied:
+		return message.Format("%s; to leave the files out, match them with `ignore`", readAccessRemedy())
+	case intake.CodeNameEncoding:
+		return message.Of("to send the files, set the character set of their writer or mount to UTF-8; " + ignore + `, where \x{FFFD} matches an invalid byte`)
+	case intake.CodeNotRegular, intake.CodeInvalidName:
+		return message.Of("these entries cannot be copied; " + ignore)
+	case intake.NotRenamed.Code, intake.DirNotRenamed.Code:
+		return message.Of("to send the files, allow the names with final_names; " + ignore)
+	}
+	return nil
+}
+
+// flagValue returns the directory as a value of --send or --copy.
+func (s unclaimedSteps) flagValue() message.Subject {
+	value := string(s.cluster) + "=" + s.path
+	if strings.Contains(s.path, ",") {
+		value += "/" // otherwise add reads an option after the comma
+	}
+	return message.Word(value)
 }
 
 // lastingAccess returns the remedy for later files. A grant covers only the private files that exist.

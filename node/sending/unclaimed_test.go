@@ -2,6 +2,7 @@ package sending
 
 import (
 	"io/fs"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -45,5 +46,25 @@ func TestRemedyEndsADirectoryThatHasACommaWithASlash(t *testing.T) {
 	got := steps.describe(map[intake.Reason]intake.Count{{Code: intake.CodeDirectory}: {N: 1}})[0].Condition
 	if !strings.Contains(got.Remedy, "c=/srv/a,b/") {
 		t.Errorf("got %q", got.Remedy)
+	}
+}
+
+func TestNoRemedyChangesACopiedDirectory(t *testing.T) {
+	t.Parallel()
+	changes := regexp.MustCompile(`\b(move|rename|replace|convmv|grant)\b`)
+	for _, cluster := range []fsm.ClusterName{"", "c"} {
+		for _, code := range []intake.Code{
+			intake.CodeDirectory, intake.CodeDenied, intake.CodeNameEncoding, intake.CodeNotRegular, intake.CodeInvalidName,
+			intake.NotRenamed.Code, intake.DirNotRenamed.Code,
+		} {
+			steps := unclaimedSteps{path: "/data", isCopied: true, cluster: cluster}
+			got := steps.describe(map[intake.Reason]intake.Count{{Code: code, Remedy: "move them"}: {N: 1}})[0].Condition.Remedy
+			if changes.MatchString(got) || !strings.Contains(got, "`ignore`") {
+				t.Errorf("%s: got %q", code, got)
+			}
+		}
+	}
+	if !intake.Ignores(regexp.MustCompile(`\x{FFFD}`), "caf\xe9", false) {
+		t.Error("the suggested pattern does not match an invalid name")
 	}
 }

@@ -30,11 +30,13 @@ type Reason struct {
 // Code identifies the cause of a Reason. The ids of notifications are derived from it.
 type Code string
 
-// The codes whose remedies have a command.
+// The codes whose remedies the node completes or replaces.
 const (
 	CodeUnrouted       Code = "unrouted"
 	CodeUnknownCluster Code = "unknown-cluster"
 	CodeNameEncoding   Code = "name-encoding"
+	CodeInvalidName    Code = "invalid-name"
+	CodeNotRegular     Code = "not-regular"
 	CodeDraining       Code = "draining"
 	CodeDirectory      Code = "directory"
 	CodeUnclaimable    Code = "unclaimable"
@@ -130,7 +132,7 @@ func invalidName(err error) Reason {
 	if errors.Is(err, spool.ErrNameEncoding) {
 		return rejected(CodeNameEncoding, err.Error(), "convert the names to UTF-8, and set the writer's character set to UTF-8")
 	}
-	return rejected("invalid-name", err.Error(), remedyInvalidEntry)
+	return rejected(CodeInvalidName, err.Error(), remedyInvalidEntry)
 }
 
 // checkType returns the reason of an entry that is not a regular file.
@@ -141,5 +143,5 @@ func checkType(mode fs.FileMode) Reason {
 	case mode.IsDir():
 		return rejected(CodeDirectory, disk.DescribeType(mode), "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere")
 	}
-	return rejected("not-regular", disk.DescribeType(mode), remedyInvalidEntry)
+	return rejected(CodeNotRegular, disk.DescribeType(mode), remedyInvalidEntry)
 }
