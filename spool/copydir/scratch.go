@@ -17,6 +17,9 @@ var scratchPatterns = []string{"~$*", "*.tmp", "*.laccdb", "*.dwl", "*.dwl2", "*
 
 func isScratch(name string) bool {
 	base := strings.ToLower(path.Base(name))
+	if stem, ok := strings.CutSuffix(base, ".ldb"); ok { // a lock of Access, unless it is a table of LevelDB such as 000005.ldb
+		return len(stem) < 6 || strings.Trim(stem, "0123456789") != ""
+	}
 	return slices.ContainsFunc(scratchPatterns, func(pattern string) bool {
 		prefix, suffix, hasWildcard := strings.Cut(pattern, "*")
 		if !hasWildcard {

@@ -112,10 +112,10 @@ func TestRestlessFilesAreReported(t *testing.T) {
 
 func TestWorkingFilesAreSkipped(t *testing.T) {
 	run(t, func(r *rig) {
-		r.write("a.xlsx=1", "~$a.xlsx=", "sub/5F3A.TMP=", ".~lock.a.ods#=", "#a#=", "a~=", "Thumbs.db=")
+		r.write("a.xlsx=1", "~$a.xlsx=", "sub/5F3A.TMP=", ".~lock.a.ods#=", "#a#=", "a~=", "Thumbs.db=", "Orders.LDB=", "2026.ldb=", "000005.ldb=2")
 		r.start()
-		r.want(first, "a.xlsx=1")
-		r.wantStatus("no problem", func(s Status) bool { return s.Waiting[reasonScratch].N == 5 })
+		r.want(first, "a.xlsx=1", "000005.ldb=2")
+		r.wantStatus("no problem", func(s Status) bool { return s.Waiting[reasonScratch].N == 7 })
 	})
 }
 
