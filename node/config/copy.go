@@ -84,7 +84,8 @@ func checkCopy(k checker, u Uploader) {
 	}
 }
 
-// copyCollision is collision for a copied directory u.
+// copyCollision is collision for a copied directory u. Copied directories may be nested: neither changes the other, so
+// they form no loop, and a part of a tree can have its own rules.
 func copyCollision(u, v Directory) (message, remedy string) {
 	overlaps := u.contains(v) || v.contains(u)
 	reachesInbox := len(u.clusters) == 0 || slices.Contains(u.clusters, cmp.Or(v.clusters...)) // an expression may choose any cluster

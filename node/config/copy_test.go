@@ -26,6 +26,8 @@ func TestCopiedDirectoryIsChecked(t *testing.T) {
 		{entry("copy: b", "x") + entry("spool: b", "y"), "overlaps the outbox"},
 		{entry("copy: b, spool: b", "x"), "overlaps the outbox"},
 		{entry("copy: b", "x") + entry("copy: b", "y"), "copied twice"},
+		{entry("copy: a, subdirectories: true", "y") + entry("copy: a/x/sub", "z"), ""},
+		{entry("copy: a, subdirectories: true", "y") + entry("copy: a/x/sub", "x"), "endless loop"},
 		{entry("copy: data", "x"), "its own state"},
 		{entry("copy: .", "x"), "would be sent"},
 		{entry("copy: missing", "x"), "does not exist"},

@@ -38,7 +38,7 @@ type Directory struct {
 	keep      time.Duration     // retention time of an archive
 	recursive bool              // the role includes subdirectories
 	hung      bool              // its disk does not respond, so it must not be accessed
-	clusters  []fsm.ClusterName // of an inbox, or those that the files of a copied directory reach
+	clusters  []fsm.ClusterName // the cluster of an inbox, or the clusters that a copied directory reaches
 	// ancestors describes the directory and each of its ancestors. It is read once, because every
 	// pair of directories is compared.
 	ancestors []pathInfo

@@ -40,7 +40,13 @@ func (s localSource) Move(ctx context.Context, v remote.Version, dir string) err
 	return errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.Rename(filepath.Join(s.dir, v.Name), to))
 }
 
-// TestCopiedDirectory runs the part of the conformance suite that concerns neither connections nor moves.
+// TestCopiedDirectory runs the conformance suite, except for the cases that cannot apply:
+//
+//   - "moves without replacing": a copied directory is only read.
+//   - "survives a cut at every step": there is no connection. TestUnreadableAndOversizedFilesDelayNoOther in package
+//     copydir covers failed reads.
+//   - "reports a server that is blocked": the Reader gets an open directory. The copier reports a missing or hung
+//     directory, which TestVanishedDirectoryIsReportedAndCausesNoFlood and TestHungDirectoryStopsNeitherStatusNorQueues cover.
 func TestCopiedDirectory(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T, *partner){
@@ -49,6 +55,7 @@ func TestCopiedDirectory(t *testing.T) {
 		"keeps odd names":                  keepsOddNames,
 		"reads from any offset":            readsFromAnyOffset,
 		"touches no other version":         touchesNoOtherVersion,
+		"stays in its directory":           staysInItsDirectory,
 		"returns the errors of the caller": returnsTheErrorsOfTheCaller,
 		"serves several callers at a time": servesSeveralCallers,
 	} {

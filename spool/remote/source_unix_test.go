@@ -209,7 +209,9 @@ func touchesNoOtherVersion(t *testing.T, p *partner) {
 
 func staysInItsDirectory(t *testing.T, p *partner) {
 	v := p.put("a", "x")
-	wantFailure(t, p.source.Move(t.Context(), v, "sub/.."), remote.Unsupported, allFiles, "--move-to")
+	if _, onlyReads := p.source.(localSource); !onlyReads {
+		wantFailure(t, p.source.Move(t.Context(), v, "sub/.."), remote.Unsupported, allFiles, "--move-to")
+	}
 	v.Name = "../" + filepath.Base(p.Dir) + "/a"
 	_, err := p.read(v, "")
 	for _, err := range []error{err, p.source.Remove(t.Context(), v), p.source.Move(t.Context(), v, "done")} {
