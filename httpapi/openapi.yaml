@@ -1486,6 +1486,8 @@ components:
         buffer_full: { type: boolean, description: 'copy_buffer holds back files for some inbox' }
         restless: { type: integer, description: 'files that have been open or changing for 10 minutes' }
         missed: { type: integer, description: 'files that were deleted before they could be copied, within a day' }
+        unsent: { type: integer, description: 'Counts the files in the record that have left the backlog without a copy, such as missed and unreadable files.' }
+        dropped: { type: integer, description: 'Counts the files that were in the backlog of an inbox when it left, within a day.' }
         unanswered: { type: integer, description: 'Counts the inboxes that could not be asked whether they need the current files.' }
     DeadChanged:
       description: 'The result of a bulk retry or removal.'

@@ -153,6 +153,10 @@ type Copy struct {
 	BufferFull   bool  `json:"buffer_full,omitempty"` // copy_buffer holds back files for some inbox
 	Restless     int   `json:"restless,omitempty"`    // files that have been open or changing for 10 minutes
 	Missed       int   `json:"missed,omitempty"`      // files that were deleted before they could be copied, within a day
+	// Unsent counts the files in the record that have left the backlog without a copy, such as missed and unreadable files.
+	Unsent int `json:"unsent,omitempty"`
+	// Dropped counts the files that were in the backlog of an inbox when it left, within a day.
+	Dropped int `json:"dropped,omitempty"`
 	// Unanswered counts the inboxes that could not be asked whether they need the current files.
 	Unanswered int `json:"unanswered,omitempty"`
 }

@@ -70,8 +70,10 @@ var (
 	metricVersions   = gauge("outbox_previous_version_bytes", "Disk space of previous versions and their patches.", "outbox")
 	metricTimes      = histogram("outbox_delivery_seconds", "Time from picking up a file to getting its receipt.", "outbox")
 
-	metricCopyBacklog = gauge("outbox_copy_backlog_files", "Files that wait in a copied directory.", "outbox")
-	metricCopyBytes   = gauge("outbox_copy_backlog_bytes", "Size of the files that wait in a copied directory.", "outbox")
+	metricCopyBacklog    = gauge("outbox_copy_backlog_files", "Files that wait in a copied directory.", "outbox")
+	metricCopyBytes      = gauge("outbox_copy_backlog_bytes", "Size of the files that wait in a copied directory.", "outbox")
+	metricCopyOmitted    = gauge("outbox_copy_omitted_files", "Files not copied: restless, missed or dropped.", "outbox", "cause")
+	metricCopyUnanswered = gauge("outbox_copy_unanswered_inboxes", "Inboxes whose refill awaits a response.", "outbox")
 
 	metricFetchBlocked  = gauge("outbox_fetch_blocked", "1 while 'bucket-relay fetch' is blocked, otherwise absent. The cause is stopped, local, full, or a server failure such as credentials, untrusted, missing or unreachable.", "outbox", "source", "cause")
 	metricFetchFailed   = gauge("outbox_fetch_failed_files", "Remote files that 'bucket-relay fetch' could not fetch or remove.", "outbox", "source")

@@ -170,6 +170,10 @@ func (s scrape) outbox(sp httpapi.Spool) {
 	if c := sp.Copy; c != nil {
 		s.emit(metricCopyBacklog, float64(c.Backlog), sp.Name)
 		s.emit(metricCopyBytes, float64(c.BacklogBytes), sp.Name)
+		s.emit(metricCopyOmitted, float64(c.Restless), sp.Name, "restless")
+		s.emit(metricCopyOmitted, float64(c.Missed), sp.Name, "missed")
+		s.emit(metricCopyOmitted, float64(c.Dropped), sp.Name, "dropped")
+		s.emit(metricCopyUnanswered, float64(c.Unanswered), sp.Name)
 	}
 	for _, f := range sp.Fetchers {
 		s.emit(metricFetchFailed, float64(f.Failed), sp.Name, f.Source)

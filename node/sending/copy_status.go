@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -57,6 +58,14 @@ func (r *role) stats() (st outbox.Stats, copied *CopyStatus) {
 	return st, copied
 }
 
+// DroppedFiles returns the sum of the dropped backlogs.
+func (c *CopyStatus) DroppedFiles() (n int) {
+	for _, d := range c.Dropped {
+		n += d.Files
+	}
+	return n
+}
+
 // leftOut returns the files that the configuration excludes.
 func (c *CopyStatus) leftOut() map[intake.Reason]intake.Count {
 	left := maps.Clone(c.Waiting)
@@ -96,7 +105,12 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 	}
 	if len(st.Unlisted) > 0 {
 		warn("unlisted", "files wait in the copied directory for an inbox that is draining, or has left the table or the rules",
-			message.Format("start an inbox for its cluster, and let its queue empty; %s shows how", message.Run("queue ls")), intake.Count{})
+			message.Format("restore that inbox, or start an inbox for its cluster and let the queue %s empty; %s shows how; "+
+				"if the cluster already has other inboxes, the files are dropped from the backlog when that queue is empty",
+				message.Queue(slices.Min(st.Unlisted)), message.Run("queue ls")), intake.Count{N: st.Backlog.Files})
+	}
+	for _, d := range st.Dropped {
+		all = append(all, subject.Issue("dropped "+d.Target, droppedCondition(s.Name, d)).Affecting(d.Files, time.Time{}))
 	}
 	isDelivering := s.Stats.Claimed > 0 // the queues then explain any wait
 	if len(st.Full) > 0 && !isDelivering && s.Stats.Dead+s.Stats.Retained > 0 {
@@ -104,6 +118,14 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 			message.Of("retry or remove the dead letters, let the consumer process its files, or raise copy_buffer"), intake.Count{N: st.Backlog.Files})
 	}
 	return all
+}
+
+func droppedCondition(outboxName string, d copydir.Dropped) spool.Condition {
+	resend := message.Run("resend").With("--outbox", message.Outbox(outboxName)).
+		With("--since", message.Word(d.Oldest.UTC().Format(time.RFC3339))).With("--to", message.Choice("COLLECTOR"))
+	return spool.Waiting(spool.CodeCopy,
+		message.Format("files were not copied to %s, because it was drained or has left the table or the rules", message.Queue(d.Target)),
+		message.Format("they stay in the copied directory; if an inbox needs them, run %s; this warning ends after a day", resend))
 }
 
 // copyCondition explains why a copier has stopped. No remedy asks for write access to the copied directory.

@@ -10,7 +10,7 @@ const (
 	// A record is forgotten when its file has been absent for keepAbsent, and more than maxAbsent files are.
 	keepAbsent = 90 * 24 * time.Hour
 	maxAbsent  = 100_000
-	// missedTime is how long a file that was deleted too early is reported.
+	// missedTime is how long a file that was deleted too early, or a dropped backlog, is reported.
 	missedTime = 24 * time.Hour
 	// maxLoggedMissed bounds the names of such files in the node's log within missedTime.
 	maxLoggedMissed = 1000
@@ -36,14 +36,16 @@ func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
 		wasListed, absence := r.isListed, now.Sub(time.Unix(int64(r.AbsentAt), 0))
 		switch r.isListed = false; {
 		case wasListed && r.AbsentAt != 0:
-			r.AbsentAt, r.IsMissed = 0, false
-			c.ledger.setRecord(*r)
+			returned := *r
+			returned.AbsentAt, returned.IsMissed = 0, false
+			c.ledger.setRecord(returned)
 		case r.IsMissed && absence < missedTime:
 			c.missed.N++
 		case wasListed || !isTrusted:
 		case r.AbsentAt == 0:
-			r.AbsentAt = uint32(now.Unix())
-			c.ledger.setRecord(*r)
+			absent := *r
+			absent.AbsentAt = uint32(now.Unix())
+			c.ledger.setRecord(absent)
 		case absence >= keepAbsent:
 			expired = append(expired, r.Key)
 		}
@@ -97,6 +99,7 @@ func (c *Copier) awaitsFirstCopy(e entry, r record) bool {
 func (c *Copier) markMissed(name string, r *record) {
 	r.IsMissed, r.AbsentAt = true, uint32(time.Now().Unix())
 	if c.missed.N, c.missed.Sample = c.missed.N+1, name; c.missed.N <= maxLoggedMissed {
-		c.cfg.Logger.Warn("a file was deleted or renamed before it could be copied", "name", name)
+		c.cfg.Logger.Warn("a file was deleted or renamed before it could be copied", "name", name,
+			"remedy", "restore it if it is needed; keep files for longer, or raise copy_buffer")
 	}
 }

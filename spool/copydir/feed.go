@@ -8,8 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // lane separates the entries of a target that must not wait behind each other.
@@ -38,7 +36,9 @@ type feed struct {
 	// Settled is a cursor at which the outbox had no files for the target.
 	Settled uint64 `json:"settled,omitempty"`
 	// Joined is the seq from which the inbox has received all entries, so a refill ends there.
-	Joined  uint64 `json:"joined,omitempty"`
+	Joined uint64 `json:"joined,omitempty"`
+	// Left is the seq from which the routes lack the target, or 0. The target does not miss the later entries.
+	Left    uint64 `json:"left,omitempty"`
 	Inbox   string `json:"inbox,omitempty"` // in laneNormal, the last id from SetInbox
 	IsEnded bool   `json:"ended,omitempty"`
 
@@ -118,6 +118,13 @@ func (c *Copier) applyRoutes() {
 	for _, f := range l.feeds {
 		isRepeatable := f.Lane == laneRepeat && c.routes.Listed[f.Target]
 		f.isUnlisted = !isTarget[f.Target] && !isRepeatable && f.Lane != laneSkipped
+		if hasTable := len(c.routes.Listed) > 0; hasTable && f.isUnlisted && f.Left == 0 {
+			f.Left = l.head
+			l.setFeed(f)
+		} else if !f.isUnlisted && f.Left != 0 {
+			f.Left = 0
+			l.setFeed(f)
+		}
 	}
 }
 
@@ -169,34 +176,41 @@ func (c *Copier) isRetired(f *feed) bool {
 }
 
 // retire ends a feed. Its files go to the cluster's other inboxes if all of them have joined later. The files that no target
-// has received are routed again like new files.
+// has received are routed again like new files. The rest of its backlog is reported as dropped.
 func (c *Copier) retire(ctx context.Context, f *feed) error {
-	heirs, joined, dropped := c.routes.Targets[poolOf(f.Target)], uint64(math.MaxUint64), 0
+	heirs, joined, dropped := c.routes.Targets[poolOf(f.Target)], uint64(math.MaxUint64), Dropped{Target: f.Target, At: time.Now()}
 	for _, heir := range heirs {
 		joined = min(joined, c.ledger.feeds[feedID{heir, laneNormal}].Joined)
 	}
 	err := c.ledger.eachCurrent(ctx, f.Cursor, func(e entry, r record) error {
-		switch {
-		case f.Lane == laneRefill || !f.wants(e, nil):
+		if f.Lane == laneRefill || !f.wants(e, nil) {
 			return nil
-		case !r.IsRead && !r.IsSkipped:
+		}
+		isUnsent, isInherited := !r.IsRead && !r.IsSkipped, len(heirs) > 0 && r.Version < joined
+		isRerouted := isInherited || (isUnsent && len(heirs) == 0)
+		if wasDue := f.Lane == laneRepeat || e.Seq < f.Left; wasDue && !isRerouted {
+			dropped.Files, dropped.Oldest = dropped.Files+1, cmp.Or(dropped.Oldest, time.UnixMilli(e.At))
+			if f.Lane == laneRepeat {
+				dropped.Oldest = time.Unix(0, 0) // the entry lacks the time of its version
+			}
+		}
+		switch {
+		case isUnsent:
 			c.ledger.setRecord(record{Key: r.Key})
 			c.dir.finder.Rescan()
-		case len(heirs) > 0 && r.Version < joined:
+		case isInherited:
 			r.owed = r.owed.with(heirs)
 			c.ledger.setRecord(r)
 			c.dir.finder.Rescan()
-		default:
-			dropped++
 		}
 		return c.ledger.commitIfLarge()
 	})
 	if err != nil {
 		return err
 	}
-	if dropped > 0 {
-		c.cfg.Logger.Warn("files are no longer copied to an inbox that has left the table or the rules", "queue", f.Target, "files", dropped,
-			"remedy", message.Format("if it needs them, run %s", message.Run("resend").Mention()).String())
+	if dropped.Files > 0 {
+		c.ledger.storeDropped(dropped)
+		c.ledger.pending.Dropped = append(c.ledger.pending.Dropped, dropped)
 	}
 	c.ledger.endFeed(f)
 	c.backlog.isStale = true

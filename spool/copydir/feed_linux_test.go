@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -64,12 +65,12 @@ func TestFilesThatChangeInTheBacklog(t *testing.T) {
 		r.must(os.Remove(r.path("deleted")))
 		r.want(second, "a=1", "touched=1", "changed=2")
 		r.start()
-		r.wantStatus("a missed file", func(s Status) bool { return s.Missed.N == 1 })
+		r.wantStatus("a missed file", func(s Status) bool { return s.Missed.N == 1 && s.Unsent == 1 })
 		r.write("deleted=1")
 		r.scan()
 		r.want(second, "deleted=1")
 		r.want(first, "changed=2")
-		r.wantStatus("no missed file", func(s Status) bool { return s.Missed.N == 0 })
+		r.wantStatus("no missed file", func(s Status) bool { return s.Missed.N+s.Unsent == 0 })
 	})
 }
 
@@ -89,7 +90,7 @@ func TestRefill(t *testing.T) {
 			r.want(second, step[1:]...)
 		}
 		r.want(first, "a=1", "deleted=1", "b=2")
-		r.wantStatus("no missed file", func(s Status) bool { return s.Missed.N == 0 })
+		r.wantStatus("no missed file", func(s Status) bool { return s.Missed.N+s.Unsent == 0 })
 	})
 }
 
@@ -105,6 +106,7 @@ func TestSuccessorGetsTheBacklog(t *testing.T) {
 		r.wantStatus("a missing inbox", func(s Status) bool { return len(s.Unlisted) > 0 && s.Backlog.Files == 3 })
 		r.setTargets(second)
 		r.want(second, numbered(3)...)
+		r.wantStatus("no dropped file", func(s Status) bool { return len(s.Dropped) == 0 })
 	})
 }
 
@@ -146,4 +148,27 @@ func TestExcludedFilesLeaveTheBacklogAndTheRefill(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDroppedBacklogIsReportedForADay(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{first, second}
+		r.write(numbered(4)...)
+		r.startWithBuffer(1)
+		r.want(first, numbered(4)...)
+		r.setTargets(first)
+		r.write("later=1") // was never due for the second inbox
+		r.start()
+		r.want(first, "later=1")
+		r.wantStatus("a waiting backlog", func(s Status) bool { return slices.Contains(s.Unlisted, second) && len(s.Dropped) == 0 })
+		r.take(second)
+		r.scan()
+		for range 2 {
+			r.start()
+			r.wantStatus("three dropped files", func(s Status) bool { return len(s.Dropped) == 1 && s.Dropped[0].Files == 3 })
+			r.must(r.call(r.t.Context(), func() error { return r.ledger.compact(r.t.Context()) }))
+		}
+		time.Sleep(missedTime)
+		r.wantStatus("no report", func(s Status) bool { return len(s.Dropped)+len(s.Unlisted) == 0 })
+	})
 }

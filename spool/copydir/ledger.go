@@ -49,6 +49,7 @@ type transaction struct {
 	Entries []entry                `json:"entries,omitempty"`
 	Records map[targetSet][]record `json:"records,omitempty"` // by record.owed
 	Feeds   []*feed                `json:"feeds,omitempty"`
+	Dropped []Dropped              `json:"dropped,omitempty"`
 	Staged  map[targetSet][]string `json:"staged,omitempty"` // the names in stage/, by their targets
 }
 
@@ -74,6 +75,7 @@ type ledger struct {
 	log     *logFile
 	records recordSet
 	feeds   map[feedID]*feed
+	dropped []Dropped
 	outbox  string
 	head    uint64                 // the seq of the next entry
 	staged  map[targetSet][]string // of the last batch
@@ -128,6 +130,9 @@ func (l *ledger) apply(t *transaction) {
 	}
 	for _, f := range t.Feeds {
 		l.storeFeed(f)
+	}
+	for _, d := range t.Dropped {
+		l.storeDropped(d)
 	}
 	if len(t.Staged) > 0 {
 		l.staged = t.Staged
@@ -231,7 +236,7 @@ func (l *ledger) isBloated() bool {
 // compact rewrites the log without its obsolete parts. Nothing may be staged or uncommitted.
 func (l *ledger) compact(ctx context.Context) error {
 	next, err := replaceLog(l.dir, func(next *logFile) error {
-		t := transaction{Format: logFormat, Outbox: l.outbox, Head: l.head, Feeds: slices.Collect(maps.Values(l.feeds))}
+		t := transaction{Format: logFormat, Outbox: l.outbox, Head: l.head, Dropped: l.dropped, Feeds: slices.Collect(maps.Values(l.feeds))}
 		err := l.eachCurrent(ctx, 0, func(e entry, r record) error {
 			if e.Lane != laneRepeat {
 				t.addRecord(r)

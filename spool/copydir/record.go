@@ -92,6 +92,9 @@ type record struct {
 	isListed  bool      // by the current pass
 }
 
+// isUnsent reports whether a version has left the backlog without a copy. A refill does not need deleted files.
+func (r record) isUnsent() bool { return !r.owed.isEmpty() && (r.AbsentAt == 0 || r.IsMissed) }
+
 // provisionalDigest recognizes a skipped file after a chmod or a restore, until its content has been read.
 func provisionalDigest(v remote.Version) sum { return sumOf(fmt.Sprint(v.Size, v.ModTime.Unix())) }
 
@@ -99,6 +102,7 @@ func provisionalDigest(v remote.Version) sum { return sumOf(fmt.Sprint(v.Size, v
 type recordSet struct {
 	buckets [1 << 12][]record
 	count   int
+	unsent  int // the records for which isUnsent holds
 }
 
 func (s *recordSet) locate(key sum) (bucket *[]record, index int, found bool) {
@@ -107,7 +111,7 @@ func (s *recordSet) locate(key sum) (bucket *[]record, index int, found bool) {
 	return bucket, index, found
 }
 
-// get returns nil for an unknown key. The result is valid until the next put.
+// get returns nil for an unknown key. The result is valid until the next put. Only isListed may be changed in place.
 func (s *recordSet) get(key sum) *record {
 	if bucket, i, found := s.locate(key); found {
 		return &(*bucket)[i]
@@ -116,7 +120,14 @@ func (s *recordSet) get(key sum) *record {
 }
 
 func (s *recordSet) put(r record) {
-	switch bucket, i, found := s.locate(r.Key); {
+	bucket, i, found := s.locate(r.Key)
+	if found && (*bucket)[i].isUnsent() {
+		s.unsent--
+	}
+	if r.isUnsent() {
+		s.unsent++
+	}
+	switch {
 	case found && r.Version == 0:
 		*bucket, s.count = slices.Delete(*bucket, i, i+1), s.count-1
 	case found:

@@ -3,6 +3,7 @@ package copydir
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -20,12 +21,16 @@ type Status struct {
 	Backlog Backlog
 	// Recorded counts the files that have been sent or skipped, or are in the backlog. It includes deleted files.
 	Recorded int
+	// Unsent counts the recorded files that could not be copied in their turn, because they were deleted or unreadable, for example.
+	Unsent int
 	// Full has the targets whose buffer is full, and Unlisted the targets with a backlog that the routes lack.
 	Full, Unlisted []string
 	// Restless counts the files that have been open or changing for RestlessTime.
 	Restless intake.Count
 	// Missed counts the files that were deleted before they could be copied, within the last day.
 	Missed intake.Count
+	// Dropped has the backlogs that were dropped within the last day.
+	Dropped []Dropped
 	// Unmounted has the subdirectories whose mount is missing.
 	Unmounted []string
 	// IsEmpty reports that all files have vanished from the directory.
@@ -45,6 +50,7 @@ func (c *Copier) publish(err error) {
 	v := view{Status: Status{Err: err, Backlog: c.backlog.Backlog, Missed: c.missed}, torn: maps.Clone(c.torn)}
 	if c.ledger != nil {
 		v.Recorded, v.Full = c.ledger.records.count, c.fullTargets()
+		v.Dropped, v.Unsent = c.ledger.dropped, c.ledger.records.unsent
 		hasTable := c.routes != nil && len(c.routes.Targets) > 0
 		for _, f := range c.ledger.feeds {
 			if hasTable && f.isUnlisted && f.Cursor < c.ledger.head && v.Backlog.Files > 0 {
@@ -72,6 +78,7 @@ func (c *Copier) currentView() view {
 // Status never waits for a disk.
 func (c *Copier) Status() Status {
 	v := c.currentView()
+	v.Dropped = slices.DeleteFunc(slices.Clone(v.Dropped), Dropped.isExpired)
 	if v.finder == nil {
 		return v.Status
 	}

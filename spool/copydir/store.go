@@ -64,8 +64,9 @@ func (c *Copier) clearStage() (int, error) {
 	for targets, names := range c.ledger.staged {
 		for _, name := range names {
 			if r := c.ledger.records.get(keyOfStaged(name)); r != nil && left[name] {
-				r.owed = r.owed.with(targets.list())
-				c.ledger.setRecord(*r)
+				next := *r
+				next.owed = r.owed.with(targets.list())
+				c.ledger.setRecord(next)
 			}
 		}
 	}

@@ -78,7 +78,8 @@ function nodeBody(row) {
   };
 }
 
-const copied = (c) => join(`copy of ${c.path}`, `${files(Math.max(0, c.files - c.backlog))} done`, c.backlog && `${size(c.backlog_bytes)} to go`);
+const copied = (c) => join(`copy of ${c.path}`, `${files(Math.max(0, c.files - c.backlog - (c.unsent || 0)))} done`,
+  c.backlog && `${size(c.backlog_bytes)} to go`, c.unsent && `${files(c.unsent)} not copied`);
 
 // spoolList lists the outboxes and inboxes of a node or site. nodeID and mayOperate are functions.
 export function spoolList(nodeID, mayOperate) {

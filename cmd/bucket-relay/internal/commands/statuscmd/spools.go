@@ -179,7 +179,7 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 		view.AddUnprotected(t, s.Inbox.Unprotected)
 	}
 	if s.Copy != nil {
-		addCopy(t, *s.Copy)
+		t.Add("  copy of "+s.Copy.Path, strconv.Itoa(s.Copy.Backlog), "", "", "", copyProgress(*s.Copy))
 	}
 	for _, f := range s.Fetchers {
 		addFetcher(t, f, s)
@@ -249,11 +249,17 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 	}
 }
 
-// addCopy adds the row of a copied directory.
-func addCopy(t *console.Table, c httpapi.Copy) {
-	state := fmt.Sprintf("%d of %s done", max(0, c.Files-c.Backlog), console.Count(c.Files, "file", "files"))
+// copyProgress describes the state of a copied directory.
+func copyProgress(c httpapi.Copy) string {
+	state := fmt.Sprintf("%d of %s done", max(0, c.Files-c.Backlog-c.Unsent), console.Count(c.Files, "file", "files"))
 	if c.Backlog > 0 {
 		state += ", " + console.Bytes(c.BacklogBytes) + " to go"
+	}
+	if c.Unsent > 0 {
+		state += fmt.Sprintf("; %d not copied", c.Unsent)
+	}
+	if c.Dropped > 0 {
+		state += fmt.Sprintf("; %d dropped for inboxes that have left", c.Dropped)
 	}
 	if c.Scanning {
 		state += "; not scanned completely"
@@ -264,7 +270,7 @@ func addCopy(t *console.Table, c httpapi.Copy) {
 	if c.Unanswered > 0 {
 		state += "; no response yet from " + console.Count(c.Unanswered, "inbox", "inboxes")
 	}
-	t.Add("  copy of "+c.Path, strconv.Itoa(c.Backlog), "", "", "", state)
+	return state
 }
 
 // addFetcher adds the row of a fetcher. It does not repeat a problem that the outbox's row shows.
