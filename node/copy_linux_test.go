@@ -3,8 +3,10 @@ package node
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +41,36 @@ network: { token_file: secret, tunnel: true, servers: [ "https://hub:10088" ] }
 collectors: [ { cluster: prices, spool: in`+settings+` } ]`)
 	w.awaitOK(shop)
 	return shop
+}
+
+// editSettings replaces a part of the node's configuration.
+func (r *resident) editSettings(old, replacement string) {
+	file := filepath.Join(r.dir, "relay.yaml")
+	settings, err := os.ReadFile(file)
+	r.world.must(err)
+	nodetest.MustWrite(r.world.t, file, strings.Replace(string(settings), old, replacement, 1))
+}
+
+func (r *resident) restartEdited(old, replacement string) {
+	r.stop()
+	r.editSettings(old, replacement)
+	r.start()
+}
+
+// awaitResponse waits until a route of a member matches all patterns.
+func (r *resident) awaitResponse(path string, patterns ...string) {
+	t := r.world.t
+	t.Helper()
+	token, err := r.adminClient().NewToken(t.Context(), httpapi.TokenRequest{Scopes: []string{"read"}, Valid: "1h"})
+	r.world.must(err)
+	client := browser(t, r.Node)
+	for _, pattern := range patterns {
+		nodetest.Eventually(t, pattern, func() (bool, string) {
+			time.Sleep(time.Second)
+			_, body := fetch(t, client, http.MethodGet, "https://"+r.name+":"+httpapi.DefaultPort+path, "Bearer "+token.Text, "")
+			return regexp.MustCompile(pattern).MatchString(body), body
+		})
+	}
 }
 
 func (r *resident) awaitCopy(name, content string) {
@@ -84,11 +116,7 @@ func TestCopiedFilesReachNewAndEmptiedInboxes(t *testing.T) {
 
 		late := w.addShop("late", ", on_conflict: suffix")
 		time.Sleep(10 * time.Second)
-		late.stop()
-		settings, err := os.ReadFile(filepath.Join(late.dir, "relay.yaml"))
-		w.must(err)
-		nodetest.MustWrite(t, filepath.Join(late.dir, "relay.yaml"), strings.Replace(string(settings), "suffix", "replace", 1))
-		late.start()
+		late.restartEdited("suffix", "replace")
 		late.awaitCopy("list", list)
 
 		mustDrop(t, hub.dir, "list", list+"pears")
@@ -112,6 +140,8 @@ func TestCopiedDirectoryShowsItsBacklogAndProblems(t *testing.T) {
 		hub.awaitOutbox("a full buffer", func(s httpapi.Spool) bool {
 			return s.Queued == 1 && s.Copy.BacklogBytes == 3 && s.Code == spool.CodeCopy
 		})
+		hub.awaitResponse("/metrics", `copy_backlog_files{.*} 1\n`, `copy_backlog_bytes{.*} 3\n`, `relay_problems{.*code="copy".*} 1\n`)
+		hub.awaitResponse("/page/rows.json?list=spools&of="+hub.Status().NodeID, `"copy":{"path":"[^"]*/out","files":2,"backlog":1,"backlog_bytes":3`)
 		found, err := hub.adminClient().Trace(t.Context(), "b.csv", false)
 		if err != nil || !strings.Contains(fmt.Sprint(found), "backlog") {
 			t.Errorf("trace: %+v, %v", found, err)

@@ -144,6 +144,7 @@ func TestPageWithAThousandSites(t *testing.T) {
 	press(b, "#sites", "Query the site")
 	b.Want("the site's pool", text("#sites .inner", `any inbox of tracking.*77 files queued`))
 	b.Want("the site's patches", text("#sites .inner", `patches saved 9[.\d]*\sMi?B.*5[.\d]*\sMi?B of previous versions`))
+	b.Want("the site's copied directory", text("#sites .inner", `copy of .data.*85 files done.*to go.*2 files not copied`))
 	b.Shot("fleet-site")
 	click(b, "#view-overview")
 	b.Want("the overview", `document.querySelector('#details').checkVisibility()`)

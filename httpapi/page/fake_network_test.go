@@ -59,6 +59,7 @@ func (s *fakeNetwork) QuerySite(_ context.Context, id string) (NodeReport, error
 	}
 	return NodeReport{
 		NodeID: id, Spools: []httpapi.Spool{{Name: "positions", Kind: httpapi.KindOutbox, Path: "/srv/relay/out", Queued: 77,
+			Copy:   &httpapi.Copy{Path: "/data", Files: 90, Backlog: 3, BacklogBytes: 7, Unsent: 2},
 			Outbox: &httpapi.OutboxCounts{SavedBytes: 9 << 20, PreviousVersionBytes: 5 << 20}}},
 		Queues: []httpapi.Queue{{Spool: "positions", Queue: "tracking@", Cluster: "tracking", Files: 77, Status: httpapi.StatusOK}},
 	}, nil
