@@ -41,6 +41,7 @@ type peer struct {
 	compact          atomic.Bool   // the last response announced compact batches
 	compactRejected  atomic.Bool   // a compact batch was rejected despite that; final
 	keepsOrder       atomic.Bool   // the last response repeated headerInOrder
+	replaces         atomic.Bool   // see Client.HasShownReplace
 	ignoresPositions atomic.Bool   // see ignoresPositions
 	used             time.Time
 }
@@ -131,6 +132,7 @@ func roundTrip(via *http.Transport, req *http.Request) (*http.Response, error) {
 func (p *peer) observe(resp *http.Response) {
 	p.compact.Store(resp.Header.Get(headerAcceptPost) == acceptedBatches)
 	p.ignoresPositions.Store(ignoresPositions(resp))
+	p.replaces.Store(resp.Header.Get(headerPatches) == formatBool(true))
 	p.keepsOrder.Store(resp.Header.Get(headerInOrder) == formatBool(true))
 	if resp.Header.Get(headerSlowLink) == formatBool(true) {
 		p.compression.RecordSlow()

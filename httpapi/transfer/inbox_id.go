@@ -47,6 +47,7 @@ func inboxID(ledger *spool.SpoolID) string {
 
 // InboxState asks a collector about its inbox. The request is safe for every kind of collector.
 func (c *Client) InboxState(ctx context.Context, to link.Endpoint) (InboxState, error) {
+	c.peers.get(to.Address).replaces.Store(false)
 	resp, body, err := fetch(ctx, c.oneShot, c.newRequest(methodWho, to, ""), to, firstByteTimeout)
 	if err != nil || isNodeRejection(resp, body) {
 		return InboxState{}, err
@@ -59,4 +60,10 @@ func (c *Client) InboxState(ctx context.Context, to link.Endpoint) (InboxState, 
 		return InboxState{}, errors.New("its inbox is not open")
 	}
 	return InboxState{Replaces: resp.Header.Get(headerPatches) == formatBool(true), ID: id}, nil
+}
+
+// HasShownReplace reports whether a delivery since the last call of InboxState has shown that the inbox replaces
+// files. It performs no I/O.
+func (c *Client) HasShownReplace(to link.Endpoint) bool {
+	return c.peers.get(to.Address).replaces.Load()
 }

@@ -24,6 +24,9 @@ func (p *Pool) InboxState(ctx context.Context, to link.Endpoint) (transfer.Inbox
 	return p.client.InboxState(ctx, to)
 }
 
+// HasShownReplace is [transfer.Client.HasShownReplace].
+func (p *Pool) HasShownReplace(to link.Endpoint) bool { return p.client.HasShownReplace(to) }
+
 // WireBytes returns how many bytes the pool's links have exchanged with host:port, after compression
 // and including TLS.
 func (p *Pool) WireBytes(address string) uint64 { return p.client.WireBytes(address) }

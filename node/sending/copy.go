@@ -39,7 +39,7 @@ func (o *Outboxes) startCopying(r *role, routes delivery.Routes) *copying {
 		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log,
 		MountPoint: o.hostMountPoint, MountsBelow: o.mounts.Host().PointsBelow,
 	}, copierRoutes(routes))
-	c.inboxes = newInboxWatch(ctx, r.links, c.SetInbox)
+	c.inboxes = newInboxWatch(ctx, r.links, c.SetInbox, r.log)
 	c.done = diskguard.Background(func() { c.Run(ctx) })
 	return c
 }

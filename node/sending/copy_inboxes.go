@@ -2,11 +2,15 @@ package sending
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/httplink"
@@ -19,23 +23,24 @@ import (
 const (
 	// maxInboxQueries limits the concurrent queries of one copied directory.
 	maxInboxQueries = 16
-	// maxFrequentInboxes is the number of inboxes up to which a near inbox is queried more often than a distant one.
-	maxFrequentInboxes = 32
+	// unansweredTime is how long the first query of an inbox may fail before that is logged. Sites need time to reconnect.
+	unansweredTime = time.Minute
 )
 
-// inboxWatch finds the inboxes that replace files, and notices when they have a new disk. The table shows neither. It queries
-// each inbox when its entry changes, and repeats that only for a site and for an inbox that replaces files.
-// Safe for concurrent use.
+// inboxWatch finds the inboxes that replace files, and notices when they have a new disk. The table shows neither; see
+// "Refills" in spool/copydir/DESIGN.md. Safe for concurrent use.
 type inboxWatch struct {
 	ctx    context.Context
 	links  *httplink.Pool
 	report func(queue, id string)
 	slots  chan struct{} // semaphore
 	wg     sync.WaitGroup
+	log    *slog.Logger
+
+	unanswered atomic.Int64 // the inboxes that have never responded
 
 	mu      sync.Mutex
 	watched map[watchedInbox]context.CancelFunc
-	failed  map[watchedInbox]error // the inboxes that have never responded
 }
 
 type watchedInbox struct {
@@ -44,10 +49,10 @@ type watchedInbox struct {
 	replacesByGrant bool // a change causes a query
 }
 
-func newInboxWatch(ctx context.Context, links *httplink.Pool, report func(queue, id string)) *inboxWatch {
+func newInboxWatch(ctx context.Context, links *httplink.Pool, report func(queue, id string), log *slog.Logger) *inboxWatch {
 	return &inboxWatch{
-		ctx: ctx, links: links, report: report, slots: make(chan struct{}, maxInboxQueries),
-		watched: map[watchedInbox]context.CancelFunc{}, failed: map[watchedInbox]error{},
+		ctx: ctx, links: links, report: report, log: log, slots: make(chan struct{}, maxInboxQueries),
+		watched: map[watchedInbox]context.CancelFunc{},
 	}
 }
 
@@ -73,57 +78,71 @@ func (w *inboxWatch) follow(network string, routes delivery.Routes) {
 		if isWanted && w.watched[in] == nil && w.ctx.Err() == nil {
 			ctx, cancel := context.WithCancel(w.ctx)
 			w.watched[in] = cancel
-			w.wg.Go(func() { w.queryLoop(ctx, in, len(wanted) <= maxFrequentInboxes) })
+			w.wg.Go(func() { w.queryLoop(ctx, in) })
 		}
 	}
 }
 
-func (w *inboxWatch) queryLoop(ctx context.Context, in watchedInbox, isOneOfFew bool) {
-	defer w.setFailure(in, nil)
-	to := link.EndpointOf(in.network, in.Collector)
+func (w *inboxWatch) queryLoop(ctx context.Context, in watchedInbox) {
+	to, queue := link.EndpointOf(in.network, in.Collector), outbox.QueueName(string(in.Cluster), string(in.ID))
 	isOnSite := in.External && in.Node != ""
 	var backoff retry.Backoff
-	for known, hasResponded := "", false; ctx.Err() == nil; {
-		w.slots <- struct{}{} // every query has a timeout
-		state, err := w.links.InboxState(ctx, to)
-		<-w.slots
-		if !hasResponded {
-			w.setFailure(in, err)
-			hasResponded = err == nil
-		}
-		if err == nil && !state.Replaces && !isOnSite {
-			return
-		}
+	for state, known := w.firstQuery(ctx, to, queue), ""; ctx.Err() == nil; {
 		if id := in.Node + "/" + state.ID; state.Replaces && id != known {
 			known = id
-			w.report(outbox.QueueName(string(in.Cluster), string(in.ID)), id)
+			w.report(queue, id)
 		}
-		policy := retry.AwaitMetered
 		switch {
-		case !hasResponded:
-			policy = retry.Rejected
-		case known == "":
-			policy = retry.Unsupported
-		case isOneOfFew && w.links.Open(to).Path().Near:
-			policy = retry.Await
+		case state.Replaces:
+			sidecar.Sleep(ctx, backoff.Next(retry.AwaitMetered))
+		case isOnSite:
+			w.awaitReplace(ctx, to, backoff.Next(retry.Unsupported))
+		default:
+			w.awaitReplace(ctx, to, retry.Unsupported.Limit())
 		}
-		sidecar.Sleep(ctx, backoff.Next(policy))
+		if next, err := w.query(ctx, to); err == nil { // otherwise the last response stands
+			state = next
+		}
 	}
 }
 
-func (w *inboxWatch) setFailure(in watchedInbox, err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.failed[in] = err; err == nil {
-		delete(w.failed, in)
+// firstQuery retries until the inbox responds or ctx ends.
+func (w *inboxWatch) firstQuery(ctx context.Context, to link.Endpoint, queue string) transfer.InboxState {
+	state, err := w.query(ctx, to)
+	if err == nil {
+		return state
+	}
+	w.unanswered.Add(1)
+	defer w.unanswered.Add(-1)
+	var backoff retry.Backoff
+	for began, isLogged := time.Now(), false; err != nil && ctx.Err() == nil; {
+		if !isLogged && time.Since(began) >= unansweredTime {
+			isLogged = true
+			w.log.Warn("cannot ask an inbox whether it needs the current files, will retry", "queue", queue, "err", err, "remedy", "check its node and its link")
+		}
+		sidecar.Sleep(ctx, backoff.Next(retry.Rejected))
+		state, err = w.query(ctx, to)
+	}
+	return state
+}
+
+func (w *inboxWatch) query(ctx context.Context, to link.Endpoint) (transfer.InboxState, error) {
+	select {
+	case w.slots <- struct{}{}:
+		defer func() { <-w.slots }()
+		return w.links.InboxState(ctx, to)
+	case <-ctx.Done():
+		return transfer.InboxState{}, ctx.Err()
 	}
 }
 
-// unanswered returns the number of inboxes that have never responded.
-func (w *inboxWatch) unanswered() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.failed)
+// awaitReplace waits without traffic until a delivery shows that the inbox replaces files, for at most limit.
+func (w *inboxWatch) awaitReplace(ctx context.Context, to link.Endpoint, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for ctx.Err() == nil && !w.links.HasShownReplace(to) {
+		sidecar.Sleep(ctx, retry.Await.Limit())
+	}
 }
 
 // wait returns when all queries have ended. The context must have ended.

@@ -33,7 +33,7 @@ func (r *role) stats() (st outbox.Stats, copied *CopyStatus) {
 	if r.copying == nil {
 		return r.outbox.Stats(), nil
 	}
-	copied = &CopyStatus{r.copying.Status(), r.copying.inboxes.unanswered()} // first, because its files move to the outbox
+	copied = &CopyStatus{r.copying.Status(), int(r.copying.inboxes.unanswered.Load())} // first, because its files move to the outbox
 	st = r.outbox.Stats()
 	st.Unclaimed += copied.Backlog.Files
 	st.Fallbacks = append(st.Fallbacks, copied.Fallbacks...)
