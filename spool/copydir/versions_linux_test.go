@@ -206,3 +206,18 @@ func TestSurveyContinuesAfterAnUnreadableDirectory(t *testing.T) {
 		}
 	})
 }
+
+// A write through a memory map may leave the times unchanged, so an open file is not trusted.
+func TestFileThatIsOpenedDuringTheReadWaitsForItsWriter(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a=1")
+		open := sync.OnceValues(func() (*os.File, error) { return os.OpenFile(r.path("a"), os.O_WRONLY, 0) })
+		r.onRead.Store(new(func(string) error { _, err := open(); return err }))
+		r.start()
+		r.want(first)
+		f, err := open()
+		r.must(errors.Join(err, f.Close()))
+		r.scan()
+		r.want(first, "a=1")
+	})
+}
