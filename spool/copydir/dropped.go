@@ -25,6 +25,5 @@ func (l *ledger) storeDropped(d Dropped) {
 		}
 		all = slices.Delete(all, i, i+1)
 	}
-	all = append(all, d)
-	l.dropped = all
+	l.dropped = slices.Concat(all, []Dropped{d})
 }

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -169,6 +170,7 @@ func TestDroppedBacklogIsReportedForADay(t *testing.T) {
 			r.must(r.call(r.t.Context(), func() error { return r.ledger.compact(r.t.Context()) }))
 		}
 		time.Sleep(missedTime)
+		synctest.Wait()
 		r.wantStatus("no report", func(s Status) bool { return len(s.Dropped)+len(s.Unlisted) == 0 })
 	})
 }
