@@ -62,6 +62,8 @@ type Issue struct {
 	IsMinor bool
 	// HidesAlarms marks a reason why an alarm may not arrive. The node's warnings have it whatever its severity is.
 	HidesAlarms bool
+	// IsLogged marks advice that its source has already logged.
+	IsLogged bool
 }
 
 // Severity returns how the issue alerts an operator.

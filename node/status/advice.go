@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
@@ -57,16 +58,18 @@ func (r *Reporter) warningIssues(st httpapi.Status) (all []health.Issue) {
 
 // noteIssues returns the notes of outboxes and inboxes as advice.
 func noteIssues(outboxes []sending.Status, inboxes []receiving.Status) (all []health.Issue) {
-	add := func(subject health.Subject, notes []string) {
+	add := func(subject health.Subject, notes, logged []string) {
 		for _, note := range notes {
-			all = append(all, subject.Issue(note, spool.Waiting(spool.CodeNote, note, "")))
+			issue := subject.Issue(note, spool.Waiting(spool.CodeNote, note, ""))
+			issue.IsLogged = slices.Contains(logged, note)
+			all = append(all, issue)
 		}
 	}
 	for _, s := range outboxes {
-		add(health.Subject{Kind: health.KindOutbox, Name: s.Name}, outboxNotes(s))
+		add(health.Subject{Kind: health.KindOutbox, Name: s.Name}, outboxNotes(s), s.Stats.Fallbacks)
 	}
 	for _, s := range inboxes {
-		add(health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}, s.Warnings)
+		add(health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}, s.Warnings, nil)
 	}
 	return all
 }

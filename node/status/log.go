@@ -46,7 +46,7 @@ func (l *Log) Observe(s *Snapshot) {
 		isStuck := p.Status == spool.StatusStuck
 		isDue := s.Time.Sub(known.at) >= repeatInterval || (isStuck && !known.asStuck)
 		if p.Severity() == spool.SeverityAdvice {
-			isDue = !isLogged
+			isDue = !isLogged && !p.IsLogged
 		}
 		if p.Lasting && isDue {
 			l.write(s.named(p))

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -89,5 +90,15 @@ func TestLogReportsOnceThatWaitingBecameStuck(t *testing.T) {
 	})
 	if len(got) != 2 || !strings.Contains(got[0], "status=waiting") || !strings.Contains(got[1], "status=stuck") {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestLogDoesNotRepeatAConfigurationWarning(t *testing.T) {
+	t.Parallel()
+	state := &State{cfg: config.Config{Warnings: config.Problems{{Message: "the certificate expires soon"}}}, restart: []string{"http"}}
+	issues := state.issues(health.Subject{Kind: health.KindNode, Name: "hub"}, "")
+	got := logOf(t, 2*time.Hour, func(time.Duration) []health.Issue { return issues })
+	if len(issues) != 2 || len(got) != 1 || !strings.Contains(got[0], "not in effect yet") {
+		t.Errorf("got %q for %d issues, want only the advice to restart", got, len(issues))
 	}
 }

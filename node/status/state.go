@@ -208,7 +208,9 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 			message.Format("fix this error, then run %s; no restart is needed", message.Run("reload")))))
 	}
 	for _, w := range s.cfg.Warnings {
-		all = append(all, node.Issue("setting: "+w.Place()+" "+w.Message, spool.Waiting(spool.CodeSetting, w.Text(), "")))
+		issue := node.Issue("setting: "+w.Place()+" "+w.Message, spool.Waiting(spool.CodeSetting, w.Text(), ""))
+		issue.IsLogged = true // by setConfigLocked
+		all = append(all, issue)
 	}
 	if len(s.restart) > 0 {
 		all = append(all, node.Issue("restart", spool.Waiting(spool.CodeSetting, "changed settings are not in effect yet: "+strings.Join(s.restart, ", "), "restart the node")))
