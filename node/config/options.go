@@ -93,8 +93,8 @@ func (s Schema) Parse(words []string) (Options, error) {
 	o := Options{}
 	for i, word := range words {
 		name, value, err := s.parseWord(word)
-		if followsValue := i > 0 && strings.Contains(words[i-1], "="); followsValue && errors.Is(err, ErrUnknownOption) {
-			return nil, fmt.Errorf("%w\nPut a value that has a comma in quotes, as in 'NAME=\"a,b\"'", err)
+		if i > 0 && errors.Is(err, ErrUnknownOption) {
+			return nil, fmt.Errorf("%w%s", err, commaHint(words[i-1]))
 		} else if err != nil {
 			return nil, err
 		}
@@ -111,6 +111,19 @@ func (s Schema) Parse(words []string) (Options, error) {
 		return o, cmp.Or(s.suggestLongerName(o), err)
 	}
 	return o, c.Warnings.first() // an ambiguous value is easy to type again
+}
+
+const repeatFrom = "repeat from, as in from=shop-1,from=shop-2"
+
+// commaHint returns a further line for the error about an unknown word that may continue the previous value, or "".
+func commaHint(previous string) string {
+	switch name, _, hasValue := strings.Cut(previous, "="); {
+	case !hasValue:
+		return ""
+	case optionName(name) == "from":
+		return "\nFor several senders, " + repeatFrom
+	}
+	return "\nPut a value that has a comma in quotes, as in 'NAME=\"a,b\"'"
 }
 
 // suggestLongerName returns an error if a malformed value fits an option whose name has a further word, or else nil.
@@ -140,6 +153,8 @@ func (s Schema) parseWord(word string) (name, value string, _ error) {
 		return name, "true", nil
 	case value == "":
 		return "", "", fmt.Errorf("%s needs a value, as in %[1]s=VALUE; no-%[1]s restores the default", name)
+	case name == "from" && strings.Contains(value, ",") && !strings.ContainsAny(value, "{["): // it would match no sender
+		return "", "", errors.New("the name of a sender has no comma; " + repeatFrom)
 	case !isPrintable(value):
 		return "", "", fmt.Errorf("the value of %s has a control character or invalid UTF-8", name)
 	}
@@ -186,10 +201,24 @@ func (s Schema) unknown(word string) error {
 	if flag := flagWith(word); isDirectory && flag != "" {
 		return fmt.Errorf("%s is not an option of %s; it belongs to %s", quote(word), s.Noun, flag)
 	}
+	if s.zero("keep") != nil && strings.TrimPrefix(optionName(word), "no_") == "archive" {
+		return fmt.Errorf("%s is not an option of %s; on the outbox's machine, use the flag --archive DIRECTORY or --no-archive", quote(word), s.Noun)
+	}
+	if end := strings.IndexAny(word, ": "); end > 0 && s.zero(optionName(word[:end])) != nil {
+		return fmt.Errorf("%s %w of %s; a value follows =, as in %s=VALUE", quote(word), ErrUnknownOption, s.Noun, word[:end])
+	}
 	if near := s.nearest(word); near != "" {
 		return fmt.Errorf("%s %w of %s; did you mean %q?", quote(word), ErrUnknownOption, s.Noun, near)
 	}
 	return fmt.Errorf("%s %w of %s; the options are %s", quote(word), ErrUnknownOption, s.Noun, strings.Join(s.spellings(), ", "))
+}
+
+// OptionWarnings returns the part of [Config.FindWarnings] that the options of a command line can cause.
+func (c Config) OptionWarnings() (ps Problems) {
+	c.ruleWarnings(&ps)
+	c.sendWindowWarnings(&ps)
+	c.expectWarnings(&ps)
+	return ps
 }
 
 // HasSameValue reports whether an option has the same value in o and other, apart from the order of a list.
@@ -198,15 +227,19 @@ func (o Options) HasSameValue(name string, other Options) bool {
 	return slices.Equal(items(o[name]), items(other[name]))
 }
 
-// rateLike matches a rate, even with a wrong unit.
-var rateLike = regexp.MustCompile(`(?i)^[\d.]+ ?[kmgt]?i?(b|bit)/(s|sec|min|h)$`)
+var (
+	// rateLike matches a rate, even with a wrong unit, or after a name that lacks its =.
+	rateLike = regexp.MustCompile(`(?i)^ *([a-z_-]+[: ]+|rate)?[\d.]+ ?[kmgt]?i?(b|bit)/(s|sec|min|h)$`)
+	// hoursLike matches a word that ends in a range of times and a time zone.
+	hoursLike = regexp.MustCompile(`^[^/]*\d:\d\d-\d+:\d\d [A-Z]\w+(/[A-Z][\w-]+)+$`)
+)
 
 // IsUnlikePath reports whether a word after a comma is meant as an option, even if it has a slash. Release 0.6.0 reads
 // date=1/c and rate=8000/c as the rest of a path, so a name is not enough: the value must have a syntax of its own.
 func (s Schema) IsUnlikePath(word string) bool {
 	typed, value, hasValue := strings.Cut(word, "=")
 	if !hasValue || strings.ContainsAny(typed, `/\`) {
-		return rateLike.MatchString(word)
+		return rateLike.MatchString(word) || hoursLike.MatchString(word)
 	}
 	name := optionName(typed)
 	field := s.zero(name)

@@ -45,6 +45,17 @@ func TestValuesOfOptionsStayText(t *testing.T) {
 	}
 }
 
+func TestSendersWithACommaAreRejected(t *testing.T) {
+	if _, err := ExpectSchema().Parse([]string{"from=shop-{1,2}"}); err != nil {
+		t.Errorf("a pattern is rejected: %v", err)
+	}
+	for _, words := range [][]string{{"from=a", "shop-2"}, {"from=a,shop-2"}} {
+		if _, err := ExpectSchema().Parse(words); err == nil || !strings.Contains(err.Error(), repeatFrom) {
+			t.Errorf("%q: got %v", words, err)
+		}
+	}
+}
+
 func TestCentreSetsOnlyItsOwnSettings(t *testing.T) {
 	for want, options := range map[string]Options{
 		"can set only":   {"after": "archive:/etc"},

@@ -52,7 +52,10 @@ func TestOptionsOfAnOutbox(t *testing.T) {
 		"s=data,2024/out":                        "s=data,2024/out [] map[]",
 		"s=data,month=2/out/":                    "s=data,month=2/out/ [] map[]",
 		"s=data,ordered,hours=Sat Europe/Berlin": "not an option",
-		"s=data,archive=/a/b":                    "not an option",
+		"s=data,archive=/a/b":                    "--archive DIRECTORY",
+		"s=data,rate:1MB/s":                      "as in rate=VALUE",
+		"s=data,rate 1MB/s":                      "as in rate=VALUE",
+		"s=data,22:00-06:00 Europe/Berlin":       "not an option",
 		"s=data,1MB/s":                           "not an option",
 
 		"s,numbered":            "it belongs to --collect",
@@ -100,6 +103,7 @@ func TestReleasedPathWithACommaKeepsItsMeaning(t *testing.T) {
 	for _, schema := range []config.Schema{config.OutboxSchema(), config.InboxSchema()} {
 		for _, rest := range []string{
 			"date=1/c", "date=1/s", "rate=8000/c", "name=John Doe/c", "filter=red/c", "id=7,port=2/c", "ordered,day=Mon,b/c", "tz=Europe/Berlin", "rate=1MB/s/",
+			"rate 1/s", "room4b/h", "06:00-14:00 Shift/out",
 		} {
 			for _, target := range []string{"x=missing," + rest, "x=present," + rest} {
 				checkValues(t, schema, map[string]string{target: target + " [] map[]", target + ",subdirectories": target + " [] map[subdirectories:true]"})

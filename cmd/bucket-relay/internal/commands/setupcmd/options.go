@@ -118,6 +118,15 @@ func noteOptionsInPath(w io.Writer, dir string) {
 	}
 }
 
+// printNewWarnings prints the warnings that a change adds to the configuration.
+func printNewWarnings(w io.Writer, before, after config.Problems) {
+	for _, p := range after {
+		if !slices.ContainsFunc(before, func(old config.Problem) bool { return old.Message == p.Message }) {
+			fmt.Fprintf(w, "warning: %s\n", p.ForOptions())
+		}
+	}
+}
+
 // noteSwitchesLeftOn explains each no-NAME that has not turned its setting off.
 func noteSwitchesLeftOn(w io.Writer, options setup.LocalOptions, cfg config.Config) {
 	for _, name := range options.LeftOn(cfg) {
