@@ -104,6 +104,16 @@ func TestWritableFileOpensItsDirectory(t *testing.T) {
 	}
 }
 
+func TestMountedScriptNeedsARestart(t *testing.T) {
+	dir, p := t.TempDir(), newTestPlan()
+	nodetest.MustWrite(t, dir+"/load.sh", "")
+	p.Settings.Readable = []string{dir, dir + "/load.sh"} // as in a home directory
+	_, err := p.OpenCommand([]string{"sh", dir + "/load.sh", dir})
+	if notes := strings.Join(p.Notes, "\n"); err != nil || strings.Count(notes, "restart") != 1 || !strings.Contains(notes, "load.sh, run") {
+		t.Errorf("got %q, %v", notes, err)
+	}
+}
+
 func TestCommandSharesTheTemporaryDirectories(t *testing.T) {
 	for _, dir := range []string{"/tmp", "/var/tmp/done", "/srv/done"} {
 		got := service.InstanceSettings{Writable: []string{dir}, RunsCommand: true}.DropIn("each")

@@ -91,6 +91,7 @@ func (p *Plan) Require(path string) (string, error) {
 	path, err := p.Open(path)
 	if err == nil {
 		p.Needed = appendNew(p.Needed, path)
+		p.noteMountedFile(path)
 	}
 	return path, err
 }
@@ -133,11 +134,16 @@ func (p *Plan) OpenCommand(command []string) ([]string, error) {
 
 // noteProgram adds the consequences of a program's place and owner to the notes.
 func (p *Plan) noteProgram(path string) {
-	if slices.Contains(p.Settings.Readable, path) { // an editor replaces the file, and the mount keeps the old version
-		p.Notes = append(p.Notes, fmt.Sprintf("after a change of %s, run: sudo systemctl restart %s", path, p.Unit()))
-	}
+	p.noteMountedFile(path)
 	if owner := perm.OwnerOf(path); owner.UID > 0 && owner.UID != p.definition.User.UID {
 		p.Notes = append(p.Notes, fmt.Sprintf("%s belongs to %s, who can therefore run any command as %s", path, owner.Name, p.definition.User.Name))
+	}
+}
+
+// noteMountedFile adds a note if a file has a mount of its own, which keeps the old version after an editor replaces it.
+func (p *Plan) noteMountedFile(path string) {
+	if isDir := exists(path + "/"); !isDir && slices.Contains(p.Settings.Readable, path) {
+		p.Notes = appendNew(p.Notes, fmt.Sprintf("after a change of %s, run: sudo systemctl restart %s", path, p.Unit()))
 	}
 }
 
