@@ -51,6 +51,13 @@ func completeEach(p *instance.Plan, cfg *each.Config) (inbox string, command []s
 	if inbox, err = openSpool(p, cfg.Inbox, "--collect"); err != nil {
 		return "", nil, err
 	}
+	if node, err := setup.Inspect(setup.ServiceConfig, nil); err == nil { // each needs no node
+		notes, err := checkInbox(node.Config, inbox, cfg.Ordered)
+		if err != nil {
+			return "", nil, err
+		}
+		p.Notes = append(p.Notes, notes...)
+	}
 	if cfg.Grace > each.DefaultGrace {
 		p.Settings.Grace = cfg.Grace
 	}
@@ -66,6 +73,27 @@ func completeEach(p *instance.Plan, cfg *each.Config) (inbox string, command []s
 	}
 	command, err = p.OpenCommand(cfg.Command)
 	return inbox, append([]string{"--"}, command...), err
+}
+
+// checkInbox compares the directory of each with the node's configuration, and returns notes for the operator.
+func checkInbox(node config.Config, dir string, isOrdered bool) (notes []string, _ error) {
+	resolved, isSame := config.Resolve(dir), map[string]bool{}
+	for _, d := range node.Directories() {
+		isSame[d.Path] = d.Resolved == resolved
+	}
+	for _, col := range node.Collectors {
+		if !isSame[col.Spool] {
+			continue
+		}
+		if isOrdered && !col.Numbered {
+			return nil, fmt.Errorf("--ordered needs a numbered inbox; first run %s", cli.Suggest("add", "--collect", string(col.Cluster)+"="+col.Spool+",numbered"))
+		}
+		return nil, nil
+	}
+	if slices.ContainsFunc(node.Uploaders, func(u config.Uploader) bool { return isSame[u.Dir()] }) {
+		return nil, fmt.Errorf("the node sends the files of %s, and each would remove them; name one of the inboxes that %s lists", dir, cli.Suggest("spools"))
+	}
+	return []string{fmt.Sprintf("%s is not an inbox in %s, so that node reports no failures of this service", dir, node.File)}, nil
 }
 
 // ownService returns the commands for the packaged unit that runs this process, if there is one.
