@@ -15,6 +15,8 @@ start_webhook() {
   retry on b 'ss -Hltn | grep :8099'
 }
 
+await_shop() { retry on b 'sudo bucket-relay sites | grep "^shop-1 .* current "'; }
+
 ordered_delivery() {
   on a 'sudo bucket-relay add --send sales,ordered'
   on b 'sudo bucket-relay add --collect sales,numbered'
@@ -26,6 +28,7 @@ ordered_delivery() {
 price_list() {
   local price
   on b 'sudo bucket-relay add --send prices,ordered --site shop-1' # below the --dir of init
+  await_shop
   on a 'sudo bucket-relay add --collect prices,replace'
   for price in 40 45; do
     on b "echo $price | sudo -u bucket-relay tee /srv/hub/out/prices/.new; sudo mv /srv/hub/out/prices/{.new,list}"
@@ -33,25 +36,29 @@ price_list() {
   done
 }
 
+# is_held_by_rate writes a new file each time, because an earlier file may have left before the shop applied the rate.
+is_held_by_rate() { till "slow-$SECONDS" 500000 && on a 'sudo bucket-relay spools --json | grep held_by_rate'; }
+
 rate_from_the_centre() {
   on b "sudo bucket-relay sites set 'shop-*' --send sales,rate=1KB/s"
-  retry on b 'sudo bucket-relay sites | grep "^shop-1 .* current "'
-  till slow 500000
-  retry on a 'sudo bucket-relay spools --json | grep held_by_rate'
+  await_shop
+  retry is_held_by_rate
   on b "sudo bucket-relay sites set 'shop-*' --send sales,no-rate"
-  retry on b 'sudo ls /srv/hub/in/sales | grep slow'
+  till last 500000
+  retry on b 'sudo ls /srv/hub/in/sales | grep last'
 }
 
 alarms_on_two_members() {
   local cure
   on a "sudo systemctl stop bucket-relay; sudo sh -c 'rm -r /etc/bucket-relay/* /var/lib/bucket-relay/* /srv/relay'
     echo $(on b 'sudo bucket-relay invite a --member') | sudo bucket-relay join --advertise ${address[a]} --start"
+  retry on a 'sudo bucket-relay members | grep "^b .*alive"'
   says a 'sudo bucket-relay notify test' 'notify[0] accepted'
   says a 'sudo bucket-relay close --notify 0 --expect stock' 'Make the same change on b'
   retry on a '[[ $(sudo bucket-relay health | grep -c "alarms would end with the loss of b") == 2 ]]'
-  cure=$(on a 'sudo bucket-relay health | grep -o "sudo bucket-relay add --expect [^\`]*"')
+  cure=$(retry on a 'sudo bucket-relay health | grep -o "sudo bucket-relay add --expect [^\`]*"')
   on a "echo $1 | $cure --notify -"
-  retry on a '[[ $(sudo bucket-relay health) != *differs* ]]'
+  retry on a 'health=$(sudo bucket-relay health); [[ $health != *differs* && $health != *"alarms would end"* ]]'
 }
 
 options() {

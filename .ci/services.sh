@@ -32,6 +32,10 @@ arrives() { # arrives INBOX NAME
 
 spools_show() { [[ $(bucket-relay spools) == *"$1"* ]]; }
 
+log_shows() { [[ $("${as_tester[@]}" "$(bucket-relay spools | sed -n "s/^ *command's log *//p")") == *"$1"* ]]; }
+
+listens() { [[ $(ss -Hltn "sport = $1") ]]; }
+
 write_importer() { printf '%s\n' "$@" | install /dev/stdin /usr/local/bin/import-order; }
 
 # serves_a_command follows each.md, and then makes mistakes that must leave the service alone.
@@ -47,6 +51,7 @@ serves_a_command() {
   rejects 'permission denied' "${start[@]}" -- only-root
   rejects missing-language "${start[@]}" -- no-interpreter
   rejects 'grant bucket-relay /opt/closed' "${start[@]}" --out /opt/closed -- cat
+  rejects 'each would remove them' bucket-relay each /srv/relay/out --start -- cat
   rejects 'with sudo' "${as_tester[@]}" "${start[*]} -- cat"
   [[ -e /proc/$pid ]] && grep -q import-order /etc/bucket-relay/each/orders/options || fail "a failed check has changed the service"
 }
@@ -55,7 +60,7 @@ retries_a_repaired_command() {
   local later=/srv/orders/in/.relay/each/later
   arrives /srv/orders/in order-1
   eventually "spools shows the last line" spools_show 'no database'
-  prints 'no database' "${as_tester[@]}" "$(bucket-relay spools | sed -n "s/^ *command's log *//p")"
+  eventually "the printed command shows the log" log_shows 'no database'
   systemctl stop bucket-relay-each@orders
   mv "$later"/* "$later/$((EPOCHSECONDS + 6000)).9.9" # as after nine attempts
   install -d -o bucket-relay /var/lib/orders
@@ -168,6 +173,7 @@ serves_a_bucket() {
       close $c;
     }' &
   store=$!
+  eventually "the stand-in for S3 listens" listens 9000
   rejects 'cannot get S3 credentials' "${fetch[@]}" --start
   printf '%s\n' '[acme]' aws_access_key_id=partner aws_secret_access_key=secret | install -D -m 0600 /dev/stdin /home/tester/.aws/credentials
   AWS_PROFILE=acme "${fetch[@]}" --start
