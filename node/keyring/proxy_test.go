@@ -24,7 +24,7 @@ func TestProxyHeaderIsRejectedAfterTheRequest(t *testing.T) {
 		for _, header := range []string{"PROXY TCP4 192.0.2.1 192.0.2.2 1 443\r\n", proxyV2 + "\x21\x11\x00\x0c123456789abc"} {
 			synctest.Test(t, func(t *testing.T) {
 				client, server := net.Pipe()
-				defer client.Close()
+				defer func() { _ = client.Close() }()
 				go func() {
 					if err := serve(server); !errors.Is(err, ErrProxyHeader) {
 						t.Errorf("%q: the server returned %v", header, err)
