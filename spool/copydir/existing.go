@@ -24,19 +24,23 @@ var ErrUnreadableDir = errors.New(intake.UnreadableDir.Text)
 type Existing struct {
 	Dir            string
 	Subdirectories bool
-	Ignore         *regexp.Regexp // may be nil
+	// Ignore, Filter and Final are the settings ignore, filter and final_names. Each may be nil.
+	Ignore, Filter, Final *regexp.Regexp
 }
 
-// Survey returns the number and the total size of the files, without lock files and temporary files.
+// Survey returns the number and the total size of the files that would be sent.
 func Survey(ctx context.Context, in Existing) (files int, bytes int64, err error) {
 	err = in.each(ctx, func(v remote.Version) error {
-		files, bytes = files+1, bytes+v.Size
+		if in.Filter == nil || in.Filter.MatchString(v.Name) {
+			files, bytes = files+1, bytes+v.Size
+		}
 		return nil
 	})
 	return files, bytes, err
 }
 
 // SkipExisting writes a log in which the present files are skipped. The caller stores it at LogPath before the first Run.
+// The log includes the files that Filter excludes, so a wider filter does not send them later.
 func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 	t := transaction{Format: logFormat, Head: 1, Feeds: []*feed{{feedID: feedID{Lane: laneSkipped}}}}
 	flush := func() error {
@@ -74,9 +78,8 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 			if e.Kind == remote.Unlisted {
 				unreadable = e.Name
 			}
-			isUnfinished := isScratch(e.Name) || spool.IncompleteSuffix(e.Name) != ""
 			isSendable := e.Kind == remote.Regular && spool.CheckPath(e.Name) == nil
-			if isSendable && !isUnfinished && !intake.Ignores(in.Ignore, e.Name, false) {
+			if isSendable && !in.isUnfinished(e.Name) && !intake.Ignores(in.Ignore, e.Name, false) {
 				if err := visit(e.Version); err != nil {
 					return err
 				}
@@ -88,4 +91,11 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 		return fmt.Errorf("%q %w", unreadable, ErrUnreadableDir)
 	}
 	return err
+}
+
+func (in Existing) isUnfinished(name string) bool {
+	if in.Final != nil && in.Final.MatchString(name) {
+		return false
+	}
+	return isScratch(name) || spool.IncompleteSuffix(name) != ""
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -191,6 +192,26 @@ func TestLongNamesAreSent(t *testing.T) {
 		r.start()
 		r.cutPower(nil)
 		r.want(first, files...)
+	})
+}
+
+func TestExistingFilesFollowTheSettings(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a.csv=1", "final.tmp=2", "final.part=3", "other.tmp=4", "filtered.txt=5", strings.Repeat("deep/", spool.MaxDepth+2)+"b.csv=6")
+		existing := Existing{
+			Dir: r.src, Subdirectories: true,
+			Ignore: regexp.MustCompile("deep"), Filter: regexp.MustCompile("csv|tmp|part"), Final: regexp.MustCompile("final"),
+		}
+		if files, _, err := Survey(r.t.Context(), existing); files != 3 || err != nil {
+			t.Errorf("found %d files: %v", files, err)
+		}
+		var log bytes.Buffer
+		r.must(SkipExisting(r.t.Context(), existing, &log))
+		for name, want := range map[string]bool{"final.tmp": true, "final.part": true, "filtered.txt": true, "other.tmp": false} {
+			if got := strings.Contains(log.String(), name); got != want {
+				t.Errorf("%s is skipped: %t, want %t", name, got, want)
+			}
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 
@@ -65,6 +66,34 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 	return c.validate()
 }
 
+// ExistingFiles selects the present files of a copied directory by its options.
+func (p Plan) ExistingFiles(s Spool) copydir.Existing {
+	pattern := func(option string) (compiled *regexp.Regexp) {
+		if text := p.Local.Copy.of(s)[option]; text != "" {
+			compiled, _ = regexp.Compile(text) // Apply reports the error
+		}
+		return compiled
+	}
+	return copydir.Existing{
+		Dir: s.Path, Subdirectories: p.Local.Copy.Subdirectories(s, p.Subdirectories),
+		Ignore: pattern("ignore"), Filter: pattern("filter"), Final: pattern("final_names"),
+	}
+}
+
+// ExistingFiles selects the present files of a copied directory by its new settings.
+func (c *Change) ExistingFiles(o Opened) copydir.Existing {
+	for _, u := range c.Next.Uploaders {
+		if u.Copy == o.Path {
+			return existingOf(u)
+		}
+	}
+	return copydir.Existing{Dir: o.Path, Subdirectories: o.Subdirectories}
+}
+
+func existingOf(u config.Uploader) copydir.Existing {
+	return copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Ignore: u.Ignore, Filter: u.Filter, Final: u.FinalNames}
+}
+
 // HasRecord reports whether the node has copied or skipped the files of a directory before.
 func (c *Change) HasRecord(copied string) bool {
 	return slices.ContainsFunc(c.Next.Uploaders, func(u config.Uploader) bool { return u.Copy == copied && exists(c.recordOf(u)) })
@@ -97,7 +126,7 @@ func (c *Change) skipExisting(ctx context.Context, in *installer) error {
 					return err
 				}
 			}
-			return copydir.SkipExisting(ctx, copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Ignore: u.Ignore}, f)
+			return copydir.SkipExisting(ctx, existingOf(u), f)
 		})
 		if err != nil {
 			return fmt.Errorf("record the existing files of %s: %w", u.Copy, err)

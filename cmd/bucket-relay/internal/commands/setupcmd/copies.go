@@ -68,7 +68,7 @@ func (f *spoolFlags) chooseForPlan(ctx context.Context, c *cli.Call, p *setup.Pl
 		return nil
 	}
 	for _, s := range p.CopyDirs {
-		if skips, err := f.skips(ctx, c, s, p.Local.Copy.Subdirectories(s, p.Subdirectories), yes); err != nil {
+		if skips, err := f.skips(ctx, c, s, p.ExistingFiles(s), yes); err != nil {
 			return err
 		} else if skips {
 			p.Skipped = append(p.Skipped, s.Path)
@@ -78,7 +78,7 @@ func (f *spoolFlags) chooseForPlan(ctx context.Context, c *cli.Call, p *setup.Pl
 }
 
 // chooseForChange is chooseForPlan for add. It returns the consequences for directories that have a record.
-func (f *spoolFlags) chooseForChange(ctx context.Context, c *cli.Call, change *setup.Change, yes bool) (consequences []string, _ error) {
+func (f *addFlags) chooseForChange(ctx context.Context, c *cli.Call, change *setup.Change, yes bool) (consequences []string, _ error) {
 	for _, o := range change.Outboxes {
 		switch {
 		case !o.IsCopied || !o.GainsFiles():
@@ -87,10 +87,13 @@ func (f *spoolFlags) chooseForChange(ctx context.Context, c *cli.Call, change *s
 		case change.HasRecord(o.Path):
 			consequences = append(consequences, o.Path+" has been copied before. All its files that were neither sent nor skipped will be sent.")
 		default:
-			if skips, err := f.skips(ctx, c, o.Spool, o.Subdirectories, yes); err != nil {
+			if skips, err := f.skips(ctx, c, o.Spool, change.ExistingFiles(o), yes); err != nil {
 				return nil, err
 			} else if skips {
 				change.Skipped = append(change.Skipped, o.Path)
+			} else if len(f.sites) > 0 {
+				fmt.Fprintf(c.Stderr, "note: a site that opens its inbox late, for example because it is offline now, gets the earlier files "+
+					"only if that inbox has the option replace; otherwise use %s\n", c.Suggest("resend"))
 			}
 		}
 	}
@@ -98,18 +101,18 @@ func (f *spoolFlags) chooseForChange(ctx context.Context, c *cli.Call, change *s
 }
 
 // skips describes the existing files of a directory, and reports whether the operator wants them skipped.
-func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, subdirectories, yes bool) (bool, error) {
-	files, size, err := copydir.Survey(ctx, copydir.Existing{Dir: s.Path, Subdirectories: subdirectories})
+func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, existing copydir.Existing, yes bool) (bool, error) {
+	files, size, err := copydir.Survey(ctx, existing)
 	isPartial := errors.Is(err, copydir.ErrUnreadableDir)
 	switch {
 	case isPartial && f.skipExisting:
-		return false, fmt.Errorf("cannot skip the files in %s: %w; make it readable, or send the existing files with --yes; nothing was changed", s.Path, err)
+		return false, fmt.Errorf("cannot skip the files in %s: %w; make it readable, match it with `ignore`, or send the existing files with --yes; nothing was changed", s.Path, err)
 	case isPartial:
 		fmt.Fprintf(c.Stderr, "warning: in %s, %v, so its files are not counted; make it readable, or match it with `ignore`\n", s.Path, err)
 	case err != nil:
 		return false, fmt.Errorf("count the files in %s: %w; nothing was changed", s.Path, err)
 	}
-	if !subdirectories {
+	if !existing.Subdirectories {
 		content, _ := setup.Survey(s.Path, false, func(string) bool { return true }) // it has just been read
 		noteSkippedDirs(c.Stderr, s.Path, content)
 	}
