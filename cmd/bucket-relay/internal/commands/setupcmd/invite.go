@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
@@ -193,7 +194,7 @@ func describeNetwork(ctx context.Context, c *cli.Call, inv *setup.Invitation) ([
 	switch {
 	case len(alive) == 0 || inv.NetworkID == "":
 		return nil, fmt.Errorf("node %s has no network yet (%s); try again when %s reports that it is ready",
-			status.Name, status.Reason, c.Suggest("status"))
+			status.Name, console.Printable(status.Reason), c.Suggest("status"))
 	case slices.ContainsFunc(alive, func(m httpapi.Member) bool { return m.Name == inv.Name }):
 		return nil, fmt.Errorf("a running member is already named %s; choose another name, or stop that member to replace it", inv.Name)
 	}

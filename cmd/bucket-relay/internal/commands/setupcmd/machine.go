@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
@@ -171,7 +172,7 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	if m.start { // before the warnings, because systemd adjusts the data directory's owner
 		how := launch.Options{UseSystemd: m.useSystemd, Offline: m.offline}
 		if running, startErr = launch.Start(ctx, p, result, how); startErr == nil && running.Condition.Status == spool.StatusStuck {
-			fmt.Fprintf(c.Stderr, "warning: %s; %s\n", running.Condition.Reason, running.Condition.Remedy)
+			fmt.Fprintf(c.Stderr, "warning: %s; %s\n", console.Printable(running.Condition.Reason), console.Printable(running.Condition.Remedy))
 		}
 		result.Config.DataDir = how.DataDir(p, result)
 	}
