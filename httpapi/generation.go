@@ -6,7 +6,7 @@ import (
 )
 
 // GenerationNotice is the body and the response of POST /v1/internal/generation. With it, members that are not connected
-// tell each other to which generation of their network they belong.
+// report to each other to which generation of their network they belong.
 type GenerationNotice struct {
 	NodeID     string `json:"node_id"`
 	Name       string `json:"name"`

@@ -18,7 +18,7 @@ type Notified struct {
 
 // SentEvent is an event that a webhook has received.
 type SentEvent struct {
-	State string `json:"state"`  // equal for two events of which the second would tell nothing new
+	State string `json:"state"`  // equal for two events of which the second would report nothing new
 	AgeMS int64  `json:"age_ms"` // time since it was sent
 }
 

@@ -1672,7 +1672,7 @@ components:
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the problem began, in UTC, if known' }
     GenerationNotice:
-      description: 'The body and the response of POST /v1/internal/generation. With it, members that are not connected tell each other to which generation of their network they belong.'
+      description: 'The body and the response of POST /v1/internal/generation. With it, members that are not connected report to each other to which generation of their network they belong.'
       type: object
       required: [node_id, name, network_id, generation, has_log, http, gossip]
       properties:
@@ -2273,7 +2273,7 @@ components:
       type: object
       required: [state, age_ms]
       properties:
-        state: { type: string, description: 'equal for two events of which the second would tell nothing new' }
+        state: { type: string, description: 'equal for two events of which the second would report nothing new' }
         age_ms: { type: integer, format: int64, description: 'time since it was sent' }
     SharedSettings:
       description: 'The response to GET /v1/internal/settings. It has a checksum of each setting that all members should share. A checksum is empty if the setting is absent.'
@@ -2297,7 +2297,7 @@ components:
         silent: { type: boolean, description: 'the site has missed three heartbeats' }
         address: { type: string, description: 'the IP address that the last contact came from' }
         server: { type: string, description: 'name of the member that had the last contact' }
-        restored: { type: string, format: date-time, description: 'The time of a restore since which the site has had no contact. The site then counts as silent, and its last contact and its report are those of the backup.' }
+        restored: { type: string, format: date-time, description: 'The time of a restore since which the site has had no contact. The site then counts as silent, and its last contact and its report come from the backup.' }
         redundancy: { $ref: '#/components/schemas/SiteRedundancy' }
         cut_off: { type: boolean, description: 'Set if the site has fallen silent together with others, and the cause is at the centre.' }
         clock_offset_s: { type: integer, format: int64, description: 'How many seconds the site''s clock is ahead, or behind if it is negative. It is omitted up to 5 minutes.' }

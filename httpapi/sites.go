@@ -37,7 +37,7 @@ type Site struct {
 	Server      string    `json:"server,omitempty"`  // name of the member that had the last contact
 
 	// Restored is the time of a restore since which the site has had no contact. The site then counts as silent, and its
-	// last contact and its report are those of the backup.
+	// last contact and its report come from the backup.
 	Restored time.Time `json:"restored,omitzero"`
 
 	// Redundancy is omitted if the site has and reaches the addresses of all running members, or if the network has only one address.

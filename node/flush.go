@@ -46,7 +46,7 @@ func (n *Node) FlushAndClose(deadline time.Time) error {
 	return errors.Join(fmt.Errorf("%w (%s); start the node again to send the complete files", ErrUndelivered, strings.Join(left, ", ")), err)
 }
 
-// sayFarewell tells the members that a short-lived site has ended, and how many files it leaves. A site with an inbox or
+// sayFarewell reports to the members that a short-lived site has ended, and how many files it leaves. A site with an inbox or
 // with a token for its name is expected to return, so the members must keep it and notice its silence.
 func (n *Node) sayFarewell() {
 	if token, _ := n.access.OwnToken(); token.Holder != "" || len(n.config().Collectors) > 0 {

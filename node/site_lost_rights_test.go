@@ -66,7 +66,7 @@ func (s *restoredShop) set(change httpapi.SiteChange) {
 	s.mustSet(change)
 }
 
-// mustRestore stops the site, and replaces the hub with one that continues from the backup.
+// mustRestore stops the site, and replaces the hub with a member that continues from the backup.
 func (s *restoredShop) mustRestore() {
 	s.t.Helper()
 	s.mustLoseHub()

@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// This file compares a site's token with its grant, part by part. A part that differs, although nobody has decided it
+// This file compares a site's token with its grant, part by part. A part that differs, although no operator has decided it
 // since the token was issued, comes from a change that a restore has lost.
 
 // The names of the parts of a site's rights, besides its scopes, [OptionPart] and [SendOptionParts]. They are

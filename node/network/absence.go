@@ -217,7 +217,7 @@ func (c census) describe(a absence) string {
 	return c.advise(a).summary + "; no contact since " + formatTime(a.since)
 }
 
-// condition describes an absent member. Without a quorum, the remedy is that of the quorum, unless the member only needs
+// condition describes an absent member. Without a quorum, the quorum's remedy applies, unless the member only needs
 // to be started and has no vote.
 func (c census) condition(a absence) spool.Condition {
 	adv := c.advise(a)

@@ -97,7 +97,7 @@ func (c *client) leaveSites(ctx context.Context) {
 	}
 }
 
-// SayFarewell ends the polls of a client node, and tells the members that the site does not expect to return. Only Close
+// SayFarewell ends the polls of a client node, and reports to the members that the site does not expect to return. Only Close
 // may follow it. After a failure the site becomes silent, and keeps its last report.
 func (n *Network) SayFarewell(ctx context.Context, left site.Remainder) {
 	_, c := n.parts()

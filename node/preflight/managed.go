@@ -14,7 +14,7 @@ import (
 var errBaseMissing = errors.New("the base directory or its content is missing")
 
 // CreateManaged creates the managed directories that the node has never opened. It returns the
-// configuration without those that it could not create, which are added to Unmet. A directory that the
+// configuration without the directories that it could not create, which are added to Unmet. A directory that the
 // node has opened before is not created again, because its file system may not be mounted yet.
 func CreateManaged(c config.Config) config.Config {
 	if c.Managed.BaseDir == "" {

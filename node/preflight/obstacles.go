@@ -149,7 +149,7 @@ func (a *access) checkDirs(hint string) {
 	}
 }
 
-// isManaged reports whether a path is that of a managed outbox or inbox.
+// isManaged reports whether a path names a managed outbox or inbox.
 func (a *access) isManaged(path string) bool {
 	return slices.ContainsFunc(a.Uploaders, func(u config.Uploader) bool { return u.Managed && u.Spool == path }) ||
 		slices.ContainsFunc(a.Collectors, func(col config.Collector) bool { return col.Managed && col.Spool == path })

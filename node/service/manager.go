@@ -9,7 +9,7 @@ import (
 // User is the user that the package creates and the packaged unit runs as.
 const User = "bucket-relay"
 
-// Manager is the service manager of a machine. "The service" is the one that runs the node.
+// Manager is the service manager of a machine. "The service" is the service that runs the node.
 type Manager interface {
 	// IsInstalled reports whether the manager runs and knows the service.
 	IsInstalled(ctx context.Context) bool
@@ -34,7 +34,7 @@ type Manager interface {
 	EnableSidecars(ctx context.Context, names []string) error
 	Restart(ctx context.Context) error
 	Stop(ctx context.Context) error
-	// Suspend stops the node, each and fetch. resume starts those that were running; call it even after an error.
+	// Suspend stops the node, each and fetch. resume starts the services that were running; call it even after an error.
 	Suspend(ctx context.Context) (resume func() error, err error)
 }
 

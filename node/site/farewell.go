@@ -17,7 +17,7 @@ type Remainder struct {
 	AtLeast bool // the site may hold more files
 }
 
-// SayFarewell tells a member that the site has ended. Without a remainder, the site leaves the list of sites. Otherwise it
+// SayFarewell reports to a member that the site has ended. Without a remainder, the site leaves the list of sites. Otherwise it
 // stays there with a last report, which members of every version show as stuck. The site must have stopped polling.
 func (p *Poller) SayFarewell(ctx context.Context, c *httpapi.Client, left Remainder) error {
 	err := p.sendFarewell(ctx, c, left)

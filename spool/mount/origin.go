@@ -12,7 +12,7 @@ import (
 type Origin struct {
 	Path       string // with symbolic links resolved
 	FileSystem string // the type and id of the file system
-	Dir        string // the path within the file system, which tells bind mounts and container volumes apart
+	Dir        string // the path within the file system, which distinguishes bind mounts and container volumes
 
 	mount entry
 }

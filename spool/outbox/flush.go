@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// BeginFlush tells the outbox that its node stops after the given time. See [intake.Finder.BeginFlush].
+// BeginFlush notifies the outbox that its node stops after the given time. See [intake.Finder.BeginFlush].
 func (o *Outbox) BeginFlush(flush time.Duration) { o.finder.BeginFlush(flush) }
 
 // FlushWait returns the longest time for which a closed file must be unchanged during a flush of the given length,

@@ -160,7 +160,7 @@ func (s *originStore) nextID(it Item, fixed bool, queues ...string) spool.ID {
 	return id
 }
 
-// resembles reports whether both ids of another origin are of the same runs as those of o, and within tolerance of them.
+// resembles reports whether both ids of another origin are of the same runs as the ids of o, and within tolerance of them.
 func (o origin) resembles(other origin, tolerance time.Duration) bool {
 	isNear := func(a, b fileKey) bool {
 		return a.epoch == b.epoch && max(a.seq, b.seq)-min(a.seq, b.seq) <= 2*uint64(tolerance.Microseconds())

@@ -59,7 +59,7 @@ func Inherit(dir *os.File, name string, users []*userdb.User, keepGroup bool) (E
 }
 
 // Withdraw reverses [Permit] and [Inherit] for one ACL: it reduces a user's entry to the rights in keep, and removes an
-// entry that is then empty. It leaves an entry that restricts the user, so that nobody gains a right.
+// entry that is then empty. It leaves an entry that restricts the user, so that no user gains a right.
 func Withdraw(dir *os.File, name string, kind Kind, user *userdb.User, keep Rights) (Edit, error) {
 	return edit(dir, name, kind, func(a, _ ACL, info fs.FileInfo) (ACL, []*userdb.User) {
 		entry := Subject{TagUser, uint32(user.UID)}

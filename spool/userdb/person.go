@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The range of login accounts begins at UID_MIN of login.defs(5), and excludes nobody.
+// The range of login accounts begins at UID_MIN of login.defs(5), and excludes the account "nobody".
 const (
 	defaultFirstLoginID = 1000
 	nobodyID            = 65534

@@ -28,7 +28,7 @@ type User struct {
 	IsUnlisted bool
 }
 
-// IDs returns the arguments for a change of owner. Those of a nil User change nothing.
+// IDs returns the arguments for a change of owner. The ids of a nil User change nothing.
 func (u *User) IDs() (uid, gid int) {
 	if u == nil {
 		return -1, -1

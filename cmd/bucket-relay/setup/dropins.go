@@ -115,7 +115,7 @@ func settingsOf(text string) []string {
 	return slices.DeleteFunc(slices.Sorted(strings.Lines(text)), func(line string) bool { return line[0] == '#' })
 }
 
-// writeDropIns replaces the drop-ins, and removes those that are no longer needed.
+// writeDropIns replaces the drop-ins, and removes the obsolete drop-ins.
 func (c *Change) writeDropIns(in *installer) error {
 	files, err := c.changedDropIns()
 	if err != nil {

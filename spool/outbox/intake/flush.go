@@ -64,7 +64,7 @@ func (f *Finder) followFlush() {
 	}
 }
 
-// UnfinishedHidden returns the hidden files that a program may still publish: those that are open for writing, or have
+// UnfinishedHidden returns the hidden files that a program may still publish. They are open for writing, or have
 // changed within the time quiet. It also searches hidden directories, except the one at the path archive. It reads the disk,
 // and examines at most Bounds.Checks hidden entries.
 func (f *Finder) UnfinishedHidden(ctx context.Context, quiet time.Duration, archive string) ([]string, error) {

@@ -61,7 +61,7 @@ func (d *syncedDisk) walk(visit func(path string)) {
 	}))
 }
 
-// atRisk returns the paths that a power cut could leave incomplete, and those that it could lose or set back.
+// atRisk returns the paths that a power cut could leave incomplete, and the paths that it could lose or set back.
 func (d *syncedDisk) atRisk() (incomplete, volatile []string) {
 	d.walk(func(path string) {
 		ino, now := d.read(path)

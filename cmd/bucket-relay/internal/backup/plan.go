@@ -110,7 +110,7 @@ func (p *planner) addReadOnly(e Entry, hasContent bool) {
 	}
 }
 
-// addPresent adds an entry that needs only its permissions. A user other than root cannot set those of another user's
+// addPresent adds an entry that needs only its permissions. A user other than root cannot set the permissions of another user's
 // path, and keeps the path if it can use it. A container gets its volumes that way.
 func (p *planner) addPresent(e, present Entry) {
 	causes := p.trial.write(e)

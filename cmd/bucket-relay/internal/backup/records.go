@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 )
 
-// records returns the files of the data directory that tell the node about the restore: its state is in a backup, and
+// records returns the files of the data directory that describe the restore to the node: its state is in a backup, and
 // no site has returned yet.
 func (a Archive) records() ([]Entry, error) {
 	described, err := coverage.Describe(a.Snapshot, nil, a.Saved)

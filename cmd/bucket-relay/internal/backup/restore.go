@@ -78,7 +78,7 @@ func (a Archive) restore(o Options, sync func(*os.File) error) (Result, error) {
 	return p.result, nil
 }
 
-// Draft returns the configuration as it is after a restore with the given result, which may be that of a dry run.
+// Draft returns the configuration as it is after a restore with the given result, which may come from a dry run.
 func (a Archive) Draft(r Result) (config.Draft, error) {
 	d := config.Draft{NewFiles: map[string]config.NewFile{}, Tolerates: func(string) bool { return false }}
 	for _, e := range a.Entries {

@@ -47,7 +47,7 @@ func (c *Call) ProtectOutput(spools ...string) error {
 	return nil
 }
 
-// CheckSecretPath rejects a file in or below an outbox or inbox. It recognizes those that a node has opened, and the
+// CheckSecretPath rejects a file in or below an outbox or inbox. It recognizes the directories that a node has opened, and the
 // directories in spools.
 func CheckSecretPath(path string, spools ...string) error {
 	dir, err := filepath.EvalSymlinks(filepath.Dir(path))

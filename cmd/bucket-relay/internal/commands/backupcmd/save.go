@@ -157,7 +157,7 @@ func writeOutput(c *cli.Call, name string, raw []byte) error {
 	return nil
 }
 
-// record tells the member what an archive has, so that it can report later changes.
+// record sends the member what an archive has, so that it can report later changes.
 func record(ctx context.Context, member *httpapi.Client, a backup.Archive, cfg config.Config) error {
 	described, err := coverage.Describe(a.Snapshot, cfg.Security.Keys, a.Saved)
 	if err != nil {
