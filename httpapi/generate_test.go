@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/httpapi/apitest/wiretest"
 )
 
 var update = flag.Bool("update", false, "rewrite the generated part of openapi.yaml")

@@ -8,8 +8,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin/tables"
 	"github.com/bucket-relay/bucket-relay/httpapi/listen"
-	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 )
 
 func TestTheManualHasTheLimits(t *testing.T) {

@@ -12,16 +12,16 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
-	"github.com/bucket-relay/bucket-relay/httpapi/legacy"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin/legacy"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin/login"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin/metrics"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin/tables"
 	"github.com/bucket-relay/bucket-relay/httpapi/listen"
-	"github.com/bucket-relay/bucket-relay/httpapi/login"
-	"github.com/bucket-relay/bucket-relay/httpapi/metrics"
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
-	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
-	"github.com/bucket-relay/bucket-relay/node/query"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
+	"github.com/bucket-relay/bucket-relay/node/status/query"
 )
 
 // openAdmin starts the admin API.

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin/login"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
-	"github.com/bucket-relay/bucket-relay/httpapi/login"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )

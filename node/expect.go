@@ -1,8 +1,8 @@
 package node
 
 import (
-	"github.com/bucket-relay/bucket-relay/node/expect"
-	"github.com/bucket-relay/bucket-relay/node/query"
+	"github.com/bucket-relay/bucket-relay/node/status/expect"
+	"github.com/bucket-relay/bucket-relay/node/status/query"
 )
 
 // newMonitor returns the monitor of the setting expect. It reads the members' histories, and never a site's.

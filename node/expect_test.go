@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
-	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/status"
+	"github.com/bucket-relay/bucket-relay/node/status/notify"
 )
 
 // Three members and three sites run in this process. The last window has closed an hour ago.

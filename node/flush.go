@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/node/network/site"
 	"github.com/bucket-relay/bucket-relay/node/status"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/node/query"
+	"github.com/bucket-relay/bucket-relay/node/status/query"
 )
 
 // soleMember is a network without other nodes.

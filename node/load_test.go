@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/preflight"
+	"github.com/bucket-relay/bucket-relay/node/config/preflight"
 )
 
 // Obstacles asks the kernel about ports, so the test runs in real time.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/bucket-relay/bucket-relay/node/internal/naming"
+	"github.com/bucket-relay/bucket-relay/node/network/naming"
 )
 
 // namingHandler adds the attribute collector_name to warnings and errors that have the id of a collector or a queue.

@@ -9,11 +9,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/access"
-	"github.com/bucket-relay/bucket-relay/node/coverage"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
-	"github.com/bucket-relay/bucket-relay/node/generation"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
+	"github.com/bucket-relay/bucket-relay/node/network/generation"
+	"github.com/bucket-relay/bucket-relay/node/status/backupcheck"
 )
 
 // This file connects the parts that only a member has. They are looked up at each use, because the admin API and the
@@ -31,8 +31,8 @@ func (n *Node) fleetAdmin() (fleet.Admin, error) {
 	}, nil
 }
 
-// openCoverage returns the monitor of the member's backups.
-func (n *Node) openCoverage() *coverage.Monitor {
+// openBackupCheck returns the monitor of the member's backups.
+func (n *Node) openBackupCheck() *backupcheck.Monitor {
 	view := func() (fsm.View, error) {
 		m, err := n.network.Member()
 		if err != nil {
@@ -40,7 +40,7 @@ func (n *Node) openCoverage() *coverage.Monitor {
 		}
 		return m.View(), nil
 	}
-	return coverage.Open(coverage.Config{
+	return backupcheck.Open(backupcheck.Config{
 		Name: n.cfg.Name, ConfigFile: n.cfg.File, DataDir: n.cfg.DataDir, Backlog: n.id.Backlog(), View: view,
 		Keys: func() *keyring.Ring { return n.config().Security.Keys }, Logger: n.log,
 	})

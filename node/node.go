@@ -16,24 +16,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/coverage"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/deadletter"
-	"github.com/bucket-relay/bucket-relay/node/diskguard"
-	"github.com/bucket-relay/bucket-relay/node/expect"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
-	"github.com/bucket-relay/bucket-relay/node/internal/naming"
+	"github.com/bucket-relay/bucket-relay/node/history/deadletter"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/node/notify"
-	"github.com/bucket-relay/bucket-relay/node/query"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
+	"github.com/bucket-relay/bucket-relay/node/network/naming"
+	"github.com/bucket-relay/bucket-relay/node/network/site"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
-	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/node/status"
+	"github.com/bucket-relay/bucket-relay/node/status/backupcheck"
+	"github.com/bucket-relay/bucket-relay/node/status/expect"
+	"github.com/bucket-relay/bucket-relay/node/status/notify"
+	"github.com/bucket-relay/bucket-relay/node/status/query"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/mount"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -81,7 +81,7 @@ type Node struct {
 	activity *status.Recorder
 	notifier *notify.Notifier
 	expected *expect.Monitor
-	backups  *coverage.Monitor
+	backups  *backupcheck.Monitor
 	overview *query.Overview
 	admin    *access.Server
 

@@ -1,6 +1,6 @@
 package node
 
-import "github.com/bucket-relay/bucket-relay/node/notify"
+import "github.com/bucket-relay/bucket-relay/node/status/notify"
 
 // reachableMembers implements notify.Config.Peers.
 func (n *Node) reachableMembers() (peers []notify.Peer) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/bucket-relay/bucket-relay/node/offline"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 )
 
 // These types have moved to package offline. The aliases keep the released API.

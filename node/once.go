@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/diskguard"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // This file keeps a member that has lost its data directory from forming a second network. The evidence of the first

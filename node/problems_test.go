@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
-	"github.com/bucket-relay/bucket-relay/node/notify"
+	"github.com/bucket-relay/bucket-relay/node/status/notify"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

@@ -11,7 +11,7 @@ import (
 const maxOperands = 4
 
 // corePackages lists the trees that decide what happens to a file.
-var corePackages = []string{"node/delivery", "node/site", "spool/inbox", "spool/outbox"}
+var corePackages = []string{"node/sending/delivery", "node/network/site", "spool/inbox", "spool/outbox"}
 
 // mustHavePlainConditions reports whether a file is product code of the core packages.
 func mustHavePlainConditions(file string) bool {

@@ -14,76 +14,76 @@ const module = "github.com/bucket-relay/bucket-relay"
 // includes its subpackages unless it starts with "=". A new entry is a design decision: explain it
 // in the area's DESIGN.md.
 var allowedImports = map[string][]string{
-	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/copydir", "spool/each", "spool/fetch", "spool/remote"},
+	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/copydir", "spool/sidecar/each", "spool/sidecar/fetch", "spool/sidecar/remote"},
 	"node":       {"httpapi", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
 	"membership": {},
 	"spool":      {},
 	"fsm":        {},
 
-	"cmd/bucket-relay/console":    {},
-	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote", "spool/inbox", "fsm"}, // simulated sites implement network.Host, and send and receive files
-	"cmd/bucket-relay/bench":      {"cmd/bucket-relay/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
-	"cmd/bucket-relay/selftest":   {"cmd/bucket-relay/console", "node/service", "=spool", "=spool/disk", "spool/inbox"},                      // exercises the node's own code
-	"cmd/bucket-relay/send":       {"node/config", "node/httplink", "node/routing", "httpapi", "=spool", "spool/disk", "spool/inbox", "fsm"}, // only a test imports spool/inbox
-	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "node/preflight", "node/service", "node/site", "=spool", "spool/copydir", "=httpapi", "fsm"},
-	"cmd/bucket-relay/importer":   {"node/config", "node/routing", "=spool", "fsm"},
+	"cmd/bucket-relay/internal/cli/console": {},
+	"cmd/bucket-relay/systemtest":           {"node", "httpapi", "=spool", "spool/bucket", "spool/sidecar/each", "spool/sidecar/fetch", "spool/sidecar/remote", "spool/inbox", "fsm"}, // simulated sites implement network.Host, and send and receive files
+	"cmd/bucket-relay/internal/bench":       {"cmd/bucket-relay/internal/cli/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
+	"cmd/bucket-relay/internal/selftest":    {"cmd/bucket-relay/internal/cli/console", "node/machine/service", "=spool", "=spool/disk", "spool/inbox"},                // exercises the node's own code
+	"cmd/bucket-relay/internal/send":        {"node/config", "node/sending/httplink", "node/config/routing", "httpapi", "=spool", "spool/disk", "spool/inbox", "fsm"}, // only a test imports spool/inbox
+	"cmd/bucket-relay/internal/setup":       {"node/config", "node/machine/datadir", "node/keyring", "node/config/preflight", "node/machine/service", "node/network/site", "=spool", "spool/copydir", "=httpapi", "fsm"},
+	"cmd/bucket-relay/internal/importer":    {"node/config", "node/config/routing", "=spool", "fsm"},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
-	"node/nodetest":          {},
-	"node/nodetest/simnet":   {"httpapi/dial"},
-	"node/keyring":           {"=spool", "httpapi/dial"},
-	"node/datadir":           {},
-	"node/service":           {},
-	"node/sendwindow":        {},
-	"node/health":            {"=spool"},
-	"node/history":           {"=spool", "=spool/disk", "=spool/outbox"},
-	"node/internal/display":  {"=httpapi", "=spool", "fsm"},
-	"node/routing":           {"spool", "fsm"},
-	"node/config":            {"node/sendwindow", "node/keyring", "node/routing", "node/service", "spool", "fsm"},
-	"node/preflight":         {"node/config", "node/datadir", "node/keyring", "node/service", "httpapi/dial", "=spool"}, // only a test imports keyring
-	"node/httplink":          {"node/linktest", "httpapi", "spool"},
-	"node/linktest":          {"httpapi", "spool"},
-	"node/delivery/schedule": {},
-	"node/delivery":          {"node/sendwindow", "node/history", "httpapi/link", "httpapi/patch", "node/routing", "spool", "fsm"},
-	"node/consensus/voters":  {"fsm"},
-	"node/consensus/wire":    {},
-	"node/consensus/store":   {},
-	"node/consensus":         {"fsm"},
-	"node/internal/apierror": {"=node/consensus", "=httpapi", "fsm"},
-	"node/internal/naming":   {"node/config", "node/datadir", "=httpapi", "fsm"},
-	"node/access":            {"node/internal/apierror", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "spool/disk", "fsm"}, // only a test imports spool/disk
-	"node/fleet":             {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
-	"node/site":              {"node/access", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir
-	"node/generation":        {"node/consensus", "node/datadir", "httpapi", "=spool", "fsm"},
-	"node/network":           {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/fleet", "node/generation", "node/keyring", "node/site", "httpapi", "membership", "=spool", "fsm"},
-	"node/offline":           {"node/consensus", "node/datadir", "node/keyring", "httpapi", "spool", "fsm"},
-	"node/diskguard":         {"node/datadir", "node/health", "=spool", "=spool/disk"},
-	"node/coverage":          {"node/datadir", "node/health", "node/keyring", "httpapi", "=spool", "fsm"},
-	"node/deadletter":        {"node/internal/display", "node/history", "httpapi", "spool"},
-	"node/trace":             {"node/history", "httpapi", "spool"},
-	"node/notify":            {"node/internal/display", "node/config", "node/datadir", "node/health", "node/status", "httpapi", "=spool"},
-	"node/query":             {"node/internal/display", "node/history", "node/network", "node/trace", "httpapi", "=spool"},
-	"node/expect":            {"node/sendwindow", "node/config", "node/health", "node/history", "node/query", "httpapi", "=spool", "=spool/outbox", "fsm"}, // only a benchmark imports history
+	"node/nodetest":                  {},
+	"node/nodetest/simnet":           {"httpapi/dial"},
+	"node/keyring":                   {"=spool", "httpapi/dial"},
+	"node/machine/datadir":           {},
+	"node/machine/service":           {},
+	"node/config/sendwindow":         {},
+	"node/health":                    {"=spool"},
+	"node/history":                   {"=spool", "=spool/disk", "=spool/outbox"},
+	"node/internal/display":          {"=httpapi", "=spool", "fsm"},
+	"node/config/routing":            {"spool", "fsm"},
+	"node/config":                    {"node/config/sendwindow", "node/keyring", "node/config/routing", "node/machine/service", "spool", "fsm"},
+	"node/config/preflight":          {"node/config", "node/machine/datadir", "node/keyring", "node/machine/service", "httpapi/dial", "=spool"}, // only a test imports keyring
+	"node/sending/httplink":          {"node/nodetest/linktest", "httpapi", "spool"},
+	"node/nodetest/linktest":         {"httpapi", "spool"},
+	"node/sending/delivery/schedule": {},
+	"node/sending/delivery":          {"node/config/sendwindow", "node/history", "httpapi/transfer/link", "httpapi/transfer/patch", "node/config/routing", "spool", "fsm"},
+	"node/network/consensus/voters":  {"fsm"},
+	"node/network/consensus/wire":    {},
+	"node/network/consensus/store":   {},
+	"node/network/consensus":         {"fsm"},
+	"node/internal/apierror":         {"=node/network/consensus", "=httpapi", "fsm"},
+	"node/network/naming":            {"node/config", "node/machine/datadir", "=httpapi", "fsm"},
+	"node/access":                    {"node/internal/apierror", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool", "spool/disk", "fsm"}, // only a test imports spool/disk
+	"node/network/fleet":             {"node/internal", "node/access", "node/config", "node/network/consensus", "node/machine/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
+	"node/network/site":              {"node/access", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir
+	"node/network/generation":        {"node/network/consensus", "node/machine/datadir", "httpapi", "=spool", "fsm"},
+	"node/network":                   {"node/internal", "node/access", "node/config", "node/network/consensus", "node/machine/datadir", "node/network/fleet", "node/network/generation", "node/keyring", "node/network/site", "httpapi", "membership", "=spool", "fsm"},
+	"node/network/offline":           {"node/network/consensus", "node/machine/datadir", "node/keyring", "httpapi", "spool", "fsm"},
+	"node/machine/diskguard":         {"node/machine/datadir", "node/health", "=spool", "=spool/disk"},
+	"node/status/backupcheck":        {"node/machine/datadir", "node/health", "node/keyring", "httpapi", "=spool", "fsm"},
+	"node/history/deadletter":        {"node/internal/display", "node/history", "httpapi", "spool"},
+	"node/history/trace":             {"node/history", "httpapi", "spool"},
+	"node/status/notify":             {"node/internal/display", "node/config", "node/machine/datadir", "node/health", "node/status", "httpapi", "=spool"},
+	"node/status/query":              {"node/internal/display", "node/history", "node/network", "node/history/trace", "httpapi", "=spool"},
+	"node/status/expect":             {"node/config/sendwindow", "node/config", "node/health", "node/history", "node/status/query", "httpapi", "=spool", "=spool/outbox", "fsm"}, // only a benchmark imports history
 	"node/sending": {
-		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "node/httplink",
-		"node/network", "node/routing", "node/site", "node/trace", "node/diskguard", "httpapi", "spool", "fsm",
+		"node/config/sendwindow", "node/config", "node/machine/datadir", "node/history/deadletter", "node/sending/delivery", "node/health", "node/history", "node/sending/httplink",
+		"node/network", "node/config/routing", "node/network/site", "node/history/trace", "node/machine/diskguard", "httpapi", "spool", "fsm",
 	},
 	"node/receiving": {
-		"node/access", "node/config", "node/datadir", "node/deadletter", "node/health", "node/history", "node/keyring",
-		"node/network", "node/trace", "node/diskguard", "httpapi", "spool", "fsm",
+		"node/access", "node/config", "node/machine/datadir", "node/history/deadletter", "node/health", "node/history", "node/keyring",
+		"node/network", "node/history/trace", "node/machine/diskguard", "httpapi", "spool", "fsm",
 	},
 	"node/status": {
-		"node/internal/display", "node/config", "node/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
-		"node/sending", "node/diskguard", "httpapi", "spool", "fsm",
+		"node/internal/display", "node/config", "node/sending/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
+		"node/sending", "node/machine/diskguard", "httpapi", "spool", "fsm",
 	},
 
 	"spool/retry":           {},
 	"spool/longlock":        {},
-	"spool/safepath":        {},
-	"spool/userdb":          {},
-	"spool/perm":            {},
-	"spool/mount":           {"=spool", "=spool/disk"},
+	"spool/disk/safepath":   {},
+	"spool/disk/userdb":     {},
+	"spool/disk/perm":       {},
+	"spool/disk/mount":      {"=spool", "=spool/disk"},
 	"spool/message":         {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
@@ -92,26 +92,26 @@ var allowedImports = map[string][]string{
 	"spool/outbox/versions": {"=spool", "spool/disk"},
 	"spool/outbox/version1": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
-	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake", "spool/sidecar", "=spool/remote", "spool/remote/remotetest"},
-	"spool/fetch":           {"=spool", "spool/disk", "=spool/outbox", "spool/sidecar", "=spool/remote", "spool/remote/remotetest"},
-	"spool/copydir":         {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/remote"},
-	"spool/sidecar":         {"=spool", "spool/disk", "=spool/remote"},
+	"spool/sidecar/each":    {"=spool", "spool/disk", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote", "spool/sidecar/remote/remotetest"},
+	"spool/sidecar/fetch":   {"=spool", "spool/disk", "=spool/outbox", "spool/sidecar", "=spool/sidecar/remote", "spool/sidecar/remote/remotetest"},
+	"spool/copydir":         {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote"},
+	"spool/sidecar":         {"=spool", "spool/disk", "=spool/sidecar/remote"},
 
-	"spool/remote":            {"=spool", "spool/disk", "spool/copydir"}, // only the conformance suite imports copydir
-	"spool/remote/s3":         {"=spool", "=spool/remote"},
-	"spool/remote/sftp":       {"=spool", "=spool/remote"},
-	"spool/remote/remotetest": {"spool/remote", "node/nodetest"},
+	"spool/sidecar/remote":            {"=spool", "spool/disk", "spool/copydir"}, // only the conformance suite imports copydir
+	"spool/sidecar/remote/s3":         {"=spool", "=spool/sidecar/remote"},
+	"spool/sidecar/remote/sftp":       {"=spool", "=spool/sidecar/remote"},
+	"spool/sidecar/remote/remotetest": {"spool/sidecar/remote", "node/nodetest"},
 
-	"httpapi/proxy":    {"httpapi/dial"},
-	"httpapi/dial":     {},
-	"httpapi/patch":    {"=spool"},
-	"httpapi/link":     {"=spool", "fsm"},
-	"httpapi/transfer": {"httpapi", "=spool", "fsm"}, // see httpapi/link/DESIGN.md
-	"httpapi/wiretest": {"httpapi/dial"},
+	"httpapi/dial/proxy":       {"httpapi/dial"},
+	"httpapi/dial":             {},
+	"httpapi/transfer/patch":   {"=spool"},
+	"httpapi/transfer/link":    {"=spool", "fsm"},
+	"httpapi/transfer":         {"httpapi", "=spool", "fsm"}, // see httpapi/transfer/link/DESIGN.md
+	"httpapi/apitest/wiretest": {"httpapi/dial"},
 }
 
 // machineOwners answer the questions about the machine. Every area except fsm may import them.
-var machineOwners = []string{"spool/safepath", "spool/userdb", "spool/perm", "spool/mount"}
+var machineOwners = []string{"spool/disk/safepath", "spool/disk/userdb", "spool/disk/perm", "spool/disk/mount"}
 
 // reserved lists the only areas that may import a library or its subpackages.
 var reserved = map[string][]string{
@@ -119,15 +119,15 @@ var reserved = map[string][]string{
 	"github.com/hashicorp/raft":        {"node", "fsm"},
 	"github.com/hashicorp/raft-boltdb": {"node"},
 	"github.com/spf13/cobra":           {"cmd"},
-	"github.com/expr-lang/expr":        {"node/routing"},
-	"github.com/goccy/go-yaml":         {"node/config", "httpapi/wiretest"},
+	"github.com/expr-lang/expr":        {"node/config/routing"},
+	"github.com/goccy/go-yaml":         {"node/config", "httpapi/apitest/wiretest"},
 	"github.com/golang-jwt/jwt":        {"node/keyring"},
-	"github.com/minio":                 {"spool/remote/s3", "spool/remote/remotetest"},
-	"github.com/pkg/sftp":              {"spool/remote/sftp", "spool/remote/remotetest"},
+	"github.com/minio":                 {"spool/sidecar/remote/s3", "spool/sidecar/remote/remotetest"},
+	"github.com/pkg/sftp":              {"spool/sidecar/remote/sftp", "spool/sidecar/remote/remotetest"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
-	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/bench"},
-	"os/user":                          {"spool/userdb", "cmd/bucket-relay/systemtest", "spool/remote/remotetest"},
-	"net/http":                         {"httpapi", "node", "cmd", "spool/each", "spool/remote"},
+	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/internal/bench"},
+	"os/user":                          {"spool/disk/userdb", "cmd/bucket-relay/systemtest", "spool/sidecar/remote/remotetest"},
+	"net/http":                         {"httpapi", "node", "cmd", "spool/sidecar/each", "spool/sidecar/remote"},
 	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }
 

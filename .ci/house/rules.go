@@ -45,16 +45,16 @@ var testHelpers = []string{module + "/node/nodetest", module + "/node/nodetest/t
 // supportsTests reports whether file is a test or belongs to a helper package, such as disktest.
 func supportsTests(file string) bool {
 	isHelper := strings.HasSuffix(path.Dir(file), "test") || within(file, "node/nodetest/wine")
-	isShipped := within(file, "cmd/bucket-relay/selftest")
+	isShipped := within(file, "cmd/bucket-relay/internal/selftest")
 	return isTest(file) || (isHelper && !isShipped)
 }
 
 // mustUseDisk reports whether a file has to write through spool/disk.
 func mustUseDisk(file string) bool {
-	isDisk := matches("spool/disk/*.go", file) || matches("spool/safepath/*.go", file)
+	isDisk := matches("spool/disk/*.go", file) || matches("spool/disk/safepath/*.go", file)
 	demo := strings.HasPrefix(file, "cmd/bucket-demo/") // the demo services use files like any other program
 	// The benchmark's reference copy and its producer must be independent of the relay's code.
-	limit := matches("cmd/bucket-relay/bench/limit*.go", file)
+	limit := matches("cmd/bucket-relay/internal/bench/limit*.go", file)
 	// The history syncs only at a start and a stop, and detects what a power cut has lost.
 	history := matches("node/history/*.go", file)
 	return !supportsTests(file) && !isDisk && !history && !demo && !limit
@@ -72,7 +72,7 @@ func belowMain(file string) bool {
 }
 
 func isPure(file string) bool {
-	return !isTest(file) && (within(file, "fsm") || within(file, "node/delivery/schedule"))
+	return !isTest(file) && (within(file, "fsm") || within(file, "node/sending/delivery/schedule"))
 }
 
 // checkFile returns the findings in one file, named by its path in the tree.
@@ -143,8 +143,8 @@ func checkFile(file string, src []byte) ([]string, error) {
 
 // ownedTexts lists the beginnings of string literals that belong to one package.
 var ownedTexts = map[string]string{
-	`"systemctl"`: "node/service", `"journalctl"`: "node/service", `"getent"`: "spool/userdb",
-	`"system.posix_acl`: "spool/perm", `"/proc/self/mountinfo`: "spool/mount",
+	`"systemctl"`: "node/machine/service", `"journalctl"`: "node/machine/service", `"getent"`: "spool/disk/userdb",
+	`"system.posix_acl`: "spool/disk/perm", `"/proc/self/mountinfo`: "spool/disk/mount",
 }
 
 // bypassedOwner returns the package that a node should leave a question about the machine to, or "".

@@ -18,7 +18,7 @@ const useMachine = "use the node's dial.Machine, so that the node also runs on a
 func mustUseMachine(file string) bool {
 	isNode := within(file, "node") || within(file, "httpapi") || within(file, "membership")
 	isKernel := file == "httpapi/dial/stack.go"
-	isCheck := file == "node/preflight/ports.go" // tests the ports for a command, before a node starts
+	isCheck := file == "node/config/preflight/ports.go" // tests the ports for a command, before a node starts
 	isHelper := supportsTests(file) || within(file, "node/nodetest")
 	return isNode && !isKernel && !isCheck && !isHelper
 }

@@ -40,11 +40,11 @@ var (
 
 // withoutStructure lists the files whose texts cannot have structure, with the reasons.
 var withoutStructure = map[string]string{
-	"httpapi/metrics/families.go":      "the help of a metric is constant text in Prometheus's format",
-	"node/keyring/ca.go":               "the name of a certificate authority only looks like the start of a command",
-	"spool/each/lost.go":               "a dead letter stores its reason as a sentence",
-	"spool/outbox/version1/claimed.go": "the text is a file for the operators of older versions",
-	"spool/remote/sftp/upload.go":      "a dead letter stores its reason as a sentence",
+	"httpapi/admin/metrics/families.go":   "the help of a metric is constant text in Prometheus's format",
+	"node/keyring/ca.go":                  "the name of a certificate authority only looks like the start of a command",
+	"spool/sidecar/each/lost.go":          "a dead letter stores its reason as a sentence",
+	"spool/outbox/version1/claimed.go":    "the text is a file for the operators of older versions",
+	"spool/sidecar/remote/sftp/upload.go": "a dead letter stores its reason as a sentence",
 }
 
 // spellsCommand reports whether a literal below cmd has a command as plain text. Only the command line knows its reader.
@@ -57,7 +57,7 @@ func spellsCommand(file string, literal *ast.BasicLit) bool {
 }
 
 // conditionAreas create conditions. An assignment there would leave a condition's Detail with the former text.
-var conditionAreas = []string{"node/delivery", "node/diskguard", "node/expect", "node/fleet", "node/health", "node/receiving", "node/sending", "node/site"}
+var conditionAreas = []string{"node/sending/delivery", "node/machine/diskguard", "node/status/expect", "node/network/fleet", "node/health", "node/receiving", "node/sending", "node/network/site"}
 
 // readsReleasedText reports whether a file may match the sentences of released versions, whose wording is fixed.
 func readsReleasedText(file string) bool { return path.Base(file) == "released.go" }

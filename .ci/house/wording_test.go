@@ -13,7 +13,7 @@ func TestMatchingOnReasonsAndRemediesIsRejected(t *testing.T) {
 		{"node/sending/a.go", `c.Remedy += "; wait"`, 1},
 		{"node/a.go", `_ = c.Reason == "" || strings.Contains(name, "@")`, 0},
 		{"node/a_test.go", `_ = strings.Contains(q.Remedy, "queue move")`, 0},
-		{"node/notify/released.go", `_ = strings.Contains(q.Remedy, "queue move")`, 0},
+		{"node/status/notify/released.go", `_ = strings.Contains(q.Remedy, "queue move")`, 0},
 	} {
 		found, err := checkFile(c.file, []byte("package a; func f() { "+c.code+" }"))
 		if err != nil || len(found) != c.findings {
@@ -41,8 +41,8 @@ func TestCommandsInPlainStringsAreRejected(t *testing.T) {
 		{"spool/a.go", "`bucket-relay each` is not running", 0},
 		{"node/a.go", "the collector runs bucket-relay for Node.js; upgrade bucket-relay there", 0},
 		{"cmd/bucket-relay/a.go", "`bucket-relay dead ls` lists the ids", 0},
-		{"httpapi/metrics/families.go", "`bucket-relay status` lists these settings", 0},
-		{"node/notify/released.go", "`bucket-relay dead ls`", 0},
+		{"httpapi/admin/metrics/families.go", "`bucket-relay status` lists these settings", 0},
+		{"node/status/notify/released.go", "`bucket-relay dead ls`", 0},
 	} {
 		found, err := checkFile(c.file, []byte(`package a; const text = "`+c.text+`"`))
 		if err != nil || len(found) != c.findings {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/manager"
-	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+	"github.com/bucket-relay/bucket-relay/httpapi/page/pagetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 

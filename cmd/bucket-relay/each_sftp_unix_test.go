@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
 )
 
 func TestEachToReplacesAFileThroughAProxy(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool/fetch"
-	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
 )
 
 // fetchFromSFTP returns the arguments that fetch from a test server without a settle time.

@@ -27,8 +27,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
-	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/status"
+	"github.com/bucket-relay/bucket-relay/node/status/notify"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

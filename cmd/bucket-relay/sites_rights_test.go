@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 

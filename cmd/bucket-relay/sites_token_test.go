@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
 )
 
 const madeToken = `{"id":"0011223344556677","scopes":["send:orders","collect:invoices"],"made":"2026-01-02T12:00:00Z","expires":"2027-01-02T12:00:00Z","by":"n1","token":"eyJhbGciOi"}`

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/httpapi/apitest/wiretest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 

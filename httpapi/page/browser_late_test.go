@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+	"github.com/bucket-relay/bucket-relay/httpapi/page/pagetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 

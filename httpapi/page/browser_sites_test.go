@@ -9,7 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+	"github.com/bucket-relay/bucket-relay/httpapi/page/pagetest"
 )
 
 // wantSites waits until the list of sites starts with the given names, which are separated by commas.

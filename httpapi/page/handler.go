@@ -16,7 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/login"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin/login"
 )
 
 //go:embed static

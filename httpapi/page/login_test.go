@@ -14,8 +14,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
-	"github.com/bucket-relay/bucket-relay/httpapi/login"
-	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin/login"
+	"github.com/bucket-relay/bucket-relay/httpapi/page/pagetest"
 )
 
 // closedPage serves the page over TLS to the holder of the token "secret".

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 )
 
 // The limits of a batch. A sender stays within them. A collector rejects an oversized part

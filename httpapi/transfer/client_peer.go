@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/compress"
 )
 
 // A Client forgets a peer that has been unused for peerIdle, but only once it has maxPeers.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/httpapi/apitest/wiretest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/patch"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/patch"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

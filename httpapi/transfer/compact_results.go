@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 )
 
 func TestOpenOnAFullDisk(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"net"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 

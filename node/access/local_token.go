@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 )
 
 // siteLocalToken is the secret with which a command proves that it can read a site's data directory. A site has no

@@ -8,7 +8,7 @@ import (
 
 	"github.com/robfig/cron/v3"
 
-	"github.com/bucket-relay/bucket-relay/node/sendwindow"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 )
 
 // weekdayField matches a last field that is not a time zone although it may start with a letter.

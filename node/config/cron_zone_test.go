@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/sendwindow"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 )
 
 // referenceStep divides all offsets and all scheduled times of the test.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/mount"
 )
 
 // relayDir is the spool's private directory inside an outbox or inbox. No configured directory may

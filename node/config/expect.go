@@ -7,7 +7,7 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 
-	"github.com/bucket-relay/bucket-relay/node/sendwindow"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
-	"github.com/bucket-relay/bucket-relay/node/routing"
-	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )

@@ -11,7 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/bucket-relay/bucket-relay/node/sendwindow"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 )
 
 // Options maps the names of settings to their values, as a command line spells them in sales,ordered,rate=1MB/s. An

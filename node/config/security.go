@@ -10,8 +10,8 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
 )
 
 // Security configures authentication and TLS. A node without a network key or token accepts every

@@ -6,7 +6,7 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 
-	"github.com/bucket-relay/bucket-relay/node/sendwindow"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 )
 
 // sendWindow reads one window or a list of windows.

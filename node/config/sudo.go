@@ -3,9 +3,9 @@ package config
 import (
 	"os"
 
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // operatorUsesSudo is also true in the service, because no operator logs in as its user.

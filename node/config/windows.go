@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )

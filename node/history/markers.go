@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // Markers are empty files, which usually fit on a full disk. The package comment lists them.

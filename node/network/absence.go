@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/generation"
+	"github.com/bucket-relay/bucket-relay/node/network/generation"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 

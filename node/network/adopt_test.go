@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 

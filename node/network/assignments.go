@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 )
 
 // assignment is the id and port of one collector. They are stored so that the collector keeps

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 )
 
 // Opening the network stores the ids of all collectors, so adding each of them rewrites nothing.

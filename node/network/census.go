@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/consensus"
-	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // absenceWatch holds what a census cannot read from gossip and raft. Gossip forgets a member after three days, and does

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/node/network/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
-	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/node/network/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 

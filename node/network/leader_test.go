@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 

@@ -17,12 +17,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/consensus"
-	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
-	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
+	"github.com/bucket-relay/bucket-relay/node/network/naming"
 )
 
 // commandLevel is the highest version of the replicated commands that this program understands. It

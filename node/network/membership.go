@@ -5,7 +5,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 )
 
 // noLevel keeps a node out of raft until it has announced the network's generation. A version before 0.7.0 never does.

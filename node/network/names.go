@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/internal/naming"
+	"github.com/bucket-relay/bucket-relay/node/network/naming"
 )
 
 // Names returns the names of the network's present and former nodes and collectors.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // tableStore holds the node's current table and tracks which collectors are down. Safe for

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/deadletter"
-	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/node/history/deadletter"
+	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/fetch"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
 )
 
 // sampleFetchDead counts the dead letters of the outbox's fetchers.

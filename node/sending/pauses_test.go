@@ -10,7 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
-	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 )
 
 func TestRemovingExpiredPausesKeepsConcurrentOnes(t *testing.T) {

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/diskguard"
-	"github.com/bucket-relay/bucket-relay/spool/mount"
+	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // This file finds the stray files that were written while the node was stopped. Only root can look underneath a mount,

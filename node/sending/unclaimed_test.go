@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 func TestCommandsForUnclaimedFilesAreComplete(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"unique"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // sum is the first half of a SHA-256.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // stagedWriter receives the content of a staged file from Source.Read.

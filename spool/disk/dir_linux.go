@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // osDir is a directory held open by its descriptor. Its path is never resolved again, so moving or

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 )
 
 // osDir is a directory held open by os.Root, which confines its operations to the directory.

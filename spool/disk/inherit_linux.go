@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 )
 
 const defaultACLName = string(perm.Default)

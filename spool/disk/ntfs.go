@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // NTFSDir is a directory as Windows provides it. Its methods break the promises of [Dir] in three ways:

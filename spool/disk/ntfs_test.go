@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // volume is a directory with the files "a" and "sub/b" that follows the rules of Windows.

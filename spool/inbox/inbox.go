@@ -10,7 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 // Inbox publishes files in a directory. Each item is published once and never partially, and its

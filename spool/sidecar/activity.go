@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // ActivityName is the name of the file with the Activity in a sidecar's directory.

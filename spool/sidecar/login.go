@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // LoginPause is the wait after a rejected login. By default, fail2ban bans a host after five failures

@@ -5,9 +5,9 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // CheckWritable returns an error with a remedy unless a directory exists and this process can create files in it.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+	"github.com/bucket-relay/bucket-relay/httpapi/page/pagetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
 )
 
 // .ci/disks.sh tests a node under systemd. Here the standard input is the table of a host that lacks the test's disk.

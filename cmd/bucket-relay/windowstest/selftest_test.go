@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/selftest"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/selftest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wine"
 )
 

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/spool/mount"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // program is the name of the configuration directory, and the prefix of the systemd units.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // maxRecordBytes limits the records of copied directories, so that a large tree cannot prevent a backup.

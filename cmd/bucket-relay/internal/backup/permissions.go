@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/bucket-relay/bucket-relay/spool/perm"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 // Permissions holds the owner, mode and POSIX ACLs of a path. Only Linux has more than the mode.

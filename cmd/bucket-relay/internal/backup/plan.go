@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
-	"github.com/bucket-relay/bucket-relay/spool/mount"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 )
 
 // plan is what a restore writes on this machine. A dry run only makes the plan.

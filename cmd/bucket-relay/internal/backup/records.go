@@ -4,20 +4,20 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/coverage"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
+	"github.com/bucket-relay/bucket-relay/node/status/backupcheck"
 )
 
 // records returns the files of the data directory that describe the restore to the node: its state is in a backup, and
 // no site has returned yet.
 func (a Archive) records() ([]Entry, error) {
-	described, err := coverage.Describe(a.Snapshot, nil, a.Saved)
+	described, err := backupcheck.Describe(a.Snapshot, nil, a.Saved)
 	if err != nil {
 		return nil, err
 	}
 	latest := Entry{Path: filepath.Join(a.DataDir, datadir.BackupFile), Kind: KindFile, Permissions: a.NodePermissions()}
-	if latest.content, err = coverage.Encode(described); err != nil {
+	if latest.content, err = backupcheck.Encode(described); err != nil {
 		return nil, err
 	}
 	sites := a.entry(filepath.Join(a.DataDir, datadir.SitesFile))

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
-	"github.com/bucket-relay/bucket-relay/node/service"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 // ForUser returns the archive as this machine needs it. A user takes the place of the node's saved user in all owners,

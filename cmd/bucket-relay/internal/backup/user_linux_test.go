@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/node/service"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 // savedBy returns the archive of a service with a user of the id 70001. On this machine, first.last has the id 70005 and a

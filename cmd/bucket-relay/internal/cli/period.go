@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/bucket-relay/bucket-relay/node/sendwindow"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 )
 
 // TimeHelp explains the values of --since and --until in a command's help.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 )
 
 // ErrNoAnswer is returned by Ask if there is no terminal or the answer is empty.

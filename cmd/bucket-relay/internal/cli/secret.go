@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 )
 
 // spoolMarkers are the files by which an outbox and an inbox of any node can be recognized.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/spool/bucket"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )

@@ -14,13 +14,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/backup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/backup/restore"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/restore"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 	"github.com/bucket-relay/bucket-relay/node"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 // probeTimeout limits the wait for each member of the saved network.

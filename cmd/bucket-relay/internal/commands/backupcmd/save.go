@@ -10,18 +10,18 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/backup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/backup/restore"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/restore"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/coverage"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/service"
-	"github.com/bucket-relay/bucket-relay/spool/safepath"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/node/status/backupcheck"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 const secrecy = "keep the archive secret and on another machine: it has the network key and your partners' credentials"
@@ -159,7 +159,7 @@ func writeOutput(c *cli.Call, name string, raw []byte) error {
 
 // record sends the member what an archive has, so that it can report later changes.
 func record(ctx context.Context, member *httpapi.Client, a backup.Archive, cfg config.Config) error {
-	described, err := coverage.Describe(a.Snapshot, cfg.Security.Keys, a.Saved)
+	described, err := backupcheck.Describe(a.Snapshot, cfg.Security.Keys, a.Saved)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/bench"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/bench"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/diskguard"
-	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
 )
 
 // NewConfirm returns the command confirm.

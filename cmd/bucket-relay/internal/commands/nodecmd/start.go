@@ -19,7 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/heap"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/service"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
 )
 
 // exitUndelivered is the exit code of a node with --flush-timeout that leaves files in an outbox.

@@ -10,12 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 // NewPause returns the command pause.

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/selftest"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/selftest"
 )
 
 const help = `Check whether this machine behaves as a node needs, and print one report. Run it

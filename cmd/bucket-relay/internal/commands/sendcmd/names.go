@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 

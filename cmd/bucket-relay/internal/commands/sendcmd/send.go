@@ -14,14 +14,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/send"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/send"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/compress"
-	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/compress"
 )
 
 const sendHelp = `Send files directly to the collectors of a cluster, without an outbox. The

@@ -8,12 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/send"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/send"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

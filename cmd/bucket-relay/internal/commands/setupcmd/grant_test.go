@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/service"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 func TestRemovalWarnsOnlyOfTheServiceUser(t *testing.T) {

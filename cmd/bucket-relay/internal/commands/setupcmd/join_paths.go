@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 )
 
 // invitedRisks describes the directories that the invitation chose and the operator must confirm: those outside

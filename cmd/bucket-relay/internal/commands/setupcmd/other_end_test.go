@@ -3,9 +3,9 @@ package setupcmd
 import (
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 func TestStepHasTheFormOfItsSites(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
-	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 func TestEachPrintsNoLineForARepeatedRejection(t *testing.T) {

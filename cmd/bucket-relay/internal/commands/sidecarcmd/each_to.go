@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/spool/remote"
-	"github.com/bucket-relay/bucket-relay/spool/remote/s3"
-	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/s3"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/sftp"
 )
 
 const eachToHelp = `With --to, each file is uploaded instead, and removed when the server has it. The

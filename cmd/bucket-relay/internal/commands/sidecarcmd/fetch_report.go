@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/spool/fetch"
-	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // fetchReporter prints a line or a JSON record for each event of a file, the progress of large files, and a summary.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
 )
 
 func TestFetchWaitsLongerIfItRemovesFiles(t *testing.T) {

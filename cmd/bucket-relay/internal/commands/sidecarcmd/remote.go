@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/bucket-relay/bucket-relay/spool/remote"
-	"github.com/bucket-relay/bucket-relay/spool/remote/s3"
-	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/s3"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/sftp"
 )
 
 // serverFlags are the flags with which `each --to` and `fetch` reach a partner's server.

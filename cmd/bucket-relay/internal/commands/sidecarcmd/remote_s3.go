@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
-	"github.com/bucket-relay/bucket-relay/spool/remote/s3"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/s3"
 )
 
 // s3Flags are the flags that apply only to an s3:// URL.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
-	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
-	"github.com/bucket-relay/bucket-relay/spool/remote"
-	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/sftp"
 )
 
 // sftpFlags are the flags that apply only to an sftp:// URL.

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/instance"
-	"github.com/bucket-relay/bucket-relay/node/service"
-	"github.com/bucket-relay/bucket-relay/spool/perm"
-	"github.com/bucket-relay/bucket-relay/spool/userdb"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 const serviceHelp = `With sudo and --start, the command line becomes a systemd service that runs as

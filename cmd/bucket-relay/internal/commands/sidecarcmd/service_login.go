@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/instance"
-	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/sftp"
 )
 
 // addCredentials gives the service what it needs to log in, and points the flags to its copies.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
-	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/sftp"
 )
 
 func execute(t *testing.T, cmd *cobra.Command, args ...string) (stderr string, _ error) {

@@ -1,0 +1,123 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// SitesTable returns a table with one row for each site.
+func SitesTable(sites []httpapi.Site) *console.Table {
+	t := console.NewTable("SITE", "VERSION", console.Right+"CONTACT", console.Right+"SENT", console.Right+"RECEIVED",
+		console.Right+"BACKLOG", console.Right+"OLDEST", console.Right+"DEAD", console.Right+"TOKEN", "RIGHTS", "STATUS")
+	for _, s := range sites {
+		backlog, dead := strconv.Itoa(s.Backlog), strconv.Itoa(s.Dead)
+		if s.Version == "" {
+			backlog, dead = "-", "-"
+		}
+		rights, _ := s.RightsState()
+		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), ageOf(s.LastSent), ageOf(s.LastReceived),
+			backlog, oldestAge(s), dead, TokenCell(s), rights, siteStatusText(s))
+		AddRemedy(t, s.Remedy)
+		if len(s.Late) > 0 && s.Condition().OK() {
+			AddRemedy(t, "check the program that writes the file at the site; "+cli.Suggest("status")+" shows the deadline")
+		}
+		AddRetained(t, s.Retained)
+	}
+	return t
+}
+
+// siteStatusText returns the column STATUS.
+func siteStatusText(s httpapi.Site) string {
+	if len(s.Late) == 0 {
+		return ConditionText(s.Condition())
+	}
+	late := "late: expected file missing (" + strings.Join(s.Late, ", ") + ")"
+	if s.Condition().OK() {
+		return late
+	}
+	return ConditionText(s.Condition()) + "; " + late
+}
+
+// sinceContact returns the column CONTACT. It omits a contact that is known only from a backup.
+func sinceContact(s httpapi.Site) string {
+	if !s.Restored.IsZero() {
+		return "-"
+	}
+	return ageOf(&s.LastContact)
+}
+
+// oldestAge returns the age of the oldest file in a site's backlog.
+func oldestAge(s httpapi.Site) string { return ageOf(s.Oldest) }
+
+// ageOf returns the time since t, or "-" if t is nil.
+func ageOf(t *time.Time) string {
+	if t == nil {
+		return "-"
+	}
+	return console.Age(max(0, time.Since(*t)))
+}
+
+// TokenCell returns the column TOKEN.
+func TokenCell(s httpapi.Site) string {
+	switch {
+	case s.Revoked:
+		return "revoked"
+	case assess.RenewsInTime(s):
+		return "renews"
+	}
+	return tokenLeft(s)
+}
+
+// tokenLeft returns the time until a site's token expires.
+func tokenLeft(s httpapi.Site) string {
+	switch {
+	case s.TokenExpires == nil:
+		return "-"
+	case time.Until(*s.TokenExpires) <= 0:
+		return "expired"
+	}
+	return console.Age(time.Until(*s.TokenExpires))
+}
+
+// DescribeSite summarizes a site in one line, for the commands that list more than sites.
+func DescribeSite(s httpapi.Site) string {
+	text := "site, version " + cmp.Or(s.Version, "unknown")
+	if s.Restored.IsZero() {
+		text += ", last contact " + sinceContact(s) + " ago"
+	}
+	if s.Version != "" {
+		text += fmt.Sprintf(", backlog %d", s.Backlog)
+	}
+	if s.Oldest != nil {
+		text += ", oldest " + oldestAge(s)
+	}
+	switch {
+	case s.TokenExpires == nil:
+	case s.Revoked:
+		text += ", token revoked"
+	case assess.RenewsInTime(s):
+		text += ", token renews itself"
+	case time.Until(*s.TokenExpires) > 0:
+		text += ", token expires in " + tokenLeft(s)
+	default:
+		text += ", token expired"
+	}
+	return text + "; " + ConditionText(s.Condition())
+}
+
+// PrintSomeSites prints a table of sites, and the number of further sites that the table omits.
+func PrintSomeSites(w io.Writer, sites []httpapi.Site, omitted int) {
+	SitesTable(sites).Print(w)
+	if omitted > 0 {
+		fmt.Fprintf(w, "and %s; %s lists all sites\n", console.Count(omitted, "more site", "more sites"), cli.Suggest("sites"))
+	}
+}

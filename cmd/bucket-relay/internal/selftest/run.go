@@ -1,0 +1,134 @@
+package selftest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+)
+
+// Config says what to test. Tests replace the functions.
+type Config struct {
+	Dir       string // the parent of the self-test's own directory
+	Version   string // of the program
+	ConfigDir string // has the service's token or network key
+	System    System
+	OpenDir   func(path string) (disk.Dir, error)
+	Service   func(context.Context) (service.State, error)
+}
+
+// System describes the operating system.
+type System struct {
+	Name   string `json:"name"` // with its version and build
+	IsWine bool   `json:"wine,omitempty"`
+}
+
+// DefaultConfig returns the configuration for this machine.
+func DefaultConfig(version string) Config {
+	return Config{
+		Dir: os.TempDir(), Version: version, ConfigDir: filepath.Dir(service.Paths().ConfigFile),
+		System: thisSystem(), OpenDir: disk.Open, Service: service.Local().State,
+	}
+}
+
+// check is one line of the report. run returns nil for a pass, a skip if it has no result, and otherwise the failure.
+type check struct {
+	name    string
+	run     func(context.Context, trial) error
+	proves  string // the reason of a pass
+	notWine string // what Wine cannot show, if anything
+}
+
+// trial is the environment of one check.
+type trial struct {
+	Config
+	dir        string // empty at the start
+	fileSystem disk.FileSystem
+}
+
+// skip is the reason why a check has no result.
+type skip string
+
+func (s skip) Error() string { return string(s) }
+
+var checks = []check{
+	{"file-system", checkFileSystem, "outboxes and inboxes can be on it", "the type of a real volume"},
+	{"directory-flush", checkFlush, "the system accepts the flush of a directory", "whether Windows flushes a directory"},
+	{"writer-detection", checkWriters, "a file counts as open until its writer closes it", ""},
+	{"open-file", inInbox(checkOpenFile), "an open file delays no other file, and gets its new version", ""},
+	{"read-only-file", inInbox(checkReadOnlyFile), "a read-only file gets its new version", "the read-only attribute"},
+	{"names", inInbox(checkNames), "each difficult name is stored exactly, or rejected", ""},
+	{"case-twins", inInbox(checkCaseTwins), "a name in another case replaces nothing", ""},
+	{"long-paths", inInbox(checkLongPath), "a path of 400 characters works", "the limits of paths"},
+	{"token-privacy", checkSecret, "ordinary users cannot read the token or network key", "ACLs"},
+	{"service", checkService, "it is installed, starts at boot, and runs", ""},
+	{"service-restart", checkRestart, "it is set to restart after a crash", "restarts after a crash"},
+}
+
+// Run performs all checks. An error means that they could not run, or that their directory could not be removed.
+// In the second case the report is complete.
+func Run(ctx context.Context, cfg Config) (_ Report, err error) {
+	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
+		return Report{}, err
+	}
+	fileSystem, err := disk.FileSystemOf(cfg.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Report{}, fmt.Errorf("%s: %w; name a directory on the disk of your outboxes and inboxes", cfg.Dir, fs.ErrNotExist)
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	if spool := enclosingSpool(cfg.Dir); spool != "" {
+		return Report{}, fmt.Errorf("%s is an outbox or inbox; name another directory on the same disk", spool)
+	}
+	own, err := os.MkdirTemp(cfg.Dir, ".bucket-relay-selftest-") // a copied directory skips hidden names
+	if err != nil {
+		return Report{}, fmt.Errorf("create the self-test's directory: %w", err)
+	}
+	defer func() { err = errors.Join(err, safepath.RemoveAll(own)) }()
+
+	report := Report{Version: cfg.Version, System: cfg.System, Dir: cfg.Dir, FileSystem: fileSystem.Name, OK: true, Manual: manualTests}
+	for _, c := range checks {
+		t := trial{cfg, filepath.Join(own, c.name), fileSystem}
+		if err := errors.Join(ctx.Err(), safepath.Mkdir(t.dir, 0o700)); err != nil {
+			return Report{}, err
+		}
+		result := c.resultOf(c.run(ctx, t), cfg.System)
+		report.Checks, report.OK = append(report.Checks, result), report.OK && result.Outcome != Fail
+	}
+	return report, nil
+}
+
+func (c check) resultOf(err error, on System) Result {
+	var why skip
+	switch {
+	case errors.As(err, &why):
+		return Result{c.name, Skipped, string(why)}
+	case err != nil:
+		return Result{c.name, Fail, err.Error()}
+	case on.IsWine && c.notWine != "":
+		return Result{c.name, Skipped, "it found no fault, but Wine cannot show " + c.notWine}
+	}
+	return Result{c.name, Pass, c.proves}
+}
+
+// enclosingSpool returns the outbox or inbox at or above dir, or "".
+func enclosingSpool(dir string) string {
+	if resolved, err := safepath.EvalSymlinks(dir); err == nil {
+		dir = resolved
+	}
+	for ; ; dir = filepath.Dir(dir) {
+		if _, err := os.Lstat(filepath.Join(dir, ".relay")); err == nil {
+			return dir
+		}
+		if dir == filepath.Dir(dir) {
+			return ""
+		}
+	}
+}

@@ -1,0 +1,249 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/edit"
+	"github.com/bucket-relay/bucket-relay/node/config/preflight"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+)
+
+// Change is everything that one command changes on the machine. [Installed.Add], [Installed.Close] and [Plan.Apply] create it.
+type Change struct {
+	Installed
+	Next              config.Config // the configuration afterwards
+	NewOwner          *userdb.User  // the node's user afterwards, or nil if the user stays
+	Edits             []Edit
+	Outboxes, Inboxes []Opened // the directories that the change names
+	Moved             []Spool  // the previous paths of the inboxes that move
+	NewDirs           []string // the directories to create
+	Skipped           []string // the copied directories whose existing files are not sent
+
+	draft          *edit.File
+	dirs           []newDir
+	files          []file                 // the secret and the configuration, if they change
+	dataDir        string                 // the setting, or "" for the service's default
+	firstDataDir   func(Result) string    // nil unless the node is new
+	finish         func(*installer) error // the last step, or nil
+	shared         []sharing              // without their user
+	repairs        bool                   // the change also gives access to configured directories that the node cannot use
+	closed         []sharing              // see findClosed
+	unavailable    []string
+	isUserChosen   bool
+	usesServiceDir bool // a new node has the default base directory
+	applied        installer
+}
+
+// Edit is one change in the configuration file.
+type Edit struct {
+	Path    string   `json:"path"` // of the outbox or inbox, or the name of an alarm
+	Effect  string   `json:"effect"`
+	Removed []string `json:"removed,omitempty"` // the lines of a removed entry
+}
+
+// Opened is an outbox or inbox that a change names.
+type Opened struct {
+	Spool
+	IsNew             bool   `json:"new"`
+	Subdirectories    bool   `json:"subdirectories"`
+	HadSubdirectories bool   `json:"-"`
+	Archive           string `json:"archive,omitempty"`
+	IsCopied          bool   `json:"copy,omitempty"` // Path is a copied directory
+}
+
+// GainsFiles reports whether the node finds files in the directory that it did not look for before.
+func (o Opened) GainsFiles() bool { return o.IsNew || (o.Subdirectories && !o.HadSubdirectories) }
+
+func (n Installed) newChange() (*Change, error) {
+	draft, err := edit.Parse(n.text)
+	return &Change{Installed: n, Next: n.Config, draft: draft, dataDir: n.dataDirSetting()}, err
+}
+
+func (c *Change) validate() (err error) {
+	if len(c.Edits) > 0 {
+		c.files = []file{{path: c.file, text: c.draft.String(), edited: c.text}}
+	}
+	c.Next, err = c.load(c.Config.File, config.Draft{Text: c.draft.String(), NewDirs: c.NewDirs})
+	return err
+}
+
+// use records that the node needs a directory. isNamed says that the path comes from the command line.
+func (c *Change) use(s sharing, isNamed bool) {
+	if !isNamed && (!c.isTrusted() || c.Config.HasFault(s.dir)) {
+		return
+	}
+	if !exists(s.dir) && !slices.Contains(c.NewDirs, s.dir) {
+		if c.isConfigured(s.dir) && (!isNamed || c.Config.HasOpened(s.dir)) {
+			return // its disk may not be mounted, and files must not go to the mount point
+		}
+		dir := namedArchive(s.dir)
+		if s.files || s.isInbox {
+			dir = namedSpool(s.dir)
+		}
+		c.NewDirs, c.dirs = append(c.NewDirs, s.dir), append(c.dirs, dir)
+	}
+	if dir, err := LocalDir(s.dir); err == nil { // a configured path may have become a link to a home directory
+		s.dir, s.isConfigured, s.wasOpened = dir, c.isConfigured(dir), c.Config.HasOpened(dir)
+		c.shared = append(c.shared, s)
+	}
+}
+
+// isConfigured reports whether the node had a directory before the change.
+func (c *Change) isConfigured(dir string) bool {
+	return slices.ContainsFunc(append(c.Config.WritableDirs(), spoolPaths(c.Config)...), func(path string) bool { return isPath(path, dir) })
+}
+
+// User returns the node's user after the change, or nil for the caller.
+func (c *Change) User() *userdb.User { return cmp.Or(c.NewOwner, c.Owner) }
+
+// Files returns the files that [Change.Apply] would write or remove, and whether the service would need a restart.
+func (c *Change) Files() (paths []string, restart bool, err error) {
+	dropIns, err := c.changedDropIns()
+	for _, f := range slices.Concat(c.files, dropIns) {
+		paths = append(paths, f.path)
+		if c.Unit != nil && f.path == c.dropIn {
+			old, _ := readRegular(f.path) // changedDropIns has read it
+			restart = service.NeedsRestart(old, f.text)
+		}
+	}
+	return paths, restart, err
+}
+
+// CheckAccess returns an error if the caller cannot create the directories or replace the files of the change. It
+// writes nothing, and checks only on Linux.
+func (c *Change) CheckAccess() error {
+	files, _, err := c.Files()
+	if err != nil {
+		return err
+	}
+	for _, path := range slices.Concat(c.NewDirs, files) {
+		if err := checkReplaceable(path); err != nil {
+			return fmt.Errorf("cannot write %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// Apply makes the change on disk. With NewOwner, the node must be stopped. After an error, Apply has undone all
+// changes. It writes the configuration last, so an interrupted change can be repeated.
+func (c *Change) Apply(ctx context.Context) (_ Result, err error) {
+	c.applied = installer{owner: c.User()}
+	in, dir, unlock := &c.applied, filepath.Dir(c.file), func() {}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, in.rollBack())
+		}
+		unlock()
+	}()
+	if err := c.makeServiceDirs(in); err != nil {
+		return Result{}, err
+	}
+	if err := in.makeDir(dir, 0o755, nil); err != nil {
+		return Result{}, err
+	}
+	if unlock, err = lockDir(dir); err != nil {
+		return Result{}, err
+	}
+	repairAccess := func(in *installer) error { return c.repairAccess(ctx, in) }
+	skipExisting := func(in *installer) error { return c.skipExisting(ctx, in) }
+	for _, step := range []func(*installer) error{
+		c.checkUnedited, c.makeDirs, c.loadNext, c.checkSupported, c.shareDirs, c.handOver, repairAccess, skipExisting, c.writeDropIns, c.writeFiles,
+	} {
+		if err := step(in); err != nil {
+			return Result{}, err
+		}
+	}
+	for _, path := range in.obsolete {
+		_ = safepath.Remove(path) // a leftover is as private as the original was
+	}
+	return in.result, nil
+}
+
+// Undo reverts [Change.Apply], for a node that has rejected the change.
+func (c *Change) Undo() error { return c.applied.rollBack() }
+
+// FinishMoves takes the previous paths of moved inboxes out of the drop-ins. Call it once the inboxes are open.
+func (c *Change) FinishMoves() error {
+	c.Moved = nil
+	return c.writeDropIns(&c.applied)
+}
+
+func (c *Change) checkUnedited(*installer) error {
+	if c.isPlanned {
+		return nil
+	}
+	text, err := readRegular(c.file)
+	if err == nil && text != c.text {
+		return fmt.Errorf("%s was edited in the meantime, so the command must be repeated", c.file)
+	}
+	return err
+}
+
+func (c *Change) makeDirs(in *installer) error {
+	dirs := c.dirs
+	if c.repairs && c.isTrusted() && !preflight.AwaitsBaseDir(c.Next) {
+		dirs = append(managedDirs(c.Next.Managed.Parents()), dirs...)
+	}
+	for _, dir := range dirs {
+		if err := in.create(dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadNext loads the resulting configuration. The loader can test the file system of a new directory only now.
+func (c *Change) loadNext(in *installer) (err error) {
+	draft := config.Draft{Text: c.text, NewFiles: map[string]config.NewFile{}}
+	for _, f := range c.files {
+		if f.isSecret {
+			draft.NewFiles[f.path] = config.NewFile{Content: f.content(), Mode: 0o600}
+		} else {
+			draft.Text = f.text
+		}
+	}
+	if len(c.files) > 0 || c.isPlanned {
+		c.Next, err = c.load(c.Config.File, draft)
+	}
+	in.result.Config = c.Next
+	return err
+}
+
+func (c *Change) writeFiles(in *installer) error {
+	for i, f := range c.files {
+		if err := in.write(f); err != nil {
+			return err
+		}
+		in.result.Written = slices.Insert(in.result.Written, i, f.path) // before the drop-ins
+	}
+	if c.finish == nil {
+		return nil
+	}
+	return c.finish(in)
+}
+
+// checkReplaceable returns an error if the caller can neither create a path nor replace it and keep its owner.
+func checkReplaceable(path string) error {
+	if !perm.IsSupported {
+		return nil
+	}
+	dir := nearestExisting(filepath.Dir(path))
+	if err := perm.CheckWritable(dir + string(filepath.Separator) + "."); err != nil { // the dot follows a link
+		return fmt.Errorf("directory %s: %w", dir, err)
+	}
+	if caller := os.Geteuid(); caller != 0 && exists(path) && perm.OwnerOf(path).UID != caller {
+		return fmt.Errorf("it belongs to another user: %w", fs.ErrPermission)
+	}
+	return nil
+}

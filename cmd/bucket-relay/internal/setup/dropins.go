@@ -1,0 +1,157 @@
+package setup
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+)
+
+// sidecarDirs returns the directories that hold the options and credentials of the templates' instances.
+func sidecarDirs(configFile string) (dirs []string) {
+	for _, name := range service.Sidecars() {
+		dirs = append(dirs, filepath.Join(filepath.Dir(configFile), name))
+	}
+	return dirs
+}
+
+func hasSidecars(configFile string) bool {
+	return slices.ContainsFunc(sidecarDirs(configFile), func(dir string) bool {
+		instances, _ := os.ReadDir(dir) // only the package creates it
+		return len(instances) > 0
+	})
+}
+
+// settings returns what the service needs after the change.
+func (c *Change) settings() service.Settings {
+	s := service.Settings{DataDir: c.dataDir, Closed: c.closedOutboxes(), Former: c.formerDirs(), MountPoints: service.MountPoints(c.Unit)}
+	isChosen := c.isUserChosen || c.Unit != nil && c.Unit.UserFile == c.dropIn
+	if user := c.User(); user != nil && !c.isUserOverridden() && (user.Name != service.User || isChosen) {
+		s.User = user
+	}
+	if address := LocalAddress(c.Next.HTTP); address != defaultLocalAddress {
+		s.Address = address
+	}
+	for _, dir := range c.Next.WritableDirs() {
+		if dir != c.Next.DataDir {
+			s.Dirs = append(s.Dirs, c.pathsToOpen(s, dir)...)
+		}
+	}
+	for _, dir := range c.Next.CopiedDirs() {
+		s.Copied = append(s.Copied, c.pathsToOpen(s, dir)...)
+	}
+	for _, moved := range c.Moved { // the inbox reads its ledger at the previous path
+		if !isBelow(moved.Path, s.Dirs...) {
+			s.Dirs = append(s.Dirs, moved.Path)
+		}
+	}
+	return s
+}
+
+// pathsToOpen returns the paths that the sandbox must open for a configured directory, which may be a symbolic link.
+func (c *Change) pathsToOpen(s service.Settings, dir string) []string {
+	target, err := LocalDir(dir)
+	switch {
+	case err != nil || target == dir || c.Next.HasFault(dir):
+		return []string{dir}
+	case s.AvoidedMount(target) != "" && !service.IsPrivate(dir): // systemd would follow the link into that mount
+		return []string{target}
+	}
+	return []string{dir, target}
+}
+
+// changedDropIns returns the drop-ins of the node and the templates whose settings change.
+// A file without text must be removed.
+func (c *Change) changedDropIns() (changed []file, _ error) {
+	if c.dropIn == "" {
+		return nil, nil
+	}
+	if c.Lost != nil && c.NewOwner == nil {
+		return nil, fmt.Errorf("%s; %s", c.Lost.Reason(), c.Lost.Remedy())
+	}
+	node := c.settings()
+	if err := node.Validate(); err != nil {
+		return nil, err
+	}
+	if node.User != nil && node.User.IsUnlisted {
+		return nil, fmt.Errorf("systemd cannot run the service as the user id %d, which has no account; "+
+			"check the name service, choose another --user, or run: sudo useradd --no-create-home --uid %[1]d relay-%[1]d", node.User.UID)
+	}
+	for _, path := range service.DropIns(c.dropIn) {
+		old, err := readRegular(path)
+		if err != nil {
+			return nil, err
+		}
+		text := node.DropIn()
+		if path != c.dropIn {
+			text = c.sidecarSettings(node, old).DropIn()
+		}
+		if text != "" {
+			text = "# Written by bucket-relay init, join, add or close. Make your own changes with systemctl edit.\n" + text
+		}
+		if !slices.Equal(settingsOf(old), settingsOf(text)) {
+			changed = append(changed, file{path: path, text: text})
+		}
+	}
+	return changed, nil
+}
+
+// sidecarSettings gives a template the node's user and directories, except the data directory. Instances that already
+// run as the packaged user keep it, because it owns their credentials.
+func (c *Change) sidecarSettings(node service.Settings, old string) service.Settings {
+	keepsUser := hasSidecars(c.Config.File) && c.NewOwner == nil && !strings.Contains(old, "\nUser=")
+	if keepsUser || node.User != nil && node.User.Name == service.User {
+		node.User = nil
+	}
+	return service.Settings{User: node.User, Dirs: node.Dirs, MountPoints: node.MountPoints}
+}
+
+// settingsOf returns the lines of a drop-in without comments, sorted.
+func settingsOf(text string) []string {
+	return slices.DeleteFunc(slices.Sorted(strings.Lines(text)), func(line string) bool { return line[0] == '#' })
+}
+
+// writeDropIns replaces the drop-ins, and removes the obsolete drop-ins.
+func (c *Change) writeDropIns(in *installer) error {
+	files, err := c.changedDropIns()
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		old, err := readRegular(f.path)
+		if err == nil {
+			err = in.makeDir(filepath.Dir(f.path), 0o755, nil)
+		}
+		if err == nil {
+			err = putDropIn(f.path, f.text)
+		}
+		if err != nil {
+			return err
+		}
+		in.undo = append(in.undo, func() error { return putDropIn(f.path, old) })
+		if f.text != "" {
+			in.result.Written = append(in.result.Written, f.path)
+		}
+	}
+	return nil
+}
+
+func putDropIn(path, text string) error {
+	if text == "" {
+		return safepath.Remove(path)
+	}
+	return safepath.ReplaceFile(path, []byte(text), 0o644, -1, -1) // systemd warns about a unit that is not public
+}
+
+// SandboxPaths returns the directories that the plan's drop-in opens.
+func (p Plan) SandboxPaths() []string {
+	dirs := append([]string{p.Archive}, p.ManagedParents()...)
+	for _, s := range slices.Concat(p.listedOutboxes(), p.listedInboxes()) {
+		dirs = append(dirs, s.Path)
+	}
+	return service.Settings{DataDir: p.DataDir, Dirs: dirs, MountPoints: service.MountPoints(nil)}.Opened()
+}

@@ -1,0 +1,396 @@
+package setup
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/edit"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// The lists of a configuration.
+const (
+	uploaders  = "uploaders"
+	collectors = "collectors"
+)
+
+// Addition describes outboxes and inboxes as they should be. Whatever it does not name stays as it is.
+type Addition struct {
+	// Send, Copy and Collect have resolved paths. An empty path means the cluster's present directories, or else
+	// the default directory of an outbox or inbox.
+	Send, Copy, Collect []Spool
+	On, Off             config.OptionsByCluster // the inbox options to turn on and off
+	Subdirectories      *bool
+	Archive             *string // a resolved path, or "" to delete delivered files
+	Dir                 string  // the parent of default directories
+	Local               LocalOptions
+	Alarms              Alarms
+
+	options config.Options // of one directory; see narrowed
+}
+
+// Add returns the change that opens or changes outboxes and inboxes. It writes nothing.
+// A result that the loader rejects is reported as [config.Problems].
+func (n Installed) Add(a Addition) (*Change, error) {
+	c, err := n.newChange()
+	if err != nil {
+		return nil, err
+	}
+	if c.repairs = true; a.Archive != nil && *a.Archive != "" {
+		c.use(sharing{dir: *a.Archive}, true)
+	}
+	for _, s := range a.Send {
+		if err := c.addOutbox(s, a.narrowed(a.Local.Send, s)); err != nil {
+			return nil, err
+		}
+	}
+	for _, s := range a.Copy {
+		if err := c.addCopies(s, a); err != nil {
+			return nil, err
+		}
+	}
+	for _, s := range a.Collect {
+		if err := c.addInbox(s, a.narrowed(a.Local.Collect, s)); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.addAlarms(a.Alarms); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// addCopies applies an addition to one copied directory, or without a path to each copied directory of the cluster.
+func (c *Change) addCopies(s Spool, a Addition) error {
+	paths := []string{s.Path}
+	if s.Path == "" {
+		paths = c.copiedTo(s.Cluster)
+	}
+	if len(paths) == 0 {
+		return fmt.Errorf("no directory is copied to the cluster %s yet; use --copy %[1]s=DIRECTORY", s.Cluster)
+	}
+	for _, path := range paths {
+		if err := c.addCopy(Spool{s.Cluster, path}, a.narrowed(a.Local.Copy, s)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copiedTo returns the directories that are copied to a cluster.
+func (c *Change) copiedTo(cluster string) (paths []string) {
+	for _, u := range c.Next.Uploaders {
+		if u.Copy != "" && slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(cluster)) {
+			paths = append(paths, u.Copy)
+		}
+	}
+	return paths
+}
+
+// isPath reports whether a configured path leads to a resolved one.
+func isPath(configured, resolved string) bool {
+	path, _ := ResolveDir(configured) // an unusable path is compared as it is
+	return config.SamePath(configured, resolved) || path == resolved && path != ""
+}
+
+func setting(name, value string) edit.Setting { return edit.Setting{Name: name, Value: value} }
+
+func (c *Change) addOutbox(s Spool, a Addition) error {
+	serves := func(u config.Uploader) bool { return slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(s.Cluster)) }
+	found := slices.DeleteFunc(slices.Clone(c.Next.Uploaders), func(u config.Uploader) bool {
+		isOfCluster := s.Path == "" && serves(u) && u.Copy == ""
+		return !isPath(u.Spool, s.Path) && !isOfCluster
+	})
+	if len(found) == 0 {
+		changesPresent := s.Path == "" && (len(a.options) > 0 || a.Subdirectories != nil)
+		if copied := c.copiedTo(s.Cluster); changesPresent && len(copied) > 0 {
+			return fmt.Errorf("the cluster %s has the copied directory %s and no outbox; change that directory with --copy %[1]s, or add an outbox with --send %[1]s=DIRECTORY", s.Cluster, copied[0])
+		}
+		if err := c.keepManagedOutbox(s.Cluster); err != nil {
+			return err
+		}
+		found = []config.Uploader{{
+			Spool:   cmp.Or(s.Path, filepath.Join(a.Dir, config.OutDir, s.Cluster)),
+			Archive: c.Next.Managed.Archive, Subdirectories: c.Next.Managed.Subdirectories || c.Token().Subdirectories,
+		}}
+	}
+	for _, old := range found {
+		if others := old.Nexthop.Clusters(); len(others) > 0 && !serves(old) {
+			return fmt.Errorf("%s is the outbox for the cluster %s; to send its files to %s instead, first run 'bucket-relay close' for it", old.Spool, others[0], s.Cluster)
+		}
+		if err := c.changeOutbox(s, old, a); err != nil {
+			return err
+		}
+	}
+	return c.validate()
+}
+
+// keepManagedOutbox lists a cluster's managed outbox, which may have queued files and writers. Another entry would end it.
+func (c *Change) keepManagedOutbox(cluster string) error {
+	for _, u := range c.Next.Uploaders {
+		if u.Managed && slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(cluster)) && exists(u.Spool) {
+			err := c.appendOutbox(cluster, u)
+			c.Edits[len(c.Edits)-1].Effect += "; it keeps the cluster's present outbox open"
+			return err
+		}
+	}
+	return nil
+}
+
+// changeOutbox applies an addition to one outbox. A new outbox has no name yet.
+func (c *Change) changeOutbox(s Spool, old config.Uploader, a Addition) error {
+	deletes := a.Archive != nil && *a.Archive == ""
+	if old.HasDefaultArchive {
+		old.Archive, old.Keep = "", 0
+	}
+	u := old
+	u.Subdirectories, u.Archive = *cmp.Or(a.Subdirectories, &old.Subdirectories), *cmp.Or(a.Archive, &old.Archive)
+	c.Outboxes = append(c.Outboxes, Opened{Spool{s.Cluster, u.Spool}, old.Name == "", u.Subdirectories, old.Subdirectories, u.Archive, false})
+	c.use(sharing{dir: cmp.Or(s.Path, u.Spool), files: true, subdirectories: u.Subdirectories}, s.Path != "")
+	var changes []edit.Setting
+	if u.Subdirectories != old.Subdirectories {
+		changes = append(changes, setting("subdirectories", strconv.FormatBool(u.Subdirectories)))
+	}
+	if deletes && (old.Archive != "" || old.HasDefaultArchive) {
+		changes = append(changes, setting("after", "delete"))
+	} else if u.Archive != old.Archive && (old.Archive == "" || !isPath(old.Archive, u.Archive)) {
+		if content, _ := Survey(u.Archive, true, func(string) bool { return true }); u.Keep > 0 && content.Files > 0 { // sharing reports an error
+			return fmt.Errorf("the outbox %s has the setting keep, which would delete the files in %s; choose an empty archive", u.Spool, u.Archive)
+		}
+		changes = append(changes, setting("after.archive", scalar(u.Archive)))
+	}
+	if old.Managed && len(changes) == 0 && !a.options.HasValues() {
+		return nil
+	}
+	index := slices.IndexFunc(c.Next.ListedUploaders(), func(l config.Uploader) bool { return l.Spool == u.Spool })
+	if old.Name == "" || old.Managed {
+		if err := c.appendOutbox(s.Cluster, u); err != nil {
+			return err
+		}
+		index, changes = lastEntry, nil
+		if deletes && message.ThisSystem.IsWindows() { // a new entry would have the default archive
+			changes = []edit.Setting{setting("after", "delete")}
+		}
+	}
+	return c.set(config.OutboxSchema(), index, u.Spool, changes, a.options)
+}
+
+func (c *Change) appendOutbox(cluster string, u config.Uploader) error {
+	entry := outboxEntry(Spool{cluster, u.Spool}, u.ListedArchive(), u.Subdirectories)
+	c.recordEntry(u.Spool, entry[2:])
+	return c.draft.Append(uploaders, entry...)
+}
+
+// outboxEntry returns the settings of a new outbox. The options follow the first two settings.
+func outboxEntry(s Spool, archive string, subdirectories bool) []edit.Setting {
+	entry := []edit.Setting{setting("spool", scalar(s.Path)), setting("nexthop", "[ { match: '', cluster: "+scalar(s.Cluster)+" } ]")}
+	if archive != "" {
+		entry = append(entry, setting("after", "{ archive: "+scalar(archive)+" }"))
+	}
+	if subdirectories {
+		entry = append(entry, setting("subdirectories", "true"))
+	}
+	return entry
+}
+
+// inboxEntry returns the settings of a new inbox. An empty address is the default.
+func inboxEntry(s Spool, address string, options []edit.Setting) []edit.Setting {
+	entry := []edit.Setting{setting("cluster", scalar(s.Cluster)), setting("spool", scalar(s.Path))}
+	if address != "" {
+		entry = append(entry, setting("address", scalar(address)))
+	}
+	return append(entry, options...)
+}
+
+// inboxes returns all inboxes of a configuration, including those that lack their right.
+func inboxes(c config.Config) []config.Collector {
+	return append(c.ListedCollectors(), slices.DeleteFunc(slices.Clone(c.Collectors), func(col config.Collector) bool { return !col.Managed })...)
+}
+
+// addInbox moves the cluster's inbox if it has another path. A second inbox would split or repeat the files.
+func (c *Change) addInbox(s Spool, a Addition) error {
+	found := slices.DeleteFunc(inboxes(c.Next), func(col config.Collector) bool { return string(col.Cluster) != s.Cluster })
+	if i := slices.IndexFunc(found, func(col config.Collector) bool { return isPath(col.Spool, s.Path) }); i >= 0 {
+		found = found[i : i+1]
+	} else if s.Path != "" && (len(found) > 1 || slices.ContainsFunc(c.Inboxes, func(o Opened) bool { return o.Cluster == s.Cluster })) {
+		return fmt.Errorf("the cluster %s would have several inboxes on this node; list each of them under collectors in %s", s.Cluster, c.Config.File)
+	}
+	if len(found) == 0 {
+		found = []config.Collector{{Subdirectories: c.Next.Managed.Subdirectories || c.Token().Subdirectories}}
+	}
+	for _, old := range found {
+		if err := c.changeInbox(s, old, a); err != nil {
+			return err
+		}
+	}
+	return c.validate()
+}
+
+// changeInbox applies an addition to one inbox. A new inbox has no path yet.
+func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
+	isNew, subdirectories := old.Spool == "", *cmp.Or(a.Subdirectories, &old.Subdirectories)
+	path := cmp.Or(s.Path, old.Spool, filepath.Join(a.Dir, config.InDir, s.Cluster))
+	var all, changes []edit.Setting
+	if !isNew && !isPath(old.Spool, path) {
+		changes, c.Moved = append(changes, setting("spool", scalar(path))), append(c.Moved, Spool{s.Cluster, old.Spool})
+	}
+	choose := func(name, on, off string, had, has bool) {
+		value := off
+		if has {
+			value, all = on, append(all, setting(name, on))
+		}
+		if has != had {
+			changes = append(changes, setting(name, value))
+		}
+	}
+	for _, o := range config.InboxOptions() {
+		name, on, _ := strings.Cut(o.Setting, ": ")
+		had := old.HasOption(o.Name) || isNew && slices.Contains(c.Token().Options[s.Cluster], o.Name)
+		choose(name, on, o.Off, had, slices.Contains(a.On[s.Cluster], o.Name) || had && !slices.Contains(a.Off[s.Cluster], o.Name))
+	}
+	choose("subdirectories", "true", "false", old.Subdirectories, subdirectories)
+	c.Inboxes = append(c.Inboxes, Opened{Spool{s.Cluster, path}, isNew, subdirectories, old.Subdirectories, "", false})
+	hasDirectories := subdirectories || old.BySender || slices.Contains(a.On[s.Cluster], config.OptionBySender)
+	c.use(sharing{dir: path, isInbox: true, subdirectories: hasDirectories}, s.Path != "")
+	if old.Managed && len(changes) == 0 && !a.options.HasValues() {
+		return nil
+	}
+	if !isNew && !old.Managed {
+		return c.set(config.InboxSchema(), slices.Index(c.Next.ListedCollectors(), old), old.Spool, changes, a.options)
+	}
+	c.recordEntry(path, all)
+	if err := c.draft.Append(collectors, inboxEntry(Spool{s.Cluster, path}, c.collectorAddress(), all)...); err != nil {
+		return err
+	}
+	return c.setOptions(config.InboxSchema(), lastEntry, path, a.options)
+}
+
+// collectorAddress returns the listen address of a new inbox, or "" for the default.
+func (n Installed) collectorAddress() string {
+	cfg := n.Config
+	host, _, _ := net.SplitHostPort(cfg.HTTP) // the loader has accepted it
+	switch {
+	case cfg.Network.Tunnel || cfg.Kind() == config.KindStatic:
+		return ""
+	case len(cfg.Collectors) > 0:
+		return cfg.Collectors[0].Address
+	case !n.IsSite() && host != "":
+		return host
+	}
+	return Plan{Advertise: cfg.Advertise}.collectorAddress()
+}
+
+func (c *Change) set(schema config.Schema, index int, path string, changes []edit.Setting, options config.Options) error {
+	for _, s := range changes {
+		if _, err := c.draft.Update(schema.List, index, s); err != nil {
+			return err
+		}
+		c.Edits = append(c.Edits, Edit{Path: path, Effect: s.String()})
+	}
+	return c.setOptions(schema, index, path, options)
+}
+
+func (c *Change) recordEntry(path string, options []edit.Setting) {
+	effect := "new entry"
+	for _, s := range options {
+		effect += ", " + s.String()
+	}
+	c.Edits = append(c.Edits, Edit{Path: path, Effect: effect})
+}
+
+// Close returns the change that removes the entries of directories. It writes nothing. A directory that is
+// already closed is not an error.
+func (n Installed) Close(dirs ...string) (*Change, error) {
+	c, err := n.newChange()
+	for i := 0; err == nil && i < len(dirs); i++ {
+		if err = c.close(dirs[i]); err == nil {
+			err = c.validate()
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, u := range c.Next.Uploaders {
+		if u.Managed && slices.ContainsFunc(dirs, func(dir string) bool { return isPath(u.Spool, dir) }) {
+			return nil, c.explainManaged(u.Spool, "--no-send")
+		}
+	}
+	for _, col := range c.Next.Collectors {
+		if col.Managed && slices.ContainsFunc(dirs, func(dir string) bool { return isPath(col.Spool, dir) }) {
+			return nil, c.explainManaged(col.Spool, "--no-collect")
+		}
+		if col.Managed { // the node treats the default directory as the inbox's new path
+			c.Moved = append(c.Moved, slices.DeleteFunc(spoolsOf(c.Inboxes), func(s Spool) bool { return s.Cluster != string(col.Cluster) })...)
+		}
+	}
+	return c, nil
+}
+
+func (c *Change) explainManaged(dir, flag string) error {
+	return fmt.Errorf("the site opens %s for as long as it has the right; run `%sbucket-relay sites set %s %s %s` on a member",
+		dir, service.Sudo, c.Config.Name, flag, filepath.Base(dir))
+}
+
+func (c *Change) close(dir string) error {
+	for i, u := range c.Next.ListedUploaders() {
+		if isPath(u.Dir(), dir) {
+			c.Outboxes = append(c.Outboxes, Opened{Spool: Spool{string(cmp.Or(u.Nexthop.Clusters()...)), u.Dir()}, IsCopied: u.Copy != ""})
+			return c.remove(uploaders, i, u.Dir())
+		}
+	}
+	for i, col := range c.Next.ListedCollectors() {
+		if isPath(col.Spool, dir) {
+			c.Inboxes = append(c.Inboxes, Opened{Spool: Spool{string(col.Cluster), col.Spool}})
+			return c.remove(collectors, i, col.Spool)
+		}
+	}
+	wasCopied := exists(c.Config.DefaultSpoolOf(dir))
+	if wasCopied || exists(filepath.Join(dir, ".relay")) || slices.Contains(spoolPaths(c.Config), dir) {
+		return nil
+	}
+	return fmt.Errorf("%s is not an outbox or inbox in %s, which has %s", dir, c.Config.File, cmp.Or(strings.Join(spoolPaths(c.Config), ", "), "none"))
+}
+
+// remove deletes an entry and records its lines, because add does not bring its settings back.
+func (c *Change) remove(list string, index int, path string) error {
+	lines := func() []string { return strings.Split(strings.ReplaceAll(c.draft.String(), "\r", ""), "\n") }
+	before := lines()
+	if err := c.draft.Remove(list, index); err != nil {
+		return err
+	}
+	after := lines()
+	for len(before) > 0 && len(after) > 0 && before[0] == after[0] {
+		before, after = before[1:], after[1:]
+	}
+	for len(before) > 0 && len(after) > 0 && before[len(before)-1] == after[len(after)-1] {
+		before, after = before[:len(before)-1], after[:len(after)-1]
+	}
+	c.Edits = append(c.Edits, Edit{Path: path, Effect: "entry removed", Removed: before})
+	return nil
+}
+
+// spoolPaths returns the paths of all outboxes and inboxes.
+func spoolPaths(c config.Config) (paths []string) {
+	for _, u := range c.Uploaders {
+		paths = append(paths, u.Dir())
+	}
+	for _, col := range inboxes(c) {
+		paths = append(paths, col.Spool)
+	}
+	return paths
+}
+
+func spoolsOf(opened []Opened) (spools []Spool) {
+	for _, o := range opened {
+		spools = append(spools, o.Spool)
+	}
+	return spools
+}

@@ -1,0 +1,201 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// Options say how a node is started.
+type Options struct {
+	UseService bool // start the service instead of a background process
+	Offline    bool // do not wait for the network
+	// ReadyWait is how long an offline node may take to become ready after its first response.
+	ReadyWait time.Duration
+}
+
+// startTimeout limits the wait for a started node.
+const startTimeout = time.Minute
+
+// ErrNotReady is returned by Start if the wait has ended. The node keeps running, and Start also describes it.
+var ErrNotReady = errors.New("the node is running but not ready yet")
+
+// Started describes the node that --start has started.
+type Started struct {
+	Ready bool   `json:"ready"`
+	Page  string `json:"page"`
+	PID   int    `json:"pid,omitempty"` // only without the service
+	Log   string `json:"log,omitempty"` // only without systemd
+	// Program is the copy that the service runs on Windows.
+	Program string `json:"program,omitempty"`
+
+	Condition spool.Condition `json:"-"`
+}
+
+// Start starts the configured node as the service, or else as a background process, and
+// waits until it is ready. An offline node only has to respond.
+func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Started, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	s := &Started{Page: p.PageAddress()}
+	var stopped func() error
+	var err error
+	if o.UseService {
+		s.Log, s.Program = service.Paths().LogFile, service.Paths().Program
+		err = service.Local().Enable(ctx, len(r.Written) > 0) // it may be running with the previous configuration
+		stopped = func() error { return service.Local().CheckRunning(ctx) }
+	} else {
+		stopped, err = s.startProcess(ctx, p, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.await(ctx, o, func() (httpapi.Status, error) { return localStatus(ctx, p, o.DataDir(p, r)) }, stopped)
+}
+
+// await polls the node's status until the node has started, has stopped, or ctx ends.
+func (s *Started) await(ctx context.Context, o Options, query func() (httpapi.Status, error), stopped func() error) (*Started, error) {
+	var backoff retry.Backoff
+	var firstResponse time.Time
+	for {
+		status, err := query()
+		if err == nil {
+			firstResponse = cmp.Or(firstResponse, time.Now())
+			if hasWaited := o.Offline && time.Since(firstResponse) >= o.ReadyWait; status.Ready || hasWaited {
+				s.Ready, s.Condition = status.Ready, status.Condition()
+				return s, nil
+			}
+			err = errors.New(status.Reason)
+		}
+		if err := stopped(); err != nil {
+			return nil, err
+		}
+		select {
+		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return s, fmt.Errorf("interrupted; %w", ErrNotReady)
+			}
+			return s, fmt.Errorf("%w: %w\nThe node retries by itself, so you need not repeat this command", ErrNotReady, err)
+		case <-time.After(backoff.Next(retry.Poll)):
+		}
+	}
+}
+
+// startProcess starts the node in the background, unless it is running. The function that it returns
+// fails once the node has exited.
+func (s *Started) startProcess(ctx context.Context, p setup.Plan, r setup.Result) (stopped func() error, err error) {
+	dataDir := p.ProcessDataDir(r)
+	if _, err := localStatus(ctx, p, dataDir); err == nil && len(r.Written) > 0 {
+		return nil, errors.New("the node is still running with its previous configuration; stop it first")
+	} else if err == nil {
+		return func() error { return nil }, nil
+	}
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	s.Log = LogFile(p.ConfigFile)
+	log, err := safepath.OpenFile(s.Log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = log.Close() }() // the node has its own descriptor
+	before, err := log.Stat()
+	if err != nil {
+		return nil, err
+	}
+	node := exec.Command(program, "start", "--config", p.ConfigFile) // outlives this command
+	node.Dir, node.Stdout, node.Stderr, node.SysProcAttr = filepath.Dir(p.ConfigFile), log, log, detached(p.Owner)
+	for _, variable := range os.Environ() {
+		if !strings.HasPrefix(variable, "BUCKET_RELAY_") { // these would override the new configuration
+			node.Env = append(node.Env, variable)
+		}
+	}
+	node.Env = append(node.Env, "BUCKET_RELAY_DATA_DIR="+dataDir)
+	if err := node.Start(); err != nil {
+		return nil, err
+	}
+	s.PID = node.Process.Pid
+	exited := make(chan error, 1)
+	go func() { exited <- node.Wait() }() // ends with the node or with this process
+	return func() error {
+		select {
+		case err := <-exited:
+			text, _ := safepath.ReadFile(s.Log) // the message names the file
+			return fmt.Errorf("the node has stopped (%v); %s says:\n%s", err, s.Log, strings.TrimSpace(string(text[min(before.Size(), int64(len(text))):])))
+		default:
+			return nil
+		}
+	}, nil
+}
+
+// LogFile returns the log of a node that runs as a background process.
+func LogFile(configFile string) string {
+	if configFile == setup.ServiceConfig && os.Geteuid() == 0 {
+		return "/var/log/bucket-relay.log"
+	}
+	return filepath.Join(filepath.Dir(configFile), "relay.log")
+}
+
+// DataDir returns the data directory of the started node.
+func (o Options) DataDir(p setup.Plan, r setup.Result) string {
+	if o.UseService {
+		return r.Config.DataDir
+	}
+	return p.ProcessDataDir(r)
+}
+
+// localStatus returns the status of the plan's node. It fails if another node has the address.
+func localStatus(ctx context.Context, p setup.Plan, dataDir string) (httpapi.Status, error) {
+	client, status, err := connectLocal(ctx, setup.LocalAddress(p.HTTP), dataDir, p.IsMember())
+	if err == nil {
+		client.Close()
+	}
+	return status, err
+}
+
+// connectLocal returns a client for the node that has a data directory, and that node's status.
+func connectLocal(ctx context.Context, address, dataDir string, hasKey bool) (*httpapi.Client, httpapi.Status, error) {
+	access := httpapi.Access{LocalToken: credentials.LocalToken(dataDir)}
+	if hasKey {
+		raw, err := safepath.ReadFile(filepath.Join(dataDir, datadir.TokenFile))
+		if err != nil {
+			return nil, httpapi.Status{}, err
+		}
+		token := strings.TrimSpace(string(raw))
+		identity, _, err := keyring.FromToken(token)
+		if err != nil {
+			return nil, httpapi.Status{}, err
+		}
+		access = credentials.ForToken(token, identity, nil, nil)
+	}
+	client, err := httpapi.NewClientWith(access, address)
+	if err != nil {
+		return nil, httpapi.Status{}, err
+	}
+	status, err := client.Status(ctx)
+	if id, _ := datadir.ReadIdentity(filepath.Join(dataDir, datadir.IdentityFile)); err == nil && string(id.NodeID) != status.NodeID {
+		err = fmt.Errorf("another node, %s, listens on %s", status.Name, address)
+	}
+	if err != nil {
+		client.Close()
+		return nil, status, err
+	}
+	return client, status, nil
+}

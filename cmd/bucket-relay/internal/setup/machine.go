@@ -1,0 +1,134 @@
+package setup
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+)
+
+// DefaultManagement decides whether a site that has not opted out is managed. needsDir reports that it is
+// unmanaged only because the operator has not chosen a base directory.
+func (p Plan) DefaultManagement(isDirChosen bool) (m Management, needsDir bool) {
+	isStandard := p.ConfigFile == ServiceConfig || p.ConfigFile == UserConfig()
+	managed := p
+	managed.Management = Managed
+	switch {
+	case p.Existing != Replace && p.IsConfigured() && !managed.IsConfigured(): // by an earlier version, or as in the next case
+		return Unmanaged, false
+	case !isDirChosen && !isStandard && !p.UsesDir(): // the caller may have no access to the default
+		return Unmanaged, true
+	}
+	return Managed, false
+}
+
+// ExpandDir expands a leading ~ that the shell has left, as most shells do in CLUSTER=~/DIRECTORY. With sudo, it
+// means the operator's home directory instead of root's.
+func ExpandDir(dir string) (string, error) {
+	return config.ExpandPath(dir, func(name string) string {
+		if operator := userdb.Operator(); name == "HOME" && operator != nil && userdb.StartedBySudo() {
+			return operator.Home
+		}
+		return os.Getenv(name)
+	})
+}
+
+// LocalDir resolves a directory of this machine.
+func LocalDir(dir string) (string, error) {
+	dir, err := ExpandDir(dir)
+	if err == nil {
+		dir, err = ResolveDir(dir)
+	}
+	if err == nil {
+		err = CheckShareable(dir)
+	}
+	return dir, err
+}
+
+// windowsPath matches the start of an absolute path on Windows.
+var windowsPath = regexp.MustCompile(`^[A-Za-z]:[\\/]`)
+
+// RemoteDir checks a directory of the invited machine.
+func RemoteDir(dir string) (string, error) {
+	if windowsPath.MatchString(dir) { // join cleans it
+		return dir, nil
+	}
+	if !path.IsAbs(dir) {
+		return "", fmt.Errorf("%q is not an absolute path on the invited machine", dir)
+	}
+	return path.Clean(dir), nil
+}
+
+// The paths that the service uses.
+var (
+	ServiceConfig = service.Paths().ConfigFile
+	ServiceDir    = service.Paths().BaseDir
+)
+
+// DefaultConfig returns the service's configuration, unless an ordinary user has their own or is about to create it.
+func DefaultConfig(creates bool) string {
+	own := UserConfig()
+	if _, err := os.Stat(own); own != "" && (err == nil || creates && !ownsDir(filepath.Dir(ServiceConfig))) {
+		return own
+	}
+	return ServiceConfig
+}
+
+// UserConfig returns the default configuration of an ordinary user, or "" for root and for a user without a home.
+func UserConfig() string {
+	dir, err := os.UserConfigDir()
+	if err != nil || service.IsAdmin() {
+		return ""
+	}
+	return filepath.Join(dir, "bucket-relay", "relay.yaml")
+}
+
+// DefaultDir returns the parent of the outboxes and inboxes for which no directory is given. An ordinary user
+// cannot create the service's.
+func DefaultDir(configFile string) string {
+	if own := UserConfig(); own != "" && (configFile == own || configFile != ServiceConfig && nearestOwner(ServiceDir).UID != os.Geteuid()) {
+		return "~/relay"
+	}
+	return ServiceDir
+}
+
+func ownsDir(dir string) bool { return perm.OwnerOf(dir).UID == os.Geteuid() }
+
+// CheckDataDir returns an error if the data directory holds a node of another network.
+func (p Plan) CheckDataDir() error {
+	dir := cmp.Or(p.DataDir, config.DefaultDataDirOf(p.ConfigFile, os.Getenv))
+	id, _ := datadir.ReadIdentity(filepath.Join(dir, datadir.IdentityFile)) // the node reports an unreadable identity
+	if id.NetworkID != "" && p.NetworkID != "" && id.NetworkID != p.NetworkID {
+		return fmt.Errorf("%s holds a node of another network; stop that node and move the directory away, or give --data-dir; nothing was changed", dir)
+	}
+	return nil
+}
+
+// ProcessDataDir returns the data directory of a node that runs without systemd. The default depends on its user.
+func (p Plan) ProcessDataDir(r Result) string {
+	switch {
+	case p.DataDir != "" || p.Owner != nil && p.Owner.Name == service.User:
+		return r.Config.DataDir
+	case p.Owner != nil:
+		return config.DefaultDataDir(func(name string) string { return map[string]string{"HOME": p.Owner.Home}[name] }, p.Owner.UID)
+	}
+	return config.DefaultDataDirOf(p.ConfigFile, os.Getenv)
+}
+
+// PageAddress returns the URL of the node's web page.
+func (p Plan) PageAddress() string {
+	if !p.IsMember() {
+		return "http://" + LocalAddress(p.HTTP) + "/"
+	}
+	_, port, _ := net.SplitHostPort(LocalAddress(p.HTTP)) // the loader has accepted it
+	return "https://" + net.JoinHostPort(p.Advertise, port) + "/"
+}

@@ -1,0 +1,72 @@
+package setup
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+)
+
+// firstMemberPlan returns the plan of one run of init. Each run has another network key.
+func firstMemberPlan(dir string) Plan {
+	return Plan{
+		Invitation: Invitation{Name: "hub", Keys: keyring.NewKey(time.Now()).Secret()}, FormsOnce: true, Advertise: "127.0.0.1",
+		ConfigFile: filepath.Join(dir, "etc", "relay.yaml"), Dir: filepath.Join(dir, "srv"), DataDir: filepath.Join(dir, "data"),
+	}
+}
+
+func TestOnlyANewNetworkKeyGetsAPermit(t *testing.T) {
+	dir := t.TempDir()
+	p := firstMemberPlan(dir)
+	if result := mustApply(t, p); !result.Config.Network.BootstrapOnce || !datadir.HasPermit(p.DataDir) {
+		t.Fatalf("the first run: %+v, %v", result.Config.Network, tree(t, dir))
+	}
+	if err := os.RemoveAll(p.DataDir); err != nil {
+		t.Fatal(err)
+	}
+	if mustApply(t, firstMemberPlan(dir).WithExistingKey()); datadir.HasPermit(p.DataDir) {
+		t.Error("a repeated run has renewed the permit")
+	}
+	forced := firstMemberPlan(dir)
+	forced.Existing = Replace
+	if mustApply(t, forced); !datadir.HasPermit(p.DataDir) {
+		t.Error("a new network has no permit")
+	}
+}
+
+func TestInitOfAnEarlierVersionCanBeRepeated(t *testing.T) {
+	dir := t.TempDir()
+	earlier := firstMemberPlan(dir)
+	earlier.FormsOnce = false
+	mustApply(t, earlier)
+	if result := mustApply(t, firstMemberPlan(dir).WithExistingKey()); len(result.Written) > 0 || datadir.HasPermit(earlier.DataDir) {
+		t.Errorf("the run has changed the machine: %v", tree(t, dir))
+	}
+}
+
+// The image names its data directory in the environment. A node that the command starts does not inherit that variable.
+func TestPermitIsInTheDataDirectoryOfTheFirstStart(t *testing.T) {
+	for starts, want := range map[bool]string{false: "image", true: "default/state"} {
+		dir := t.TempDir()
+		t.Setenv("BUCKET_RELAY_DATA_DIR", filepath.Join(dir, "image"))
+		t.Setenv("STATE_DIRECTORY", filepath.Join(dir, "default", "state"))
+		p := firstMemberPlan(dir)
+		p.DataDir, p.Starts = "", starts
+		if mustApply(t, p); !datadir.HasPermit(filepath.Join(dir, want)) {
+			t.Errorf("no permit in %s: %v", want, tree(t, dir))
+		}
+	}
+}
+
+func TestUserWithoutAHomeHasNoKnownDataDirectory(t *testing.T) {
+	home := t.TempDir()
+	for dir, want := range map[string]bool{home: true, filepath.Join(home, "missing"): false, "": false} {
+		if got := (Plan{Owner: &userdb.User{Name: "daemon", Home: dir}}).KnowsDataDir(); got != want {
+			t.Errorf("home %q: got %t", dir, got)
+		}
+	}
+}

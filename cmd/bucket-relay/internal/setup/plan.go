@@ -1,0 +1,236 @@
+package setup
+
+import (
+	"cmp"
+	"net"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/edit"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// Plan is an invitation together with the choices that belong to this machine.
+type Plan struct {
+	Invitation
+	ConfigFile string       // absolute path; the token or network key is stored beside it
+	Dir        string       // absolute path of the directory that holds the default outboxes and inboxes
+	Archive    string       // absolute path of the archive of all outboxes, or empty to delete delivered files
+	DropIn     string       // path of the systemd drop-in to maintain, or empty if the node is not the service
+	DataDir    string       // absolute path, or empty for the default
+	Owner      *userdb.User // the node's user; nil is the caller
+
+	CopyDirs []Spool  // the directories that the node only reads
+	Skipped  []string // the paths among them whose existing files are not sent
+
+	Local LocalOptions
+	Off   config.OptionsByCluster // the invitation's inbox options that this machine turns off
+	// IsDirChosen makes the configuration record Dir, for later additions.
+	IsDirChosen bool
+
+	// HTTP, Raft and Gossip are listen addresses. An empty one means the default port: on every
+	// interface for a member, and on loopback for a site.
+	HTTP, Raft, Gossip string
+	// Advertise is the address at which other nodes reach this one. A site with a tunnel has none.
+	Advertise string
+	Tunnel    bool   // only for a site
+	Proxy     string // only for a site; a URL or "env"
+
+	Management Management // only for a site
+
+	// FormsOnce is set for the first member, which gets network.bootstrap_once, and a permit with each new network key.
+	FormsOnce bool
+	Starts    bool // the command itself starts the node
+
+	Existing Policy
+	// IsUserChosen makes the drop-in name even the default user.
+	IsUserChosen bool
+}
+
+// Policy says what Apply does with a file that exists and has other content.
+type Policy int
+
+// The policies.
+const (
+	// Refuse makes Apply fail with ErrExists.
+	Refuse Policy = iota
+	// Replace replaces the file and keeps a backup.
+	Replace
+	// Renew replaces the token of a site, and keeps the configuration.
+	Renew
+)
+
+// Spool is an outbox or inbox of the new node.
+type Spool struct {
+	Cluster string `json:"cluster"`
+	Path    string `json:"path"`
+}
+
+// Outboxes returns the outboxes, at least one for each cluster that the node sends to.
+func (p Plan) Outboxes() []Spool { return p.spools("out", p.Send, p.SendDirs) }
+
+// Inboxes returns the inboxes, at least one for each cluster that the node collects for.
+func (p Plan) Inboxes() []Spool { return p.spools("in", p.Collect, p.CollectDirs) }
+
+func (p Plan) spools(kind string, clusters []string, named []Spool) []Spool {
+	all := []Spool{}
+	for _, cluster := range clusters {
+		dirs := slices.DeleteFunc(slices.Clone(named), func(s Spool) bool { return s.Cluster != cluster })
+		if len(dirs) == 0 {
+			dirs = []Spool{{cluster, filepath.Join(p.Dir, kind, cluster)}}
+		}
+		all = append(all, dirs...)
+	}
+	return all
+}
+
+// defaultLocalAddress is where commands look for the node of their machine.
+const defaultLocalAddress = "127.0.0.1:10088"
+
+// LocalAddress returns the address at which commands on this machine reach a node with the setting http.
+func LocalAddress(http string) string {
+	host, port, err := net.SplitHostPort(http)
+	switch {
+	case err != nil:
+		return defaultLocalAddress
+	case host == "" || net.ParseIP(host).IsUnspecified():
+		return "127.0.0.1:" + port
+	}
+	return http
+}
+
+// secret returns the path and the content of the file with the token or the network key.
+func (p Plan) secret() (path, text string) {
+	if p.IsMember() {
+		return filepath.Join(filepath.Dir(p.ConfigFile), "network.key"), strings.TrimSpace(p.Keys) + "\n"
+	}
+	return filepath.Join(filepath.Dir(p.ConfigFile), "token"), p.Token + "\n"
+}
+
+// configuration returns the text of the configuration file.
+func (p Plan) configuration() string {
+	var y document
+	y.line("# All settings: " + message.BySystem("/usr/share/doc/bucket-relay/manual/configuration.md", "configuration.md in the manual"))
+	y.setting("name", p.Name)
+	y.setting("data_dir", p.DataDir)
+	if p.IsDirChosen && p.Management != Managed {
+		y.setting("default_dir", p.Dir)
+	}
+	y.setting("advertise", p.Advertise)
+	if p.IsMember() {
+		p.writeMember(&y)
+	} else {
+		p.writeSite(&y)
+	}
+	p.Alarms.write(&y)
+	p.writeManaged(&y)
+	for i, s := range p.listedOutboxes() {
+		y.entry(uploaders, i, withOptions(outboxEntry(s, p.Archive, p.Subdirectories), config.OutboxSchema(), p.Local.Send.of(s)))
+	}
+	for i, s := range p.CopyDirs {
+		y.entry(uploaders, len(p.listedOutboxes())+i, withOptions(copyEntry(s, p.Subdirectories), config.OutboxSchema(), p.Local.Copy.of(s)))
+	}
+	for i, s := range p.listedInboxes() {
+		var options []edit.Setting
+		for _, option := range config.InboxOptions() {
+			if name, value, _ := strings.Cut(option.Setting, ": "); slices.Contains(p.AllOptions().Edited(nil, p.Off)[s.Cluster], option.Name) {
+				options = append(options, setting(name, value))
+			}
+		}
+		if p.Subdirectories {
+			options = append(options, setting("subdirectories", "true"))
+		}
+		y.entry(collectors, i, withOptions(inboxEntry(s, p.collectorAddress(), options), config.InboxSchema(), p.Local.Collect.of(s)))
+	}
+	return y.String()
+}
+
+func (p Plan) writeMember(y *document) {
+	keyFile, _ := p.secret()
+	y.setting("http", cmp.Or(p.HTTP, ":10088"))
+	y.setting("raft", cmp.Or(p.Raft, ":10089"))
+	y.setting("gossip", cmp.Or(p.Gossip, ":10090"))
+	y.line("network:")
+	y.list("  join", p.Seeds)
+	y.setting("  key_file", keyFile)
+	if p.FormsOnce {
+		y.line("  bootstrap_once: true")
+	}
+}
+
+func (p Plan) writeSite(y *document) {
+	tokenFile, _ := p.secret()
+	y.setting("http", p.HTTP)
+	y.line("network:")
+	y.list("  servers", p.Servers)
+	y.setting("  token_file", tokenFile)
+	if p.Tunnel {
+		y.line("  tunnel: true")
+	}
+	y.setting("  proxy", p.Proxy)
+}
+
+// collectorAddress returns the listen address of the collectors, or "" behind a tunnel. A member's
+// collectors listen on the same interface as its admin API.
+func (p Plan) collectorAddress() string {
+	if p.Tunnel {
+		return ""
+	}
+	if host, _, err := net.SplitHostPort(p.HTTP); err == nil && host != "" && p.IsMember() {
+		return host
+	}
+	if ip := net.ParseIP(p.Advertise); ip.IsLoopback() {
+		return p.Advertise
+	}
+	return "0.0.0.0"
+}
+
+// document builds YAML text. Its methods omit a setting without a value.
+type document struct{ strings.Builder }
+
+func (d *document) line(text string) { d.WriteString(text + "\n") }
+
+func (d *document) setting(name, value string) {
+	if value != "" {
+		d.line(name + ": " + scalar(value))
+	}
+}
+
+// entry writes the entry with an index of a list.
+func (d *document) entry(list string, index int, settings []edit.Setting) {
+	if index == 0 {
+		d.line(list + ":")
+	}
+	d.line("  - " + settings[0].String())
+	for _, s := range settings[1:] {
+		d.line("    " + s.String())
+	}
+}
+
+func (d *document) list(name string, values []string) {
+	quoted := make([]string, len(values))
+	for i, v := range values {
+		quoted[i] = scalar(v)
+	}
+	if len(values) > 0 {
+		d.line(name + ": [" + strings.Join(quoted, ", ") + "]")
+	}
+}
+
+var (
+	plainScalar = regexp.MustCompile(`^[A-Za-z/][\w./-]*$`)
+	keyword     = regexp.MustCompile(`(?i)^(true|false|null|yes|no|on|off|y|n)$`)
+)
+
+// scalar formats a string for YAML. It quotes every value that a parser could read as anything else.
+func scalar(s string) string {
+	if plainScalar.MatchString(s) && !keyword.MatchString(s) {
+		return s
+	}
+	return strconv.Quote(s)
+}

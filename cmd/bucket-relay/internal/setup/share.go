@@ -1,0 +1,187 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/preflight"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+)
+
+// Grant is one change of permissions.
+type Grant struct {
+	Path   string `json:"path"`
+	User   string `json:"user"`
+	Effect string `json:"effect"` // completes a sentence that begins with the user
+}
+
+// ShareError is returned if the ACL of a directory or of its content cannot be changed.
+type ShareError struct {
+	Dir   string
+	User  string       // needs access
+	Owner *userdb.User // of the directory
+	Err   error
+}
+
+// Error names the user, the directory and the cause.
+func (e *ShareError) Error() string {
+	return fmt.Sprintf("cannot give the user %s access to %s: %v", e.User, e.Dir, e.Err)
+}
+
+// Unwrap returns the cause.
+func (e *ShareError) Unwrap() error { return e.Err }
+
+// sharing describes a directory that its owner shares with a user.
+type sharing struct {
+	dir            string // absolute, without symbolic links
+	user           *userdb.User
+	isInbox        bool
+	files          bool // include the existing files
+	subdirectories bool // include the existing subdirectories
+	isUnused       bool // the node has files in the directory, but needs no access
+
+	isConfigured, wasOpened bool // by the node, before the change
+}
+
+// Share lets a user add, read and remove files in directories, including the existing files and
+// subdirectories. The owner of each directory can use the files that the user creates. No other user
+// gains access. After an error, which may be a [ShareError], Share has undone all changes.
+func Share(user *userdb.User, dirs ...string) ([]Grant, error) {
+	var in installer
+	for _, dir := range dirs {
+		if err := in.shareOrExplain(sharing{dir: dir, user: user, isInbox: hasLedger(dir), files: true, subdirectories: true}); err != nil {
+			return nil, errors.Join(err, in.rollBack())
+		}
+	}
+	return in.result.Grants, nil
+}
+
+// shareDirs gives the node access to the named directories. It also lets the owners of outboxes into a new
+// archive, and the operator into every new directory that belongs to the node.
+func (c *Change) shareDirs(in *installer) error {
+	if in.owner == nil {
+		return nil
+	}
+	if c.NewOwner != nil { // before the handover, so that default ACLs name the new user
+		for _, s := range c.handedDirs() {
+			s.files = s.files || s.isInbox && c.ownerKeepsDirs() // a person keeps the unread files, which each must read
+			if !s.isUnused {
+				c.use(s, false)
+			}
+		}
+	}
+	for _, s := range c.shared {
+		users, operator, isNew := []*userdb.User{in.owner}, userdb.Operator(), slices.Contains(in.result.Created, s.dir)
+		if isNew && perm.OwnerOf(s.dir).UID == in.owner.UID {
+			users = append(users, operator)
+		}
+		for _, o := range c.Outboxes {
+			if o.Archive == s.dir {
+				if s.subdirectories = s.subdirectories || o.Subdirectories; isNew {
+					users = append(users, perm.OwnerOf(o.Path))
+				}
+			}
+		}
+		wasWithdrawn := !s.isConfigured && perm.HasDefaultACL(s.dir) // by close
+		if s.wasOpened && !wasWithdrawn && !s.subdirectories && c.NewOwner == nil {
+			continue // an administrator may have arranged its permissions without ACLs
+		}
+		for _, s.user = range slices.DeleteFunc(users, func(u *userdb.User) bool { return u == nil || u.UID == 0 }) {
+			// A new node can still choose another archive. repairAccess tests a configured directory.
+			isOptional := s.user == operator || s.user != in.owner && !c.isPlanned || s.isConfigured
+			if err := in.shareOrExplain(s); err != nil && (!isOptional || !errors.Is(err, errors.ErrUnsupported)) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// repairAccess shares the configured directories that the node's user cannot use.
+func (c *Change) repairAccess(ctx context.Context, in *installer) error {
+	if in.owner == nil || !c.repairs || !c.isTrusted() {
+		return nil
+	}
+	account, err := preflight.Account(ctx, c.Next, strconv.Itoa(in.owner.UID))
+	if err != nil || account == nil {
+		return err
+	}
+	check := preflight.Check{Config: c.Next, User: account}
+	if c.Unit != nil {
+		check.Unit = new(*c.Unit)
+		check.Unit.Apply(c.dropIn, c.settings().DropIn())
+	}
+	denied := check.InaccessibleDirs()
+	for _, s := range sharingsOf(c.Next, in.owner) {
+		if !slices.Contains(denied, s.dir) || c.Next.HasFault(s.dir) {
+			continue
+		}
+		if s.dir, err = LocalDir(s.dir); err != nil {
+			return err
+		}
+		if err := in.shareOrExplain(s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sharingsOf returns the access that a node's user needs to each outbox, archive and inbox.
+func sharingsOf(c config.Config, user *userdb.User) (all []sharing) {
+	for _, u := range c.Uploaders {
+		if u.HasDefaultSpool {
+			continue
+		}
+		all = append(all, sharing{dir: u.Spool, user: user, files: true, subdirectories: u.Subdirectories})
+		if u.Archive != "" {
+			all = append(all, sharing{dir: u.Archive, user: user, subdirectories: u.Subdirectories})
+		}
+	}
+	for _, col := range inboxes(c) {
+		all = append(all, sharing{dir: col.Spool, user: user, isInbox: true, subdirectories: col.HasDirectories()})
+	}
+	return all
+}
+
+func (in *installer) shareOrExplain(s sharing) error {
+	err := errors.ErrUnsupported
+	if perm.IsSupported {
+		err = perm.WithDir(s.dir, func(dir *os.File) error { return in.shareOpen(dir, s) })
+	}
+	if _, isLink := errors.AsType[*safepath.LinkError](err); isLink {
+		return err // it has its own remedy
+	} else if err != nil {
+		return &ShareError{Dir: s.dir, User: s.user.Name, Owner: perm.OwnerOf(s.dir), Err: err}
+	}
+	return nil
+}
+
+// walkVisible calls visit for the regular files and directories in dir, with their relative paths.
+// Like an outbox, it skips symbolic links and names that begin with a dot.
+func walkVisible(dir string, subdirectories bool, visit func(name string, isDir bool) error) error {
+	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		} else if err != nil || path == dir {
+			return err
+		}
+		hidden := d.Name()[0] == '.'
+		if !hidden && (d.IsDir() || d.Type().IsRegular()) {
+			name, _ := filepath.Rel(dir, path) // the path is below dir
+			err = visit(name, d.IsDir())
+		}
+		if err == nil && d.IsDir() && (hidden || !subdirectories) {
+			return fs.SkipDir
+		}
+		return err
+	})
+}

@@ -1,0 +1,240 @@
+package preflight
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// Check describes how a node would run on this machine.
+type Check struct {
+	Config config.Config
+	User   *userdb.User  // from [Account]; nil is the caller
+	Unit   *service.Unit // nil outside the service's sandbox
+}
+
+// Account returns the user that runs the node, or nil if that is the caller.
+//
+// name is a user name or id. If it is empty and the caller is root, the user is the owner of
+// data_dir. The groups come from the user database and from the service. Only root on Linux can name another user.
+func Account(ctx context.Context, c config.Config, name string) (*userdb.User, error) {
+	canSwitch := perm.IsSupported && os.Geteuid() == 0
+	gid := -1
+	if name == "" {
+		var uid int
+		info, _ := os.Stat(c.DataDir) // without it, the owner is unknown
+		if uid, gid = perm.IDs(info); uid <= 0 || !canSwitch {
+			return nil, nil
+		}
+		name = strconv.Itoa(uid)
+	}
+	u, err := userdb.Lookup(name)
+	switch {
+	case err != nil || u.UID == os.Geteuid():
+		return nil, err
+	case !canSwitch:
+		return nil, errors.New("only root on Linux can test the permissions of another user; run the command as that user")
+	case u.IsUnlisted && gid >= 0: // as in a container
+		u.GID = gid
+	}
+	service.Local().AddGroups(ctx, u)
+	return u, nil
+}
+
+// Obstacles returns what would keep the node from working now: missing directories, files that the user may not use,
+// and unavailable addresses. A running node presumably holds its own ports, so no address is reported for it.
+// Obstacles changes nothing, but binds each port for a moment.
+func (c Check) Obstacles(ctx context.Context) config.Problems {
+	ps := c.accessProblems()
+	if lost := FindLostUser(c.Config, c.Unit); lost != nil {
+		ps.Add(c.Config.At(), lost.Remedy(), "%s", lost.Reason())
+	}
+	if busy := checkBindable(ctx, c.Config); len(busy) > 0 && !inUse(filepath.Join(c.Config.DataDir, datadir.LockFile)) {
+		ps = append(ps, busy...)
+	}
+	return ps.Sorted(c.Config.File)
+}
+
+// InaccessibleDirs returns the configured directories whose permissions keep the user out.
+func (c Check) InaccessibleDirs() (dirs []string) {
+	for _, p := range c.accessProblems() {
+		if p.Inaccessible != "" {
+			dirs = append(dirs, p.Inaccessible)
+		}
+	}
+	return dirs
+}
+
+func (c Check) accessProblems() config.Problems {
+	a := access{Config: c.Config, unit: cmp.Or(c.Unit, &service.Unit{}), mounts: map[string]*os.File{}}
+	for _, path := range slices.Concat(a.WritableDirs(), a.CopiedDirs()) { // with the caller's permissions, as systemd does with root's
+		if dir := cmp.Or(a.unit.MountOf(path), a.unit.ForReading().MountOf(path)); dir != "" && a.mounts[dir] == nil {
+			if f, err := safepath.OpenDir(dir); err == nil { // otherwise the test of the path itself fails
+				defer func() { _ = f.Close() }() // only read
+				a.mounts[dir] = f
+			}
+		}
+	}
+	if c.User == nil {
+		a.user, a.subject = userdb.OwnName(), "this user"
+		a.checkDirs("if the node runs as another user, check with --user")
+		return a.problems
+	}
+	a.user, a.subject = c.User.Name, "user "+c.User.Name
+	if err := perm.As(c.User, func() {
+		a.checkDirs("under systemd, you can instead add the user to a group with SupplementaryGroups")
+		a.checkFiles()
+	}); err != nil {
+		a.problems.Add(a.At(), message.Of("run the check as that user"), "the permissions of %s were not tested: %v", a.subject, err)
+	}
+	return a.problems
+}
+
+// access tests the calling thread's access to the file system as the node sees it.
+type access struct {
+	config.Config
+	unit          *service.Unit
+	mounts        map[string]*os.File // the directories that systemd mounts into the sandbox, by path
+	user, subject string              // subject names the user in a sentence
+	problems      config.Problems
+}
+
+// checkDirs tests every configured directory. hint completes the remedy.
+func (a *access) checkDirs(hint string) {
+	a.checkManagedParents()
+	known := a.OpenedDirs()
+	for _, u := range a.Directories() {
+		if _, err := os.Stat(u.Path); errors.Is(err, os.ErrNotExist) && u.Role != config.RoleDataDir {
+			if known[u.Path] || !a.isManaged(u.Path) { // the node creates a new managed directory
+				a.problems.Add(u.At, message.Of("mount, restore or create it; the node waits for it"), "%s %s does not exist", u.Role, u.Path)
+			}
+			continue
+		}
+		if u.Role == config.RoleCopy {
+			a.checkCopied(u)
+			continue
+		}
+		if !a.checkSandbox(u) {
+			continue
+		}
+		remedy := message.Of("give the user access")
+		if u.Role != config.RoleDataDir && perm.IsSupported { // the data directory has secrets, so it is not shared
+			remedy = message.Format("give the user access with %s", message.Grant(a.user, u.Path))
+		}
+		for _, path := range ownPaths(u) {
+			if err := a.checkWritable(path); mount.IsUnreachable(err) {
+				a.problems.Add(u.At, message.Of("repair its disk or share, and mount it again"), "%s %s is unreachable: %v", u.Role, u.Path, config.Cause(err))
+				break
+			} else if err != nil {
+				a.problems.Add(u.At, message.Format("%s; %s", remedy, hint), "%s: %s cannot read and write %s: %v", u.Role, a.subject, path, config.Cause(err))
+				a.problems[len(a.problems)-1].Inaccessible = u.Path
+				break // the other paths most likely have the same cause
+			}
+		}
+	}
+}
+
+// isManaged reports whether a path names a managed outbox or inbox.
+func (a *access) isManaged(path string) bool {
+	return slices.ContainsFunc(a.Uploaders, func(u config.Uploader) bool { return u.Managed && u.Spool == path }) ||
+		slices.ContainsFunc(a.Collectors, func(col config.Collector) bool { return col.Managed && col.Spool == path })
+}
+
+// checkManagedParents tests whether the directory of a new cluster could be created.
+func (a *access) checkManagedParents() {
+	at := a.At("managed.base_dir")
+	for _, dir := range a.Managed.Parents() {
+		tested := dir
+		if !config.Exists(dir) {
+			tested = a.Managed.BaseDir
+		}
+		if !a.checkSandbox(config.Directory{Role: "the directory", Path: dir, Resolved: config.Resolve(dir), At: at}) {
+			continue
+		}
+		if err := a.checkWritable(tested); err != nil {
+			add := message.Run("add").With("--config", message.Path(a.File)).AsRoot()
+			a.problems.Add(at, message.Format("give it to the user %s, as with %s", a.user, add.Mention()),
+				"%s cannot create the directories of new clusters in %s: %v", a.subject, dir, config.Cause(err))
+			a.problems[len(a.problems)-1].Inaccessible = dir
+		}
+	}
+}
+
+// checkFiles tests the files that the loader has read.
+func (a *access) checkFiles() {
+	for _, path := range a.Files() {
+		if errors.Is(perm.CheckReadable(path), os.ErrPermission) {
+			a.problems.Add(a.At(), message.Of("let the user or its group read the file"), "%s cannot read %s", a.subject, path)
+		}
+	}
+}
+
+// checkWritable is perm.CheckWritable without the ancestors that the service never passes.
+func (a *access) checkWritable(path string) error {
+	return perm.CheckWritable(a.throughMount(a.unit, path))
+}
+
+// throughMount returns a path that skips the ancestors which the sandbox covers.
+func (a *access) throughMount(unit *service.Unit, path string) string {
+	if dir := unit.MountOf(path); a.mounts[dir] != nil {
+		return fmt.Sprintf("/proc/self/fd/%d/.%s", a.mounts[dir].Fd(), strings.TrimPrefix(path, dir))
+	}
+	return path
+}
+
+// checkSandbox reports whether the sandbox lets the service write to a directory, and records a problem otherwise.
+func (a *access) checkSandbox(u config.Directory) bool {
+	switch {
+	case a.unit.Hides(u.Path) || a.unit.Hides(u.Resolved):
+		a.problems.AddSandboxed(u, "hidden by")
+	case a.unit.IsReadOnly(u.Resolved):
+		a.problems.AddSandboxed(u, "read-only in")
+	default:
+		return true
+	}
+	return false
+}
+
+// ownPaths returns a directory and the existing paths that the node created in it: two levels of
+// data_dir, or the direct entries of a spool's .relay. It does not list queued files. For a missing
+// data_dir it returns the nearest existing ancestor, in which the node would create it.
+func ownPaths(u config.Directory) []string {
+	if u.Role != config.RoleDataDir {
+		return append([]string{u.Path}, withEntries(filepath.Join(u.Path, ".relay"))...)
+	}
+	top := config.NearestExisting(u.Path)
+	if top != u.Path {
+		return []string{top}
+	}
+	paths := []string{top}
+	for _, path := range withEntries(top)[1:] {
+		paths = append(paths, withEntries(path)...)
+	}
+	return paths
+}
+
+// withEntries returns path and, for a directory, its direct entries. It ignores read errors,
+// because the access check of the directory reports them.
+func withEntries(path string) []string {
+	paths := []string{path}
+	entries, _ := os.ReadDir(path)
+	for _, e := range entries {
+		paths = append(paths, filepath.Join(path, e.Name()))
+	}
+	return paths
+}

@@ -1,0 +1,69 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"syscall"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// checkBindable reports the addresses that the node cannot listen on, with the reasons.
+func checkBindable(ctx context.Context, c config.Config) config.Problems {
+	var ps config.Problems
+	for _, l := range c.Listeners() {
+		if l.Port == 0 {
+			continue // any free port will do
+		}
+		err := probe(ctx, l)
+		switch {
+		case dial.Is(err, syscall.EADDRINUSE):
+			ps.Add(l.At, message.Of("stop the program that uses it, or choose another port"), "%s: port %d is in use", l.Role, l.Port)
+		case dial.Is(err, syscall.EADDRNOTAVAIL):
+			ps.Add(l.At, message.Of("use an address of this machine, or 0.0.0.0 for every interface"), "%s: %s is not an address of this machine", l.Role, l.Host)
+		case dial.Is(err, syscall.EACCES):
+			ps.Add(l.At, message.Of(message.BySystem("use port 1024 or higher", "choose another port; Windows or another program has reserved this one")), "%s: this user is not permitted to listen on port %d", l.Role, l.Port)
+		case err != nil:
+			ps.Add(l.At, message.Of("use an address of this machine"), "%s: cannot listen on %s: %v", l.Role, l, err)
+		}
+	}
+	return ps
+}
+
+// probe binds the address briefly. For gossip it tests both TCP and UDP.
+func probe(ctx context.Context, l config.Listener) error {
+	var lc net.ListenConfig
+	tcp, err := lc.Listen(ctx, "tcp", l.String())
+	if err != nil {
+		return err
+	}
+	if err := tcp.Close(); err != nil || l.Role != "gossip" {
+		return err
+	}
+	udp, err := lc.ListenPacket(ctx, "udp", l.String())
+	if err != nil {
+		return err
+	}
+	return udp.Close()
+}
+
+// inUse reports whether a node holds or may hold the lock of a data directory. A lock file that
+// this user cannot open counts as in use, because it most likely belongs to a node that runs as a
+// system service.
+func inUse(lock string) bool {
+	if _, err := os.Lstat(lock); errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	f, err := datadir.Lock(lock)
+	if err != nil {
+		return true
+	}
+	_ = datadir.Unlock(f) // nothing was written
+	return false
+}

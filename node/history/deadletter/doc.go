@@ -1,0 +1,9 @@
+// Package deadletter lists, retries and removes the dead letters of all outboxes and inboxes of a
+// node.
+//
+// A dead letter of an outbox is a file that could not be delivered. A dead letter of an inbox is a
+// file that `bucket-relay each` could not process. Each outbox and inbox provides a [Store], and
+// [Letters] combines the stores into one paginated list, and serves the admin API's routes for it.
+//
+// Packages spool/outbox and spool/sidecar/each keep the files on disk.
+package deadletter

@@ -1,0 +1,134 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// Addresses holds the setting site_addresses of all members. A member that has never set it has no record. Safe for
+// concurrent use.
+type Addresses struct {
+	self, path string
+	log        *slog.Logger
+
+	mu      sync.Mutex
+	own     []string
+	records map[string]httpapi.AddressRecord // by node id
+	changed chan struct{}                    // closed and replaced at each change
+}
+
+// addressFile is the content of addresses.json.
+type addressFile struct {
+	Version int                     `json:"version"`
+	Members []httpapi.AddressRecord `json:"members"`
+}
+
+const addressFileVersion = 1
+
+// OpenAddresses returns the records in the file at path. self is the member's node id, and own has its URLs.
+func OpenAddresses(path, self string, own []string, log *slog.Logger) *Addresses {
+	a := &Addresses{self: self, path: path, log: log, own: own, records: map[string]httpapi.AddressRecord{}, changed: make(chan struct{})}
+	var saved addressFile
+	raw, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(raw, &saved)
+	}
+	if err == nil && saved.Version != addressFileVersion {
+		err = fmt.Errorf("version %d, want %d", saved.Version, addressFileVersion)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		log.Warn("cannot read the saved site_addresses; waiting for the other members", "path", path, "err", err)
+		saved.Members = nil
+	}
+	a.merge(saved.Members)
+	return a
+}
+
+// SetOwn replaces this member's URLs.
+func (a *Addresses) SetOwn(urls []string) {
+	a.mu.Lock()
+	a.own = urls
+	a.mu.Unlock()
+	a.merge(nil)
+}
+
+// Of returns the URLs that a member has configured, or nil. The caller must not modify them.
+func (a *Addresses) Of(node string) []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.records[node].URLs
+}
+
+// merge keeps the later record of each member. It supersedes a wrong record of this member, so a clock that was set back
+// or a lost file does not matter.
+func (a *Addresses) merge(records []httpapi.AddressRecord) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	changed := false
+	for _, r := range records {
+		if r.At.After(a.records[r.NodeID].At) {
+			a.records[r.NodeID], changed = r, true
+		}
+	}
+	if old := a.records[a.self]; !slices.Equal(old.URLs, a.own) {
+		a.records[a.self], changed = httpapi.AddressRecord{NodeID: a.self, URLs: a.own, At: laterThan(time.Now().UTC(), old.At)}, true
+	}
+	if changed {
+		close(a.changed)
+		a.changed = make(chan struct{})
+	}
+}
+
+// all returns the records, and a channel that is closed at their next change.
+func (a *Addresses) all() ([]httpapi.AddressRecord, <-chan struct{}) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.SortedFunc(maps.Values(a.records), func(x, y httpapi.AddressRecord) int { return cmp.Compare(x.NodeID, y.NodeID) }), a.changed
+}
+
+// copyLoop passes all records to write, and again after each change or failure, until ctx ends.
+func (a *Addresses) copyLoop(ctx context.Context, write func([]httpapi.AddressRecord) error) {
+	var backoff retry.Backoff
+	for ctx.Err() == nil {
+		records, changed := a.all()
+		if len(records) > 0 && write(records) != nil {
+			sleep(ctx, backoff.Next(retry.Control))
+			continue
+		}
+		backoff.Reset()
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
+	}
+}
+
+// saveLoop keeps the file current until ctx ends.
+func (a *Addresses) saveLoop(ctx context.Context) {
+	file, failing := datadir.NewFile(a.path), false
+	a.copyLoop(ctx, func(records []httpapi.AddressRecord) error {
+		raw, err := json.Marshal(addressFile{Version: addressFileVersion, Members: records})
+		if err == nil {
+			err = file.Write(raw)
+		}
+		if err != nil && !failing {
+			a.log.Warn("cannot save site_addresses; after a restart, this node would get them from the other members", "path", a.path, "err", err)
+		}
+		failing = err != nil
+		return err
+	})
+}

@@ -1,0 +1,215 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// networkIDForm is the only form of a network id that gossip accepts.
+var networkIDForm = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+
+func (a Admin) serveAdopt(w http.ResponseWriter, r *admin.Request, req httpapi.SiteAdoption) error {
+	adopt := a.adopt
+	if a.Waiting != nil {
+		adopt = a.adoptWaiting
+	} else if req.FormOnly {
+		return httpapi.Problemf(httpapi.ErrConflict, "this member already has a network")
+	}
+	out, err := adopt(r, req)
+	if err != nil {
+		return err
+	}
+	return admin.WriteJSON(w, out)
+}
+
+// adopt records the tokens of the orphans and the lost rights, and then takes the id of the orphans' network. In
+// that order, a site that the request revokes never gets a table that it accepts.
+func (a Admin) adopt(r *admin.Request, req httpapi.SiteAdoption) (out httpapi.AdoptedSites, err error) {
+	if err := a.Member.Confirm(r.Context()); err != nil {
+		return out, err
+	}
+	own := a.Sites.cfg.NetworkID()
+	orphans := a.Orphans.list(req.Network != "" && req.Network != own)
+	out, err = planAdoption(req, orphans, own)
+	if err == nil && out.Replaces != "" {
+		err = a.Orphans.checkNewID(out, req.Force)
+	}
+	if err != nil {
+		return out, err
+	}
+	planFormerDevices(out.Sites, orphans, a.Sites.cfg.Raft.FSM().View(), a.Orphans.usedTokens())
+	lost := sortedByName(a.Sites.lostRights())
+	for _, l := range lost {
+		out.Rights = append(out.Rights, l.describe())
+	}
+	if req.DryRun {
+		return out, nil
+	}
+	for i, v := range orphans {
+		if err := a.recordOrphan(r.Context(), v, out.Sites[i]); err != nil {
+			return out, fmt.Errorf("record the token of %s: %w", v.name(), err)
+		}
+		r.ChangeLog().Info("site adopted by request", "site", v.name(), "token", v.Token.ID, "scopes", v.Token.Scopes, "revoked", out.Sites[i].Revoked,
+			"supersedes", out.Sites[i].Supersedes)
+	}
+	if err := a.adoptRights(r.Context(), lost); err != nil {
+		return out, err
+	}
+	for _, site := range out.Rights {
+		r.ChangeLog().Info("rights of site adopted by request", "site", site.Name, "send", site.After.Send, "collect", site.After.Collect,
+			"options", site.After.Options, "send_options", site.After.SendOptions, "renews", site.After.Renews)
+	}
+	if out.Replaces != "" {
+		if err := a.Sites.cfg.Raft.Adopt(r.Context(), out.Network, a.Sites.cfg.Identity.SetNetworkGeneration); errors.Is(err, consensus.ErrNotAlone) {
+			return out, errNotAlone
+		} else if err != nil {
+			return out, apierror.From(err)
+		}
+		r.ChangeLog().Info("network id changed by request", "network_id", out.Network, "previous", out.Replaces)
+	}
+	_ = a.Member.Confirm(r.Context()) // the changes are committed, and reach this member in any case
+	return out, nil
+}
+
+// planAdoption describes the effect of a request on a member of the network own. Its sites are in the order of orphans.
+func planAdoption(req httpapi.SiteAdoption, orphans []visitor, own string) (out httpapi.AdoptedSites, err error) {
+	out = httpapi.AdoptedSites{Network: req.Network, Sites: []httpapi.AdoptedSite{}, DryRun: req.DryRun}
+	if out.Network == "" {
+		if out.Network, err = statedNetwork(orphans, own); err != nil {
+			return out, err
+		}
+	}
+	if out.Network != own {
+		if out.Replaces = own; !networkIDForm.MatchString(out.Network) {
+			return out, httpapi.Problemf(httpapi.ErrInvalid, "network %.100q: want the id that %s shows on a site", out.Network, message.Run("status").Mention())
+		}
+		if err := checkStated(orphans, out.Network, own); err != nil && !req.Force {
+			return out, err
+		}
+	}
+	out.Sites, err = planSites(req, orphans)
+	return out, err
+}
+
+// planSites describes what a request does with each orphan.
+func planSites(req httpapi.SiteAdoption, orphans []visitor) ([]httpapi.AdoptedSite, error) {
+	sites := []httpapi.AdoptedSite{}
+	for _, name := range req.Revoke {
+		if !slices.ContainsFunc(orphans, func(v visitor) bool { return v.isCalled(name) }) {
+			return nil, httpapi.Problemf(httpapi.ErrNotFound, "no site %.100q waits for an adoption; a site without a record can be revoked only after it has contacted this member", name)
+		}
+	}
+	for _, v := range orphans {
+		revoked := slices.ContainsFunc(req.Revoke, v.isCalled)
+		sites = append(sites, httpapi.AdoptedSite{Name: v.name(), Token: v.Token.ID, Scopes: v.Token.Scopes, Address: v.Address, Revoked: revoked})
+	}
+	return sites, nil
+}
+
+// statedNetwork returns the id of the network that the orphans belong to.
+func statedNetwork(orphans []visitor, own string) (string, error) {
+	remedy := message.Format("give --snapshot FILE, or --network with the id that %s shows on any site", message.Run("status").Mention())
+	var foreign visitor
+	for _, v := range orphans {
+		if !v.isForeign(own) {
+			continue
+		}
+		if foreign.Network != "" && v.Network != foreign.Network {
+			return "", httpapi.Problemf(httpapi.ErrConflict, "%s and %s belong to different networks (%s and %s); %s", foreign.name(), v.name(), foreign.Network, v.Network, remedy)
+		}
+		foreign = v
+	}
+	if i := slices.IndexFunc(orphans, func(v visitor) bool { return v.Network == "" }); i >= 0 && foreign.Network == "" {
+		return "", httpapi.Problemf(httpapi.ErrConflict, "%s has not stated its network, as a version before 0.5.0 does only when it sends a file; %s", orphans[i].name(), remedy)
+	}
+	return cmp.Or(foreign.Network, own), nil
+}
+
+// checkStated returns ErrConflict if the orphans state only other networks than the chosen one, as with a wrong snapshot.
+func checkStated(orphans []visitor, chosen, own string) error {
+	i := slices.IndexFunc(orphans, func(v visitor) bool { return v.isForeign(own) })
+	if i < 0 || slices.ContainsFunc(orphans, func(v visitor) bool { return v.Network == chosen }) {
+		return nil
+	}
+	return httpapi.Problemf(httpapi.ErrConflict, "no waiting site belongs to network %s, and %s belongs to network %s; check --snapshot or --network, or add --force to continue without these sites",
+		chosen, orphans[i].name(), orphans[i].Network)
+}
+
+var errNotAlone = httpapi.Problemf(httpapi.ErrConflict, "only a network with one member can take another id; remove the other members, and let them join again afterwards")
+
+// checkNewID returns ErrConflict if a new network id would split a network or lock sites out.
+func (o *Orphans) checkNewID(plan httpapi.AdoptedSites, force bool) error {
+	isOther := func(one membership.Member) bool { return one.NodeID != o.cfg.Identity.Get().NodeID && one.Reachable() }
+	if len(o.cfg.Raft.Servers()) > 1 || slices.ContainsFunc(o.cfg.Gossip.Members(), isOther) {
+		return errNotAlone
+	}
+	for _, r := range o.cfg.Gossip.Refusals() {
+		if r.Foreign {
+			return httpapi.Problemf(httpapi.ErrConflict, "member %s of another network is running, and two networks must never have one id; "+
+				"set network.join to %s, stop this node, move its data_dir away and start it again", cmp.Or(r.Name, r.Address), r.Address)
+		}
+	}
+	if current := o.ownSites(plan.Replaces); len(current) > 0 && !force {
+		return httpapi.Problemf(httpapi.ErrConflict, "these sites use this member's current network, and would reject the member afterwards: %s; add --force to continue without them",
+			listVisitors(current))
+	}
+	return nil
+}
+
+// ownSites returns the sites that use the network own. A site that has not polled lately counts if it is in the list
+// of sites and its token has a record.
+func (o *Orphans) ownSites(own string) []visitor {
+	now, view := time.Now(), o.cfg.Raft.FSM().View()
+	found := o.visitors.recent(now, func(v visitor) bool { return v.Network == own })
+	for _, s := range o.sites.List() {
+		if !s.Revoked && view.HasToken(s.Token) && now.Sub(o.visitors.get(s.Token).at) >= visitLifetime {
+			found = append(found, visitor{Visit: Visit{Grant: fsm.Grant{Site: s.Name}}})
+		}
+	}
+	return found
+}
+
+// recordOrphan stores the records that an orphan's token lacks, and revokes the tokens that its plan names.
+func (a Admin) recordOrphan(ctx context.Context, v visitor, plan httpapi.AdoptedSite) error {
+	for _, id := range plan.Supersedes { // first, because a repeated request skips a recorded token
+		if err := a.Records.RevokeListed(ctx, id); err != nil {
+			return err
+		}
+	}
+	getsGrant := v.Grant.Site != "" && a.Records.CheckGrantLevel() == nil
+	if !a.Sites.cfg.Raft.FSM().View().HasToken(v.Token.ID) {
+		record := httpapi.Token{ID: v.Token.ID, Scopes: v.Token.Scopes, Made: time.UnixMilli(v.Token.MadeMS), Expires: time.UnixMilli(v.Token.ExpiresMS), By: adoptedBy}
+		if getsGrant && v.Grant.Revision > 0 && len(record.Scopes) < access.MaxScopes {
+			// The site's rights have changed. A new grant withdraws the scopes that only the record has.
+			record.Scopes = append(slices.Clone(record.Scopes), httpapi.ScopeUnknown)
+		}
+		if err := a.Records.PutToken(ctx, record); err != nil {
+			return err
+		}
+	}
+	if _, granted := a.Sites.cfg.Raft.FSM().View().Table.Grant(v.Token.ID); !granted && getsGrant {
+		v.Grant.Revision = min(v.Grant.Revision, 1) // the highest of a new grant; a site treats 0 as its invitation's rights
+		if err := a.Records.PutGrants(ctx, []fsm.Grant{v.Grant}); err != nil {
+			return err
+		}
+	}
+	if !plan.Revoked {
+		return nil
+	}
+	return a.Records.RevokeToken(ctx, v.Token.ID)
+}

@@ -1,0 +1,16 @@
+// Package fleet holds a member's records of the client nodes, which the manual calls sites, and its gateway
+// to them. Package site is its counterpart on a client node.
+//
+// A [Book] records the contacts, the reports and the heartbeats of the sites' collectors without raft, and
+// lists the sites with their names and conditions. A [Tracker] feeds the book, sends its changes to the other
+// members, and keeps the records in <data_dir>/sites.json:
+//
+//	{"version":1,"network_id":"…","sites":[{"node_id":"…","contact":"…","claim":{…},"report":{…}}],"bindings":{…}}
+//
+// A [Gateway] holds the tunnels of sites; package httpapi/dial/tunnel has the protocol.
+//
+// An [Admin] serves the routes that list, change, revoke, replace, adopt and remove sites. [Orphans] finds the sites
+// that wait for an adoption. Like the Tracker, both exist only on a running member.
+//
+// The package does not authenticate sites. It changes their tokens and grants through package access.
+package fleet

@@ -1,0 +1,242 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// Changed is the result of a move or a drop. Files counts the affected files. Left counts the files
+// that could not be moved or dropped. Delivered is how many of Files had a receipt, and were not known
+// to be processed. AtStandIns counts the retained files that a move leaves alone, because a stand-in has them.
+type Changed struct{ Files, Left, Delivered, AtStandIns int }
+
+// Count returns how many files Drop would delete now, without stopping the queue.
+func (u *Uploader) Count(ctx context.Context, name string) (Changed, error) {
+	c, _, err := u.count(ctx, name, allFiles)
+	return c, err
+}
+
+// CountMove returns what Move would do now, without stopping the queue.
+func (u *Uploader) CountMove(ctx context.Context, name, to string) (Changed, error) {
+	if to != "" {
+		if _, err := u.checkTarget(name, to); err != nil {
+			return Changed{}, err
+		}
+	}
+	c, shared, err := u.count(ctx, name, exceptAtStandIns)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if _, movable := u.router.clusterForShared(name); !movable && to == "" {
+		c.Files, c.Left, c.Delivered = c.Files-shared, shared, min(c.Delivered, c.Files-shared)
+	}
+	return c, err
+}
+
+// count counts the files of a queue, including the retained files in scope, and how many of them are shared.
+func (u *Uploader) count(ctx context.Context, name string, s scope) (c Changed, shared int, err error) {
+	h, err := u.find(name)
+	if err != nil {
+		return c, 0, err
+	}
+	d, err := h.files.Count(ctx)
+	delivered := h.files.Delivered()
+	if h.queue != nil {
+		c.AtStandIns, shared = h.queue.retention.countExcluded(s)
+	}
+	retained := max(0, delivered.Retained-c.AtStandIns)
+	c.Files, c.Delivered = d.Files+retained, retained+delivered.Released
+	return c, d.Shared + max(0, delivered.Shared-shared), err
+}
+
+// HasQueue reports whether the outbox has a directory for a queue or pool.
+func (u *Uploader) HasQueue(name string) bool {
+	_, err := u.find(name)
+	return err == nil
+}
+
+// handle gives access to a queue or a pool. Holding turn suspends its loop.
+type handle struct {
+	files *outbox.Queue
+	turn  *sync.Mutex
+	wake  chan struct{}
+	queue *queue // nil for a pool
+}
+
+func (u *Uploader) find(name string) (handle, error) {
+	cluster, _, _ := outbox.CutQueueName(name)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if p := u.router.pools[fsm.ClusterName(cluster)]; p != nil && p.files.Name() == name {
+		return handle{p.files, &p.turn, p.wake, nil}, nil
+	}
+	if q := u.queues[name]; q != nil && q.attached() {
+		return handle{q.dir.files, &q.turn, q.wake, q}, nil
+	}
+	return handle{}, fmt.Errorf("%w: %s", ErrNoQueue, name)
+}
+
+// Move moves the files of a queue that entered it before the given time to the queue named to. If
+// to is empty, the files are routed again; see [reroute]. Move first waits for requests in flight.
+func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) (Changed, error) {
+	var target *outbox.Queue
+	fixed := false
+	if to != "" {
+		var err error
+		if fixed, err = u.checkTarget(name, to); err != nil {
+			return Changed{}, err
+		}
+		if target, err = u.outbox.Queue(to); err != nil {
+			return Changed{}, fmt.Errorf("%w: %w", ErrTarget, err)
+		}
+	}
+	again := &reroute{u: u, ordered: u.outbox.Ordered()}
+	c, err := u.eachWaiting(ctx, name, before, exceptAtStandIns, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
+		passed := slices.Clone(items)
+		for i, it := range items {
+			next := newFile(it, time.Now()).forNextQueue()
+			next.duplicate = next.duplicate || it.FromEarlierRun
+			passed[i].Note = next
+		}
+		if target == nil {
+			n, left, err := again.batch(ctx, from, passed)
+			return n, unmoved(items, left), err
+		}
+		for i := range passed {
+			passed[i].Fixed = fixed
+		}
+		n, left, err := u.moveTo(ctx, from, target, passed)
+		return n, unmoved(items, left), err
+	})
+	u.endClaim()
+	return c, err
+}
+
+// moveTo moves files for an operator. It returns their number and the files that stay.
+func (u *Uploader) moveTo(ctx context.Context, from, target *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
+	moved, left, err := u.events.move(ctx, from, target, items, reasonOperator)
+	target.Return(moved...)
+	return len(moved), left, err
+}
+
+// unmoved returns the items that have the ids of left. A file that could not be moved must keep its
+// previous note, which says whether it is in doubt.
+func unmoved(items, left []outbox.Item) []outbox.Item {
+	isLeft := idsOf(left)
+	return slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isLeft[it.ID] })
+}
+
+// checkTarget verifies that the table has a destination for the queue named to. It reports whether
+// files in that queue are copies that no other collector may take.
+func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
+	if to == from {
+		return false, targetError("the source and the destination are the same queue")
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	cluster, collector, ok := outbox.CutQueueName(to)
+	cl, known := u.router.Table.Clusters[fsm.ClusterName(cluster)]
+	switch {
+	case !ok || !known:
+		return false, targetError("the destination cluster %s does not exist; %s lists the names", cluster, message.Run("clusters").Mention())
+	case collector == "" && u.outbox.Ordered():
+		return false, targetError("the files of an ordered outbox cannot go to any collector of a cluster; name a collector, or omit the destination")
+	case collector == "":
+		return false, nil
+	case !slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return string(c.ID) == collector }):
+		return false, targetError("collector %s is not in cluster %s; %s lists the names and ids", collector, cluster, message.Run("collectors").With("--wide").Mention())
+	}
+	return routing.IsAll(cl.Mode), nil
+}
+
+// Drop deletes the files of a queue that entered it before a time.
+func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Changed, error) {
+	return u.eachWaiting(ctx, name, before, allFiles, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
+		errs, err := from.Drop(ctx, items)
+		var left, dropped []outbox.Item
+		for i, it := range items {
+			if err != nil || errs[i] != nil {
+				left = append(left, it)
+			} else {
+				dropped = append(dropped, it)
+			}
+		}
+		u.events.record(history.Removed, name, dropped, func(_ int, e *history.Event) { e.Reason = "dropped by an operator" })
+		return len(items) - len(left), left, errors.Join(append(errs, err)...)
+	})
+}
+
+// eachWaiting suspends a queue, forgets its receipts in scope, calls do with batches of the files that entered it
+// before the given time, and resumes the queue. do returns the number of files it handled and the files
+// that stay.
+func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Time, s scope, do func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error)) (Changed, error) {
+	h, err := u.find(name)
+	if err != nil {
+		return Changed{}, err
+	}
+	h.turn.Lock()
+	defer func() { h.turn.Unlock(); signal(h.wake) }()
+	var c Changed
+	if h.queue != nil {
+		h.queue.setChanging(true)
+		defer h.queue.setChanging(false)
+		if err := h.queue.unload(ctx); err != nil {
+			return Changed{}, err
+		}
+		c.AtStandIns = h.queue.retention.forget(s)
+	}
+	var stay []outbox.Item
+	behindNewer := false // in an ordered queue, a file that stays holds back the later files
+	for err == nil {
+		var items, old []outbox.Item
+		if items, err = h.files.Dequeue(ctx, schedule.MaxBatchFiles); len(items) == 0 {
+			break
+		}
+		for _, it := range items {
+			if it.Arrived.Before(before) && !behindNewer {
+				old = append(old, it)
+			} else {
+				stay, behindNewer = append(stay, it), u.outbox.Ordered()
+			}
+		}
+		if len(old) == 0 {
+			if items[len(items)-1].Urgent {
+				continue // urgent files may be dequeued before older ones
+			}
+			break // the remaining files are newer
+		}
+		n, left, doErr := do(h.files, old)
+		c.Files += n
+		c.Delivered += min(n, countReleased(old)-countReleased(left))
+		c.Left += len(old) - n
+		stay, err = append(stay, left...), errors.Join(err, doErr)
+	}
+	h.files.Return(stay...)
+	return c, err
+}
+
+func countReleased(items []outbox.Item) (n int) {
+	for _, it := range items {
+		if it.Released {
+			n++
+		}
+	}
+	return n
+}
+
+// Retry requeues the selected dead letters that match, and returns their number. Each goes to the
+// collector whose queue it came from. Retry does not read the dead letters that are not selected.
+func (u *Uploader) Retry(ctx context.Context, selects outbox.DeadSelector, match func(outbox.Dead) bool) (int, error) {
+	defer u.endClaim()
+	return u.outbox.DeadLetters().Retry(ctx, selects, match, u.admit)
+}

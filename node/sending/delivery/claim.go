@@ -1,0 +1,96 @@
+package delivery
+
+import (
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// claimLoop claims ready files into their recipients' queues, starting with the claims of spool
+// format version 1. It sleeps while there is nothing to do.
+func (u *Uploader) claimLoop() {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	var backoff retry.Backoff
+	for {
+		select {
+		case <-u.ctx.Done():
+			return
+		case <-u.outbox.Wake():
+		case <-timer.C:
+		}
+		for more := true; more && u.ctx.Err() == nil && !u.closing.Load(); {
+			var err error
+			if more, err = u.claimBatch(); err == nil || u.stopped(err) {
+				u.claimErr.Store(nil)
+				backoff.Reset()
+				continue
+			}
+			u.claimErr.Store(&err)
+			timer.Reset(backoff.Next(retry.Poll))
+		}
+	}
+}
+
+// claimBatch claims one batch and reports whether there may be more. After an error, more is false.
+func (u *Uploader) claimBatch() (more bool, err error) {
+	defer u.endClaim()
+	moreOld, err := u.outbox.Adopt(u.ctx, u.routesChanged.Swap(false), u.admit)
+	if err != nil {
+		return false, err
+	}
+	more, err = u.outbox.Pick(u.ctx, schedule.MaxBatchFiles, u.admit)
+	return (moreOld || more) && err == nil, err
+}
+
+// admit chooses the queues for a file. The outbox calls it while it holds its own locks.
+func (u *Uploader) admit(f intake.File) intake.File {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.router.admit(f)
+}
+
+// endClaim must follow every outbox call that uses admit. It clears the promised files, and attaches
+// the queues that have received their first files.
+func (u *Uploader) endClaim() {
+	u.mu.Lock()
+	for _, q := range u.queues {
+		q.clearPromises()
+	}
+	u.mu.Unlock()
+	u.attachAll()
+}
+
+// attachAll starts to empty every queue of the outbox. Outbox queues are never removed.
+func (u *Uploader) attachAll() {
+	all := u.outbox.Queues()
+	u.mu.Lock()
+	known := u.attached
+	u.attached = max(known, len(all))
+	u.mu.Unlock()
+	if len(all) > known {
+		for _, files := range all {
+			u.attach(files)
+		}
+	}
+}
+
+// attach starts to empty one queue of the outbox, unless it is attached already.
+func (u *Uploader) attach(files *outbox.Queue) {
+	name, collector, _ := outbox.CutQueueName(files.Name())
+	cluster := fsm.ClusterName(name)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch {
+	case collector != "":
+		u.queueLocked(cluster, fsm.CollectorID(collector)).attach(files)
+	case u.router.pools[cluster] == nil && u.ctx.Err() == nil:
+		p := &pool{u: u, cluster: cluster, files: files, wake: make(chan struct{}, 1)}
+		u.router.pools[cluster] = p
+		u.wg.Go(p.loop)
+	}
+}

@@ -1,0 +1,246 @@
+package delivery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+var healthy = spool.Condition{Status: spool.StatusOK}
+
+// diagnosis explains the state of a queue to an operator. Its methods only read the queue, and the
+// caller must hold the queue's mutex.
+type diagnosis struct {
+	q     *queue
+	files int // in the queue
+}
+
+// condition returns the queue's most important problem.
+func (d diagnosis) condition() spool.Condition {
+	c := d.withRetained(d.sending())
+	if c.Status == spool.StatusWaiting && c.Remedy == "" {
+		c.SetRemedy("if this persists, check %s and the network path to it", d.collector())
+	}
+	if d.holdsFilesInDoubt() {
+		c.SetReason("%s; files that the collector may have published do not fail over (failover_after: never)", c.ReasonText())
+		if c.Status == spool.StatusWaiting {
+			c.SetRemedy("restore %s, or accept possible duplicates and run %s", d.collector(), d.command("queue move").With("--to", message.Choice("COLLECTOR")))
+		}
+	}
+	if c.Status == spool.StatusStuck {
+		return c
+	}
+	if stuck := d.stuckFiles(); !stuck.OK() {
+		stuck.Since = c.Since
+		return stuck
+	}
+	return c
+}
+
+// sending returns the reason why the queue sends nothing, or why some files wait.
+func (d diagnosis) sending() spool.Condition {
+	q, period := d.q, d.q.u.period.Load()
+	switch state := q.stateLocked(); {
+	case state == StateGone:
+		return d.unlisted()
+	case state == StatePaused:
+		return q.pause
+	case state == StateBackoff:
+		return period.annotate(d.failing(), &q.u.cfg)
+	case period.closed && d.files > q.schedule.FilesInFlight():
+		return period.condition(&q.u.cfg)
+	case q.dir == nil:
+		return healthy
+	}
+	if n, _ := q.dir.pendingRemovals(); n > 0 {
+		return spool.Waiting(spool.CodeStillOpen, "cannot remove delivered files yet, because a process has them open", openFilesRemedy(q.u.outbox))
+	}
+	if f, _, ok := q.schedule.FirstDelayed(); ok {
+		files := "1 file"
+		if n := q.schedule.NumDelayed(); n > 1 {
+			files = strconv.Itoa(n) + " files"
+		}
+		return spool.Waiting(spool.CodeRetrying, message.Format("%s will be retried at %s: %s", files, d.collector(), cmp.Or(f.reason, "disk error")), d.inUseRemedy(f))
+	}
+	return healthy
+}
+
+// inUseRemedy returns the remedy for a file that another program has open, or nil if the file waits for another reason.
+func (d diagnosis) inUseRemedy(f *file) message.Text {
+	switch {
+	case f.code != link.CodeInUse:
+		return nil
+	case f.readErr != nil:
+		return openFilesRemedy(d.q.u.outbox)
+	}
+	return message.Format("if this persists, close %s in the program that reads the inbox of %s", f.item.Name, d.collector())
+}
+
+// unlisted describes a collector that is not in the table. Package sending replaces the remedy if another
+// step applies.
+func (d diagnosis) unlisted() spool.Condition {
+	q := d.q
+	if d.files == 0 {
+		return spool.Condition{Status: spool.StatusOK, Reason: "the collector is no longer registered"}
+	}
+	c := spool.Stuck(spool.CodeStranded, message.Format("%s is not registered in cluster %s", d.collector(), q.cluster),
+		message.Format("the files are kept; start a collector in cluster %s", message.Cluster(q.cluster)))
+	c.Since = q.collector.unlistedSince
+	return c
+}
+
+// failing describes a collector whose breaker is open. Queued files are stuck if the collector is
+// not authorized to receive them.
+func (d diagnosis) failing() spool.Condition {
+	q := d.q
+	c := spool.Waiting(spool.CodeRetrying, d.failure(), "")
+	c.Since = q.schedule.Health().Since
+	switch q.collector.failureCode() {
+	case link.CodePlainOnly:
+		c.Code = spool.CodeToken
+		c.SetRemedy("configure a token on the node of %s; for a Node.js collector, add its address to plain_from on %s and reload", message.Collector(q.id, ""), message.ThisNode())
+	case link.CodeTokenOver:
+		c.Code = spool.CodeToken
+		c.SetRemedy("follow the remedy from %s; the queued files are kept", message.RunOnMember("sites").With("--problems"))
+	case codeWrongCollector:
+		c.SetRemedy("%s", wrongCollectorRemedy(q.id))
+	}
+	if c.Code == spool.CodeToken && d.files > 0 {
+		c.Status = spool.StatusStuck
+	}
+	return c
+}
+
+// Another collector responds at the address in the table. That is brief unless the node cannot update its table.
+const codeWrongCollector = "wrong-collector"
+
+func wrongCollectorRemedy(id fsm.CollectorID) message.Text {
+	return message.Format("if this persists, run %s, then %s, and follow the remedy; the files are kept",
+		message.Run("status"), message.RunAtCollector(id, "status"))
+}
+
+// failure describes the collector's last failure.
+func (d diagnosis) failure() message.Text {
+	e := d.q.collector.failure
+	if e.Code == codeGossip {
+		return message.Format("%s is unreachable (%s)", d.collector(), e.Detail)
+	}
+	return e.Describe(d.collector())
+}
+
+// collector names the queue's collector, and its node if the name is known.
+func (d diagnosis) collector() message.Text { return message.Collector(d.q.id, d.q.nodeNameLocked()) }
+
+// command returns a command whose argument is the queue.
+func (d diagnosis) command(name string) message.Command {
+	return message.Run(name, message.Queue(d.q.name))
+}
+
+// holdsFilesInDoubt reports whether files wait for a failing collector only because the cluster
+// never fails over.
+func (d diagnosis) holdsFilesInDoubt() bool {
+	if d.q.collector.failoverAfter != fsm.FailoverNever || !d.q.failover.activeLocked() {
+		return false
+	}
+	for f := range d.q.schedule.Waiting() {
+		if f.mobility() == byStandIn {
+			return true
+		}
+	}
+	return false
+}
+
+// stuckFiles returns a problem that needs an operator even if the collector is healthy: a disk
+// error, an unreadable file, or a name that the collector does not support.
+func (d diagnosis) stuckFiles() spool.Condition {
+	q := d.q
+	if fault := q.diskFaultLocked(); fault != nil {
+		return diskCondition(fault, q.u.outbox)
+	}
+	for f := range q.schedule.Delayed() {
+		if c := d.stuckFile(f); !c.OK() {
+			return c
+		}
+	}
+	return healthy
+}
+
+func (d diagnosis) stuckFile(f *file) spool.Condition {
+	q := d.q
+	switch f.code {
+	case codeUnreadable:
+		remedy := message.Format("give user %s read access to the file, which is in the .relay directory of %s", userdb.OwnName(), q.u.outbox.Text())
+		if errors.Is(f.readErr, syscall.EMFILE) {
+			remedy = message.Of(intake.RemedyOpenFiles)
+		}
+		return spool.Stuck(spool.CodeUnreadable, message.Format("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
+	case link.CodeNoExtendedNames:
+		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
+			message.Format("upgrade the node of %s; the files are then delivered within a minute", d.collector())).WithCause(f.code)
+	case link.CodeLegacyName:
+		remedy := message.Format("replace %s with a bucket-relay node", d.collector())
+		if !q.u.outbox.Ordered() { // unpacking and renaming would change the order
+			remedy = message.Format("%s, or stop %s, run %s as user %s and give the files shorter names",
+				remedy, message.ThisNode(), message.Run("queue unpack", message.Path(q.u.outbox.Dir())), userdb.OwnName())
+		}
+		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
+	case link.CodeNoSubdirectories:
+		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s, because %s does not accept files in subdirectories", f.item.Name, d.collector()),
+			message.Format("run %s; an older version must be upgraded first, and a Node.js collector does not support subdirectories",
+				message.AddAtCollector(q.id, string(q.cluster)).With("--subdirectories")))
+	}
+	return healthy
+}
+
+// poolCondition explains why files wait in a pool. The caller must hold the uploader's mutex.
+func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
+	r, period, now := &p.u.router, p.u.period.Load(), time.Now()
+	switch {
+	case p.fault != nil:
+		return diskCondition(fmt.Errorf("cannot distribute files to the collectors: %w", p.fault), p.u.outbox)
+	case depth.Files == 0:
+		return healthy
+	case !r.pauseOf(p.cluster, "").OK():
+		return r.pauseOf(p.cluster, "")
+	case len(r.members[p.cluster]) == 0:
+		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no collectors", p.cluster),
+			message.Format("start a collector in that cluster, or move the files to another cluster with %s",
+				message.Run("queue move", message.Queue(p.files.Name())).With("--to", message.Choice("CLUSTER@"))))
+	case period.closed && !p.files.HasUrgent():
+		return period.condition(&p.u.cfg)
+	case !slices.ContainsFunc(r.members[p.cluster], func(q *queue) bool { return q.available(now) }):
+		return spool.Waiting(spool.CodeRetrying, message.Format("no collector of cluster %s is accepting files", p.cluster),
+			message.Format("if this persists, check the collectors of cluster %s and their nodes", message.Cluster(p.cluster)))
+	}
+	return healthy
+}
+
+// diskCondition describes a failing operation on the files of an outbox.
+func diskCondition(err error, ob *outbox.Outbox) spool.Condition {
+	if errors.Is(err, spool.ErrInUse) {
+		return spool.Waiting(spool.CodeRetrying, err.Error(), openFilesRemedy(ob))
+	}
+	return spool.Stuck(spool.CodeDisk, err.Error(), diskRemedy(ob))
+}
+
+// openFilesRemedy returns the remedy for claimed files that another process has open.
+func openFilesRemedy(ob *outbox.Outbox) message.Text {
+	return message.Format("if this persists, stop the process that has files open in %s", ob.Text())
+}
+
+// diskRemedy returns the remedy for files that cannot be claimed, moved or removed.
+func diskRemedy(ob *outbox.Outbox) message.Text {
+	return message.Format("check that the disk of %s is %s, has free space and is writable by user %s", ob.Text(), message.BySystem("mounted", "connected"), userdb.OwnName())
+}

@@ -1,0 +1,143 @@
+package delivery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// file is the in-memory state of one file in one queue. It does not survive a restart.
+//
+// While the schedule holds the file, the queue's mutex guards it. Otherwise it belongs to one
+// goroutine, which sends, moves or removes it.
+type file struct {
+	item   outbox.Item
+	digest *spool.Digest        // cached digest of a large file
+	damage *outbox.CorruptError // why the file blocks its ordered queue; nil unless it is corrupt
+
+	attempts     int
+	blamed       int               // failed attempts that the file itself may have caused
+	mismatches   int               // digest mismatches that collectors reported
+	code, reason string            // the last failure
+	readErr      error             // the error of reading the file, if that was the last failure
+	tried        []fsm.CollectorID // collectors that rejected the file in this round
+	blocks       bool              // the last failure blocks an ordered queue until an operator acts
+	resume       bool              // the collector may have a partial upload
+
+	doubtSince time.Time // when the file came into doubt; zero if it is not in doubt
+	duplicate  bool      // another collector may have it already
+	flagged    bool      // its last offer was flagged as a possible duplicate, here or by an earlier hop
+	hasReceipt bool      // the outbox had a stored receipt when the file was last opened
+	recalled   bool      // a recall has asked for the file
+	standIn    standInState
+	patch      patchState
+
+	outcome spool.ProcessingState // the final state of a retained file; otherwise empty
+}
+
+// newFile returns the state of a file, starting from the note that its last owner left.
+// A file that an earlier run claimed is in doubt, because that run may have sent it.
+func newFile(it outbox.Item, now time.Time) *file {
+	f := &file{resume: it.FromEarlierRun}
+	switch note := it.Note.(type) {
+	case *file:
+		*f = *note // several queues may hold the same note
+	case outbox.Reason: // a retried dead letter
+		f.duplicate = note.InDoubt
+	default:
+		if it.FromEarlierRun && !it.Fixed {
+			f.doubtSince = now
+		}
+	}
+	f.item, f.duplicate = it, f.duplicate || it.Released
+	return f
+}
+
+// Size implements schedule.File.
+func (f *file) Size() int64 { return f.item.Size }
+
+// Position implements schedule.File.
+func (f *file) Position() schedule.Position {
+	return schedule.Position{Earlier: f.item.FromEarlierRun, Seq: f.item.ID.Seq}
+}
+
+// Suspect implements schedule.File.
+func (f *file) Suspect() bool { return f.blamed >= 2 || f.blocks }
+
+// Urgent implements schedule.File.
+func (f *file) Urgent() bool { return f.item.Urgent }
+
+// inDoubt reports whether the queue's collector may have published the file.
+func (f *file) inDoubt() bool { return !f.doubtSince.IsZero() }
+
+// enterDoubt records that the queue's collector may have published the file. A doubt keeps the time at which it began.
+func (f *file) enterDoubt(now time.Time) {
+	if !f.inDoubt() {
+		f.doubtSince = now
+	}
+}
+
+// mobility says how a file can reach another collector of its cluster.
+type mobility uint8
+
+const (
+	immobile  mobility = iota // no other collector may take the file
+	byMove                    // the collector certainly has not published the file, so it may move to another queue
+	byStandIn                 // the file is in doubt, so it stays in its queue and may be sent to a stand-in
+)
+
+func (f *file) mobility() mobility {
+	switch {
+	case f.item.Fixed:
+		return immobile
+	case f.inDoubt():
+		return byStandIn
+	}
+	return byMove
+}
+
+// forNextQueue returns the state that follows the file to another queue.
+func (f *file) forNextQueue() *file {
+	return &file{
+		attempts: f.attempts, blamed: f.blamed, mismatches: f.mismatches, code: f.code, reason: f.reason, damage: f.damage,
+		duplicate: f.duplicate || f.inDoubt(),
+	}
+}
+
+// movableAt returns when the file may go to another collector: at once if it is not in doubt,
+// otherwise after failoverAfter. ok is false if it never may.
+func (f *file) movableAt(failoverAfter time.Duration) (at time.Time, ok bool) {
+	switch f.mobility() {
+	case immobile:
+		return at, false
+	case byMove:
+		return at, true
+	}
+	return later(f.standIn.retryAt, f.doubtSince.Add(failoverAfter)), failoverAfter != fsm.FailoverNever
+}
+
+// isDueForStandIn reports whether the file has been in doubt for failoverAfter, and is not in a backoff for stand-ins.
+func (f *file) isDueForStandIn(failoverAfter time.Duration, now time.Time) bool {
+	if f.mobility() != byStandIn {
+		return false
+	}
+	at, ok := f.movableAt(failoverAfter)
+	return ok && !now.Before(at)
+}
+
+// untried returns the collectors among ids that have not rejected the file in this round.
+func (f *file) untried(ids []fsm.CollectorID) []fsm.CollectorID {
+	return slices.DeleteFunc(slices.Clone(ids), func(id fsm.CollectorID) bool { return slices.Contains(f.tried, id) })
+}
+
+func itemsOf(files []*file) []outbox.Item {
+	items := make([]outbox.Item, len(files))
+	for i, f := range files {
+		items[i] = f.item
+	}
+	return items
+}

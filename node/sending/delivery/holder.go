@@ -1,0 +1,178 @@
+package delivery
+
+import (
+	"slices"
+	"time"
+	"unique"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// holder lists the retained files of a queue that one collector has. That is the queue's own collector or a
+// stand-in. The mutex of the queue from guards it.
+type holder struct {
+	from *queue // retains the files
+	to   *queue // the queue of the collector; equal to from, except for a stand-in
+
+	holding
+	target queryTarget
+
+	querying bool      // a query is in flight, or the files that it has finished are being removed
+	round    uint32    // counts the rounds of queries; see query.go
+	queryAt  time.Time // when the next query is due
+	backoff  retry.Backoff
+	// quickRetries is how many more failed queries are repeated within seconds, because the collector has just returned.
+	quickRetries int
+	// recoveries counts how often the receipts were forgotten since the collector last knew all files of a query.
+	recoveries int
+}
+
+// holding is the part of a holder that is lost when the queue forgets the receipts.
+type holding struct {
+	files  []*retainedFile // oldest first
+	bytes  int64
+	failed int // files in the state failed
+	behind int // files in a final state; only an ordered queue keeps them
+
+	unstored unstored
+
+	query    *query          // the query whose response is awaited, or nil
+	leads    []*retainedFile // the files whose state the last query has changed, oldest first
+	distrust string          // why the loop must forget the receipts, or ""
+
+	failure      *link.Error // of the last query; nil if it succeeded
+	failures     int         // consecutive queries that have failed
+	failingSince time.Time
+}
+
+// retainedFile is a file that has a receipt and is not removed yet. A queue has up to MaxRetained of them, so
+// every field counts.
+type retainedFile struct {
+	outbox.RetainedFile
+	processing unique.Handle[spool.Processing] // the last response; zero before the first
+	round      uint32                          // the last round that has asked for the file or must not
+}
+
+// state returns the collector's last response for the file. It is zero before the first.
+func (f *retainedFile) state() spool.Processing {
+	if f.processing == (unique.Handle[spool.Processing]{}) {
+		return spool.Processing{}
+	}
+	return f.processing.Value()
+}
+
+// queryTarget is what a holder needs to know of its collector. It is a copy, because no goroutine may hold
+// the mutexes of two queues.
+type queryTarget struct {
+	link           link.Link
+	node           string
+	listed, paused bool
+	returns        int // see collector.returns
+}
+
+func (t queryTarget) acceptsQueries() bool { return t.listed && !t.paused }
+
+func (q *queue) queryTarget() queryTarget {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	c := &q.collector
+	return queryTarget{link: c.link, node: c.node, listed: c.listed, paused: !q.pause.OK(), returns: c.returns}
+}
+
+// setTarget applies news about the collector. An unreachable collector keeps its files, because it may only be
+// rebooting. A collector that has returned is asked at once, because its inbox may be new.
+func (h *holder) setTarget(t queryTarget, now time.Time) {
+	if t.returns != h.target.returns && h.target.listed {
+		h.queryAt, h.quickRetries = now, retriesAfterReturn
+		h.backoff.Reset()
+	}
+	h.target = t
+	if !t.listed && len(h.files) > 0 {
+		h.distrust = causeUnlisted
+	}
+}
+
+// isLiveStandIn reports whether the holder is a stand-in that is in the table and responds to queries.
+func (h *holder) isLiveStandIn() bool {
+	return h.to != h.from && h.distrust == "" && h.failures < reportedFailures
+}
+
+// name names the collector for an operator.
+func (h *holder) name() message.Text {
+	return message.Collector(h.to.id, h.from.u.nodeName(h.target.node))
+}
+
+func (h *holder) idOf(f *retainedFile) spool.ID { return h.from.dir.files.IDOf(&f.RetainedFile) }
+
+// keyOf returns the idempotency key under which the collector knows a file.
+func (h *holder) keyOf(f *retainedFile) string {
+	if h.to != h.from {
+		return standInKey(h.from.name, h.idOf(f))
+	}
+	return h.idOf(f).String()
+}
+
+// search returns the index at which the file with this id is or would be.
+func (h *holder) search(id spool.ID) (i int, found bool) {
+	return slices.BinarySearchFunc(h.files, id, func(f *retainedFile, id spool.ID) int { return h.from.dir.files.Compare(h.idOf(f), id) })
+}
+
+// add adds files that have just got their receipts. If the holder was not waiting for the consumer, the
+// pauses between queries start again at their minimum.
+func (h *holder) add(files []outbox.RetainedFile, now time.Time) {
+	if len(h.files) == h.failed+h.behind {
+		if h.recoveries <= 1 { // otherwise the pause keeps the repeats apart
+			h.backoff.Reset()
+		}
+		if at := now.Add(h.nextPause()); len(h.files) == 0 || at.Before(h.queryAt) {
+			h.queryAt = at
+		}
+	}
+	for _, retained := range files {
+		f := &retainedFile{RetainedFile: retained, round: h.round}
+		i, _ := h.search(h.idOf(f))
+		h.files, h.bytes = slices.Insert(h.files, i, f), h.bytes+f.Size()
+	}
+}
+
+// setState records a response for a file that is not in a final state.
+func (h *holder) setState(f *retainedFile, p spool.Processing) {
+	if f.state().State == spool.ProcessingFailed {
+		h.failed--
+	}
+	f.processing = unique.Make(p)
+	switch {
+	case p.State == spool.ProcessingFailed:
+		h.failed++
+	case p.State.Final():
+		h.behind++
+	}
+}
+
+// takeFinished removes and returns the files in a final state. An ordered queue finishes files only from its
+// front, so that a repeat is an unbroken sequence.
+func (h *holder) takeFinished() (finished []*retainedFile) {
+	n, ordered := 0, h.from.u.outbox.Ordered()
+	for ; len(finished) < h.behind; n++ {
+		if f := h.files[n]; f.state().State.Final() {
+			finished, h.bytes = append(finished, f), h.bytes-f.Size()
+		} else if ordered {
+			break
+		}
+	}
+	kept := slices.DeleteFunc(h.files[:n], func(f *retainedFile) bool { return f.state().State.Final() })
+	copy(h.files[len(finished):], kept) // closes the gap without moving the later files
+	clear(h.files[:len(finished)])
+	h.files, h.behind = h.files[len(finished):], h.behind-len(finished)
+	if len(h.files) == 0 {
+		h.files, h.leads = nil, nil // releases the backing array and ends the round
+	}
+	return finished
+}
+
+// clear forgets all files. The response to a query in flight is then ignored.
+func (h *holder) clear() { h.holding = holding{} }

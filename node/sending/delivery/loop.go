@@ -1,0 +1,328 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// loop keeps the queue moving until the uploader stops. It sleeps while nothing is due.
+func (q *queue) loop() {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		var arrivals <-chan struct{}
+		if q.attached() {
+			arrivals = q.dir.files.Wake()
+		}
+		select {
+		case <-q.u.ctx.Done():
+			return
+		case <-q.wake:
+		case <-arrivals:
+		case <-timer.C:
+		}
+		timer.Stop()
+		if sleep := q.work(); sleep > 0 {
+			timer.Reset(sleep)
+		}
+	}
+}
+
+// work does everything that is due. It returns the time until more work is due, or 0 if none is
+// scheduled.
+func (q *queue) work() time.Duration {
+	if !q.turn.TryLock() {
+		return 0 // suspended; the holder of turn wakes the loop
+	}
+	defer q.turn.Unlock()
+	began := time.Now()
+	q.startProbe()
+	if q.attached() {
+		q.retryRemovals()
+		q.retention.work()
+		q.expire()
+		q.load()
+		q.retention.startRecall()
+		q.startProbe()    // the first file makes an overdue probe necessary
+		q.startRequests() // before reassign: one file may show that the collector has recovered
+		q.reassignAll()
+		q.failover.startStandIn()
+	}
+	q.wakePool()
+	return q.sleepTime(began)
+}
+
+// reassignAll moves files to other collectors, and loads the next ones, until no file moves.
+func (q *queue) reassignAll() {
+	for {
+		moved := q.failover.reassign()
+		if !moved || q.u.ctx.Err() != nil {
+			return
+		}
+		q.load()
+	}
+}
+
+// startProbe probes an unreachable collector if a probe is due. The probe carries no file, so it
+// can be frequent without reading a file or sending one to a hung collector.
+func (q *queue) startProbe() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := time.Now()
+	at, idle := q.recheckAtLocked()
+	recheck := idle && !now.Before(at)
+	if recheck {
+		q.schedule.Suspect(now)
+	}
+	wantsProbe := recheck || q.neededLocked()
+	if q.u.closing.Load() || !wantsProbe {
+		return
+	}
+	if started := q.schedule.StartProbe(now); !started {
+		return
+	}
+	target, generation := q.collector.link, q.collector.generation
+	ctx, cancel := context.WithCancel(q.u.ctx)
+	q.collector.cancelProbe = cancel
+	q.u.wg.Go(func() {
+		defer cancel()
+		err := target.Probe(ctx)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.schedule.EndProbe()
+		q.collector.recordProbe(generation, err, time.Now())
+		signal(q.wake) // the probe blocked all requests, even to a new address
+	})
+}
+
+// recheckDelay is how long a failing collector waits for a trial file after its backoff, before a probe
+// decides instead. A probe cannot detect a full or hung disk, so a trial file is better evidence.
+const recheckDelay = 10 * time.Second
+
+// recheckAtLocked returns when to probe a failing collector whose queue is empty, for example after a
+// failover, or whose files wait for the send window.
+// Without a probe, its last failure would be reported until the next file arrives. ok is
+// false in any other state, and for a failure that lasts until an operator acts.
+func (q *queue) recheckAtLocked() (at time.Time, ok bool) {
+	at, ok = q.schedule.RetryAt()
+	needsTrial := q.collector.listed && q.schedule.Health().State == schedule.Failing
+	hasTrialFile := q.loaded > 0 && !q.u.period.Load().closed
+	if !ok || !needsTrial || hasTrialFile {
+		return at, false
+	}
+	return at.Add(recheckDelay), !q.collector.failure.Untrusted()
+}
+
+// retryRemovals removes delivered files whose removal failed earlier, if the retry is due.
+func (q *queue) retryRemovals() { q.removeDelivered(q.u.ctx, q.dir.takeDueRemovals()) }
+
+// codeMaxAge is the code of dead letters that exceeded Config.MaxAge.
+const codeMaxAge = "max-age"
+
+// expire turns files older than Config.MaxAge into dead letters.
+func (q *queue) expire() {
+	maxAge := q.u.cfg.MaxAge
+	if maxAge <= 0 {
+		return
+	}
+	now := time.Now()
+	q.mu.Lock()
+	expired := q.schedule.Remove(func(f *file, isDelayed bool) bool {
+		// A file that could not be made a dead letter waits for its delay to end.
+		return now.Sub(f.item.AgedFrom) >= maxAge && (!isDelayed || f.code != codeMaxAge)
+	})
+	q.mu.Unlock()
+	for _, f := range expired {
+		if f.code != codeMaxAge {
+			f.code, f.reason = codeMaxAge, expiredReason(maxAge, f.reason)
+		}
+	}
+	q.release(len(expired), q.dir.deadLetter(q.u.ctx, expired))
+}
+
+func expiredReason(maxAge time.Duration, lastFailure string) string {
+	if lastFailure == "" {
+		return fmt.Sprintf("older than max_age (%s); no attempt was made since the node started", maxAge)
+	}
+	return fmt.Sprintf("older than max_age (%s); last error: %s", maxAge, lastFailure)
+}
+
+// expiryInterval returns how often files are checked against maxAge.
+func expiryInterval(maxAge time.Duration) time.Duration { return max(time.Second, maxAge/8) }
+
+// load reads as many files into memory as the schedule asks for. It loads urgent files last, because
+// takeUrgent finds the files of earlier runs only after take has scanned the directory.
+func (q *queue) load() {
+	q.loadWith(q.schedule.ToLoad, q.dir.take)
+	if q.dir.files.HasUrgent() {
+		q.loadWith(q.schedule.UrgentToLoad, q.dir.takeUrgent)
+	}
+}
+
+func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context, int) ([]outbox.Item, error)) {
+	now := time.Now()
+	q.mu.Lock()
+	n, fixed := min(wanted(q.loaded), q.retention.roomLocked(q.loaded)), routing.IsAll(q.collector.mode)
+	held := q.retention.holdsOrderLocked()
+	q.mu.Unlock()
+	if n == 0 || held || q.u.closing.Load() || now.Before(q.loadAt) {
+		return
+	}
+	items, err := take(q.u.ctx, n)
+	if err != nil {
+		q.loadAt = q.dir.retryAt()
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.loaded += len(items)
+	for _, it := range items {
+		if it.FromVersion1() {
+			it.Fixed = fixed
+		}
+		it.Fixed = it.Fixed || q.u.outbox.Ordered()
+		f := newFile(it, now)
+		f.duplicate = f.duplicate || q.dir.files.RetainedEarlier(it)
+		if it.Released && it.Note == nil && !it.Fixed {
+			f.doubtSince = q.retention.doubtSinceLocked(now)
+		}
+		q.schedule.Add(f)
+	}
+}
+
+// startRequests starts as many requests as the schedule allows.
+func (q *queue) startRequests() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := time.Now()
+	q.schedule.Advance(now)
+	if !q.stateLocked().allowsRequests() || q.u.closing.Load() || q.retention.holdsOrderLocked() {
+		return
+	}
+	period := q.u.period.Load()
+	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
+	q.schedule.SetUrgentOnly(period.closed || q.retention.recall != recallOff)
+	q.schedule.SetOutboxRequests(int(q.u.requests.Load()))
+	for {
+		scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })
+		if !ok {
+			return
+		}
+		r := newRequestLocked(scheduled, q, q, period)
+		if scheduled.InOrder {
+			q.order.sending, r.after = new(*scheduled.Files[0]), q.retention.lastKeyLocked()
+		}
+		r.start()
+	}
+}
+
+// wakePool wakes the cluster's pool if this queue may have capacity, or if the pool has urgent files,
+// which need none. A full queue wakes it too, because a collector on this node may now be the only choice.
+func (q *queue) wakePool() {
+	q.mu.Lock()
+	listed, mayHaveCapacity := q.collector.listed, !q.schedule.Health().OK() || q.capacityLocked() > 0 || q.retention.fullLocked()
+	inPooledMode := !routing.IsAll(q.collector.mode)
+	q.mu.Unlock()
+	mayTakeFiles := mayHaveCapacity || inPooledMode
+	if !listed || !mayTakeFiles {
+		return
+	}
+	q.u.mu.Lock()
+	defer q.u.mu.Unlock()
+	p := q.u.router.pools[q.cluster]
+	if p == nil {
+		return
+	}
+	mayFillQueue := mayHaveCapacity && !p.files.Empty()
+	if mayFillQueue || p.files.HasUrgent() {
+		signal(p.wake)
+	}
+}
+
+// sleepTime returns the time until more work is due, or 0 if none is scheduled. Deadlines after
+// began count even if they have passed, because work may have checked them too early.
+func (q *queue) sleepTime(began time.Time) time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.u.closing.Load() {
+		return 0
+	}
+	now := time.Now()
+	var first time.Time
+	consider := func(at time.Time, applies bool) {
+		if applies && (first.IsZero() || at.Before(first)) {
+			first = at
+		}
+	}
+	_, until, ok := q.schedule.FirstDelayed()
+	consider(until, ok)
+	retryAt, ok := q.schedule.RetryAt()
+	consider(retryAt, ok && retryAt.After(began) && q.neededLocked())
+	recheckAt, ok := q.recheckAtLocked()
+	consider(recheckAt, ok)
+	consider(q.loadAt, q.loadAt.After(began))
+	consider(q.failover.deadlineLocked(now))
+	consider(q.retention.deadlineLocked())
+	consider(now.Add(expiryInterval(q.u.cfg.MaxAge)), q.u.cfg.MaxAge > 0 && q.loaded > 0)
+	if q.dir != nil {
+		n, at := q.dir.pendingRemovals()
+		consider(at, n > 0)
+	}
+	if first.IsZero() {
+		return 0
+	}
+	return max(first.Sub(now), time.Millisecond)
+}
+
+// dispose updates the directory for the files of a finished request that do not stay in the
+// schedule. Receipts are recorded even while the uploader stops.
+func (q *queue) dispose(t *triage) {
+	ctx := context.WithoutCancel(q.u.ctx)
+	q.removeDelivered(ctx, t.delivered)
+	q.dir.dropVanished(ctx, t.vanished)
+	q.release(len(t.vanished), nil)
+	q.release(len(t.dead), q.dir.deadLetter(q.u.ctx, t.dead))
+	q.renew(ctx, t.changed)
+	q.failover.passOn(t.refused)
+}
+
+// removeDelivered removes delivered files. A file that has changed since it was sent is sent again
+// under a new id, unless it was retained. In that case it becomes a dead letter.
+func (q *queue) removeDelivered(ctx context.Context, files []*file) {
+	if len(files) == 0 {
+		return
+	}
+	removed, changed, differing := q.dir.removeDelivered(ctx, files)
+	q.release(removed, nil)
+	signal(q.wake) // also if none was removed, so that the loop schedules the retry
+	q.renew(ctx, changed)
+	q.release(len(differing), q.dir.deadLetter(ctx, differing))
+}
+
+// renew gives changed files new ids and schedules them again.
+func (q *queue) renew(ctx context.Context, files []*file) {
+	if len(files) == 0 {
+		return
+	}
+	renewed, failed := q.dir.renew(ctx, files)
+	if q.u.outbox.Ordered() { // the new ids follow the ids of the files on disk
+		q.dir.files.Return(renewed...)
+		renewed = nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := time.Now()
+	q.loaded -= len(files) - len(renewed) - len(failed) // the outbox offers the rest again later
+	for _, it := range renewed {
+		q.schedule.Add(newFile(it, now))
+	}
+	for _, it := range failed {
+		f := newFile(it, now)
+		q.schedule.Delay(f, now.Add(q.schedule.Backoff(f.attempts, 0)))
+	}
+	signal(q.wake)
+}

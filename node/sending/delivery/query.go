@@ -1,0 +1,253 @@
+package delivery
+
+import (
+	"context"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// A holder is asked in rounds. The first query of a round is a sample of its files. Each further query follows
+// at once, and asks for the neighbors of the files whose state has just changed. The round ends when nothing
+// changes. Its cost therefore depends on the consumer's progress, and not on the number of retained files.
+
+const (
+	// The number of evenly spaced files in a sample. Up to 68 files near the ends of the lists come on top. A
+	// distant holder's failed files have a larger sample, because an operator may retry any of them.
+	nearSample          = link.MaxAsk - 68
+	distantSample       = 64
+	distantFailedSample = 256
+	// followersPerLead is how many later files a query asks for, per file whose state has changed.
+	followersPerLead = 4
+	// retriesAfterReturn covers about 20 s, in which a collector that the table lists may not be listening yet.
+	retriesAfterReturn = 8
+	// maxFinishBatch limits the files that are removed together. An ordered queue can finish all its files at once.
+	maxFinishBatch = link.MaxAsk
+)
+
+// query asks a holder for the states of some files. It runs in its own goroutine.
+type query struct {
+	holder *holder
+	target queryTarget
+	files  []*retainedFile // oldest first
+}
+
+// change is a new state of a retained file.
+type change struct {
+	file *retainedFile
+	to   spool.Processing
+}
+
+// mayQuery reports whether a query may start at queryAt. The collector's health does not matter: a queue
+// that is full has no file for a trial request.
+func (h *holder) mayQuery() bool {
+	q := h.from
+	return h.awaitsQuery() && h.target.acceptsQueries() && q.mayAskLocked(q.u.period.Load())
+}
+
+// awaitsQuery reports whether the holder has valid receipts, and its last query has ended.
+func (h *holder) awaitsQuery() bool {
+	return len(h.files) > 0 && h.distrust == "" && !h.querying
+}
+
+// startQuery starts a query if one is due.
+func (h *holder) startQuery(now time.Time) {
+	if !h.mayQuery() || now.Before(h.queryAt) {
+		return
+	}
+	var files []*retainedFile
+	if len(h.leads) == 0 {
+		files = h.sample()
+	} else {
+		files, h.leads = h.neighbors(), nil
+		if len(files) == 0 {
+			h.queryAt = now.Add(h.nextPause())
+			return
+		}
+	}
+	h.query, h.querying = &query{holder: h, target: h.target, files: files}, true
+	h.from.u.wg.Go(h.query.run)
+}
+
+// nextPause returns the time until the next round.
+func (h *holder) nextPause() time.Duration {
+	near, e := h.target.link.Path().Near, h.failure
+	isUnreachable := e != nil && e.Code == link.CodeUnreachable
+	switch {
+	case isUnreachable && (near || e.Cost == link.CostNone):
+		return h.backoff.Next(retry.Poll) // it may return with an empty inbox
+	case e != nil && h.quickRetries > 0:
+		h.quickRetries--
+		return h.backoff.Next(retry.Unavailable)
+	case near:
+		return h.backoff.Next(retry.Await)
+	}
+	return h.backoff.Next(retry.AwaitMetered)
+}
+
+// sample starts a round and returns its first files. Pending and failed files are sampled separately, so that
+// thousands of dead letters do not hide the few files that the consumer is working on.
+func (h *holder) sample() (files []*retainedFile) {
+	pending, failed := sampler{files: len(h.files) - h.behind - h.failed, size: distantSample}, sampler{files: h.failed, size: distantFailedSample}
+	if h.target.link.Path().Near {
+		pending.size = nearSample - min(failed.files, nearSample/2)
+		failed.size = nearSample - min(pending.files, pending.size)
+	}
+	h.round++
+	for _, f := range h.files {
+		group := &pending
+		if state := f.state().State; state == spool.ProcessingFailed {
+			group = &failed
+		} else if state.Final() {
+			continue
+		}
+		if sampled := group.next(h.round); sampled {
+			files, f.round = append(files, f), h.round
+		}
+	}
+	return files
+}
+
+// sampler selects up to size evenly spaced files of a list, and further files near both ends. A consumer usually
+// works on the oldest files, or keeps up with the newest. Successive rounds cover all files.
+type sampler struct{ files, size, index int }
+
+// next reports whether the round's sample includes the next file of the list.
+func (s *sampler) next(round uint32) bool {
+	i, stride := s.index, (s.files+s.size-1)/s.size
+	s.index++
+	return i%stride == int(round%uint32(stride)) || isPowerOfTwo(i+1) || isPowerOfTwo(s.files-i)
+}
+
+func isPowerOfTwo(n int) bool { return bits.OnesCount(uint(n)) == 1 }
+
+// neighbors returns the files of a round's next query: some before the first lead, and some after each lead. It
+// skips the files that the round has asked for. Files that were retained during the round wait for the next, so
+// that a steady flow of files does not cause a steady flow of queries.
+func (h *holder) neighbors() (files []*retainedFile) {
+	add := func(f *retainedFile) {
+		if f.round != h.round && !f.state().State.Final() {
+			files, f.round = append(files, f), h.round
+		}
+	}
+	next, _ := h.search(h.idOf(h.leads[0]))
+	for i := next - 1; i >= 0 && len(files) < min(2*len(h.leads), link.MaxAsk/4); i-- {
+		add(h.files[i])
+	}
+	slices.Reverse(files)
+	for _, lead := range h.leads {
+		at, _ := h.search(h.idOf(lead))
+		wanted := min(len(files)+followersPerLead, link.MaxAsk)
+		for next = max(next, at); next < len(h.files) && len(files) < wanted; next++ {
+			add(h.files[next])
+		}
+	}
+	return files
+}
+
+// run sends the query and acts on the response.
+func (qu *query) run() {
+	h, q := qu.holder, qu.holder.from
+	keys := make([]string, len(qu.files))
+	for i, f := range qu.files {
+		keys[i] = h.keyOf(f)
+	}
+	states, err := qu.target.link.Ask(q.u.ctx, string(q.cluster), keys)
+
+	q.mu.Lock()
+	changes, finished := qu.applyLocked(states, err, time.Now())
+	q.loaded += len(finished)
+	q.mu.Unlock()
+
+	q.u.events.outcomes(qu, changes)
+	qu.finish(finished)
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	h.querying = false
+	signal(q.wake)
+}
+
+// applyLocked records the response and schedules the next query. It returns the new states, and the files
+// that the caller must remove.
+func (qu *query) applyLocked(states []spool.Processing, err error, now time.Time) (changes []change, finished []*retainedFile) {
+	h := qu.holder
+	receiptsForgotten := h.query != qu
+	if receiptsForgotten || (h.from.u.ctx.Err() != nil && err != nil) {
+		return nil, nil
+	}
+	h.query = nil
+	if err != nil {
+		h.recordFailure(link.ErrorOf(err), now)
+	} else {
+		changes = qu.recordStatesLocked(states, now)
+	}
+	if len(changes) > 0 {
+		h.backoff.Reset()
+		h.queryAt = now
+	} else if qu.target.returns == h.target.returns { // otherwise setTarget has made the next query due
+		h.queryAt = now.Add(h.nextPause())
+	}
+	return changes, h.takeFinished()
+}
+
+// recordFailure records a query that has failed. Only the collector's own refusal makes its receipts final.
+func (h *holder) recordFailure(e *link.Error, now time.Time) {
+	if e.Code == link.CodeNotAcknowledged {
+		h.distrust = causeNotAcknowledged
+		return
+	}
+	if h.failure == nil {
+		h.failingSince = now
+	}
+	h.failure = e
+	h.failures++
+}
+
+// recordStatesLocked records the states in a response, and returns those that have changed.
+func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (changes []change) {
+	h, rt := qu.holder, &qu.holder.from.retention
+	h.failure, h.failures, h.quickRetries = nil, 0, 0
+	for i, f := range qu.files {
+		was, is := f.state(), states[i]
+		if is.State == spool.ProcessingUnknown {
+			h.distrust = causeUnknown
+			continue
+		}
+		h.setState(f, is)
+		confirmsReceipt := was.State == "" && is.State == spool.ProcessingPending // the first response says nothing new
+		if is == was || confirmsReceipt {
+			continue
+		}
+		changes, h.leads = append(changes, change{f, is}), append(h.leads, f)
+		switch is.State {
+		case spool.ProcessingDone:
+			rt.processed, rt.lastFinished = rt.processed+1, now
+		case spool.ProcessingDiscarded:
+			rt.discarded, rt.lastFinished = rt.discarded+1, now
+		}
+	}
+	if h.distrust == "" {
+		h.recoveries = 0
+	}
+	return changes
+}
+
+// finish deletes or archives files. It continues while the uploader stops, as after a final receipt.
+func (qu *query) finish(finished []*retainedFile) {
+	h, q := qu.holder, qu.holder.from
+	for batch := range slices.Chunk(finished, maxFinishBatch) {
+		files := make([]*file, len(batch))
+		for i, f := range batch {
+			files[i] = &file{item: q.dir.files.ItemOf(&f.RetainedFile), outcome: f.state().State}
+		}
+		q.removeDelivered(context.WithoutCancel(q.u.ctx), files)
+	}
+	if len(finished) > 0 && h.to != q {
+		q.failover.settleIfEmpty(h.to)
+	}
+}

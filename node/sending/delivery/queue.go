@@ -1,0 +1,274 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// queue sends the files for one collector in one cluster. A dead, slow or full collector delays
+// only its own queue.
+//
+// The queue does the locking and connects its parts: the directory holds the files, the schedule
+// decides what to send, the collector tracks health, failover gives files to other collectors, and
+// retention keeps delivered files until they are processed.
+// The methods in this file are the queue's inputs. Those in loop.go do its work.
+type queue struct {
+	u       *Uploader
+	cluster fsm.ClusterName
+	id      fsm.CollectorID
+	name    string        // of the directory
+	wake    chan struct{} // capacity 1: the loop has something to do
+
+	turn   sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
+	loadAt time.Time  // guarded by turn: earliest time of the next load after a disk error
+
+	mu        sync.Mutex // guards the fields below; never held across I/O
+	dir       *directory // nil before the first file; set once, so it is read without mu afterwards
+	running   bool       // the loop has been started
+	pause     spool.Condition
+	resumedAt time.Time // when the last pause ended
+	loaded    int       // files in memory: in the schedule, in flight, or being moved or removed
+	promised  int       // files that the running claim may add
+	schedule  *schedule.Schedule[*file]
+	collector collector
+	failover  failover
+	retention retention
+	order     queueOrder
+	totals    Totals
+}
+
+func newQueue(u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID) *queue {
+	s := schedule.New[*file](schedule.Config{
+		MaxRequests: u.cfg.MaxConn, Rate: u.cfg.Rate, Ordered: u.outbox.Ordered(), Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+	})
+	q := &queue{
+		u: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
+		schedule: s, collector: collector{id: id, log: u.cfg.Logger, schedule: s, unlistedSince: time.Now()},
+	}
+	q.failover.q, q.retention.q = q, q
+	q.retention.limit = MaxRetained
+	return q
+}
+
+// attach gives the queue its directory and starts to empty it.
+func (q *queue) attach(files *outbox.Queue) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.dir == nil {
+		q.dir = &directory{files: files, cluster: q.cluster, collector: q.id, events: q.u.events, stopped: q.u.stopped}
+		q.startLoopLocked()
+		signal(q.wake)
+	}
+}
+
+func (q *queue) attached() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.dir != nil
+}
+
+// updateCollector applies news from the table or from gossip.
+func (q *queue) updateCollector(update func(*collector)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	update(&q.collector)
+	q.wakeLocked()
+}
+
+// configure sets the size of the queue's cluster, the number of files that it may keep in memory, and its pause.
+func (q *queue) configure(clusterSize, maxLoaded int, p spool.Condition) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.schedule.SetClusterSize(clusterSize)
+	q.schedule.SetMaxLoaded(maxLoaded)
+	if !q.pause.OK() && p.OK() {
+		q.resumedAt = time.Now()
+	}
+	q.pause = p
+	signal(q.wake)
+}
+
+// promise counts a file that the running claim may add to this queue.
+func (q *queue) promise() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.promised++
+}
+
+func (q *queue) clearPromises() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.promised = 0
+}
+
+// available reports whether the collector may be chosen for a file that others could also take.
+// That is the case if it is healthy or needs a file for a trial request.
+func (q *queue) available(now time.Time) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.availableLocked(now, false)
+}
+
+// acceptsUrgent reports whether the collector is healthy and may be given files.
+func (q *queue) acceptsUrgent() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.stateLocked() == StateOK && !q.retention.fullLocked()
+}
+
+// capacity returns how many more files the collector can accept and how full its queue is, from 0
+// to 1. It returns 0 and 1 if the collector is unavailable, or if bulk is set and less than a
+// quarter of its capacity is free. alone means that no other collector is available.
+func (q *queue) capacity(now time.Time, bulk, alone bool) (n int, fullness float64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch {
+	case !q.availableLocked(now, alone) || q.retention.fullLocked():
+		return 0, 1
+	case !q.schedule.Health().OK():
+		return 1, 0
+	}
+	n, pace := q.capacityLocked(), q.schedule.Pace()
+	if bulk && n*4 < pace { // each move costs two syncs
+		return 0, 1
+	}
+	return min(n, q.retention.roomLocked(q.depthLocked())), 1 - float64(n)/float64(pace)
+}
+
+// stateLocked returns the state of the queue, which follows from the table, the pause and the breaker.
+func (q *queue) stateLocked() State {
+	switch {
+	case !q.collector.listed:
+		return StateGone
+	case !q.pause.OK():
+		return StatePaused
+	case !q.schedule.Health().OK():
+		return StateBackoff
+	case q.collector.draining:
+		return StateDraining
+	}
+	return StateOK
+}
+
+func (q *queue) availableLocked(now time.Time, alone bool) bool {
+	state := q.stateLocked()
+	if state == StateBackoff && !q.collector.draining {
+		// A file that is still on disk can serve for the trial.
+		return q.schedule.NeedsTrialFile(now, alone) && q.depthLocked() <= q.loaded
+	}
+	return state == StateOK
+}
+
+// mayAskLocked reports whether the queue may ask collectors for the states of files, in a query or a recall.
+func (q *queue) mayAskLocked(period *sendPeriod) bool {
+	return q.pause.OK() && !period.closed && !q.u.closing.Load()
+}
+
+// diskFaultLocked describes one disk operation of the queue that is failing, or returns nil if there is none.
+func (q *queue) diskFaultLocked() error {
+	if q.dir == nil {
+		return nil
+	}
+	return q.dir.fault()
+}
+
+// depthLocked returns the number of files queued for or promised to the collector, without retained files.
+func (q *queue) depthLocked() int {
+	if q.dir == nil {
+		return q.promised
+	}
+	return q.promised + q.dir.files.Len()
+}
+
+// capacityLocked returns how many more files the collector may be given.
+func (q *queue) capacityLocked() int {
+	unsent := q.depthLocked()
+	if q.dir != nil {
+		n, _ := q.dir.pendingRemovals()
+		unsent -= n
+	}
+	return q.schedule.Capacity(unsent)
+}
+
+// neededLocked reports whether the collector's return matters: files are queued for it, or other
+// collectors are taking its share.
+func (q *queue) neededLocked() bool {
+	return q.collector.listed && (q.loaded > 0 || !routing.IsAll(q.collector.mode))
+}
+
+// wakeLocked wakes the loop, and first starts it if the collector needs probing.
+func (q *queue) wakeLocked() {
+	if q.schedule.Health().State == schedule.Unreachable && q.neededLocked() {
+		q.startLoopLocked()
+	}
+	signal(q.wake)
+}
+
+// startLoopLocked starts the loop, which is not needed until there is a file to send or a collector
+// to probe.
+func (q *queue) startLoopLocked() {
+	if !q.running && q.u.ctx.Err() == nil {
+		q.running = true
+		q.u.wg.Go(q.loop)
+	}
+}
+
+// release ends a disk operation on n files, and wakes the loop. The files in kept are still in the
+// queue and return to the schedule after a delay.
+func (q *queue) release(n int, kept []*file) {
+	if n == 0 {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.loaded -= n - len(kept)
+	if len(kept) > 0 {
+		retryAt := q.dir.retryAt()
+		for _, f := range kept {
+			q.schedule.Delay(f, retryAt)
+		}
+	}
+	signal(q.wake)
+}
+
+// unload returns the files in memory to the directory, and waits for requests in flight. The caller
+// must hold turn.
+func (q *queue) unload(ctx context.Context) error {
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for !q.tryUnload() {
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("the queue still has files in flight: %w", ctx.Err())
+		case <-tick.C:
+		}
+	}
+	return nil
+}
+
+// tryUnload returns the waiting files to the directory, and reports whether no file is left in memory.
+// The caller must hold turn.
+func (q *queue) tryUnload() bool {
+	q.mu.Lock()
+	files := q.schedule.Remove(func(*file, bool) bool { return true })
+	for _, f := range files {
+		f.item.Note = f
+	}
+	q.loaded -= len(files)
+	unloaded := q.loaded == 0
+	q.mu.Unlock()
+	if len(files) > 0 { // Return wakes the loop
+		q.dir.files.Return(itemsOf(files)...)
+	}
+	q.retryRemovals()
+	return unloaded
+}

@@ -1,0 +1,184 @@
+package delivery
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"math/bits"
+	"sync"
+	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// reader opens queued files and turns them into offers. It is safe for concurrent use.
+type reader struct {
+	buffers buffers
+	hashing chan struct{} // semaphore for hashPiece
+	shared  sharedDigests
+	hashed  atomic.Uint64 // calls of hashWhole
+}
+
+// hashMode says how a large file gets its digest.
+type hashMode uint8
+
+const (
+	hashFirst    hashMode = iota // before it is sent
+	hashShared                   // like hashFirst, but once for all queues; the collector detects later damage
+	hashStreamed                 // while it is sent
+)
+
+// maxHashing limits the pieces of large files that are hashed at a time. A broadcast would otherwise need a
+// buffer for each collector.
+const maxHashing = 32
+
+func newReader() *reader { return &reader{hashing: make(chan struct{}, maxHashing)} }
+
+// open opens a file of a queue and builds its offer.
+//
+// A small file is hashed in memory and stays there if its size is at most schedule.MaxBufferedSize.
+// Otherwise it is read again from the page cache when it is sent, and the collector's digest check
+// detects any change. A large file stays open.
+//
+// If release is not nil, the caller must call it when the offer is no longer in use, even after an
+// error.
+func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode hashMode) (o link.Offer, release func(), err error) {
+	src, err := from.Open(f.item)
+	if err != nil {
+		return o, nil, err
+	}
+	tag := src.Tag()
+	f.hasReceipt = src.HasReceipt()
+	hasOwnReceipt := f.hasReceipt && !f.item.Shared() // the receipt of a shared file may belong to another queue
+	o.Arrival = spool.Arrival{
+		Key: f.item.ID.String(), Name: f.item.Name, Size: src.Size(), MTime: f.item.MTime, Hops: spool.HopsOf(tag),
+		Position: src.Position(), PossibleDuplicate: f.duplicate || hasOwnReceipt || spool.PossibleDuplicate(tag),
+	}
+	if !schedule.IsLarge(src.Size()) {
+		release, err = r.readSmall(&o, src)
+		return o, release, err
+	}
+	o.Body = src
+	if mode == hashStreamed && !src.Sealed() { // a sealed file is verified before it is sent
+		o.Unchanged, err = src.Unchanged, src.Unchanged()
+	} else if o.Digest, err = r.hashLarge(ctx, f, src, mode); err == nil {
+		err = src.Verify(*o.Digest)
+	}
+	return o, func() { _ = src.Close() }, err
+}
+
+// readSmall sets the digest and the body of a small file's offer. It takes ownership of src.
+func (r *reader) readSmall(o *link.Offer, src *outbox.File) (release func(), err error) {
+	if content, ok := src.InMemory(); ok {
+		sum := spool.Digest(sha256.Sum256(content))
+		o.Digest, o.Body = &sum, bytes.NewReader(content)
+		return nil, errors.Join(src.Verify(sum), src.Close())
+	}
+	buf := r.buffers.get(src.Size())
+	if _, err = io.ReadFull(src, *buf); err == nil {
+		err = src.Unchanged()
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
+		err = cmp.Or(src.Unchanged(), fmt.Errorf("%w: the file was truncated", outbox.ErrChanged))
+	}
+	sum := spool.Digest(sha256.Sum256(*buf))
+	o.Digest = &sum
+	if err == nil {
+		err = src.Verify(sum)
+	}
+	if src.Size() > schedule.MaxBufferedSize {
+		r.buffers.put(buf)
+		o.Body = src
+		return func() { _ = src.Close() }, err
+	}
+	_ = src.Close()
+	o.Body = bytes.NewReader(*buf)
+	return func() { r.buffers.put(buf) }, err
+}
+
+// hashLarge returns the digest of a large file. It is cached for as long as the file is unchanged.
+func (r *reader) hashLarge(ctx context.Context, f *file, src *outbox.File, mode hashMode) (_ *spool.Digest, err error) {
+	if err := src.Unchanged(); err != nil {
+		return nil, err
+	}
+	if f.digest != nil {
+		return f.digest, nil
+	}
+	hashWhole := func() (*spool.Digest, error) { return r.hashWhole(ctx, src) }
+	if mode == hashShared {
+		f.digest, err = r.shared.get(src.ContentID(), hashWhole)
+	} else {
+		f.digest, err = hashWhole()
+	}
+	return f.digest, err
+}
+
+// hashWhole returns the digest of a file that is unchanged and matches its record.
+func (r *reader) hashWhole(ctx context.Context, src *outbox.File) (*spool.Digest, error) {
+	r.hashed.Add(1)
+	h := sha256.New()
+	for err := error(nil); !errors.Is(err, io.EOF); {
+		if err = r.hashPiece(ctx, h, src); err != nil && !errors.Is(err, io.EOF) {
+			return nil, err
+		}
+	}
+	if err := src.Unchanged(); err != nil {
+		return nil, err
+	}
+	sum := spool.Digest(h.Sum(nil))
+	if err := src.Verify(sum); err != nil {
+		return nil, err
+	}
+	return &sum, nil
+}
+
+// hashPiece writes the next piece of src to h. It returns io.EOF at the end. Files take turns by piece, so
+// a huge file delays no other.
+func (r *reader) hashPiece(ctx context.Context, h io.Writer, src io.Reader) error {
+	select {
+	case r.hashing <- struct{}{}:
+		defer func() { <-r.hashing }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	buf := r.buffers.get(schedule.MaxSmallSize)
+	defer r.buffers.put(buf)
+	n, err := src.Read(*buf)
+	_, _ = h.Write((*buf)[:n]) // a hash cannot fail
+	return cmp.Or(ctx.Err(), err)
+}
+
+// buffers pools the memory for small files in flight, to reduce garbage. Buffers are not cleared
+// between uses. It is safe for concurrent use, and the zero value is ready.
+type buffers struct {
+	classes [classCount]sync.Pool // of *[]byte, each class twice as large as the one before
+}
+
+const (
+	smallestClass = 10 // 1 KiB, as a power of two
+	classCount    = 9  // up to schedule.MaxSmallSize
+)
+
+// classOf returns the class that n bytes fit into.
+func classOf(n int64) int { return max(0, bits.Len64(uint64(max(0, n-1)))-smallestClass) }
+
+// get returns a buffer of n bytes. n must not exceed schedule.MaxSmallSize.
+func (b *buffers) get(n int64) *[]byte {
+	class := classOf(n)
+	if p, ok := b.classes[class].Get().(*[]byte); ok {
+		*p = (*p)[:n]
+		return p
+	}
+	buf := make([]byte, n, 1<<(class+smallestClass))
+	return &buf
+}
+
+// put returns a buffer to the pool. The caller must not use it afterwards.
+func (b *buffers) put(p *[]byte) { b.classes[classOf(int64(cap(*p)))].Put(p) }

@@ -1,0 +1,129 @@
+package delivery
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// A restart forgets all receipts. Sending up to MaxRetained small files again would cost their bytes, and new
+// files would wait behind them. The queue therefore recalls its receipts: when the collector has repeated one, the
+// queue asks for the next files instead of sending them. Large files need no recall, because their uploads resume.
+
+// recallState says whether a queue recalls receipts. Only urgent files are sent meanwhile.
+type recallState uint8
+
+const (
+	recallOff recallState = iota
+	recallDue
+	recallInFlight
+)
+
+// mayHaveReceipt reports whether the file may have had a receipt that the queue has forgotten.
+func (f *file) mayHaveReceipt() bool { return f.item.FromEarlierRun || f.item.Released }
+
+// recallable reports whether a query may replace the upload of the file.
+func (f *file) recallable() bool {
+	return f.mayHaveReceipt() && !f.recalled && !schedule.IsLarge(f.item.Size)
+}
+
+// startRecall starts a recall if one is due. It ends the recalls when no waiting file needs one.
+func (rt *retention) startRecall() {
+	q := rt.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	period := q.u.period.Load()
+	if rt.recall != recallDue || q.order.sending != nil || !q.mayAskLocked(period) {
+		return
+	}
+	rt.recall = recallOff
+	ordered := q.u.outbox.Ordered()
+	waitsForDelayedFile := ordered && q.schedule.NumDelayed() > 0
+	if !q.collector.healthy() || rt.holdsOrderLocked() || waitsForDelayedFile {
+		return
+	}
+	room := link.MaxAsk
+	files := q.schedule.Remove(func(f *file, isDelayed bool) bool {
+		if room > 0 && !isDelayed && f.recallable() {
+			room--
+			return true
+		}
+		if ordered {
+			room = 0
+		}
+		return false
+	})
+	if len(files) == 0 {
+		return
+	}
+	rt.recall = recallInFlight
+	if ordered {
+		q.order.sending = new(*files[0])
+	}
+	q.u.wg.Go(newRequestLocked(schedule.Request[*file]{Files: files, InOrder: ordered}, q, q, period).recall)
+}
+
+// recall retains those files of the request that the collector knows. The others return to the schedule.
+func (r *request) recall() {
+	q := r.from
+	r.results = r.recallReceipts()
+	r.storeReceipts()
+	t := &triage{now: time.Now()}
+	q.mu.Lock()
+	var unknown []*file
+	for i, f := range r.Files {
+		f.recalled = true
+		if r.results[i].Err != nil {
+			unknown = append(unknown, f)
+		}
+	}
+	q.retention.retainLocked(r, t)
+	q.schedule.Requeue(unknown)
+	q.order.sending, q.retention.recall = nil, recallOff
+	if len(unknown) < len(r.Files) {
+		q.retention.recall = recallDue
+	}
+	signal(q.wake)
+	q.mu.Unlock()
+	q.u.events.delivered(r, t.now)
+}
+
+// recallReceipts returns a repeated receipt for each file that the collector knows, and an error for the others.
+func (r *request) recallReceipts() []spool.Result {
+	results := slices.Repeat([]spool.Result{{Err: link.ErrBehind}}, len(r.Files))
+	keys := make([]string, len(r.Files))
+	for i, f := range r.Files {
+		keys[i] = f.item.ID.String()
+	}
+	states, err := r.link.Ask(r.from.u.ctx, string(r.from.cluster), keys)
+	if err != nil {
+		return results // the uploads report the failure
+	}
+	for i, f := range r.Files {
+		if states[i].State != spool.ProcessingUnknown {
+			results[i] = r.repeatReceipt(f, keys[i])
+		}
+		if results[i].Err != nil && r.InOrder {
+			break
+		}
+	}
+	return results
+}
+
+// repeatReceipt builds the receipt of a file that the collector knows. A query compares no digest, so the file
+// must match its stored receipt. A file without one is sent, and the collector compares it.
+func (r *request) repeatReceipt(f *file, key string) spool.Result {
+	u := r.from.u
+	o, release, err := u.reader.open(u.ctx, r.from.dir.files, f, hashFirst)
+	if release != nil {
+		defer release()
+	}
+	if err != nil || !f.hasReceipt {
+		return spool.Result{Err: cmp.Or(err, error(link.ErrBehind))}
+	}
+	return spool.Result{Receipt: spool.Receipt{ID: key, Size: o.Size, SHA256: *o.Digest, Duplicate: true, Retain: true}}
+}

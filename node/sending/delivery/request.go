@@ -1,0 +1,302 @@
+package delivery
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+const (
+	minResumedSize  = 8 << 10  // smallest file whose upload is resumed
+	minStreamedSize = 16 << 20 // smallest file hashed while it is sent; hashing it first costs 10 ms
+)
+
+// request reads the files that a schedule has chosen, sends them and processes the results. It runs
+// in its own goroutine.
+type request struct {
+	schedule.Request[*file]
+	from *queue // owns the files
+	to   *queue // the queue of the receiving collector; equal to from, except for a stand-in
+
+	period *sendPeriod // in which the files were chosen
+	turn   patchTurn
+	after  string // idempotency key of the last retained file of an ordered queue, or ""
+
+	// The receiving collector when the request started:
+	link            link.Link
+	generation      int
+	node            string
+	legacy          bool
+	hasEarlierMarks bool
+	failure         *link.Error // nil unless the request is a trial
+	receipts        receiptKind
+
+	// Set by send:
+	closesEarlier bool           // the request carried the final watermarks of all earlier epochs
+	results       []spool.Result // one per file
+	took          time.Duration
+	windowClosed  bool // the end of the send window interrupted the request
+
+	synced   bool  // the files were synced before they were sent; see durable.go
+	storeErr error // why the retained files or their receipts may not be durable
+}
+
+// newRequestLocked returns a request that the schedule of to has started. The caller holds to.mu.
+func newRequestLocked(scheduled schedule.Request[*file], from, to *queue, period *sendPeriod) *request {
+	c := &to.collector
+	return &request{
+		Request: scheduled, from: from, to: to, period: period,
+		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierMarks: c.hasEarlierMarks, failure: c.failure,
+		receipts: c.receipts,
+	}
+}
+
+func (r *request) toStandIn() bool { return r.to != r.from }
+
+// isResumable reports whether the request is an upload that can be resumed, if its file has the given size.
+func (r *request) isResumable(size int64) bool {
+	return len(r.Files) == 1 && !r.legacy && size >= minResumedSize
+}
+
+func (r *request) start() {
+	r.from.u.requests.Add(1)
+	r.turn = r.from.u.patcher.enqueue(r.to.name, r.Files)
+	r.from.u.wg.Go(func() {
+		r.turn.await(r.sendContext())
+		r.syncAhead()
+		r.send()
+		r.from.u.patcher.endTurn(r.turn)
+		r.storeReceipts()
+		r.examineDiffering()
+		r.finish()
+	})
+}
+
+// send opens the files and sends the readable ones. It closes them before it returns, so that
+// their resources are free when the next request starts.
+func (r *request) send() {
+	began := time.Now()
+	marks := r.watermarks()
+	r.results = make([]spool.Result, len(r.Files))
+	t := transmission{r: r, files: make([]*file, 0, len(r.Files)), offers: make([]link.Offer, 0, len(r.Files))}
+	var releases []func()
+	for i, f := range r.Files {
+		if len(t.offers) < i && r.InOrder { // an earlier file could not be read
+			r.results[i].Err = link.ErrBehind
+			continue
+		}
+		o, release, err := r.open(f)
+		if release != nil {
+			releases = append(releases, release)
+		}
+		if err != nil {
+			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
+			continue
+		}
+		o.Cluster, o.Settled, o.InOrder, o.After = string(r.from.cluster), marks, r.InOrder, r.after
+		if isForwarded := o.Hops != ""; isForwarded && !r.InOrder {
+			o.Position.Run = 0 // an earlier hop may have reordered the versions
+		}
+		o.Resume = f.resume && r.isResumable(o.Size)
+		if r.toStandIn() {
+			o.Key, o.PossibleDuplicate = r.keyOf(f), true
+		}
+		f.flagged, f.patch.saved = o.PossibleDuplicate, 0
+		t.files, t.offers = append(t.files, f), append(t.offers, o)
+	}
+	t.run()
+	for i, sent := 0, t.results; len(sent) > 0; i++ {
+		if r.results[i].Err == nil {
+			r.results[i], sent = sent[0], sent[1:]
+		}
+	}
+	for _, release := range releases {
+		release()
+	}
+	r.took, r.windowClosed = time.Since(began)-t.local, r.interrupted()
+}
+
+// open opens a file as [reader.open] does.
+func (r *request) open(f *file) (o link.Offer, release func(), err error) {
+	o, release, err = r.from.u.reader.open(r.from.u.ctx, r.from.dir.files, f, r.hashModeOf(f))
+	if err != nil {
+		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
+	}
+	changedInOrder := r.InOrder && errors.Is(err, outbox.ErrChanged)
+	if changedInOrder || errors.Is(err, outbox.ErrDiffers) {
+		if release != nil {
+			release()
+		}
+		o, release, err = r.reopen(f)
+	}
+	if err == nil {
+		f.damage = nil
+	}
+	return o, release, err
+}
+
+// reopen opens a file that was repaired or touched. The file keeps its id. A new id would put it behind all other
+// files of an ordered queue, and would duplicate a file that has had a receipt.
+func (r *request) reopen(f *file) (o link.Offer, release func(), err error) {
+	u, files := r.from.u, r.from.dir.files
+	if f.item, err = files.Recheck(u.ctx, f.item, f.damage); err != nil {
+		return o, nil, err
+	}
+	f.digest = nil
+	return u.reader.open(u.ctx, files, f, hashFirst)
+}
+
+// keyOf returns the idempotency key under which the receiving collector knows a file.
+func (r *request) keyOf(f *file) string {
+	if r.toStandIn() {
+		return standInKey(r.from.name, f.item.ID)
+	}
+	return f.item.ID.String()
+}
+
+// watermarks returns the watermarks for the receiving collector. Once it has the final ones of
+// earlier epochs, it gets only the watermark of the current epoch.
+func (r *request) watermarks() (marks []spool.Watermark) {
+	if r.toStandIn() {
+		return standInMarks(r.from.dir.files)
+	}
+	marks, r.closesEarlier = r.from.dir.files.Watermarks(!r.hasEarlierMarks)
+	return marks
+}
+
+func (r *request) hashModeOf(f *file) hashMode {
+	switch {
+	case r.legacy: // that collector verifies no digest
+		return hashFirst
+	case f.item.Shared() && f.mismatches == 0 && f.damage == nil:
+		return hashShared
+	case mayStream(f) && !r.turn.hasBase(f):
+		return hashStreamed
+	}
+	return hashFirst
+}
+
+// mayStream reports whether a file is hashed while it is sent instead of beforehand. A resumed
+// upload needs the digest in advance.
+func mayStream(f *file) bool {
+	isFirstUpload := f.attempts == 0 && !f.resume
+	return f.item.Size >= minStreamedSize && isFirstUpload && f.digest == nil
+}
+
+// finish records the results and acts on the result of each file.
+func (r *request) finish() {
+	q, u := r.from, r.from.u
+	lostOrder := r.afterUnknown()
+	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: r.InOrder, stopping: u.ctx.Err() != nil || r.windowClosed || lostOrder}
+	if r.toStandIn() {
+		r.to.mu.Lock()
+		r.recordLocked(t.now, t.stopping)
+		r.to.mu.Unlock()
+		q.mu.Lock()
+		r.Files[0].resume = r.Files[0].resume || r.windowClosed
+		t.sortStandIn(r)
+		q.retention.retainLocked(r, t)
+		q.mu.Unlock()
+	} else {
+		q.mu.Lock() // one critical section, so that no request overtakes the requeued files
+		r.recordLocked(t.now, t.stopping)
+		switch {
+		case r.InOrder:
+			q.order.sending = nil
+			t.sortInOrder(r)
+		case r.windowClosed:
+			t.sortInterrupted(r)
+		default:
+			t.sort(r)
+		}
+		q.retention.retainLocked(r, t)
+		if lostOrder {
+			q.retention.distrustAllLocked(causeUnknown)
+		}
+		q.mu.Unlock()
+	}
+	u.requests.Add(-1)
+	u.events.delivered(r, t.now)
+	u.events.superseded(r)
+	if slices.ContainsFunc(r.results, func(result spool.Result) bool { return result.Receipt.UsesPositions }) {
+		u.outbox.ArchivePositions()
+	}
+	q.dispose(t)
+	if r.toStandIn() {
+		q.failover.endStandIn(r.to, len(t.delivered) > 0)
+	}
+}
+
+// retains reports whether the queue keeps the i-th file until it is processed. With max_age it keeps none,
+// because it would have to turn delivered files into dead letters.
+func (r *request) retains(i int) bool {
+	return r.results[i].Err == nil && r.results[i].Receipt.Retain && r.from.u.cfg.MaxAge <= 0
+}
+
+// onlyConfirms reports whether the i-th file was sent only because the queue had forgotten its receipt, and the
+// collector still had it. Such an offer is flagged, but it has published nothing.
+func (r *request) onlyConfirms(i int) bool {
+	f := r.Files[i]
+	return r.repeatsOwnReceipt(i) && f.attempts == 0 && r.from.dir.mayHaveRetained(f)
+}
+
+// repeatsOwnReceipt reports whether the queue's own collector already had the i-th file.
+func (r *request) repeatsOwnReceipt(i int) bool {
+	return r.results[i].Receipt.Duplicate && !r.toStandIn()
+}
+
+// afterUnknown reports whether the collector has rejected the request because it lacks an earlier file. That
+// counts against neither the collector nor the files.
+func (r *request) afterUnknown() bool {
+	return r.after != "" && slices.ContainsFunc(r.results, func(result spool.Result) bool {
+		return result.Err != nil && link.ErrorOf(result.Err).Code == link.CodeAfterUnknown
+	})
+}
+
+// recordLocked updates the schedule, the health and the totals of the receiving collector, and wakes
+// its queue, so that the next request starts during the disk updates. The caller holds r.to.mu.
+func (r *request) recordLocked(now time.Time, stopping bool) {
+	q := r.to
+	var summary schedule.Result
+	if !stopping {
+		summary = r.summarize()
+	}
+	q.schedule.SetPath(schedule.Path(r.link.Path())) // the request may have measured it
+	q.schedule.Finish(now, r.Request, summary)
+	q.u.cfg.OpenFiles.release(r.Descriptors)
+	q.collector.recordResponse(r, now, stopping)
+	for i, f := range r.Files {
+		if err := r.results[i].Err; err == nil {
+			f.flagged = f.flagged && !r.onlyConfirms(i)
+			q.totals.countDelivery(f, now)
+			if r.results[i].Receipt.Superseded {
+				q.totals.Superseded++
+			}
+		} else if code := link.ErrorOf(err).Code; !r.windowClosed && code != link.CodeBehind {
+			q.totals.countFailure(code, 1)
+		}
+	}
+	q.wakeLocked()
+}
+
+// summarize returns what the schedule needs to measure throughput. Local failures are ignored.
+func (r *request) summarize() schedule.Result {
+	summary := schedule.Result{Took: r.took}
+	failed, responded := false, false
+	for i, f := range r.Files {
+		if err := r.results[i].Err; err == nil {
+			summary.Files++
+			summary.Bytes += f.item.Size - f.patch.saved
+		} else if e := link.ErrorOf(err); !e.Local() {
+			failed, responded = true, responded || e.FileSpecific()
+		}
+	}
+	summary.Failed = failed && !responded
+	return summary
+}

@@ -1,0 +1,171 @@
+package delivery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+const (
+	// reportedFailures is the number of consecutive failed queries, or of recoveries, from which a queue reports them.
+	reportedFailures = 2
+	// fullStuckAfter is how long a full queue may finish no file before it is stuck.
+	fullStuckAfter = 10 * time.Minute
+)
+
+// statusLocked describes the retained files. It does not set Unprotected.
+func (rt *retention) statusLocked() Retained {
+	s := Retained{LastFinished: rt.lastFinished, Processed: rt.processed, Discarded: rt.discarded}
+	for _, h := range rt.holders {
+		if len(h.files) == 0 {
+			continue
+		}
+		s.Files, s.Bytes, s.Failed, s.Behind = s.Files+len(h.files), s.Bytes+h.bytes, s.Failed+h.failed, s.Behind+h.behind
+		files := rt.q.dir.files
+		if since := files.ItemOf(&h.files[0].RetainedFile).Since; s.Oldest.IsZero() || since.Before(s.Oldest) {
+			s.Oldest, s.Holder, s.HolderNode = since, h.to.id, rt.q.u.nodeName(h.target.node)
+		}
+		if h.to != rt.q {
+			s.AtStandIns += len(h.files)
+			if s.StandIns == nil {
+				s.StandIns = h.name()
+			} else {
+				s.StandIns = message.Format("%s and %s", s.StandIns, h.name())
+			}
+		}
+		if h.failed > 0 && s.FailedName == "" {
+			f := h.files[slices.IndexFunc(h.files, func(f *retainedFile) bool { return f.state().State == spool.ProcessingFailed })]
+			s.FailedName, s.FailedReason = files.ItemOf(&f.RetainedFile).Name, f.state().Reason
+		}
+	}
+	return s
+}
+
+// fileStatusLocked returns the status of a file. ok is false if the file is not retained.
+func (rt *retention) fileStatusLocked(id spool.ID) (s FileStatus, ok bool) {
+	for _, h := range rt.holders {
+		if i, found := h.search(id); found {
+			f := h.files[i]
+			return FileStatus{
+				Condition: h.condition(), Claimed: rt.q.dir.files.ItemOf(&f.RetainedFile).Since,
+				Retained: true, Holder: h.to.name, Processing: f.state(),
+			}, true
+		}
+	}
+	return s, false
+}
+
+// withRetained returns the more important of c, which describes the sending of files, and the problems of the
+// retained files.
+func (d diagnosis) withRetained(c spool.Condition) spool.Condition {
+	q := d.q
+	if c.Status == spool.StatusStuck || !q.pause.OK() {
+		return c
+	}
+	queries := healthy
+	for _, h := range q.retention.holders {
+		if hc := h.condition(); queries.OK() || hc.Status == spool.StatusStuck {
+			queries = hc
+		}
+	}
+	closed := q.u.period.Load().closed // no queries are sent
+	switch {
+	case queries.Status == spool.StatusStuck, c.OK() && !queries.OK() && !closed:
+		return queries
+	case q.retention.fullLocked() && !closed && queries.OK():
+		return d.full()
+	case c.OK() && q.collector.draining && d.retainedFilesKeepKeys():
+		return d.keepsRoutingKeys()
+	}
+	return c
+}
+
+// retainedFilesKeepKeys reports whether the queue keeps its routing keys because of its retained files.
+func (d diagnosis) retainedFilesKeepKeys() bool {
+	q := d.q
+	return q.u.outbox.Ordered() && !routing.IsAll(q.collector.mode) && q.retention.countLocked() > 0
+}
+
+// keepsRoutingKeys describes a draining collector that still gets the new files of an ordered outbox. Another
+// collector's consumer could otherwise process them before the retained files.
+func (d diagnosis) keepsRoutingKeys() spool.Condition {
+	return spool.Waiting(spool.CodeDraining, message.Format("%s is draining, but still receives new files, because the outbox is ordered and earlier files are not processed yet", d.collector()),
+		message.Format("stop adding files to the outbox until the queue retains none; or run %s, "+
+			"which also gives the retained files to the other collectors, flagged as possible duplicates", d.command("queue move")))
+}
+
+// condition reports queries that keep failing, a collector that keeps losing its files, and files that are not durable.
+func (h *holder) condition() spool.Condition {
+	var c spool.Condition
+	switch e := h.failure; {
+	case h.failures >= reportedFailures:
+		c = spool.Waiting(spool.CodeRetained, message.Format("cannot ask %s whether the delivered files are processed: %s", h.name(), e.Cause()),
+			message.Format("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name())).WithCause("queries")
+		c.Since = h.failingSince
+		if queryNeedsOperator(e) {
+			c.Status = spool.StatusStuck
+			c.SetRemedy("remove that cause; the files are kept until %s responds", h.name())
+		} else if e.Code == codeWrongCollector {
+			c.SetRemedy("%s", wrongCollectorRemedy(h.to.id))
+		}
+	case h.recoveries >= reportedFailures && len(h.files)+h.from.dir.files.Delivered().Released > 0:
+		c = spool.Waiting(spool.CodeRetained, message.Format("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),
+			"check that its inbox is on a persistent disk, and that only one collector responds at its address")
+	case !h.unstoredSince().IsZero():
+		c = spool.Waiting(spool.CodeRetained, "retained files may not survive a power cut, because they or their receipts could not be synced: "+disk.RootCauseText(h.unstored.err),
+			message.Format("%s; this warning ends when the files are processed", diskRemedy(h.from.u.outbox)))
+		c.Since = h.unstored.since
+	default:
+		return healthy
+	}
+	return c
+}
+
+// queryNeedsOperator reports whether queries keep failing with e until an operator acts.
+func queryNeedsOperator(e *link.Error) bool {
+	switch e.Code {
+	case link.CodeQueryBlocked, link.CodeNoToken, link.CodeForbidden:
+		return true
+	}
+	return e.Untrusted()
+}
+
+// isHeldUpByFailures reports whether failed files are the reason why the holder has so many files. They are the
+// majority, together with the files behind them, or one of them is the first file of an ordered queue.
+func (h *holder) isHeldUpByFailures() bool {
+	if h.failed == 0 {
+		return false
+	}
+	areMajority := h.failed+h.behind > len(h.files)/2
+	blockOrder := h.from.u.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed
+	return areMajority || blockOrder
+}
+
+// full describes a queue that retains as many files as it may. It names the collector that holds most of them.
+func (d diagnosis) full() spool.Condition {
+	rt := &d.q.retention
+	h := slices.MaxFunc(rt.holders, func(a, b *holder) int { return len(a.files) - len(b.files) })
+	c := spool.Waiting(spool.CodeRetained, message.Format("the queue sends no more files, because it retains its limit of %d files until the consumer of %s has processed them", rt.limit, h.name()),
+		message.Format("start or repair the consumer of the inbox of %s; if that inbox is never emptied, run %s", h.name(), message.AddAtCollector(h.to.id, string(d.q.cluster)+",no-processed")))
+	if h.isHeldUpByFailures() {
+		c.SetRemedy("the consumer of %s has failed to process files; %s", h.name(), FailedRemedy(h.to.id))
+		c = c.WithCause("failed")
+	}
+	if time.Since(rt.lastFinished) >= fullStuckAfter {
+		c.Status = spool.StatusStuck
+	}
+	return c
+}
+
+// FailedRemedy returns the remedy for retained files that are dead letters at a collector.
+func FailedRemedy(at fsm.CollectorID) message.Text {
+	id := message.Choice("ID")
+	return message.Format("run %s; %s processes a file again, and %s discards it",
+		message.RunAtCollector(at, "dead ls"), message.RunAtCollector(at, "dead retry", id), message.RunAtCollector(at, "dead rm", id).With("--yes"))
+}

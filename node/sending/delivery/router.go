@@ -1,0 +1,224 @@
+package delivery
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// router chooses the queues for a file. Uploader.mu guards it.
+type router struct {
+	Routes
+	members map[fsm.ClusterName][]*queue // the queues of each cluster's collectors, in the order of the table
+	pools   map[fsm.ClusterName]*pool
+
+	// The remaining fields matter only for an ordered outbox; see chooseInOrder.
+	ordered   bool
+	outboxKey string                       // the routing key of all files in mode one
+	known     map[fsm.ClusterName][]*queue // the queues of each cluster, whether or not the table lists them
+	emptied   *queue                       // the queue from which the current file is being moved; nil for a new file
+}
+
+// admit returns a file's recipients, or the reason why it stays in the outbox.
+func (r *router) admit(f intake.File) intake.File {
+	routed := r.classifyName(f.Name)
+	if len(f.Only) == 0 {
+		routed.To, routed.Reason = r.recipients(f)
+		return routed
+	}
+	for _, id := range f.Only {
+		to, reason := r.boundRecipients(f, fsm.CollectorID(id))
+		if len(to) == 0 {
+			return intake.File{Reason: reason}
+		}
+		routed.To = append(routed.To, to...)
+	}
+	return routed
+}
+
+// classifyName says whether a name is temporary.
+func (r Routes) classifyName(name string) intake.File {
+	return intake.File{
+		Final:     !routing.AwaitsRename(name, r.Filter, r.Final),
+		InTempDir: routing.TempDir(name, r.Filter, r.Final) != "",
+	}
+}
+
+// recipients applies the rules and the modes of the clusters.
+func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
+	if r.Filter != nil && !r.Filter.MatchString(f.Name) {
+		return nil, reasonFilter
+	}
+	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
+	if len(clusters) == 0 {
+		return nil, reason
+	}
+	var to []intake.Recipient
+	for i, c := range clusters {
+		if slices.Contains(clusters[:i], c) { // rules may name a cluster twice
+			continue
+		}
+		cl, ok := r.Table.Clusters[c]
+		if !ok {
+			return nil, reasonUnknownCluster(c)
+		}
+		in, reason := r.recipientsIn(cl, f.Name, f.FromVersion1)
+		if len(in) == 0 {
+			return nil, reason
+		}
+		to = append(to, in...)
+	}
+	return to, intake.Reason{}
+}
+
+// recipientsIn returns a file's recipients in one cluster. old marks a file claimed in format
+// version 1. Such a file may also go to draining collectors. It bypasses the pool, because it keeps
+// its id only while it stays in one queue.
+func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, intake.Reason) {
+	if len(cl.Collectors) == 0 {
+		return nil, reasonNoCollectors(cl.Name)
+	}
+	var members []*queue
+	for i, q := range r.members[cl.Name] {
+		if cl.Collectors[i].State != fsm.StateDraining || old {
+			members = append(members, q)
+		}
+	}
+	if len(members) == 0 {
+		return nil, reasonAllDraining(cl.Name)
+	}
+	if routing.IsAll(cl.Mode) {
+		to := make([]intake.Recipient, len(members))
+		for i, q := range members {
+			to[i] = intake.Recipient{Queue: q.name, Fixed: true}
+		}
+		return to, intake.Reason{}
+	}
+	if q := r.choose(cl, members, name, old); q != nil {
+		q.promise()
+		return []intake.Recipient{{Queue: q.name}}, intake.Reason{}
+	}
+	return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), "")}}, intake.Reason{}
+}
+
+// choose returns the collector for a file in mode one or key, or nil if the file should wait
+// in the pool.
+func (r *router) choose(cl fsm.Cluster, members []*queue, name string, old bool) *queue {
+	if r.ordered {
+		return r.chooseInOrder(cl, members, name)
+	}
+	if cl.Mode == fsm.ModeKey || old {
+		return preferred(members, routing.KeyOf(cl, name), time.Now())
+	}
+	members = r.preferOtherNodes(members)
+	if r.Urgent != nil && r.Urgent(name) {
+		return forUrgent(members)
+	}
+	if p := r.pools[cl.Name]; p != nil && !p.files.Empty() {
+		return nil // do not overtake the files in the pool
+	}
+	q, _ := leastFull(members, false)
+	return q
+}
+
+// forUrgent returns the collector for urgent files in mode one, or nil if none is healthy. If all
+// queues are full, any of them will do, because urgent files overtake the others.
+func forUrgent(members []*queue) *queue {
+	members = slices.DeleteFunc(slices.Clone(members), func(q *queue) bool { return !q.acceptsUrgent() })
+	if q, _ := leastFull(members, false); q != nil || len(members) == 0 {
+		return q
+	}
+	return members[rand.IntN(len(members))]
+}
+
+// preferred chooses by rendezvous hashing among the available collectors, or among all collectors if
+// none is available.
+func preferred(members []*queue, key string, now time.Time) *queue {
+	available := slices.DeleteFunc(slices.Clone(members), func(q *queue) bool { return !q.available(now) })
+	if len(available) == 0 {
+		available = members
+	}
+	best, highest := available[0], uint64(0)
+	for _, q := range available { // unlike Prefer, this hashes each collector once
+		if s := routing.Score(q.id, key); s > highest {
+			best, highest = q, s
+		}
+	}
+	return best
+}
+
+// leastFull returns the least full collector and how many files it can accept, or nil if none
+// has capacity. Ties are broken randomly. See [queue.capacity] for bulk.
+func leastFull(members []*queue, bulk bool) (best *queue, capacity int) {
+	now := time.Now()
+	alone := !slices.ContainsFunc(members, func(q *queue) bool { return q.available(now) })
+	least, first := 1.0, rand.IntN(len(members)+1)
+	for i := range members {
+		q := members[(i+first)%len(members)]
+		if n, full := q.capacity(now, bulk, alone); n > 0 && full < least {
+			best, capacity, least = q, n, full
+		}
+	}
+	return best, capacity
+}
+
+// boundRecipients returns the queue for a file that is bound to one collector: format version 1 assigned
+// it to that collector or already delivered it to the others. The binding holds while the rules lead
+// to that collector. In mode all, the others have the file. In other modes, the collector may
+// already have it.
+func (r *router) boundRecipients(f intake.File, id fsm.CollectorID) ([]intake.Recipient, intake.Reason) {
+	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
+	if len(clusters) == 0 {
+		return nil, reason
+	}
+	for _, c := range clusters {
+		cl := r.Table.Clusters[c]
+		if slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return c.ID == id }) {
+			return []intake.Recipient{{Queue: outbox.QueueName(string(c), string(id)), Fixed: routing.IsAll(cl.Mode)}}, intake.Reason{}
+		}
+	}
+	cl, ok := r.Table.Clusters[clusters[0]]
+	if !ok {
+		return nil, reasonUnknownCluster(clusters[0])
+	}
+	if routing.IsAll(cl.Mode) { // only that collector may take it, unless an operator moves it
+		return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), string(id)), Fixed: true}}, intake.Reason{}
+	}
+	return r.recipientsIn(cl, f.Name, true)
+}
+
+// others returns the cluster of q and its other available collectors.
+func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.CollectorID) {
+	cl = r.Table.Clusters[q.cluster]
+	available := slices.DeleteFunc(slices.Clone(r.members[q.cluster]), func(other *queue) bool { return other == q || !other.available(now) })
+	if cl.Mode == fsm.ModeOne {
+		available = r.preferOtherNodes(available)
+	}
+	for _, other := range available {
+		ids = append(ids, other.id)
+	}
+	return cl, ids
+}
+
+// reasonFilter is the reason of a file that the filter excludes.
+var reasonFilter = intake.Reason{Kind: intake.Intended, Text: "name does not pass the filter"}
+
+func reasonUnknownCluster(c fsm.ClusterName) intake.Reason {
+	return intake.Reason{Kind: intake.UnknownCluster, Code: intake.CodeUnknownCluster, Cluster: string(c), Text: "cluster " + string(c) + " is unknown",
+		Remedy: "correct the cluster's name in the rules and reload, or start a collector for that cluster"}
+}
+
+func reasonNoCollectors(c fsm.ClusterName) intake.Reason {
+	return intake.Reason{Kind: intake.NoCollector, Code: "no-collectors", Cluster: string(c), Text: "cluster " + string(c) + " has no collectors",
+		Remedy: "start a collector for that cluster, or change the rules and reload"}
+}
+
+func reasonAllDraining(c fsm.ClusterName) intake.Reason {
+	return intake.Reason{Kind: intake.NoCollector, Code: intake.CodeDraining, Cluster: string(c), Text: "all collectors of cluster " + string(c) + " are draining",
+		Remedy: "start another collector for that cluster"}
+}

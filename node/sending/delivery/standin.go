@@ -1,0 +1,173 @@
+package delivery
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// A file is in doubt when its collector may have published it. Such a file is never moved to
+// another queue: a move gives it a new id, and the collector would not recognize the file if it
+// came back. The file stays in its queue, and that queue sends it to a stand-in, which is another
+// collector of the cluster. Every collector therefore sees the file under one id only.
+
+// standInState records the fail-over of one file. A restart resets it.
+type standInState struct {
+	id      fsm.CollectorID // the stand-in that may have published the file; "" for none
+	since   time.Time       // when that doubt began
+	retryAt time.Time       // earliest time of the next attempt at any stand-in
+}
+
+// startStandIn starts a request to a stand-in for files that have been in doubt for failover_after.
+// A queue has at most one such request in flight.
+func (fo *failover) startStandIn() {
+	q, now := fo.q, time.Now()
+	cl, others := fo.substitutes(now)
+	if len(others) == 0 {
+		return
+	}
+	period := q.u.period.Load()
+	id, due := fo.takeDue(cl, others, period, now)
+	if len(due) == 0 {
+		return
+	}
+	q.u.mu.Lock()
+	standIn := q.u.queueLocked(q.cluster, id)
+	q.u.mu.Unlock()
+
+	standIn.mu.Lock()
+	scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return standIn.schedule.Borrow(due, free) })
+	r := newRequestLocked(scheduled, q, standIn, period)
+	standIn.mu.Unlock()
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.schedule.Requeue(due[len(r.Files):])
+	if !ok {
+		return
+	}
+	fo.standInBusy = true
+	if !slices.Contains(fo.standIns, standIn) {
+		fo.standIns = append(fo.standIns, standIn)
+	}
+	r.start()
+}
+
+// endStandIn ends the request to a stand-in, after the directory has been updated.
+func (fo *failover) endStandIn(standIn *queue, deliveredAny bool) {
+	q := fo.q
+	if deliveredAny {
+		fo.settleIfEmpty(standIn)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	fo.standInBusy = false
+	signal(q.wake)
+}
+
+// settleIfEmpty sends a stand-in the watermarks of an empty queue, because no later request will carry them.
+func (fo *failover) settleIfEmpty(standIn *queue) {
+	if q := fo.q; q.dir.files.Empty() {
+		ctx, cancel := context.WithTimeout(q.u.ctx, settleTimeout)
+		defer cancel()
+		sendWatermarks(ctx, standIn, standInMarks(q.dir.files))
+	}
+}
+
+// takeDue removes files that are due for the same stand-in from the schedule: small files, or one
+// large file. It returns none while a request to a stand-in is in flight.
+func (fo *failover) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time) (standIn fsm.CollectorID, due []*file) {
+	q := fo.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if fo.standInBusy {
+		return "", nil
+	}
+	var batch standInBatch
+	due = q.schedule.Remove(func(f *file, _ bool) bool {
+		isDue := !period.holds(f) && f.isDueForStandIn(q.collector.failoverAfter, now)
+		if !isDue || !batch.hasRoomFor(f) {
+			return false
+		}
+		id := fo.chooseStandInLocked(f, cl, others, now)
+		if id == "" || !batch.mayGoTo(id) {
+			return false
+		}
+		batch.add(f, id)
+		return true
+	})
+	return batch.standIn, due
+}
+
+// standInBatch describes the files that takeDue has chosen so far.
+type standInBatch struct {
+	standIn  fsm.CollectorID // "" while the batch is empty
+	files    int
+	hasLarge bool
+}
+
+// hasRoomFor reports whether a file may join the batch. A large file travels alone.
+func (b *standInBatch) hasRoomFor(f *file) bool {
+	if b.files == 0 {
+		return true
+	}
+	isFull := b.hasLarge || b.files == schedule.MaxBatchFiles
+	return !isFull && !schedule.IsLarge(f.item.Size)
+}
+
+// mayGoTo reports whether the batch may go to a stand-in. Its first file decides that.
+func (b *standInBatch) mayGoTo(id fsm.CollectorID) bool { return b.files == 0 || id == b.standIn }
+
+func (b *standInBatch) add(f *file, standIn fsm.CollectorID) {
+	b.standIn, b.files, b.hasLarge = standIn, b.files+1, schedule.IsLarge(f.item.Size)
+}
+
+// chooseStandInLocked returns the collector to offer a file to, or "" if the file has to wait. The
+// choice depends on the file's name, so a restart tends to repeat it and causes no further copy.
+func (fo *failover) chooseStandInLocked(f *file, cl fsm.Cluster, others []fsm.CollectorID, now time.Time) fsm.CollectorID {
+	if s := f.standIn; s.id != "" && now.Sub(s.since) < fo.q.collector.failoverAfter {
+		if slices.Contains(others, s.id) {
+			return s.id
+		}
+		return ""
+	}
+	untried := f.untried(others)
+	if len(untried) == 0 { // every stand-in has failed once: start another round after a backoff
+		f.tried, f.standIn.retryAt = nil, now.Add(fo.q.schedule.Backoff(f.attempts, 0))
+		return ""
+	}
+	return preferredFor(f, cl, untried)
+}
+
+// standInEpoch maps an epoch of the outbox to the epoch under which stand-ins know a queue's files.
+//
+// A stand-in cannot use a file's own id, because the watermark of the stand-in's own queue may have
+// passed it. The derived epoch has the watermarks of the file's queue. The mapping must never
+// change: collectors recognize a repeated file by it, also after the sender was upgraded.
+func standInEpoch(queue string, epoch uint64) uint64 {
+	sum := sha256.Sum256(fmt.Appendf(nil, "stand-in %016x %s", epoch, queue))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// standInKey returns the idempotency key of a queue's file at every stand-in.
+func standInKey(queue string, id spool.ID) string {
+	id.Epoch = standInEpoch(queue, id.Epoch)
+	return id.String()
+}
+
+// standInMarks returns a queue's watermarks in the epochs that stand-ins know.
+func standInMarks(files *outbox.Queue) []spool.Watermark {
+	marks, _ := files.Watermarks(true)
+	for i := range marks {
+		marks[i].Epoch = standInEpoch(files.Name(), marks[i].Epoch)
+	}
+	return marks
+}

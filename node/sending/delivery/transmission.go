@@ -1,0 +1,170 @@
+package delivery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	// maxPatchesInBatch is the most files with previous versions for which a batch is split. Each patch costs a
+	// round trip. A batch holds about two seconds of data, so a link that carries more files is faster without.
+	maxPatchesInBatch = 32
+	// maxPatchStalls is the number of consecutive attempts without progress after which the whole file follows each
+	// failed patch. A firewall may drop the requests with patches and pass all others. The next attempt starts with
+	// the patch again, because a link that also fails for the whole file does not speak against the patch.
+	maxPatchStalls = 8
+)
+
+// patchState is what a file remembers about its patch.
+type patchState struct {
+	offset int64 // the highest offset at which an attempt has resumed
+	stalls int   // failed attempts since then
+	saved  int64 // the size of the delivered file minus that of its patch; 0 if it was sent whole
+	// blockedWhole reports that the collector rejected the whole file, because it was still busy with the failed patch.
+	blockedWhole bool
+}
+
+// transmission passes the offers of a request to its link, in their order. A file with a useful patch is sent
+// alone, and the files between such files are sent together.
+type transmission struct {
+	r      *request
+	files  []*file
+	offers []link.Offer // one per file, with the whole file as its body
+
+	results []spool.Result // of the first offers
+	local   time.Duration  // spent on patches and copies, which says nothing about the link
+}
+
+// run sets one result per offer.
+func (t *transmission) run() {
+	if n := len(t.r.turn.slots); n > 0 && n <= maxPatchesInBatch {
+		for i, f := range t.files {
+			if t.r.turn.hasBase(f) && f.item.Size >= minPatchedSize {
+				t.tryPatch(i)
+			}
+		}
+	}
+	t.sendWhole(len(t.offers))
+}
+
+// tryPatch sends the i-th offer, after the offers before it, if it has a useful patch.
+func (t *transmission) tryPatch(i int) {
+	u, f := t.r.from.u, t.files[i]
+	if f.patch.blockedWhole {
+		f.patch.blockedWhole = false
+		return
+	}
+	if !t.ended() && slices.ContainsFunc(t.offers[len(t.results):i], func(o link.Offer) bool { return o.Name == f.item.Name }) {
+		t.sendWhole(i) // that version is the base
+	}
+	if t.ended() {
+		return
+	}
+	began := time.Now()
+	o, stored := u.patcher.encode(u.ctx, t.r.turn.slots[f], t.offers[i])
+	t.local += time.Since(began)
+	if stored == nil {
+		return
+	}
+	var results []spool.Result
+	t.sendWhole(i)
+	if !t.ended() {
+		results = append(results, t.sendPatch(f, o, t.offers[i]))
+	}
+	_ = stored.Close() // nothing was written
+	t.add(results)
+}
+
+// sendPatch sends a patch, and the whole file at once if the patch is rejected or keeps stalling.
+func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Result {
+	locate := patched.Patch.Locate
+	patched.Patch.Locate = func(offset int64) (int64, error) {
+		if offset > f.patch.offset {
+			f.patch.offset, f.patch.stalls = offset, 0
+		}
+		return locate(offset)
+	}
+	result := t.send([]link.Offer{patched})[0]
+	if result.Err == nil {
+		f.patch.saved = max(0, whole.Size-patched.Patch.Size)
+		return result
+	}
+	first := link.ErrorOf(result.Err)
+	switch {
+	case first.Code == link.CodePatchRejected:
+		t.r.from.u.patcher.cache.Forget(t.r.turn.slots[f])
+	case !mayBlamePatch(first):
+		return result
+	default:
+		if f.patch.stalls++; f.patch.stalls < maxPatchStalls {
+			return result
+		}
+	}
+	t.r.from.u.cfg.Logger.Debug("sending the whole file instead of a patch", "item", whole.Key, "name", whole.Name, "err", first)
+	if result = t.send([]link.Offer{whole})[0]; result.Err == nil {
+		return result
+	}
+	second := *link.ErrorOf(result.Err)
+	f.patch.blockedWhole = second.Code == link.CodeUnderWay
+	isUnpublished := second.Outcome == link.Refused || second.Outcome == link.Transient
+	if first.Outcome == link.Unknown && isUnpublished {
+		second.Outcome, result.Err = link.Unknown, &second // the second failure must not hide the doubt
+	}
+	return result
+}
+
+// mayBlamePatch reports whether the whole file might have succeeded where a patch has failed.
+func mayBlamePatch(e *link.Error) bool {
+	switch e.Code {
+	case link.CodeUnreachable, link.CodeCanceled, link.CodeUnderWay, link.CodeInUse, link.CodeNoToken, link.CodeForbidden:
+		return false
+	}
+	return e.Outcome != link.Refused || e.Interrupted() || e.Code == link.CodeNoAnswer || e.FromProxy()
+}
+
+// sendWhole sends the offers before end that have no result yet.
+func (t *transmission) sendWhole(end int) {
+	if start := len(t.results); start < end {
+		t.add(t.send(t.offers[start:end]))
+	}
+}
+
+func (t *transmission) send(offers []link.Offer) []spool.Result {
+	if t.r.failure != nil {
+		offers = slices.Clone(offers) // reads for a patch or a copy do not show that the link has recovered
+		for i, o := range offers {
+			offers[i].Body = t.r.watchRecovery(o)
+		}
+	}
+	return t.r.link.Send(t.r.sendContext(), offers)
+}
+
+// add records the next results. As in [link.Link.Send], the remaining offers are not sent after a failure of the
+// collector as a whole, or after any failure in an ordered queue.
+func (t *transmission) add(results []spool.Result) {
+	u, began := t.r.from.u, time.Now()
+	var unsent error
+	for i, result := range results {
+		if result.Err == nil {
+			u.patcher.record(u.ctx, t.r.to.name, t.offers[len(t.results)+i], result.Receipt)
+		} else if e := *link.ErrorOf(result.Err); t.r.InOrder {
+			unsent = link.ErrBehind
+		} else if !e.FileSpecific() && e.Code != link.CodeSource {
+			e.Outcome, unsent = link.Refused, &e
+		}
+	}
+	t.local += time.Since(began)
+	if t.results == nil {
+		t.results = results // the usual case needs no copy
+	} else {
+		t.results = append(t.results, results...)
+	}
+	for unsent != nil && !t.ended() {
+		t.results = append(t.results, spool.Result{Err: unsent})
+	}
+}
+
+func (t *transmission) ended() bool { return len(t.results) == len(t.offers) }

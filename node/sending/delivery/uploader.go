@@ -1,0 +1,208 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// Uploader empties one outbox. It claims ready files into their recipients' queues, and each queue
+// sends its files. All methods are safe for concurrent use.
+//
+// Goroutines: claimLoop claims files, each queue and each pool runs a loop, and each request has its
+// own goroutine.
+//
+// Lock order: the turn of a queue or pool, Uploader.mu, queue.mu, and then directory.mu or
+// OpenFiles.mu. No goroutine holds the mu of two queues. With any mu held, call only the outbox
+// methods that never wait for the disk (such as Len, Depth and Retain), because the outbox calls admit under
+// its own lock.
+type Uploader struct {
+	cfg      Config
+	outbox   *outbox.Outbox
+	openLink link.Opener
+	reader   *reader
+	patcher  *patcher
+	events   *recorder
+
+	ctx      context.Context // canceled by Close
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
+	closing  atomic.Bool  // no new work starts
+	requests atomic.Int64 // in flight
+
+	period        atomic.Pointer[sendPeriod] // the state of the send window; never nil
+	routesChanged atomic.Bool                // claims in format version 1 must be routed again
+	claimErr      atomic.Pointer[error]      // why the last claim failed; nil if it succeeded
+
+	mu       sync.Mutex // guards the fields below
+	router   router
+	queues   map[string]*queue        // by name; never removed
+	attached int                      // number of outbox queues that have been attached
+	down     map[fsm.CollectorID]bool // collectors whose nodes gossip considers failed
+}
+
+// Open starts an uploader on an open outbox and resumes its queues. open supplies the link to each
+// collector. Close does not close the outbox.
+func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
+	ctx, cancel := context.WithCancel(context.Background())
+	if cfg.OpenFiles == nil {
+		cfg.OpenFiles = NewOpenFiles(0)
+	}
+	u := &Uploader{
+		cfg: cfg, outbox: ob, openLink: open, reader: newReader(), ctx: ctx, cancel: cancel,
+		events: &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
+		queues: map[string]*queue{}, patcher: newPatcher(ob.Versions(), cfg.Logger),
+		router: router{
+			pools: map[fsm.ClusterName]*pool{}, known: map[fsm.ClusterName][]*queue{}, ordered: ob.Ordered(), outboxKey: ob.SpoolID().String(),
+		},
+	}
+	u.startSendWindow()
+	u.SetRoutes(r)
+	u.attachAll()
+	u.wg.Go(u.claimLoop)
+	u.wg.Go(func() { ob.SealLoop(ctx) })
+	u.wg.Go(func() { ob.AgeLoop(ctx) })
+	return u
+}
+
+// Close stops claiming and waits for requests in flight until ctx ends, then cancels them.
+// When every goroutine has ended, it sends the final watermarks to the collectors.
+// Unfinished files stay in their queues for the next start.
+func (u *Uploader) Close(ctx context.Context) error {
+	u.closing.Store(true)
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for u.requests.Load() > 0 && ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+		}
+	}
+	u.mu.Lock() // another goroutine may be starting a loop while it holds u.mu
+	u.cancel()
+	u.mu.Unlock()
+	u.wg.Wait()
+	u.mu.Lock()
+	queues := slices.Collect(maps.Values(u.queues))
+	u.mu.Unlock()
+	sendFinalWatermarks(ctx, queues)
+	return nil
+}
+
+// SetRoutes replaces the rules and the table. New rules apply to files that are claimed afterwards.
+// Queued files stay in their queues.
+func (u *Uploader) SetRoutes(r Routes) {
+	u.outbox.SetUrgent(r.Urgent)
+	u.mu.Lock()
+	now, network := time.Now(), u.cfg.Network()
+	u.router.Routes, u.router.members = r, map[fsm.ClusterName][]*queue{}
+	listed := map[*queue]bool{}
+	for name, cl := range r.Table.Clusters {
+		for _, c := range cl.Collectors {
+			q := u.queueLocked(name, c.ID)
+			listed[q] = true
+			u.router.members[name] = append(u.router.members[name], q)
+			entry := tableEntry{
+				listed: true, draining: c.State == fsm.StateDraining, node: c.Node, token: c.Token, endpoint: link.EndpointOf(network, c),
+				mode: routing.ModeOf(cl.Mode), failoverAfter: failoverAfterOf(cl),
+			}
+			q.updateCollector(func(c *collector) { c.setEntry(entry, u.openLink, now) })
+		}
+	}
+	for _, q := range u.queues {
+		if !listed[q] { // the queue remains, and other collectors take the files that may be reassigned
+			q.updateCollector(func(c *collector) { c.unlist(r.Table.Clusters[q.cluster], now) })
+		}
+		q.configure(len(u.router.members[q.cluster]), u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
+	}
+	u.wakeQueuesLocked() // a queue also depends on the entries and pauses of its stand-ins
+	for _, p := range u.router.pools {
+		p.setPausedLocked(!r.pauseOf(p.cluster, "").OK())
+		signal(p.wake)
+	}
+	u.mu.Unlock()
+	u.routesChanged.Store(true)
+	u.outbox.Rescan() // unclaimed files may be waiting for a cluster
+}
+
+// SetDown replaces the set of collectors whose nodes gossip considers failed. Only true entries
+// count. SetDown never blocks, and the caller may modify ids afterwards.
+//
+// Gossip is only a hint. Such a collector is probed at once and gets no files until it responds. It
+// then counts as healthy until gossip reports its node as failed again.
+func (u *Uploader) SetDown(ids map[fsm.CollectorID]bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	before := u.down
+	u.down = map[fsm.CollectorID]bool{}
+	for id, down := range ids {
+		if down {
+			u.down[id] = true
+		}
+	}
+	now := time.Now()
+	for _, q := range u.queues {
+		if u.down[q.id] != before[q.id] {
+			q.updateCollector(func(c *collector) { c.setGossip(u.down[q.id], now) })
+		}
+	}
+}
+
+// EndBackoff makes the next attempt at each failing collector due at once. Call it when the network
+// or the node's credentials may work again.
+func (u *Uploader) EndBackoff() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	now := time.Now()
+	for _, q := range u.queues {
+		q.updateCollector(func(c *collector) {
+			c.schedule.EndBackoff(now)
+			q.retention.endBackoffLocked(now)
+		})
+	}
+}
+
+// queueLocked returns the queue of a collector in a cluster, creating it if needed. A new queue has
+// no directory until it receives a file.
+func (u *Uploader) queueLocked(cluster fsm.ClusterName, id fsm.CollectorID) *queue {
+	name := outbox.QueueName(string(cluster), string(id))
+	q := u.queues[name]
+	if q == nil {
+		q = newQueue(u, cluster, id)
+		q.pause = u.router.pauseOf(cluster, id)
+		u.queues[name], u.router.known[cluster] = q, append(u.router.known[cluster], q)
+		if u.down[id] {
+			q.updateCollector(func(c *collector) { c.setGossip(true, time.Now()) })
+		}
+	}
+	return q
+}
+
+func (u *Uploader) wakeQueuesLocked() {
+	for _, q := range u.queues {
+		signal(q.wake)
+	}
+}
+
+// signal sends on c without blocking.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// stopped reports whether err only means that the uploader has stopped.
+func (u *Uploader) stopped(err error) bool {
+	return u.ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, spool.ErrClosed))
+}

@@ -1,0 +1,39 @@
+package httplink
+
+import (
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Not every collector accepts every legal name. An older collector rejects such a file permanently,
+// and the Node.js collector responds "success" and loses it. A link therefore asks the collector
+// what it supports before it sends a name that is at risk.
+
+// maxLegacyNameBytes is the longest name that the Node.js collector can store. It does not decode
+// percent-escapes, and it appends ".tmp" while it writes.
+const maxLegacyNameBytes = spool.MaxNameBytes - len(".tmp")
+
+// needsSupport reports whether a collector that has announced nothing might not store the name.
+func needsSupport(name string, mayBeLegacy bool) bool {
+	return checkName(link.Capabilities{Legacy: mayBeLegacy}, name) != nil
+}
+
+// checkName returns a *link.Error if a collector with these capabilities cannot store the name.
+func checkName(caps link.Capabilities, name string) error {
+	switch {
+	case !caps.Subdirectories && strings.Contains(name, "/"):
+		return &link.Error{Outcome: link.Refused, Code: link.CodeNoSubdirectories, Detail: "the collector does not accept files in subdirectories"}
+	case caps.Legacy && (isExtended(name) || len(transfer.LegacyName(name)) > maxLegacyNameBytes):
+		return &link.Error{Outcome: link.Refused, Code: link.CodeLegacyName, Detail: "the Node.js collector cannot store a file under this name"}
+	case !caps.ExtendedNames && isExtended(name):
+		return &link.Error{Outcome: link.Refused, Code: link.CodeNoExtendedNames,
+			Detail: "the collector runs an older version, which rejects direction marks and names of more than 200 bytes"}
+	}
+	return nil
+}
+
+// isExtended reports whether a name is legal but not accepted by every release.
+func isExtended(name string) bool { return !spool.IsBasicName(name) && spool.CheckPath(name) == nil }

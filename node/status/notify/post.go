@@ -1,0 +1,131 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// postTimeout limits one attempt. It allows for a TLS handshake on a satellite link.
+const postTimeout = 30 * time.Second
+
+// failure is a failed attempt. It contains no part of the webhook's URL.
+type failure struct {
+	cause      string
+	permanent  bool          // a retry is unlikely to succeed before an operator acts
+	retryAfter time.Duration // as the webhook requested; 0 if it did not
+}
+
+// Error returns the cause.
+func (f *failure) Error() string { return f.cause }
+
+// Try posts a message without events to a webhook, once. proxy is the setting network.proxy. It returns
+// the start of the response body, also with an error, because some services report errors only there.
+// Neither result contains a part of the URL.
+func Try(ctx context.Context, hook config.Webhook, node, proxy string) (response string, err error) {
+	return tryFrom(ctx, nil, hook, node, proxy)
+}
+
+// tryFrom is Try on a given machine.
+func tryFrom(ctx context.Context, from *dial.Machine, hook config.Webhook, node, proxy string) (response string, err error) {
+	m := Message{Node: node, Time: time.Now(), Events: []Event{}}
+	if f := post(ctx, newTransport(from, proxy), hook, m, &response); f != nil {
+		return response, f
+	}
+	return response, nil
+}
+
+// post makes one attempt, with a text that it derives from the events of m. It stores an excerpt of the
+// body in response unless that is nil. It follows no redirect, because the message would reach an
+// address that the operator did not choose.
+func post(ctx context.Context, transport http.RoundTripper, hook config.Webhook, m Message, response *string) *failure {
+	m.Time = m.Time.UTC().Truncate(time.Second)
+	ctx, cancel := context.WithTimeout(ctx, postTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, string(hook.URL), nil)
+	if err != nil {
+		return &failure{cause: "the URL is invalid", permanent: true}
+	}
+	configured := *req.URL
+	body, err := encode(req, hook, m)
+	if err != nil {
+		return &failure{cause: "the message cannot be encoded: " + err.Error(), permanent: true}
+	}
+	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	client := http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	resp, err := client.Do(req)
+	if err != nil {
+		return connectionFailure(err)
+	}
+	defer func() { _ = resp.Body.Close() }() // the status has arrived
+	via, f := proxyOf(transport, req), responseFailure(resp)
+	if response != nil {
+		*response = excerpt(resp.Body, &configured, via)
+	}
+	if f != nil && via != nil && req.URL.Scheme == "http" {
+		return forwardedFailure(via, resp, f)
+	}
+	return f
+}
+
+// responseFailure returns nil for a successful response.
+func responseFailure(resp *http.Response) *failure {
+	code := resp.StatusCode
+	if code/100 == 2 {
+		return nil
+	}
+	f := &failure{
+		cause:     fmt.Sprintf("it responded with %d %s", code, http.StatusText(code)),
+		permanent: code < 500 && code != http.StatusRequestTimeout && code != http.StatusTooManyRequests,
+	}
+	header := resp.Header.Get("Retry-After")
+	if seconds, err := strconv.ParseUint(header, 10, 31); err == nil {
+		f.retryAfter = time.Duration(seconds) * time.Second
+	} else if at, err := http.ParseTime(header); err == nil {
+		f.retryAfter = time.Until(at)
+	}
+	return f
+}
+
+// connectionFailure describes an error without its text, which may include the URL or its host.
+func connectionFailure(err error) *failure {
+	if f, ok := errors.AsType[*failure](err); ok { // from checkTunnel
+		return f
+	}
+	cause, permanent := "the connection failed, or the response is not HTTP", false
+	_, unresolved := errors.AsType[*net.DNSError](err)
+	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
+	errno, isSystem := errors.AsType[syscall.Errno](err)
+	switch {
+	case errors.Is(err, proxy.ErrSetting): // the wrapped error names only the variable
+		cause, permanent = errors.Unwrap(err).Error(), true
+	case unresolved:
+		cause = "the host name cannot be resolved"
+	case unverified:
+		cause, permanent = "its TLS certificate is expired, is for another host, or has an issuer that this machine does not trust", true
+	case errors.Is(err, http.ErrSchemeMismatch):
+		cause, permanent = "the URL has https://, but the server does not use TLS", true
+	case errors.Is(err, context.DeadlineExceeded):
+		cause = fmt.Sprintf("there was no response within %s", postTimeout)
+	case isSystem:
+		cause = dial.ErrnoText(errno)
+	case errors.Is(err, io.EOF):
+		cause = "the connection was closed without a response"
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "proxyconnect" {
+		cause = "the proxy is unreachable (" + cause + ")"
+	}
+	return &failure{cause: cause, permanent: permanent}
+}

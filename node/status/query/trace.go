@@ -1,0 +1,160 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/history/trace"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// Trace returns the history of the selected files. It fails only if q names a site that this node cannot
+// query. No member records a file that goes from site to site, so only
+// q.Site leads to such a file.
+func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
+	site, found := findSite(o.cfg.Network.Sites(), q.Site)
+	switch {
+	case q.Local:
+		own := o.cfg.Tracer.Trace(ctx, q.Name, q.Before)
+		o.renderTrace(own, nil)
+		return own, nil
+	case q.Site == "":
+		return o.traceAll(ctx, q.Name, q.Before, ""), nil
+	case o.cfg.IsClient:
+		return httpapi.Trace{}, fmt.Errorf("%w: only members can query sites", httpapi.ErrClientOnly)
+	case !found:
+		return httpapi.Trace{}, message.Errorf("%w: the network has no site %.120q; %s lists the sites", httpapi.ErrInvalid, q.Site, message.RunOnMember("sites"))
+	}
+	return o.traceAll(ctx, q.Name, q.Before, site.NodeID), nil
+}
+
+// traceAll queries all members, the sites that their steps mention, and the site with the node id "site".
+func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, site string) httpapi.Trace {
+	out := o.cfg.Tracer.Trace(ctx, name, before)
+	responses, coversAll := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
+		if o.cfg.IsClient && name != "" { // the server may query sites
+			ctx = httpapi.WithResponseTime(ctx, queryTimeout+siteTimeout+time.Second)
+		}
+		return c.Search(ctx, httpapi.TraceQuery{Name: name, Local: !o.cfg.IsClient, Before: before})
+	})
+	sites := o.cfg.Network.Sites()
+	if o.cfg.MarkLate != nil {
+		o.cfg.MarkLate(sites)
+	}
+	var placeholders []network.Other
+	for _, resp := range responses {
+		if resp.KnownBy != "" && resp.NodeID == "" {
+			placeholders = append(placeholders, resp.Other)
+			continue
+		}
+		if o.cfg.IsClient && resp.err == nil {
+			resp.value.Steps = stepsOfOthers(resp.value, o.cfg.NodeID)
+			if name != "" {
+				sites, out.MoreSites = sitesFromServer(ctx, resp, out.Steps)
+			}
+		}
+		out.Steps, out.Summary = append(out.Steps, resp.value.Steps...), laterSummary(resp.value.Summary, out.Summary)
+		switch {
+		case resp.err == nil && (coversAll || len(resp.value.Nodes) > 0):
+			out.Nodes = append(out.Nodes, resp.value.Nodes...)
+		default:
+			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure()})
+		}
+	}
+	if name != "" { // the page polls the latest events
+		o.traceSites(ctx, &out, httpapi.TraceQuery{Name: name, Local: true, Before: before}, sites, site)
+		addSiteReports(&out, sites, site)
+	}
+	out.Nodes = append(withInvolvedSites(out, sites, site), involvedPlaceholders(out.Steps, placeholders)...)
+	nameSites(out.Nodes, sites)
+	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
+	namePeers(out)
+	o.renderTrace(out, sites)
+	if name == "" {
+		out.Steps = out.Steps[max(0, len(out.Steps)-trace.LatestSteps):]
+	}
+	return out
+}
+
+// stepsOfOthers returns the steps of a server's response without the steps of the node with the given id.
+// The server queries the calling site too if an event names that site.
+func stepsOfOthers(t httpapi.Trace, nodeID string) []httpapi.Step {
+	i := slices.IndexFunc(t.Nodes, func(n httpapi.TracedNode) bool { return n.NodeID == nodeID })
+	if i < 0 {
+		return t.Steps
+	}
+	return slices.DeleteFunc(t.Steps, func(s httpapi.Step) bool { return s.Node == t.Nodes[i].Name })
+}
+
+// sitesFromServer returns the sites that a client node needs for its trace, and the number of involved
+// sites that the result omits. No member records a file that goes from site to site, so the server's
+// response may lack a peer of the node's own steps. The list of all sites crosses the link only if a peer is unknown.
+func sitesFromServer(ctx context.Context, server response[httpapi.Trace], own []httpapi.Step) (sites []httpapi.Site, omitted int) {
+	known := map[string]bool{}
+	for _, n := range server.value.Nodes {
+		known[n.NodeID] = n.Error == ""
+	}
+	for _, s := range server.value.Sites {
+		known[s.NodeID] = true
+	}
+	if slices.ContainsFunc(own, func(s httpapi.Step) bool { return s.Peer != "" && !known[s.Peer] }) {
+		if all, err := server.Client.Sites(httpapi.WithResponseTime(ctx, queryTimeout)); err == nil { // otherwise the trace shows node ids
+			return all.Sites, 0
+		}
+	}
+	return server.value.Sites, server.value.MoreSites
+}
+
+// uniqueNodes removes duplicate nodes and prefers an entry without an error. A node that others report
+// as unreachable may have responded itself.
+func uniqueNodes(all []httpapi.TracedNode) (nodes []httpapi.TracedNode) {
+	for _, n := range all {
+		i := slices.IndexFunc(nodes, func(one httpapi.TracedNode) bool { return one.NodeID == n.NodeID && n.NodeID != "" })
+		if i < 0 {
+			nodes = append(nodes, n)
+		} else if i > 0 && n.Error == "" { // the first is this node
+			nodes[i] = n
+		}
+	}
+	return nodes
+}
+
+// namePeers replaces peer ids with the names that other nodes reported.
+func namePeers(t httpapi.Trace) {
+	names := map[string]string{}
+	for _, n := range t.Nodes {
+		if n.NodeID != "" { // a static table has no node ids
+			names[n.NodeID] = n.Name
+		}
+	}
+	for i, s := range t.Steps {
+		t.Steps[i].Peer = cmp.Or(names[s.Peer], s.Peer)
+		for j, hop := range s.ClaimedHops {
+			s.ClaimedHops[j] = cmp.Or(names[hop], hop)
+		}
+	}
+}
+
+// involvedPlaceholders returns the placeholders that a trace lists. A static table names no nodes, so each
+// of its collectors yields a placeholder that cannot be queried. A placeholder is listed if a step mentions
+// its collector, or if there are no steps, because the file may then be on any of them.
+func involvedPlaceholders(steps []httpapi.Step, placeholders []network.Other) (nodes []httpapi.TracedNode) {
+	mentioned := map[string]bool{}
+	for _, s := range steps {
+		for _, queue := range []string{s.Queue, s.To} {
+			_, collector, _ := httpapi.CutQueueName(queue)
+			mentioned[collector] = true
+		}
+	}
+	for _, p := range placeholders {
+		if len(steps) == 0 || mentioned[p.KnownBy] {
+			nodes = append(nodes, httpapi.TracedNode{Name: p.Name, Error: p.Why})
+		}
+	}
+	return nodes
+}

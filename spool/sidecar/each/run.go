@@ -1,0 +1,510 @@
+package each
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
+)
+
+const (
+	// checkInterval is the interval at which the runner verifies the inbox path and scans for files
+	// that the file system watcher did not report.
+	checkInterval = 5 * time.Second
+	// staleBlockerAge is how long after a pause a runner without work keeps reporting its Blocker. If the
+	// cause persisted, the retry of a file would have failed by then.
+	staleBlockerAge = 2 * time.Minute
+	// maxFoundFiles is the number of ready files that are buffered in memory. The oldest is processed
+	// first.
+	maxFoundFiles = 1024
+)
+
+// runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
+// all fields. Attempts use only cfg, store, status, tracker, failed, chain, children, settling, held, finder.Signal and the two contexts.
+type runner struct {
+	cfg      Config
+	ctx      context.Context // ends when no more files may be taken
+	kill     context.Context // ends when commands must be terminated
+	store    *store
+	status   *status
+	tracker  *sidecar.Tracker
+	children *children
+	failed   *failedUploads
+	chain    *chain
+
+	finder       *intake.Finder
+	found        []*intake.File // the files to process next
+	moved        chan struct{}  // capacity 1; signals that the inbox may have been replaced
+	results      chan Result
+	running      int
+	settling     atomic.Int64     // the running attempts whose upload has succeeded
+	held         atomic.Int64     // the running attempts that wait for a file in use
+	lastWasRetry bool             // the last file was a retry
+	isPaused     bool             // all files are blocked
+	pauses       retry.Backoff    // the lengths of their pauses
+	pausedUntil  time.Time        // when the current pause ends
+	resume       <-chan time.Time // wakes loop during a pause; the finder's timer would fire constantly for a file that is due
+	lastCause    string           // the last cause that was reported
+	blocker      sidecar.Blocker  // the cause of the pause, as the node sees it
+	reported     map[string]bool
+	check        checkState
+	login        *sidecar.LoginWait // set during the wait after a rejected login
+	reconcileAt  time.Time          // when the notes are next compared with the files
+	refills      refills
+
+	ordered   *orderedInbox // nil unless cfg.Ordered
+	published *OrderStatus  // the content of the file blocked; nil until it is written
+
+	mu sync.Mutex // held while OnError runs
+}
+
+// Run runs the command for each file of the inbox, or delivers the file to cfg.To, until ctx ends.
+// It then takes no more files and
+// waits for the running commands. It terminates them after cfg.Grace, or earlier if the context
+// kill ends. An attempt that fails after ctx has ended does not count. As process 1, Run also reaps
+// orphaned processes.
+//
+// Run returns errors only from its start: an invalid cfg, spool.ErrLocked if another process holds
+// the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.OnError.
+func Run(ctx, kill context.Context, cfg Config) error {
+	cfg, err := cfg.resolve()
+	if err != nil {
+		return err
+	}
+	kill, killNow := context.WithCancel(kill)
+	defer killNow()
+	defer context.AfterFunc(ctx, func() { sidecar.Sleep(kill, cfg.Grace); killNow() })()
+	procs := &children{waited: make(chan struct{}, 1)}
+	if os.Getpid() == 1 {
+		reaping, stop := context.WithCancel(context.WithoutCancel(ctx))
+		var wg sync.WaitGroup
+		wg.Go(func() { procs.reapLoop(reaping) })
+		defer wg.Wait()
+		defer stop()
+	}
+	r, err := open(ctx, kill, cfg, procs)
+	if errors.Is(err, spool.ErrInUse) { // recovery must move a file that another program holds
+		if r = (&runner{cfg: cfg, ctx: ctx, kill: kill, children: procs}).reopen(err); r == nil {
+			return nil
+		}
+		err = nil
+	}
+	if err == nil && cfg.OnStart != nil {
+		cfg.OnStart()
+	}
+	for err == nil {
+		replaced := r.loop()
+		r.drain()
+		if err := r.close(); err != nil || replaced == nil {
+			return err
+		}
+		if r = r.reopen(replaced); r == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// open locks the inbox and recovers from a crash.
+func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, err error) {
+	s, err := openStore(cfg.Inbox, cfg.seams.open)
+	if err != nil {
+		return nil, err
+	}
+	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
+	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
+	r.status.hasAllNotes, _ = hasAllNotes(s.each) // after an error, recovery checks all files
+	r.status.reset()
+	r.chain = &chain{store: s, seams: cfg.seams, reportError: r.reportError, added: make(chan struct{}, 1)}
+	r.failed = newFailedUploads()
+	if cfg.To != nil {
+		r.check = neverChecked
+	}
+	if cfg.Ordered {
+		err = checkNumbered(s.root)
+	}
+	if err == nil {
+		err = r.recover()
+	}
+	if err == nil {
+		err = r.openRetryStatus()
+	}
+	ready := intake.Auto
+	if err == nil && cfg.Ordered {
+		ready = intake.Rename // only a collector creates numbered files
+		r.ordered, err = newOrderedInbox(s, cfg.order(), cfg.seams.lookahead)
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.close())
+	}
+	if r.tracker, err = sidecar.Track(s.each); err != nil {
+		r.reportError(fmt.Errorf("cannot report the status to the node: %w", err))
+	}
+	r.finder = intake.New(intake.Config{
+		Ready:          ready,
+		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.second, Grace: cfg.seams.second / 20,
+		SettleUnseen: cfg.seams.second, // a collector publishes only complete files
+		Bounds:       cfg.seams.bounds,
+	}.Defaults(), s.root, slog.New(slog.DiscardHandler))
+	r.finder.Watch()
+	if r.ordered != nil {
+		r.ordered.finder = r.finder
+		r.publishOrderStatus() // allocates the file
+	} else {
+		r.finder.Rescan()
+	}
+	return r, nil
+}
+
+func (r *runner) signalMoved() {
+	select {
+	case r.moved <- struct{}{}:
+	default:
+	}
+}
+
+// reopen opens the directory at the inbox path as soon as it exists. It returns nil if ctx ends first.
+func (r *runner) reopen(why error) *runner {
+	var pauses retry.Backoff
+	for r.ctx.Err() == nil {
+		next, err := open(r.ctx, r.kill, r.cfg, r.children)
+		if err == nil {
+			return next
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			why = err
+		}
+		r.reportError(why)
+		sidecar.Sleep(r.ctx, r.nextPause(&pauses))
+	}
+	return nil
+}
+
+// loop starts commands until ctx ends or the inbox is replaced. In the second case it returns the
+// error that describes the replacement.
+func (r *runner) loop() error {
+	tick := time.NewTicker(r.cfg.seams.checkInterval)
+	defer tick.Stop()
+	following, stop := context.WithCancel(r.ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { r.chain.followLoop(following) })
+	if r.cfg.Out != "" {
+		wg.Go(func() { r.chain.cleanLoop(following, r.cfg.Out) })
+	}
+	defer wg.Wait()
+	defer stop()
+	for {
+		r.startAttempts()
+		select {
+		case <-r.ctx.Done():
+			return nil
+		case res := <-r.results:
+			r.record(res)
+		case <-r.finder.Wake():
+		case <-r.resume:
+		case <-r.moved:
+			if err := r.checkInbox(); err != nil {
+				return err
+			}
+		case <-tick.C:
+			if err := r.checkInbox(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// drain waits for the running commands.
+func (r *runner) drain() {
+	for r.running > 0 {
+		r.record(<-r.results)
+	}
+}
+
+func (r *runner) close() error {
+	r.tracker.Close()
+	return errors.Join(r.finder.Close(), r.store.close())
+}
+
+// record reports a finished attempt, and pauses all files if its cause affects them all.
+func (r *runner) record(res Result) {
+	r.running--
+	if res.isSettling {
+		r.settling.Add(-1)
+	}
+	if w, ok := r.cfg.To.(remote.Warner); ok && w.Warning() != "" {
+		r.reportOnce(w.Warning(), "warning")
+	}
+	if res.isCheck {
+		r.recordCheck(res)
+		return
+	}
+	if r.ordered != nil {
+		r.ordered.record(res)
+	}
+	if res.changed != nil {
+		r.retryUntilDone(func() error { return r.awaitRefill(*res.changed) })
+	}
+	res.IsRepeat = r.failed.isRepeat(res)
+	r.cfg.Report(res)
+	if res.droppedEmpty {
+		r.reportOnce(fmt.Sprintf("%q is empty and so is its output, so nothing was published; use --keep-empty to pass such files on", res.Name), "empty")
+	}
+	suspect := r.recordAttempt(res)
+	switch {
+	case res.Outcome == PutBack, r.login != nil: // an upload on an open connection does not end the wait for a login
+	case res.isRejectedLogin():
+		r.beginLoginWait(res)
+	case res.blockErr != nil:
+		r.pauseAll(res.blockErr, res.blocker)
+		if r.cfg.To != nil {
+			r.check = checkNeeded
+		}
+	case res.isUndecided:
+		r.suspectServer(suspect, res.failure)
+	default:
+		r.check = checked
+		if res.timedOut { // otherwise a server that does not respond would use up the attempts of all files
+			r.check = checkNeeded
+		}
+		r.isPaused = false
+		r.status.set(&r.blocker, sidecar.Blocker{})
+	}
+}
+
+// pauseAll stops taking files for a pause that doubles each time. It reports each cause once. The
+// error may quote the command's output, so it goes only to cfg.OnError. The node sees only the
+// Blocker.
+func (r *runner) pauseAll(why error, b sidecar.Blocker) {
+	r.status.set(&r.blocker, b)
+	if !r.isPaused {
+		r.lastCause = ""
+		r.pauses.Reset()
+	}
+	if !r.isPaused || !time.Now().Before(r.pausedUntil) { // parallel attempts that fail together count once
+		r.isPaused, r.pausedUntil = true, time.Now().Add(r.nextPause(&r.pauses))
+	}
+	if r.lastCause != why.Error() {
+		r.lastCause = why.Error()
+		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, retry.Work.Limit()))
+	}
+}
+
+// nextPause returns the length of the next pause after a failure that affects all files.
+func (r *runner) nextPause(b *retry.Backoff) time.Duration {
+	return r.cfg.seams.scaled(b.Next(retry.Work))
+}
+
+func (r *runner) reportError(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cfg.OnError(err)
+}
+
+// startAttempts starts as many commands as allowed, and arranges for loop to wake when more can start.
+func (r *runner) startAttempts() {
+	for r.ctx.Err() == nil {
+		limit := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
+		if r.isPaused || r.check != checked {
+			limit = 1 // a single attempt tests whether the cause is gone
+		}
+		if r.running >= limit+min(int(r.held.Load()), maxHeldAttempts) {
+			return
+		}
+		if r.waitsForLogin() {
+			return
+		}
+		if r.isPaused && time.Now().Before(r.pausedUntil) {
+			r.resume = time.After(time.Until(r.pausedUntil))
+			return
+		}
+		if first := r.check == neverChecked; r.check != checked {
+			r.running++
+			go func() { r.results <- r.checkDestination(first) }() // drain waits for it
+			return
+		}
+		t, err := r.next()
+		if err != nil {
+			if r.ctx.Err() == nil {
+				r.pauseAll(err, sidecar.BlockerOf(err))
+			}
+			continue
+		}
+		if t == nil {
+			if r.running == 0 && time.Since(r.pausedUntil) > r.cfg.seams.scaled(staleBlockerAge) {
+				r.status.set(&r.blocker, sidecar.Blocker{})
+			}
+			if r.running == 0 && r.store.later.firstDue().IsZero() && r.failed.forgetAll() { // an operator may have moved files away
+				r.publishRetryStatus()
+			}
+			if r.ordered != nil && r.running == 0 && r.ordered.seq.isCheapToCount() {
+				r.publishOrderStatus()
+			}
+			if r.running == 0 {
+				r.tracker.CatchUp()
+				r.reconcileIfDue()
+			}
+			r.finder.ScheduleWake(r.nextDue())
+			return
+		}
+		r.running++
+		go func() { r.results <- r.attempt(t) }() // drain waits for it
+	}
+}
+
+// nextDue returns the time of the next retry or listing, or zero if there is none.
+func (r *runner) nextDue() time.Time {
+	due := r.store.later.firstDue()
+	if r.ordered != nil {
+		if listing := r.ordered.listingDue(); !listing.IsZero() && (due.IsZero() || listing.Before(due)) {
+			return listing
+		}
+	}
+	return due
+}
+
+// next takes the next file, or returns nil if there is none. It alternates between new files and
+// retries.
+func (r *runner) next() (*input, error) {
+	if r.ordered != nil {
+		if err := r.ordered.refresh(r.ctx); err != nil {
+			return nil, err
+		}
+	}
+	r.lastWasRetry = !r.lastWasRetry
+	for range 2 {
+		accept := r.claimNew
+		if r.lastWasRetry {
+			accept = r.claimDue
+		}
+		if t, err := accept(); t != nil || err != nil {
+			return t, err
+		}
+		r.lastWasRetry = !r.lastWasRetry
+	}
+	return nil, nil
+}
+
+// claimDue takes the next file whose backoff has expired.
+func (r *runner) claimDue() (*input, error) {
+	for {
+		t, err := r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
+			return r.reportLeftovers(r.store.sweep(parent, name))
+		})
+		if t == nil || r.ordered == nil {
+			return t, err
+		}
+		for r.ordered.awaitsResult(t) { // the backoff has ended before the attempt that began it
+			r.record(<-r.results)
+		}
+		if r.ordered.admitRetry(t) {
+			return t, nil
+		}
+		if !r.retryUntilDone(func() error { return r.store.returnToInbox(t) }) {
+			return nil, r.ctx.Err()
+		}
+		r.ordered.returned(t)
+	}
+}
+
+// claimNew takes the next file out of the inbox.
+func (r *runner) claimNew() (*input, error) {
+	if r.ordered != nil {
+		t, err := r.ordered.claimNew()
+		if t != nil && r.cfg.BySender && r.ordered.senders[t.path] == "" {
+			r.reportOnce(fmt.Sprintf("the sender of %q is unknown, so it shares one ordering key with all such files; "+
+				"--by-sender needs a Linux file system with extended attributes, and a node later than version 0.4.0", t.path), "no sender")
+		}
+		return t, err
+	}
+	for {
+		if len(r.found) == 0 {
+			if err := r.find(); err != nil || len(r.found) == 0 {
+				return nil, err
+			}
+		}
+		f := r.found[0]
+		r.found = r.found[1:]
+		var t *input
+		isRefill, err := r.acceptRefill(f.Name)
+		if err == nil && !isRefill {
+			t, err = r.store.claim(r.store.root, f.Name, f.Name, 1, 0)
+		}
+		if err == nil {
+			if r.finder.Claimed(f); isRefill {
+				continue
+			}
+			return t, nil
+		}
+		r.finder.ClaimFailed(f, err)
+		concernsOnlyFile := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrInUse)
+		if !concernsOnlyFile {
+			return nil, err
+		}
+	}
+}
+
+// acceptFile tells the finder that every file is wanted, whatever its name.
+func acceptFile(f intake.File) intake.File {
+	f.To, f.Final = []intake.Recipient{{Queue: journalDir}}, true
+	return f
+}
+
+// find scans the inbox until it has found ready files or has checked all entries.
+func (r *runner) find() error {
+	for more := true; more && len(r.found) == 0 && r.ctx.Err() == nil; {
+		var err error
+		r.found, more, err = r.finder.Find(r.ctx, maxFoundFiles, acceptFile)
+		if err != nil {
+			return err
+		}
+	}
+	slices.SortFunc(r.found, func(a, b *intake.File) int { return a.Stat.Changed().Compare(b.Stat.Changed()) })
+	return nil
+}
+
+// checkInbox verifies that the inbox is still at its path, requests a scan, and reports the files
+// that the finder skips and the features, such as watching, that are unavailable to it.
+func (r *runner) checkInbox() error {
+	if err := r.store.checkInPlace(r.cfg.seams.open); err != nil {
+		return err
+	}
+	if r.ordered != nil {
+		if err := r.searchRefills(); err != nil {
+			r.reportOnce("cannot retry the files that senders have delivered again: "+err.Error(), codeInputChanged)
+		}
+		r.publishOrderStatus()
+		r.ordered.recheck()
+	} else if len(r.found) == 0 && (r.finder.IsUpToDate() || r.finder.PassPaused()) {
+		r.finder.Rescan()
+	}
+	st := r.finder.Stats()
+	for why, n := range st.Rejected {
+		r.reportOnce(fmt.Sprintf("skipping files: %s (example file: %q); %s", why.Text, n.Sample, why.Remedy), why.Text)
+	}
+	for _, why := range st.Fallbacks {
+		r.reportOnce(fmt.Sprintf("%s, every %s", why, checkInterval), why)
+	}
+	return nil
+}
+
+// reportOnce reports a persistent condition once.
+func (r *runner) reportOnce(message, why string) {
+	if !r.reported[why] {
+		r.reported[why] = true
+		r.reportError(errors.New(message))
+	}
+}

@@ -1,0 +1,204 @@
+package fetch
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
+)
+
+const (
+	ledgerMagic = "bucket-relay fetch 1 "
+	// maxObsoleteLines is the number of obsolete lines at which a ledger with few records is rewritten.
+	maxObsoleteLines = 4096
+)
+
+// ledger holds the records of one source, in memory and in an append-only file. After any error it must
+// be closed and loaded again, because the file may then differ from the memory. It is not safe for concurrent use.
+type ledger struct {
+	dir     disk.Dir
+	source  string
+	share   func(name string) // gives a new file the outbox's permissions
+	records map[string]*record
+
+	exists  bool      // the file exists
+	lines   int       // the records in the file, including obsolete ones
+	damaged int       // the lines that load has skipped, except at the end
+	isSound bool      // the file is intact and durable as it was read
+	file    disk.File // open for appending; nil until the first commit
+	pending []byte    // lines that the next commit writes
+}
+
+// loadLedger reads the ledger in a directory and changes nothing. The ledger is empty if the file is missing.
+func loadLedger(dir disk.Dir, source string) (*ledger, error) {
+	l := &ledger{dir: dir, source: source, records: map[string]*record{}}
+	f, err := dir.Open(ledgerName)
+	if errors.Is(err, fs.ErrNotExist) {
+		return l, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // opened for reading
+	var isTorn bool
+	l.damaged, isTorn, err = sidecar.ReadLines(f, l.apply)
+	if err == nil && !l.exists {
+		err = errors.New("its first line is missing")
+	}
+	if _, isDiskError := errors.AsType[*fs.PathError](err); isDiskError {
+		return nil, err
+	}
+	if err != nil {
+		return nil, &remote.Failure{
+			Reason: fmt.Sprintf("%s is damaged or was written by a newer version of bucket-relay: %s", filepath.Join(dir.Path(), ledgerName), err),
+			Remedy: "upgrade bucket-relay, restore the file, or delete it; all files on the server are then fetched again, unless you first run --skip-existing",
+		}
+	}
+	_, err = dir.Stat(writingName)
+	l.isSound = errors.Is(err, fs.ErrNotExist) && l.damaged == 0 && !isTorn
+	return l, nil
+}
+
+// apply applies a line of the file.
+func (l *ledger) apply(text string) error {
+	if !l.exists {
+		if l.exists = true; !strings.HasPrefix(text, ledgerMagic) {
+			return fmt.Errorf("it begins with %.40q", text)
+		}
+		return nil
+	}
+	r, err := parseRecord(text)
+	if err == nil {
+		l.store(r)
+	}
+	return err
+}
+
+func (l *ledger) store(r *record) {
+	l.lines++
+	if l.records[r.Name] = r; r.state == forgotten {
+		delete(l.records, r.Name)
+	}
+}
+
+// makeDurable ensures that the loaded records survive a power cut. If a process did not close the file in
+// order, its last lines may exist only in the page cache. A sync could miss them after an earlier failed sync,
+// so the file is rewritten.
+func (l *ledger) makeDurable() error {
+	if !l.exists || l.isSound {
+		return nil
+	}
+	return l.rewrite()
+}
+
+// set adds or replaces the record of a name. It is durable after the next commit.
+func (l *ledger) set(r *record) {
+	l.store(r)
+	l.pending = r.appendTo(l.pending)
+}
+
+// forget removes the record of a name, like set.
+func (l *ledger) forget(name string) {
+	l.set(&record{Version: remote.Version{Name: name, ModTime: time.Unix(0, 0)}, state: forgotten})
+}
+
+// commit makes all changes durable, and creates the file if necessary.
+func (l *ledger) commit() (err error) {
+	switch {
+	case !l.exists, len(l.pending) > 0 && l.lines > 2*len(l.records)+maxObsoleteLines:
+		return l.rewrite()
+	case len(l.pending) == 0:
+		return nil
+	}
+	l.isSound = false
+	if l.file == nil {
+		if err := l.markWriting(); err != nil {
+			return err
+		}
+		if l.file, err = l.dir.Append(ledgerName); err != nil {
+			return err
+		}
+	}
+	if _, err := l.file.Write(l.pending); err != nil {
+		return err
+	}
+	if err := l.file.Sync(); err != nil {
+		return err
+	}
+	l.pending, l.isSound = nil, true
+	return nil
+}
+
+// markWriting warns the next process that the page cache may hold lines which are not durable. The marker needs
+// no sync, because a power cut also empties the page cache.
+func (l *ledger) markWriting() error {
+	f, err := l.dir.Create(writingName, 0o640)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// rewrite atomically and durably replaces the file with the current records.
+func (l *ledger) rewrite() error {
+	const fresh = disk.NewPrefix + ledgerName
+	l.isSound = false
+	if err := errors.Join(l.closeFile(), disk.RemoveIfExists(l.dir, fresh)); err != nil {
+		return err
+	}
+	f, err := l.dir.Create(fresh, 0o640)
+	if err != nil {
+		return err
+	}
+	l.share(fresh)
+	if err := errors.Join(l.writeAll(f), f.Close()); err != nil {
+		return errors.Join(err, l.dir.Remove(fresh))
+	}
+	if err := l.dir.Rename(fresh, l.dir, ledgerName); err != nil {
+		return err
+	}
+	if err := l.dir.Sync(); err != nil {
+		return err
+	}
+	l.exists, l.isSound, l.lines, l.pending = true, true, len(l.records), nil
+	return nil
+}
+
+func (l *ledger) writeAll(f disk.File) error {
+	out := bufio.NewWriterSize(f, 64<<10)
+	_, _ = out.Write(sidecar.AppendLine(nil, ledgerMagic+strconv.Quote(l.source))) // Flush returns the error
+	for _, r := range l.records {
+		_, _ = out.Write(r.appendTo(out.AvailableBuffer()))
+	}
+	if err := out.Flush(); err != nil {
+		return err
+	}
+	return f.Sync()
+}
+
+func (l *ledger) closeFile() error {
+	f := l.file
+	if l.file = nil; f == nil {
+		return nil
+	}
+	return f.Close()
+}
+
+// close closes the file, and removes the marker if everything that was written is durable.
+func (l *ledger) close() error {
+	if err := l.closeFile(); err != nil || !l.isSound {
+		return err
+	}
+	return disk.RemoveIfExists(l.dir, writingName)
+}
