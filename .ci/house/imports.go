@@ -10,11 +10,14 @@ import (
 const module = "github.com/bucket-relay/bucket-relay"
 
 // allowedImports lists the packages of this module that each area may import. An area is a listed
-// directory with its unlisted subdirectories, and may always import its own packages. An entry
-// includes its subpackages unless it starts with "=". A new entry is a design decision: explain it
-// in the area's DESIGN.md.
+// directory with its unlisted subdirectories, and may always import its own packages. [covers] says
+// which packages an entry stands for. A new entry is a design decision: explain it in the area's DESIGN.md.
 var allowedImports = map[string][]string{
-	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/copydir", "spool/sidecar/each", "spool/sidecar/fetch", "spool/sidecar/remote"},
+	"cmd": {
+		"node", "httpapi", "=spool", "spool/bucket", "spool/copydir", "spool/sidecar/each", "spool/sidecar/fetch",
+		"spool/sidecar/remote", "spool/sidecar/remote/sftp", "spool/sidecar/remote/s3",
+		"spool/sidecar/remote/remotetest",
+	},
 	"node":       {"httpapi", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
 	"membership": {},
@@ -22,16 +25,29 @@ var allowedImports = map[string][]string{
 	"fsm":        {},
 
 	"cmd/bucket-relay/internal/cli/console": {},
-	"cmd/bucket-relay/systemtest":           {"node", "httpapi", "=spool", "spool/bucket", "spool/sidecar/each", "spool/sidecar/fetch", "spool/sidecar/remote", "spool/inbox", "fsm"}, // simulated sites implement network.Host, and send and receive files
-	"cmd/bucket-relay/internal/bench":       {"cmd/bucket-relay/internal/cli/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
-	"cmd/bucket-relay/internal/selftest":    {"cmd/bucket-relay/internal/cli/console", "node/machine/service", "=spool", "=spool/disk", "spool/inbox"},                // exercises the node's own code
-	"cmd/bucket-relay/internal/send":        {"node/config", "node/sending/httplink", "node/config/routing", "httpapi", "=spool", "spool/disk", "spool/inbox", "fsm"}, // only a test imports spool/inbox
-	"cmd/bucket-relay/internal/setup":       {"node/config", "node/machine/datadir", "node/keyring", "node/config/preflight", "node/machine/service", "node/network/site", "=spool", "spool/copydir", "=httpapi", "fsm"},
-	"cmd/bucket-relay/internal/importer":    {"node/config", "node/config/routing", "=spool", "fsm"},
+	"cmd/bucket-relay/systemtest": { // simulated sites implement network.Host, and send and receive files
+		"node", "httpapi", "=spool", "spool/bucket", "spool/sidecar/each", "spool/sidecar/fetch",
+		"spool/sidecar/remote", "spool/inbox", "fsm", "spool/sidecar/remote/remotetest",
+	},
+	"cmd/bucket-relay/internal/bench":    {"cmd/bucket-relay/internal/cli/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
+	"cmd/bucket-relay/internal/selftest": {"cmd/bucket-relay/internal/cli/console", "node/machine/service", "=spool", "=spool/disk", "spool/inbox"}, // exercises the node's own code
+	"cmd/bucket-relay/internal/send": { // only a test imports spool/inbox
+		"node/config", "node/sending/httplink", "node/config/routing", "httpapi", "=spool", "spool/disk", "spool/inbox",
+		"fsm",
+	},
+	"cmd/bucket-relay/internal/setup": {
+		"node/config", "node/machine/datadir", "node/keyring", "node/config/preflight", "node/machine/service",
+		"node/network/site", "=spool", "spool/copydir", "=httpapi", "fsm",
+	},
+	"cmd/bucket-relay/internal/importer":       {"node/config", "node/config/routing", "=spool", "fsm"},
+	"cmd/bucket-relay/internal/setup/instance": {"cmd", "node", "httpapi", "=spool"},
+	"cmd/bucket-relay/internal/setup/launch":   {"cmd", "node", "httpapi", "=spool"},
+	"cmd/bucket-relay/internal/setup/rotation": {"cmd", "node", "httpapi", "=spool"},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
 	"node/nodetest":                  {},
 	"node/nodetest/simnet":           {"httpapi/dial"},
+	"node/nodetest/ordertest":        {"node", "httpapi", "spool", "fsm"},
 	"node/keyring":                   {"=spool", "httpapi/dial"},
 	"node/machine/datadir":           {},
 	"node/machine/service":           {},
@@ -45,37 +61,61 @@ var allowedImports = map[string][]string{
 	"node/sending/httplink":          {"node/nodetest/linktest", "httpapi", "spool"},
 	"node/nodetest/linktest":         {"httpapi", "spool"},
 	"node/sending/delivery/schedule": {},
-	"node/sending/delivery":          {"node/config/sendwindow", "node/history", "httpapi/transfer/link", "httpapi/transfer/patch", "node/config/routing", "spool", "fsm"},
-	"node/network/consensus/voters":  {"fsm"},
-	"node/network/consensus/wire":    {},
-	"node/network/consensus/store":   {},
-	"node/network/consensus":         {"fsm"},
-	"node/internal/apierror":         {"=node/network/consensus", "=httpapi", "fsm"},
-	"node/network/naming":            {"node/config", "node/machine/datadir", "=httpapi", "fsm"},
-	"node/access":                    {"node/internal/apierror", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool", "spool/disk", "fsm"}, // only a test imports spool/disk
-	"node/network/fleet":             {"node/internal", "node/access", "node/config", "node/network/consensus", "node/machine/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
-	"node/network/site":              {"node/access", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir
-	"node/network/generation":        {"node/network/consensus", "node/machine/datadir", "httpapi", "=spool", "fsm"},
-	"node/network":                   {"node/internal", "node/access", "node/config", "node/network/consensus", "node/machine/datadir", "node/network/fleet", "node/network/generation", "node/keyring", "node/network/site", "httpapi", "membership", "=spool", "fsm"},
-	"node/network/offline":           {"node/network/consensus", "node/machine/datadir", "node/keyring", "httpapi", "spool", "fsm"},
-	"node/machine/diskguard":         {"node/machine/datadir", "node/health", "=spool", "=spool/disk"},
-	"node/status/backupcheck":        {"node/machine/datadir", "node/health", "node/keyring", "httpapi", "=spool", "fsm"},
-	"node/history/deadletter":        {"node/internal/display", "node/history", "httpapi", "spool"},
-	"node/history/trace":             {"node/history", "httpapi", "spool"},
-	"node/status/notify":             {"node/internal/display", "node/config", "node/machine/datadir", "node/health", "node/status", "httpapi", "=spool"},
-	"node/status/query":              {"node/internal/display", "node/history", "node/network", "node/history/trace", "httpapi", "=spool"},
-	"node/status/expect":             {"node/config/sendwindow", "node/config", "node/health", "node/history", "node/status/query", "httpapi", "=spool", "=spool/outbox", "fsm"}, // only a benchmark imports history
+	"node/sending/delivery": {
+		"node/config/sendwindow", "node/history", "httpapi/transfer/link", "httpapi/transfer/patch",
+		"node/config/routing", "spool", "fsm", "node/sending/delivery/schedule",
+	},
+	"node/network/consensus/voters": {"fsm"},
+	"node/network/consensus/wire":   {},
+	"node/network/consensus/store":  {},
+	"node/network/consensus":        {"fsm", "node/network/consensus/wire", "node/network/consensus/voters", "node/network/consensus/store"},
+	"node/internal/apierror":        {"node/network/consensus", "=httpapi", "fsm"},
+	"node/network/naming":           {"node/config", "node/machine/datadir", "=httpapi", "fsm"},
+	"node/access": { // only a test imports spool/disk
+		"node/internal/apierror", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool",
+		"spool/disk", "fsm",
+	},
+	"node/network/fleet": {
+		"node/internal/apierror", "node/internal/display", "node/network/naming", "node/access", "node/config",
+		"node/network/consensus", "node/machine/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm",
+	},
+	"node/network/site":       {"node/access", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir
+	"node/network/generation": {"node/network/consensus", "node/machine/datadir", "httpapi", "=spool", "fsm", "node/network/consensus/voters"},
+	"node/network": {
+		"node/internal/apierror", "node/internal/display", "node/network/naming", "node/access", "node/config",
+		"node/network/consensus", "node/machine/datadir", "node/network/fleet", "node/network/generation",
+		"node/keyring", "node/network/site", "httpapi", "membership", "=spool", "fsm", "node/network/consensus/voters",
+	},
+	"node/network/offline": {
+		"node/network/consensus", "node/machine/datadir", "node/keyring", "httpapi", "spool", "fsm",
+		"node/network/consensus/voters",
+	},
+	"node/machine/diskguard":  {"node/machine/datadir", "node/health", "=spool", "=spool/disk"},
+	"node/status/backupcheck": {"node/machine/datadir", "node/health", "node/keyring", "httpapi", "=spool", "fsm"},
+	"node/history/deadletter": {"node/internal/display", "node/history", "httpapi", "spool"},
+	"node/history/trace":      {"node/history", "httpapi", "spool"},
+	"node/status/notify": {
+		"node/internal/display", "node/config", "node/machine/datadir", "node/health", "node/status", "httpapi",
+		"=spool",
+	},
+	"node/status/query": {"node/internal/display", "node/history", "node/network", "node/history/trace", "httpapi", "=spool"},
+	"node/status/expect": { // only a benchmark imports history
+		"node/config/sendwindow", "node/config", "node/health", "node/history", "node/status/query", "httpapi",
+		"=spool", "=spool/outbox", "fsm",
+	},
 	"node/sending": {
-		"node/config/sendwindow", "node/config", "node/machine/datadir", "node/history/deadletter", "node/sending/delivery", "node/health", "node/history", "node/sending/httplink",
-		"node/network", "node/config/routing", "node/network/site", "node/history/trace", "node/machine/diskguard", "httpapi", "spool", "fsm",
+		"node/config/sendwindow", "node/config", "node/machine/datadir", "node/history/deadletter",
+		"node/sending/delivery", "node/health", "node/history", "node/sending/httplink", "node/network",
+		"node/config/routing", "node/network/site", "node/history/trace", "node/machine/diskguard", "httpapi", "spool",
+		"fsm",
 	},
 	"node/receiving": {
-		"node/access", "node/config", "node/machine/datadir", "node/history/deadletter", "node/health", "node/history", "node/keyring",
-		"node/network", "node/history/trace", "node/machine/diskguard", "httpapi", "spool", "fsm",
+		"node/access", "node/config", "node/machine/datadir", "node/history/deadletter", "node/health", "node/history",
+		"node/keyring", "node/network", "node/history/trace", "node/machine/diskguard", "httpapi", "spool", "fsm",
 	},
 	"node/status": {
-		"node/internal/display", "node/config", "node/sending/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
-		"node/sending", "node/machine/diskguard", "httpapi", "spool", "fsm",
+		"node/internal/display", "node/config", "node/sending/delivery", "node/health", "node/history", "node/keyring",
+		"node/network", "node/receiving", "node/sending", "node/machine/diskguard", "httpapi", "spool", "fsm",
 	},
 
 	"spool/retry":           {},
@@ -87,22 +127,29 @@ var allowedImports = map[string][]string{
 	"spool/message":         {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
-	"spool/outbox":          {"=spool", "spool/disk"},
+	"spool/outbox":          {"=spool", "spool/disk", "spool/outbox/versions", "spool/outbox/version1", "spool/outbox/intake"},
 	"spool/outbox/intake":   {"=spool", "spool/disk"},
 	"spool/outbox/versions": {"=spool", "spool/disk"},
 	"spool/outbox/version1": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
-	"spool/sidecar/each":    {"=spool", "spool/disk", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote", "spool/sidecar/remote/remotetest"},
-	"spool/sidecar/fetch":   {"=spool", "spool/disk", "=spool/outbox", "spool/sidecar", "=spool/sidecar/remote", "spool/sidecar/remote/remotetest"},
-	"spool/copydir":         {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote"},
-	"spool/sidecar":         {"=spool", "spool/disk", "=spool/sidecar/remote"},
+	"spool/sidecar/each": {
+		"=spool", "spool/disk", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote",
+		"spool/sidecar/remote/remotetest",
+	},
+	"spool/sidecar/fetch": {
+		"=spool", "spool/disk", "=spool/outbox", "spool/sidecar", "=spool/sidecar/remote",
+		"spool/sidecar/remote/remotetest",
+	},
+	"spool/copydir": {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote"},
+	"spool/sidecar": {"=spool", "spool/disk", "=spool/sidecar/remote"},
 
-	"spool/sidecar/remote":            {"=spool", "spool/disk", "spool/copydir"}, // only the conformance suite imports copydir
+	"spool/sidecar/remote":            {"=spool", "spool/disk", "spool/copydir", "spool/sidecar/remote/remotetest"}, // only the conformance suite imports copydir
 	"spool/sidecar/remote/s3":         {"=spool", "=spool/sidecar/remote"},
 	"spool/sidecar/remote/sftp":       {"=spool", "=spool/sidecar/remote"},
-	"spool/sidecar/remote/remotetest": {"spool/sidecar/remote", "node/nodetest"},
+	"spool/sidecar/remote/remotetest": {"spool/sidecar/remote", "node/nodetest", "spool/sidecar/remote/sftp", "spool/sidecar/remote/s3"},
 
 	"httpapi/dial/proxy":       {"httpapi/dial"},
+	"httpapi/dial/tunnel":      {"httpapi", "=spool", "fsm"},
 	"httpapi/dial":             {},
 	"httpapi/transfer/patch":   {"=spool"},
 	"httpapi/transfer/link":    {"=spool", "fsm"},
@@ -157,10 +204,8 @@ func badImport(area, imported string) string {
 		if ours == "spool/message" && area != ours { // a part of spool.Condition
 			ours = "spool"
 		}
-		if within(ours, area) || slices.ContainsFunc(allowedImports[area], func(allowed string) bool {
-			only, exact := strings.CutPrefix(allowed, "=")
-			return ours == only || !exact && within(ours, allowed)
-		}) {
+		isAllowed := slices.ContainsFunc(allowedImports[area], func(entry string) bool { return covers(entry, ours) })
+		if isAllowed || covers(area, ours) {
 			return ""
 		}
 		return fmt.Sprintf("%s may not import %s; allowed are {%s}", area, ours, strings.Join(allowedImports[area], ", "))
@@ -171,6 +216,17 @@ func badImport(area, imported string) string {
 		}
 	}
 	return ""
+}
+
+// covers reports whether an entry of allowedImports stands for pkg. An entry that starts with "=" is one package.
+// A top-level directory is its whole tree. Any other entry excludes the areas below it, so that grouping
+// packages by subject allows no further import.
+func covers(entry, pkg string) bool {
+	if only, isExact := strings.CutPrefix(entry, "="); isExact {
+		return pkg == only
+	}
+	inInnerArea := len(areaOf(pkg+"/doc.go")) > len(entry)
+	return within(pkg, entry) && (slices.Contains(topLevel, entry) || !inInnerArea)
 }
 
 // within reports whether pkg is top or one of its subpackages.
