@@ -26,43 +26,8 @@ type MemberProblem struct {
 	spool.Condition
 }
 
-// MemberProblems returns a problem for each member that has been absent for 45 s, sorted by name, and then one if the
-// network can lose no more voters. It needs no leader and does not block. It returns nil unless the node is a member.
-func (n *Network) MemberProblems() []MemberProblem { return n.census().problems() }
-
-// BriefAbsences returns the absent members that [Network.MemberProblems] omits because they may be restarting.
-func (n *Network) BriefAbsences() (all []MemberProblem) {
-	c := n.census()
-	for _, a := range c.absent {
-		if !a.hasLasted {
-			all = append(all, MemberProblem{a.label(), a.since, c.condition(a)})
-		}
-	}
-	return all
-}
-
 // remedy returns advice for the operator if no majority of the voters is reachable, and nil otherwise.
 func (m *Member) remedy() message.Text { return m.census().quorumRemedy() }
-
-// AbsenceRemedy returns the remedy for a queue whose collector belongs to an absent member. It returns nil for any other
-// collector, and unless this node is a member.
-func (l LoopbackCheck) AbsenceRemedy(id fsm.CollectorID) message.Text {
-	c := l.census()
-	for _, a := range c.absent {
-		if slices.Contains(a.inboxes, id) {
-			return c.condition(a).RemedyText()
-		}
-	}
-	return nil
-}
-
-// census returns the member's census, or the zero value on other nodes.
-func (n *Network) census() census {
-	if m, _ := n.parts(); m != nil {
-		return m.census()
-	}
-	return census{}
-}
 
 // absenceState says why a member is absent. All advice about the member follows from it; see [census.advise].
 type absenceState int
@@ -74,6 +39,16 @@ const (
 	stateReplaced
 	// stateOlder is a member whose raft log belongs to an older generation. It votes again only after it has rejoined.
 	stateOlder
+)
+
+// olderState says what is known about a member of an older generation.
+type olderState int
+
+const (
+	olderUnseen   olderState = iota // it has not responded since the generation began
+	olderWaiting                    // it runs, and waits for its operator
+	olderUnaware                    // it runs a version without generations, and so still serves sites
+	olderReplaced                   // it runs, and so does its successor
 )
 
 // absence is a member that this node cannot reach.
@@ -192,6 +167,26 @@ func (c census) adviseReplaced(a absence) advice {
 		adv.stuck = message.Format("the new node has not taken over %s", list(inboxes))
 		adv.remedy = message.Format("give the new node %s each of these inboxes with its former path or id, and it receives the queued "+
 			"files; if they are no longer needed, run %s", successor, a.removeCommand())
+	}
+	return adv
+}
+
+func (c census) adviseOlder(a absence) advice {
+	member, rejoin := a.subject(), message.Run("rejoin")
+	adv := advice{summary: "of an older generation of the network"}
+	switch a.older {
+	case olderUnseen:
+		adv.remedy = message.Format("if %s still has its data_dir, start it and run %s there; if it is lost, restore it with %s, or start a node with its name, "+
+			"its inbox paths and an empty data_dir; if it gets no successor, run %s", member, rejoin.Mention(),
+			message.Run("backup restore").With("--rejoin").Mention(), a.removeCommand())
+	case olderWaiting:
+		adv.stuck, adv.remedy = message.Of("it runs, and waits for an operator"), message.Format("run %s on %s", rejoin.Mention(), member)
+	case olderUnaware:
+		adv.stuck = message.Of("its version does not notice that, so it still serves sites with its outdated table")
+		adv.remedy = message.Format("stop %s now; upgrade it, start it, and run %s there", member, rejoin.Mention())
+	case olderReplaced:
+		adv.stuck = message.Of("it runs beside the member that has replaced it")
+		adv.remedy = message.Format("run %s on the former machine of %s, and follow its remedy", message.Run("status").Mention(), member)
 	}
 	return adv
 }

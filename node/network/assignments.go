@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -96,6 +97,16 @@ func (s *assignments) assignIDs(registrars ...*registrar) error {
 				maps.DeleteFunc(all, func(_ string, other assignment) bool { return other.ID == next.ID })
 				all[r.cfg.Spool] = next
 			}
+		}
+	})
+}
+
+// adopt gives an inbox the first of ids that no other inbox has, unless it has one of them already.
+func (s *assignments) adopt(inbox string, ids []fsm.CollectorID) error {
+	return s.Change(func(all map[string]assignment) {
+		free := slices.IndexFunc(ids, func(id fsm.CollectorID) bool { return !isAssigned(all, id) })
+		if free >= 0 && !slices.Contains(ids, all[inbox].ID) {
+			all[inbox] = assignment{ID: ids[free]}
 		}
 	})
 }

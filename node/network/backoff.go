@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/network/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -52,22 +51,6 @@ func (b *broadcast) fire() {
 		close(b.fired)
 		b.fired = nil
 	}
-}
-
-// Resumed returns a channel that is closed when failed requests are worth retrying at once: after a
-// reload, and when a client node reaches a server after a failure.
-func (n *Network) Resumed() <-chan struct{} { return n.resumed.next() }
-
-// KeepAlive returns the interval that a client node's poll shares with its tunnels.
-func (n *Network) KeepAlive() *dial.KeepAlive { return n.beats.KeepAlive() }
-
-// Reconnect ends all backoffs, and makes a client node request the table again with its current
-// token. Call it after a reload.
-func (n *Network) Reconnect() {
-	if _, c := n.parts(); c != nil {
-		c.follower.restart()
-	}
-	n.resumed.fire()
 }
 
 // sleep waits for d, or until ctx ends.

@@ -3,17 +3,23 @@ package network
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"maps"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/network/generation"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 const (
@@ -22,6 +28,43 @@ const (
 	// survivorTimeout limits the request for a survivor's table index.
 	survivorTimeout = 3 * time.Second
 )
+
+// absenceWatch holds what a census cannot read from gossip and raft. Gossip forgets a member after three days, and does
+// not know a member that was already absent when this node started. The zero value is ready to use. Safe for concurrent use,
+// but only censusLoop calls load and save.
+type absenceWatch struct {
+	file    *datadir.Index[absenceRecord] // nil if it cannot be opened
+	loaded  time.Time
+	failing bool // the last save has failed
+
+	mu       sync.Mutex
+	noticed  map[string]time.Time // by node id: since when this process has missed the member
+	earlier  map[string]time.Time // by node id: since when an earlier process had missed the member
+	deferred time.Time            // see census.deferred
+	indexes  map[string]uint64    // see census.indexes; never modified
+}
+
+// absenceRecord is an entry of datadir.AbsentFile.
+type absenceRecord struct {
+	SinceMS int64 `json:"since_ms"`
+}
+
+// censusLoop keeps the absenceWatch current and saved, whether or not anything reads the status.
+func (m *Member) censusLoop() {
+	m.absences.load(m.cfg.DataDir, m.log)
+	for {
+		changed := m.pool.Changed()
+		c := m.census()
+		m.absences.save(c, m.log)
+		m.absences.setIndexes(m.askSurvivors(c))
+		select {
+		case <-m.ctx.Done():
+			return
+		case <-changed:
+		case <-time.After(censusInterval):
+		}
+	}
+}
 
 // census finds the absent members, and the state of each.
 func (m *Member) census() census {
@@ -78,6 +121,128 @@ func (m *Member) census() census {
 	c.sort()
 	m.absences.complete(&c)
 	return c
+}
+
+// complete adds the watch's knowledge to a census, whose absences have the time from gossip, or none.
+func (w *absenceWatch) complete(c *census) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	noticed := make(map[string]time.Time, len(c.absent))
+	for i := range c.absent {
+		a := &c.absent[i]
+		if !a.since.IsZero() { // gossip has seen the member since this node started
+			delete(w.earlier, a.id)
+		}
+		noticed[a.id] = cmp.Or(a.since, w.noticed[a.id], c.now)
+		a.since, a.hasLasted = cmp.Or(w.earlier[a.id], noticed[a.id]), a.isRunning || c.now.Sub(noticed[a.id]) >= absenceGrace
+	}
+	if c.defers {
+		c.deferred = cmp.Or(w.deferred, c.now)
+	}
+	w.noticed, w.deferred, c.indexes = noticed, c.deferred, w.indexes
+}
+
+// askSurvivors returns the table index of each survivor that has responded, if this node must choose among several
+// survivors. Without a leader the indexes do not change, so each survivor is asked once, and all choose alike.
+func (m *Member) askSurvivors(c census) map[string]uint64 {
+	if !c.needsRecovery() || len(c.survivors) < 2 {
+		return nil
+	}
+	indexes := map[string]uint64{}
+	for _, s := range c.survivors {
+		if index, known := c.indexes[s.id]; known {
+			indexes[s.id] = index
+		} else if index, ok := m.tableIndexOf(s); ok {
+			indexes[s.id] = index
+		}
+	}
+	return indexes
+}
+
+// tableIndexOf reports false if the survivor does not respond. The remedy then says so.
+func (m *Member) tableIndexOf(s survivor) (uint64, bool) {
+	if s.id == m.id.Get().NodeID {
+		return m.tables.index(), true
+	}
+	client, err := m.clients.get(s.http)
+	if err != nil {
+		return 0, false
+	}
+	ctx, cancel := context.WithTimeout(m.ctx, survivorTimeout)
+	defer cancel()
+	status, err := client.Status(ctx)
+	return status.Index, err == nil && status.NodeID == s.id
+}
+
+func (w *absenceWatch) setIndexes(indexes map[string]uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.indexes = indexes
+}
+
+// load reads the absences that an earlier process has saved. It discards an unreadable file, which only delays an alarm.
+func (w *absenceWatch) load(dataDir string, log *slog.Logger) {
+	path := filepath.Join(dataDir, datadir.AbsentFile)
+	file, err := datadir.OpenIndex[absenceRecord](path, "members")
+	if err != nil {
+		log.Warn("cannot read since when members have been absent; counting from now", "err", err)
+		_ = safepath.Remove(path) // if that fails, so does the next line
+		if file, err = datadir.OpenIndex[absenceRecord](path, "members"); err != nil {
+			return
+		}
+	}
+	w.file, w.loaded = file, time.Now()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.earlier = map[string]time.Time{}
+	for id, record := range file.All() {
+		if since := time.UnixMilli(record.SinceMS); since.Before(w.loaded) {
+			w.earlier[id] = since
+		}
+	}
+}
+
+// save stores the absences that have lasted. It writes only after a change. A node that has just started may not have
+// its catalogue yet, and keeps the earlier records.
+func (w *absenceWatch) save(c census, log *slog.Logger) {
+	if w.file == nil || c.now.Sub(w.loaded) < absenceGrace {
+		return
+	}
+	records := map[string]absenceRecord{}
+	for _, a := range c.absent {
+		if _, isSaved := w.file.All()[a.id]; a.hasLasted || isSaved {
+			records[a.id] = absenceRecord{a.since.UnixMilli()}
+		}
+	}
+	err := w.file.Replace(records)
+	if err != nil && !w.failing {
+		log.Warn("cannot save since when members have been absent; retrying", "err", err)
+	}
+	w.failing = err != nil
+}
+
+// addOlder gives the running members of older generations their state. The catalogue lacks the members that joined after a
+// backup. running has the reachable members by their names in lower case.
+func (c *census) addOlder(found []generation.Older, running map[string]membership.Member) {
+	for _, o := range found {
+		successor, isTaken := running[strings.ToLower(o.Name)]
+		hasRejoined := isTaken && successor.NodeID == o.NodeID && o.NodeID != c.self && !o.IsUnaware
+		if hasRejoined {
+			continue
+		}
+		i := slices.IndexFunc(c.absent, func(a absence) bool { return a.id == o.NodeID })
+		if i < 0 {
+			i, c.absent = len(c.absent), append(c.absent, absence{id: o.NodeID, name: o.Name})
+		}
+		a := &c.absent[i]
+		a.state, a.older, a.isRunning = stateOlder, olderWaiting, true
+		switch {
+		case o.IsUnaware:
+			a.older = olderUnaware
+		case isTaken:
+			a.older = olderReplaced
+		}
+	}
 }
 
 // sort sorts the absent members and the survivors by name, and marks the names that several members have.
@@ -150,53 +315,4 @@ func inboxesByMember(table fsm.Table) map[string][]fsm.CollectorID {
 		slices.Sort(ids)
 	}
 	return inboxes
-}
-
-// censusLoop keeps the absenceWatch current and saved, whether or not anything reads the status.
-func (m *Member) censusLoop() {
-	m.absences.load(m.cfg.DataDir, m.log)
-	for {
-		changed := m.pool.Changed()
-		c := m.census()
-		m.absences.save(c, m.log)
-		m.absences.setIndexes(m.askSurvivors(c))
-		select {
-		case <-m.ctx.Done():
-			return
-		case <-changed:
-		case <-time.After(censusInterval):
-		}
-	}
-}
-
-// askSurvivors returns the table index of each survivor that has responded, if this node must choose among several
-// survivors. Without a leader the indexes do not change, so each survivor is asked once, and all choose alike.
-func (m *Member) askSurvivors(c census) map[string]uint64 {
-	if !c.needsRecovery() || len(c.survivors) < 2 {
-		return nil
-	}
-	indexes := map[string]uint64{}
-	for _, s := range c.survivors {
-		if index, known := c.indexes[s.id]; known {
-			indexes[s.id] = index
-		} else if index, ok := m.tableIndexOf(s); ok {
-			indexes[s.id] = index
-		}
-	}
-	return indexes
-}
-
-// tableIndexOf reports false if the survivor does not respond. The remedy then says so.
-func (m *Member) tableIndexOf(s survivor) (uint64, bool) {
-	if s.id == m.id.Get().NodeID {
-		return m.tables.index(), true
-	}
-	client, err := m.clients.get(s.http)
-	if err != nil {
-		return 0, false
-	}
-	ctx, cancel := context.WithTimeout(m.ctx, survivorTimeout)
-	defer cancel()
-	status, err := client.Status(ctx)
-	return status.Index, err == nil && status.NodeID == s.id
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
@@ -71,6 +72,21 @@ func (c *client) start() {
 func (c *client) close() {
 	c.stop()
 	c.wg.Wait()
+}
+
+// rosterLoop saves and tests the addresses of the site's servers until ctx ends.
+func (c *client) rosterLoop(ctx context.Context) {
+	c.roster.Loop(ctx, site.RosterLoop{
+		Path: filepath.Join(c.cfg.DataDir, datadir.ServersFile), NetworkID: func() string { return c.id.Get().NetworkID },
+		Test: func(ctx context.Context, addr string) (string, error) {
+			server, err := httpapi.NewPeerClient(c.clients.access, addr)
+			if err != nil {
+				return "", err
+			}
+			defer server.Close()
+			return server.MemberName(ctx, c.id.Get().NodeID, c.id.Get().NetworkID)
+		},
+	})
 }
 
 // remedyOtherNetwork is the remedy for a client node whose server belongs to another network.
@@ -267,6 +283,37 @@ func (c *client) isTaken(ctx context.Context, address string) bool {
 	return dial.Is(err, syscall.EADDRINUSE)
 }
 
+// inheritance returns the collectors of a cluster that this node may take over from a former device of its site.
+func (c *client) inheritance(ctx context.Context, cluster fsm.ClusterName) (ids []fsm.CollectorID, err error) {
+	if !keyring.IsClient(c.id.Get().NodeID) {
+		return nil, nil
+	}
+	err = c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+		if legacy {
+			return nil
+		}
+		if err := c.host.RegistrationErr(server.Addr()); err != nil {
+			return site.Unsent(err)
+		}
+		got, err := server.Inheritance(ctx, string(cluster))
+		ids = slices.DeleteFunc(got.Collectors, func(id fsm.CollectorID) bool { return fsm.CheckIdent(string(id)) != nil })
+		return err
+	})
+	if errors.Is(err, httpapi.ErrNotFound) { // an older member; a derived id still matches if the inbox has the same path
+		return nil, nil
+	}
+	return ids, err
+}
+
+// leave removes a client node from its network. The reports end first: removing a collector ends the
+// current poll, and the report in the next poll could arrive after the removal and list the site again.
+func (c *client) leave(ctx context.Context, all []*registrar) error {
+	c.follower.poller.Left.Store(true)
+	err := c.unregister(ctx, all)
+	c.follower.poller.Left.Store(err == nil)
+	return err
+}
+
 // unregister removes collectors of this node from the table, and the node from the list of sites.
 func (c *client) unregister(ctx context.Context, all []*registrar) error {
 	var errs []error
@@ -288,31 +335,16 @@ func (c *client) unregister(ctx context.Context, all []*registrar) error {
 	return err
 }
 
-// AtServer calls do with each server of a client node in turn, until a call succeeds or a server
-// rejects the request. During a long outage it returns the cause without calling do; see Resumed.
-func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpapi.Client) error) error {
-	_, c := n.parts()
-	if c == nil {
-		return errStarting
+// leaveSites removes a leaving client node from the list of sites. A failure does not prevent leaving: the
+// site then becomes silent, and an operator removes it.
+func (c *client) leaveSites(ctx context.Context) {
+	err := c.servers.Do(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+		if legacy {
+			return nil
+		}
+		return server.LeaveSites(ctx, c.id.Get().NodeID)
+	})
+	if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member has no list
+		c.log.Warn("cannot remove this node from the list of sites", "err", err, "remedy", fmt.Sprintf("run %s", message.RunOnMember("sites rm")))
 	}
-	return c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error { return do(ctx, server) })
-}
-
-// Outage returns the cause if no server of a client node has been usable for 20 s or more, and
-// otherwise nil. Callers should then make no connection to a server. The node keeps trying, and Resumed
-// signals its success.
-func (n *Network) Outage() error {
-	if _, c := n.parts(); c != nil {
-		return c.follower.outage.Err()
-	}
-	return nil
-}
-
-// ServerKeys returns the ids of the network keys of a client node's server, as of the last poll. It
-// returns nil if they are unknown, as they are with an older server.
-func (n *Network) ServerKeys() []string {
-	if _, c := n.parts(); c != nil {
-		return c.follower.poller.ServerKeys()
-	}
-	return nil
 }

@@ -116,19 +116,6 @@ func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, 
 	return strings.Join(found, "; "), fmt.Sprintf("the configuration only creates clusters; to apply it, run %s", command)
 }
 
-// clusterNow implements registry.
-func (n *Network) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error) {
-	if err := n.Confirm(ctx); err != nil {
-		return httpapi.ClusterSpec{}, err
-	}
-	table, _ := n.tables.get()
-	c, ok := table.Clusters[name]
-	if !ok {
-		return httpapi.ClusterSpec{}, httpapi.ErrNotFound
-	}
-	return specOf(c), nil
-}
-
 // clusterNow implements registry. A legacy server supports only mode all, and creates a cluster
 // when its first collector registers.
 func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error) {

@@ -1,51 +1,118 @@
 package network
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
-	"net"
-	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
+// This file explains why a member has no working network, and ends its wait for a network.
+
 const (
-	// clashGrace is how long two members may share a name before that is a fault. Gossip
-	// needs a few seconds to notice that a replaced node is dead.
-	clashGrace = 30 * time.Second
-	// conflictGrace is how long a registration may conflict before that is a fault. A
-	// handover takes up to about 40 s.
-	conflictGrace = 2 * time.Minute
+	// waitGrace is how long a member waits for its network before that is a fault. Running members dial an absent
+	// one at least every 30 s.
+	waitGrace = 40 * time.Second
+	// formTime bounds the wait for the first leader and the id of a new network.
+	formTime = 20 * time.Second
 )
 
-// Fault returns why this node cannot take its place in the network, if an operator must act.
-// Otherwise it returns a healthy condition.
-func (n *Network) Fault() spool.Condition {
-	m, _ := n.parts()
-	if c := n.Outdated(); m == nil || !c.OK() {
-		return c
-	}
-	if err := m.peer.DiskErr(); err != nil {
-		return spool.Stuck(spool.CodeDisk, err.Error(), "repair the disk of data_dir, then restart this node; files are still delivered in the meantime")
-	}
-	for _, r := range m.pool.Refusals() {
-		switch {
-		case r.Fatal && !r.Clash:
-			return spool.Stuck(spool.CodeNetwork, r.Reason, "stop one of the two nodes; to run both, give one an empty data_dir and another name")
-		case r.Fatal && time.Since(r.At) >= clashGrace:
-			return spool.Stuck(spool.CodeNetwork, r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
+const remedyOthers = "If the network has another member, start it; it finds this node at its former address, and otherwise this node needs network.join. "
+
+var remedyWait = message.Format("if the disk of data_dir is not mounted, mount it and restart this node. "+remedyOthers+
+	"If no other member is left, stop this node and run %s; without a backup, or if the network is new, run %s",
+	message.Run("backup restore", message.Choice("FILE")), message.Run("sites adopt"))
+
+// networkWait says why a member must not form a network. The zero value permits it.
+//
+// A member that has had a network may start without its state. A second network would deliver the member's files
+// only to its own inboxes, so the member waits for the others or for an operator.
+type networkWait struct {
+	evidence string
+	since    time.Time
+}
+
+// reason returns why this member is not ready, or "" if it is ready.
+func (m *Member) reason(peer consensus.Status) string {
+	refusals, alone := m.pool.Refusals(), m.pool.Reason()
+	for _, r := range refusals {
+		if r.Fatal {
+			return r.Reason
 		}
 	}
-	return spool.Worst(m.waitFault(), m.splitFault(), m.keyFault(), m.tablelessFault(), n.claimFault(m), m.orphans.Fault(), m.census().recoveryFault())
+	if alone != "" && len(refusals) > 0 {
+		return alone // the node is configured to join a network that it does not belong to
+	}
+	if c := m.waitCondition(); !c.OK() {
+		return c.Reason
+	}
+	reason := peer.Reason
+	if peer.Role == consensus.RoleFollower {
+		following := m.follower.status()
+		if following == "" {
+			return "" // a node outside raft needs only the table
+		}
+		reason = cmp.Or(reason, following)
+	}
+	if reason != "" && alone != "" {
+		return reason + "; " + alone
+	}
+	return reason
+}
+
+// IsWaiting reports whether the member has no network, and must not form one by itself.
+func (m *Member) IsWaiting() bool {
+	return m.wait.evidence != "" && m.networkID() == "" && !m.peer.Status().HasState
+}
+
+// waitCondition describes a waiting member that no member of a network has found. Otherwise it is healthy.
+func (m *Member) waitCondition() spool.Condition {
+	hasNetwork := func(one membership.Member) bool { return one.Reachable() && (one.HasState || one.NetworkID != "") }
+	if !m.IsWaiting() || slices.ContainsFunc(m.pool.Members(), hasNetwork) {
+		return spool.Condition{}
+	}
+	reason := fmt.Sprintf("this member waits for its network and sends no files: data_dir %s holds no network, and %s", m.cfg.DataDir, m.wait.evidence)
+	if sites := m.orphans.CallerNames(); sites != "" {
+		reason += "; these sites contact it: " + sites
+	}
+	if alone := m.pool.Reason(); alone != "" {
+		reason += "; " + alone
+	}
+	return spool.Waiting(spool.CodeNetwork, reason, remedyWait)
+}
+
+// waitFault reports a member that has waited for its network for waitGrace.
+func (m *Member) waitFault() spool.Condition {
+	c := m.waitCondition()
+	if c.OK() || time.Since(m.wait.since) < waitGrace {
+		return spool.Condition{}
+	}
+	c.Status = spool.StatusStuck
+	return c
+}
+
+// tablelessFault reports a member that knows its network, and has found no member with the table for waitGrace. That is
+// the state after `backup restore --rejoin` if the other members are lost too.
+func (m *Member) tablelessFault() spool.Condition {
+	hasLog := func(one membership.Member) bool { return one.Reachable() && one.HasState }
+	lacksTable := m.networkID() != "" && m.tables.isEmpty() && !m.peer.Status().HasState
+	if !lacksTable || time.Since(m.opened) < waitGrace || slices.ContainsFunc(m.pool.Members(), hasLog) {
+		return spool.Condition{}
+	}
+	return spool.Stuck(spool.CodeNetwork, "this member has no table and sends no files, because it reaches no member that has the table",
+		message.Format("check the network path to the other members. "+remedyOthers+"If no other member is left, stop this node, move its data_dir away, and run %s",
+			message.Run("backup restore", message.Choice("FILE")).With("--alone")))
 }
 
 // keyFault reports that a member of a network is alone, and has found only nodes with another network key.
@@ -82,153 +149,20 @@ func (m *Member) splitFault() spool.Condition {
 		"set their network.join to a member that stays, move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost")
 }
 
-// conflictFault reports a registration that conflicts until an operator acts.
-func (n *Network) conflictFault(r *registrar) spool.Condition {
-	reason, since := r.obstacle.conflict()
-	if since.IsZero() {
-		return spool.Condition{}
+// FormAlone ends the wait with a new network of which this node is the only member. It returns when that network
+// accepts changes.
+func (m *Member) FormAlone(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, formTime)
+	defer cancel()
+	if err := m.peer.FormAlone(ctx); err != nil {
+		return fmt.Errorf("%w: %w", httpapi.ErrConflict, err)
 	}
-	id, hasLasted := r.stored().ID, time.Since(since) >= conflictGrace
-	holder, listed := n.tables.newest().Collector(id)
-	if !listed || holder.Node == r.nodeID {
-		if !hasLasted {
-			return spool.Condition{}
-		}
-		return spool.Stuck(spool.CodeUnregistered, reason, message.Format("give the collector another `port`, or remove the collector that has the address with %s",
-			message.RunOnMember("collectors rm", message.Choice("ID"))))
-	}
-	if !hasLasted && !keyring.IsClient(holder.Node) { // only an operator can take a collector from a client node with a token
-		return spool.Condition{}
-	}
-	if r.obstacle.remedies.Site != "" && keyring.IsClient(holder.Node) {
-		// Only a member can know that a restore has undone this device's replacement.
-		return spool.Stuck(spool.CodeUnregistered, reason, message.Format(
-			"if the network was restored from a backup, %s shows the next step; otherwise, if this device replaces another one, %s",
-			message.RunOnMember("sites"), r.obstacle.remedies.NewToken()))
-	}
-	owner := holder.Node
-	if m, _ := n.parts(); m != nil {
-		owner = m.peer.DisplayName(owner)
-	}
-	return spool.Stuck(spool.CodeUnregistered, reason, message.Format("if %s replaces node %s, run %s while %s runs; "+
-		"otherwise give the collector another `id`", message.ThisNode(), owner, message.RunOnMember("collectors rm", message.CollectorID(id)), message.ThisNode()))
-}
-
-// LoopbackCheck finds collectors that are registered at a loopback address in a network of several
-// hosts, and other collectors that senders cannot reach. It is a snapshot for one status report.
-type LoopbackCheck struct {
-	table    fsm.Table
-	self     string // node id
-	peers    func() []remotePeer
-	tunneled bool // this node sends through gateways, which reach the loopback addresses of members
-	network  *Network
-	contacts func() map[string]time.Time
-	adoption func() bool
-	census   func() census
-}
-
-// Loopback returns a check against the current table.
-func (n *Network) Loopback() LoopbackCheck {
-	table, _ := n.tables.get()
-	return LoopbackCheck{
-		table: table, self: n.id.Get().NodeID, peers: sync.OnceValue(n.remotePeers), tunneled: n.cfg.Network.Tunnel,
-		network: n, contacts: sync.OnceValue(n.lastContacts), adoption: sync.OnceValue(n.awaitsAdoption), census: sync.OnceValue(n.census),
-	}
-}
-
-// Table returns the table that the check uses.
-func (l LoopbackCheck) Table() fsm.Table { return l.table }
-
-// Own is stuck if other hosts cannot reach a collector of this node.
-func (l LoopbackCheck) Own(cluster fsm.ClusterName, id fsm.CollectorID) spool.Condition {
-	c, listed := l.table.Clusters[cluster].Collector(id)
-	if !listed || c.Node != l.self || !config.IsLoopback(c.Address) || len(l.peers()) == 0 {
-		return spool.Condition{}
-	}
-	return loopbackFault(c, message.Format("%s", message.ThisNode()))
-}
-
-// Remote is stuck if this node cannot reach a collector of a member on another host.
-func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) spool.Condition {
-	c, listed := l.table.Clusters[cluster].Collector(id)
-	if !listed || l.tunneled || c.Node == "" || c.External || !config.IsLoopback(c.Address) {
-		return spool.Condition{}
-	}
-	for _, p := range l.peers() {
-		if p.nodeID == c.Node || p.nodeID == "" {
-			return loopbackFault(c, message.Of(p.name))
+	defer m.resumed.fire() // the registrars need not wait for their backoff
+	for {
+		err := m.Confirm(ctx) // waits for a leader
+		isElecting := errors.Is(err, httpapi.ErrNoLeader) || errors.Is(err, httpapi.ErrNoQuorum)
+		if !isElecting || ctx.Err() != nil {
+			return apierror.From(err)
 		}
 	}
-	return spool.Condition{}
-}
-
-// GatewayRemedy returns the remedy for an unreachable collector if this node sends through its servers and
-// its last poll of a server has failed. Otherwise it returns nil.
-func (l LoopbackCheck) GatewayRemedy() message.Text {
-	if !l.tunneled {
-		return nil
-	}
-	if _, c := l.network.parts(); c == nil || c.follower.status() == "" {
-		return nil
-	}
-	return message.Format("if this persists, check %s's servers and the link to them, because all its files pass through a server", message.ThisNode())
-}
-
-// AdoptionRemedy returns the remedy for a queue of an unknown collector while sites wait for an adoption.
-// Otherwise it returns nil.
-func (l LoopbackCheck) AdoptionRemedy() message.Text {
-	if !l.adoption() {
-		return nil
-	}
-	return message.Format("the files are kept; if %s replaces the only member of the collector's network, run %s", message.ThisNode(), message.Run("sites adopt"))
-}
-
-// awaitsAdoption reports whether this member waits for its network, or sites of another network contact it.
-func (n *Network) awaitsAdoption() bool {
-	m, _ := n.parts()
-	return m != nil && (m.IsWaiting() || m.orphans.HasForeign())
-}
-
-func loopbackFault(c fsm.Collector, owner message.Text) spool.Condition {
-	orTunnel := ""
-	if c.External {
-		orTunnel = "; or, behind NAT, set `network.tunnel: true` and restart"
-	}
-	return spool.Stuck(spool.CodeAddress,
-		message.Format("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", message.CollectorID(c.ID), c.HostPort()),
-		message.Format("on %s, set the `address` of %s to an address that the other hosts can reach, and reload%s", owner, message.Collector(c.ID, ""), orTunnel))
-}
-
-// remotePeer is a node on another host. The servers of a client node have no id.
-type remotePeer struct{ nodeID, name string }
-
-// remotePeers returns the members, or a client node's servers, that run on other hosts. Failed
-// members count, so that the result does not change with their liveness. Servers that are given
-// by name do not count, because the name may stand for this host.
-func (n *Network) remotePeers() (peers []remotePeer) {
-	var local []netip.Addr
-	isRemote := func(host string) bool {
-		ip, err := netip.ParseAddr(host)
-		if ip = ip.Unmap().WithZone(""); err != nil || ip.IsLoopback() {
-			return false
-		}
-		if local == nil {
-			local = n.machine.Addrs() // without them, every address but loopback counts as remote
-		}
-		return !slices.Contains(local, ip)
-	}
-	for _, server := range n.cfg.Network.Servers {
-		if u, err := url.Parse(server); err == nil && isRemote(u.Hostname()) {
-			peers = append(peers, remotePeer{name: "the collector's node"})
-		}
-	}
-	if m, _ := n.parts(); m != nil {
-		for _, one := range m.pool.Members() {
-			host, _, _ := net.SplitHostPort(one.Address)
-			if one.NodeID != n.id.Get().NodeID && one.Intent != membership.IntentLeave && isRemote(host) {
-				peers = append(peers, remotePeer{one.NodeID, "node " + one.Name})
-			}
-		}
-	}
-	return peers
 }

@@ -119,6 +119,14 @@ func (f *follower) attempt(ctx context.Context) {
 // isFirstPoll reports whether the server has not responded since it was chosen.
 func (f *follower) isFirstPoll() bool { return f.known != f.server || f.failed > 0 }
 
+// recordPoll passes the result of a poll to a site's roster. isFirst is set for the first poll of a server. A long poll
+// also breaks when a NAT drops it, so a site with tunnels leaves that case to them.
+func (f *follower) recordPoll(isFirst bool, err error) {
+	if f.roster != nil && (isFirst || err != nil && !f.cfg.Network.Tunnel) {
+		f.roster.Record(f.server, err)
+	}
+}
+
 func (f *follower) recordSuccess() {
 	f.report("")
 	f.outage.Reset()

@@ -68,13 +68,6 @@ func isReplaying(current fsm.Table, view fsm.View, self string) bool {
 	return current.Index == 0 && !slices.ContainsFunc(view.Nodes, func(n fsm.Node) bool { return n.ID == self })
 }
 
-// hasOlderMembers reports whether some member may hand a collector over in two steps.
-func (m *Member) hasOlderMembers() bool {
-	return len(m.peer.Outdated(fsm.LevelHandover)) > 0 || slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
-		return one.Reachable() && one.Level < fsm.LevelHandover
-	})
-}
-
 // expectedGap returns how long the successor of a deleted collector may take to register, or 0 if
 // there is no successor. owner is the name of the member that ran the collector.
 func expectedGap(c fsm.Collector, owner string, members []membership.Member) time.Duration {

@@ -13,7 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/generation"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -68,14 +67,6 @@ func (n *Network) RecordClaim(networkID string, c generation.Claim) {
 	}
 }
 
-// claimFault reports that sites have a newer table than the leader.
-func (n *Network) claimFault(m *Member) spool.Condition {
-	if m.leaderName() == "" {
-		return spool.Condition{}
-	}
-	return n.claims.Condition(n.tables.newest(), n.cfg.DataDir)
-}
-
 // generationWatcher returns the watcher, or why this node has none.
 func (n *Network) generationWatcher() (*generation.Watcher, error) {
 	if n.watcher == nil {
@@ -98,32 +89,6 @@ func serveRejoin(watcher *generation.Watcher, w http.ResponseWriter, r *admin.Re
 		r.ChangeLog().Info("rejoining by request", "member", out.Member)
 	}
 	return admin.WriteJSON(w, out)
-}
-
-// announceGeneration gossips the member's network and generation.
-func (m *Member) announceGeneration() {
-	m.pool.Update(func(meta *membership.Meta) {
-		if id := m.id.Get(); id.NetworkID != "" {
-			meta.NetworkID, meta.NetworkGeneration = id.NetworkID, id.NetworkGeneration
-		}
-	})
-}
-
-// newestGeneration returns the newest generation of a network that gossip knows, if that differs from this member's.
-func (m *Member) newestGeneration(networkID string) datadir.Encounter {
-	for _, one := range m.pool.OtherGenerations() {
-		if one.NetworkID == networkID {
-			return datadir.Encounter{Generation: one.NetworkGeneration, Member: one.Name, HTTP: one.HTTP()}
-		}
-	}
-	return datadir.Encounter{}
-}
-
-// meetGenerations acts on the generations that gossip has seen.
-func (m *Member) meetGenerations() {
-	networkID := m.id.Get().NetworkID
-	m.generation.Meet(networkID, m.newestGeneration(networkID))
-	m.announceGeneration() // the member may still be opening, and so have missed generationChanged
 }
 
 // suspendable adapts a Network to generation.Member.

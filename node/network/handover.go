@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -177,6 +178,12 @@ func (m *Member) succeeds(put fsm.CollectorPut, old fsm.Collector) bool {
 	_, isAbsent := absent[old.ID]
 	return isAbsent && put.External && isTokenlessClient(old) && put.ID == old.ID && put.Cluster == old.Cluster &&
 		put.Address == old.Address && (put.Port == 0 || put.Port == old.Port)
+}
+
+// inherits reports whether a registration comes from the new device of the site that owns a collector.
+func (m *Member) inherits(ctx context.Context, put fsm.CollectorPut, old fsm.Collector) bool {
+	return put.External && keyring.IsClient(put.Node) && put.Cluster == old.Cluster &&
+		m.sites.Inherits(m.peer.FSM().View().Table, old, fleet.Heir{Site: httpapi.SiteOf(ctx), Token: put.Token})
 }
 
 // isTokenlessClient reports whether a collector belongs to a client node without a key pair.

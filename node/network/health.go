@@ -3,37 +3,18 @@ package network
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 )
-
-// Members merges the members known from gossip, the catalogue and
-// raft's configuration, and sorts them by name. The reason of an absent member has the advice about it.
-func (n *Network) Members() (httpapi.Members, error) {
-	m, err := n.Member()
-	if errors.Is(err, httpapi.ErrNotInNetwork) {
-		return httpapi.Members{}, nil // no members are known yet
-	}
-	if err != nil {
-		return httpapi.Members{}, err
-	}
-	out, c, notes := m.Members(), m.census(), map[string]string{}
-	for _, a := range c.absent {
-		notes[a.id] = c.describe(a) + "; " + m.cfg.Place().Text(c.condition(a).RemedyText())
-	}
-	for i, one := range out.Members {
-		out.Members[i].Reason = cmp.Or(one.Reason, notes[one.NodeID])
-	}
-	return out, nil
-}
 
 // Members is like [Network.Members], without the advice.
 func (m *Member) Members() httpapi.Members {
@@ -119,6 +100,66 @@ func (m *Member) raftRoles(by map[string]*httpapi.Member) {
 	}
 }
 
+// memberNames implements naming.Roster.Members. It agrees with [Member.Members], but does not sort.
+func (m *Member) memberNames() map[string]string {
+	names := map[string]string{}
+	for _, s := range m.peer.Servers() {
+		names[s.ID] = s.ID
+	}
+	for _, one := range m.peer.FSM().View().Nodes { // gossip may not know a stopped member
+		names[one.ID] = cmp.Or(one.Name, one.ID)
+	}
+	for _, one := range m.pool.Members() {
+		names[one.NodeID] = cmp.Or(one.Name, one.NodeID)
+	}
+	return names
+}
+
+// alive returns a function that reports whether a collector's node is reachable. Collectors that no
+// member runs count as alive, because only their senders know whether they respond.
+func (m *Member) alive() func(fsm.Collector) bool {
+	present := map[string]bool{}
+	for _, one := range m.pool.Members() {
+		present[one.NodeID] = one.Reachable()
+	}
+	return func(c fsm.Collector) bool { return c.External || c.Node == "" || present[c.Node] }
+}
+
+// left returns the nodes that have permanently left the network. Gossip remembers them for a while,
+// but they do not count as failures.
+func (m *Member) left() map[string]bool {
+	left := map[string]bool{}
+	for _, one := range m.pool.Members() {
+		left[one.NodeID] = one.State == membership.StateLeft && one.Intent == membership.IntentLeave
+	}
+	for _, s := range m.peer.Servers() {
+		delete(left, s.ID) // not yet removed from raft
+	}
+	return left
+}
+
+// resolve finds a node by its id or its name.
+func (m *Member) resolve(node string) (string, error) {
+	left := m.left() // the names of these nodes can be reused
+	var found []string
+	for _, one := range m.Members().Members {
+		if one.NodeID == node {
+			return node, nil
+		}
+		if strings.EqualFold(one.Name, node) && !left[one.NodeID] {
+			found = append(found, one.NodeID)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return "", fmt.Errorf("%w: the network has no node %q", httpapi.ErrNotFound, node)
+	case 1:
+		return found[0], nil
+	}
+	return "", fmt.Errorf("%w: several nodes are named %q; specify one by its id: %s",
+		httpapi.ErrConflict, node, strings.Join(found, ", "))
+}
+
 // Health returns the leader's report, or this node's own view if no
 // leader is reachable.
 func (m *Member) Health(ctx context.Context) (httpapi.Health, error) {
@@ -193,31 +234,4 @@ func nodeHealth(one httpapi.Member) httpapi.NodeHealth {
 		NodeID: one.NodeID, Name: one.Name, State: one.State, Alive: alive, Leader: one.Leader, Role: one.Role, Reason: one.Reason,
 		Voter: one.Role == httpapi.RoleVoter || one.Role == httpapi.RoleLeader,
 	}
-}
-
-// NetworkNumbers returns the values of the network metrics. It reports false if there are none.
-func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
-	m, c := n.parts()
-	if c != nil {
-		current := c.follower.hasLeader.Load()
-		return httpapi.NetworkNumbers{Client: true, HasLeader: current != nil && *current}, current != nil
-	}
-	if m == nil {
-		return httpapi.NetworkNumbers{}, false
-	}
-	st := m.peer.Status()
-	out := httpapi.NetworkNumbers{
-		Members: map[string]int{}, Sites: m.sites.List(), FailureTolerance: -1, Leader: st.Role == consensus.RoleLeader, HasLeader: m.leaderName() != "",
-		TableIndex: m.tables.index(), Raft: st.Role.InRaft(), Applied: m.peer.FSM().View().Applied, Committed: st.Commit,
-	}
-	for _, one := range m.Members().Members {
-		out.Members[one.State]++
-		if nodeHealth(one).Voter {
-			out.Voters++
-		}
-	}
-	if h, err := m.peer.Health(); err == nil {
-		out.FailureTolerance = h.FailureTolerance
-	}
-	return out, true
 }

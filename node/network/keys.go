@@ -16,23 +16,6 @@ import (
 // removalGrace is how long an operator may take to run `key remove` on every member.
 const removalGrace = 10 * time.Minute
 
-// KeyProblems returns a problem for each running member that has accepted a network key for 10 minutes although another
-// member has removed it, sorted by name. The time counts from the first call that finds the difference. It does not
-// block, and returns nil unless the node is a member.
-func (n *Network) KeyProblems() (all []MemberProblem) {
-	m, _ := n.parts()
-	if m == nil {
-		return nil
-	}
-	now := time.Now()
-	for _, l := range m.leftovers.date(findLeftoverKeys(m.pool.Members()), now) {
-		if now.Sub(l.since) >= removalGrace {
-			all = append(all, MemberProblem{l.name, l.since, l.condition(m.id.Get().NodeID)})
-		}
-	}
-	return all
-}
-
 // leftoverKeys is a member that accepts old network keys which other members have removed.
 type leftoverKeys struct {
 	id, name  string   // of the member

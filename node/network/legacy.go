@@ -1,11 +1,9 @@
 package network
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,41 +20,6 @@ import (
 // The legacy (Node.js) collector forgets its id and port before each heartbeat, so a heartbeat is the
 // same request as a start. The leader distinguishes them by connecting: the collector registers
 // before it listens. See DESIGN.md.
-
-// Register handles a start or a heartbeat of a legacy collector.
-func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (out httpapi.Registered, err error) {
-	m, err := n.Member()
-	if err != nil {
-		return out, err
-	}
-	put := fsm.CollectorPut{
-		ID: fsm.CollectorID(o.ID), Cluster: fsm.ClusterName(o.Cluster), Address: o.Address, Port: o.Port,
-		PortStart: n.cfg.Network.PortStart, External: true, EveryMS: noBeat.Milliseconds(),
-	}
-	if err := m.checkCluster(put); err != nil {
-		return out, err
-	}
-	request := cmp.Or(httpapi.RequestID(ctx), datadir.NewID())
-	err = m.atLeader(ctx, request,
-		func(ctx context.Context) (err error) {
-			out, err = m.registerLegacy(ctx, request, put)
-			return err
-		},
-		func(ctx context.Context, c *httpapi.Client) (err error) {
-			out, err = c.Register(ctx, o)
-			return err
-		})
-	if o.ID == "" && !httpapi.Forwarded(ctx) && err != nil && httpapi.ProblemOf(err).Status >= http.StatusInternalServerError {
-		// A running collector exits when a heartbeat is rejected, so respond from the last table, even while stopping.
-		table, _ := m.tables.get()
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeBudget)
-		defer cancel()
-		if running := probeHost(bounded, m.machine, legacyAt(table, put)).running(); len(running) > 0 {
-			return httpapi.Registered{ID: replyID(put, running[0]), Port: running[0].Port}, nil
-		}
-	}
-	return out, err
-}
 
 // registerLegacy runs on the leader.
 func (m *Member) registerLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
@@ -95,18 +58,6 @@ func (m *Member) measured(put fsm.CollectorPut) fsm.CollectorPut {
 		put.EveryMS = interval(beat, time.Now(), m.cfg.Network.Heartbeat).Milliseconds()
 	}
 	return put
-}
-
-// Unregister removes a legacy collector by the id that Register returned.
-func (n *Network) Unregister(ctx context.Context, id string) error {
-	m, err := n.Member()
-	if err != nil {
-		return err
-	}
-	request := cmp.Or(httpapi.RequestID(ctx), datadir.NewID())
-	return m.atLeader(ctx, request,
-		func(ctx context.Context) error { return m.removeLegacy(ctx, request, fsm.CollectorID(id)) },
-		func(ctx context.Context, c *httpapi.Client) error { return c.Remove(ctx, id) })
 }
 
 // removeLegacy runs on the leader. If id is a host alias, the sender is one of the running collectors,

@@ -1,7 +1,6 @@
 package network
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,23 +14,18 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/network/fleet"
 	"github.com/bucket-relay/bucket-relay/node/network/naming"
+	"github.com/bucket-relay/bucket-relay/node/network/site"
 )
 
 // commandLevel is the highest version of the replicated commands that this program understands. It
 // is gossiped, so that later versions can detect when all members support a command.
 const commandLevel = fsm.LevelSendOptions
-
-// probeVersion is the version of the bootstrap probe. Nodes reject probes of other versions, so it
-// must not change while old and new nodes can bootstrap a network together.
-const probeVersion = 1
 
 // announceTimeout bounds how long gossip may take to announce that the node is stopping.
 const announceTimeout = 2 * time.Second
@@ -113,27 +107,6 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 	return m, nil
 }
 
-// raftNetwork restricts raft's connections to members.
-type raftNetwork struct {
-	machine *dial.Machine
-	guard   *keyring.Guard
-}
-
-// Listen implements wire.Network.
-func (n raftNetwork) Listen(ctx context.Context, address string) (net.Listener, error) {
-	ln, err := n.machine.Stack().Listen(ctx, address, dial.DefaultKeepAlive)
-	if err != nil {
-		return nil, err
-	}
-	return n.guard.ListenMembers(ln), nil
-}
-
-// Dial implements wire.Network. It does not use the stack directly, which would spend raft's short timeout on the
-// first address of a name.
-func (n raftNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return n.guard.DialMember(ctx, address, func(ctx context.Context) (net.Conn, error) { return n.machine.Plain(ctx, address) })
-}
-
 func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) error {
 	httpPort, httpErr := portOf(http)
 	raftPort, raftErr := portOf(m.peer.Addr())
@@ -166,6 +139,47 @@ func portOf(address string) (int, error) {
 	return strconv.Atoi(text)
 }
 
+// newTracker returns the member's records of sites. Raft and gossip must be open.
+func (m *Member) newTracker() *fleet.Tracker {
+	return fleet.NewTracker(fleet.TrackerConfig{
+		Name: m.cfg.Name, DataDir: m.cfg.DataDir, Identity: m.id, Raft: m.peer, Gossip: m.pool, Leader: m.leader, Table: m.tables.get,
+		NetworkID: m.networkID, Names: m.names, Place: m.cfg.Place(),
+		Absent: func() map[fsm.CollectorID]time.Time {
+			absent, _ := m.tables.absentees()
+			return absent
+		},
+		Share: func(ctx context.Context, addr string, records []httpapi.SiteRecord) error {
+			c, err := m.clients.get(addr)
+			if err != nil {
+				return err
+			}
+			return c.ShareSites(httpapi.WithResponseTime(ctx, site.ResponseTime), records)
+		},
+		Addresses: m.addresses, OnAnnounce: m.tables.wake, Keys: func() []string { return keyNames(m.guard.KeyNames()) },
+		ShareAddresses: func(ctx context.Context, addr string, records []httpapi.AddressRecord) error {
+			c, err := m.clients.get(addr)
+			if err != nil {
+				return err
+			}
+			return c.ShareAddresses(httpapi.WithResponseTime(ctx, site.ResponseTime), records)
+		},
+		Logger: m.log,
+	})
+}
+
+// expected returns the number of nodes that bootstrap the network. It is 1 if neither join nor
+// bootstrap_expect is set, and 0 for a node that only joins.
+func (s deps) expected() int {
+	switch c := s.cfg.Network; {
+	case s.wait.evidence != "":
+		return 0
+	case len(c.Join) == 0:
+		return max(c.BootstrapExpect, 1)
+	default:
+		return c.BootstrapExpect
+	}
+}
+
 // close stops the loops, closes raft and its stores, and then announces the stop by gossip. Closing
 // raft transfers the leadership, and comes first because raft finds its peers by gossip. The
 // announcement has its own timeout, because without the announcement the other members would keep
@@ -185,53 +199,17 @@ func (m *Member) close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// reason returns why this member is not ready, or "" if it is ready.
-func (m *Member) reason(peer consensus.Status) string {
-	refusals, alone := m.pool.Refusals(), m.pool.Reason()
-	for _, r := range refusals {
-		if r.Fatal {
-			return r.Reason
-		}
-	}
-	if alone != "" && len(refusals) > 0 {
-		return alone // the node is configured to join a network that it does not belong to
-	}
-	if c := m.waitCondition(); !c.OK() {
-		return c.Reason
-	}
-	reason := peer.Reason
-	if peer.Role == consensus.RoleFollower {
-		following := m.follower.status()
-		if following == "" {
-			return "" // a node outside raft needs only the table
-		}
-		reason = cmp.Or(reason, following)
-	}
-	if reason != "" && alone != "" {
-		return reason + "; " + alone
-	}
-	return reason
-}
+// Table is like [Network.Table].
+func (m *Member) Table() (fsm.Table, <-chan struct{}) { return m.tables.get() }
 
-// leader returns the leader according to raft, or according to gossip if raft knows no leader.
-func (m *Member) leader() (membership.Member, bool) {
-	id := m.peer.Status().LeaderID
-	for _, one := range m.pool.Members() {
-		if one.Reachable() && (one.NodeID == id || id == "" && httpapi.Role(one.Role) == httpapi.RoleLeader) {
-			return one, true
-		}
-	}
-	return membership.Member{}, false
-}
+// View returns this member's copy of the replicated state. It may be stale, and is not updated outside raft.
+func (m *Member) View() fsm.View { return m.peer.FSM().View() }
 
-// leaderName returns the leader's name, or "" if there is no leader.
-func (m *Member) leaderName() string {
-	if m.peer.Status().Role == consensus.RoleLeader {
-		return m.cfg.Name
-	}
-	leader, _ := m.leader()
-	return leader.Name
-}
+// Sites returns the member's records of sites.
+func (m *Member) Sites() *fleet.Tracker { return m.sites }
+
+// Orphans returns the member's records of the sites that wait for an adoption.
+func (m *Member) Orphans() *fleet.Orphans { return m.orphans }
 
 // networkID returns the id of the network, or "" until the first leader has assigned it.
 func (m *Member) networkID() string {
@@ -239,4 +217,22 @@ func (m *Member) networkID() string {
 		return id
 	}
 	return m.peer.Status().NetworkID // the id has not been stored yet
+}
+
+// HasOtherNodes reports whether the member's network involves another member, a site or a foreign collector.
+func (m *Member) HasOtherNodes() bool {
+	if m.networkID() == "" {
+		return false
+	}
+	self := m.id.Get().NodeID
+	table, _ := m.tables.get()
+	for _, cluster := range table.Clusters {
+		for _, c := range cluster.Collectors {
+			if c.Node != self {
+				return true
+			}
+		}
+	}
+	hasMembers := len(m.peer.Servers()) > 1 || len(m.pool.Members()) > 1
+	return hasMembers || len(table.Grants) > 0 || len(m.sites.List()) > 0
 }

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 )
 
@@ -49,13 +51,6 @@ func (m *Member) stateLoop() {
 		case <-table:
 		case <-release:
 		}
-	}
-}
-
-// TellKeys announces the node's current network keys by gossip.
-func (n *Network) TellKeys() {
-	if m, _ := n.parts(); m != nil {
-		m.pool.Update(func(meta *membership.Meta) { meta.Keys = n.guard.KeyNames() })
 	}
 }
 
@@ -110,6 +105,63 @@ func (m *Member) joined(networkID string) error {
 	}
 	m.log.Info("joined a network", "network_id", networkID)
 	return nil
+}
+
+// hasOlderMembers reports whether some member may hand a collector over in two steps.
+func (m *Member) hasOlderMembers() bool {
+	return len(m.peer.Outdated(fsm.LevelHandover)) > 0 || slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
+		return one.Reachable() && one.Level < fsm.LevelHandover
+	})
+}
+
+// reachLoop reports the nodes that gossip cannot reach to the uploaders, after every change.
+// Suspect nodes are included. That only lowers the rank of their collectors, and takes effect half
+// a second before gossip declares them failed.
+func (m *Member) reachLoop() {
+	for {
+		changed := m.pool.Changed()
+		m.meetGenerations()
+		out := map[string]bool{}
+		for _, one := range m.pool.Members() {
+			if one.State != membership.StateAlive {
+				out[one.NodeID] = true
+			}
+		}
+		m.names.Record(m.memberNames())
+		m.tables.setUnreachable(out)
+		m.host.DownChanged()
+		select {
+		case <-m.ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// meetGenerations acts on the generations that gossip has seen.
+func (m *Member) meetGenerations() {
+	networkID := m.id.Get().NetworkID
+	m.generation.Meet(networkID, m.newestGeneration(networkID))
+	m.announceGeneration() // the member may still be opening, and so have missed generationChanged
+}
+
+// announceGeneration gossips the member's network and generation.
+func (m *Member) announceGeneration() {
+	m.pool.Update(func(meta *membership.Meta) {
+		if id := m.id.Get(); id.NetworkID != "" {
+			meta.NetworkID, meta.NetworkGeneration = id.NetworkID, id.NetworkGeneration
+		}
+	})
+}
+
+// newestGeneration returns the newest generation of a network that gossip knows, if that differs from this member's.
+func (m *Member) newestGeneration(networkID string) datadir.Encounter {
+	for _, one := range m.pool.OtherGenerations() {
+		if one.NetworkID == networkID {
+			return datadir.Encounter{Generation: one.NetworkGeneration, Member: one.Name, HTTP: one.HTTP()}
+		}
+	}
+	return datadir.Encounter{}
 }
 
 // followLoop follows the table over HTTP while this node is outside raft's configuration. Most

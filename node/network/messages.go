@@ -1,12 +1,25 @@
 package network
 
 import (
+	"errors"
 	"regexp"
+	"slices"
 	"strings"
+	"sync"
+	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/network/site"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
+
+// This file turns errors into the texts and conditions that an operator reads.
 
 // shorten removes socket details from the message of a failed request to another node, which names
 // the node already. It also puts joined errors on one line.
@@ -25,4 +38,76 @@ func nameOwner(err error, name func(nodeID string) string) error {
 		}
 		return text
 	})
+}
+
+// remedyUnsent is the remedy for the errors of Host.RegistrationErr.
+const remedyUnsent = "if this persists, check the link to the servers, any proxy on it, and the disk of data_dir; the inbox then registers by itself"
+
+// obstacle records why an operation cannot proceed. The zero value means no obstacle. Safe for
+// concurrent use.
+type obstacle struct {
+	remedies config.TokenRemedies
+	cluster  fsm.ClusterName // of a registration; empty otherwise
+
+	mu          sync.Mutex
+	condition   spool.Condition // stuck if an operator must act on a client node's error
+	cause       error           // may be nil
+	conflicting time.Time       // since when every attempt has ended in a conflict; zero otherwise
+}
+
+// set records a reason and the error that caused it. An empty reason clears the obstacle.
+func (o *obstacle) set(reason string, err error) {
+	reason = withoutOutcome(reason)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !errors.Is(err, httpapi.ErrConflict) {
+		o.conflicting = time.Time{}
+	} else if o.conflicting.IsZero() {
+		o.conflicting = time.Now()
+	}
+	switch {
+	case reason == "":
+		o.condition = spool.Condition{}
+	case errors.Is(err, httpapi.ErrForbidden) && o.cluster != "":
+		o.condition = spool.Stuck(spool.CodeToken, reason, o.remedies.Scope("--collect", o.cluster))
+	case errors.Is(err, httpapi.ErrNoToken), errors.Is(err, httpapi.ErrForbidden), errors.Is(err, keyring.ErrOtherKey):
+		o.condition = spool.Stuck(spool.CodeToken, reason, o.remedies.Rejected())
+	case errors.Is(err, httpapi.ErrWrongNetwork):
+		o.condition = spool.Stuck(spool.CodeNetwork, reason, remedyOtherNetwork)
+	case errors.Is(err, proxy.ErrDenied):
+		o.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyProxy)
+	case keyring.IsProxyFault(err):
+		o.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyPassThrough)
+	case errors.Is(err, httpapi.ErrOutdated):
+		o.condition = spool.Stuck(spool.CodeNetwork, reason, "upgrade those members; the collector then registers by itself")
+	case site.IsUnsent(err):
+		o.condition = spool.Waiting(spool.CodeNetwork, reason, remedyUnsent)
+	default:
+		o.condition = spool.Waiting(spool.CodeNetwork, reason, "")
+	}
+	o.cause = err
+}
+
+func (o *obstacle) get() spool.Condition {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.condition
+}
+
+// causedBy returns the condition if its cause is one of the given errors, and otherwise a healthy one.
+func (o *obstacle) causedBy(causes ...error) spool.Condition {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !slices.ContainsFunc(causes, func(err error) bool { return errors.Is(o.cause, err) }) {
+		return spool.Condition{}
+	}
+	return o.condition
+}
+
+// conflict returns the reason and the start of the current conflict, or the zero time if there is
+// no conflict.
+func (o *obstacle) conflict() (reason string, since time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.condition.Reason, o.conflicting
 }

@@ -2,7 +2,6 @@ package network
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -23,44 +22,6 @@ type InboxChange struct {
 	After  []config.Collector
 	// OwnerAt returns the collector whose ledger is at a path, or "" if there is none or it is unknown.
 	OwnerAt func(path string) fsm.CollectorID
-}
-
-// FollowMoves gives each inbox at a new path the id and port of the collector whose inbox it replaces.
-// Call it after closing the removed inboxes, and before Open or AddLater. After an error nothing has
-// changed, and an inbox at a new path would get a new collector.
-func (n *Network) FollowMoves(change InboxChange) ([]Move, error) {
-	if n.isStatic() { // the static file determines the ids
-		return nil, nil
-	}
-	moves := findMoves(n.assignments.All(), n.tables.newest(), n.id.Get().NodeID, change)
-	err := n.assignments.Change(func(all map[string]assignment) {
-		for _, m := range moves {
-			all[m.To] = all[m.From]
-			delete(all, m.From)
-		}
-	})
-	if err != nil {
-		return nil, fmt.Errorf("store the new paths of the collectors: %w", err)
-	}
-	for _, m := range moves {
-		n.log.Info("inbox has a new path and keeps its collector", "collector", m.Collector, "from", m.From, "to", m.To)
-	}
-	return moves, nil
-}
-
-// Abandoned returns the active collectors that the table lists under this node, and whose inboxes
-// are not among the configured ones.
-func (n *Network) Abandoned(configured []config.Collector) (ids []fsm.CollectorID) {
-	if n.isStatic() {
-		return nil
-	}
-	stored := n.assignments.All()
-	for _, path := range vacatedPaths(stored, configured) {
-		if c, ok := n.tables.newest().Collector(stored[path].ID); ok && c.Node == n.id.Get().NodeID && c.State == fsm.StateActive {
-			ids = append(ids, c.ID)
-		}
-	}
-	return ids
 }
 
 // vacatedPaths returns the sorted paths that have an assignment but are not configured.

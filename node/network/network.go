@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,6 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
@@ -21,6 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network/generation"
 	"github.com/bucket-relay/bucket-relay/node/network/naming"
 	"github.com/bucket-relay/bucket-relay/node/network/site"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -99,22 +101,6 @@ type Network struct {
 	client      *client // nil before Open, and unless the node is a client
 }
 
-// phase is the registration state of the node's collectors.
-//
-//	waiting ──StartRegistering──▶ registering ──Leave──▶ leaving ──▶ ended
-//	   ▲                                                    │ refused
-//	   └────────────────────────────────────────────────────┘
-//
-// StopRegistering moves from any phase to ended.
-type phase int
-
-const (
-	waiting phase = iota
-	registering
-	leaving
-	ended
-)
-
 // New returns the network of a node. The initial table comes from the data directory or from the
 // static configuration. Nothing runs until Open is called.
 func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, guard *keyring.Guard, access httpapi.Access) (_ *Network, err error) {
@@ -148,6 +134,14 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 }
 
 func (n *Network) isStatic() bool { return n.cfg.Kind() == config.KindStatic }
+
+// WaitForNetwork keeps a member from forming a network, except by [Member.FormAlone]. evidence is a clause that says
+// why the member must have had a network. Call it before Open.
+func (n *Network) WaitForNetwork(evidence string) { n.wait = networkWait{evidence, time.Now()} }
+
+// OnSuccession sets a function that is called when a collector of this node is listed under another node,
+// which this node is about to replace. The function must not block. Call OnSuccession before Open.
+func (n *Network) OnSuccession(f func()) { n.onSuccession = f }
 
 // Open connects the node to the network. http is the host:port of the node's admin API.
 //
@@ -248,6 +242,47 @@ func (n *Network) parts() (*Member, *client) {
 	return n.member, n.client
 }
 
+// errStarting is returned while the node is not connected to its network.
+var errStarting = fmt.Errorf("%w: the node is starting or stopping", httpapi.ErrNotInNetwork)
+
+// Member returns the part of the network that only a member has. The error is ErrClientOnly on a client node. It is
+// ErrNotInNetwork in a static network and until raft and gossip are open, which a full disk delays beyond Open.
+func (n *Network) Member() (*Member, error) {
+	if n.cfg.Kind() == config.KindClient {
+		return nil, fmt.Errorf("%w: run the command on a member, such as %s", httpapi.ErrClientOnly, strings.Join(n.selectedServers(), ", "))
+	}
+	m, _ := n.parts()
+	if m != nil {
+		return m, nil
+	}
+	if c := n.Outdated(); !c.OK() {
+		return nil, message.Errorf("%w: %s; %s", httpapi.ErrNotInNetwork, c.ReasonText(), message.First(c.RemedyText(), message.Of("try again")))
+	}
+	if reason := n.notOpenReason(); reason != "" {
+		return nil, fmt.Errorf("%w: %s", httpapi.ErrNotInNetwork, reason)
+	}
+	return nil, errStarting
+}
+
+// Records returns the member's records of tokens and grants, or the error of [Network.Member].
+func (n *Network) Records() (access.Records, error) {
+	m, err := n.Member()
+	if err != nil {
+		return access.Records{}, err
+	}
+	return access.NewRecords(m), nil
+}
+
+// Names returns the names of the network's present and former nodes and collectors.
+func (n *Network) Names() *naming.Book { return n.names }
+
+// TellKeys announces the node's current network keys by gossip.
+func (n *Network) TellKeys() {
+	if m, _ := n.parts(); m != nil {
+		m.pool.Update(func(meta *membership.Meta) { meta.Keys = n.guard.KeyNames() })
+	}
+}
+
 // Close disconnects the node from the network. A member announces that it is stopping.
 func (n *Network) Close() error {
 	defer n.clients.close()
@@ -287,174 +322,3 @@ func (n *Network) ID() string {
 	}
 	return n.id.Get().NetworkID
 }
-
-// AddCollector adds a collector and opens it if its port is known. Unless the network is static,
-// the collector is registered once StartRegistering is called.
-func (n *Network) AddCollector(ctx context.Context, c config.Collector) error {
-	if n.isStatic() {
-		_, err := n.host.OpenCollector(ctx, c, "")
-		return err
-	}
-	r := n.newRegistrar(c)
-	if err := r.begin(ctx); err != nil {
-		return err
-	}
-	n.change(func() { n.registrars = append(n.registrars, r) })
-	return nil
-}
-
-func (n *Network) newRegistrar(c config.Collector) *registrar {
-	r := &registrar{
-		cfg: c, address: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, assignments: n.assignments,
-		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector, beats: n.beats, resumed: n.resumed,
-		onSuccession: n.onSuccession, obstacle: obstacle{remedies: n.cfg.TokenRemedies(), cluster: c.Cluster},
-	}
-	if n.client != nil {
-		r.inheritance = n.client.inheritance
-	}
-	if n.cfg.Kind() == config.KindMember {
-		r.isListed = n.isListed
-	}
-	if n.cfg.Network.Tunnel {
-		r.address = fsm.TunnelHost(r.nodeID)
-		r.name += "\x00tunnel" // not the address, which changes if the data directory is lost
-	} else if n.cfg.Kind() == config.KindClient {
-		r.name += "\x00" + r.address // only members have unique names
-	}
-	return r
-}
-
-// assignIDs stores the ids of all configured collectors in one write, instead of one write each.
-func (n *Network) assignIDs() error {
-	if n.isStatic() {
-		return nil
-	}
-	var all []*registrar
-	for _, c := range n.cfg.Collectors {
-		all = append(all, n.newRegistrar(c))
-	}
-	if err := n.assignments.assignIDs(all...); err != nil {
-		return fmt.Errorf("store the ids of the collectors: %w", err)
-	}
-	return nil
-}
-
-// all returns the registrars of the node's collectors.
-func (n *Network) all() []*registrar {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.registrars)
-}
-
-func (n *Network) registry() *clusterCreator {
-	m := &clusterCreator{registry: n, want: n.cfg.Clusters, tables: n.tables, resumed: n.resumed, log: n.log.With("component", "network")}
-	if n.client != nil {
-		m.registry, m.isClient = n.client, true
-	}
-	return m
-}
-
-// StartRegistering starts to register all collectors. Call it when the node has finished recovery.
-// It does nothing if registration is already running, or if the node is stopping, is leaving or has
-// left.
-func (n *Network) StartRegistering() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.phase != waiting {
-		return
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	n.phase, n.stop = registering, cancel
-	if len(n.cfg.Clusters) > 0 {
-		maker := n.registry()
-		n.registrations.Go(func() { maker.loop(ctx) })
-	}
-	for _, r := range n.registrars {
-		n.beginLocked(ctx, r)
-	}
-}
-
-// StopRegistering permanently stops registration, cancels a member's running Leave, and saves the
-// last table. Call Close afterwards, once the node's collectors are closed.
-func (n *Network) StopRegistering() {
-	n.change(func() { n.phase = ended })
-	n.end()
-	n.stopRegistrars()
-	n.work.Wait()
-}
-
-func (n *Network) stopRegistrars() {
-	n.mu.Lock()
-	stop := n.stop
-	n.mu.Unlock()
-	if stop != nil {
-		stop()
-		n.registrations.Wait()
-	}
-}
-
-// Gone returns a channel that is closed when the node has permanently left its network.
-func (n *Network) Gone() <-chan struct{} { return n.gone }
-
-// HasLeft reports whether the node has permanently left its network.
-func (n *Network) HasLeft() bool {
-	select {
-	case <-n.gone:
-		return true
-	default:
-		return false
-	}
-}
-
-// Leave permanently removes this node from the network. A nil error means that the member, or the client's collectors,
-// have been removed from the network. The node then stops by itself.
-func (n *Network) Leave(ctx context.Context) error {
-	if n.cfg.Kind() == config.KindClient {
-		_, c := n.parts()
-		if c == nil {
-			return errStarting
-		}
-		return n.leave(func() error { return c.leave(ctx, n.all()) })
-	}
-	m, err := n.Member()
-	if err != nil {
-		return err
-	}
-	return n.leave(func() error { return m.leave(n.lifetime) }) // not ctx, because the caller may disconnect
-}
-
-// leave calls do to remove the node from the network. It stops the registrars first, because they
-// would register the collectors again immediately. Only one call may run at a time, because a
-// failing call would undo the work of the other.
-func (n *Network) leave(do func() error) error {
-	n.mu.Lock()
-	if n.phase == leaving || n.phase == ended {
-		n.mu.Unlock()
-		return fmt.Errorf("%w: the node is already leaving or stopping", httpapi.ErrConflict)
-	}
-	n.phase = leaving
-	n.work.Add(1) // safe: StopRegistering, which waits for n.work, has not begun
-	n.mu.Unlock()
-	defer n.work.Done()
-	n.stopRegistrars()
-	err := do()
-	n.change(func() {
-		if err == nil {
-			n.phase = ended
-			close(n.gone)
-		} else if n.phase == leaving {
-			n.phase = waiting
-		}
-	})
-	if err != nil {
-		n.StartRegistering()
-	}
-	return err
-}
-
-// errStarting is returned while the node is not connected to its network.
-var errStarting = fmt.Errorf("%w: the node is starting or stopping", httpapi.ErrNotInNetwork)
-
-// OnSuccession sets a function that is called when a collector of this node is listed under another node,
-// which this node is about to replace. The function must not block. Call OnSuccession before Open.
-func (n *Network) OnSuccession(f func()) { n.onSuccession = f }

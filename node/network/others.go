@@ -2,8 +2,13 @@ package network
 
 import (
 	"cmp"
+	"errors"
+	"net"
+	"net/netip"
+	"net/url"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
@@ -119,4 +124,76 @@ func (n *Network) Gateways() map[string]string {
 		}
 	}
 	return all
+}
+
+// Members merges the members known from gossip, the catalogue and
+// raft's configuration, and sorts them by name. The reason of an absent member has the advice about it.
+func (n *Network) Members() (httpapi.Members, error) {
+	m, err := n.Member()
+	if errors.Is(err, httpapi.ErrNotInNetwork) {
+		return httpapi.Members{}, nil // no members are known yet
+	}
+	if err != nil {
+		return httpapi.Members{}, err
+	}
+	out, c, notes := m.Members(), m.census(), map[string]string{}
+	for _, a := range c.absent {
+		notes[a.id] = c.describe(a) + "; " + m.cfg.Place().Text(c.condition(a).RemedyText())
+	}
+	for i, one := range out.Members {
+		out.Members[i].Reason = cmp.Or(one.Reason, notes[one.NodeID])
+	}
+	return out, nil
+}
+
+// Sites returns the client nodes that this member knows, sorted by name, without blocking. It returns
+// nil on other kinds of nodes.
+func (n *Network) Sites() []httpapi.Site {
+	if m, _ := n.parts(); m != nil {
+		return m.sites.List()
+	}
+	return nil
+}
+
+// lastContacts returns the time of each site's last contact, by node id. Only members know it.
+func (n *Network) lastContacts() map[string]time.Time {
+	contacts := map[string]time.Time{}
+	for _, s := range n.Sites() {
+		contacts[s.NodeID] = s.LastContact
+	}
+	return contacts
+}
+
+// remotePeer is a node on another host. The servers of a client node have no id.
+type remotePeer struct{ nodeID, name string }
+
+// remotePeers returns the members, or a client node's servers, that run on other hosts. Failed
+// members count, so that the result does not change with their liveness. Servers that are given
+// by name do not count, because the name may stand for this host.
+func (n *Network) remotePeers() (peers []remotePeer) {
+	var local []netip.Addr
+	isRemote := func(host string) bool {
+		ip, err := netip.ParseAddr(host)
+		if ip = ip.Unmap().WithZone(""); err != nil || ip.IsLoopback() {
+			return false
+		}
+		if local == nil {
+			local = n.machine.Addrs() // without them, every address but loopback counts as remote
+		}
+		return !slices.Contains(local, ip)
+	}
+	for _, server := range n.cfg.Network.Servers {
+		if u, err := url.Parse(server); err == nil && isRemote(u.Hostname()) {
+			peers = append(peers, remotePeer{name: "the collector's node"})
+		}
+	}
+	if m, _ := n.parts(); m != nil {
+		for _, one := range m.pool.Members() {
+			host, _, _ := net.SplitHostPort(one.Address)
+			if one.NodeID != n.id.Get().NodeID && one.Intent != membership.IntentLeave && isRemote(host) {
+				peers = append(peers, remotePeer{one.NodeID, "node " + one.Name})
+			}
+		}
+	}
+	return peers
 }

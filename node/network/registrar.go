@@ -260,6 +260,52 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 	return got.Index, r.store(assignment{ID: r.effective.ID, Port: got.Port})
 }
 
+// inherit gives a collector that has never been registered the id of its predecessor, whose queued files it
+// then receives. The derived id differs from that id if the new device has its inbox at another path. The id
+// is stored before it is registered, so that a crash cannot leave the node with a collector that it does not run.
+func (r *registrar) inherit(ctx context.Context) error {
+	if r.inheritance == nil || r.cfg.ID != "" || r.stored().Port != 0 || r.stored().Former != "" {
+		return nil
+	}
+	ids, err := r.inheritance(ctx, r.cfg.Cluster)
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	if r.onSuccession != nil {
+		r.onSuccession()
+	}
+	if err := r.assignments.adopt(r.cfg.Spool, ids); err != nil {
+		return err
+	}
+	id := r.stored().ID
+	if id == r.effective.ID {
+		return nil
+	}
+	r.log.Info("collector takes the id of the site's former device", "collector", r.effective.ID, "next", id)
+	r.effective.ID = id
+	return r.close(ctx)
+}
+
+// checkDelisted runs before a member's first registration. It detects that a collector has left the table while its node
+// was down: an operator removed it, or a leader of version 0.6.0 or older did after dead_after.
+func (r *registrar) checkDelisted(ctx context.Context) error {
+	known := r.stored()
+	wasRegistered := known.Port != 0 && known.Former == ""
+	if r.isListed == nil || !wasRegistered {
+		r.isListed = nil
+		return nil
+	}
+	listed, err := r.isListed(ctx, known.ID)
+	if err != nil {
+		return err
+	}
+	if r.isListed = nil; !listed {
+		r.delisted.Store(new(time.Now()))
+		r.log.Warn("the collector was removed from the table while this node was down, and may have missed files", "collector", known.ID)
+	}
+	return nil
+}
+
 // put sends a registration. On a client node it is also a heartbeat.
 func (r *registrar) put(ctx context.Context, reg httpapi.Registration) (httpapi.Registered, error) {
 	if r.beats != nil {

@@ -2,7 +2,9 @@ package network
 
 import (
 	"net/http"
+	"slices"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
@@ -108,4 +110,141 @@ func (m *Member) serveProbe(w http.ResponseWriter, r *admin.Request, q httpapi.P
 		response.Members = []string{}
 	}
 	return admin.WriteJSON(w, response)
+}
+
+func (n *Network) servePutCluster(w http.ResponseWriter, r *admin.Request) error {
+	if err := r.CheckIdents("name"); err != nil {
+		return err
+	}
+	var c httpapi.ClusterChange
+	if err := r.Decode(&c); err != nil {
+		return err
+	}
+	if err := n.checkClusterReadOnly(r, c); err != nil {
+		return err
+	}
+	if err := n.PutCluster(r.Context(), r.PathValue("name"), httpapi.ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.Portable()); err != nil {
+		return err
+	}
+	return admin.Changed(w, r, "cluster set", r.PathValue("name"))
+}
+
+func (m *Member) serveDeleteCluster(w http.ResponseWriter, r *admin.Request) error {
+	if err := m.DeleteCluster(r.Context(), r.PathValue("name")); err != nil {
+		return err
+	}
+	return admin.Changed(w, r, "cluster removed", r.PathValue("name"))
+}
+
+func (n *Network) servePutCollector(w http.ResponseWriter, r *admin.Request) error {
+	if err := r.CheckIdents("name", "id"); err != nil {
+		return err
+	}
+	var body httpapi.CollectorChange
+	if err := r.Decode(&body); err != nil {
+		return err
+	}
+	if err := n.checkCollectorReadOnly(r, body); err != nil {
+		return err
+	}
+	reg := body.Registration
+	if reg.External && reg.Heartbeat == "" {
+		reg.Heartbeat = httpapi.MaxHeartbeat.String() // no heartbeats were announced, so allow the longest gap
+	}
+	if err := reg.Check(); err != nil {
+		return err
+	}
+	if err := r.AuthorizeOwner(r.PathValue("id"), reg.Node, reg.External); err != nil {
+		return err
+	}
+	ctx := r.Context()
+	if site := r.Caller().Site; fsm.CheckIdent(site) == nil {
+		ctx = httpapi.WithSite(ctx, site)
+	}
+	got, err := n.PutCollector(ctx, r.PathValue("name"), r.PathValue("id"), reg)
+	if err != nil {
+		return err
+	}
+	admin.SetChangedIndex(w, r)
+	return admin.WriteJSON(w, got)
+}
+
+func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) error {
+	if err := m.checkCurrentOwner(r, r.PathValue("name"), r.PathValue("id")); err != nil {
+		return err
+	}
+	if err := m.DeleteCollector(r.Context(), r.PathValue("name"), r.PathValue("id")); err != nil {
+		return err
+	}
+	return admin.Changed(w, r, "collector removed", r.PathValue("id"))
+}
+
+// serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain.
+func (m *Member) serveDrain(w http.ResponseWriter, r *admin.Request, undo bool) error {
+	if err := m.DrainCollector(r.Context(), r.PathValue("name"), r.PathValue("id"), !undo); err != nil {
+		return err
+	}
+	action := "collector draining"
+	if undo {
+		action = "collector no longer draining"
+	}
+	return admin.Changed(w, r, action, r.PathValue("id"))
+}
+
+// checkCurrentOwner is like [admin.Request.AuthorizeOwner], but looks up the owner in the current table.
+func (m *Member) checkCurrentOwner(r *admin.Request, cluster, id string) error {
+	if r.Authorize(httpapi.RightOperate, "") == nil {
+		return nil
+	}
+	if err := m.Confirm(r.Context()); err != nil {
+		return err
+	}
+	table, _ := m.tables.get()
+	if c, listed := table.Clusters[fsm.ClusterName(cluster)].Collector(fsm.CollectorID(id)); listed {
+		return r.AuthorizeOwner(id, c.Node, c.External)
+	}
+	return httpapi.Problemf(httpapi.ErrNotFound, "there is no collector %q in cluster %q", id, cluster)
+}
+
+// A client may edit the result of a GET for a cluster or collector and send it back with PUT. Such
+// a body has read-only fields. They are ignored if they match the current state and rejected
+// otherwise, so that a user who edited one does not believe that it has changed.
+
+// checkClusterReadOnly rejects a body whose collectors differ from those in the table.
+func (n *Network) checkClusterReadOnly(r *admin.Request, c httpapi.ClusterChange) error {
+	if c.Collectors == nil {
+		return nil
+	}
+	table := n.Clusters()
+	if !slices.EqualFunc(c.Collectors, table.Clusters[r.PathValue("name")].Collectors, func(x, y httpapi.ClusterCollector) bool {
+		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
+		x.NodeName = y.NodeName                         // only a client node has it
+		return x == y
+	}) {
+		return httpapi.Problemf(httpapi.ErrConflict, "the field collectors is read-only and differs from the cluster's current collectors: omit it, or change each collector at its own path")
+	}
+	return nil
+}
+
+// checkCollectorReadOnly rejects a body whose id differs from the path, or whose state differs from
+// the table.
+func (n *Network) checkCollectorReadOnly(r *admin.Request, b httpapi.CollectorChange) error {
+	id := r.PathValue("id")
+	if b.ID != "" && b.ID != id {
+		return httpapi.Problemf(httpapi.ErrConflict, "id %.100q differs from the id %s in the path", b.ID, id)
+	}
+	if b.State == "" {
+		return nil
+	}
+	table := n.Clusters()
+	current := fsm.StateActive // the state of a new collector
+	for _, c := range table.Clusters[r.PathValue("name")].Collectors {
+		if c.ID == id {
+			current = c.State
+		}
+	}
+	if b.State != current {
+		return httpapi.Problemf(httpapi.ErrConflict, "the field `state` is read-only and is currently %s: change it with POST …/%s/drain", current, id)
+	}
+	return nil
 }

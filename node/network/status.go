@@ -2,65 +2,29 @@ package network
 
 import (
 	"cmp"
-	"errors"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
-	"github.com/bucket-relay/bucket-relay/node/network/site"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// Table returns the node's current table, and a channel that is closed when the table or the set of
-// absent collectors changes.
-func (n *Network) Table() (fsm.Table, <-chan struct{}) { return n.tables.get() }
+const (
+	// clashGrace is how long two members may share a name before that is a fault. Gossip
+	// needs a few seconds to notice that a replaced node is dead.
+	clashGrace = 30 * time.Second
+	// conflictGrace is how long a registration may conflict before that is a fault. A
+	// handover takes up to about 40 s.
+	conflictGrace = 2 * time.Minute
+)
 
-// Replace installs a new static table.
-func (n *Network) Replace(t fsm.Table) {
-	t.Index = n.tables.index() + 1
-	n.tables.replace(t)
-}
-
-// Down returns the absent collectors and those whose nodes gossip cannot reach. Uploaders choose
-// them last, and their pending deliveries wait.
-func (n *Network) Down() map[fsm.CollectorID]bool { return n.tables.down() }
-
-// Clusters returns the table in its wire format, with the liveness of the collectors.
-func (n *Network) Clusters() httpapi.Clusters {
-	table, _ := n.tables.get()
-	out := httpapi.NewClusters(table, n.alive())
-	out.MarkAbsent(n.tables.absentees())
-	out.NetworkID = n.ID()
-	if n.cfg.Kind() == config.KindClient {
-		names := n.names.PresentNodes()
-		for name, cluster := range out.Clusters {
-			out.Clusters[name] = cluster.WithNodeNames(names)
-		}
-	}
-	if m, _ := n.parts(); m != nil {
-		current := m.leaderName() != ""
-		out.HasLeader, out.Keys = &current, keyNames(n.guard.KeyNames())
-		if n.guard != nil {
-			out.Members = m.sites.Announced()
-		}
-	}
-	return out
-}
-
-// alive returns a function that reports whether a collector's node is reachable. It returns nil
-// unless this node is a member.
-func (n *Network) alive() func(fsm.Collector) bool {
-	if m, _ := n.parts(); m != nil {
-		return m.alive()
-	}
-	return nil
-}
+// delistedWarningTime is how long the status warns of an inbox that was not in the table when its member returned.
+const delistedWarningTime = 72 * time.Hour
 
 // remedyDisk is the remedy for a member whose disk is full or hangs.
 const remedyDisk = "check that the disk of data_dir works and has free space; files are still delivered in the meantime"
@@ -111,6 +75,94 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	return spool.Waiting(code, reason, remedy)
 }
 
+// warnOfDelisted adds a warning to the status for each inbox that checkDelisted has found.
+func (n *Network) warnOfDelisted(st *httpapi.Status) {
+	for _, r := range n.all() {
+		if at := r.delisted.Load(); at != nil && time.Since(*at) < delistedWarningTime {
+			st.Warn(message.Format("collector %s was removed from the table while %s was down, and may have missed files until %s; "+
+				"senders with an archive can repeat them, see %s", message.Inbox(r.stored().ID), message.ThisNode(), formatTime(*at),
+				message.Run("resend").With("--help").Mention()))
+		}
+	}
+}
+
+// Fault returns why this node cannot take its place in the network, if an operator must act.
+// Otherwise it returns a healthy condition.
+func (n *Network) Fault() spool.Condition {
+	m, _ := n.parts()
+	if c := n.Outdated(); m == nil || !c.OK() {
+		return c
+	}
+	if err := m.peer.DiskErr(); err != nil {
+		return spool.Stuck(spool.CodeDisk, err.Error(), "repair the disk of data_dir, then restart this node; files are still delivered in the meantime")
+	}
+	for _, r := range m.pool.Refusals() {
+		switch {
+		case r.Fatal && !r.Clash:
+			return spool.Stuck(spool.CodeNetwork, r.Reason, "stop one of the two nodes; to run both, give one an empty data_dir and another name")
+		case r.Fatal && time.Since(r.At) >= clashGrace:
+			return spool.Stuck(spool.CodeNetwork, r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
+		}
+	}
+	return spool.Worst(m.waitFault(), m.splitFault(), m.keyFault(), m.tablelessFault(), n.claimFault(m), m.orphans.Fault(), m.census().recoveryFault())
+}
+
+// claimFault reports that sites have a newer table than the leader.
+func (n *Network) claimFault(m *Member) spool.Condition {
+	if m.leaderName() == "" {
+		return spool.Condition{}
+	}
+	return n.claims.Condition(n.tables.newest(), n.cfg.DataDir)
+}
+
+// CutOff returns a stuck condition if this node is a member, and many sites are silent for a cause at the centre.
+func (n *Network) CutOff() spool.Condition {
+	if m, _ := n.parts(); m != nil {
+		return m.sites.CutOff()
+	}
+	return spool.Condition{}
+}
+
+// MemberProblems returns a problem for each member that has been absent for 45 s, sorted by name, and then one if the
+// network can lose no more voters. It needs no leader and does not block. It returns nil unless the node is a member.
+func (n *Network) MemberProblems() []MemberProblem { return n.census().problems() }
+
+// BriefAbsences returns the absent members that [Network.MemberProblems] omits because they may be restarting.
+func (n *Network) BriefAbsences() (all []MemberProblem) {
+	c := n.census()
+	for _, a := range c.absent {
+		if !a.hasLasted {
+			all = append(all, MemberProblem{a.label(), a.since, c.condition(a)})
+		}
+	}
+	return all
+}
+
+// census returns the member's census, or the zero value on other nodes.
+func (n *Network) census() census {
+	if m, _ := n.parts(); m != nil {
+		return m.census()
+	}
+	return census{}
+}
+
+// KeyProblems returns a problem for each running member that has accepted a network key for 10 minutes although another
+// member has removed it, sorted by name. The time counts from the first call that finds the difference. It does not
+// block, and returns nil unless the node is a member.
+func (n *Network) KeyProblems() (all []MemberProblem) {
+	m, _ := n.parts()
+	if m == nil {
+		return nil
+	}
+	now := time.Now()
+	for _, l := range m.leftovers.date(findLeftoverKeys(m.pool.Members()), now) {
+		if now.Sub(l.since) >= removalGrace {
+			all = append(all, MemberProblem{l.name, l.since, l.condition(m.id.Get().NodeID)})
+		}
+	}
+	return all
+}
+
 // AwaitingTable returns why a client node or a waiting member has never received a table, with the remedy for
 // its files. Otherwise it returns a healthy condition.
 func (n *Network) AwaitingTable() spool.Condition {
@@ -126,16 +178,6 @@ func (n *Network) AwaitingTable() spool.Condition {
 		return spool.Waiting(spool.CodeNetwork, errNoResponseYet.Error(), remedyLink)
 	}
 	return spool.Waiting(spool.CodeNetwork, "no server has sent the table yet", remedyLink)
-}
-
-// TokenRejection returns why the servers do not accept a client node's token. It returns "" if they
-// accept it or do not respond, and on other kinds of nodes.
-func (n *Network) TokenRejection() string {
-	_, c := n.parts()
-	if c == nil {
-		return ""
-	}
-	return c.follower.obstacle.causedBy(httpapi.ErrNoToken, keyring.ErrOtherKey).Reason
 }
 
 // Registration is the registration status of a local collector.
@@ -160,81 +202,76 @@ func (n *Network) Registrations() []Registration {
 	return out
 }
 
-// remedyUnsent is the remedy for the errors of Host.RegistrationErr.
-const remedyUnsent = "if this persists, check the link to the servers, any proxy on it, and the disk of data_dir; the inbox then registers by itself"
-
-// obstacle records why an operation cannot proceed. The zero value means no obstacle. Safe for
-// concurrent use.
-type obstacle struct {
-	remedies config.TokenRemedies
-	cluster  fsm.ClusterName // of a registration; empty otherwise
-
-	mu          sync.Mutex
-	condition   spool.Condition // stuck if an operator must act on a client node's error
-	cause       error           // may be nil
-	conflicting time.Time       // since when every attempt has ended in a conflict; zero otherwise
-}
-
-// set records a reason and the error that caused it. An empty reason clears the obstacle.
-func (o *obstacle) set(reason string, err error) {
-	reason = withoutOutcome(reason)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !errors.Is(err, httpapi.ErrConflict) {
-		o.conflicting = time.Time{}
-	} else if o.conflicting.IsZero() {
-		o.conflicting = time.Now()
-	}
-	switch {
-	case reason == "":
-		o.condition = spool.Condition{}
-	case errors.Is(err, httpapi.ErrForbidden) && o.cluster != "":
-		o.condition = spool.Stuck(spool.CodeToken, reason, o.remedies.Scope("--collect", o.cluster))
-	case errors.Is(err, httpapi.ErrNoToken), errors.Is(err, httpapi.ErrForbidden), errors.Is(err, keyring.ErrOtherKey):
-		o.condition = spool.Stuck(spool.CodeToken, reason, o.remedies.Rejected())
-	case errors.Is(err, httpapi.ErrWrongNetwork):
-		o.condition = spool.Stuck(spool.CodeNetwork, reason, remedyOtherNetwork)
-	case errors.Is(err, proxy.ErrDenied):
-		o.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyProxy)
-	case keyring.IsProxyFault(err):
-		o.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyPassThrough)
-	case errors.Is(err, httpapi.ErrOutdated):
-		o.condition = spool.Stuck(spool.CodeNetwork, reason, "upgrade those members; the collector then registers by itself")
-	case site.IsUnsent(err):
-		o.condition = spool.Waiting(spool.CodeNetwork, reason, remedyUnsent)
-	default:
-		o.condition = spool.Waiting(spool.CodeNetwork, reason, "")
-	}
-	o.cause = err
-}
-
-func (o *obstacle) get() spool.Condition {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.condition
-}
-
-// causedBy returns the condition if its cause is one of the given errors, and otherwise a healthy one.
-func (o *obstacle) causedBy(causes ...error) spool.Condition {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !slices.ContainsFunc(causes, func(err error) bool { return errors.Is(o.cause, err) }) {
+// conflictFault reports a registration that conflicts until an operator acts.
+func (n *Network) conflictFault(r *registrar) spool.Condition {
+	reason, since := r.obstacle.conflict()
+	if since.IsZero() {
 		return spool.Condition{}
 	}
-	return o.condition
+	id, hasLasted := r.stored().ID, time.Since(since) >= conflictGrace
+	holder, listed := n.tables.newest().Collector(id)
+	if !listed || holder.Node == r.nodeID {
+		if !hasLasted {
+			return spool.Condition{}
+		}
+		return spool.Stuck(spool.CodeUnregistered, reason, message.Format("give the collector another `port`, or remove the collector that has the address with %s",
+			message.RunOnMember("collectors rm", message.Choice("ID"))))
+	}
+	if !hasLasted && !keyring.IsClient(holder.Node) { // only an operator can take a collector from a client node with a token
+		return spool.Condition{}
+	}
+	if r.obstacle.remedies.Site != "" && keyring.IsClient(holder.Node) {
+		// Only a member can know that a restore has undone this device's replacement.
+		return spool.Stuck(spool.CodeUnregistered, reason, message.Format(
+			"if the network was restored from a backup, %s shows the next step; otherwise, if this device replaces another one, %s",
+			message.RunOnMember("sites"), r.obstacle.remedies.NewToken()))
+	}
+	owner := holder.Node
+	if m, _ := n.parts(); m != nil {
+		owner = m.peer.DisplayName(owner)
+	}
+	return spool.Stuck(spool.CodeUnregistered, reason, message.Format("if %s replaces node %s, run %s while %s runs; "+
+		"otherwise give the collector another `id`", message.ThisNode(), owner, message.RunOnMember("collectors rm", message.CollectorID(id)), message.ThisNode()))
 }
 
-// conflict returns the reason and the start of the current conflict, or the zero time if there is
-// no conflict.
-func (o *obstacle) conflict() (reason string, since time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.condition.Reason, o.conflicting
+// Loopback returns a check against the current table.
+func (n *Network) Loopback() LoopbackCheck {
+	table, _ := n.tables.get()
+	return LoopbackCheck{
+		table: table, self: n.id.Get().NodeID, peers: sync.OnceValue(n.remotePeers), tunneled: n.cfg.Network.Tunnel,
+		network: n, contacts: sync.OnceValue(n.lastContacts), adoption: sync.OnceValue(n.awaitsAdoption), census: sync.OnceValue(n.census),
+	}
 }
 
-// Leaving reports whether a call to Leave is in progress.
-func (n *Network) Leaving() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.phase == leaving
+// awaitsAdoption reports whether this member waits for its network, or sites of another network contact it.
+func (n *Network) awaitsAdoption() bool {
+	m, _ := n.parts()
+	return m != nil && (m.IsWaiting() || m.orphans.HasForeign())
+}
+
+// NetworkNumbers returns the values of the network metrics. It reports false if there are none.
+func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
+	m, c := n.parts()
+	if c != nil {
+		current := c.follower.hasLeader.Load()
+		return httpapi.NetworkNumbers{Client: true, HasLeader: current != nil && *current}, current != nil
+	}
+	if m == nil {
+		return httpapi.NetworkNumbers{}, false
+	}
+	st := m.peer.Status()
+	out := httpapi.NetworkNumbers{
+		Members: map[string]int{}, Sites: m.sites.List(), FailureTolerance: -1, Leader: st.Role == consensus.RoleLeader, HasLeader: m.leaderName() != "",
+		TableIndex: m.tables.index(), Raft: st.Role.InRaft(), Applied: m.peer.FSM().View().Applied, Committed: st.Commit,
+	}
+	for _, one := range m.Members().Members {
+		out.Members[one.State]++
+		if nodeHealth(one).Voter {
+			out.Voters++
+		}
+	}
+	if h, err := m.peer.Health(); err == nil {
+		out.FailureTolerance = h.FailureTolerance
+	}
+	return out, true
 }

@@ -165,6 +165,13 @@ func (s *tableStore) forgetIndex() {
 	}
 }
 
+// wake ends the wait of all polls, after a change of a part of the response that the store does not hold.
+func (s *tableStore) wake() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.notifyLocked()
+}
+
 func (s *tableStore) setLocked(t fsm.Table) {
 	s.table = t
 	s.notifyLocked()

@@ -1,12 +1,18 @@
 package network
 
 import (
+	"context"
+	"net"
 	"sync"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 )
+
+// This file has what package consensus needs from a member: the gossip members, connections and bootstrap probes.
 
 // noLevel keeps a node out of raft until it has announced the network's generation. A version before 0.7.0 never does.
 const noLevel = -1
@@ -71,49 +77,37 @@ func consensusMember(m membership.Member) voters.Member {
 	}
 }
 
-// alive returns a function that reports whether a collector's node is reachable. Collectors that no
-// member runs count as alive, because only their senders know whether they respond.
-func (m *Member) alive() func(fsm.Collector) bool {
-	present := map[string]bool{}
-	for _, one := range m.pool.Members() {
-		present[one.NodeID] = one.Reachable()
-	}
-	return func(c fsm.Collector) bool { return c.External || c.Node == "" || present[c.Node] }
+// raftNetwork restricts raft's connections to members.
+type raftNetwork struct {
+	machine *dial.Machine
+	guard   *keyring.Guard
 }
 
-// left returns the nodes that have permanently left the network. Gossip remembers them for a while,
-// but they do not count as failures.
-func (m *Member) left() map[string]bool {
-	left := map[string]bool{}
-	for _, one := range m.pool.Members() {
-		left[one.NodeID] = one.State == membership.StateLeft && one.Intent == membership.IntentLeave
+// Listen implements wire.Network.
+func (n raftNetwork) Listen(ctx context.Context, address string) (net.Listener, error) {
+	ln, err := n.machine.Stack().Listen(ctx, address, dial.DefaultKeepAlive)
+	if err != nil {
+		return nil, err
 	}
-	for _, s := range m.peer.Servers() {
-		delete(left, s.ID) // not yet removed from raft
-	}
-	return left
+	return n.guard.ListenMembers(ln), nil
 }
 
-// reachLoop reports the nodes that gossip cannot reach to the uploaders, after every change.
-// Suspect nodes are included. That only lowers the rank of their collectors, and takes effect half
-// a second before gossip declares them failed.
-func (m *Member) reachLoop() {
-	for {
-		changed := m.pool.Changed()
-		m.meetGenerations()
-		out := map[string]bool{}
-		for _, one := range m.pool.Members() {
-			if one.State != membership.StateAlive {
-				out[one.NodeID] = true
-			}
-		}
-		m.names.Record(m.memberNames())
-		m.tables.setUnreachable(out)
-		m.host.DownChanged()
-		select {
-		case <-m.ctx.Done():
-			return
-		case <-changed:
-		}
+// Dial implements wire.Network. It does not use the stack directly, which would spend raft's short timeout on the
+// first address of a name.
+func (n raftNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return n.guard.DialMember(ctx, address, func(ctx context.Context) (net.Conn, error) { return n.machine.Plain(ctx, address) })
+}
+
+// probeVersion is the version of the bootstrap probe. Nodes reject probes of other versions, so it
+// must not change while old and new nodes can bootstrap a network together.
+const probeVersion = 1
+
+// queryBootstrap sends a bootstrap probe to the node whose admin API is at http.
+func (m *Member) queryBootstrap(ctx context.Context, http string, q voters.Query) (voters.Answer, error) {
+	c, err := m.clients.get(http)
+	if err != nil {
+		return voters.Answer{}, err
 	}
+	a, err := c.Probe(ctx, httpapi.Probe{From: q.From, Name: q.Name, Expect: q.Expect, Members: q.Members, Version: probeVersion})
+	return voters.Answer(a), shorten(err)
 }

@@ -1,0 +1,301 @@
+package network
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// This file runs the registrars of the node's collectors, from the start until the node stops or leaves.
+
+// phase is the registration state of the node's collectors.
+//
+//	waiting ──StartRegistering──▶ registering ──Leave──▶ leaving ──▶ ended
+//	   ▲                                                    │ refused
+//	   └────────────────────────────────────────────────────┘
+//
+// StopRegistering moves from any phase to ended.
+type phase int
+
+const (
+	waiting phase = iota
+	registering
+	leaving
+	ended
+)
+
+// registration controls the loop of a registrar. It is guarded by Network.mu.
+type registration struct {
+	end  context.CancelFunc // nil until the loop starts
+	done chan struct{}
+}
+
+// AddCollector adds a collector and opens it if its port is known. Unless the network is static,
+// the collector is registered once StartRegistering is called.
+func (n *Network) AddCollector(ctx context.Context, c config.Collector) error {
+	if n.isStatic() {
+		_, err := n.host.OpenCollector(ctx, c, "")
+		return err
+	}
+	r := n.newRegistrar(c)
+	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	n.change(func() { n.registrars = append(n.registrars, r) })
+	return nil
+}
+
+// AddLater is like AddCollector for a running node. It starts to register the collector
+// immediately.
+func (n *Network) AddLater(ctx context.Context, c config.Collector) error {
+	if err := n.AddCollector(ctx, c); err != nil || n.isStatic() {
+		return err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.phase != registering {
+		return nil // StartRegistering starts the loop unless the node leaves or stops
+	}
+	life, end := context.WithCancel(n.lifetime)
+	stop := n.stop
+	n.stop = func() { end(); stop() }
+	n.beginLocked(life, n.registrars[len(n.registrars)-1])
+	return nil
+}
+
+// DropCollector stops registering the collector of an inbox. Call it before closing the collector.
+// The collector stays in the table, because other nodes may still have files queued for it.
+// DropCollector does nothing for an unknown inbox.
+func (n *Network) DropCollector(ctx context.Context, inbox string) error {
+	n.mu.Lock()
+	i := slices.IndexFunc(n.registrars, func(r *registrar) bool { return r.cfg.Spool == inbox })
+	if i < 0 {
+		n.mu.Unlock()
+		return nil
+	}
+	r := n.registrars[i]
+	if r.end == nil {
+		n.mu.Unlock()
+		return fmt.Errorf("%w: collector %s has not started to register yet", httpapi.ErrUnavailable, r.effective.ID)
+	}
+	r.end()
+	n.mu.Unlock()
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		return ctx.Err() // a later call completes the removal
+	}
+	n.change(func() {
+		n.registrars = slices.DeleteFunc(slices.Clone(n.registrars), func(one *registrar) bool { return one == r })
+	})
+	return nil
+}
+
+// FollowMoves gives each inbox at a new path the id and port of the collector whose inbox it replaces.
+// Call it after closing the removed inboxes, and before Open or AddLater. After an error nothing has
+// changed, and an inbox at a new path would get a new collector.
+func (n *Network) FollowMoves(change InboxChange) ([]Move, error) {
+	if n.isStatic() { // the static file determines the ids
+		return nil, nil
+	}
+	moves := findMoves(n.assignments.All(), n.tables.newest(), n.id.Get().NodeID, change)
+	err := n.assignments.Change(func(all map[string]assignment) {
+		for _, m := range moves {
+			all[m.To] = all[m.From]
+			delete(all, m.From)
+		}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("store the new paths of the collectors: %w", err)
+	}
+	for _, m := range moves {
+		n.log.Info("inbox has a new path and keeps its collector", "collector", m.Collector, "from", m.From, "to", m.To)
+	}
+	return moves, nil
+}
+
+// Abandoned returns the active collectors that the table lists under this node, and whose inboxes
+// are not among the configured ones.
+func (n *Network) Abandoned(configured []config.Collector) (ids []fsm.CollectorID) {
+	if n.isStatic() {
+		return nil
+	}
+	stored := n.assignments.All()
+	for _, path := range vacatedPaths(stored, configured) {
+		if c, ok := n.tables.newest().Collector(stored[path].ID); ok && c.Node == n.id.Get().NodeID && c.State == fsm.StateActive {
+			ids = append(ids, c.ID)
+		}
+	}
+	return ids
+}
+
+func (n *Network) newRegistrar(c config.Collector) *registrar {
+	r := &registrar{
+		cfg: c, address: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, assignments: n.assignments,
+		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector, beats: n.beats, resumed: n.resumed,
+		onSuccession: n.onSuccession, obstacle: obstacle{remedies: n.cfg.TokenRemedies(), cluster: c.Cluster},
+	}
+	if n.client != nil {
+		r.inheritance = n.client.inheritance
+	}
+	if n.cfg.Kind() == config.KindMember {
+		r.isListed = n.isListed
+	}
+	if n.cfg.Network.Tunnel {
+		r.address = fsm.TunnelHost(r.nodeID)
+		r.name += "\x00tunnel" // not the address, which changes if the data directory is lost
+	} else if n.cfg.Kind() == config.KindClient {
+		r.name += "\x00" + r.address // only members have unique names
+	}
+	return r
+}
+
+// assignIDs stores the ids of all configured collectors in one write, instead of one write each.
+func (n *Network) assignIDs() error {
+	if n.isStatic() {
+		return nil
+	}
+	var all []*registrar
+	for _, c := range n.cfg.Collectors {
+		all = append(all, n.newRegistrar(c))
+	}
+	if err := n.assignments.assignIDs(all...); err != nil {
+		return fmt.Errorf("store the ids of the collectors: %w", err)
+	}
+	return nil
+}
+
+// all returns the registrars of the node's collectors.
+func (n *Network) all() []*registrar {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.registrars)
+}
+
+func (n *Network) registry() *clusterCreator {
+	m := &clusterCreator{registry: n, want: n.cfg.Clusters, tables: n.tables, resumed: n.resumed, log: n.log.With("component", "network")}
+	if n.client != nil {
+		m.registry, m.isClient = n.client, true
+	}
+	return m
+}
+
+// StartRegistering starts to register all collectors. Call it when the node has finished recovery.
+// It does nothing if registration is already running, or if the node is stopping, is leaving or has
+// left.
+func (n *Network) StartRegistering() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.phase != waiting {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	n.phase, n.stop = registering, cancel
+	if len(n.cfg.Clusters) > 0 {
+		maker := n.registry()
+		n.registrations.Go(func() { maker.loop(ctx) })
+	}
+	for _, r := range n.registrars {
+		n.beginLocked(ctx, r)
+	}
+}
+
+// beginLocked starts a registrar's loop, which runs until ctx ends or DropCollector stops it.
+func (n *Network) beginLocked(ctx context.Context, r *registrar) {
+	ctx, end := context.WithCancel(ctx)
+	done := make(chan struct{})
+	r.registration = registration{end, done}
+	n.registrations.Go(func() {
+		defer close(done)
+		r.loop(ctx)
+	})
+}
+
+// StopRegistering permanently stops registration, cancels a member's running Leave, and saves the
+// last table. Call Close afterwards, once the node's collectors are closed.
+func (n *Network) StopRegistering() {
+	n.change(func() { n.phase = ended })
+	n.end()
+	n.stopRegistrars()
+	n.work.Wait()
+}
+
+func (n *Network) stopRegistrars() {
+	n.mu.Lock()
+	stop := n.stop
+	n.mu.Unlock()
+	if stop != nil {
+		stop()
+		n.registrations.Wait()
+	}
+}
+
+// Leave permanently removes this node from the network. A nil error means that the member, or the client's collectors,
+// have been removed from the network. The node then stops by itself.
+func (n *Network) Leave(ctx context.Context) error {
+	if n.cfg.Kind() == config.KindClient {
+		_, c := n.parts()
+		if c == nil {
+			return errStarting
+		}
+		return n.leave(func() error { return c.leave(ctx, n.all()) })
+	}
+	m, err := n.Member()
+	if err != nil {
+		return err
+	}
+	return n.leave(func() error { return m.leave(n.lifetime) }) // not ctx, because the caller may disconnect
+}
+
+// leave calls do to remove the node from the network. It stops the registrars first, because they
+// would register the collectors again immediately. Only one call may run at a time, because a
+// failing call would undo the work of the other.
+func (n *Network) leave(do func() error) error {
+	n.mu.Lock()
+	if n.phase == leaving || n.phase == ended {
+		n.mu.Unlock()
+		return fmt.Errorf("%w: the node is already leaving or stopping", httpapi.ErrConflict)
+	}
+	n.phase = leaving
+	n.work.Add(1) // safe: StopRegistering, which waits for n.work, has not begun
+	n.mu.Unlock()
+	defer n.work.Done()
+	n.stopRegistrars()
+	err := do()
+	n.change(func() {
+		if err == nil {
+			n.phase = ended
+			close(n.gone)
+		} else if n.phase == leaving {
+			n.phase = waiting
+		}
+	})
+	if err != nil {
+		n.StartRegistering()
+	}
+	return err
+}
+
+// Leaving reports whether a call to Leave is in progress.
+func (n *Network) Leaving() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.phase == leaving
+}
+
+// Gone returns a channel that is closed when the node has permanently left its network.
+func (n *Network) Gone() <-chan struct{} { return n.gone }
+
+// HasLeft reports whether the node has permanently left its network.
+func (n *Network) HasLeft() bool {
+	select {
+	case <-n.gone:
+		return true
+	default:
+		return false
+	}
+}
