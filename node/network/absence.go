@@ -26,9 +26,6 @@ type MemberProblem struct {
 	spool.Condition
 }
 
-// remedy returns advice for the operator if no majority of the voters is reachable, and nil otherwise.
-func (m *Member) remedy() message.Text { return m.census().quorumRemedy() }
-
 // absenceState says why a member is absent. All advice about the member follows from it; see [census.advise].
 type absenceState int
 

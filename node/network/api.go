@@ -15,7 +15,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
-	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -25,28 +24,10 @@ import (
 // leaveTime bounds how long a leaving node tries to get itself removed.
 const leaveTime = 15 * time.Second
 
-// DeleteCluster removes a cluster. It returns ErrConflict if the cluster has collectors.
-func (m *Member) DeleteCluster(ctx context.Context, name string) error {
-	_, err := m.Write(ctx, fsm.ClusterDelete{Name: fsm.ClusterName(name)},
-		func(ctx context.Context, c *httpapi.Client) error { return c.DeleteCluster(ctx, name) })
-	return err
-}
-
 // DeleteCollector removes a collector from the table.
 func (m *Member) DeleteCollector(ctx context.Context, cluster, id string) error {
 	_, err := m.Write(ctx, fsm.CollectorDelete{Cluster: fsm.ClusterName(cluster), ID: fsm.CollectorID(id)},
 		func(ctx context.Context, c *httpapi.Client) error { return c.DeleteCollector(ctx, cluster, id) })
-	return err
-}
-
-// DrainCollector starts or ends the drain of a collector. A draining collector gets no new files.
-func (m *Member) DrainCollector(ctx context.Context, cluster, id string, drain bool) error {
-	state := fsm.StateActive
-	if drain {
-		state = fsm.StateDraining
-	}
-	_, err := m.Write(ctx, fsm.CollectorState{Cluster: fsm.ClusterName(cluster), ID: fsm.CollectorID(id), State: state},
-		func(ctx context.Context, c *httpapi.Client) error { return c.DrainIn(ctx, cluster, id, drain) })
 	return err
 }
 
@@ -80,7 +61,7 @@ func (m *Member) RemoveMember(ctx context.Context, node string) error {
 	name := m.peer.DisplayName(id) // unknown after the removal
 	err = m.longAtLeader(ctx,
 		func(ctx context.Context) error {
-			if err := m.handOverContested(ctx, id); err != nil {
+			if err := m.proposer.handOverContested(ctx, id); err != nil {
 				return err
 			}
 			return m.peer.Remove(ctx, id)
@@ -135,7 +116,8 @@ func (m *Member) awaitRemoval(ctx context.Context, self string) error {
 		if errors.Is(err, httpapi.ErrQuorumRisk) && m.peer.Status().Role != consensus.RoleLeader {
 			return err
 		}
-		if sleep(ctx, backoff.Next(retry.Poll)); ctx.Err() != nil {
+		sleep(ctx, backoff.Next(retry.Poll))
+		if ctx.Err() != nil {
 			return last
 		}
 	}
@@ -197,13 +179,4 @@ func (m *Member) LoadSnapshot(ctx context.Context, r io.Reader, force bool) erro
 		func(ctx context.Context, c *httpapi.Client) error {
 			return once(func() error { return c.RestoreSnapshot(ctx, r, force) })
 		})
-}
-
-// Probe responds to the bootstrap probe of another node.
-func (m *Member) Probe(_ context.Context, q httpapi.Probe) (httpapi.ProbeAnswer, error) {
-	if q.Version != probeVersion {
-		return httpapi.ProbeAnswer{Reason: fmt.Sprintf("it uses bootstrap protocol version %d, not %d", probeVersion, q.Version)}, nil
-	}
-	a := m.peer.Answer(voters.Query{From: q.From, Name: q.Name, Expect: q.Expect, Members: q.Members})
-	return httpapi.ProbeAnswer(a), nil
 }

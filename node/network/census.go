@@ -19,20 +19,34 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/network/generation"
+	"github.com/bucket-relay/bucket-relay/node/network/naming"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 const (
-	// censusInterval is how often censusLoop takes a census while gossip reports no change.
+	// censusInterval is how often absenceWatch.loop takes a census while gossip reports no change.
 	censusInterval = 5 * time.Second
 	// survivorTimeout limits the request for a survivor's table index.
 	survivorTimeout = 3 * time.Second
 )
 
-// absenceWatch holds what a census cannot read from gossip and raft. Gossip forgets a member after three days, and does
-// not know a member that was already absent when this node started. The zero value is ready to use. Safe for concurrent use,
-// but only censusLoop calls load and save.
+// absenceWatch takes a member's census, and remembers what a census cannot read from gossip and raft. Gossip forgets a
+// member after three days, and does not know a member that was already absent when this node started. Safe for concurrent use.
 type absenceWatch struct {
+	dataDir    string
+	policy     voters.Policy
+	id         *datadir.Keeper
+	peer       *consensus.Peer
+	pool       *membership.Pool
+	leaderName func() string
+	tables     *tableStore
+	names      *naming.Book
+	generation *generation.State
+	watcher    *generation.Watcher
+	clients    *clientPool
+	log        *slog.Logger
+
+	// Only loop uses these fields.
 	file    *datadir.Index[absenceRecord] // nil if it cannot be opened
 	loaded  time.Time
 	failing bool // the last save has failed
@@ -49,16 +63,16 @@ type absenceRecord struct {
 	SinceMS int64 `json:"since_ms"`
 }
 
-// censusLoop keeps the absenceWatch current and saved, whether or not anything reads the status.
-func (m *Member) censusLoop() {
-	m.absences.load(m.cfg.DataDir, m.log)
+// loop keeps the watch current and saved, whether or not anything reads the status.
+func (w *absenceWatch) loop(ctx context.Context) {
+	w.load()
 	for {
-		changed := m.pool.Changed()
-		c := m.census()
-		m.absences.save(c, m.log)
-		m.absences.setIndexes(m.askSurvivors(c))
+		changed := w.pool.Changed()
+		c := w.census()
+		w.save(c)
+		w.setIndexes(w.askSurvivors(ctx, c))
 		select {
-		case <-m.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-changed:
 		case <-time.After(censusInterval):
@@ -67,27 +81,28 @@ func (m *Member) censusLoop() {
 }
 
 // census finds the absent members, and the state of each.
-func (m *Member) census() census {
-	c := census{now: time.Now(), self: m.id.Get().NodeID, dataDir: m.cfg.DataDir, deadAfter: m.cfg.Network.DeadAfter}
+func (w *absenceWatch) census() census {
+	c := census{now: time.Now(), self: w.id.Get().NodeID, dataDir: w.dataDir, deadAfter: w.policy.DeadAfter}
 	gossip, running := map[string]membership.Member{}, map[string]membership.Member{}
-	for _, g := range m.pool.Members() {
+	for _, g := range w.pool.Members() {
 		gossip[g.NodeID] = g
 		if g.Reachable() {
 			running[strings.ToLower(g.Name)] = g
 		}
 	}
-	table, _ := m.tables.get()
-	inboxes, inRaft := inboxesByMember(table), m.peer.Status().Role.InRaft()
+	table, _ := w.tables.get()
+	inboxes := inboxesByMember(table)
+	inRaft := w.peer.Status().Role.InRaft()
 	state := voters.State{Collecting: map[string]bool{}}
 	for id := range inboxes {
 		state.Collecting[id] = true
 	}
 	if inRaft {
-		state.Servers, state.Nodes = m.peer.Servers(), m.peer.FSM().View().Nodes
-	} else if m.leaderName() == "" {
+		state.Servers = w.peer.Servers()
+		state.Nodes = w.peer.FSM().View().Nodes
+	} else if w.leaderName() == "" {
 		state.Servers = gossipServers(gossip, c.self)
 	}
-	policy := voters.Policy{MaxVoters: m.cfg.Network.MaxVoters, DeadAfter: c.deadAfter}
 	for id, s := range seatsOf(state) {
 		g := gossip[id]
 		if s.isVoter {
@@ -99,16 +114,17 @@ func (m *Member) census() census {
 			}
 			continue
 		}
-		a := absence{id: id, name: cmp.Or(g.Name, s.name), since: g.Since, isVoter: s.isVoter, inboxes: inboxes[id], kept: policy.KeepReason(id, state)}
+		a := absence{id: id, name: cmp.Or(g.Name, s.name), since: g.Since, isVoter: s.isVoter, inboxes: inboxes[id], kept: w.policy.KeepReason(id, state)}
 		if a.name == "" { // a node that has restarted without a leader has not replayed the catalogue
-			a.name = m.names.RecordedNodes()[id]
+			a.name = w.names.RecordedNodes()[id]
 		}
 		if a.name == "" { // a node outside raft may never have seen the member
-			a.name, a.isUnnamed = "at "+hostOf(s, a.inboxes, table), true
+			a.name = "at " + hostOf(s, a.inboxes, table)
+			a.isUnnamed = true
 		}
 		// A new generation starts without the other raft servers, and adds each of them when it appears.
-		hasRoom := inRaft && len(state.Servers) < policy.MaxVoters
-		if isUnseen := g.NodeID == "" && !s.isServer; isUnseen && hasRoom && m.generation.Current() > 0 {
+		hasRoom := inRaft && len(state.Servers) < w.policy.MaxVoters
+		if isUnseen := g.NodeID == "" && !s.isServer; isUnseen && hasRoom && w.generation.Current() > 0 {
 			a.state = stateOlder
 		}
 		if successor, found := running[strings.ToLower(a.name)]; found {
@@ -116,10 +132,10 @@ func (m *Member) census() census {
 		}
 		c.absent = append(c.absent, a)
 	}
-	c.addOlder(m.watcher.Older(), running)
+	c.addOlder(w.watcher.Older(), running)
 	c.defers = !inRaft && len(c.survivors) > 0
 	c.sort()
-	m.absences.complete(&c)
+	w.complete(&c)
 	return c
 }
 
@@ -134,17 +150,20 @@ func (w *absenceWatch) complete(c *census) {
 			delete(w.earlier, a.id)
 		}
 		noticed[a.id] = cmp.Or(a.since, w.noticed[a.id], c.now)
-		a.since, a.hasLasted = cmp.Or(w.earlier[a.id], noticed[a.id]), a.isRunning || c.now.Sub(noticed[a.id]) >= absenceGrace
+		a.since = cmp.Or(w.earlier[a.id], noticed[a.id])
+		a.hasLasted = a.isRunning || c.now.Sub(noticed[a.id]) >= absenceGrace
 	}
 	if c.defers {
 		c.deferred = cmp.Or(w.deferred, c.now)
 	}
-	w.noticed, w.deferred, c.indexes = noticed, c.deferred, w.indexes
+	w.noticed = noticed
+	w.deferred = c.deferred
+	c.indexes = w.indexes
 }
 
 // askSurvivors returns the table index of each survivor that has responded, if this node must choose among several
 // survivors. Without a leader the indexes do not change, so each survivor is asked once, and all choose alike.
-func (m *Member) askSurvivors(c census) map[string]uint64 {
+func (w *absenceWatch) askSurvivors(ctx context.Context, c census) map[string]uint64 {
 	if !c.needsRecovery() || len(c.survivors) < 2 {
 		return nil
 	}
@@ -152,7 +171,7 @@ func (m *Member) askSurvivors(c census) map[string]uint64 {
 	for _, s := range c.survivors {
 		if index, known := c.indexes[s.id]; known {
 			indexes[s.id] = index
-		} else if index, ok := m.tableIndexOf(s); ok {
+		} else if index, ok := w.tableIndexOf(ctx, s); ok {
 			indexes[s.id] = index
 		}
 	}
@@ -160,15 +179,15 @@ func (m *Member) askSurvivors(c census) map[string]uint64 {
 }
 
 // tableIndexOf reports false if the survivor does not respond. The remedy then says so.
-func (m *Member) tableIndexOf(s survivor) (uint64, bool) {
-	if s.id == m.id.Get().NodeID {
-		return m.tables.index(), true
+func (w *absenceWatch) tableIndexOf(ctx context.Context, s survivor) (uint64, bool) {
+	if s.id == w.id.Get().NodeID {
+		return w.tables.index(), true
 	}
-	client, err := m.clients.get(s.http)
+	client, err := w.clients.get(s.http)
 	if err != nil {
 		return 0, false
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, survivorTimeout)
+	ctx, cancel := context.WithTimeout(ctx, survivorTimeout)
 	defer cancel()
 	status, err := client.Status(ctx)
 	return status.Index, err == nil && status.NodeID == s.id
@@ -181,17 +200,18 @@ func (w *absenceWatch) setIndexes(indexes map[string]uint64) {
 }
 
 // load reads the absences that an earlier process has saved. It discards an unreadable file, which only delays an alarm.
-func (w *absenceWatch) load(dataDir string, log *slog.Logger) {
-	path := filepath.Join(dataDir, datadir.AbsentFile)
+func (w *absenceWatch) load() {
+	path := filepath.Join(w.dataDir, datadir.AbsentFile)
 	file, err := datadir.OpenIndex[absenceRecord](path, "members")
 	if err != nil {
-		log.Warn("cannot read since when members have been absent; counting from now", "err", err)
+		w.log.Warn("cannot read since when members have been absent; counting from now", "err", err)
 		_ = safepath.Remove(path) // if that fails, so does the next line
 		if file, err = datadir.OpenIndex[absenceRecord](path, "members"); err != nil {
 			return
 		}
 	}
-	w.file, w.loaded = file, time.Now()
+	w.file = file
+	w.loaded = time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.earlier = map[string]time.Time{}
@@ -204,7 +224,7 @@ func (w *absenceWatch) load(dataDir string, log *slog.Logger) {
 
 // save stores the absences that have lasted. It writes only after a change. A node that has just started may not have
 // its catalogue yet, and keeps the earlier records.
-func (w *absenceWatch) save(c census, log *slog.Logger) {
+func (w *absenceWatch) save(c census) {
 	if w.file == nil || c.now.Sub(w.loaded) < absenceGrace {
 		return
 	}
@@ -216,7 +236,7 @@ func (w *absenceWatch) save(c census, log *slog.Logger) {
 	}
 	err := w.file.Replace(records)
 	if err != nil && !w.failing {
-		log.Warn("cannot save since when members have been absent; retrying", "err", err)
+		w.log.Warn("cannot save since when members have been absent; retrying", "err", err)
 	}
 	w.failing = err != nil
 }
@@ -232,10 +252,12 @@ func (c *census) addOlder(found []generation.Older, running map[string]membershi
 		}
 		i := slices.IndexFunc(c.absent, func(a absence) bool { return a.id == o.NodeID })
 		if i < 0 {
-			i, c.absent = len(c.absent), append(c.absent, absence{id: o.NodeID, name: o.Name})
+			i = len(c.absent)
+			c.absent = append(c.absent, absence{id: o.NodeID, name: o.Name})
 		}
 		a := &c.absent[i]
-		a.state, a.older, a.isRunning = stateOlder, olderWaiting, true
+		a.state, a.older = stateOlder, olderWaiting
+		a.isRunning = true
 		switch {
 		case o.IsUnaware:
 			a.older = olderUnaware

@@ -51,7 +51,8 @@ func newClient(s deps) *client {
 	c.servers = site.NewServers(s.selectedServers, s.clients.get, &c.follower.outage)
 	c.follower.onForeign, c.follower.onNative = c.pollLegacy, func(addr string) { c.servers.SetLegacy(addr, false) }
 	c.follower.onTable = func(table *httpapi.Clusters) {
-		if c.names.Record(table.NodeNames()); c.roster != nil {
+		c.names.Record(table.NodeNames())
+		if c.roster != nil {
 			c.roster.Learn(table.Members)
 		}
 	}
@@ -141,11 +142,12 @@ func (c *client) pollLegacy(ctx context.Context, server *httpapi.Client) error {
 	}
 	now, _ := c.tables.get()
 	c.keepMissing(table, now)
-	if table.Index = now.Index; !sameCollectors(table, now) {
+	table.Index = now.Index
+	if !sameCollectors(table, now) {
 		table.Index++
 		c.tables.replace(table)
 	}
-	c.follower.report("")
+	c.follower.obstacle.set("", nil)
 	sleep(ctx, min(c.cfg.Network.Heartbeat, legacyPollInterval))
 	return nil
 }

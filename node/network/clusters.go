@@ -122,7 +122,8 @@ func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.
 	var spec httpapi.ClusterSpec
 	known := false
 	err := c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
-		if known = legacy; legacy {
+		known = legacy
+		if legacy {
 			spec = httpapi.ClusterSpec{Mode: fsm.ModeAll, FailoverAfter: fsm.DefaultFailoverAfter.String()}
 			return nil
 		}

@@ -62,7 +62,10 @@ func (n *Network) AddLater(ctx context.Context, c config.Collector) error {
 	}
 	life, end := context.WithCancel(n.lifetime)
 	stop := n.stop
-	n.stop = func() { end(); stop() }
+	n.stop = func() {
+		end()
+		stop()
+	}
 	n.beginLocked(life, n.registrars[len(n.registrars)-1])
 	return nil
 }

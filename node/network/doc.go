@@ -10,16 +10,36 @@
 // whenever the table lacks the collector. The ids, the ports and the last table are stored in the
 // data directory.
 //
-// follow.go polls other nodes for the table. A client node reaches its servers through package site,
-// and a member records the sites in package fleet.
+// The methods of Network are grouped by job:
 //
-// Only a running member has a [Member], which [Network.Member] returns. member.go opens raft and gossip,
-// member_loops.go propagates their state, leader.go forwards writes to the leader, admit.go checks
-// registrations, and api.go and health.go implement the admin API.
+//	network.go     opens and closes the node's member or client
+//	table.go       reads and changes the table
+//	collectors.go  runs the registrars, and leaves the network
+//	servers.go     gives access to a client node's servers
+//	others.go      lists the other nodes
+//	generation.go  suspends a member of an older generation
+//	status.go      reports conditions and problems
+//	routes.go      serves the admin API, together with Member
 //
-// handover.go passes a collector to its successor, and faults.go finds conditions that need an
-// operator. census.go finds the absent members, and absence.go and quorum.go give all advice about them.
-// legacy.go serves the collectors of bucket-relay for Node.js, which comments call legacy collectors.
+// Only a running member has a [Member], which [Network.Member] returns:
+//
+//	member.go        opens and closes raft and gossip
+//	member_loops.go  propagates their state
+//	leader.go        reads and writes through the leader
+//	admit.go         checks registrations
+//	api.go           makes the changes that an operator requests
+//	health.go        lists the members and their health
+//	faults.go        explains why the member has no working network
+//
+// These parts of a Member have their own state:
+//
+//	proposer          handover.go    commits commands, and passes a collector to its successor
+//	absenceWatch      census.go      finds the absent members; absence.go and quorum.go give all advice about them
+//	heartbeatMonitor  heartbeats.go  finds the absent collectors
+//	legacyRegistry    legacy.go      serves legacy collectors, which are those of bucket-relay for Node.js
+//	follower          follow.go      polls other nodes for the table; a client has one too
+//
+// A client node reaches its servers through package site, and a member records the sites in package fleet.
 //
 // The package does not access spools or send files. Tokens and grants are in package access, the routes
 // for sites in package fleet, and the names of nodes and collectors in package naming.

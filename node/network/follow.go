@@ -65,8 +65,6 @@ func (f *follower) status() string {
 	return f.obstacle.get().Reason
 }
 
-func (f *follower) report(reason string) { f.obstacle.set(reason, nil) }
-
 // restart abandons the current poll or backoff, and resets the backoff. Safe for concurrent use.
 func (f *follower) restart() {
 	if interrupt := f.interrupt.Load(); interrupt != nil {
@@ -81,7 +79,8 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 	for ctx.Err() == nil && wanted() {
 		attempt, interrupt := context.WithCancel(httpapi.WithResponseTime(ctx, site.ResponseTime))
 		f.interrupt.Store(&interrupt)
-		if f.attempt(attempt); attempt.Err() != nil {
+		f.attempt(attempt)
+		if attempt.Err() != nil {
 			f.backoff.Reset()
 			f.rejection = nil // a reload may have replaced the token
 			f.outage.Reset()
@@ -94,7 +93,7 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 func (f *follower) attempt(ctx context.Context) {
 	servers := f.servers()
 	if len(servers) == 0 {
-		f.report("no reachable member has the table")
+		f.obstacle.set("no reachable member has the table", nil)
 		sleep(ctx, retry.Control.Delay(f.failed, nil))
 		return
 	}
@@ -128,7 +127,7 @@ func (f *follower) recordPoll(isFirst bool, err error) {
 }
 
 func (f *follower) recordSuccess() {
-	f.report("")
+	f.obstacle.set("", nil)
 	f.outage.Reset()
 	if f.failed > 0 && f.poller != nil {
 		f.resumed.fire()
@@ -211,7 +210,8 @@ func (f *follower) poll(ctx context.Context) error {
 	if err := f.checkNetwork(doc.NetworkID); err != nil {
 		return fmt.Errorf("%s: %w", c.Addr(), err)
 	}
-	if f.known = f.server; first && f.onNative != nil {
+	f.known = f.server
+	if first && f.onNative != nil {
 		f.onNative(c.Addr())
 	}
 	f.hasLeader.Store(doc.HasLeader)

@@ -29,7 +29,7 @@ func startFollower(t *testing.T, change func(f *follower), servers ...*fakeServe
 	id := identityIn(t, "ours")
 	f := newFollower(deps{id: id, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler), clients: newClientPool(accessOf(t))},
 		func() []string { return slices.Clone(urls) }, id.Belongs)
-	f.report("nothing yet")
+	f.obstacle.set("nothing yet", nil)
 	if change != nil {
 		change(f)
 	}

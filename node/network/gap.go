@@ -37,7 +37,8 @@ func (f *gapFilter) delay(current, next fsm.Table, now time.Time, gap func(fsm.C
 			deadlines[c.ID], wait = deadline, max(wait, deadline.Sub(now))
 		}
 	}
-	if f.deadlines = deadlines; wait == 0 {
+	f.deadlines = deadlines
+	if wait == 0 {
 		f.deadlines = nil
 	}
 	return wait

@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"sync"
 	"time"
@@ -106,28 +107,42 @@ func (c *contenders) forget(id fsm.CollectorID) {
 	delete(c.byID, id)
 }
 
+// proposer commits the leader's commands. It enforces the quota, and hands collectors over to their successors.
+// Safe for concurrent use.
+type proposer struct {
+	peer   *consensus.Peer
+	tables *tableStore
+	sites  *fleet.Tracker
+	log    *slog.Logger
+
+	contenders *contenders
+	quota      quota
+}
+
 // propose commits a command on the leader. It turns two commands into a handover: the
 // registration of a collector's successor, and the deletion of a collector whose id another
 // node is waiting for. Deleting first would let files bypass the collector until it is back.
-func (m *Member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+func (p *proposer) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	switch b := cmd.Body.(type) {
 	case fsm.CollectorPut:
-		done, err := m.quota.admit(m.peer.FSM(), b, httpapi.SiteOf(ctx))
+		done, err := p.quota.admit(p.peer.FSM(), b, httpapi.SiteOf(ctx))
 		if err != nil {
 			return fsm.Result{}, err
 		}
 		defer done()
-		return m.proposePut(ctx, cmd, b)
+		return p.proposePut(ctx, cmd, b)
 	case fsm.CollectorDelete:
-		if err := m.inheritContenders(ctx); err != nil {
+		if err := p.inheritContenders(ctx); err != nil {
 			return fsm.Result{}, err
 		}
-		old, found := m.peer.FSM().Collector(b.ID)
-		if put, waiting := m.successorOf(old); found && waiting && (b.Cluster == "" || b.Cluster == old.Cluster) {
-			return m.handOver(ctx, cmd, old, put)
+		old, found := p.peer.FSM().Collector(b.ID)
+		put, waiting := p.successorOf(old)
+		isInCluster := b.Cluster == "" || b.Cluster == old.Cluster
+		if found && waiting && isInCluster {
+			return p.handOver(ctx, cmd, old, put)
 		}
 	}
-	return m.peer.Propose(ctx, cmd)
+	return p.peer.Propose(ctx, cmd)
 }
 
 // withRetryAfter adds to the conflict of a client node's registration how rarely the node may repeat it. Only
@@ -143,47 +158,51 @@ func withRetryAfter(body fsm.Body, err error) error {
 }
 
 // inheritContenders makes sure that a young leader has applied the log of earlier terms.
-func (m *Member) inheritContenders(ctx context.Context) error {
-	if !m.contenders.lead(m.peer.Status().Term, time.Now()) {
+func (p *proposer) inheritContenders(ctx context.Context) error {
+	if !p.contenders.lead(p.peer.Status().Term, time.Now()) {
 		return nil
 	}
-	return m.peer.Confirm(ctx)
+	return p.peer.Confirm(ctx)
 }
 
-func (m *Member) proposePut(ctx context.Context, cmd fsm.Command, put fsm.CollectorPut) (fsm.Result, error) {
+func (p *proposer) proposePut(ctx context.Context, cmd fsm.Command, put fsm.CollectorPut) (fsm.Result, error) {
 	if put.ID == "" || put.Node == "" {
-		return m.peer.Propose(ctx, cmd)
+		return p.peer.Propose(ctx, cmd)
 	}
-	old, found := m.peer.FSM().Collector(put.ID)
+	old, found := p.peer.FSM().Collector(put.ID)
 	if !found && put.Port != 0 { // the predecessor may have had a random id
-		old, found = m.peer.FSM().CollectorAt(put.Address, put.Port)
+		old, found = p.peer.FSM().CollectorAt(put.Address, put.Port)
 	}
-	if found && old.Node != put.Node && (m.succeeds(put, old) || m.inherits(ctx, put, old)) && !m.portTaken(put, old) {
-		return m.handOver(ctx, cmd, old, put)
+	hasOtherOwner := found && old.Node != put.Node
+	isSuccessor := hasOtherOwner && (p.succeeds(put, old) || p.inherits(ctx, put, old))
+	if isSuccessor && !p.portTaken(put, old) {
+		return p.handOver(ctx, cmd, old, put)
 	}
-	return m.peer.Propose(ctx, cmd)
+	return p.peer.Propose(ctx, cmd)
 }
 
 // succeeds reports whether a registration takes over a collector of another node without an
 // operator's consent. That is so for a member that replaces a dead member of the same name, for
 // a client node's first token, and for a wiped client node without a token.
-func (m *Member) succeeds(put fsm.CollectorPut, old fsm.Collector) bool {
+func (p *proposer) succeeds(put fsm.CollectorPut, old fsm.Collector) bool {
 	if !old.External {
-		return !put.External && m.peer.Successor(old.Node) == put.Node
+		return !put.External && p.peer.Successor(old.Node) == put.Node
 	}
 	if isFirstToken(put, old) {
 		return true
 	}
-	absent, _ := m.tables.absentees()
+	absent, _ := p.tables.absentees()
 	_, isAbsent := absent[old.ID]
-	return isAbsent && put.External && isTokenlessClient(old) && put.ID == old.ID && put.Cluster == old.Cluster &&
-		put.Address == old.Address && (put.Port == 0 || put.Port == old.Port)
+	mayBeWiped := isAbsent && put.External && isTokenlessClient(old)
+	isSameCollector := put.ID == old.ID && put.Cluster == old.Cluster
+	isSameAddress := put.Address == old.Address && (put.Port == 0 || put.Port == old.Port)
+	return mayBeWiped && isSameCollector && isSameAddress
 }
 
 // inherits reports whether a registration comes from the new device of the site that owns a collector.
-func (m *Member) inherits(ctx context.Context, put fsm.CollectorPut, old fsm.Collector) bool {
+func (p *proposer) inherits(ctx context.Context, put fsm.CollectorPut, old fsm.Collector) bool {
 	return put.External && keyring.IsClient(put.Node) && put.Cluster == old.Cluster &&
-		m.sites.Inherits(m.peer.FSM().View().Table, old, fleet.Heir{Site: httpapi.SiteOf(ctx), Token: put.Token})
+		p.sites.Inherits(p.peer.FSM().View().Table, old, fleet.Heir{Site: httpapi.SiteOf(ctx), Token: put.Token})
 }
 
 // isTokenlessClient reports whether a collector belongs to a client node without a key pair.
@@ -198,44 +217,48 @@ func isFirstToken(put fsm.CollectorPut, old fsm.Collector) bool {
 }
 
 // successorOf returns the waiting registration that would succeed if a collector were deleted.
-func (m *Member) successorOf(old fsm.Collector) (fsm.CollectorPut, bool) {
-	put, waiting := m.contenders.pending(old, time.Now())
-	return put, waiting && !m.portTaken(put, old) && !m.tables.isRevoked(put.Token)
+func (p *proposer) successorOf(old fsm.Collector) (fsm.CollectorPut, bool) {
+	put, waiting := p.contenders.pending(old, time.Now())
+	if !waiting || p.portTaken(put, old) {
+		return put, false
+	}
+	table, _ := p.tables.get()
+	return put, !table.IsRevoked(put.Token)
 }
 
 // portTaken reports whether a third collector has the port that a successor requests.
-func (m *Member) portTaken(put fsm.CollectorPut, old fsm.Collector) bool {
-	other, found := m.peer.FSM().CollectorAt(put.Address, put.Port)
+func (p *proposer) portTaken(put fsm.CollectorPut, old fsm.Collector) bool {
+	other, found := p.peer.FSM().CollectorAt(put.Address, put.Port)
 	return found && other.ID != old.ID
 }
 
 // handOver replaces a collector by its successor, under the request id of cmd. While a server
 // does not know that command, it appends a deletion and a registration to the log back to back.
-func (m *Member) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collector, put fsm.CollectorPut) (fsm.Result, error) {
+func (p *proposer) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collector, put fsm.CollectorPut) (fsm.Result, error) {
 	cmd.Body = fsm.CollectorReplace{ID: old.ID, Node: old.Node, Successor: put}
-	res, err := m.peer.Propose(ctx, cmd)
+	res, err := p.peer.Propose(ctx, cmd)
 	if errors.Is(err, consensus.ErrOutdated) {
 		cmd.Body = put
-		res, err = m.peer.ProposeAfter(ctx, fsm.CollectorDelete{Cluster: old.Cluster, ID: old.ID}, cmd)
+		res, err = p.peer.ProposeAfter(ctx, fsm.CollectorDelete{Cluster: old.Cluster, ID: old.ID}, cmd)
 	}
 	if err == nil {
-		m.contenders.forget(old.ID)
-		m.log.Info("collector handed over to its successor", "collector", put.ID,
-			"from", m.peer.DisplayName(old.Node), "to", m.peer.DisplayName(put.Node))
+		p.contenders.forget(old.ID)
+		p.log.Info("collector handed over to its successor", "collector", put.ID,
+			"from", p.peer.DisplayName(old.Node), "to", p.peer.DisplayName(put.Node))
 	}
 	return res, err
 }
 
 // handOverContested hands over those collectors of a node that other nodes are waiting for. The
 // leader calls it before it removes the node.
-func (m *Member) handOverContested(ctx context.Context, node string) error {
-	if err := m.inheritContenders(ctx); err != nil {
+func (p *proposer) handOverContested(ctx context.Context, node string) error {
+	if err := p.inheritContenders(ctx); err != nil {
 		return err
 	}
-	for _, cluster := range m.peer.FSM().View().Table.Clusters {
+	for _, cluster := range p.peer.FSM().View().Table.Clusters {
 		for _, old := range cluster.Collectors {
-			if put, waiting := m.successorOf(old); waiting && old.Node == node {
-				if _, err := m.handOver(ctx, fsm.Command{}, old, put); err != nil {
+			if put, waiting := p.successorOf(old); waiting && old.Node == node {
+				if _, err := p.handOver(ctx, fsm.Command{}, old, put); err != nil {
 					return err
 				}
 			}

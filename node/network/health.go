@@ -194,7 +194,9 @@ func (m *Member) health(raft consensus.Health) httpapi.Health {
 		Healthy: true, Leader: m.cfg.Name, FailureTolerance: raft.FailureTolerance, Index: m.tables.index(),
 		Nodes: []httpapi.NodeHealth{},
 	}
-	left, c, members := m.left(), m.census(), m.Members().Members
+	left := m.left()
+	c := m.absences.census()
+	members := m.Members().Members
 	absent := map[string]absence{}
 	for _, a := range c.absent {
 		absent[a.id] = a

@@ -2,11 +2,13 @@ package network
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
+	"github.com/bucket-relay/bucket-relay/node/network/fleet"
 )
 
 const (
@@ -102,36 +104,62 @@ func (w *heartbeatWatch) check(now time.Time, term uint64, beats map[fsm.Collect
 	return next
 }
 
+// heartbeatMonitor supplies a heartbeatWatch with heartbeats and probes. Its two loops run concurrently.
+type heartbeatMonitor struct {
+	peer      *consensus.Peer
+	sites     *fleet.Tracker
+	tables    *tableStore
+	machine   *dial.Machine
+	heartbeat time.Duration // the longest delay of a check that is due
+
+	lastReached atomic.Pointer[map[fsm.CollectorID]time.Time] // see heartbeatWatch; nil before the first probe
+}
+
 // absentLoop reports absent collectors to the table store while this node is a raft member. Other
 // nodes learn of them from the servers that they follow.
-func (m *Member) absentLoop() {
+func (h *heartbeatMonitor) absentLoop(ctx context.Context) {
 	var w heartbeatWatch
 	for {
-		peer, table := m.peer.Changed(), m.peer.FSM().Changed()
+		peer, table := h.peer.Changed(), h.peer.FSM().Changed()
 		var again <-chan time.Time
-		if st := m.peer.Status(); st.Role != consensus.RoleFollower {
+		if st := h.peer.Status(); st.Role != consensus.RoleFollower {
 			term := st.Term
 			if st.LeaderID == "" && st.Role != consensus.RoleLeader {
 				term = 0
 			}
-			w.lastReached, _ = m.lastReached.Load().(map[fsm.CollectorID]time.Time)
-			beats := m.peer.FSM().Beats()
-			m.sites.UpdateBeats(beats)
+			if reached := h.lastReached.Load(); reached != nil {
+				w.lastReached = *reached
+			}
+			beats := h.peer.FSM().Beats()
+			h.sites.UpdateBeats(beats)
 			if wait := w.check(time.Now(), term, beats); wait > 0 {
 				// A heartbeat may change the interval without signaling a change.
-				again = time.After(min(wait, m.cfg.Network.Heartbeat))
+				again = time.After(min(wait, h.heartbeat))
 			}
 			if term > 0 {
-				m.tables.setAbsent(w.absent)
+				h.tables.setAbsent(w.absent)
 			}
 		}
 		select {
-		case <-m.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-peer:
 		case <-table:
 		case <-again:
 		}
+	}
+}
+
+// probeLoop periodically probes the collectors without an interval.
+func (h *heartbeatMonitor) probeLoop(ctx context.Context) {
+	var answered map[fsm.CollectorID]time.Time
+	for {
+		sleep(ctx, probeInterval)
+		if ctx.Err() != nil {
+			return
+		}
+		answered = probeReachable(ctx, h.machine, answered, h.peer.FSM().View().Table, h.peer.FSM().Beats())
+		h.lastReached.Store(new(answered))
 	}
 }
 
@@ -152,16 +180,4 @@ func probeReachable(ctx context.Context, from *dial.Machine, before map[fsm.Coll
 		}
 	}
 	return now
-}
-
-// probeLoop periodically probes the collectors without an interval.
-func (m *Member) probeLoop() {
-	var answered map[fsm.CollectorID]time.Time
-	for {
-		if sleep(m.ctx, probeInterval); m.ctx.Err() != nil {
-			return
-		}
-		answered = probeReachable(m.ctx, m.machine, answered, m.peer.FSM().View().Table, m.peer.FSM().Beats())
-		m.lastReached.Store(answered)
-	}
 }

@@ -41,7 +41,8 @@ func findLeftoverKeys(members []membership.Member) (found []leftoverKeys) {
 				l.keys, l.removedBy = append(l.keys, removed...), append(l.removedBy, other.Name)
 			}
 		}
-		if l.keys = slices.Compact(slices.Sorted(slices.Values(l.keys))); len(l.keys) > 0 {
+		l.keys = slices.Compact(slices.Sorted(slices.Values(l.keys)))
+		if len(l.keys) > 0 {
 			found = append(found, l)
 		}
 	}

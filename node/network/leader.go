@@ -38,7 +38,7 @@ func (m *Member) Write(ctx context.Context, body fsm.Body, call func(context.Con
 	}
 	cmd := fsm.Command{ReqID: id, Actor: m.cfg.Name, Body: body}
 	err = m.atLeader(ctx, id, func(ctx context.Context) (err error) {
-		res, err = m.propose(ctx, cmd)
+		res, err = m.proposer.propose(ctx, cmd)
 		return withRetryAfter(body, nameOwner(err, m.peer.DisplayName))
 	}, call)
 	return res, err
@@ -155,7 +155,8 @@ func (m *Member) atLeader(ctx context.Context, requestID string, here func(conte
 			last = err
 		}
 		inDoubt = inDoubt || !errors.Is(err, errNoLeader) && !errors.Is(err, errNoNetworkID)
-		if sleep(retries, leaderCheckInterval); retries.Err() != nil {
+		sleep(retries, leaderCheckInterval)
+		if retries.Err() != nil {
 			return m.noLeader(ctx, last, inDoubt)
 		}
 	}
@@ -244,7 +245,7 @@ func (m *Member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 		outcome = outcomeInDoubt
 	}
 	reason := m.reason(peer)
-	if remedy := m.remedy(); remedy != nil {
+	if remedy := m.absences.census().quorumRemedy(); remedy != nil {
 		reason, outcome = peer.Reason, outcome+"; "+m.cfg.Place().Text(remedy) // without the failed attempts to join the missing nodes
 	}
 	if reason != "" {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"log/slog"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,66 +16,121 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 // The legacy (Node.js) collector forgets its id and port before each heartbeat, so a heartbeat is the
 // same request as a start. The leader distinguishes them by connecting: the collector registers
 // before it listens. See DESIGN.md.
 
-// registerLegacy runs on the leader.
-func (m *Member) registerLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
+// legacyRegistry registers and removes legacy collectors while this node is the leader. Safe for concurrent use.
+type legacyRegistry struct {
+	peer      *consensus.Peer
+	proposer  *proposer
+	machine   *dial.Machine
+	heartbeat time.Duration // the shortest interval that a collector is given
+	log       *slog.Logger
+	offers    *portOffers
+
+	// turn orders the removal of a legacy collector and the heartbeats that are recorded for it in the
+	// background. It is held across a proposal. Without it, a heartbeat could register the collector again.
+	turn longlock.Mutex
+}
+
+// register commits a start or a heartbeat.
+func (l *legacyRegistry) register(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
 	if put.ID != "" {
-		return m.putLegacy(ctx, request, m.measured(put))
+		return l.commitPut(ctx, request, l.measured(put))
 	}
-	host := probeHost(ctx, m.machine, legacyAt(m.peer.FSM().View().Table, put))
+	host := probeHost(ctx, l.machine, legacyAt(l.peer.FSM().View().Table, put))
 	switch {
 	case len(host.listening) > 0 && put.Port == 0:
-		return m.offerPort(ctx, put, host)
+		return l.offerPort(ctx, put, host)
 	case len(host.listening) > 0:
 		put.ID = host.listening[0].ID
-		put = m.measured(put)
+		put = l.measured(put)
 	case len(host.stopped) > 0: // a restart, possibly with another heartbeat interval
 		put.ID = host.stopped[0].ID
 	case len(host.unreachable) > 0: // a firewall hides it from the leader
 		put.ID = host.unreachable[0].ID
-		put = m.measured(put)
+		put = l.measured(put)
 	case put.Port == 0:
-		put.ID, put.SkipPorts = newCollectorID(put.Cluster), m.offers.reserved(put.Address)
+		put.ID = newCollectorID(put.Cluster)
+		put.SkipPorts = l.offers.reserved(put.Address)
 	default:
 		put.NewID = newCollectorID(put.Cluster)
 	}
-	return m.putLegacy(ctx, request, put)
+	return l.commitPut(ctx, request, put)
 }
 
-// putLegacy commits a registration. An empty request id is generated.
-func (m *Member) putLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
-	res, err := m.peer.Propose(ctx, fsm.Command{ReqID: request, Body: put})
+// commitPut commits a registration. An empty request id is generated.
+func (l *legacyRegistry) commitPut(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
+	res, err := l.peer.Propose(ctx, fsm.Command{ReqID: request, Body: put})
 	return httpapi.Registered{ID: string(res.Collector.ID), Port: res.Collector.Port, Index: res.Index}, err
 }
 
+// refresh commits a registration, unless the collector was removed while its port was probed.
+func (l *legacyRegistry) refresh(ctx context.Context, put fsm.CollectorPut) error {
+	l.turn.Lock()
+	defer l.turn.Unlock()
+	if _, found := l.peer.FSM().Collector(put.ID); !found {
+		return nil
+	}
+	_, err := l.commitPut(ctx, "", put)
+	return err
+}
+
 // measured returns the registration as a heartbeat, with the interval measured so far.
-func (m *Member) measured(put fsm.CollectorPut) fsm.CollectorPut {
-	if beat, known := m.peer.FSM().Beats()[put.ID]; known {
-		put.EveryMS = interval(beat, time.Now(), m.cfg.Network.Heartbeat).Milliseconds()
+func (l *legacyRegistry) measured(put fsm.CollectorPut) fsm.CollectorPut {
+	if beat, known := l.peer.FSM().Beats()[put.ID]; known {
+		put.EveryMS = interval(beat, time.Now(), l.heartbeat).Milliseconds()
 	}
 	return put
 }
 
-// removeLegacy runs on the leader. If id is a host alias, the sender is one of the running collectors,
+// remove removes a collector. If id is a host alias, the sender is one of the running collectors,
 // because it exits only after the response.
-func (m *Member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
-	switch running := probeHost(ctx, m.machine, resolveAlias(m.peer.FSM().View().Table, id)).running(); {
+func (l *legacyRegistry) remove(ctx context.Context, request string, id fsm.CollectorID) error {
+	switch running := probeHost(ctx, l.machine, resolveAlias(l.peer.FSM().View().Table, id)).running(); {
 	case len(running) == 1:
 		id = running[0].ID
 	case len(running) > 1:
-		return m.offers.start(ctx, func(ctx context.Context) { m.removeWhenStopped(ctx, running) })
+		return l.offers.start(ctx, func(ctx context.Context) { l.removeWhenStopped(ctx, running) })
 	}
-	return m.deleteLegacy(ctx, request, id)
+	return l.commitDelete(ctx, request, id)
+}
+
+// removeWhenStopped removes the first of the collectors that stops listening.
+func (l *legacyRegistry) removeWhenStopped(ctx context.Context, collectors []fsm.Collector) {
+	var stopped []fsm.Collector
+	hasStopped := func() bool {
+		stopped = probeHost(ctx, l.machine, collectors).stopped
+		return len(stopped) > 0
+	}
+	if !poll(ctx, watchTime, hasStopped) {
+		return
+	}
+	// Several collectors may exit together. Each of their requests removes another one.
+	for _, c := range stopped {
+		if l.commitDelete(ctx, "", c.ID) == nil {
+			return
+		}
+	}
+	l.removeWhenStopped(ctx, slices.DeleteFunc(slices.Clone(collectors), func(c fsm.Collector) bool { return slices.Contains(stopped, c) }))
+}
+
+// commitDelete commits the removal of a collector. An empty request id is generated.
+func (l *legacyRegistry) commitDelete(ctx context.Context, request string, id fsm.CollectorID) error {
+	l.turn.Lock()
+	defer l.turn.Unlock()
+	_, err := l.proposer.propose(ctx, fsm.Command{ReqID: request, Body: fsm.CollectorDelete{ID: id}})
+	return err
 }
 
 // newCollectorID generates an id for a legacy collector.
 func newCollectorID(c fsm.ClusterName) fsm.CollectorID {
-	return fsm.CollectorID(string(c[:min(len(c), 80)]) + "-" + datadir.NewID()[:8])
+	return fsm.CollectorID(derivedPrefix(c) + datadir.NewID()[:8])
 }
 
 // generatedID matches the results of newCollectorID.

@@ -12,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
-	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
 const (
@@ -33,10 +32,6 @@ const (
 // goroutines that watch them. Safe for concurrent use.
 type portOffers struct {
 	jobs chan func(context.Context) // unbuffered, read by loop
-
-	// turn orders the removal of a legacy collector and the heartbeats that are recorded for it in the
-	// background. It is held across a proposal. Without it, a heartbeat could register the collector again.
-	turn longlock.Mutex
 
 	mu    sync.Mutex
 	ports map[string]map[int]bool // by address
@@ -90,7 +85,8 @@ func (o *portOffers) reserve(address string, port int) bool {
 func (o *portOffers) release(address string, port int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if delete(o.ports[address], port); len(o.ports[address]) == 0 {
+	delete(o.ports[address], port)
+	if len(o.ports[address]) == 0 {
 		delete(o.ports, address)
 	}
 }
@@ -107,20 +103,22 @@ func (o *portOffers) reserved(address string) []int {
 // already listens. The request is either that collector's heartbeat or the start of another one.
 // A heartbeat ignores the port in the response, so offerPort offers an unused port, and registers
 // a collector only if that port opens.
-func (m *Member) offerPort(ctx context.Context, put fsm.CollectorPut, host hostProbe) (_ httpapi.Registered, err error) {
+func (l *legacyRegistry) offerPort(ctx context.Context, put fsm.CollectorPut, host hostProbe) (_ httpapi.Registered, err error) {
 	release := func() {}
 	if len(host.stopped) > 0 { // not reserved: a heartbeat must not keep a restarting collector from its queue
 		put.ID, put.Port = host.stopped[0].ID, host.stopped[0].Port
 	} else {
-		if put.Port, err = m.reserveFreePort(ctx, put); err != nil {
+		put.Port, err = l.reserveFreePort(ctx, put)
+		if err != nil {
 			return httpapi.Registered{}, err
 		}
-		put.ID, release = newCollectorID(put.Cluster), func() { m.offers.release(put.Address, put.Port) }
+		put.ID = newCollectorID(put.Cluster)
+		release = func() { l.offers.release(put.Address, put.Port) }
 	}
-	err = m.offers.start(ctx, func(ctx context.Context) {
+	err = l.offers.start(ctx, func(ctx context.Context) {
 		defer release()
-		if err := m.watchOffer(ctx, put); err != nil && ctx.Err() == nil {
-			m.log.Warn("cannot record the registration of a Node.js collector", "cluster", put.Cluster, "address", put.Address, "err", err)
+		if err := l.watchOffer(ctx, put); err != nil && ctx.Err() == nil {
+			l.log.Warn("cannot record the registration of a Node.js collector", "cluster", put.Cluster, "address", put.Address, "err", err)
 		}
 	})
 	if err != nil {
@@ -131,57 +129,58 @@ func (m *Member) offerPort(ctx context.Context, put fsm.CollectorPut, host hostP
 }
 
 // reserveFreePort reserves the lowest port that is not in the table, not on offer and not open.
-func (m *Member) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int, error) {
+func (l *legacyRegistry) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int, error) {
 	tries := 0
 	for port := cmp.Or(put.PortStart, fsm.DefaultPortStart); port <= 65535 && tries < maxOfferTries; port++ {
-		if _, listed := m.peer.FSM().CollectorAt(put.Address, port); listed || !m.offers.reserve(put.Address, port) {
+		if _, listed := l.peer.FSM().CollectorAt(put.Address, port); listed || !l.offers.reserve(put.Address, port) {
 			continue
 		}
 		candidate := fsm.Collector{Address: put.Address, Port: port}
-		if (dial.Dialer{From: m.machine, Timeout: watchPace}).Check(ctx, candidate.HostPort()) != nil {
+		if (dial.Dialer{From: l.machine, Timeout: watchPace}).Check(ctx, candidate.HostPort()) != nil {
 			return port, nil
 		}
-		m.offers.release(put.Address, port)
+		l.offers.release(put.Address, port)
 		tries++
 	}
 	return 0, fmt.Errorf("%w: found no free port at %s", fsm.ErrNoPort, put.Address)
 }
 
 // watchOffer registers the collector of put if its port opens. Otherwise it records a heartbeat.
-func (m *Member) watchOffer(ctx context.Context, put fsm.CollectorPut) error {
+func (l *legacyRegistry) watchOffer(ctx context.Context, put fsm.CollectorPut) error {
 	offered := fsm.Collector{Address: put.Address, Port: put.Port}
 	opened := func() bool {
-		return dial.Dialer{From: m.machine, Timeout: probeTime}.Check(ctx, offered.HostPort()) == nil
+		return dial.Dialer{From: l.machine, Timeout: probeTime}.Check(ctx, offered.HostPort()) == nil
 	}
 	if !poll(ctx, listenTime, opened) {
-		err := m.recordHostBeat(ctx, put)
+		err := l.recordHostBeat(ctx, put)
 		if !poll(ctx, watchTime-listenTime, opened) {
 			return err
 		}
 	}
-	_, err := m.putLegacy(ctx, "", put)
+	_, err := l.commitPut(ctx, "", put)
 	return err
 }
 
 // recordHostBeat records a heartbeat that some collector of a cluster and host sent without a port.
-func (m *Member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error {
+func (l *legacyRegistry) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error {
 	put.Port = 0
-	host := probeHost(ctx, m.machine, legacyAt(m.peer.FSM().View().Table, put))
-	beats := m.peer.FSM().Beats()
+	host := probeHost(ctx, l.machine, legacyAt(l.peer.FSM().View().Table, put))
+	beats := l.peer.FSM().Beats()
 	for _, c := range host.stopped {
 		// Other collectors on the host may have prevented measuring this stopped collector's interval. Assign
 		// it the shortest interval, so that it soon becomes absent.
 		if beats[c.ID].Every >= oneBeat && generatedID.MatchString(string(c.ID)) {
 			stopped := put
-			stopped.ID, stopped.Port, stopped.EveryMS = c.ID, c.Port, m.cfg.Network.Heartbeat.Milliseconds()
-			if err := m.refreshLegacy(ctx, stopped); err != nil {
+			stopped.ID, stopped.Port = c.ID, c.Port
+			stopped.EveryMS = l.heartbeat.Milliseconds()
+			if err := l.refresh(ctx, stopped); err != nil {
 				return err
 			}
 		}
 	}
 	if len(host.listening) == 1 {
 		put.ID, put.Port = host.listening[0].ID, host.listening[0].Port
-		return m.refreshLegacy(ctx, m.measured(put))
+		return l.refresh(ctx, l.measured(put))
 	}
 	if len(host.listening) == 0 {
 		return nil
@@ -190,42 +189,8 @@ func (m *Member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error
 	for _, c := range host.listening {
 		beat.IDs = append(beat.IDs, c.ID)
 	}
-	_, err := m.peer.Propose(ctx, fsm.Command{Body: beat})
+	_, err := l.peer.Propose(ctx, fsm.Command{Body: beat})
 	return err
-}
-
-// refreshLegacy commits a registration, unless the collector was removed while its port was probed.
-func (m *Member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error {
-	m.offers.turn.Lock()
-	defer m.offers.turn.Unlock()
-	if _, found := m.peer.FSM().Collector(put.ID); !found {
-		return nil
-	}
-	_, err := m.putLegacy(ctx, "", put)
-	return err
-}
-
-// deleteLegacy commits the removal of a collector. An empty request id is generated.
-func (m *Member) deleteLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
-	m.offers.turn.Lock()
-	defer m.offers.turn.Unlock()
-	_, err := m.propose(ctx, fsm.Command{ReqID: request, Body: fsm.CollectorDelete{ID: id}})
-	return err
-}
-
-// removeWhenStopped removes the first of the collectors that stops listening.
-func (m *Member) removeWhenStopped(ctx context.Context, collectors []fsm.Collector) {
-	var stopped []fsm.Collector
-	if !poll(ctx, watchTime, func() bool { stopped = probeHost(ctx, m.machine, collectors).stopped; return len(stopped) > 0 }) {
-		return
-	}
-	// Several collectors may exit together. Each of their requests removes another one.
-	for _, c := range stopped {
-		if m.deleteLegacy(ctx, "", c.ID) == nil {
-			return
-		}
-	}
-	m.removeWhenStopped(ctx, slices.DeleteFunc(slices.Clone(collectors), func(c fsm.Collector) bool { return slices.Contains(stopped, c) }))
 }
 
 // poll reports whether a condition becomes true within a time limit.

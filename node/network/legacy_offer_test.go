@@ -25,7 +25,7 @@ func TestHeartbeatOfAHostDoesNotRestoreARemovedCollector(t *testing.T) {
 			}
 			var wg sync.WaitGroup
 			wg.Go(func() {
-				if err := m.recordHostBeat(t.Context(), host); err != nil {
+				if err := m.legacy.recordHostBeat(t.Context(), host); err != nil {
 					t.Error(err)
 				}
 			})

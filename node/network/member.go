@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -33,31 +32,21 @@ const announceTimeout = 2 * time.Second
 // Member connects a full node to its network. It owns raft and gossip, and passes state between
 // them and the node. Neither raft nor gossip depends on the other or on the node. A Member exists only
 // once both are open; see [Network.Member]. Safe for concurrent use.
-//
-// It runs these goroutines: stateLoop passes raft's state to gossip and the node. reachLoop reports
-// unreachable nodes to the uploaders. followLoop polls the table while the node is outside raft.
-// absentLoop watches the heartbeats. probeLoop probes collectors that send no heartbeats.
-// offers.loop watches the ports offered to legacy collectors. sites.Loop saves and shares the sites.
-// censusLoop watches the absent members.
 type Member struct {
 	deps
-	peer        *consensus.Peer
-	pool        *membership.Pool
-	opened      time.Time
-	lastReached atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
+	peer   *consensus.Peer
+	pool   *membership.Pool
+	opened time.Time
 
-	follower   *follower      // polls the table while this node is outside raft
-	sites      *fleet.Tracker // the client nodes
-	orphans    *fleet.Orphans // the client nodes that wait for an adoption
-	offers     *portOffers    // used while this node is the leader
-	contenders contenders     // recorded by every raft member, used by the leader
-	quota      quota          // used while this node is the leader
-	gaps       gapFilter      // owned by stateLoop
-	absences   absenceWatch
-	leftovers  leftoverWatch
+	follower  *follower       // polls the table while this node is outside raft
+	sites     *fleet.Tracker  // the client nodes
+	orphans   *fleet.Orphans  // the client nodes that wait for an adoption
+	proposer  *proposer       // used while this node is the leader
+	legacy    *legacyRegistry // likewise
+	absences  *absenceWatch
+	leftovers leftoverWatch
 
-	ctx  context.Context // ends when close begins
-	stop context.CancelFunc
+	stop context.CancelFunc // ends the loops
 	wg   sync.WaitGroup
 }
 
@@ -67,9 +56,10 @@ type Member struct {
 func openMember(ctx context.Context, s deps, http string) (_ *Member, err error) {
 	log := s.log
 	s.log = log.With("component", "network")
-	m := &Member{deps: s, opened: time.Now(), offers: newPortOffers()}
+	m := &Member{deps: s, opened: time.Now()}
 	m.follower = newFollower(s, m.tableServers, m.checkNetwork)
-	m.ctx, m.stop = context.WithCancel(context.Background())
+	lifetime, stop := context.WithCancel(context.Background())
+	m.stop = stop
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, m.close(context.WithoutCancel(ctx)))
@@ -77,12 +67,13 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 	}()
 	cfg, id := s.cfg, s.id.Get()
 	view := newMembershipView(voters.Member{ID: id.NodeID, Name: id.Name, Incarnation: id.Incarnation, Expect: s.expected(), Alive: true})
+	contested := new(contenders)
 	m.peer, err = consensus.Open(ctx, consensus.Config{
 		NodeID: id.NodeID, Name: id.Name, NetworkID: id.NetworkID, Generation: s.generation,
 		Dir: filepath.Join(cfg.DataDir, datadir.RaftDir), Listen: cfg.Raft, Advertise: cfg.Advertised(cfg.Raft),
 		Expect: s.expected(), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
-		Contested: m.contenders.recorder(time.Now()),
-		Members:   view, Ask: m.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{s.machine, s.guard}, Logger: log.With("component", "raft"),
+		Contested: contested.recorder(time.Now()),
+		Members:   view, Ask: s.clients.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{s.machine, s.guard}, Logger: log.With("component", "raft"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
@@ -94,15 +85,7 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
 	view.attach(m.pool)
-	m.sites = m.newTracker()
-	m.follower.onTable = func(table *httpapi.Clusters) { m.sites.Announce(table.Members) }
-	m.orphans = fleet.NewOrphans(m.sites)
-	m.names.Attach(naming.Roster{Members: m.memberNames, Sites: m.sites.List})
-	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop, m.censusLoop} {
-		m.wg.Go(loop)
-	}
-	m.wg.Go(func() { m.sites.Loop(m.ctx) })
-	m.wg.Go(func() { m.offers.loop(m.ctx) })
+	m.start(lifetime, contested)
 	m.log.Info("raft and gossip started", "raft", m.peer.Addr(), "gossip", m.pool.Addr(), "network_id", id.NetworkID)
 	return m, nil
 }
@@ -137,6 +120,38 @@ func portOf(address string) (int, error) {
 		return 0, err
 	}
 	return strconv.Atoi(text)
+}
+
+// start constructs the parts that need raft and gossip, and starts the member's loops, which run until ctx ends.
+func (m *Member) start(ctx context.Context, contested *contenders) {
+	settings := m.cfg.Network
+	m.sites = m.newTracker()
+	m.follower.onTable = func(table *httpapi.Clusters) { m.sites.Announce(table.Members) }
+	m.orphans = fleet.NewOrphans(m.sites)
+	m.proposer = &proposer{peer: m.peer, tables: m.tables, sites: m.sites, log: m.log, contenders: contested}
+	m.legacy = &legacyRegistry{
+		peer: m.peer, proposer: m.proposer, machine: m.machine, heartbeat: settings.Heartbeat, log: m.log, offers: newPortOffers(),
+	}
+	m.absences = &absenceWatch{
+		dataDir: m.cfg.DataDir, policy: voters.Policy{MaxVoters: settings.MaxVoters, DeadAfter: settings.DeadAfter},
+		id: m.id, peer: m.peer, pool: m.pool, leaderName: m.leaderName, tables: m.tables, names: m.names,
+		generation: m.generation, watcher: m.watcher, clients: m.clients, log: m.log,
+	}
+	heartbeats := &heartbeatMonitor{peer: m.peer, sites: m.sites, tables: m.tables, machine: m.machine, heartbeat: settings.Heartbeat}
+	m.names.Attach(naming.Roster{Members: m.memberNames, Sites: m.sites.List})
+
+	for _, loop := range []func(context.Context){
+		m.stateLoop,           // passes raft's state to gossip and the node
+		m.reachLoop,           // reports unreachable nodes to the uploaders
+		m.followLoop,          // polls the table while the node is outside raft
+		heartbeats.absentLoop, // watches the heartbeats
+		heartbeats.probeLoop,  // probes collectors that send no heartbeats
+		m.absences.loop,       // watches the absent members
+		m.sites.Loop,          // saves and shares the sites
+		m.legacy.offers.loop,  // watches the ports offered to legacy collectors
+	} {
+		m.wg.Go(func() { loop(ctx) })
+	}
 }
 
 // newTracker returns the member's records of sites. Raft and gossip must be open.

@@ -2,10 +2,10 @@ package network
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -15,8 +15,10 @@ import (
 )
 
 // stateLoop passes every change of raft's state to gossip, the node and the log.
-func (m *Member) stateLoop() {
-	known, leader := map[string]string{}, ""
+func (m *Member) stateLoop(ctx context.Context) {
+	known := map[string]string{}
+	var leader string
+	var gaps gapFilter
 	for {
 		// Get the channels before reading the state, so that a change in between triggers another
 		// iteration.
@@ -34,15 +36,15 @@ func (m *Member) stateLoop() {
 			m.log.Info("the network has a leader", "leader", cmp.Or(m.leaderName(), m.peer.DisplayName(leader)), "term", st.Term)
 		}
 		if st.Role == consensus.RoleLeader {
-			m.contenders.lead(st.Term, time.Now())
+			m.proposer.contenders.lead(st.Term, time.Now())
 		}
 		m.names.Record(m.memberNames())
 		var release <-chan time.Time
-		if wait := m.publishView(known); wait > 0 {
+		if wait := m.publishView(known, &gaps); wait > 0 {
 			release = time.After(wait)
 		}
 		select {
-		case <-m.ctx.Done():
+		case <-ctx.Done():
 			return
 		case err := <-m.peer.Failed():
 			m.host.Fail(err)
@@ -57,7 +59,7 @@ func (m *Member) stateLoop() {
 // publishView publishes raft's table, and makes gossip forget the nodes that were removed since the
 // last call. known maps the ids of the catalogue to names, and publishView updates it. If the table
 // is withheld during a handover, publishView returns when to try again.
-func (m *Member) publishView(known map[string]string) (wait time.Duration) {
+func (m *Member) publishView(known map[string]string, gaps *gapFilter) (wait time.Duration) {
 	view := m.peer.FSM().View()
 	if view.NetworkID != "" { // before the table, because uploaders record which network a table belongs to
 		m.generation.RecordLog()
@@ -69,8 +71,8 @@ func (m *Member) publishView(known map[string]string) (wait time.Duration) {
 	if isReplaying(current, view, m.id.Get().NodeID) {
 		return 0
 	}
-	wait = m.gaps.delay(current, view.Table, time.Now(), func(c fsm.Collector) time.Duration {
-		if !m.hasOlderMembers() {
+	wait = gaps.delay(current, view.Table, time.Now(), func(c fsm.Collector) time.Duration {
+		if m.CheckLevel(fsm.LevelHandover) == nil { // no member hands a collector over in two steps
 			return 0
 		}
 		return expectedGap(c, known[c.Node], m.pool.Members())
@@ -107,17 +109,10 @@ func (m *Member) joined(networkID string) error {
 	return nil
 }
 
-// hasOlderMembers reports whether some member may hand a collector over in two steps.
-func (m *Member) hasOlderMembers() bool {
-	return len(m.peer.Outdated(fsm.LevelHandover)) > 0 || slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
-		return one.Reachable() && one.Level < fsm.LevelHandover
-	})
-}
-
 // reachLoop reports the nodes that gossip cannot reach to the uploaders, after every change.
 // Suspect nodes are included. That only lowers the rank of their collectors, and takes effect half
 // a second before gossip declares them failed.
-func (m *Member) reachLoop() {
+func (m *Member) reachLoop(ctx context.Context) {
 	for {
 		changed := m.pool.Changed()
 		m.meetGenerations()
@@ -131,7 +126,7 @@ func (m *Member) reachLoop() {
 		m.tables.setUnreachable(out)
 		m.host.DownChanged()
 		select {
-		case <-m.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-changed:
 		}
@@ -167,16 +162,16 @@ func (m *Member) newestGeneration(networkID string) datadir.Encounter {
 // followLoop follows the table over HTTP while this node is outside raft's configuration. Most
 // nodes of a large network therefore put no replication load on the leader. A raft server follows
 // too while its disk keeps it from replicating, so that it learns of new collectors and revoked tokens.
-func (m *Member) followLoop() {
+func (m *Member) followLoop(ctx context.Context) {
 	following := func() bool {
 		st := m.peer.Status()
 		return st.Role == consensus.RoleFollower || st.NoDisk
 	}
 	for {
 		changed := m.peer.Changed()
-		m.follower.follow(m.ctx, following)
+		m.follower.follow(ctx, following)
 		select {
-		case <-m.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-changed:
 		case <-time.After(time.Second):

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
@@ -66,7 +67,7 @@ func findMoves(stored map[string]assignment, table fsm.Table, nodeID string, cha
 		if listed, ok := table.Collector(id); ok {
 			return listed.Cluster == c.Cluster && listed.Node == nodeID
 		}
-		return isDerivedFor(c.Cluster, id) // the saved table may be missing or old
+		return httpapi.IsDerivedID(string(c.Cluster), string(id)) // the saved table may be missing or old
 	}
 	for _, matches := range []func(to, from string) bool{
 		func(to, from string) bool { return owners[to] == stored[from].ID },

@@ -119,7 +119,8 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	if n.isStatic() {
 		return n, nil
 	}
-	if n.roster = openRoster(n.deps); cfg.Kind() == config.KindMember {
+	n.roster = openRoster(n.deps)
+	if cfg.Kind() == config.KindMember {
 		n.addresses = fleet.OpenAddresses(filepath.Join(cfg.DataDir, datadir.AddressesFile), id.Get().NodeID, cfg.SiteURLs(), log)
 	}
 	n.tables = openTableStore(cfg.DataDir, log)
@@ -196,7 +197,8 @@ func (n *Network) tryMember(ctx context.Context) error {
 func (n *Network) openLoop() {
 	var backoff retry.Backoff
 	for {
-		if sleep(n.lifetime, backoff.Next(retry.Poll)); n.lifetime.Err() != nil || n.reopenMember() {
+		sleep(n.lifetime, backoff.Next(retry.Poll))
+		if n.lifetime.Err() != nil || n.reopenMember() {
 			return
 		}
 	}

@@ -70,7 +70,8 @@ func (n *Network) otherMember(one httpapi.Member) Other {
 
 func (n *Network) other(o Other, address string) Other {
 	c, err := n.clients.get(address)
-	if o.Client = c; err != nil {
+	o.Client = c
+	if err != nil {
 		o.Client, o.Why = nil, err.Error()
 	}
 	return o
@@ -136,7 +137,9 @@ func (n *Network) Members() (httpapi.Members, error) {
 	if err != nil {
 		return httpapi.Members{}, err
 	}
-	out, c, notes := m.Members(), m.census(), map[string]string{}
+	out := m.Members()
+	c := m.absences.census()
+	notes := map[string]string{}
 	for _, a := range c.absent {
 		notes[a.id] = c.describe(a) + "; " + m.cfg.Place().Text(c.condition(a).RemedyText())
 	}

@@ -103,8 +103,8 @@ func (n raftNetwork) Dial(ctx context.Context, address string) (net.Conn, error)
 const probeVersion = 1
 
 // queryBootstrap sends a bootstrap probe to the node whose admin API is at http.
-func (m *Member) queryBootstrap(ctx context.Context, http string, q voters.Query) (voters.Answer, error) {
-	c, err := m.clients.get(http)
+func (p *clientPool) queryBootstrap(ctx context.Context, http string, q voters.Query) (voters.Answer, error) {
+	c, err := p.get(http)
 	if err != nil {
 		return voters.Answer{}, err
 	}

@@ -110,11 +110,6 @@ func derivedPrefix(cluster fsm.ClusterName) string {
 	return string(cluster[:min(len(cluster), 80)]) + "-"
 }
 
-// isDerivedFor reports whether an id has the form that deriveID gives the collectors of a cluster.
-func isDerivedFor(cluster fsm.ClusterName, id fsm.CollectorID) bool {
-	return httpapi.IsDerivedID(string(cluster), string(id))
-}
-
 // switchID switches a collector that has never been registered to the next derived id. It closes
 // the collector, and the next registration attempt reopens it.
 func (r *registrar) switchID(ctx context.Context) error {
@@ -151,7 +146,8 @@ func (r *registrar) skipPort() {
 // close closes the collector if it is open.
 func (r *registrar) close(ctx context.Context) error {
 	closeCollector := r.closeCollector
-	if r.closeCollector = nil; closeCollector == nil {
+	r.closeCollector = nil
+	if closeCollector == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, reopenTime)
@@ -299,7 +295,8 @@ func (r *registrar) checkDelisted(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.isListed = nil; !listed {
+	r.isListed = nil
+	if !listed {
 		r.delisted.Store(new(time.Now()))
 		r.log.Warn("the collector was removed from the table while this node was down, and may have missed files", "collector", known.ID)
 	}

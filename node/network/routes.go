@@ -1,12 +1,15 @@
 package network
 
 import (
+	"context"
+	"fmt"
 	"net/http"
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 )
 
 // Handlers returns the handlers of the admin API for members, clusters, collectors and snapshots. A static
@@ -101,10 +104,13 @@ func (n *Network) serveLeave(w http.ResponseWriter, r *admin.Request) error {
 	return admin.Changed(w, r, "node left", "")
 }
 
-func (m *Member) serveProbe(w http.ResponseWriter, r *admin.Request, q httpapi.Probe) error {
-	response, err := m.Probe(r.Context(), q)
-	if err != nil {
-		return err
+// serveProbe responds to the bootstrap probe of another node.
+func (m *Member) serveProbe(w http.ResponseWriter, _ *admin.Request, q httpapi.Probe) error {
+	var response httpapi.ProbeAnswer
+	if q.Version == probeVersion {
+		response = httpapi.ProbeAnswer(m.peer.Answer(voters.Query{From: q.From, Name: q.Name, Expect: q.Expect, Members: q.Members}))
+	} else {
+		response.Reason = fmt.Sprintf("it uses bootstrap protocol version %d, not %d", probeVersion, q.Version)
 	}
 	if response.Members == nil {
 		response.Members = []string{}
@@ -129,11 +135,15 @@ func (n *Network) servePutCluster(w http.ResponseWriter, r *admin.Request) error
 	return admin.Changed(w, r, "cluster set", r.PathValue("name"))
 }
 
+// serveDeleteCluster removes a cluster. It returns ErrConflict if the cluster has collectors.
 func (m *Member) serveDeleteCluster(w http.ResponseWriter, r *admin.Request) error {
-	if err := m.DeleteCluster(r.Context(), r.PathValue("name")); err != nil {
+	name := r.PathValue("name")
+	_, err := m.Write(r.Context(), fsm.ClusterDelete{Name: fsm.ClusterName(name)},
+		func(ctx context.Context, c *httpapi.Client) error { return c.DeleteCluster(ctx, name) })
+	if err != nil {
 		return err
 	}
-	return admin.Changed(w, r, "cluster removed", r.PathValue("name"))
+	return admin.Changed(w, r, "cluster removed", name)
 }
 
 func (n *Network) servePutCollector(w http.ResponseWriter, r *admin.Request) error {
@@ -181,14 +191,17 @@ func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) e
 
 // serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain.
 func (m *Member) serveDrain(w http.ResponseWriter, r *admin.Request, undo bool) error {
-	if err := m.DrainCollector(r.Context(), r.PathValue("name"), r.PathValue("id"), !undo); err != nil {
+	cluster, id := r.PathValue("name"), r.PathValue("id")
+	state, action := fsm.StateDraining, "collector draining"
+	if undo {
+		state, action = fsm.StateActive, "collector no longer draining"
+	}
+	_, err := m.Write(r.Context(), fsm.CollectorState{Cluster: fsm.ClusterName(cluster), ID: fsm.CollectorID(id), State: state},
+		func(ctx context.Context, c *httpapi.Client) error { return c.DrainIn(ctx, cluster, id, !undo) })
+	if err != nil {
 		return err
 	}
-	action := "collector draining"
-	if undo {
-		action = "collector no longer draining"
-	}
-	return admin.Changed(w, r, action, r.PathValue("id"))
+	return admin.Changed(w, r, action, id)
 }
 
 // checkCurrentOwner is like [admin.Request.AuthorizeOwner], but looks up the owner in the current table.

@@ -67,7 +67,7 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	case m != nil && reason != "" && m.peer.Status().NoDisk:
 		remedy = message.Of(remedyDisk)
 	case m != nil && reason != "":
-		remedy = message.First(m.waitCondition().RemedyText(), m.remedy())
+		remedy = message.First(m.waitCondition().RemedyText(), m.absences.census().quorumRemedy())
 	}
 	if reason == "" {
 		return spool.Condition{}
@@ -104,7 +104,7 @@ func (n *Network) Fault() spool.Condition {
 			return spool.Stuck(spool.CodeNetwork, r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
 		}
 	}
-	return spool.Worst(m.waitFault(), m.splitFault(), m.keyFault(), m.tablelessFault(), n.claimFault(m), m.orphans.Fault(), m.census().recoveryFault())
+	return spool.Worst(m.waitFault(), m.splitFault(), m.keyFault(), m.tablelessFault(), n.claimFault(m), m.orphans.Fault(), m.absences.census().recoveryFault())
 }
 
 // claimFault reports that sites have a newer table than the leader.
@@ -141,7 +141,7 @@ func (n *Network) BriefAbsences() (all []MemberProblem) {
 // census returns the member's census, or the zero value on other nodes.
 func (n *Network) census() census {
 	if m, _ := n.parts(); m != nil {
-		return m.census()
+		return m.absences.census()
 	}
 	return census{}
 }

@@ -35,7 +35,11 @@ func (n *Network) Down() map[fsm.CollectorID]bool { return n.tables.down() }
 // Clusters returns the table in its wire format, with the liveness of the collectors.
 func (n *Network) Clusters() httpapi.Clusters {
 	table, _ := n.tables.get()
-	out := httpapi.NewClusters(table, n.alive())
+	var alive func(fsm.Collector) bool // only a member knows the liveness
+	if m, _ := n.parts(); m != nil {
+		alive = m.alive()
+	}
+	out := httpapi.NewClusters(table, alive)
 	out.MarkAbsent(n.tables.absentees())
 	out.NetworkID = n.ID()
 	if n.cfg.Kind() == config.KindClient {
@@ -52,15 +56,6 @@ func (n *Network) Clusters() httpapi.Clusters {
 		}
 	}
 	return out
-}
-
-// alive returns a function that reports whether a collector's node is reachable. It returns nil
-// unless this node is a member.
-func (n *Network) alive() func(fsm.Collector) bool {
-	if m, _ := n.parts(); m != nil {
-		return m.alive()
-	}
-	return nil
 }
 
 // Confirm calls [Member.Confirm], or returns the error of [Network.Member].
@@ -115,7 +110,7 @@ func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (o
 	request := cmp.Or(httpapi.RequestID(ctx), datadir.NewID())
 	err = m.atLeader(ctx, request,
 		func(ctx context.Context) (err error) {
-			out, err = m.registerLegacy(ctx, request, put)
+			out, err = m.legacy.register(ctx, request, put)
 			return err
 		},
 		func(ctx context.Context, c *httpapi.Client) (err error) {
@@ -142,7 +137,7 @@ func (n *Network) Unregister(ctx context.Context, id string) error {
 	}
 	request := cmp.Or(httpapi.RequestID(ctx), datadir.NewID())
 	return m.atLeader(ctx, request,
-		func(ctx context.Context) error { return m.removeLegacy(ctx, request, fsm.CollectorID(id)) },
+		func(ctx context.Context) error { return m.legacy.remove(ctx, request, fsm.CollectorID(id)) },
 		func(ctx context.Context, c *httpapi.Client) error { return c.Remove(ctx, id) })
 }
 

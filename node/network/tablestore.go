@@ -91,11 +91,6 @@ func (s *tableStore) index() uint64 {
 	return t.Index
 }
 
-func (s *tableStore) isRevoked(id string) bool {
-	t, _ := s.get()
-	return t.IsRevoked(id)
-}
-
 // offer installs t if it is newer than the current table, and reports whether it did. An older
 // table is normal, because one source may lag behind another.
 func (s *tableStore) offer(t fsm.Table) bool {
@@ -291,7 +286,8 @@ func (s *tableStore) saveLoop(stop <-chan struct{}) {
 		}
 		select {
 		case <-stop:
-			if stopped = true; len(s.dirty) == 0 && !failing {
+			stopped = true
+			if len(s.dirty) == 0 && !failing {
 				return
 			}
 		case <-s.dirty:
@@ -299,7 +295,8 @@ func (s *tableStore) saveLoop(stop <-chan struct{}) {
 		}
 		err := s.save()
 		if (err != nil) != failing {
-			if failing = err != nil; failing {
+			failing = err != nil
+			if failing {
 				s.log.Warn("cannot save the table; after a restart without the network, this node would use an older table", "path", s.path, "err", err)
 			}
 		}
