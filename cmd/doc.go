@@ -1,4 +1,5 @@
-// Package cmd has no code. Its directories hold the programs bucket-relay and bucket-demo.
+// Package cmd has no code. Its directories hold three programs: bucket-relay is the product, bucket-demo runs the
+// demo, and bucket-compare measures the relay against other tools. bucket-compare is a separate module.
 //
 // # Stability
 //

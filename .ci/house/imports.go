@@ -24,13 +24,17 @@ var allowedImports = map[string][]string{
 	"spool":      {},
 	"fsm":        {},
 
+	"cmd/bucket-compare": {"node/nodetest/wan"}, // a separate module, which runs the relay as a program
+
 	"cmd/bucket-relay/internal/cli/console": {},
 	"cmd/bucket-relay/systemtest": { // simulated sites implement network.Host, and send and receive files
 		"node", "httpapi", "=spool", "spool/bucket", "spool/sidecar/each", "spool/sidecar/fetch",
 		"spool/sidecar/remote", "spool/inbox", "fsm", "spool/sidecar/remote/remotetest",
 	},
-	"cmd/bucket-relay/internal/bench":    {"cmd/bucket-relay/internal/cli/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
-	"cmd/bucket-relay/internal/selftest": {"cmd/bucket-relay/internal/cli/console", "node/machine/service", "=spool", "=spool/disk", "spool/inbox"}, // exercises the node's own code
+	"cmd/bucket-relay/internal/bench": {"cmd/bucket-relay/internal/cli/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
+	"cmd/bucket-relay/internal/selftest": { // exercises the node's own code
+		"cmd/bucket-relay/internal/cli/console", "node/machine/service", "=spool", "=spool/disk", "spool/inbox",
+	},
 	"cmd/bucket-relay/internal/send": { // only a test imports spool/inbox
 		"node/config", "node/sending/httplink", "node/config/routing", "httpapi", "=spool", "spool/disk", "spool/inbox",
 		"fsm",
@@ -45,19 +49,21 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/internal/setup/rotation": {"cmd", "node", "httpapi", "=spool"},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
-	"node/nodetest":                  {},
-	"node/nodetest/simnet":           {"httpapi/dial"},
-	"node/nodetest/ordertest":        {"node", "httpapi", "spool", "fsm"},
-	"node/keyring":                   {"=spool", "httpapi/dial"},
-	"node/machine/datadir":           {},
-	"node/machine/service":           {},
-	"node/config/sendwindow":         {},
-	"node/health":                    {"=spool"},
-	"node/history":                   {"=spool", "=spool/disk", "=spool/outbox"},
-	"node/internal/display":          {"=httpapi", "=spool", "fsm"},
-	"node/config/routing":            {"spool", "fsm"},
-	"node/config":                    {"node/config/sendwindow", "node/keyring", "node/config/routing", "node/machine/service", "spool", "fsm"},
-	"node/config/preflight":          {"node/config", "node/machine/datadir", "node/keyring", "node/machine/service", "httpapi/dial", "=spool"}, // only a test imports keyring
+	"node/nodetest":           {},
+	"node/nodetest/simnet":    {"httpapi/dial"},
+	"node/nodetest/ordertest": {"node", "httpapi", "spool", "fsm"},
+	"node/keyring":            {"=spool", "httpapi/dial"},
+	"node/machine/datadir":    {},
+	"node/machine/service":    {},
+	"node/config/sendwindow":  {},
+	"node/health":             {"=spool"},
+	"node/history":            {"=spool", "=spool/disk", "=spool/outbox"},
+	"node/internal/display":   {"=httpapi", "=spool", "fsm"},
+	"node/config/routing":     {"spool", "fsm"},
+	"node/config":             {"node/config/sendwindow", "node/keyring", "node/config/routing", "node/machine/service", "spool", "fsm"},
+	"node/config/preflight": { // only a test imports keyring
+		"node/config", "node/machine/datadir", "node/keyring", "node/machine/service", "httpapi/dial", "=spool",
+	},
 	"node/sending/httplink":          {"node/nodetest/linktest", "httpapi", "spool"},
 	"node/nodetest/linktest":         {"httpapi", "spool"},
 	"node/sending/delivery/schedule": {},
@@ -79,7 +85,9 @@ var allowedImports = map[string][]string{
 		"node/internal/apierror", "node/internal/display", "node/network/naming", "node/access", "node/config",
 		"node/network/consensus", "node/machine/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm",
 	},
-	"node/network/site":       {"node/access", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir
+	"node/network/site": { // only a test imports datadir
+		"node/access", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool", "fsm",
+	},
 	"node/network/generation": {"node/network/consensus", "node/machine/datadir", "httpapi", "=spool", "fsm", "node/network/consensus/voters"},
 	"node/network": {
 		"node/internal/apierror", "node/internal/display", "node/network/naming", "node/access", "node/config",
@@ -143,7 +151,9 @@ var allowedImports = map[string][]string{
 	"spool/copydir": {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote"},
 	"spool/sidecar": {"=spool", "spool/disk", "=spool/sidecar/remote"},
 
-	"spool/sidecar/remote":            {"=spool", "spool/disk", "spool/copydir", "spool/sidecar/remote/remotetest"}, // only the conformance suite imports copydir
+	"spool/sidecar/remote": { // only the conformance suite imports copydir
+		"=spool", "spool/disk", "spool/copydir", "spool/sidecar/remote/remotetest",
+	},
 	"spool/sidecar/remote/s3":         {"=spool", "=spool/sidecar/remote"},
 	"spool/sidecar/remote/sftp":       {"=spool", "=spool/sidecar/remote"},
 	"spool/sidecar/remote/remotetest": {"spool/sidecar/remote", "node/nodetest", "spool/sidecar/remote/sftp", "spool/sidecar/remote/s3"},
@@ -173,7 +183,7 @@ var reserved = map[string][]string{
 	"github.com/pkg/sftp":              {"spool/sidecar/remote/sftp", "spool/sidecar/remote/remotetest"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
 	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/internal/bench"},
-	"os/user":                          {"spool/disk/userdb", "cmd/bucket-relay/systemtest", "spool/sidecar/remote/remotetest"},
+	"os/user":                          {"spool/disk/userdb", "cmd/bucket-compare", "cmd/bucket-relay/systemtest", "spool/sidecar/remote/remotetest"},
 	"net/http":                         {"httpapi", "node", "cmd", "spool/sidecar/each", "spool/sidecar/remote"},
 	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }

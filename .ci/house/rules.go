@@ -52,12 +52,13 @@ func supportsTests(file string) bool {
 // mustUseDisk reports whether a file has to write through spool/disk.
 func mustUseDisk(file string) bool {
 	isDisk := matches("spool/disk/*.go", file) || matches("spool/disk/safepath/*.go", file)
-	demo := strings.HasPrefix(file, "cmd/bucket-demo/") // the demo services use files like any other program
+	// The demo services and the comparisons use files like any other program.
+	isUser := within(file, "cmd/bucket-demo") || within(file, "cmd/bucket-compare")
 	// The benchmark's reference copy and its producer must be independent of the relay's code.
 	limit := matches("cmd/bucket-relay/internal/bench/limit*.go", file)
 	// The history syncs only at a start and a stop, and detects what a power cut has lost.
 	history := matches("node/history/*.go", file)
-	return !supportsTests(file) && !isDisk && !history && !demo && !limit
+	return !supportsTests(file) && !isDisk && !history && !isUser && !limit
 }
 
 func matches(pattern, file string) bool {

@@ -16,6 +16,8 @@ func TestCheckFindsViolations(t *testing.T) {
 			`package main; import _ "github.com/bucket-relay/bucket-relay/spool/inbox"`, "cmd may not import spool/inbox"},
 		"package with an allowed prefix": {"cmd/bucket-relay/a.go",
 			`package main; import _ "github.com/bucket-relay/bucket-relay/spool/bucketful"`, "cmd may not import spool/bucketful"},
+		"the comparison imports the relay": {"cmd/bucket-compare/a.go",
+			`package main; import _ "github.com/bucket-relay/bucket-relay/node"`, "cmd/bucket-compare may not import node"},
 		"import in a test": {"spool/a_test.go",
 			`package spool; import _ "github.com/bucket-relay/bucket-relay/node"`, "spool may not import node"},
 		"subdirectory with its own rules": {"node/sending/delivery/a.go",

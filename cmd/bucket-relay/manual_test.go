@@ -27,7 +27,7 @@ var (
 var notCommands = []string{
 	"--fsync", "--remove-source-files", "--inplace", "--append", "--partial", // rsync
 	"--cacert", `--cacert ca.pem -u ":$TOKEN"`, // curl
-	"--profiles", "--tools", "--baseline", "--workloads", "--jobs", "--window", "--limit", "--large", // .ci/compare
+	"--profiles", "--tools", "--baseline", "--workloads", "--jobs", "--window", "--limit", "--large", // bucket-compare
 	"token renewed", "token refused", "token rejected", "token does not permit sending to cluster", "sites of another network …", // messages
 }
 

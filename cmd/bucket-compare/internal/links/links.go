@@ -1,70 +1,113 @@
 //go:build linux
 
-// Command links measures bucket-relay, rsync and Syncthing over emulated links, and prints Markdown
-// tables. ../benchmarks builds and runs it, and deploy/manual/benchmarks.md describes the method.
-//
-// A trial is one run of one workload with one tool. Each trial has its own link, directories and
-// processes. All tools run in the link's network namespaces, which have no other route.
-package main
+package links
 
 import (
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
-	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
 )
 
-// options holds the command line flags.
-type options struct {
-	relay, baseline, dir       string
+// Help describes the subcommand.
+const Help = `Sends files from a site to a centre over emulated links, with bucket-relay,
+rsync and Syncthing, and measures the time and the IP bytes. The tools run in
+network namespaces that have no other route. The defaults take about ten minutes.
+
+Needs root, iproute2, rsync, OpenSSH and Syncthing.
+
+Profiles, which apply to readings, logs and large:
+  wan   100 Mbit/s, 80 ms round trip
+  lte   5 Mbit/s, 60 ms, 1 % loss
+  sat   1 Mbit/s, 600 ms
+  2g    64 kbit/s, 500 ms
+
+Tools:
+  relay, relay-tunnel           bucket-relay, without and with a tunnel
+  processed, processed-tunnel   the same with "acknowledge: processed"
+  baseline, baseline-tunnel     the binary of --baseline, if it is set
+  rsync, rsync-open             rsync -z over a new or an open ssh connection
+  syncthing                     a send-only and a receive-only folder
+
+Workloads:
+  readings, logs, large   a backlog of small JSON files or CSV logs, or one large file
+  second, minute          one reading per second or minute
+  idle, stopped           no new files, without and with unread files in the inbox
+  versions                a file replaces its previous version (needs sqlite3)
+  tree, tree-large        the first copy of 100,000 or a million files
+  tree-new                one new file in a copied tree
+
+A quick check:
+  sudo bin/bucket-compare links --scale 0.01 --profiles lte --workloads readings
+`
+
+// Comparison holds the flags of the subcommand.
+type Comparison struct {
+	harness.Options
+	baseline                   string
 	profiles, tools, workloads []string
-	runs, jobs                 int
-	scale                      float64
+	jobs                       int
 	window                     time.Duration // of the steady workloads, before scaling
 	limit                      time.Duration // for each wait of a trial
 }
 
-func main() {
-	o, err := parseFlags(os.Args[1:])
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "links:", err)
-		os.Exit(2)
+// Parse defines the subcommand's flags, and sets c from args.
+func (c *Comparison) Parse(flags *flag.FlagSet, args []string) error {
+	c.Runs = 1
+	flags.StringVar(&c.baseline, "baseline", "", "`path` of another version of bucket-relay, to measure in the same run")
+	listFlag(flags, &c.profiles, "profiles", []string{"wan", "lte", "sat", "2g"})
+	listFlag(flags, &c.tools, "tools",
+		[]string{"relay", "relay-tunnel", "baseline", "baseline-tunnel", "rsync", "rsync-open", "syncthing"},
+		"processed", "processed-tunnel")
+	listFlag(flags, &c.workloads, "workloads", []string{"readings", "logs", "large", "second", "minute", "idle"},
+		"stopped", "versions", "tree", "tree-new", "tree-large")
+	flags.IntVar(&c.jobs, "jobs", 8, "number of backlogs that cross slow links at the same time")
+	flags.DurationVar(&c.window, "window", 10*time.Minute, "duration of minute, idle, stopped and tree-new; --scale shortens it")
+	flags.DurationVar(&c.limit, "limit", 2*time.Minute, "time after which a start or a delivery counts as failed")
+	err := c.Options.Parse(flags, args)
+	if c.jobs < 1 || c.window <= 0 || c.limit <= 0 {
+		err = errors.Join(err, errors.New("--jobs, --window and --limit must be positive"))
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, o); err != nil {
-		fmt.Fprintln(os.Stderr, "links:", err)
-		os.Exit(1)
+	if err == nil && len(selectTools(c)) == 0 {
+		err = errors.Join(err, errors.New("the selected tools need --baseline"))
 	}
+	return err
 }
 
-func parseFlags(args []string) (options, error) {
-	var o options
-	flags := flag.NewFlagSet("links", flag.ExitOnError)
-	flags.StringVar(&o.relay, "relay", "bin/bucket-relay", "the binary to measure")
-	flags.StringVar(&o.baseline, "baseline", "", "the absolute path of another version, to measure in the same run")
-	flags.StringVar(&o.dir, "dir", os.TempDir(), "a directory for the outboxes and inboxes")
-	listFlag(flags, &o.profiles, "profiles", []string{"wan", "lte", "sat", "2g"})
-	listFlag(flags, &o.tools, "tools", []string{"relay", "relay-tunnel", "baseline", "baseline-tunnel", "rsync", "rsync-open", "syncthing"},
-		"processed", "processed-tunnel")
-	listFlag(flags, &o.workloads, "workloads", []string{"readings", "logs", "large", "second", "minute", "idle"}, "stopped", "versions", "tree", "tree-new", "tree-large")
-	flags.IntVar(&o.runs, "runs", 1, "number of runs")
-	flags.IntVar(&o.jobs, "jobs", 8, "number of backlogs that cross slow links at the same time")
-	flags.Float64Var(&o.scale, "scale", 1, "factor for the number of files, the size of the large file and the window")
-	flags.DurationVar(&o.window, "window", 10*time.Minute, "duration of the workloads minute, idle, stopped and tree-new")
-	flags.DurationVar(&o.limit, "limit", 2*time.Minute, "time after which a start or a delivery counts as failed")
-	_ = flags.Parse(args) // exits on an error
-	if flags.NArg() > 0 || o.runs < 1 || o.jobs < 1 || !(o.scale > 0 && o.scale <= 1) || o.window <= 0 || o.limit <= 0 {
-		return o, errors.New("want positive runs, jobs, window and limit, a scale above 0 and up to 1, and no arguments")
+// Run prints the tables even if trials failed, and then returns their errors.
+func (c *Comparison) Run(ctx context.Context, stdout io.Writer) error {
+	if os.Geteuid() != 0 {
+		return errors.New("creating network namespaces needs root")
 	}
-	return o, nil
+	if err := harness.MakeAbsolute(&c.Relay, &c.Dir, &c.baseline); err != nil {
+		return err
+	}
+	begun := time.Now()
+	tools, workloads := selectTools(c), selectWorkloads(c)
+	versions, err := toolVersions(ctx, tools) // also fails early if a tool is missing
+	if err != nil {
+		return err
+	}
+	trials := planTrials(c, workloads, tools)
+	runTrials(ctx, c, trials)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	printTables(stdout, workloads, tools, trials)
+	fmt.Fprintf(stdout, "\n%s.\n\n", harness.DescribeSetup(c.Runs, begun, versions))
+	for _, t := range trials {
+		if t.err != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", t, t.err))
+		}
+	}
+	return err
 }
 
 // listFlag defines a flag that selects some of the default and the optional choices.
@@ -72,7 +115,7 @@ func listFlag(flags *flag.FlagSet, selected *[]string, name string, defaults []s
 	*selected = defaults
 	choices := slices.Concat(defaults, optional)
 	all := strings.Join(choices, ",")
-	flags.Func(name, "comma-separated `list` of "+name+" out of "+all+" (default "+strings.Join(defaults, ",")+")", func(text string) error {
+	flags.Func(name, "comma-separated `list` of "+name+" (default "+strings.Join(defaults, ",")+")", func(text string) error {
 		*selected = strings.Split(text, ",")
 		for _, choice := range *selected {
 			if !slices.Contains(choices, choice) {
@@ -81,35 +124,4 @@ func listFlag(flags *flag.FlagSet, selected *[]string, name string, defaults []s
 		}
 		return nil
 	})
-}
-
-// run prints the tables even if trials failed, and then returns their errors.
-func run(ctx context.Context, o options) (err error) {
-	if os.Geteuid() != 0 {
-		return errors.New("creating network namespaces needs root")
-	}
-	if o.relay, err = filepath.Abs(o.relay); err != nil {
-		return err
-	}
-	if o.dir, err = filepath.Abs(o.dir); err != nil {
-		return err
-	}
-	tools, workloads, begun := selectTools(o), selectWorkloads(o), time.Now()
-	versions, err := toolVersions(ctx, tools) // also fails early if a tool is missing
-	if err != nil {
-		return err
-	}
-	trials := planTrials(o, workloads, tools)
-	runTrials(ctx, o, trials)
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	printTables(os.Stdout, workloads, tools, trials)
-	printSetup(os.Stdout, o, versions, begun)
-	for _, t := range trials {
-		if t.err != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", t, t.err))
-		}
-	}
-	return err
 }

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package links
 
 import (
 	"errors"
@@ -29,14 +29,15 @@ uploaders: [ { spool: '%[1]s/` + outboxDir + `', nexthop: [ { match: '', cluster
 `
 )
 
-// startRetainingRelay is like startRelay, with `acknowledge: processed` and a consumer.
-func startRetainingRelay(b *testbed, relay string, tunnel bool) error {
-	b.retains = true
-	return startRelay(b, relay, tunnel)
+// relayPair is a member with a network key at the centre, and a client node at the site.
+type relayPair struct {
+	program string
+	tunnel  bool
+	retains bool // with `acknowledge: processed` and a consumer
 }
 
-// startRelay starts a member with a network key at the centre, and a client node at the site.
-func startRelay(b *testbed, relay string, tunnel bool) error {
+func (p relayPair) start(b *testbed) error {
+	b.retains = p.retains
 	var settings string
 	if b.retains {
 		settings = ", acknowledge: processed"
@@ -50,16 +51,16 @@ func startRelay(b *testbed, relay string, tunnel bool) error {
 		site = strings.Replace(site, "spool:", "subdirectories: true, copy:", 1)
 	}
 	save := func(file string, args ...string) error {
-		cmd := b.command(b.link.Centre, relay, args...)
-		cmd.Env = append(cmd.Env, "BUCKET_RELAY_DATA_DIR="+b.path("centre"))
-		text, err := b.output("setup", cmd)
-		return errors.Join(err, b.write(file, text))
+		cmd := b.Command(b.link.Centre, p.program, args...)
+		cmd.Env = append(cmd.Env, "BUCKET_RELAY_DATA_DIR="+b.Path("centre"))
+		text, err := b.Output("setup", cmd)
+		return errors.Join(err, b.Write(file, text))
 	}
 	start := func(host *wan.Host, name, config string) error {
-		if err := b.write(name+".yaml", fmt.Sprintf(config, b.dir, wan.CentreAddress, tunnel, settings)); err != nil {
+		if err := b.Write(name+".yaml", fmt.Sprintf(config, b.Dir, wan.CentreAddress, p.tunnel, settings)); err != nil {
 			return err
 		}
-		b.serve(name, b.command(host, relay, "start", "--config", name+".yaml"))
+		b.Serve(name, b.Command(host, p.program, "start", "--config", name+".yaml"))
 		return nil
 	}
 	if err := save("key", "key", "new"); err != nil {
@@ -68,7 +69,7 @@ func startRelay(b *testbed, relay string, tunnel bool) error {
 	if err := start(b.link.Centre, "centre", centreConfig); err != nil {
 		return err
 	}
-	if err := b.awaitPort(10100); err != nil { // the collector, which starts once the network has formed
+	if err := b.AwaitListener(b.link.Centre, wan.CentreAddress+":10100"); err != nil { // the collector, which starts once the network has formed
 		return err
 	}
 	if err := save("token", "token", "new", "--send", "c"); err != nil {

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package links
 
 import (
 	"errors"
@@ -48,9 +48,9 @@ type syncthingDevice struct {
 
 // startSyncthing shares the outbox with the inbox. Only the site opens connections.
 func startSyncthing(b *testbed) error {
-	centre := &syncthingDevice{Name: "centre", Host: b.link.Centre, Folder: b.path(inboxDir), FolderType: "receiveonly", PeerAddress: "dynamic"}
+	centre := &syncthingDevice{Name: "centre", Host: b.link.Centre, Folder: b.Path(inboxDir), FolderType: "receiveonly", PeerAddress: "dynamic"}
 	site := &syncthingDevice{
-		Name: "site", Host: b.link.Site, Folder: b.path(outboxDir), FolderType: "sendonly", PeerAddress: "tcp://" + wan.CentreAddress + ":22000",
+		Name: "site", Host: b.link.Site, Folder: b.Path(outboxDir), FolderType: "sendonly", PeerAddress: "tcp://" + wan.CentreAddress + ":22000",
 	}
 	centre.Peer, site.Peer = site, centre
 	if err := errors.Join(centre.generateID(b), site.generateID(b)); err != nil {
@@ -59,16 +59,16 @@ func startSyncthing(b *testbed) error {
 	if err := centre.start(b); err != nil {
 		return err
 	}
-	if err := b.awaitPort(22000); err != nil {
+	if err := b.AwaitListener(b.link.Centre, wan.CentreAddress+":22000"); err != nil {
 		return err
 	}
 	return site.start(b)
 }
 
 func (d *syncthingDevice) generateID(b *testbed) error {
-	err := b.runLogged(d.Name, b.command(d.Host, "syncthing", "generate", "--no-default-folder", "--skip-port-probing", "--home", b.path(d.Name)))
+	err := b.RunLogged(d.Name, b.Command(d.Host, "syncthing", "generate", "--no-default-folder", "--skip-port-probing", "--home", b.Path(d.Name)))
 	if err == nil {
-		d.ID, err = b.output(d.Name, b.command(d.Host, "syncthing", "serve", "--device-id", "--home", b.path(d.Name)))
+		d.ID, err = b.Output(d.Name, b.Command(d.Host, "syncthing", "serve", "--device-id", "--home", b.Path(d.Name)))
 	}
 	return err
 }
@@ -78,9 +78,9 @@ func (d *syncthingDevice) start(b *testbed) error {
 	if err := syncthingConfig.Execute(&config, d); err != nil {
 		return err
 	}
-	if err := errors.Join(b.write(d.Name+"/config.xml", config.String()), os.Mkdir(d.Folder+"/.stfolder", 0o700)); err != nil {
+	if err := errors.Join(b.Write(d.Name+"/config.xml", config.String()), os.Mkdir(d.Folder+"/.stfolder", 0o700)); err != nil {
 		return err
 	}
-	b.serve(d.Name, b.command(d.Host, "syncthing", "serve", "--no-browser", "--no-restart", "--no-upgrade", "--home", b.path(d.Name)))
+	b.Serve(d.Name, b.Command(d.Host, "syncthing", "serve", "--no-browser", "--no-restart", "--no-upgrade", "--home", b.Path(d.Name)))
 	return nil
 }

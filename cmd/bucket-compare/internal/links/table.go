@@ -1,16 +1,14 @@
 //go:build linux
 
-package main
+package links
 
 import (
 	"fmt"
 	"io"
-	"os"
-	"regexp"
-	"runtime"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
 )
 
 // printTables prints one table each for the backlogs, the steady workloads, the new versions and the trees.
@@ -39,19 +37,21 @@ func printTables(w io.Writer, workloads []*workload, tools []*tool, trials []*tr
 	for _, tool := range tools {
 		head = append(head, tool.title)
 	}
-	printTable(w, "Time until the last file has arrived, and in brackets IP bytes per payload byte:", append(slices.Clone(head), "bare time"), backlogs)
-	printTable(w, "IP bytes in steady operation, and in brackets the median latency:", head, steadies)
-	printTable(w, "IP bytes for the second version of a file:", head, versions)
-	printTable(w, "A tree that stays at the site; rsync runs with -az, and the site's own costs are from the first run:", head, trees)
-}
-
-func printTable(w io.Writer, caption string, head []string, rows [][]string) {
-	if len(rows) == 0 {
-		return
+	tables := []struct {
+		caption string
+		head    []string
+		rows    [][]string
+	}{
+		{"Time until the last file has arrived, and in brackets IP bytes per payload byte:", append(slices.Clone(head), "bare time"), backlogs},
+		{"IP bytes in steady operation, and in brackets the median latency:", head, steadies},
+		{"IP bytes for the second version of a file:", head, versions},
+		{"A tree that stays at the site; rsync runs with -az, and the site's own costs are from the first run:", head, trees},
 	}
-	fmt.Fprintf(w, "\n%s\n\n| %s |\n|---|---|%s\n", caption, strings.Join(head, " | "), strings.Repeat("--:|", len(head)-2))
-	for _, row := range rows {
-		fmt.Fprintf(w, "| %s |\n", strings.Join(row, " | "))
+	for _, t := range tables {
+		if len(t.rows) > 0 {
+			fmt.Fprintf(w, "\n%s\n", t.caption)
+			harness.PrintTable(w, t.head, t.rows, 2, len(t.head))
+		}
 	}
 }
 
@@ -63,33 +63,9 @@ func formatCell(w *workload, runs []*trial) string {
 		if t.err != nil {
 			return "failed"
 		}
-		times, bytes, releases = append(times, t.result.took), append(bytes, t.result.bytes), append(releases, t.result.release)
+		times = append(times, t.result.took)
+		bytes = append(bytes, t.result.bytes)
+		releases = append(releases, t.result.release)
 	}
-	return w.format(result{median(times), median(bytes), median(releases), runs[0].result.detail})
-}
-
-func median[T time.Duration | float64](values []T) T {
-	sorted := slices.Sorted(slices.Values(values))
-	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
-}
-
-// printSetup prints when, where and with which versions the tables were measured.
-func printSetup(w io.Writer, o options, versions []string, begun time.Time) {
-	cpu, _ := os.ReadFile("/proc/cpuinfo") // an unreadable file is reported as unknown
-	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	runs := "One run"
-	if o.runs > 1 {
-		runs = fmt.Sprintf("Median of %d runs", o.runs)
-	}
-	fmt.Fprintf(w, "\n%s. Measured on %s in %v with %s, %d cores, %s, Linux %s.\n\n", runs, begun.Format(time.DateOnly),
-		time.Since(begun).Round(time.Second), strings.Join(versions, ", "), runtime.NumCPU(),
-		find(cpu, `model name\s*: (.+)`), find(kernel, `(.+)`))
-}
-
-// find returns the group of the first match of pattern, or "unknown".
-func find(text []byte, pattern string) string {
-	if match := regexp.MustCompile(pattern).FindSubmatch(text); match != nil {
-		return string(match[1])
-	}
-	return "unknown"
+	return w.format(result{harness.Median(times), harness.Median(bytes), harness.Median(releases), runs[0].result.detail})
 }

@@ -1,13 +1,16 @@
 //go:build linux
 
-package main
+package links
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
 // tool is a column of a table.
@@ -16,49 +19,44 @@ type tool struct {
 	title string
 	// start starts what the tool needs to carry files from the outbox to the inbox.
 	start    func(*testbed) error
-	programs []program
+	programs []harness.Program
 }
 
-// program is an executable whose version appears below the tables.
-type program struct {
-	title, path, versionFlag string
-	versionPattern           string // its group matches the version
-}
-
-func selectTools(o options) []*tool {
-	relay := []program{{"bucket-relay", o.relay, "--version", `bucket-relay (\S+)`}}
-	baseline := []program{{"the baseline", o.baseline, "--version", `bucket-relay (\S+)`}}
-	rsync := []program{{"rsync", "rsync", "--version", `version (\S+)`}, {"OpenSSH", "ssh", "-V", `OpenSSH_(\S+)`}}
-	syncthing := []program{{"Syncthing", "syncthing", "--version", `v([\d.]+)`}}
+func selectTools(c *Comparison) []*tool {
+	relay := []harness.Program{{Title: "bucket-relay", Path: c.Relay}}
+	baseline := []harness.Program{{Title: "the baseline", Path: c.baseline}}
+	syncthing := []harness.Program{{Title: "Syncthing", Path: "syncthing"}}
 	all := []*tool{
-		{"relay", "**bucket-relay**", func(b *testbed) error { return startRelay(b, o.relay, false) }, relay},
-		{"relay-tunnel", "**the same, with a tunnel**", func(b *testbed) error { return startRelay(b, o.relay, true) }, relay},
-		{"processed", "`acknowledge: processed`", func(b *testbed) error { return startRetainingRelay(b, o.relay, false) }, relay},
-		{"processed-tunnel", "`acknowledge: processed`, with a tunnel", func(b *testbed) error { return startRetainingRelay(b, o.relay, true) }, relay},
-		{"baseline", "the baseline", func(b *testbed) error { return startRelay(b, o.baseline, false) }, baseline},
-		{"baseline-tunnel", "the baseline, with a tunnel", func(b *testbed) error { return startRelay(b, o.baseline, true) }, baseline},
-		{"rsync", "`rsync -z` over ssh", func(b *testbed) error { return startRsync(b, "") }, rsync},
-		{"rsync-open", "the same, ssh kept open", func(b *testbed) error { return startRsync(b, keepSSHOpen) }, rsync},
+		{"relay", "**bucket-relay**", relayPair{program: c.Relay}.start, relay},
+		{"relay-tunnel", "**the same, with a tunnel**", relayPair{program: c.Relay, tunnel: true}.start, relay},
+		{"processed", "`acknowledge: processed`", relayPair{program: c.Relay, retains: true}.start, relay},
+		{"processed-tunnel", "`acknowledge: processed`, with a tunnel", relayPair{program: c.Relay, retains: true, tunnel: true}.start, relay},
+		{"baseline", "the baseline", relayPair{program: c.baseline}.start, baseline},
+		{"baseline-tunnel", "the baseline, with a tunnel", relayPair{program: c.baseline, tunnel: true}.start, baseline},
+		{"rsync", "`rsync -z` over ssh", func(b *testbed) error { return startRsync(b, "") }, harness.Rsync},
+		{"rsync-open", "the same, ssh kept open", func(b *testbed) error { return startRsync(b, keepSSHOpen) }, harness.Rsync},
 		{"syncthing", "Syncthing", startSyncthing, syncthing},
 	}
 	return slices.DeleteFunc(all, func(t *tool) bool {
-		return !slices.Contains(o.tools, t.name) || o.baseline == "" && strings.HasPrefix(t.name, "baseline")
+		lacksBinary := c.baseline == "" && strings.HasPrefix(t.name, "baseline")
+		return lacksBinary || !slices.Contains(c.tools, t.name)
 	})
 }
 
-// toolVersions returns the name and version of each program of the tools.
+// toolVersions returns the name and version of each program of the tools. It opens a link, because no tool may run
+// with access to the machine's network.
 func toolVersions(ctx context.Context, tools []*tool) ([]string, error) {
-	var versions []string
+	var programs []harness.Program
 	for _, t := range tools {
-		for _, p := range t.programs {
-			out, err := exec.CommandContext(ctx, p.path, p.versionFlag).CombinedOutput()
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w; install it, or leave out %s with --tools", p.title, err, t.name)
-			}
-			if version := p.title + " " + find(out, p.versionPattern); !slices.Contains(versions, version) {
-				versions = append(versions, version)
-			}
-		}
+		programs = append(programs, t.programs...)
 	}
-	return versions, nil
+	link, err := wan.Open(wan.Broadband())
+	if err != nil {
+		return nil, err
+	}
+	versions, err := harness.Versions(ctx, link.Site, programs)
+	if err != nil {
+		err = fmt.Errorf("%w; install the program, or leave it out with --tools", err)
+	}
+	return versions, errors.Join(err, link.Close())
 }

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package links
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
@@ -48,7 +49,7 @@ func (b *testbed) deliverTree(files int) (result, error) {
 			readings[i].Name = dir + "/" + readings[i].Name
 			names = append(names, readings[i].Name)
 		}
-		if err := errors.Join(os.MkdirAll(b.path(stageDir, dir), 0o700), b.stage(readings)); err != nil {
+		if err := errors.Join(os.MkdirAll(b.Path(stageDir, dir), 0o700), b.stage(readings)); err != nil {
 			return result{}, err
 		}
 	}
@@ -57,7 +58,7 @@ func (b *testbed) deliverTree(files int) (result, error) {
 	if _, err := b.deliverStaged([]wan.File{{Name: "tree"}}); err != nil {
 		return result{}, err
 	}
-	err := b.await("the tree to arrive", func() bool {
+	err := b.Await("the tree to arrive", func() bool {
 		for len(names) > 0 && b.receive(names[0]) {
 			names = names[1:]
 		}
@@ -65,7 +66,8 @@ func (b *testbed) deliverTree(files int) (result, error) {
 	})
 	r := result{took: time.Since(begun)}
 	b.awaitQuiet()
-	if r.bytes = float64(b.link.Counts().Bytes()); b.siteUsage().peakKiB > 0 {
+	r.bytes = float64(b.link.Counts().Bytes())
+	if b.siteUsage().peakKiB > 0 {
 		r.detail = fmt.Sprintf(", %.0f MiB, %.1f s of CPU", b.siteUsage().peakKiB/1024, b.siteUsage().cpuSeconds)
 	}
 	return r, err
@@ -83,12 +85,12 @@ func (b *testbed) addToTree(files int, window time.Duration) (result, error) {
 	if err != nil || b.siteUsage().peakKiB == 0 {
 		return r, err
 	}
-	if err := b.sleep(window / 10); err != nil { // the history and the watermarks follow the last file
+	if err := b.Sleep(window / 10); err != nil { // the history and the watermarks follow the last file
 		return r, err
 	}
 	b.link.ResetCounts()
 	before := b.siteUsage()
-	err = b.sleep(window)
+	err = b.Sleep(window)
 	after := b.siteUsage()
 	r.detail = fmt.Sprintf("; idle for %.0f s: %d bytes sent, %.0f bytes written, %.2f %% of a core", window.Seconds(),
 		b.link.Counts().Bytes(), after.written-before.written, 100*(after.cpuSeconds-before.cpuSeconds)/window.Seconds())
@@ -103,13 +105,13 @@ func (b *testbed) siteUsage() (u usage) {
 	for _, dir := range processes {
 		field := func(file, pattern string) string {
 			text, _ := os.ReadFile(filepath.Join(dir, file)) // the process may have ended
-			return find(text, pattern)
+			return harness.Find(text, pattern)
 		}
 		number := func(file, pattern string) float64 {
 			n, _ := strconv.ParseFloat(field(file, pattern), 64)
 			return n
 		}
-		if cwd, _ := os.Readlink(dir + "/cwd"); cwd == b.dir && field("cmdline", `(site)(\.yaml)?\x00$`) == "site" {
+		if cwd, _ := os.Readlink(dir + "/cwd"); cwd == b.Dir && field("cmdline", `(site)(\.yaml)?\x00$`) == "site" {
 			u.cpuSeconds += (number("stat", `\)(?: \S+){11} (\d+)`) + number("stat", `\)(?: \S+){12} (\d+)`)) / ticksPerSecond
 			u.written += number("io", `\nwrite_bytes: (\d+)`)
 			u.peakKiB += number("status", `VmHWM:\s+(\d+)`)

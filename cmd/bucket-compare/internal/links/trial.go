@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package links
 
 import (
 	"context"
@@ -37,8 +37,8 @@ func (t *trial) String() string {
 	return fmt.Sprintf("%s, %s, %s, run %d", t.workload.profile.Name, t.workload.title, t.tool.name, t.run+1)
 }
 
-func planTrials(o options, workloads []*workload, tools []*tool) (trials []*trial) {
-	for run := range o.runs {
+func planTrials(c *Comparison, workloads []*workload, tools []*tool) (trials []*trial) {
+	for run := range c.Runs {
 		for _, w := range workloads {
 			for _, tool := range tools {
 				trials = append(trials, &trial{workload: w, tool: tool, run: run})
@@ -50,14 +50,14 @@ func planTrials(o options, workloads []*workload, tools []*tool) (trials []*tria
 
 // runTrials fills in the result or error of each trial. The steady trials run throughout. The
 // backlogs that mostly wait for the link run next to each other, and then the others one at a time.
-func runTrials(ctx context.Context, o options, trials []*trial) {
-	runClass := func(c class, atOnce int) {
+func runTrials(ctx context.Context, c *Comparison, trials []*trial) {
+	runClass := func(selected class, atOnce int) {
 		var group errgroup.Group
 		group.SetLimit(atOnce)
 		for _, t := range trials {
-			if t.workload.class == c && ctx.Err() == nil {
+			if t.workload.class == selected && ctx.Err() == nil {
 				group.Go(func() error {
-					t.result, t.err = t.measure(ctx, o)
+					t.result, t.err = t.measure(ctx, c)
 					fmt.Fprintf(os.Stderr, "%s: %s\n", t, formatCell(t.workload, []*trial{t}))
 					return nil
 				})
@@ -66,25 +66,20 @@ func runTrials(ctx context.Context, o options, trials []*trial) {
 		_ = group.Wait() // each trial keeps its own error
 	}
 	var background sync.WaitGroup
-	background.Go(func() { runClass(steady, len(trials)/o.runs) })
-	runClass(linkBound, o.jobs)
+	background.Go(func() { runClass(steady, len(trials)/c.Runs) })
+	runClass(linkBound, c.jobs)
 	runClass(machineBound, 1)
 	background.Wait()
 }
 
-func (t *trial) measure(ctx context.Context, o options) (r result, err error) {
+func (t *trial) measure(ctx context.Context, c *Comparison) (r result, err error) {
 	profile := t.workload.profile
 	profile.Seed = uint64(t.run)
-	b, err := openTestbed(ctx, o, profile)
+	b, err := openTestbed(ctx, c, profile)
 	if err != nil {
 		return r, err
 	}
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("%w\n%s", err, b.logTails())
-		}
-		err = errors.Join(err, b.close())
-	}()
+	defer func() { err = errors.Join(b.Explain(err), b.Close()) }()
 	b.replaces, b.copies = t.workload.replaces, t.workload.copies
 	if err := t.tool.start(b); err != nil {
 		return r, fmt.Errorf("start: %w", err)

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package links
 
 import (
 	"bytes"
@@ -42,8 +42,8 @@ func (b *testbed) replace(content []byte) error {
 		return err
 	}
 	defer b.awaitQuiet()
-	return b.await("the version to arrive", func() bool {
-		return b.sleep(200*time.Millisecond) == nil && b.verify(files) == nil // each check reads the file
+	return b.Await("the version to arrive", func() bool {
+		return b.Sleep(200*time.Millisecond) == nil && b.verify(files) == nil // each check reads the file
 	})
 }
 
@@ -65,12 +65,12 @@ func priceLists(_ *testbed, rows int) (first, second []byte, err error) {
 // databases updates 50 rows of an SQLite database. It needs the program sqlite3.
 func databases(b *testbed, rows int) (first, second []byte, err error) {
 	run := func(statements []byte) ([]byte, error) {
-		cmd := b.command(b.link.Site, "sqlite3", "stock.db")
+		cmd := b.Command(b.link.Site, "sqlite3", "stock.db")
 		cmd.Stdin = strings.NewReader("begin;\n" + string(statements) + "commit;\n")
-		if err := b.runLogged("sqlite3", cmd); err != nil {
+		if err := b.RunLogged("sqlite3", cmd); err != nil {
 			return nil, err
 		}
-		return os.ReadFile(b.path("stock.db"))
+		return os.ReadFile(b.Path("stock.db"))
 	}
 	r := rand.New(rand.NewPCG(2, 0))
 	create, update := []byte("create table item (id integer primary key, name text, stock integer);\n"), []byte{}

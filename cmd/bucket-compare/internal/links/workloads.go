@@ -1,12 +1,13 @@
 //go:build linux
 
-package main
+package links
 
 import (
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
@@ -43,29 +44,29 @@ var backlogSizes = []struct {
 	{wan.GPRS(), 200, 2, 200 << 10},
 }
 
-func selectWorkloads(o options) []*workload {
-	scaled := func(n int) int { return max(1, int(float64(n)*o.scale)) }
+func selectWorkloads(c *Comparison) []*workload {
+	scaled := func(n int) int { return max(1, int(float64(n)*c.Scale)) }
 	var all []*workload
 	for _, s := range backlogSizes {
-		if !slices.Contains(o.profiles, s.profile.Name) {
+		if !slices.Contains(c.profiles, s.profile.Name) {
 			continue
 		}
 		readings, logs, size := scaled(s.readings), scaled(s.logs), scaled(s.largeBytes)
-		large := backlog("large", formatSize(size), s.profile, 1, func() []wan.File { return []wan.File{wan.Incompressible(1, size)} })
+		large := backlog("large", harness.FormatSize(int64(size)), s.profile, 1, func() []wan.File { return []wan.File{wan.Incompressible(1, size)} })
 		large.bare = s.profile.BareTime(int64(size))
 		all = append(all,
 			backlog("readings", count(readings, "reading"), s.profile, readings, func() []wan.File { return wan.Readings(1, readings) }),
 			backlog("logs", count(logs, "log"), s.profile, logs, func() []wan.File { return wan.Logs(0, logs) }),
 			large)
 	}
-	window := time.Duration(float64(o.window) * o.scale)
+	window := time.Duration(float64(c.window) * c.Scale)
 	all = append(all, trickle("second", time.Second, min(window, time.Minute)), trickle("minute", time.Minute, window), idle(window), stopped(scaled(1000), window))
 	all = append(all,
 		newVersion("1 % of a price list's rows have changed", scaled(150_000), priceLists),
 		newVersion("50 rows of an SQLite database have changed", scaled(100_000), databases),
 		newVersion("A log has grown by 2 %", scaled(100_000), growingLogs))
 	all = append(all, treeWorkloads(scaled(treeFiles), window)...)
-	return slices.DeleteFunc(all, func(w *workload) bool { return !slices.Contains(o.workloads, w.name) })
+	return slices.DeleteFunc(all, func(w *workload) bool { return !slices.Contains(c.workloads, w.name) })
 }
 
 // backlog drops all files at once. Its result is the time until the last file has arrived, and the
@@ -120,7 +121,7 @@ func trickle(unit string, interval, window time.Duration) *workload {
 			if _, err := b.awaitEnd(); err != nil {
 				return result{}, err
 			}
-			return result{took: median(latencies), bytes: float64(b.link.Counts().Bytes()) / float64(n)}, b.verify(files)
+			return result{took: harness.Median(latencies), bytes: float64(b.link.Counts().Bytes()) / float64(n)}, b.verify(files)
 		},
 	}
 }
@@ -139,7 +140,7 @@ func idle(window time.Duration) *workload {
 			b.link.ResetCounts()
 			begun := time.Now()
 			for i := range samples {
-				if err := b.sleep(time.Until(begun.Add(window * time.Duration(i+1) / samples))); err != nil {
+				if err := b.Sleep(time.Until(begun.Add(window * time.Duration(i+1) / samples))); err != nil {
 					return result{}, err
 				}
 				days, bytes = append(days, time.Since(begun).Hours()/24), append(bytes, float64(b.link.Counts().Bytes()))
@@ -161,7 +162,7 @@ func stopped(readings int, window time.Duration) *workload {
 		if _, err := b.deliver(wan.Readings(2, readings)); err != nil { // idle ends with reading 1
 			return result{}, err
 		}
-		if err := b.sleep(window); err != nil {
+		if err := b.Sleep(window); err != nil {
 			return result{}, err
 		}
 		return measureIdle(b)
@@ -188,11 +189,4 @@ func count(n int, noun string) string {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-func formatSize(bytes int) string {
-	if bytes >= 1<<20 {
-		return fmt.Sprintf("%.4g MiB", float64(bytes)/(1<<20))
-	}
-	return fmt.Sprintf("%.4g KiB", float64(bytes)/(1<<10))
 }

@@ -1,15 +1,12 @@
-package main
+//go:build linux
+
+package local
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -135,7 +132,8 @@ func fill(ctx context.Context, received <-chan message, size int) (batch []messa
 	for len(batch) < size {
 		select {
 		case m := <-received:
-			if batch = append(batch, m); timeout == nil {
+			batch = append(batch, m)
+			if timeout == nil {
 				timeout = time.After(linger)
 			}
 		case <-timeout:
@@ -182,41 +180,4 @@ func (t trial) store(batch []message, durable bool) error {
 		}
 	}
 	return nil
-}
-
-// serve starts a server that listens on address, and waits until it accepts connections.
-func serve(ctx context.Context, address, name string, args ...string) (stop func() error, err error) {
-	cmd := exec.CommandContext(ctx, name, args...)
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	stop = func() error {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // Wait reports a server that has already exited
-		if err := cmd.Wait(); err != nil {
-			return fmt.Errorf("%s: %w", filepath.Base(name), err)
-		}
-		return nil
-	}
-	ready, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	for {
-		conn, err := new(net.Dialer).DialContext(ready, "tcp", address)
-		if err == nil {
-			return stop, conn.Close()
-		}
-		select {
-		case <-ready.Done():
-			return nil, errors.Join(fmt.Errorf("%s is not listening: %w", filepath.Base(name), err), stop())
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
-}
-
-// freeAddress returns an unused loopback address.
-func freeAddress() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return l.Addr().String(), l.Close()
 }

@@ -1,4 +1,6 @@
-package main
+//go:build linux
+
+package local
 
 import (
 	"context"
@@ -7,10 +9,12 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
 )
 
 // trialTimeout ends a trial that hangs. The slowest take a minute.
@@ -27,24 +31,21 @@ type load struct {
 	bytes    int64 // per file
 }
 
-func (s setup) loads() []load {
-	large := int64(s.largeMiB) << 20
+func (c *Comparison) loads() []load {
+	large := int64(c.largeMiB) << 20
 	if large == 0 {
-		large = max(int64(math.Round(benchLarge*s.scale)), benchLargeMin)
+		large = max(int64(math.Round(benchLarge*c.Scale)), benchLargeMin)
 	}
-	scaled := func(n float64) int { return max(int(math.Round(n*s.scale)), 1) }
+	scaled := func(n float64) int { return max(int(math.Round(n*c.Scale)), 1) }
 	return []load{
-		{"small", s.scale, scaled(10_000), 1 << 10},
-		{"medium", 0.3 * s.scale, scaled(3_000), 100 << 10}, // bench has 10,000
+		{"small", c.Scale, scaled(10_000), 1 << 10},
+		{"medium", 0.3 * c.Scale, scaled(3_000), 100 << 10}, // bench has 10,000
 		{"large", float64(large) / benchLarge, 1, large},
 	}
 }
 
-// create makes the files in a new directory. Their content does not compress.
+// create makes the files in dir. Their content does not compress.
 func (l load) create(dir string) error {
-	if err := os.Mkdir(dir, 0o750); err != nil {
-		return err
-	}
 	content := rand.NewChaCha8([32]byte{1})
 	for i := range l.files {
 		f, err := os.Create(filepath.Join(dir, fmt.Sprintf("file-%07d.dat", i)))
@@ -62,13 +63,18 @@ func (l load) create(dir string) error {
 // trial is one transfer of one load by one tool, in its own directory.
 type trial struct {
 	load
-	bin, dir       string
-	source, target string // both within dir
+	*harness.Workspace
+	relay, bin     string // the values of the flags
+	source, target string // both within the workspace
 }
 
 // measureTrials runs one trial for each tool.
-func (s setup) measureTrials(ctx context.Context, l load, tools []*tool) (failed error) {
-	originals := filepath.Join(s.dir, "originals")
+func (c *Comparison) measureTrials(ctx context.Context, l load, tools []*tool) (failed error) {
+	originals, err := os.MkdirTemp(c.Dir, "bucket-compare.")
+	if err != nil {
+		return err
+	}
+	defer func() { failed = errors.Join(failed, os.RemoveAll(originals)) }()
 	if err := l.create(originals); err != nil {
 		return err
 	}
@@ -76,7 +82,7 @@ func (s setup) measureTrials(ctx context.Context, l load, tools []*tool) (failed
 		if tool.largest > 0 && l.bytes > tool.largest {
 			continue
 		}
-		r, err := s.trial(ctx, l, tool, originals)
+		r, err := c.trial(ctx, l, tool, originals)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -89,27 +95,30 @@ func (s setup) measureTrials(ctx context.Context, l load, tools []*tool) (failed
 		fmt.Fprintf(os.Stderr, "  %s: %.2f s\n", tool.name, r.took.Seconds())
 		tool.record(l, r.took.Seconds(), r.syncs)
 	}
-	return errors.Join(failed, os.RemoveAll(originals))
+	return failed
 }
 
-func (s setup) trial(ctx context.Context, l load, tool *tool, originals string) (r result, err error) {
+func (c *Comparison) trial(ctx context.Context, l load, tool *tool, originals string) (r result, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("timed out after %v", trialTimeout))
 	defer cancel()
-	t := trial{load: l, bin: s.bin, dir: filepath.Join(s.dir, "turn")}
-	t.source, t.target = filepath.Join(t.dir, "source"), filepath.Join(t.dir, "target")
-	defer func() { err = errors.Join(err, os.RemoveAll(t.dir)) }()
+	w, err := harness.OpenWorkspace(ctx, c.Dir, trialTimeout)
+	if err != nil {
+		return result{}, err
+	}
+	defer func() { err = errors.Join(w.Explain(err), w.Close()) }()
+	t := trial{load: l, Workspace: w, relay: c.Relay, bin: c.bin, source: w.Path("source"), target: w.Path("target")}
 	if err := os.MkdirAll(t.target, 0o750); err != nil {
 		return result{}, err
 	}
 	// Copy instead of linking, because removing a file's last link costs more than removing another.
-	if err := run(ctx, "cp", "-r", originals, t.source); err != nil {
+	if err := t.run("cp", "-r", originals, t.source); err != nil {
 		return result{}, err
 	}
-	if err := run(ctx, "sync"); err != nil {
+	if err := t.run("sync"); err != nil {
 		return result{}, err
 	}
-	if r, err = tool.transfer(ctx, t); err != nil {
-		return result{}, errors.Join(err, context.Cause(ctx))
+	if r, err = tool.transfer(w.Context, t); err != nil {
+		return result{}, err
 	}
 	left, err := os.ReadDir(t.source)
 	if err != nil {
@@ -118,14 +127,25 @@ func (s setup) trial(ctx context.Context, l load, tool *tool, originals string) 
 	if len(left) > 0 {
 		return result{}, fmt.Errorf("%d files are left in the source", len(left))
 	}
-	return r, run(ctx, "diff", "--recursive", "--brief", originals, t.target)
+	return r, t.run("diff", "--recursive", "--brief", "--exclude=.relay", originals, t.target)
 }
 
-// run runs a program and waits for it. An error includes its output.
-func run(ctx context.Context, name string, args ...string) error {
-	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
+// run runs a program and waits for it.
+func (t trial) run(program string, args ...string) error {
+	return t.RunLogged(filepath.Base(program), t.Command(harness.Loopback, program, args...))
+}
+
+// startServer starts a program that runs until the trial ends, and waits until it listens on address.
+func (t trial) startServer(address, program string, args ...string) error {
+	t.Serve(filepath.Base(program), t.Command(harness.Loopback, program, args...))
+	return t.AwaitListener(harness.Loopback, address)
+}
+
+// freeAddress returns an unused loopback address.
+func freeAddress() (string, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return fmt.Errorf("%s: %w: %.500s", name, err, out)
+		return "", err
 	}
-	return nil
+	return l.Addr().String(), l.Close()
 }

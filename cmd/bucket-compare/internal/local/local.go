@@ -1,80 +1,82 @@
-// Command compare measures bucket-relay against NSQ, NATS and rsync, and prints a Markdown
-// table. The tools take turns moving the same files between two directories on one file
-// system. ../benchmarks builds the programs and runs this command.
-//
-// A trial starts when the source files are synced and the tool's servers are ready. It ends
-// when every file has its final name in the target directory and the source directory is
-// empty. Every copy is then compared byte for byte.
-//
-// A message broker needs a publisher and a consumer. Both run in this process and are the
-// same code for NSQ and NATS; see broker.go.
-//
-// This is a separate module, so that the product does not depend on the other tools.
-package main
+//go:build linux
+
+package local
 
 import (
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
 )
 
-func main() {
-	var s setup
-	flag.StringVar(&s.bin, "bin", "bin", "the directory of bucket-relay, nsqd and nats-server")
-	flag.StringVar(&s.dir, "dir", os.TempDir(), "a directory on the disk to measure")
-	flag.IntVar(&s.runs, "runs", 3, "number of runs")
-	flag.Float64Var(&s.scale, "scale", 1, "factor for the number of files and the size of the large file")
-	flag.IntVar(&s.largeMiB, "large", 0, "size of the large file in MiB, at least 16 (default: 2048 times the scale)")
-	flag.Parse()
-	if flag.NArg() > 0 || s.runs < 1 || s.runs > 100 || !(s.scale > 0 && s.scale <= 1) || s.largeMiB != 0 && s.largeMiB < benchLargeMin>>20 {
-		fmt.Fprintln(os.Stderr, "compare: want 1 to 100 runs, a scale above 0 and up to 1, a large file of at least 16 MiB, and no arguments")
-		os.Exit(2)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := s.measure(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, "compare:", err)
-		os.Exit(1)
-	}
+// Help describes the subcommand.
+const Help = `Moves the same files between two directories on one disk, with bucket-relay,
+NSQ, NATS and rsync, and measures the throughput. The workloads are 10,000 files
+of 1 KiB, 3,000 files of 100 KiB, and one file of 2 GiB. All servers listen on
+the loopback interface.
+
+Needs rsync, OpenSSH, OpenSSL, and 12 GiB of free space at full scale.
+"bucket-compare --help" shows how to build nsqd and nats-server.
+
+A quick check:
+  bin/bucket-compare local --scale 0.01 --runs 1
+`
+
+// Comparison holds the flags of the subcommand.
+type Comparison struct {
+	harness.Options
+	bin      string
+	largeMiB int // 0 means that the scale decides
 }
 
-// setup holds the command line flags.
-type setup struct {
-	bin, dir string
-	runs     int
-	scale    float64
-	largeMiB int // 0 means that scale decides
+// Parse defines the subcommand's flags, and sets c from args.
+func (c *Comparison) Parse(flags *flag.FlagSet, args []string) error {
+	c.Runs = 3
+	flags.StringVar(&c.bin, "bin", "bin", "`directory` of nsqd and nats-server")
+	flags.IntVar(&c.largeMiB, "large", 0, "size of the large file in `MiB`, at least 16 (default 2048 times the scale)")
+	err := c.Options.Parse(flags, args)
+	if c.largeMiB != 0 && c.largeMiB < benchLargeMin>>20 {
+		err = errors.Join(err, fmt.Errorf("--large must be at least %d", benchLargeMin>>20))
+	}
+	return err
 }
 
-func (s setup) measure(ctx context.Context) (err error) {
+// Run prints the table even if trials failed, and then returns their errors.
+func (c *Comparison) Run(ctx context.Context, stdout io.Writer) error {
+	if err := harness.MakeAbsolute(&c.Relay, &c.Dir, &c.bin); err != nil {
+		return err
+	}
 	begun := time.Now()
-	versions, err := s.versions(ctx) // also fails early if a tool is missing
+	programs := []harness.Program{
+		{Title: "bucket-relay", Path: c.Relay},
+		{Title: "NATS", Path: filepath.Join(c.bin, "nats-server")},
+		{Title: "NSQ", Path: filepath.Join(c.bin, "nsqd")},
+	}
+	versions, err := harness.Versions(ctx, harness.Loopback, append(programs, harness.Rsync...))
 	if err != nil {
+		return fmt.Errorf("%w; --help lists the required programs", err)
+	}
+	if _, err := os.Stat(c.Dir); err != nil {
 		return err
 	}
-	if s.dir, err = filepath.Abs(s.dir); err != nil {
-		return err
-	}
-	if s.dir, err = os.MkdirTemp(s.dir, "bucket-relay-compare."); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(s.dir)) }()
-	loads, quickStart, relayRows, otherRows := s.loads(), []*tool{quickStartTool()}, relayTools(), otherTools()
+	loads := c.loads()
+	quickStart := []*tool{quickStartTool()}
+	relayRows, otherRows := relayTools(), otherTools()
 	var failed error
-	for run := range s.runs {
+	for run := range c.Runs {
 		for _, l := range loads {
-			fmt.Fprintf(os.Stderr, "run %d of %d: %d x %d bytes\n", run+1, s.runs, l.files, l.bytes)
+			fmt.Fprintf(os.Stderr, "run %d of %d: %d x %d bytes\n", run+1, c.Runs, l.files, l.bytes)
 			ordered := slices.Concat(quickStart, otherRows)
 			sides := []func() error{
-				func() error { return s.measureRelay(ctx, l, relayRows) },
-				func() error { return s.measureTrials(ctx, l, ordered) },
+				func() error { return c.measureRelay(ctx, l, relayRows) },
+				func() error { return c.measureTrials(ctx, l, ordered) },
 			}
 			if run%2 == 1 { // a trial affects the next one, so alternate the order
 				slices.Reverse(sides)
@@ -88,12 +90,16 @@ func (s setup) measure(ctx context.Context) (err error) {
 			}
 		}
 	}
-	relayOnly, err := s.bench(ctx, "latency,queue", s.scale/2, s.runs)
+	relayOnly, err := c.bench(ctx, "latency,queue", c.Scale/2, c.Runs)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	printTable(os.Stdout, loads, slices.Concat(quickStart, relayRows, otherRows))
-	printBatches(os.Stdout, loads, otherRows)
-	printNotes(os.Stdout, relayOnly, versions, time.Since(begun))
+	printTable(stdout, loads, slices.Concat(quickStart, relayRows, otherRows))
+	printBatches(stdout, loads, otherRows)
+	printNotes(stdout, relayOnly)
+	if c.Runs > 1 {
+		fmt.Fprintln(stdout, "- The slowest and the fastest run are in brackets.")
+	}
+	fmt.Fprintf(stdout, "- %s, %s.\n\n", harness.DescribeSetup(c.Runs, begun, versions), relayOnly.Machine.Disk)
 	return errors.Join(failed, err)
 }

@@ -1,8 +1,9 @@
-package main
+//go:build linux
+
+package local
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,7 +16,7 @@ import (
 // natsTransfer moves the files through JetStream with file storage and TLS. With syncAlways, the
 // server syncs each message before it confirms it. With durable, the consumer syncs.
 func natsTransfer(syncAlways, durable bool) transferFunc {
-	return func(ctx context.Context, t trial) (_ result, err error) {
+	return func(ctx context.Context, t trial) (result, error) {
 		address, err := freeAddress()
 		if err != nil {
 			return result{}, err
@@ -25,21 +26,20 @@ func natsTransfer(syncAlways, durable bool) transferFunc {
 		if syncAlways {
 			settings += ", sync_interval: always"
 		}
-		config := filepath.Join(t.dir, "nats.conf")
-		text := fmt.Sprintf("listen: %q\njetstream { store_dir: %q, %s }\n", address, filepath.Join(t.dir, "nats"), settings)
-		cert, key := filepath.Join(t.dir, "cert.pem"), filepath.Join(t.dir, "key.pem")
-		if err := createCertificate(ctx, cert, key); err != nil {
+		config := t.Path("nats.conf")
+		text := fmt.Sprintf("listen: %q\njetstream { store_dir: %q, %s }\n", address, t.Path("nats"), settings)
+		cert, key := t.Path("cert.pem"), t.Path("key.pem")
+		if err := t.createCertificate(cert, key); err != nil {
 			return result{}, err
 		}
 		text += fmt.Sprintf("tls { cert_file: %q, key_file: %q }\n", cert, key)
 		if err := os.WriteFile(config, []byte(text), 0o640); err != nil {
 			return result{}, err
 		}
-		stop, err := serve(ctx, address, filepath.Join(t.bin, "nats-server"), "--config", config)
+		err = t.startServer(address, filepath.Join(t.bin, "nats-server"), "--config", config)
 		if err != nil {
 			return result{}, err
 		}
-		defer func() { err = errors.Join(err, stop()) }()
 		conn, err := nats.Connect("tls://"+address, nats.RootCAs(cert))
 		if err != nil {
 			return result{}, err
@@ -57,8 +57,8 @@ func natsTransfer(syncAlways, durable bool) transferFunc {
 }
 
 // createCertificate writes a self-signed certificate for the loopback address, and its private key.
-func createCertificate(ctx context.Context, cert, key string) error {
-	return run(ctx, "openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=nats",
+func (t trial) createCertificate(cert, key string) error {
+	return t.run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=nats",
 		"-addext", "subjectAltName=IP:127.0.0.1", "-out", cert, "-keyout", key)
 }
 
@@ -147,7 +147,7 @@ func (t trial) viaObjectStore(ctx context.Context, js jetstream.JetStream, durab
 			return result{}, err
 		}
 		if durable {
-			if err := run(ctx, "sync", staged); err != nil {
+			if err := t.run("sync", staged); err != nil {
 				return result{}, err
 			}
 		}
@@ -155,7 +155,7 @@ func (t trial) viaObjectStore(ctx context.Context, js jetstream.JetStream, durab
 			return result{}, err
 		}
 		if durable {
-			if err := run(ctx, "sync", t.target); err != nil {
+			if err := t.run("sync", t.target); err != nil {
 				return result{}, err
 			}
 		}

@@ -1,9 +1,10 @@
-package main
+//go:build linux
+
+package local
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,21 +14,20 @@ import (
 
 // nsqTransfer moves the files through nsqd with its default settings. With durable, the consumer syncs.
 func nsqTransfer(durable bool) transferFunc {
-	return func(ctx context.Context, t trial) (_ result, err error) {
+	return func(ctx context.Context, t trial) (result, error) {
 		address, err := freeAddress()
 		if err != nil {
 			return result{}, err
 		}
-		data := filepath.Join(t.dir, "nsqd")
+		data := t.Path("nsqd")
 		if err := os.Mkdir(data, 0o750); err != nil {
 			return result{}, err
 		}
-		stop, err := serve(ctx, address, filepath.Join(t.bin, "nsqd"), "--data-path", data, "--log-level", "error",
+		err = t.startServer(address, filepath.Join(t.bin, "nsqd"), "--data-path", data, "--log-level", "error",
 			"--tcp-address", address, "--http-address", "127.0.0.1:0", "--broadcast-address", "127.0.0.1")
 		if err != nil {
 			return result{}, err
 		}
-		defer func() { err = errors.Join(err, stop()) }()
 
 		cfg := nsq.NewConfig()
 		cfg.MaxInFlight = inFlight

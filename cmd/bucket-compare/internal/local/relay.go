@@ -1,4 +1,6 @@
-package main
+//go:build linux
+
+package local
 
 import (
 	"context"
@@ -8,21 +10,13 @@ import (
 	"math"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"syscall"
-	"time"
 )
 
 // report holds the fields of bucket-relay bench --json that the table needs.
 type report struct {
-	Version string    `json:"version"`
-	Started time.Time `json:"started"`
-	Runs    int       `json:"runs"`
 	Machine struct {
-		Cores  int    `json:"cores"`
-		CPU    string `json:"cpu"`
-		Kernel string `json:"kernel"`
-		Disk   string `json:"file_system"`
+		Disk string `json:"file_system"`
 	} `json:"machine"`
 	Rows []struct {
 		Name  string `json:"name"`
@@ -54,8 +48,8 @@ type (
 )
 
 // bench runs bucket-relay bench, which makes its own files and compares every copy.
-func (s setup) bench(ctx context.Context, workloads string, scale float64, runs int) (r report, err error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "bucket-relay"), "bench", "--json", "--dir", s.dir,
+func (c *Comparison) bench(ctx context.Context, workloads string, scale float64, runs int) (r report, err error) {
+	cmd := exec.CommandContext(ctx, c.Relay, "bench", "--json", "--dir", c.Dir,
 		"--workload", workloads, "--scale", fmt.Sprint(scale), "--runs", fmt.Sprint(runs))
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // bench must stop its nodes
 	cmd.Stderr = os.Stderr
@@ -67,9 +61,9 @@ func (s setup) bench(ctx context.Context, workloads string, scale float64, runs 
 }
 
 // measureRelay measures the unencrypted relay and the best durable copy.
-func (s setup) measureRelay(ctx context.Context, l load, rows []*tool) error {
+func (c *Comparison) measureRelay(ctx context.Context, l load, rows []*tool) error {
 	relay, limit := rows[0], rows[1]
-	r, err := s.bench(ctx, l.workload, l.scale, 1)
+	r, err := c.bench(ctx, l.workload, l.scale, 1)
 	if err != nil {
 		relay.record(l, math.Inf(1), 0)
 		limit.record(l, math.Inf(1), 0)
