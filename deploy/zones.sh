@@ -6,7 +6,7 @@
 #
 # Neither command goes back to a release that is older than the one inside the program.
 set -euo pipefail
-builtin=$(dirname "$0")/../node/sendwindow/zones
+builtin=$(dirname "$0")/../node/config/sendwindow/zones
 source=${TZDIR:-/usr/share/zoneinfo}
 
 # Releases are named like 2026f, so they sort as text. macOS has +VERSION, and Linux has tzdata.zi.
