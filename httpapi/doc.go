@@ -4,8 +4,8 @@
 // format of error responses. The wire types that report a status convert to and from spool.Condition with
 // SetCondition and Condition.
 //
-// Package admin is the server of this API, and package transfer delivers files. DESIGN.md lists the other
-// subpackages.
+// Subpackage admin is the server of this API, transfer delivers files, and page is the web page. Subpackages dial
+// and listen open and accept the connections, and apitest supports tests.
 //
 // # Following the table
 //

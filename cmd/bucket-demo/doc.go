@@ -25,7 +25,8 @@
 //
 // The up command creates the directories and configuration files, and runs the nodes and services
 // with package manager. It prints the URLs and then only process events. The commands status,
-// start, stop, restart, kill and logs are clients of the manager.
+// start, stop, restart, kill and logs are clients of the manager. Package page is the web page that
+// visualize serves.
 //
 // The inboxes have `acknowledge: processed`, so a sender retains each file until the next service has
 // removed it. The destroy command shows the effect: it deletes a node that holds unread files.

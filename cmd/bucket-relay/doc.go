@@ -3,9 +3,11 @@
 //
 // This package only assembles the commands. Each package in internal/commands has the flags, help and output of
 // the commands for one subject, and imports no other such package. See package cli for how to add a command. The
-// other packages below this directory make the decisions that need no node of their own.
+// other packages in internal make the decisions that need no node of their own.
 //
 // Tests that run a command line are in this package, so that the whole program is linked only once.
+// Subpackage systemtest tests the built program, windowstest tests it under Wine, and modeltest tests recovery in
+// simulated time.
 //
 // # Exit codes
 //

@@ -12,4 +12,7 @@
 // handler gets a [Request], which parses strictly and checks further rights.
 //
 // Package httpapi has the wire types and the client.
+//
+// Subpackage tables serves the table of collectors, login has the sessions of the web page, metrics exports to
+// Prometheus, and legacy has the endpoints of bucket-relay for Node.js.
 package admin

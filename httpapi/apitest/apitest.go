@@ -1,5 +1,7 @@
 // Package apitest sends requests to the handlers of the admin API in tests, and validates each response
 // against the OpenAPI document.
+//
+// Subpackage wiretest has the validation, and sends raw requests to any HTTP server.
 package apitest
 
 import (

@@ -9,4 +9,6 @@
 //
 // The package implements neither HTTP nor TLS. Raft and gossip have their own transports, which share only the
 // machine's [Stack].
+//
+// Subpackage proxy connects through an HTTP proxy, and tunnel carries the connections of sites that only dial out.
 package dial

@@ -16,4 +16,6 @@
 // and the size of a response does not grow with the number of sites.
 //
 // The demo's page imports the style sheet and the modules flow.js and chart.js from this package.
+//
+// Subpackage pagetest drives a browser for the tests of both pages.
 package page

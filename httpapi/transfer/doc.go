@@ -5,6 +5,9 @@
 // A Client only makes requests. Uploaders use it through [link.Link], which chooses the requests that
 // a collector supports.
 //
+// Subpackage link defines that interface, patch encodes a new version of a file, and compress compresses
+// connections.
+//
 // # A delivery
 //
 //	PUT /<escaped name> HTTP/1.1

@@ -12,5 +12,8 @@
 //
 // The package starts no part of a node and writes no files, apart from a temporary file with which
 // it tests an archive on a network or FUSE file system. It runs no program but the name service's, and opens
-// no port. Package preflight tests whether a valid configuration can run on this machine.
+// no port.
+//
+// Subpackage routing evaluates the rules, and sendwindow computes when an uploader may send. Subpackage edit
+// changes a configuration file, and preflight tests whether a valid configuration can run on this machine.
 package config

@@ -7,6 +7,9 @@
 // history does not track which files are currently waiting; the queues do. The package imports outbox only to
 // decode ids, so that it can follow a file to a stand-in.
 //
+// Subpackage trace combines the events of a file with its current locations, and deadletter lists, retries and
+// removes the files that have failed.
+//
 // The history is stored in the data directory:
 //
 //	history/00000007.log       segments, oldest first; the oldest are removed by size or age

@@ -14,5 +14,8 @@
 //   - Package notify posts problems to webhooks, and package site reports to a member.
 //
 // wire.go is the only file that builds the admin API's JSON objects for spools and queues, whose
-// fields must stay compatible. Package query collects the status of other nodes.
+// fields must stay compatible.
+//
+// Subpackage expect reports files that did not arrive, and backupcheck reports changes that no backup has.
+// Subpackage notify calls the webhooks, and query collects the status of other nodes.
 package status

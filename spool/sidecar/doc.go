@@ -9,4 +9,6 @@
 // the node rates all unfinished work with [StatusByAge].
 //
 // The package defines no layout beyond the names of the lock file and of the Activity.
+//
+// Subpackages each and fetch implement the two commands, and remote connects them to S3 and SFTP servers.
 package sidecar

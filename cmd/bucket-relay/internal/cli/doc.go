@@ -14,4 +14,7 @@
 //
 // Add the command's own flags first: force := cmd.Flags().Bool("force", false, …). A command without
 // Args takes no arguments. Register the command in commandGroups or in its parent command.
+//
+// Subpackage credentials finds a command's token, lookup resolves names, and assess draws conclusions from
+// responses. Subpackages console and view format the output.
 package cli

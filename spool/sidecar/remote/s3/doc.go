@@ -2,8 +2,7 @@
 //
 // # Delivering
 //
-// Each file becomes one
-// whole, verified object and replaces none. [New] returns a [Bucket].
+// Each file becomes one whole, verified object and replaces none. [New] returns a [Bucket].
 //
 // A delivery has these steps:
 //
