@@ -316,7 +316,7 @@ func openPath(t *testing.T, dir string) string {
 	return fmt.Sprintf("/proc/self/fd/%d", f.Fd())
 }
 
-func mustRename(t *testing.T, from, to string) {
+func mustRename(t testing.TB, from, to string) {
 	t.Helper()
 	if err := os.Rename(from, to); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -62,6 +63,7 @@ var archivedBy = map[release]map[string]int{
 	thirdRelease:  archivedQueues,
 	fourthRelease: archivedQueues,
 	fifthRelease:  archivedQueues,
+	sixthRelease:  archivedQueues,
 }
 
 // archivedQueues has the patterns for an outbox with one directory per queue.
@@ -95,7 +97,11 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 		}
 		dir := t.TempDir()
 		unpackReleased(t, rel, dir)
-		for _, patterns := range []map[string]int{archivedByAll, archivedBy[rel]} {
+		parts := []map[string]int{archivedByAll, archivedBy[rel]}
+		if !rel.isBefore(sixthRelease) {
+			parts = append(parts, archivedCopy, archivedGenerations, archivedFetch, archivedChain, archivedUpload)
+		}
+		for _, patterns := range parts {
 			for pattern, least := range patterns {
 				found, err := filepath.Glob(filepath.Join(dir, pattern))
 				if err != nil || len(found) < least {
@@ -144,21 +150,34 @@ func makeReleased(t *testing.T, rel release) {
 	storeLedger(t, r.ins["l1"])
 	online.stop()
 	for id, in := range r.ins {
-		names, err := listNames(in.dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range names {
-			if name != ".relay" {
-				mustRename(t, filepath.Join(in.dir, name), filepath.Join(r.dir, "taken-"+id, name))
-			}
-		}
+		r.consume(in.dir, "taken-"+id)
 	}
 	r.makeNetwork(t)
 	if !rel.isBefore(fifthRelease) {
 		r.makeHub(t)
 	}
+	if !rel.isBefore(sixthRelease) {
+		makeReleasedCopy(r.world, rel)
+		makeReleasedGenerations(r.world, rel)
+		makeReleasedFetch(t, r.world)
+		makeReleasedChain(r.world, rel)
+		makeReleasedUpload(r.world, rel)
+	}
 	r.pack()
+}
+
+// consume moves the files of an inbox or outbox to another directory of the world.
+func (w *world) consume(dir, to string) {
+	w.t.Helper()
+	names, err := listNames(dir)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	for _, name := range names {
+		if !strings.HasPrefix(name, ".") {
+			mustRename(w.t, filepath.Join(dir, name), filepath.Join(w.mkdir(to), name))
+		}
+	}
 }
 
 // released adds a node of the released version.
@@ -285,8 +304,16 @@ func (r *releasedRelay) makeNetwork(t *testing.T) {
 	client.kill()
 }
 
-// pack writes the archive: outboxes, inboxes, consumed files, the data directories of the network and
-// the hub, and the hub's other files. It preserves hard links and symbolic links.
+// archivedState lists the entries of a world that are archived beside the outboxes, inboxes and consumed files.
+var archivedState = []string{
+	"data-member", "data-client",
+	"data-hub", "data-shop", releasedHubDir,
+	"data-copier", releasedCopiedDir,
+	"data-recovered", "data-superseded",
+	"data-origin", "data-middle", releasedTagsFile,
+}
+
+// pack writes the archive. It preserves hard links and symbolic links.
 func (r *releasedRelay) pack() {
 	r.t.Helper()
 	var packed bytes.Buffer
@@ -307,8 +334,7 @@ func (r *releasedRelay) pack() {
 		top, _, _ := strings.Cut(name, string(filepath.Separator))
 		kind, _, _ := strings.Cut(top, "-")
 		isSpool := slices.Contains([]string{"out", "in", "taken"}, kind)
-		isState := slices.Contains([]string{"data-member", "data-client", "data-hub", "data-shop", releasedHubDir}, top)
-		if !isSpool && !isState {
+		if !isSpool && !slices.Contains(archivedState, top) {
 			return nil
 		}
 		return packEntry(archive, r.dir, name, e, first)
@@ -354,7 +380,7 @@ func packEntry(archive *tar.Writer, dir, name string, e fs.DirEntry, first map[u
 	if err != nil {
 		return err
 	}
-	if filepath.Ext(name) == ".json" {
+	if utf8.Valid(body) { // a binary format would not survive a path of another length
 		body = bytes.ReplaceAll(body, []byte(dir), []byte(worldPlaceholder))
 	}
 	if bytes.Contains(body, []byte(dir)) {

@@ -25,9 +25,9 @@ func mustSetClusterAmong(t *testing.T, name string, mode fsm.Mode, nodes ...*nod
 	})
 }
 
-// Two released members return after a recovery on the third. They are a majority of the former voters.
+// Two members that know no generations return after a recovery on the third. They are a majority of the former voters.
 func TestReleasedMembersDoNotOverwriteANewerGeneration(t *testing.T) {
-	forEachReleaseSince(t, fourthRelease, func(t *testing.T, r release) {
+	forReleases(t, []release{fourthRelease, fifthRelease}, func(t *testing.T, r release) {
 		released := r.binary(t)
 		w := newWorld(t)
 		hub, n2, n3 := w.member("hub"), w.member("n2"), w.member("n3")

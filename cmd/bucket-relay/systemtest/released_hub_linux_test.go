@@ -78,6 +78,9 @@ func (r *releasedRelay) makeHub(t *testing.T) {
 		return len(kept) == 2, fmt.Sprint(kept) // the copy and its slot
 	})
 	h.shop.stop()
+	if !r.release.isBefore(sixthRelease) {
+		h.hub.mustChange("sites", "set", "shop", "--send", "sales,ordered") // raises the raft level
+	}
 	h.useKeys(oldLine + newLine)
 	h.hub.mustChange("key", "carry", "--before", "now")
 	h.hub.stop() // saves the list of sites
@@ -131,6 +134,9 @@ func TestReleasedHubIsKept(t *testing.T) {
 		h.finishKeyChange()
 		h.sendPrices("changed")
 		h.hub.awaitMatch("spools", `patches saved`)
+		if !rel.isBefore(sixthRelease) {
+			h.shop.awaitMatch("spools --json", `"ordered": true`)
+		}
 	})
 }
 

@@ -19,11 +19,12 @@ const (
 	thirdRelease  release = "c8da719" // 0.4.0
 	fourthRelease release = "b3ec349" // 0.5.0
 	fifthRelease  release = "6de7dee" // 0.6.0
+	sixthRelease  release = "04f1af0" // 0.7.0
 )
 
-var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease}
+var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease}
 
-// latestRelease is for tests that are too slow to run with each release.
+// latestRelease is for tests that are too slow to run with each release. A test of a missing feature names its release.
 var latestRelease = releases[len(releases)-1]
 
 // binary returns the path of the release's binary. It skips the test outside a full run, or if there is no binary.

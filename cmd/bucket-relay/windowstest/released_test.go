@@ -10,14 +10,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wine"
 )
 
-// Version 0.6.0 knows neither Windows sites nor the response in-use.
 func TestReleasedHubServesAWindowsSite(t *testing.T) {
 	t.Parallel()
 	oldest := os.Getenv("BUCKET_RELAY_RELEASED")
 	if oldest == "" {
 		t.Skip("needs the released versions: BUCKET_RELAY_RELEASED=$(.ci/released)")
 	}
-	s := startSite(t, options{inbox: "replace", hubProgram: filepath.Join(filepath.Dir(oldest), "released-6de7dee")})
+	for _, release := range []string{
+		"6de7dee", // 0.6.0 knows neither Windows sites nor the response in-use
+		"04f1af0", // 0.7.0
+	} {
+		t.Run(release, func(t *testing.T) { // not in parallel, because both hubs use the default port for their inboxes
+			checkReleasedHub(t, filepath.Join(filepath.Dir(oldest), "released-"+release))
+		})
+	}
+}
+
+func checkReleasedHub(t *testing.T, program string) {
+	s := startSite(t, options{inbox: "replace", hubProgram: program})
 	s.exchange("prices.csv")
 
 	till := s.pc.Hold(t, filepath.Join(s.in, "prices.csv"), wine.Read, wine.Read)
