@@ -106,7 +106,7 @@ func TestClosedOutboxIsReportedUntilItIsDismissed(t *testing.T) {
 	})
 }
 
-// Nothing drains the previous directory of an outbox after the outbox is closed.
+// Nothing drains the previous directory of an outbox until the outbox is configured again.
 func TestFormerDirectoryOfAClosedOutboxIsReported(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
@@ -120,5 +120,9 @@ func TestFormerDirectoryOfAClosedOutboxIsReported(t *testing.T) {
 		checkUntil(t, n, "the former outbox", func() (bool, string) { return len(n.outboxes.Statuses()) == 2, fmt.Sprint(n.Spools()) })
 		n.outboxes.Reload(nil, func() {})
 		awaitClosedFiles(t, n, 1)
+
+		n.outboxes.Reload(withRules(t, dir, "[ { match: '', cluster: c } ]").Uploaders, func() {})
+		awaitFile(t, n, filepath.Join(dir, "in", "stays"), "1")
+		awaitClosedFiles(t, n, 0)
 	})
 }

@@ -135,7 +135,7 @@ func TestFormerOutboxWaitsForAFaultyArchive(t *testing.T) {
 		r.must(err)
 		r.Node = mustOpen(t, cfg)
 		r.outboxes.Check()
-		if spools := fmt.Sprintf("%+v", r.outboxes.Backlogs()); !strings.Contains(spools, "the former outbox is not open") {
+		if spools := fmt.Sprintf("%+v", r.outboxes.Flusher.Backlogs()); !strings.Contains(spools, "the former outbox is not open") {
 			t.Fatalf("the former outbox archives into an inbox: %s", spools)
 		}
 		r.must(errors.Join(os.Remove(r.path("sent")), os.Mkdir(r.path("sent"), 0o750)))

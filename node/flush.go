@@ -21,17 +21,19 @@ const lastRequestsTime = time.Second
 const farewellTime = 3 * time.Second
 
 // WarnIfFlushIsShort logs a warning if FlushAndClose could need longer than timeout for a file that is already closed.
-func (n *Node) WarnIfFlushIsShort(timeout time.Duration) { n.outboxes.WarnIfFlushIsShort(timeout) }
+func (n *Node) WarnIfFlushIsShort(timeout time.Duration) {
+	n.outboxes.Flusher.WarnIfFlushIsShort(timeout)
+}
 
 // FlushAndClose sends the files in the outboxes until none is left or the deadline has passed, and then closes
 // the node. Meanwhile the node reports that it is not ready, but its inboxes stay open, because it may send to
 // itself. The error includes ErrUndelivered unless every file has been delivered.
 func (n *Node) FlushAndClose(deadline time.Time) error {
 	n.state.SetPhase(status.Stopping)
-	n.outboxes.Flush(n.life, deadline)
+	n.outboxes.Flusher.Flush(n.life, deadline)
 	err := n.closeWithin(min(drainTimeout, max(0, time.Until(deadline))+lastRequestsTime), n.sayFarewell)
 	var left []string
-	for _, b := range n.outboxes.Backlogs() {
+	for _, b := range n.outboxes.Flusher.Backlogs() {
 		switch files := b.Unsent + b.Failed; {
 		case b.IsDelivered():
 		case b.Partial:
@@ -53,7 +55,7 @@ func (n *Node) sayFarewell() {
 		return
 	}
 	var left site.Remainder
-	for _, b := range n.outboxes.Backlogs() {
+	for _, b := range n.outboxes.Flusher.Backlogs() {
 		left.Files, left.AtLeast = left.Files+b.Unsent+b.Failed, left.AtLeast || b.Partial
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), farewellTime)

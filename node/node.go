@@ -181,7 +181,7 @@ func (n *Node) startSampling() {
 
 // startLoops starts the loops that keep credentials, routes, pauses and expectations up to date.
 func (n *Node) startLoops() {
-	n.loops.Go(n.outboxes.PauseLoop)
+	n.loops.Go(n.outboxes.Router.PauseLoop)
 	if n.cfg.Kind() == config.KindMember {
 		n.loops.Go(n.expectLoop)
 		n.loops.Go(n.markLoop)
@@ -192,7 +192,7 @@ func (n *Node) startLoops() {
 		n.loops.Go(func() { n.state.WarningLoop(n.life) })
 	}
 	if n.cfg.Kind() != config.KindStatic {
-		n.loops.Go(n.outboxes.RouteLoop)
+		n.loops.Go(n.outboxes.Router.RouteLoop)
 	}
 }
 

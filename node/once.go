@@ -46,7 +46,9 @@ func (n *Node) waiting(m *network.Member) *fleet.Waiting {
 	if !m.IsWaiting() {
 		return nil
 	}
-	hold := func() ([]string, error) { return n.outboxes.Hold("sites adopt", "the table may still lack inboxes") }
+	hold := func() ([]string, error) {
+		return n.outboxes.Router.Hold("sites adopt", "the table may still lack inboxes")
+	}
 	return &fleet.Waiting{HadOtherNodes: n.wasMarked, HoldOutboxes: hold, Form: m.FormAlone}
 }
 

@@ -194,7 +194,7 @@ type host struct{ *Node }
 // only during the first start, because a second copy of a node must not register the same collector. Later the
 // node keeps retrying instead.
 func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (func(context.Context) error, error) {
-	defer h.outboxes.CollectorOpened()
+	defer h.outboxes.Router.CollectorOpened()
 	return h.inboxes.Open(ctx, c, former, h.state.Phase() == status.Starting && len(h.mounts.Saved()) == 0)
 }
 
@@ -202,7 +202,7 @@ func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.
 func (h host) Flowing() []string { return h.reporter.WithoutLeader() }
 
 // DownChanged implements network.Host.
-func (h host) DownChanged() { h.outboxes.SetDown() }
+func (h host) DownChanged() { h.outboxes.Router.SetDown() }
 
 // Fail implements network.Host.
 func (h host) Fail(err error) { h.fail(err) }

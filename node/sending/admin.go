@@ -1,6 +1,7 @@
 package sending
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -8,8 +9,11 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/history/deadletter"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // Handlers returns the handlers of the admin API that change outboxes.
@@ -18,8 +22,8 @@ func (o *Outboxes) Handlers() admin.Handlers {
 		"POST /v1/queues/move": o.serveMove,
 		"POST /v1/queues/drop": o.serveDrop,
 		"POST /v1/queues/skip": o.serveSkip,
-		"POST /v1/pause":       o.servePause,
-		"POST /v1/resume":      o.serveResume,
+		"POST /v1/pause":       o.Router.servePause,
+		"POST /v1/resume":      o.Router.serveResume,
 		"POST /v1/resend":      o.serveResend,
 	}
 }
@@ -112,7 +116,7 @@ func queueProblem(err error) error {
 
 // outboxOf returns the outbox with the given name, or the only outbox if name is empty.
 func (o *Outboxes) outboxOf(name string) (*role, error) {
-	roles := o.all()
+	roles := o.dirs.roles()
 	for _, r := range roles {
 		if r.name == name || name == "" && len(roles) == 1 {
 			return r, nil
@@ -127,4 +131,44 @@ func (o *Outboxes) outboxOf(name string) (*role, error) {
 // unknownOutbox returns the error for a name that no outbox has.
 func unknownOutbox(name string) error {
 	return message.Errorf("%w: the node has no outbox named %s; %s lists the names", httpapi.ErrNotFound, name, message.Run("spools"))
+}
+
+// DeadLetters implements deadletter.Source.
+func (o *Outboxes) DeadLetters(selects outbox.DeadSelector) (stores []deadletter.Store) {
+	for _, r := range o.dirs.roles() {
+		stores = append(stores, r.deadLetters(selects), r.fetchDeadLetters(selects))
+	}
+	return stores
+}
+
+// deadLetters returns the selected dead letters of an outbox.
+func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
+	matching := func(match func(httpapi.DeadFile) bool) func(outbox.Dead) bool {
+		return func(d outbox.Dead) bool { return match(deadFile(r, d)) }
+	}
+	return deadletter.Store{
+		Name: r.name,
+		Each: func(ctx context.Context, visit func(spool.ID, httpapi.DeadFile) error) error {
+			return r.outbox.DeadLetters().Each(ctx, selects, func(d outbox.Dead) error { return visit(d.ID, deadFile(r, d)) })
+		},
+		Retry: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			_, err := r.uploader.Retry(ctx, selects, matching(match))
+			if errors.Is(err, outbox.ErrDiffers) { // another request would fail too
+				return httpapi.Problemf(httpapi.ErrConflict, "%v", err)
+			}
+			return err
+		},
+		Remove: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			_, err := r.outbox.DeadLetters().Remove(ctx, selects, matching(match))
+			return err
+		},
+	}
+}
+
+func deadFile(r *role, d outbox.Dead) httpapi.DeadFile {
+	return httpapi.DeadFile{
+		ID: d.ID.String(), Spool: r.name, Name: d.Name, Size: d.Size,
+		Code: d.Reason.Code, Reason: d.Reason.Reason, Collector: d.Reason.Collector, Cluster: d.Reason.Cluster,
+		Delivered: d.Reason.Delivered, Owed: d.Reason.Pending, Attempts: d.Reason.Attempts, At: d.Reason.At,
+	}
 }

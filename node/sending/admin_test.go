@@ -28,7 +28,7 @@ func TestDropAffectsOnlyTheCountedFiles(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
 	o, h := newAdmin(t, &log)
-	c, box := apitest.NewClient(t, h), o.all()[0]
+	c, box := apitest.NewClient(t, h), o.dirs.roles()[0]
 	if _, err := c.Pause(t.Context(), httpapi.PauseChange{Kind: httpapi.PauseOutbox, Name: "out"}); err != nil {
 		t.Fatal(err)
 	}

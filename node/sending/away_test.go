@@ -9,9 +9,10 @@ import (
 )
 
 func TestUnmountedOutboxHasOneRemedy(t *testing.T) {
-	_, r := mustStart(t)
-	r.setAway(&spool.RemedyError{Err: errors.New("not mounted"), Remedy: message.Of("mount it")})
-	if c := r.claimCondition(); c.Reason != "not mounted" || c.Remedy != "mount it" {
+	o, r := mustStart(t)
+	d := o.dirs.at(r.cfg.Spool)
+	o.dirs.enter(d, stateAway, r, &spool.RemedyError{Err: errors.New("not mounted"), Remedy: message.Of("mount it")})
+	if c := d.claimCondition(); c.Reason != "not mounted" || c.Remedy != "mount it" {
 		t.Errorf("got %+v", c)
 	}
 }

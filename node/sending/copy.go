@@ -17,7 +17,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
@@ -29,20 +28,6 @@ type copying struct {
 	inboxes *inboxWatch
 	cancel  context.CancelFunc
 	done    chan struct{} // closed when the copier has ended
-}
-
-// startCopying does not access the copied directory, so a hung share delays neither the node nor the queued files.
-func (o *Outboxes) startCopying(r *role, routes delivery.Routes) *copying {
-	ctx, cancel := context.WithCancel(context.Background()) // a flush outlasts o.life
-	c := &copying{cancel: cancel}
-	c.Copier = copydir.New(copydir.Config{
-		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
-		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log,
-		MountPoint: o.hostMountPoint, MountsBelow: o.mounts.Host().PointsBelow,
-	}, copierRoutes(routes))
-	c.inboxes = newInboxWatch(ctx, r.links, c.SetInbox, r.log)
-	c.done = diskguard.Background(func() { c.Run(ctx) })
-	return c
 }
 
 // copierRoutes gives a held outbox no targets, so that its backlog waits for a complete table.
@@ -77,26 +62,6 @@ func grantedSites(routes delivery.Routes) map[copydir.Grant][]string {
 		}
 	}
 	return granted
-}
-
-func (o *Outboxes) openCopied(path string) (disk.Dir, error) {
-	if err := o.mounts.Host().CheckVisible(path); err != nil {
-		return nil, err
-	}
-	if o.checkDirectory != nil {
-		if err := o.checkDirectory(path); err != nil {
-			return nil, err
-		}
-	}
-	return o.mounts.Host().Open(path)
-}
-
-func (o *Outboxes) hostMountPoint(path string) string {
-	if host := o.mounts.Host(); host != nil {
-		return host.MountPoint(path)
-	}
-	point, _ := mount.PointOf(path) // an unknown mount point is not checked
-	return point
 }
 
 // stop abandons a copier whose directory hangs. Its lock keeps a successor waiting. c may be nil.

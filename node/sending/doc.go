@@ -1,21 +1,34 @@
 // Package sending is the sending role of a node. It keeps the configured outboxes open and runs one
 // uploader for each.
 //
-// [Outboxes] is the only entry point. An outbox is in one of four states:
+// [Outboxes] is the entry point. It opens and closes outboxes, applies reloads, and serves the admin API's routes for
+// queue changes and resends. [Outboxes.Statuses] reports the state as values, which package status converts to JSON.
+// Its [Router] gives the uploaders the table, the rules and the pauses. Its [Flusher] empties the outboxes before a stop.
 //
-//   - pending: it is configured but not open, for example because its disk is not mounted. The node
-//     reports it and keeps trying to open it.
-//   - open: its uploader claims and sends files.
-//   - former: another directory has taken its path. The node drains the previous directory, then
-//     closes it. <data_dir>/former-outboxes.json records it across restarts.
-//   - closed: it is no longer configured. The node reports any files in it until the directory is removed.
-//     <data_dir>/outboxes.json records it.
+// # Directories
 //
-// The package also applies reloads, and serves the admin API's routes for pauses (<data_dir>/pauses.json),
-// queue changes and resends. [Outboxes.Statuses] reports the state as values, which package status
-// converts to JSON. The status includes the warnings about retained files that approach a limit.
+// Each directory that is or was an outbox has one value of type directory, which is in one state:
 //
-// An outbox may have a copied directory, whose copier (package copydir) runs while the outbox is open.
+//	         configured            opened          path unusable
+//	closed ─────────────▶ pending ───────▶ open ◀───────────────▶ away
+//	   ▲                     │              │                      │
+//	   └─────────────────────┴──────────────┴──────────────────────┘
+//	                 removed from the configuration
+//
+// An open or away outbox is pending again when the host of the service's sandbox unmounts it. When another directory
+// takes its path, the outbox continues there, and the previous directory becomes a former outbox:
+//
+//	          stop or MaxFormer             outbox removed
+//	draining ──────────────────▶ waiting ──────────────────▶ orphaned
+//	         ◀──────────────────         ◀──────────────────
+//	               opened                  outbox configured
+//
+// An open, away or draining directory has a role: its outbox, uploader and connections, and the copier of a copied
+// directory (package copydir). The files of a closed or orphaned directory are only counted and reported. Stray files,
+// which are underneath the mount of an outbox, belong to its record and do not change its state.
+//
+// The node forgets a draining directory when it is empty, and a closed one when it is removed or has another use. If a
+// closed outbox is copied, only the files that are still queued in its .relay keep it in the report.
 //
 // Package delivery decides what to send, and package spool/outbox keeps the files on disk.
 package sending

@@ -3,8 +3,10 @@ package sending
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
@@ -39,9 +41,17 @@ func (b Backlog) IsDelivered() bool { return !b.isWaiting() && b.Failed == 0 }
 // isWaiting reports whether more time could deliver more files.
 func (b Backlog) isWaiting() bool { return b.Partial || b.Unsent > 0 }
 
+// Flusher empties the outboxes of a stopping node, and counts the files that stay. Safe for concurrent use.
+type Flusher struct {
+	dirs    *directories
+	log     *slog.Logger
+	quiet   atomic.Pointer[time.Duration] // how long Flush waits for a further file; nil before Flush
+	flushed atomic.Bool                   // Flush has left nothing to send
+}
+
 // WarnIfFlushIsShort logs each outbox in which a closed file can wait for longer than a flush of the given length.
-func (o *Outboxes) WarnIfFlushIsShort(flush time.Duration) {
-	for _, r := range o.all() {
+func (f *Flusher) WarnIfFlushIsShort(flush time.Duration) {
+	for _, r := range f.dirs.roles() {
 		if wait := r.outbox.FlushWait(flush); wait > 0 && wait+flushQuiet > flush {
 			r.log.Warn("--flush-timeout is too short for a file whose writers the node cannot see", "flush_timeout", flush, "wait", wait,
 				"remedy", "raise --flush-timeout above the wait, or rename complete files into the outbox and set `ready: rename`")
@@ -52,14 +62,14 @@ func (o *Outboxes) WarnIfFlushIsShort(flush time.Duration) {
 // Flush waits until the outboxes have nothing left to send and have had no new file for a moment, or until the deadline
 // or the end of ctx. It also waits for hidden files that a program is still writing. It scans scheduled outboxes at once, and
 // observes pauses and send windows. It does not wait for dead letters or retained files. Only Close may follow it.
-func (o *Outboxes) Flush(ctx context.Context, deadline time.Time) {
+func (f *Flusher) Flush(ctx context.Context, deadline time.Time) {
 	var retrying sync.WaitGroup
 	defer retrying.Wait()
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	retrying.Go(func() {
 		pollUntil(ctx, flushRetry, func() bool {
-			for _, r := range o.all() {
+			for _, r := range f.dirs.roles() {
 				r.uploader.EndBackoff()
 			}
 			return false
@@ -67,43 +77,45 @@ func (o *Outboxes) Flush(ctx context.Context, deadline time.Time) {
 	})
 	length := time.Until(deadline)
 	quiet := min(flushQuiet, length/4)
-	o.flushQuiet.Store(&quiet)
-	for _, r := range o.all() {
+	f.quiet.Store(&quiet)
+	for _, r := range f.dirs.roles() {
 		r.outbox.BeginFlush(length)
 	}
-	for o.awaitIdle(ctx) {
-		before := o.countFinished()
+	for f.awaitIdle(ctx) {
+		before := f.countFinished()
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(quiet):
 		}
-		if o.scan(ctx, (*outbox.Outbox).ScanOnSchedule); o.isIdle() && o.countFinished() == before {
-			o.flushed.Store(true)
+		f.scan(ctx, (*outbox.Outbox).ScanOnSchedule)
+		if f.isIdle() && f.countFinished() == before {
+			f.flushed.Store(true)
 			return
 		}
 	}
 }
 
 // awaitIdle reports whether a scan has found nothing left to send before ctx ended.
-func (o *Outboxes) awaitIdle(ctx context.Context) bool {
+func (f *Flusher) awaitIdle(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		// A scan comes last, because files may arrive during the deliveries.
-		if o.scan(ctx, (*outbox.Outbox).ScanOnSchedule); o.isIdle() {
+		f.scan(ctx, (*outbox.Outbox).ScanOnSchedule)
+		if f.isIdle() {
 			return true
 		}
 		round, cancel := context.WithTimeout(ctx, flushRetry)
-		pollUntil(round, flushPoll, o.isIdle)
+		pollUntil(round, flushPoll, f.isIdle)
 		cancel()
 	}
 	return false
 }
 
-func (o *Outboxes) isIdle() bool { return !slices.ContainsFunc(o.Backlogs(), Backlog.isWaiting) }
+func (f *Flusher) isIdle() bool { return !slices.ContainsFunc(f.Backlogs(), Backlog.isWaiting) }
 
 // countFinished returns a number that grows whenever a file leaves a queue.
-func (o *Outboxes) countFinished() (n uint64) {
-	for _, r := range o.all() {
+func (f *Flusher) countFinished() (n uint64) {
+	for _, r := range f.dirs.roles() {
 		totals := r.uploader.Totals()
 		n += totals.Delivered + totals.DeadLetters
 	}
@@ -111,13 +123,13 @@ func (o *Outboxes) countFinished() (n uint64) {
 }
 
 // scan calls begin for every outbox, and waits until all have examined their whole directory or ctx ends.
-func (o *Outboxes) scan(ctx context.Context, begin func(*outbox.Outbox)) {
+func (f *Flusher) scan(ctx context.Context, begin func(*outbox.Outbox)) {
 	var scans []chan struct{}
-	for _, r := range o.all() {
+	for _, r := range f.dirs.roles() {
 		r.scanned.Store(false)
 		scans = append(scans, diskguard.Background(func() { // a claim on a hung disk blocks ContinueScan
 			// Hidden files come first, because a rename moves them to the part that the pass finds.
-			if quiet := o.flushQuiet.Load(); quiet != nil {
+			if quiet := f.quiet.Load(); quiet != nil {
 				names, err := r.outbox.UnfinishedHidden(ctx, *quiet)
 				if err != nil {
 					return // the backlog stays partial
@@ -154,29 +166,30 @@ func pollUntil(ctx context.Context, interval time.Duration, done func() bool) bo
 }
 
 // countBeforeClose finds the files that have arrived since the last scan, unless Flush has done so.
-func (o *Outboxes) countBeforeClose(ctx context.Context) {
-	if !o.flushed.Load() {
+func (f *Flusher) countBeforeClose(ctx context.Context) {
+	if !f.flushed.Load() {
 		ctx, cancel := context.WithTimeout(ctx, countTime)
 		defer cancel()
-		o.scan(ctx, (*outbox.Outbox).Rescan)
+		f.scan(ctx, (*outbox.Outbox).Rescan)
 	}
 }
 
 // Backlogs returns the backlog of every outbox. After Close it describes the files that stay. It never waits for a disk.
-func (o *Outboxes) Backlogs() (all []Backlog) {
-	// An outbox that opens meanwhile is listed twice in this order. The opposite order would miss it.
-	for _, s := range o.pendingStatuses() {
-		all = append(all, Backlog{Name: s.Name, Path: s.Path, Partial: true, Reason: s.Stopped})
-	}
-	o.locked(func() {
-		for key, former := range o.waiting {
-			if i := indexOf(o.cfg, former.Spool); i >= 0 && !former.Empty {
-				all = append(all, Backlog{Name: o.cfg[i].Name, Path: cmp.Or(former.Path, key), Partial: true, Reason: "the former outbox is not open"})
-			}
+func (f *Flusher) Backlogs() (all []Backlog) {
+	for _, v := range f.dirs.views() {
+		switch {
+		case v.state == statePending:
+			all = append(all, Backlog{Name: v.cfg.Name, Path: v.path, Partial: true, Reason: v.pendingStatus().Stopped})
+		case v.state == stateWaiting && !v.isDrained:
+			all = append(all, Backlog{Name: v.cfg.Name, Path: v.path, Partial: true, Reason: "the former outbox is not open"})
+		case v.state == stateAway:
+			b := v.role.backlog()
+			b.Partial = true
+			b.Reason = v.claimCondition().Reason
+			all = append(all, b)
+		case v.role != nil:
+			all = append(all, v.role.backlog())
 		}
-	})
-	for _, r := range o.all() {
-		all = append(all, r.backlog())
 	}
 	return all
 }
@@ -185,7 +198,7 @@ func (r *role) backlog() Backlog {
 	if final := r.final.Load(); final != nil {
 		return *final
 	}
-	claims := r.claimCondition()
+	claims := r.uploader.Condition()
 	b := Backlog{Name: r.name, Path: r.path(), Partial: !r.scanned.Load() || !claims.OK(), Reason: claims.Reason}
 	for _, q := range r.uploader.Status() { // before Stats, which is exact only when every queue is counted
 		b.Partial = b.Partial || q.Depth.AtLeast
@@ -214,10 +227,10 @@ func (r *role) backlog() Backlog {
 }
 
 // logBacklogs logs the files that stay in the closed outboxes.
-func (o *Outboxes) logBacklogs() {
+func (f *Flusher) logBacklogs() {
 	const remedy = "keep the directory until a node runs on it again; on a temporary volume, allow time with start --flush-timeout"
-	for _, b := range o.Backlogs() {
-		log := o.log.With("outbox", b.Name, "path", b.Path)
+	for _, b := range f.Backlogs() {
+		log := f.log.With("outbox", b.Name, "path", b.Path)
 		if b.Retained > 0 {
 			log.Info("delivered files stay in the outbox until they are processed", "files", b.Retained)
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
-	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
@@ -82,48 +81,26 @@ func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 	return all
 }
 
-// pauseIssues reports an outbox that is paused as a whole, even if it has no files. The issue has
-// the same Cause as the issues of the outbox's paused queues, so the log has one line for all of
-// them.
-func (o *Outboxes) pauseIssues(subject health.Subject) (all []health.Issue) {
-	for _, p := range o.pauses.all() {
-		if p.Kind == httpapi.PauseOutbox && p.Name == subject.Name {
-			c := pauseCondition(p)
-			all = append(all, health.Issue{Subject: subject, Condition: c, Cause: c.Cause()})
-		}
+// waitingCondition explains why the files of a waiting directory are not being sent.
+func (v *view) waitingCondition() spool.Condition {
+	reason := "files are waiting in the former outbox " + v.path
+	if v.cause == nil {
+		return spool.Waiting(spool.CodeNotReady, reason, "if this persists, check the collectors that the other former outboxes are waiting for")
 	}
-	return all
+	failure := diskguard.Explain(v.path, v.cause)
+	return spool.Stuck(spool.CodeDisk, reason+": "+failure.Reason, failure.Remedy)
 }
 
-// formerIssues reports the former directories of an outbox that are waiting to be opened.
-func (o *Outboxes) formerIssues(cfg config.Uploader) (all []health.Issue) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, key := range slices.Sorted(maps.Keys(o.waiting)) {
-		if o.waiting[key].Spool != cfg.Spool {
-			continue
-		}
-		path := cmp.Or(o.waiting[key].Path, key)
-		c := spool.Waiting(spool.CodeNotReady, fmt.Sprintf("files are waiting in the former outbox %s", path), "if this persists, check the collectors that the other former outboxes are waiting for")
-		if err := o.waitingErr[key]; err != nil {
-			failure := diskguard.Explain(path, err)
-			c = spool.Stuck(spool.CodeDisk, c.Reason+": "+failure.Reason, failure.Remedy)
-		}
-		all = append(all, health.Subject{Kind: health.KindOutbox, Name: cfg.Name}.Issue(key, c))
-	}
-	return all
-}
-
-// claimCondition reports whether files can be claimed from the outbox.
-func (r *role) claimCondition() spool.Condition {
-	if cause := r.awayReason.Load(); cause != nil {
-		reason, remedy := message.Explain(*cause)
+// claimCondition reports whether files can be claimed from a directory that has a role.
+func (v *view) claimCondition() spool.Condition {
+	if v.state == stateAway {
+		reason, remedy := message.Explain(v.cause)
 		if len(remedy) > 0 {
 			return spool.Stuck(spool.CodeDisk, reason, remedy)
 		}
-		return spool.Stuck(spool.CodeDisk, reason, fmt.Sprintf("check that %s exists, that its disk works and has free space, and that user %s can write to it", r.path(), userdb.OwnName()))
+		return spool.Stuck(spool.CodeDisk, reason, fmt.Sprintf("check that %s exists, that its disk works and has free space, and that user %s can write to it", v.path, userdb.OwnName()))
 	}
-	return r.uploader.Condition()
+	return v.role.uploader.Condition()
 }
 
 // queueCondition completes the condition of a queue with facts that its uploader does not know.

@@ -3,13 +3,8 @@ package sending
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"maps"
-	"path/filepath"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -18,7 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/history"
-	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
@@ -73,87 +67,47 @@ type Config struct {
 	RetainingHere func() map[fsm.CollectorID]bool
 }
 
-// Outboxes holds the configured outboxes and the former outboxes that are not empty yet. Each open
-// outbox is represented by a value of type role, whose uploader sends its files. Safe for
-// concurrent use.
+// Outboxes opens and closes the outboxes as their directories and the configuration change, and reports on them. Safe
+// for concurrent use.
 //
-// The mutexes are locked in the order o.changing, o.routing, o.mu. Only o.changing is held while an
+// The mutexes are locked in the order Outboxes.changing, Router.mu, directories.mu. Only the first is held while an
 // outbox is opened or closed. A status report does not need that mutex, so a hung disk cannot block
 // the report.
 type Outboxes struct {
-	life        context.Context // ends when the node closes
-	log         *slog.Logger
-	nodeID      string
-	nodeName    string
-	network     Network
-	names       nameCache
-	access      httpapi.Access
-	poller      intake.Poller             // may be nil
-	maySend     func(cluster string) bool // may be nil
-	common      delivery.Config           // settings that all uploaders share
-	pauses      *pauses
-	saved       *datadir.Index[formerRecord] // former outboxes, saved for the next start
-	closed      *closedOutboxes
-	straysSaved *datadir.Index[strayRecord]
-	moved       chan struct{} // capacity 1: an outbox may have been replaced
-	reroute     chan struct{} // capacity 1: the routes are outdated, although the table is the same
-	rescans     *cron.Cron
-	mounts      *diskguard.Mounts
+	Router  *Router
+	Flusher *Flusher
 
-	remedies       config.TokenRemedies
-	retainingHere  func() map[fsm.CollectorID]bool // may be nil
-	checkDirectory func(path string) error         // may be nil
-	isInbox        func(path string) bool          // may be nil
-	flushQuiet     atomic.Pointer[time.Duration]   // how long Flush waits for a further file; nil before Flush
-	flushed        atomic.Bool                     // Flush has left nothing to send
+	life    context.Context // ends when the node closes
+	node    *Config         // as given to New; dirs has the current outboxes
+	dirs    *directories
+	opener  *opener
+	names   nameCache
+	moved   chan struct{} // capacity 1: an outbox may have been replaced
+	rescans *cron.Cron
 
-	changing     longlock.Mutex          // held while roles are opened or closed
-	scans        map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
-	strayWatches map[string]*strayWatch  // by path; guarded by changing
-
-	routing sync.Mutex // held while routes are given to the uploaders, so that the newest win
-
-	mu         sync.Mutex                // guards the fields below
-	cfg        []config.Uploader         // with the rules as last loaded
-	roles      []*role                   // copy-on-write
-	pending    map[string]*pendingOutbox // configured outboxes that are not open, by path
-	waiting    map[string]formerRecord   // former outboxes that are not open, by path
-	waitingErr map[string]error          // why each of them could not be opened
-	strays     map[string]strayRecord    // by path; copy-on-write
+	changing longlock.Mutex // held while directories change
 }
 
 // New loads the saved state from the data directory. It opens no outbox. The context "life" must
 // end when the node begins to close.
 func New(life context.Context, cfg Config) (*Outboxes, error) {
-	saved, err := datadir.OpenIndex[formerRecord](filepath.Join(cfg.DataDir, datadir.FormersFile), "outboxes")
-	if err != nil {
-		return nil, fmt.Errorf("%w; the file lists former outboxes with unsent files: move those files to an outbox, then remove it", err)
-	}
-	closed, err := openClosedOutboxes(cfg.DataDir, cfg.Mounts.Host(), cfg.Logger)
+	dirs, err := loadDirectories(cfg)
 	if err != nil {
 		return nil, err
-	}
-	strays, err := datadir.OpenIndex[strayRecord](filepath.Join(cfg.DataDir, datadir.StraysFile), "outboxes")
-	if err != nil {
-		return nil, fmt.Errorf("%w; check for files underneath the mounts of the outboxes, then remove the file", err)
 	}
 	paused, err := openPauses(cfg.DataDir, cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
-	o := &Outboxes{
-		life: life, log: cfg.Logger, nodeID: cfg.NodeID, nodeName: cfg.NodeName, network: cfg.Network, access: cfg.Access, maySend: cfg.MaySend, mounts: cfg.Mounts,
-		names: nameCache{load: cfg.NodeNames}, pauses: paused, saved: saved, closed: closed, moved: make(chan struct{}, 1), reroute: make(chan struct{}, 1),
-		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
-			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
-		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Outboxes), waiting: map[string]formerRecord{}, waitingErr: map[string]error{},
-		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies, retainingHere: cfg.RetainingHere, checkDirectory: cfg.CheckDirectory,
-		poller: cfg.Poller, isInbox: cfg.IsInbox, straysSaved: strays, strayWatches: map[string]*strayWatch{},
-	}
-	o.common = delivery.Config{
+	o := &Outboxes{life: life, node: &cfg, dirs: dirs, names: nameCache{load: cfg.NodeNames}, moved: make(chan struct{}, 1)}
+	o.Router = &Router{life: life, dirs: dirs, network: cfg.Network, pauses: paused, retainingHere: cfg.RetainingHere, reroute: make(chan struct{}, 1)}
+	o.Flusher = &Flusher{dirs: dirs, log: cfg.Logger}
+	o.rescans = cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
+		cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger)))
+	common := delivery.Config{
 		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(cfg.Access.From.Addrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
 	}
-	maps.Copy(o.waiting, saved.All())
+	o.opener = &opener{node: o.node, common: common, router: o.Router, moved: o.signal}
 	return o, nil
 }
 
@@ -163,97 +117,83 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 func (o *Outboxes) Start(ctx context.Context) error {
 	o.changing.Lock()
 	defer o.changing.Unlock()
-	if err := o.openPending(diskguard.OpenWait); errors.Is(err, spool.ErrLocked) && o.mounts.IsEmpty() {
+	if err := o.openPending(diskguard.OpenWait); errors.Is(err, spool.ErrLocked) && o.node.Mounts.IsEmpty() {
 		return err
 	}
 	o.rescans.Start()
-	o.findEarlierStrays()
-	o.checkClosed()
-	o.checkStrays()
+	o.dirs.findEarlierStrays()
+	o.dirs.survey()
 	return ctx.Err()
 }
 
 // Close closes all outboxes concurrently. Requests in flight may finish until ctx ends. An outbox
-// whose disk hangs results in diskguard.ErrStalled. Before the call, RouteLoop, PauseLoop, SweepLoop,
+// whose disk hangs results in diskguard.ErrStalled. Before the call, the loops of Router, SweepLoop,
 // Check and Reload must have returned. Close logs the files that stay.
 func (o *Outboxes) Close(ctx context.Context) error {
-	err := o.closePending(ctx)
+	o.changing.Lock()
+	defer o.changing.Unlock()
+	attemptErr := o.closeAttempts(ctx)
 	<-o.rescans.Stop().Done()
-	o.countBeforeClose(ctx)
-	defer o.logBacklogs()
-	defer o.recordBacklogs()
-	defer o.closeStrays()
-	return errors.Join(err, diskguard.CloseAll(ctx, o.all()))
+	o.Flusher.countBeforeClose(ctx)
+	closeErr := diskguard.CloseAll(ctx, o.dirs.roles())
+	o.dirs.close()
+	o.Flusher.logBacklogs()
+	return errors.Join(attemptErr, closeErr)
 }
+
+// Configuration returns the current configuration of all outboxes.
+func (o *Outboxes) Configuration() []config.Uploader { return o.dirs.configuration() }
+
+// Pauses returns the active pauses, sorted by kind and name.
+func (o *Outboxes) Pauses() []httpapi.Pause { return o.Router.pauses.all() }
 
 // Monitor returns the disk monitor of the open outbox at path, or nil. Tests use it to simulate a
 // hung disk.
 func (o *Outboxes) Monitor(path string) *disk.Monitor {
-	if r := o.at(path); r != nil {
-		return r.monitor
+	for _, v := range o.dirs.views(stateOpen, stateAway) {
+		if v.spool == path {
+			return v.role.monitor
+		}
 	}
 	return nil
 }
 
-func (o *Outboxes) locked(do func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	do()
-}
-
-// all returns the open outboxes, including former ones.
-func (o *Outboxes) all() []*role {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.roles
+// closeAttempts waits for the running attempts and closes the outboxes that they have opened.
+func (o *Outboxes) closeAttempts(ctx context.Context) error {
+	var errs []error
+	for _, d := range o.dirs.in() {
+		if a := d.attempt; a != nil {
+			errs = append(errs, diskguard.UnlessStalled(d.opening, func() error {
+				<-a.done
+				if a.err != nil {
+					return nil
+				}
+				return a.role.Close(ctx)
+			}))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // schedule registers the rescan schedule of an outbox, replacing any previous one.
-func (o *Outboxes) schedule(c config.Uploader) error {
+func (o *Outboxes) schedule(d *directory, c config.Uploader) {
 	schedule, err := config.ParseCron(c.CronTime)
-	if err != nil {
-		return err
+	if err != nil { // Load has checked the schedule
+		d.role.log.Error("cannot schedule the rescans of the outbox", "err", err)
+		return
 	}
-	o.rescans.Remove(o.scans[c.Spool]) // no entry has the id 0
-	o.scans[c.Spool] = o.rescans.Schedule(schedule, cron.FuncJob(func() { o.rescan(c.Spool) }))
-	return nil
+	o.rescans.Remove(d.rescans) // no entry has the id 0
+	d.rescans = o.rescans.Schedule(schedule, cron.FuncJob(func() { o.rescan(c.Spool) }))
 }
 
 func (o *Outboxes) rescan(path string) {
-	for _, r := range o.all() {
+	for _, r := range o.dirs.roles() {
 		if r.cfg.Spool != path {
 			continue
 		}
-		if r.outbox.ScanOnSchedule(); r.copying != nil {
+		r.outbox.ScanOnSchedule()
+		if r.copying != nil {
 			r.copying.ScanOnSchedule()
 		}
 	}
-}
-
-// configured returns the configuration of the outbox at a path, with the rules as last loaded.
-func (o *Outboxes) configured(spool string) (config.Uploader, bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	i := slices.IndexFunc(o.cfg, func(u config.Uploader) bool { return u.Spool == spool })
-	if i < 0 {
-		return config.Uploader{}, false
-	}
-	return o.cfg[i], true
-}
-
-// Configuration returns the current configuration of all outboxes.
-func (o *Outboxes) Configuration() []config.Uploader {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return slices.Clone(o.cfg)
-}
-
-// at returns the role of the outbox at path, or nil.
-func (o *Outboxes) at(path string) *role {
-	for _, r := range o.all() {
-		if !r.former && r.cfg.Spool == path {
-			return r
-		}
-	}
-	return nil
 }

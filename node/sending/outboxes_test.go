@@ -66,10 +66,10 @@ func mustStartIn(t *testing.T, nw Network) (*Outboxes, *role) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = o.Close(context.Background()) }) // fails if the test has damaged the outbox
-	if err := o.Start(t.Context()); err != nil || len(o.all()) != 1 {
+	if err := o.Start(t.Context()); err != nil || len(o.dirs.roles()) != 1 {
 		t.Fatalf("start: %v, %+v", err, o.Statuses())
 	}
-	return o, o.all()[0]
+	return o, o.dirs.roles()[0]
 }
 
 // While another program removes a large outbox recursively, the node must not recreate the outbox's
@@ -80,7 +80,7 @@ func TestOutboxIsNotRecreatedDuringItsRemoval(t *testing.T) {
 	if err := os.RemoveAll(r.cfg.Spool + "/.relay/done"); err != nil {
 		t.Fatal(err)
 	}
-	o.checkOne(r)
+	o.checkLocation(o.dirs.at(r.cfg.Spool))
 	if err := r.outbox.CheckLocation(); !errors.Is(err, outbox.ErrRemoved) {
 		t.Errorf("the outbox was reopened: %v", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -67,6 +68,19 @@ func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) spool.
 	}
 }
 
+// issues reports an outbox that is paused as a whole, even if it has no files. The issue has
+// the same Cause as the issues of the outbox's paused queues, so the log has one line for all of
+// them.
+func (p *pauses) issues(subject health.Subject) (all []health.Issue) {
+	for _, one := range p.all() {
+		if one.Kind == httpapi.PauseOutbox && one.Name == subject.Name {
+			c := pauseCondition(one)
+			all = append(all, health.Issue{Subject: subject, Condition: c, Cause: c.Cause()})
+		}
+	}
+	return all
+}
+
 func pauseCondition(p httpapi.Pause) spool.Condition {
 	resume := message.Run("resume", message.Word(p.Kind), message.Subject{Kind: message.Kind(p.Kind), ID: p.Name})
 	c := spool.Waiting(spool.CodePaused, p.String(), message.Format("%s ends the pause; until then, new files are queued", resume))
@@ -75,25 +89,6 @@ func pauseCondition(p httpapi.Pause) spool.Condition {
 	}
 	c.Since = p.Since
 	return c
-}
-
-// loop calls apply after each change and when a pause expires, until stop is closed.
-func (p *pauses) loop(stop <-chan struct{}, apply func()) {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-stop:
-			return
-		case <-p.changed:
-		case <-timer.C:
-		}
-		timer.Stop()
-		if next := p.removeExpired(); !next.IsZero() {
-			timer.Reset(max(time.Until(next), time.Millisecond))
-		}
-		apply()
-	}
 }
 
 // removeExpired removes expired pauses and returns when the next one expires.
@@ -160,16 +155,71 @@ func (p *pauses) rename(names map[string]string) error {
 	return p.saved.Replace(next)
 }
 
-// PauseLoop resumes delivery whenever a pause expires. It runs until the node closes.
-func (o *Outboxes) PauseLoop() { o.pauses.loop(o.life.Done(), o.route) }
+// ofOutbox returns the active pause of an outbox.
+func (p *pauses) ofOutbox(name string) (httpapi.Pause, bool) {
+	all := p.all()
+	if i := slices.IndexFunc(all, func(one httpapi.Pause) bool { return one.Kind == httpapi.PauseOutbox && one.Name == name }); i >= 0 {
+		return all[i], true
+	}
+	return httpapi.Pause{}, false
+}
 
-// Pauses returns the active pauses, sorted by kind and name.
-func (o *Outboxes) Pauses() []httpapi.Pause { return o.pauses.all() }
+// holds reports whether the files of an outbox must stay unrouted.
+func (p *pauses) holds(outbox string) bool {
+	one, _ := p.ofOutbox(outbox)
+	return one.Unrouted
+}
+
+// heldRemedy says when and how to end the hold of an outbox.
+func heldRemedy(outbox string) message.Text {
+	return message.Format("when %s lists every inbox, run %s; an inbox that is missing then does not get the waiting files",
+		message.Run("collectors"), message.Run("resume", message.Word(httpapi.PauseOutbox), message.Outbox(outbox)))
+}
+
+// PauseLoop resumes delivery whenever a pause expires. It runs until the node closes.
+func (rt *Router) PauseLoop() {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-rt.life.Done():
+			return
+		case <-rt.pauses.changed:
+		case <-timer.C:
+		}
+		timer.Stop()
+		if next := rt.pauses.removeExpired(); !next.IsZero() {
+			timer.Reset(max(time.Until(next), time.Millisecond))
+		}
+		rt.route()
+	}
+}
+
+// Hold durably pauses all outboxes so that their files stay unrouted. An existing pause keeps its other properties.
+// An ordinary pause is not enough while the table is incomplete, because it still queues each file for the known collectors.
+// Hold returns the names of the outboxes that it has paused, now or in an earlier call with the same by.
+func (rt *Router) Hold(by, why string) (paused []string, err error) {
+	for _, c := range rt.dirs.configuration() {
+		p, isPaused := rt.pauses.ofOutbox(c.Name)
+		if !isPaused {
+			p = httpapi.Pause{Kind: httpapi.PauseOutbox, Name: c.Name, By: by, Why: why, Since: time.Now().UTC().Truncate(time.Second)}
+		}
+		p.Unrouted = true
+		if err := rt.pauses.add(p); err != nil {
+			return nil, err
+		}
+		if p.By == by {
+			paused = append(paused, c.Name)
+		}
+	}
+	rt.route()
+	return paused, nil
+}
 
 // canPause reports whether a pause names an outbox of this node, or a collector or queue that the
 // table or an outbox knows.
-func (o *Outboxes) canPause(p httpapi.Pause) bool {
-	roles := o.all()
+func (rt *Router) canPause(p httpapi.Pause) bool {
+	roles := rt.dirs.roles()
 	if p.Kind == httpapi.PauseOutbox {
 		return slices.ContainsFunc(roles, func(r *role) bool { return r.cfg.Name == p.Name })
 	}
@@ -179,7 +229,7 @@ func (o *Outboxes) canPause(p httpapi.Pause) bool {
 		}
 		return collector != "" && p.Name == collector
 	}
-	table, _ := o.network.Table()
+	table, _ := rt.network.Table()
 	for name, cl := range table.Clusters {
 		if is(string(name), "") || slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return is(string(name), string(c.ID)) }) {
 			return true
@@ -194,7 +244,7 @@ func (o *Outboxes) canPause(p httpapi.Pause) bool {
 const maxPauseText = 500
 
 // servePause starts a pause durably. It replaces an earlier pause of the same kind and name.
-func (o *Outboxes) servePause(w http.ResponseWriter, r *admin.Request) error {
+func (rt *Router) servePause(w http.ResponseWriter, r *admin.Request) error {
 	c, err := readPause(r)
 	if err != nil {
 		return err
@@ -207,15 +257,15 @@ func (o *Outboxes) servePause(w http.ResponseWriter, r *admin.Request) error {
 		}
 		p.Until = time.Now().UTC().Add(d).Truncate(time.Millisecond)
 	}
-	if !o.canPause(p) {
+	if !rt.canPause(p) {
 		return httpapi.Problemf(httpapi.ErrNotFound, "%s has no %s %s; %s and %s show the names", message.ThisNode(), p.Kind, p.Name, message.Run("spools"), message.Run("queue ls"))
 	}
-	p.Unrouted = p.Kind == httpapi.PauseOutbox && o.pauses.holds(p.Name)
-	if err := o.pauses.add(p); err != nil {
+	p.Unrouted = p.Kind == httpapi.PauseOutbox && rt.pauses.holds(p.Name)
+	if err := rt.pauses.add(p); err != nil {
 		return err
 	}
-	o.route() // the pause is in effect before the response
-	o.pauses.signal()
+	rt.route() // the pause is in effect before the response
+	rt.pauses.signal()
 	var until slog.Attr // handlers omit an empty attribute
 	if !p.Until.IsZero() {
 		until = slog.Time("until", p.Until)
@@ -224,16 +274,16 @@ func (o *Outboxes) servePause(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteJSON(w, p)
 }
 
-func (o *Outboxes) serveResume(w http.ResponseWriter, r *admin.Request) error {
+func (rt *Router) serveResume(w http.ResponseWriter, r *admin.Request) error {
 	c, err := readPause(r)
 	if err != nil {
 		return err
 	}
-	if err := o.pauses.remove(c.Kind, c.Name); err != nil {
+	if err := rt.pauses.remove(c.Kind, c.Name); err != nil {
 		return err
 	}
-	o.route()
-	o.pauses.signal()
+	rt.route()
+	rt.pauses.signal()
 	r.ChangeLog().Info("resumed by request", "kind", c.Kind, "name", c.Name)
 	w.WriteHeader(http.StatusNoContent)
 	return nil

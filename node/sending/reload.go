@@ -3,7 +3,6 @@ package sending
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -28,47 +27,47 @@ type Reloaded struct {
 func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded) {
 	o.changing.Lock()
 	defer o.changing.Unlock()
-	o.recordAllOpen()
 	was := o.Configuration()
 	isOld := func(c config.Uploader) bool { return indexOf(was, c.Spool) >= 0 }
-	o.routing.Lock() // route must not see the new names without their pauses
-	if err := o.pauses.rename(newNames(was, next)); err != nil {
+	o.Router.mu.Lock() // route must not see the new names without their pauses
+	if err := o.Router.pauses.rename(newNames(was, next)); err != nil {
 		done.Failed = append(done.Failed, health.Failure{Cause: "pauses", Reason: message.Format("cannot keep the pauses of renamed outboxes (%v); pause them again", err)})
 	}
-	o.locked(func() {
-		o.cfg = slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool { return !isOld(c) })
+	o.dirs.locked(func() {
+		o.dirs.cfg = slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool { return !isOld(c) })
 	})
-	o.routing.Unlock()
-	for _, r := range o.all() {
-		if indexOf(next, r.cfg.Spool) < 0 {
-			done.Left = append(done.Left, o.drop(r)...)
+	o.Router.mu.Unlock()
+	for _, d := range o.dirs.in() {
+		if indexOf(next, d.spool) < 0 {
+			done.Left = append(done.Left, o.drop(d)...)
 		}
 	}
 	changed := slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool {
 		i := indexOf(was, c.Spool)
 		return i < 0 || c.SameButRules(was[i])
 	})
+	var reopening []*directory
 	for _, c := range changed {
-		o.closeChanged(c)
+		if d := o.dirs.at(c.Spool); d != nil && d.role != nil {
+			d.role.closeWithin(o.life, diskguard.ReloadWait)
+			o.schedule(d, c)
+			reopening = append(reopening, d)
+		}
 	}
 	between()
-	o.locked(func() { o.cfg = slices.Clone(next) })
+	o.dirs.locked(func() { o.dirs.cfg = slices.Clone(next) })
 	_ = o.openPending(diskguard.ReloadWait) // Statuses reports the errors
-	for _, c := range changed {
-		done.Retried = append(done.Retried, o.reopen(c)...)
+	for _, d := range reopening {
+		done.Retried = append(done.Retried, o.reopen(d)...)
 	}
-	o.route()
-	o.saveFormers()
-	o.checkClosed()
-	for _, s := range o.pendingStatuses() {
+	o.Router.route()
+	o.dirs.survey()
+	for _, d := range o.dirs.in(statePending) {
+		s := d.pendingStatus()
 		done.Retried = append(done.Retried, message.Format("cannot open outbox %s: %s; %s",
 			message.OutboxDir(s.Path), s.Issues[0].ReasonText().Within(s.Path), s.Issues[0].RemedyText()))
 	}
 	return done
-}
-
-func indexOf(all []config.Uploader, spool string) int {
-	return slices.IndexFunc(all, func(c config.Uploader) bool { return c.Spool == spool })
 }
 
 // newNames maps the old names of renamed outboxes to their new names.
@@ -83,9 +82,12 @@ func newNames(was, next []config.Uploader) map[string]string {
 }
 
 // drop closes an outbox that was removed from the configuration, and describes any files left in it.
-func (o *Outboxes) drop(r *role) []message.Text {
-	o.rescans.Remove(o.scans[r.cfg.Spool])
-	delete(o.scans, r.cfg.Spool)
+func (o *Outboxes) drop(d *directory) []message.Text {
+	o.rescans.Remove(d.rescans)
+	r := d.role
+	if r == nil {
+		return nil
+	}
 	path := r.path()
 	r.copying.stop()
 	ctx, cancel := context.WithTimeout(o.life, diskguard.ReloadWait)
@@ -94,10 +96,11 @@ func (o *Outboxes) drop(r *role) []message.Text {
 		r.log.Warn("cannot close the outbox cleanly", "err", err)
 	}
 	st, _ := r.stats()
-	if r.former {
-		o.postpone(r)
+	if d.state == stateDraining {
+		o.postpone(d)
 	} else {
-		o.closeAndRemove(r)
+		o.dirs.enter(d, stateClosed, nil, nil)
+		r.closeWithin(o.life, replacedCloseTime)
 	}
 	var warnings []message.Text
 	if files := st.Unclaimed + st.Claimed + st.Dead - countIntended(st); files > 0 {
@@ -111,32 +114,15 @@ func (o *Outboxes) drop(r *role) []message.Text {
 	return warnings
 }
 
-// closeChanged closes an outbox whose settings have changed.
-func (o *Outboxes) closeChanged(c config.Uploader) {
-	r := o.at(c.Spool)
-	if r == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(o.life, diskguard.ReloadWait)
-	defer cancel()
-	if err := errors.Join(r.Close(ctx), o.schedule(c)); err != nil {
-		r.log.Warn("cannot close the outbox cleanly", "err", err)
-	}
-}
-
-// reopen opens an outbox that closeChanged has closed. It returns a description of any failure, and
+// reopen opens an outbox that was closed for its new settings. It returns a description of any failure, and
 // Check retries.
-func (o *Outboxes) reopen(c config.Uploader) (failed []message.Text) {
-	r := o.at(c.Spool)
-	if r == nil {
-		return nil
-	}
-	next, err := o.openMounted(c)
+func (o *Outboxes) reopen(d *directory) (failed []message.Text) {
+	next, err := o.opener.openMounted(o.life, d.cfg)
 	if err != nil {
-		r.setAway(fmt.Errorf("cannot open the outbox with its new settings: %w", err))
+		o.dirs.enter(d, stateAway, d.role, fmt.Errorf("cannot open the outbox with its new settings: %w", err))
 		return []message.Text{message.Format("cannot open outbox %s with its new settings: %s; the node keeps retrying",
-			message.OutboxDir(c.Spool), message.OfError(err).Within(c.Spool))}
+			message.OutboxDir(d.spool), message.OfError(err).Within(d.spool))}
 	}
-	o.replace(r, next, nil)
+	o.run(d, stateOpen, next)
 	return nil
 }

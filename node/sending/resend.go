@@ -130,7 +130,7 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	add := message.Run("add").With("--send", message.Choice("CLUSTER")).With("--archive", message.Choice("DIRECTORY"))
 	remedy := message.Format("only archived files can be resent; to archive future files, run %s on the sender", add.Mention())
-	for _, r := range o.all() {
+	for _, r := range o.dirs.roles() {
 		switch {
 		case r.former || name != "" && r.name != name:
 		case r.copying != nil:
@@ -144,8 +144,12 @@ func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 			roles = append(roles, r)
 		}
 	}
+	open := o.dirs.views(stateOpen, stateAway)
 	for _, c := range o.Configuration() {
-		if keepsFiles := c.Archive != "" || c.Copy != ""; keepsFiles && (name == "" || name == c.Name) && o.at(c.Spool) == nil {
+		keepsFiles := c.Archive != "" || c.Copy != ""
+		isSelected := name == "" || name == c.Name
+		isOpen := slices.ContainsFunc(open, func(v view) bool { return v.spool == c.Spool })
+		if keepsFiles && isSelected && !isOpen {
 			return nil, message.Errorf("%w: outbox %s is not open; %s shows why", httpapi.ErrUnavailable, c.Name, message.Run("spools"))
 		}
 	}

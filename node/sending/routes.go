@@ -1,6 +1,9 @@
 package sending
 
 import (
+	"context"
+	"sync"
+
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
@@ -9,22 +12,34 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
+// Router gives the uploaders their routes, which combine the table, the rules and the pauses. Safe for concurrent use.
+type Router struct {
+	life          context.Context // ends when the node closes
+	dirs          *directories
+	network       Network
+	pauses        *pauses
+	retainingHere func() map[fsm.CollectorID]bool // may be nil
+	reroute       chan struct{}                   // capacity 1: the routes are outdated, although the table is the same
+
+	mu sync.Mutex // held while routes are given to the uploaders, so that the newest win
+}
+
 // RouteLoop gives the uploaders every new table until the node closes. It also ends their backoffs
 // after a reload and when a client node reaches a server again, because the cause of the failures
 // may then be gone.
-func (o *Outboxes) RouteLoop() {
-	resumed := o.network.Resumed()
+func (rt *Router) RouteLoop() {
+	resumed := rt.network.Resumed()
 	for {
-		_, changed := o.network.Table()
-		o.route()
+		_, changed := rt.network.Table()
+		rt.route()
 		select {
-		case <-o.life.Done():
+		case <-rt.life.Done():
 			return
 		case <-changed:
-		case <-o.reroute:
+		case <-rt.reroute:
 		case <-resumed:
-			resumed = o.network.Resumed()
-			for _, r := range o.all() {
+			resumed = rt.network.Resumed()
+			for _, r := range rt.dirs.roles() {
 				r.uploader.EndBackoff()
 			}
 		}
@@ -33,58 +48,58 @@ func (o *Outboxes) RouteLoop() {
 
 // CollectorOpened makes the outboxes call [Config.RetainingHere] again. A collector can open after the table has
 // listed it, and a reload can change its settings without changing the table. The call does not block.
-func (o *Outboxes) CollectorOpened() {
+func (rt *Router) CollectorOpened() {
 	select {
-	case o.reroute <- struct{}{}:
+	case rt.reroute <- struct{}{}:
 	default:
 	}
 }
 
 // route gives the uploaders the current table, rules and set of failed collectors.
-func (o *Outboxes) route() {
-	o.routing.Lock()
-	defer o.routing.Unlock()
-	table, _ := o.network.Table()
-	down := o.network.Down()
-	for _, r := range o.all() {
-		rules, known := o.configured(r.cfg.Spool)
+func (rt *Router) route() {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	table, _ := rt.network.Table()
+	down := rt.network.Down()
+	for _, r := range rt.dirs.roles() {
+		rules, known := rt.dirs.configured(r.cfg.Spool)
 		if !known {
 			continue // a reload is about to close it; new routes would drop its pause
 		}
-		routes := o.routesOf(rules, table)
+		routes := rt.routesOf(rules, table)
 		r.uploader.SetRoutes(routes)
 		if r.copying != nil {
 			r.copying.SetRoutes(copierRoutes(routes))
-			r.copying.inboxes.follow(o.network.ID(), routes)
+			r.copying.inboxes.follow(rt.network.ID(), routes)
 		}
 		r.uploader.SetDown(down)
 	}
 }
 
 // SetDown gives the uploaders the current set of failed collectors.
-func (o *Outboxes) SetDown() {
-	o.routing.Lock()
-	defer o.routing.Unlock()
-	down := o.network.Down()
-	for _, r := range o.all() {
+func (rt *Router) SetDown() {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	down := rt.network.Down()
+	for _, r := range rt.dirs.roles() {
 		r.uploader.SetDown(down)
 	}
 }
 
 // routesOf builds the routes of an outbox.
-func (o *Outboxes) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
+func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 	routes := delivery.Routes{
 		Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table.WithoutPartial(),
-		Urgent: c.Nexthop.Urgent(), Paused: o.pauses.of(c.Name),
+		Urgent: c.Nexthop.Urgent(), Paused: rt.pauses.of(c.Name),
 	}
-	if o.pauses.holds(c.Name) {
+	if rt.pauses.holds(c.Name) {
 		routes.Rules = heldRules{routes.Rules, reasonHeld}
 	}
-	if o.retainingHere != nil {
-		routes.RetainingHere = o.retainingHere()
+	if rt.retainingHere != nil {
+		routes.RetainingHere = rt.retainingHere()
 	}
 	// An outdated table may lack inboxes, and may list the inboxes of revoked sites.
-	if outdated := o.network.Outdated(); !outdated.OK() {
+	if outdated := rt.network.Outdated(); !outdated.OK() {
 		routes.Rules = heldRules{routes.Rules, reasonOutdated}
 		routes.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return outdated }
 	}
@@ -111,3 +126,25 @@ func (r outboxRules) Clusters(name string, size int64) ([]fsm.ClusterName, intak
 
 // Named implements delivery.Rules.
 func (r outboxRules) Named() []fsm.ClusterName { return r.rules.Clusters() }
+
+// reasonHeld is the reason of the files in a held outbox. Its kind keeps the order of an ordered outbox.
+var reasonHeld = intake.Reason{
+	Kind: intake.NoCollector, Code: "held", Text: "is not routed, because the table may still lack inboxes", Remedy: "resume the outbox",
+}
+
+// reasonOutdated keeps a file in the outbox until the member has rejoined its network.
+var reasonOutdated = intake.Reason{Kind: intake.NoCollector, Code: "outdated-table", Text: "is not routed, because this member's table is outdated"}
+
+// heldRules gives no file a cluster.
+type heldRules struct {
+	delivery.Rules
+	why intake.Reason
+}
+
+// Clusters implements delivery.Rules.
+func (r heldRules) Clusters(name string, size int64) ([]fsm.ClusterName, intake.Reason) {
+	if clusters, reason := r.Rules.Clusters(name, size); len(clusters) == 0 {
+		return nil, reason
+	}
+	return nil, r.why
+}

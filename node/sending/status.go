@@ -1,11 +1,14 @@
 package sending
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
@@ -46,19 +49,29 @@ type Status struct {
 // Statuses returns the status of the open outboxes, including former ones, and then of the pending
 // and the closed outboxes. It never waits for a disk.
 func (o *Outboxes) Statuses() (all []Status) {
-	for i, r := range o.all() {
-		if i == 0 {
-			o.names.refresh()
-		}
-		all = append(all, o.statusOf(r))
+	var pending, closed []Status
+	views := o.dirs.views()
+	if len(o.dirs.roles()) > 0 {
+		o.names.refresh()
 	}
-	return slices.Concat(all, o.pendingStatuses(), o.closedStatuses())
+	for _, v := range views {
+		switch {
+		case v.role != nil:
+			all = append(all, o.statusOf(v))
+		case v.state == statePending:
+			pending = append(pending, v.pendingStatus())
+		case v.hasLeftovers():
+			closed = append(closed, v.closedStatus(o.node))
+		}
+	}
+	slices.SortFunc(closed, func(a, b Status) int { return cmp.Compare(a.Path, b.Path) })
+	return slices.Concat(all, pending, closed)
 }
 
 // FormerCollectors combines [delivery.Uploader.FormerCollectors] of all outboxes.
 func (o *Outboxes) FormerCollectors() map[string]string {
 	nodes := map[string]string{}
-	for _, r := range o.all() {
+	for _, r := range o.dirs.roles() {
 		maps.Copy(nodes, r.uploader.FormerCollectors())
 	}
 	return nodes
@@ -66,14 +79,15 @@ func (o *Outboxes) FormerCollectors() map[string]string {
 
 // Blocked returns why one of the outboxes cannot claim files, or "" if all can.
 func (o *Outboxes) Blocked() string {
-	if pending := o.pendingStatuses(); len(pending) > 0 {
-		return pending[0].Issues[0].ForNode().Reason
+	if pending := o.dirs.views(statePending); len(pending) > 0 {
+		return pending[0].pendingStatus().Issues[0].ForNode().Reason
 	}
-	for _, r := range o.all() {
+	for _, v := range o.dirs.views(stateOpen, stateAway, stateDraining) {
+		r := v.role
 		if diskguard.IsStalled(r.monitor) {
 			return fmt.Sprintf("outbox %s: %v", r.name, diskguard.ErrStalled)
 		}
-		if c := r.claimCondition(); !c.OK() {
+		if c := v.claimCondition(); !c.OK() {
 			return fmt.Sprintf("outbox %s: %s", r.name, c.ReasonText().Within(r.name))
 		}
 		if r.outbox.Stats().Full {
@@ -89,8 +103,9 @@ func Exists(q delivery.QueueStatus) bool {
 	return q.HasDirectory && (q.State != delivery.StateGone || q.Depth.Files+q.Retained.Files > 0)
 }
 
-func (o *Outboxes) statusOf(r *role) Status {
-	claims := r.claimCondition()
+func (o *Outboxes) statusOf(v view) Status {
+	r := v.role
+	claims := v.claimCondition()
 	stats, copied := r.stats()
 	s := Status{
 		Config: r.cfg, Name: r.name, Path: r.path(), Stopped: claims.Reason,
@@ -98,12 +113,12 @@ func (o *Outboxes) statusOf(r *role) Status {
 	}
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
-	loopback := o.network.Loopback()
+	loopback := o.node.Network.Loopback()
 	steps := o.unclaimedSteps(r, loopback.Table())
 	s.Waiting, s.Rejected = steps.describe(s.Stats.Waiting), steps.describe(s.Stats.Rejected)
 	token := o.ownToken(r)
 	token.explainUnclaimed(s.Waiting)
-	explainMissingTable(s.Waiting, o.network.AwaitingTable())
+	explainMissingTable(s.Waiting, o.node.Network.AwaitingTable())
 	s.Throttled = r.rate != nil && r.rate.Delaying()
 	if space := r.space.Load(); space != nil {
 		s.Space = *space
@@ -123,7 +138,10 @@ func (o *Outboxes) statusOf(r *role) Status {
 	for i, q := range s.Queues {
 		s.Queues[i].Condition = o.selectOutbox(r, q.Condition)
 	}
-	if sample := r.fetchers.Load(); sample != nil && !r.former {
+	if sample := r.fetchers.Load(); sample != nil && v.state != stateDraining {
+		if v.state == stateAway { // another issue explains why nothing can be read
+			sample = &fetcherSample{fetchers: sample.fetchers}
+		}
 		var issues []health.Issue
 		s.Fetchers, issues = sample.describe(s.subject(), s.Path, intake.Readiness(r.cfg.Ready))
 		s.Issues = append(s.Issues, issues...)
@@ -140,10 +158,13 @@ func (o *Outboxes) statusOf(r *role) Status {
 	if diskguard.IsStalled(r.monitor) {
 		s.Issues = slices.Insert(s.Issues, 0, diskguard.StallIssue(s.subject(), outboxDirs(r.cfg)))
 	}
-	if !r.former {
-		var strays []health.Issue
-		o.locked(func() { strays = o.strayIssuesLocked(r.cfg) })
-		s.Issues = slices.Concat(o.pauseIssues(s.subject()), strays, s.Issues, o.formerIssues(r.cfg))
+	if v.state != stateDraining {
+		s.Issues = slices.Concat(o.Router.pauses.issues(s.subject()), v.strayIssues(r.cfg), s.Issues)
+		for _, former := range o.dirs.views(stateWaiting) {
+			if former.spool == v.spool {
+				s.Issues = append(s.Issues, s.subject().Issue(former.formerKey, former.waitingCondition()))
+			}
+		}
 	}
 	return s
 }
@@ -155,7 +176,7 @@ func (o *Outboxes) selectOutbox(r *role, c spool.Condition) spool.Condition {
 	}
 	c.SetRemedy("%s", c.RemedyText().MapSteps(func(step message.Command) message.Command {
 		hasQueue := func(other *role) bool { return other != r && other.uploader.HasQueue(step.Queue()) }
-		if step.Queue() == "" || !slices.ContainsFunc(o.all(), hasQueue) {
+		if step.Queue() == "" || !slices.ContainsFunc(o.dirs.roles(), hasQueue) {
 			return step
 		}
 		return step.With("--outbox", message.Outbox(r.name))
@@ -163,28 +184,41 @@ func (o *Outboxes) selectOutbox(r *role, c spool.Condition) spool.Condition {
 	return c
 }
 
-// pendingStatuses reports the configured outboxes that are not open.
-func (o *Outboxes) pendingStatuses() (all []Status) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, c := range o.cfg {
-		p := o.pending[c.Spool]
-		if p == nil {
-			continue
-		}
-		s := Status{Config: c, Name: c.Name, Path: c.Spool, Pending: true}
-		issue := diskguard.ErrorIssue(s.subject(), s.Path, p.cause, p.since)
-		if diskguard.IsStalled(&p.monitor) {
-			issue = diskguard.StallIssue(s.subject(), outboxDirs(c))
-		}
-		strays := o.strayIssuesLocked(c)
-		if len(strays) > 0 && o.strays[c.Spool].Hidden { // spools shows only the first issue
-			strays[0].SetReason("%s; also, %s", strays[0].ReasonText(), issue.ReasonText())
-		}
-		s.Stopped, s.Issues = issue.Reason, append(strays, issue)
-		all = append(all, s)
+func (o *Outboxes) ownToken(r *role) ownToken {
+	t := ownToken{maySend: o.node.MaySend, rejection: o.node.Network.TokenRejection(), remedies: o.node.Remedies}
+	if r.cfg.Managed {
+		t.managedFor = string(r.cfg.Nexthop.Clusters()[0])
 	}
-	return all
+	return t
+}
+
+func (o *Outboxes) unclaimedSteps(r *role, table fsm.Table) unclaimedSteps {
+	s := unclaimedSteps{name: r.cfg.Name, path: cmp.Or(r.cfg.Copy, r.path()), isCopied: r.cfg.Copy != "", table: table}
+	if cfg, _ := o.dirs.configured(r.cfg.Spool); !r.former && !cfg.Ordered { // a reload may have replaced the rules
+		s.cluster = cmp.Or(cfg.Nexthop.Clusters()...)
+	}
+	return s
+}
+
+// pendingStatus reports a pending directory.
+func (v *view) pendingStatus() Status {
+	s := Status{Config: v.cfg, Name: v.cfg.Name, Path: v.spool, Pending: true}
+	issue := diskguard.ErrorIssue(s.subject(), s.Path, v.cause, v.since)
+	if diskguard.IsStalled(v.opening) {
+		issue = diskguard.StallIssue(s.subject(), outboxDirs(v.cfg))
+	}
+	strays := v.strayIssues(v.cfg)
+	if len(strays) > 0 && v.strays.Hidden { // spools shows only the first issue
+		strays[0].SetReason("%s; also, %s", strays[0].ReasonText(), issue.ReasonText())
+	}
+	s.Stopped = issue.Reason
+	s.Issues = append(strays, issue)
+	return s
+}
+
+// outboxDirs names the directories that an outbox uses.
+func outboxDirs(c config.Uploader) string {
+	return strings.TrimSuffix(c.Spool+" or "+c.Archive, " or ")
 }
 
 // inFlight counts a file once for each collector that it is being sent to.

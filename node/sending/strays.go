@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -21,19 +22,6 @@ import (
 // This file reports stray files: files that a producer writes to an outbox's path while its disk is not mounted. The
 // mount will hide them. They are not sent, because they would overtake the files that are queued on the disk, and the
 // node often may not write to a bare mount point.
-
-// strayRecord describes the stray files of one outbox.
-type strayRecord struct {
-	Files   int    `json:"files"`
-	Example string `json:"example"` // the name of one file; empty if the directory is unreadable, which counts as one file
-	Place   string `json:"place"`   // see bareDir.place
-	Hidden  bool   `json:"hidden,omitempty"`
-	Oldest  int64  `json:"oldest,omitempty"` // the earliest modification time, in Unix nanoseconds
-	// Abandoned is the fingerprint of the files whose report an operator has ended. Each start finds them again.
-	Abandoned string `json:"abandoned,omitempty"`
-}
-
-func (r strayRecord) fingerprint() string { return fmt.Sprintf("%d:%d", r.Files, r.Oldest) }
 
 func selectionOf(c config.Uploader) outbox.Selection {
 	return outbox.Selection{Subdirectories: c.Subdirectories, Ignore: c.Ignore, Filter: c.Filter}
@@ -99,12 +87,6 @@ type strayWatch struct {
 	record atomic.Pointer[strayRecord] // never nil
 }
 
-func newStrayWatch(record strayRecord) *strayWatch {
-	w := new(strayWatch)
-	w.record.Store(&record)
-	return w
-}
-
 // set replaces the record, except for the abandoned files.
 func (w *strayWatch) set(record strayRecord) {
 	record.Abandoned = w.record.Load().Abandoned
@@ -150,65 +132,18 @@ func (w *strayWatch) forget() {
 	w.set(strayRecord{})
 }
 
-// checkStrays updates and saves the stray files of all outboxes. The caller holds o.changing.
-func (o *Outboxes) checkStrays() {
-	records := map[string]strayRecord{}
-	for _, c := range o.Configuration() {
-		if o.strayWatches[c.Spool] == nil && o.mayHaveStrays(c.Spool) {
-			o.strayWatches[c.Spool] = newStrayWatch(o.straysSaved.Get(c.Spool))
-		} else if abandoned := o.straysSaved.Get(c.Spool).Abandoned; abandoned != "" {
-			records[c.Spool] = strayRecord{Abandoned: abandoned}
-		}
-	}
-	for path, w := range o.strayWatches {
-		c, isConfigured := o.configured(path)
-		if record := *w.record.Load(); !isConfigured && record.Hidden {
-			o.closed.strays[path] = record
-		}
-		isIdle := false
-		hasEnded := w.task.Run(diskguard.CheckWait, func() {
-			if isConfigured {
-				o.updateStrays(w, c)
-			} else {
-				w.forget()
-			}
-			isIdle = w.bare == nil
-		})
-		record := *w.record.Load()
-		if record.Files > 0 || record.Abandoned != "" {
-			records[path] = record
-		}
-		if record.Files == 0 && hasEnded && isIdle {
-			delete(o.strayWatches, path)
-		}
-	}
-	o.locked(func() { o.strays = records })
-	if err := o.straysSaved.Replace(records); err != nil { // the next check retries
-		o.log.Debug("cannot record the files under the mounts of outboxes", "err", err)
-	}
-}
-
-func (o *Outboxes) mayHaveStrays(path string) bool {
-	if r := o.at(path); o.straysSaved.Get(path).Files > 0 || r != nil && r.awayReason.Load() != nil {
-		return true
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.pending[path] != nil && diskguard.AwaitsMount(o.pending[path].cause)
-}
-
-func (o *Outboxes) updateStrays(w *strayWatch, c config.Uploader) {
+// check updates the record of an outbox, and applies a confirmation. r is nil unless the outbox is open or away.
+func (w *strayWatch) check(c config.Uploader, r *role, mounts *diskguard.Mounts) {
 	now, err := openBareDir(c.Spool)
 	if err != nil {
 		return // the outbox reports its own state, and the record stays
 	}
-	mountErr := o.mounts.CheckSpool(c.Spool, outbox.ReadSpoolID)
+	mountErr := mounts.CheckSpool(c.Spool, outbox.ReadSpoolID)
 	if disk.CheckPathLeadsTo(disk.Open, now.nearest.Path(), now.nearest) != nil {
 		now.close() // a mount has come in between, so mountErr describes another directory
 		return
 	}
 	w.update(now, mountErr, selectionOf(c))
-	r := o.at(c.Spool)
 	isInUse := r != nil && r.outbox.IsAt(c.Spool) // otherwise a confirmation is meant for the new disk
 	if isInUse && w.record.Load().Hidden && diskguard.TakeConfirmation(c.Spool) {
 		w.record.Store(&strayRecord{Abandoned: w.record.Load().fingerprint()})
@@ -216,20 +151,75 @@ func (o *Outboxes) updateStrays(w *strayWatch, c config.Uploader) {
 	}
 }
 
-// closeStrays counts the stray files a last time, and releases their directories.
-func (o *Outboxes) closeStrays() {
-	o.changing.Lock()
-	defer o.changing.Unlock()
-	o.checkStrays()
-	for _, w := range o.strayWatches {
-		w.task.Run(diskguard.CheckWait, w.forget)
+// checkStrays counts the stray files of the outboxes that have some, or whose disks may be missing.
+func (ds *directories) checkStrays() {
+	for _, d := range ds.in(stateClosed, statePending, stateOpen, stateAway) {
+		c, isConfigured := ds.configured(d.spool)
+		mayHaveStrays := d.strays.Files > 0 || d.state == stateAway || diskguard.AwaitsMount(d.cause)
+		if d.watch == nil && isConfigured && mayHaveStrays {
+			d.watch = new(strayWatch)
+			d.watch.record.Store(new(d.strays))
+		}
+		if d.watch == nil {
+			continue
+		}
+		w, r := d.watch, d.role // a task that hangs must not read d
+		hasEnded := w.task.Run(diskguard.CheckWait, func() {
+			if isConfigured {
+				w.check(c, r, ds.mounts)
+			} else {
+				w.forget()
+			}
+		})
+		if isConfigured || !d.strays.Hidden { // a closed outbox keeps reporting its hidden files
+			ds.locked(func() { d.strays = *w.record.Load() })
+		}
+		if hasEnded && w.bare == nil {
+			d.watch = nil
+		}
 	}
-	clear(o.strayWatches)
 }
 
-// strayIssuesLocked reports the stray files of an outbox.
-func (o *Outboxes) strayIssuesLocked(c config.Uploader) []health.Issue {
-	record := o.strays[c.Spool]
+// findEarlierStrays takes over the stray files that root finds at the start.
+func (ds *directories) findEarlierStrays() {
+	var found map[string]strayRecord
+	var err error
+	if ds.mounts.Host() != nil {
+		found, err = readStrayReport()
+	} else if os.Geteuid() == 0 {
+		outboxes := map[string]outbox.Selection{}
+		for _, d := range ds.in(stateClosed, stateOrphaned) {
+			outboxes[d.path] = d.record.selection()
+		}
+		for _, c := range ds.cfg {
+			outboxes[c.Spool] = selectionOf(c)
+		}
+		found, err = searchStrays(outboxes, diskguard.CheckWait)
+	}
+	if err != nil { // as in most containers
+		ds.log.Debug("cannot look underneath the mounts of outboxes", "err", err)
+	}
+	ds.adoptStrays(found)
+}
+
+func (ds *directories) adoptStrays(found map[string]strayRecord) {
+	for _, d := range ds.list {
+		record, isFound := found[d.path]
+		isNewOutbox := ds.mounts.Saved()[d.path].ID == ""
+		switch {
+		case !isFound || !ds.ownsPath(d):
+		case record.fingerprint() == d.strays.Abandoned:
+		case !record.Hidden && (isNewOutbox || d.strays.Files > 0):
+		default:
+			record.Abandoned = d.strays.Abandoned
+			ds.locked(func() { d.strays = record })
+		}
+	}
+}
+
+// strayIssues reports the stray files of an outbox.
+func (v *view) strayIssues(c config.Uploader) []health.Issue {
+	record := v.strays
 	if record.Files == 0 {
 		return nil
 	}

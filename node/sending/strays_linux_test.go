@@ -30,7 +30,7 @@ func newLateDisk(t *testing.T) *lateDisk {
 	o, r := mustStart(t)
 	dir, err := filepath.EvalSymlinks(filepath.Dir(r.cfg.Spool))
 	d := &lateDisk{T: t, Outboxes: o, path: r.cfg.Spool, bare: dir + "/bare", disk: dir + "/disk"}
-	d.cfg = Config{Outboxes: o.Configuration(), DataDir: dir + "/data", Network: staticNetwork{}, NodeNames: o.names.load, Logger: o.log}
+	d.cfg = Config{Outboxes: o.Configuration(), DataDir: dir + "/data", Network: staticNetwork{}, NodeNames: o.names.load, Logger: o.node.Logger}
 	d.must(err, o.Close(t.Context()), os.Rename(d.path, d.disk), os.Mkdir(d.bare, 0o750), os.Symlink(d.bare, d.path))
 	saved, err := datadir.OpenIndex[datadir.Directory](filepath.Join(d.cfg.DataDir, datadir.DirectoriesFile), "directories")
 	d.must(err)
@@ -140,7 +140,7 @@ func TestFilesFromBeforeTheStartAreReportedUntilConfirmed(t *testing.T) {
 		d.start()
 		found, err := searchOutbox(d.bare, outbox.Selection{}) // as root would before the mount
 		d.must(err)
-		d.adoptStrays(map[string]strayRecord{d.path: found})
+		d.dirs.adoptStrays(map[string]strayRecord{d.path: found})
 	}
 	d.reports("")
 	nodetest.MustWrite(t, d.bare+"/a", "")
@@ -176,16 +176,21 @@ func TestMountOverAClosedOutboxDoesNotEndItsReport(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := knownOutbox{ID: "gone", HadFiles: true, Origin: datadir.Origin{Path: now.Path, FileSystem: now.FileSystem, Dir: now.Dir}}
-	if one := k.count(path, strayRecord{}, nil, nil); !one.isEnded {
+	k := outboxRecord{ID: "gone", HadFiles: true, Origin: datadir.Origin{Path: now.Path, FileSystem: now.FileSystem, Dir: now.Dir}}
+	count := func(strays strayRecord) view {
+		v := view{path: path, record: k, strays: strays}
+		v.count(nil, nil)
+		return v
+	}
+	if one := count(strayRecord{}); !one.left.isEnded {
 		t.Errorf("a recreated directory: got %+v", one)
 	}
 	k.Origin.FileSystem = "underneath"
-	if one := k.count(path, strayRecord{}, nil, nil); one.isEnded || !one.HadFiles {
+	if one := count(strayRecord{}); !one.hasLeftovers() {
 		t.Errorf("a covered directory: got %+v", one)
 	}
 	k.HadFiles = false
-	if one := k.count(path, strayRecord{Files: 1}, nil, nil); one.isEnded || !one.HadFiles {
+	if one := count(strayRecord{Files: 1}); !one.hasLeftovers() {
 		t.Errorf("files from before the start: got %+v", one)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -65,45 +64,6 @@ func readStrayReport() (map[string]strayRecord, error) {
 		err = json.Unmarshal(text, &report)
 	}
 	return report.Outboxes, err
-}
-
-// findEarlierStrays takes over the stray files that root finds at the start. The caller holds o.changing.
-func (o *Outboxes) findEarlierStrays() {
-	var found map[string]strayRecord
-	var err error
-	if o.mounts.Host() != nil {
-		found, err = readStrayReport()
-	} else if os.Geteuid() == 0 {
-		outboxes := map[string]outbox.Selection{}
-		for path, k := range o.closed.known {
-			outboxes[path] = k.selection()
-		}
-		for _, c := range o.Configuration() {
-			outboxes[c.Spool] = selectionOf(c)
-		}
-		found, err = searchStrays(outboxes, diskguard.CheckWait)
-	}
-	if err != nil { // as in most containers
-		o.log.Debug("cannot look underneath the mounts of outboxes", "err", err)
-	}
-	o.adoptStrays(found)
-}
-
-func (o *Outboxes) adoptStrays(found map[string]strayRecord) {
-	for path, record := range found {
-		saved := o.straysSaved.Get(path)
-		_, isConfigured := o.configured(path)
-		isNewOutbox := o.mounts.Saved()[path].ID == ""
-		switch {
-		case record.fingerprint() == saved.Abandoned:
-		case !record.Hidden && (isNewOutbox || saved.Files > 0):
-		case isConfigured:
-			record.Abandoned = saved.Abandoned
-			o.strayWatches[path] = newStrayWatch(record)
-		default:
-			o.closed.strays[path] = record
-		}
-	}
 }
 
 // searchStrays searches all outboxes concurrently. It skips an outbox whose search hangs.

@@ -44,7 +44,7 @@ func (o *Outboxes) Sweep() (all bool) {
 		deep bool
 	}
 	done := map[place]bool{}
-	for _, r := range o.all() {
+	for _, r := range o.dirs.roles() {
 		if at := (place{r.cfg.Archive, r.cfg.Subdirectories}); r.cfg.Keep > 0 && !r.former && !done[at] {
 			done[at] = true
 			all = r.sweep(o.life) && all

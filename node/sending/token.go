@@ -21,14 +21,6 @@ type ownToken struct {
 	managedFor string
 }
 
-func (o *Outboxes) ownToken(r *role) ownToken {
-	t := ownToken{maySend: o.maySend, rejection: o.network.TokenRejection(), remedies: o.remedies}
-	if r.cfg.Managed {
-		t.managedFor = string(r.cfg.Nexthop.Clusters()[0])
-	}
-	return t
-}
-
 func (t ownToken) lacksScope(cluster fsm.ClusterName) bool {
 	return t.maySend != nil && !t.maySend(string(cluster))
 }

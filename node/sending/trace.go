@@ -19,15 +19,15 @@ import (
 // Locate implements trace.Locator. It searches every outbox, its queues and its dead letters, and asks its fetchers.
 func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 	var errs []error
-	for _, r := range o.all() {
+	for _, r := range o.dirs.roles() {
 		names, err := search.NamesIn(ctx, r.path(), r.cfg.Subdirectories)
 		for _, name := range names {
-			r.locateUnclaimed(search, name, o.ownToken(r), o.unclaimedSteps(r, o.network.Loopback().Table()))
+			r.locateUnclaimed(search, name, o.ownToken(r), o.unclaimedSteps(r, o.node.Network.Loopback().Table()))
 		}
 		errs = append(errs, err, r.locateQueued(ctx, search, o.explainer(r)), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
 			return search.CheckLimit()
-		}), r.locateFetchDead(ctx, search), r.locateFetched(ctx, search), r.locateCopied(ctx, search, o.unclaimedSteps(r, o.network.Loopback().Table())))
+		}), r.locateFetchDead(ctx, search), r.locateFetched(ctx, search), r.locateCopied(ctx, search, o.unclaimedSteps(r, o.node.Network.Loopback().Table())))
 	}
 	return errors.Join(errs...)
 }
@@ -67,7 +67,7 @@ func (o *Outboxes) explainer(r *role) func(queue string, c spool.Condition) spoo
 			return c
 		}
 		q := queues()[queue]
-		q.Condition = queueCondition(q, o.network.Loopback())
+		q.Condition = queueCondition(q, o.node.Network.Loopback())
 		return o.selectOutbox(r, o.ownToken(r).explainQueue(q))
 	}
 }

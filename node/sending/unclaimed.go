@@ -33,14 +33,6 @@ type unclaimedSteps struct {
 	cluster  fsm.ClusterName // with which add can turn on subdirectories; empty if there is none
 }
 
-func (o *Outboxes) unclaimedSteps(r *role, table fsm.Table) unclaimedSteps {
-	s := unclaimedSteps{name: r.cfg.Name, path: cmp.Or(r.cfg.Copy, r.path()), isCopied: r.cfg.Copy != "", table: table}
-	if cfg, _ := o.configured(r.cfg.Spool); !r.former && !cfg.Ordered { // a reload may have replaced the rules
-		s.cluster = cmp.Or(cfg.Nexthop.Clusters()...)
-	}
-	return s
-}
-
 // describe returns one entry for each reason, sorted by reason.
 func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all []Unclaimed) {
 	for why, count := range byReason {

@@ -19,6 +19,8 @@ const maxLeftovers = 10_000
 type Selection struct {
 	Subdirectories bool
 	Ignore, Filter *regexp.Regexp
+	// OnlyClaimed makes CountLeftovers skip the producer's files, without listing them.
+	OnlyClaimed bool
 }
 
 // Leftovers describes the files in an outbox that is not open.
@@ -49,8 +51,10 @@ func CountLeftovers(path string, sent Selection) (_ Leftovers, err error) {
 		c.LastRun = epochs[len(epochs)-1]
 	}
 	named := disk.WithLongNames(relay)
-	err = errors.Join(eachEntryBelow(named, queuesName, c.addQueue), eachEntryBelow(named, deadName, c.addQueue),
-		disk.Each(root, func(e disk.Entry) error { return c.addUnclaimed(root, "", e) }))
+	err = errors.Join(eachEntryBelow(named, queuesName, c.addQueue), eachEntryBelow(named, deadName, c.addQueue))
+	if !sent.OnlyClaimed {
+		err = errors.Join(err, disk.Each(root, func(e disk.Entry) error { return c.addUnclaimed(root, "", e) }))
+	}
 	if c.AtLeast = errors.Is(err, errManyLeftovers); c.AtLeast {
 		err = nil
 	}

@@ -93,7 +93,7 @@ func (c *Change) closedWithdrawals() (all []withdrawal, needed []string) {
 		}
 	}
 	inUse := slices.Clone(needed)
-	needed = append(needed, c.closedOutboxes()...)
+	needed = slices.Concat(needed, c.closedOutboxes(), c.Next.CopiedDirs())
 	for _, s := range sharingsOf(c.Config, c.Owner) {
 		dir, err := LocalDir(s.dir)
 		if err != nil || c.Config.HasFault(s.dir) || slices.ContainsFunc(inUse, func(path string) bool { return isBelow(path, dir) }) {

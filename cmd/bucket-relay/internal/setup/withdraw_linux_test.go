@@ -189,3 +189,30 @@ func TestClosedOutboxStaysVisibleAndFollowsTheUser(t *testing.T) {
 		t.Errorf("the queues belong to %d", uid)
 	}
 }
+
+func TestCopiedDirectoryIsNoClosedOutbox(t *testing.T) {
+	if !tier.IsRoot(t) {
+		return
+	}
+	inspect, top := serviceOf(t)
+	out := top + "/a/out"
+	mustSucceed(t, os.Mkdir(out+"/.relay", 0o750), os.Chown(out+"/.relay", guest.UID, guest.GID))
+	c, err := inspect().Close(out)
+	mustSucceed(t, err)
+	mustFinish(t, c)
+	n := inspect()
+	text, err := readRegular(n.dropIn)
+	mustSucceed(t, err)
+	n.Unit.Apply(n.dropIn, text)
+	mustAdd(t, n, Addition{Copy: []Spool{{"tracking", out}}})
+	text, err = readRegular(n.dropIn)
+	mustSucceed(t, err)
+	if strings.Contains(text, "X-ClosedOutbox") {
+		t.Errorf("the directory is still closed:\n%s", text)
+	}
+	for _, setting := range []string{`BindReadOnlyPaths="-`, `X-FormerDirectory="`} { // its .relay stays visible, and follows the user
+		if strings.Count(text, setting+out) != 1 {
+			t.Errorf("want one %s:\n%s", setting, text)
+		}
+	}
+}
