@@ -41,9 +41,6 @@ type Arrival struct {
 	// PossibleDuplicate reports that another collector may have published the file too.
 	// It is stored in the file's tag; see [PossibleDuplicate].
 	PossibleDuplicate bool
-	// Unbatched reports that the item is not part of a batch. If it is small and arrives in one Write,
-	// an idle inbox makes it durable during that Write, so Publish returns sooner.
-	Unbatched bool
 	// InOrder reports that the item must not be published unless the earlier InOrder items of the same
 	// batch are. If one of them fails, the item fails with [ErrBehind].
 	InOrder bool

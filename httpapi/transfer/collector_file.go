@@ -63,7 +63,7 @@ func (c *Collector) put(r *http.Request, body io.Reader) (responseFunc, error) {
 			return nil, &spool.OffsetError{Have: p.Offset}
 		}
 	}
-	d.offset, d.Unbatched = 0, d.complete
+	d.offset = 0
 	st, err := d.inbox().Begin(d.arrival())
 	return c.finish(d, st, err, body)
 }

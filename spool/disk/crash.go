@@ -7,8 +7,7 @@ type CrashPoint string
 // The crash points of an outbox (U) and an inbox (C, S), in the order of the steps. Package inbox
 // defines the steps S1–S9. Each crash point comes right after its step. In the comments below, a
 // row is a file's record in the inbox's ledger, and a group is a set of files that the inbox
-// publishes together. Package outbox explains markers and shared/, and package inbox explains spare
-// files and rows that are written ahead.
+// publishes together. Package outbox explains markers and shared/.
 const (
 	PointClaimRenamed  CrashPoint = "U0.claim-renamed"  // renamed into its queue, or marked there, not yet synced
 	PointClaimed       CrashPoint = "U1.claimed"        // claim durable, nothing offered
@@ -26,13 +25,10 @@ const (
 	PointStageWritten  CrashPoint = "S2.stage-written"  // all bytes written, digest checked
 	PointStageSynced   CrashPoint = "S3.stage-synced"   // file synced
 	PointStageDir      CrashPoint = "S4.stage-dir"      // stage/ synced, no row
-	PointSpareMade     CrashPoint = "S4.spare-made"     // an empty spare file, stage/ not synced
 	PointPrepared      CrashPoint = "S5.prepared"       // row committed, file in stage/
-	PointSpareFilled   CrashPoint = "S5.spare-filled"   // row written ahead, file in the spare
 	PointPublishedSome CrashPoint = "S6.published-some" // some of the group renamed
 	PointPublished     CrashPoint = "S6.published"      // all of the group renamed, not synced
 	PointInboxSynced   CrashPoint = "S7.inbox-synced"   // inbox synced, no receipt returned yet
-	PointOnlyAhead     CrashPoint = "S7.only-ahead"     // the same, for a file whose row is written ahead but not committed
 	PointAnswered      CrashPoint = "S8.answered"       // receipts returned, DELIVERED not written
 	PointDelivered     CrashPoint = "S9.delivered"      // DELIVERED written with a later group
 	PointPartialKept   CrashPoint = "C1.partial-kept"   // part of a large file synced for a resume

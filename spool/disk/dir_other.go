@@ -46,14 +46,6 @@ func (d *osDir) Append(name string) (File, error) {
 	return d.openRegular("append", name, os.O_RDWR|os.O_APPEND)
 }
 
-func (d *osDir) Overwrite(name string, text []byte) error {
-	f, err := d.openRegular("overwrite", name, os.O_RDWR)
-	if err != nil {
-		return err
-	}
-	return writeAll(f, text)
-}
-
 func (d *osDir) openRegular(op, name string, flags int) (File, error) {
 	fi, err := d.root.Lstat(name)
 	if err != nil {

@@ -33,10 +33,6 @@ type Dir interface {
 	Create(name string, mode fs.FileMode) (File, error)
 	// Append opens an existing regular file for reading and writing; writes go to its end.
 	Append(name string) (File, error)
-	// Overwrite durably writes text at the start of an existing regular file. If the file does not
-	// grow, this is faster than Write and Sync, because the timestamps need not be durable. After
-	// an error or a crash, any part of the text may have been written.
-	Overwrite(name string, text []byte) error
 	// Stat describes the name itself, not what a link points to.
 	Stat(name string) (Stat, error)
 	// Rename moves name to another open directory, replacing what is there.

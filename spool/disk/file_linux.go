@@ -46,15 +46,6 @@ func (d *osDir) Create(name string, mode fs.FileMode) (File, error) {
 	return d.openFile("create", name, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL, mode)
 }
 
-func (d *osDir) Overwrite(name string, text []byte) error {
-	f, err := d.openFile("overwrite", name, unix.O_RDWR|unix.O_DSYNC, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	return errors.Join(err, f.Close())
-}
-
 // openFile opens a regular file. It rejects a FIFO without blocking on it.
 func (d *osDir) openFile(op, name string, flags int, mode fs.FileMode) (File, error) {
 	var fd int

@@ -29,14 +29,6 @@ func (d *osDir) Append(name string) (File, error) {
 	return d.openExisting("append", name, readWriteAccess&^windows.FILE_WRITE_DATA)
 }
 
-func (d *osDir) Overwrite(name string, text []byte) error {
-	f, err := d.openExisting("overwrite", name, readWriteAccess)
-	if err != nil {
-		return err
-	}
-	return writeAll(f, text)
-}
-
 func (d *osDir) Create(name string, _ fs.FileMode) (File, error) {
 	f, err := d.openRegular("create", name, opening{access: readWriteAccess, disposition: windows.FILE_CREATE})
 	if err != nil {

@@ -69,10 +69,6 @@ func (d *longDir) SetLinkTime(name string, mtime time.Time) error {
 	return d.Dir.SetLinkTime(storedName(name), mtime)
 }
 
-func (d *longDir) Overwrite(name string, text []byte) error {
-	return d.Dir.Overwrite(storedName(name), text)
-}
-
 func (d *longDir) Create(name string, mode fs.FileMode) (f File, err error) {
 	err = d.add(name, func(stored string) (err error) { f, err = d.Dir.Create(stored, mode); return err })
 	return f, err

@@ -95,11 +95,6 @@ func (d *monitoredDir) Append(name string) (File, error) {
 	return d.m.file(d.Dir.Append(name))
 }
 
-func (d *monitoredDir) Overwrite(name string, text []byte) error {
-	defer d.m.begin().Add(-1)
-	return d.Dir.Overwrite(name, text)
-}
-
 func (d *monitoredDir) Stat(name string) (Stat, error) {
 	defer d.m.begin().Add(-1)
 	return d.Dir.Stat(name)

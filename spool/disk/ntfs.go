@@ -114,10 +114,6 @@ func (d ntfsDir) Remove(name string) error {
 	})
 }
 
-func (d ntfsDir) Overwrite(name string, text []byte) error {
-	return d.outlastScanner(name, func() error { return d.Dir.Overwrite(name, text) })
-}
-
 // Append also opens a read-only file, because Windows syncs only a file that is open for writing.
 func (d ntfsDir) Append(name string) (File, error) {
 	var f File

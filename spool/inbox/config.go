@@ -56,7 +56,7 @@ type Config struct {
 	MaxFileBytes int64
 	// ReserveBytes is the space to keep free on the file system, so that the ledger can still be
 	// written. Uploads that would use it are rejected. 0 means 1 % of its size, at most 256 MiB. A
-	// negative value disables the reserve and the spare file.
+	// negative value disables the reserve.
 	ReserveBytes int64
 	// Published, if not nil, is called with the files that were durably published, before their senders
 	// get receipts. It may keep the slice. No further files are published until it returns.
@@ -85,7 +85,6 @@ type seams struct {
 	commit         func(write func() error) error      // around every ledger transaction; nil: write()
 	now            func() time.Time                    // nil: time.Now
 	retryAfter     time.Duration                       // interval between recovery attempts; 0: about 1 s
-	idleAfter      time.Duration                       // time from the last group until the inbox is idle; 0: idleAfter
 	syncfsMinFiles int                                 // minimum number of files for a syncfs; 0: syncfsMinFiles
 	resumeFrom     int64                               // minimum size of a part that recovery syncs; it also caps minKeptBytes; 0: 1 MiB
 	maxParts       int                                 // 0: maxParts
@@ -132,9 +131,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.seams.retryAfter == 0 {
 		c.seams.retryAfter = retry.Poll.Limit() // a recovery is too costly for the shorter delays
-	}
-	if c.seams.idleAfter == 0 {
-		c.seams.idleAfter = idleAfter
 	}
 	if c.seams.syncfsMinFiles == 0 {
 		c.seams.syncfsMinFiles = syncfsMinFiles

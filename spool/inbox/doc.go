@@ -3,8 +3,8 @@
 // cuts. An [Inbox] receives a file as a [spool.Staging] and returns a [spool.Receipt].
 //
 // arrival.go decides whether a file is new, stage.go stores its content, and names.go chooses its
-// name. publish.go publishes files in groups, and spare.go is the fast path for a single small
-// file. order.go keeps the order of a batch, and numbered.go gives files their numbers.
+// name. publish.go publishes files in groups.
+// order.go keeps the order of a batch, and numbered.go gives files their numbers.
 // sender.go puts files into the directories of their senders, and owners.go binds outbox ids to senders.
 // recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
 // health.go and inuse.go report failures. follow.go and move.go continue in another directory.
@@ -24,9 +24,8 @@
 // An item key identifies an upload. It is the id that an outbox gave the item, or "foreign" if the
 // sender chose another idempotency key, or "plain" if the sender supplied none.
 //
-// A group is a set of items that are published together and share one ledger transaction. The spare
-// is an empty stage file that is created in advance for the next single small file. The reserve is
-// the free disk space that uploads may not use; see [Config.ReserveBytes].
+// A group is a set of items that are published together and share one ledger transaction. The reserve
+// is the free disk space that uploads may not use; see [Config.ReserveBytes].
 //
 // With [Config.AcknowledgeProcessed], a sender retains each file after its receipt and asks for its state.
 // The tag of such a file has its [spool.TrackingID], which is derived from the item key.
@@ -49,9 +48,8 @@
 //	      <id>                     content of an item from an outbox
 //	      foreign.<sha-256 of key> content of an upload with another idempotency key
 //	      plain.<random>           content of an upload without an idempotency key
-//	      plain.00…01              the spare: empty, or the content of a single small file
 //	      probe                    a short-lived test file
-//	      probe.new                the write-ahead row of the file in the spare
+//	      probe.new                left by versions 0.3.0 to 0.7.0; see writeahead.go
 //	    .new.stage/                second links to the stage files, while inherit.go replaces stage/
 //	    dead/
 //	      <random>.<name>          an unexpected file from stage/, or an old ledger
@@ -65,10 +63,6 @@
 //	S3 sync the file               S7 sync <inbox>
 //	S4 sync stage/                 S8 return the receipt
 //	                               S9 mark the row DELIVERED, in a later commit
-//
-// A single small file in an idle inbox is written into the spare, for which S1 and S4 were done in
-// advance. Instead of S5, its row is written to a separate file (the write-ahead row) while S3
-// runs. The row is committed to the ledger after S7; see spare.go.
 //
 // Recovery needs only ledger.db and stage/. If a PREPARED item has a stage file, recovery repeats
 // S6 and S7. Otherwise the item was published, because only S6 removes a prepared file. Recovery
@@ -119,15 +113,4 @@
 // A watermark (bucket marks) replaces all rows of its epoch up to seq. The sender has reported
 // those items as settled, so their rows are dropped and the watermark identifies late duplicates.
 // Seq ffffffffffffffff closes an epoch permanently.
-//
-// # Format of the write-ahead row
-//
-// The file stage/probe.new has 4,096 bytes. Its row counts as a PREPARED row if the spare is gone,
-// and if the UUID and the transaction id are those of the ledger and its last transaction. The
-// checksum covers all preceding bytes. The first byte is the format version. Format 01, which only
-// builds between 0.2.0 and 0.3.0 wrote, has the same layout but used an ordinary stage file instead
-// of the spare.
-//
-//	02 | uuid of the ledger (16) | bbolt's transaction id (8) | k (33)
-//	| length (2) row | zeros | checksum (4)
 package inbox

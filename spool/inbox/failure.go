@@ -41,17 +41,14 @@ func (p *publisher) fail(cause error) {
 }
 
 // awaitRecovery rejects waiting items for the retry interval and then tries once to reopen the
-// inbox. It returns false if the publisher must stop.
+// inbox. It returns false if the publisher must stop. Only the publisher's goroutine makes an inbox
+// available again, so the inbox stays unavailable meanwhile.
 func (p *publisher) awaitRecovery() bool {
 	timer := time.NewTimer(p.in.cfg.seams.retryAfter)
 	defer timer.Stop()
 	for {
-		unavailable := p.in.index.unavailableErr()
-		if unavailable == nil {
-			return true // the waiting items can be published
-		}
 		if waiting := p.dequeue(); len(waiting) > 0 {
-			failAll(waiting, unavailable)
+			failAll(waiting, p.in.index.unavailableErr())
 			continue
 		}
 		select {
@@ -68,9 +65,6 @@ func (p *publisher) awaitRecovery() bool {
 func (p *publisher) tryReopen() {
 	p.workMu.Lock()
 	defer p.workMu.Unlock()
-	if p.in.index.unavailableErr() == nil { // publishSpare has already recovered the inbox
-		return
-	}
 	if _, err := p.reopen(); err != nil {
 		p.fail(err)
 	}
@@ -81,11 +75,6 @@ func (p *publisher) tryReopen() {
 // result of recover.
 func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	in := p.in
-	if p.spare.state == spareUsed { // in this state the file in the spare is known to be unpublished
-		if err := p.dropSpare(); err != nil {
-			return nil, err
-		}
-	}
 	if err := in.checkPath(); err != nil {
 		return nil, err
 	}

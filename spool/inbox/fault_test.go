@@ -55,18 +55,6 @@ type scenario struct {
 	dir       string
 	items     []*sentItem
 	hasReader bool // a consumer removes each file after its receipt
-	mode      func(*Config)
-}
-
-// inBothModes runs a test once without the spare and once with it.
-func inBothModes(t *testing.T, test func(t *testing.T, mode func(*Config))) {
-	t.Parallel()
-	for name, mode := range map[string]func(*Config){"normal": func(*Config) {}, "spare": alwaysIdle} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			test(t, mode)
-		})
-	}
 }
 
 func (sc *scenario) item(key, name, text string) *sentItem {
@@ -113,7 +101,6 @@ func (sc *scenario) send(in *Inbox, it *sentItem) {
 	if it.key == "" && (it.acked || it.inDoubt) {
 		return // each plain arrival is a new file
 	}
-	in.publisher.work() // creates the spare if one is due
 	r, err := put(in, arrival(it.key, it.name, it.text), it.text)
 	sc.recordResult(it, r, err)
 }
@@ -283,7 +270,7 @@ func (sc *scenario) mustList() string {
 func (sc *scenario) finish(fd *disktest.Disk, when string) {
 	sc.t.Helper()
 	for round := range 2 {
-		in, err := faultInbox(sc.dir, fd, sc.mode)
+		in, err := faultInbox(sc.dir, fd)
 		if err != nil {
 			sc.t.Fatalf("%s: reopen: %v", when, err)
 		}
@@ -312,11 +299,11 @@ func (sc *scenario) finish(fd *disktest.Disk, when string) {
 }
 
 // countOps runs the scenario without a fault and returns its disk operations.
-func countOps(t *testing.T, mode func(*Config)) []disktest.Op {
+func countOps(t *testing.T, change ...func(*Config)) []disktest.Op {
 	t.Helper()
 	fd := disktest.New(t)
-	sc := &scenario{t: t, dir: disktest.MemDir(t), mode: mode}
-	in, err := faultInbox(sc.dir, fd, sc.mode)
+	sc := &scenario{t: t, dir: disktest.MemDir(t)}
+	in, err := faultInbox(sc.dir, fd, change...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -329,17 +316,16 @@ func countOps(t *testing.T, mode func(*Config)) []disktest.Op {
 // TestEveryDiskOperationFails fails each disk operation in turn. It also fails the following
 // operations, so that recovery fails too. No rejected file may appear, and no file with a receipt
 // may be lost or duplicated.
-func TestEveryDiskOperationFails(t *testing.T) { inBothModes(t, everyDiskOperationFails) }
-
-func everyDiskOperationFails(t *testing.T, mode func(*Config)) {
-	ops := countOps(t, mode)
+func TestEveryDiskOperationFails(t *testing.T) {
+	t.Parallel()
+	ops := countOps(t)
 	for i, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 		for _, more := range []int{0, 2, 9} {
 			for n := range disktest.Steps(t, len(ops)+1, 13, 4*i+more) {
 				when := fmt.Sprintf("%v at op %d and %d more", cause, n, more)
 				fd := disktest.New(t)
 				fd.FailAt(n, cause, more)
-				runFault(t, mode, fd, nil, when)
+				runFault(t, fd, nil, when)
 				if t.Failed() {
 					t.Fatalf("%s; ops: %v", when, ops[max(0, n-3):min(n+1, len(ops))])
 				}
@@ -350,22 +336,21 @@ func everyDiskOperationFails(t *testing.T, mode func(*Config)) {
 
 // TestKillAtEveryStepThenPowerCut simulates a kill before each disk operation. The next process
 // recovers and issues receipts, and then the power is cut.
-func TestKillAtEveryStepThenPowerCut(t *testing.T) { inBothModes(t, killAtEveryStepThenPowerCut) }
-
-func killAtEveryStepThenPowerCut(t *testing.T, mode func(*Config)) {
-	ops := countOps(t, mode)
+func TestKillAtEveryStepThenPowerCut(t *testing.T) {
+	t.Parallel()
+	ops := countOps(t)
 	for n := range disktest.Steps(t, len(ops)+1, 3, 0) {
 		when := fmt.Sprintf("killed at op %d", n)
 		fd := disktest.New(t)
 		fd.FailAt(n, disktest.ErrPowerCut)
-		sc := &scenario{t: t, dir: disktest.MemDir(t), mode: mode}
-		in, err := faultInbox(sc.dir, fd, sc.mode)
+		sc := &scenario{t: t, dir: disktest.MemDir(t)}
+		in, err := faultInbox(sc.dir, fd)
 		if err == nil {
 			sc.run(in)
 			_ = in.Close() // releases the descriptors and the lock of the killed process
 		}
 		fd.Revive()
-		if in, err = faultInbox(sc.dir, fd, sc.mode); err != nil {
+		if in, err = faultInbox(sc.dir, fd); err != nil {
 			t.Fatalf("%s: reopen: %v", when, err)
 		}
 		sc.check(when+", reopened", false)
@@ -384,10 +369,9 @@ func killAtEveryStepThenPowerCut(t *testing.T, mode func(*Config)) {
 
 // TestPowerCutAtEveryStep cuts the power before each disk operation. Either all unsynced changes
 // are lost, or a random part of them survives.
-func TestPowerCutAtEveryStep(t *testing.T) { inBothModes(t, powerCutAtEveryStep) }
-
-func powerCutAtEveryStep(t *testing.T, mode func(*Config)) {
-	ops := countOps(t, mode)
+func TestPowerCutAtEveryStep(t *testing.T) {
+	t.Parallel()
+	ops := countOps(t)
 	for seed, stride := range []int{1, 11, 11} {
 		for n := range disktest.Steps(t, len(ops)+1, stride, 5*seed) {
 			when := fmt.Sprintf("power cut at op %d, seed %d", n, seed)
@@ -397,7 +381,7 @@ func powerCutAtEveryStep(t *testing.T, mode func(*Config)) {
 			if seed > 0 {
 				rng = rand.New(rand.NewPCG(uint64(seed), uint64(n)))
 			}
-			runFault(t, mode, fd, rng, when)
+			runFault(t, fd, rng, when)
 			if t.Failed() {
 				t.Fatalf("%s; ops: %v", when, ops[max(0, n-3):min(n+1, len(ops))])
 			}
@@ -408,10 +392,10 @@ func powerCutAtEveryStep(t *testing.T, mode func(*Config)) {
 // runFault runs the scenario on a disk with an injected fault, cuts the power, and checks the
 // recovery. rng is passed to Restore. If rng is not nil, it also decides whether a consumer removes
 // the files.
-func runFault(t *testing.T, mode func(*Config), fd *disktest.Disk, rng *rand.Rand, when string) {
+func runFault(t *testing.T, fd *disktest.Disk, rng *rand.Rand, when string) {
 	t.Helper()
-	sc := &scenario{t: t, dir: disktest.MemDir(t), hasReader: rng != nil && rng.IntN(2) == 0, mode: mode}
-	in, err := faultInbox(sc.dir, fd, sc.mode)
+	sc := &scenario{t: t, dir: disktest.MemDir(t), hasReader: rng != nil && rng.IntN(2) == 0}
+	in, err := faultInbox(sc.dir, fd)
 	if err == nil {
 		sc.run(in)
 		if err := in.Close(); err != nil && !errors.Is(err, disktest.ErrPowerCut) {
@@ -420,7 +404,7 @@ func runFault(t *testing.T, mode func(*Config), fd *disktest.Disk, rng *rand.Ran
 	}
 	fd.Restore(rng, sc.dir)
 	if len(sc.items) == 0 { // Open failed; a restart must succeed
-		if in, err = faultInbox(sc.dir, fd, sc.mode); err != nil {
+		if in, err = faultInbox(sc.dir, fd); err != nil {
 			t.Fatalf("%s: open after the fault: %v", when, err)
 		}
 		sc.run(in)

@@ -136,9 +136,6 @@ func (in *Inbox) dropParts() error {
 	if err := in.confirmLedger(); err != nil {
 		return err
 	}
-	if err := in.publisher.dropSpare(); err != nil {
-		return err
-	}
 	return disk.Each(in.dirs.stage, func(e disk.Entry) error {
 		k, ours := parseStageName(e.Name)
 		if !ours {

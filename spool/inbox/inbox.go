@@ -194,6 +194,31 @@ func (in *Inbox) openLedger(mustExist bool) (made bool, err error) {
 	return made, in.confirmLedger()
 }
 
+// confirmLedger makes the ledger durable before files are removed based on its content. It commits
+// the valid write-ahead row of an earlier version (see writeahead.go), or else an empty transaction.
+// After a kill or a failed sync, the last commit may exist only in the page cache. A new commit is
+// needed because a sync after a failed sync reports success without writing the lost pages. If
+// there is no space for an empty commit, it falls back to a sync.
+func (in *Inbox) confirmLedger() error {
+	l := in.ledger.Load()
+	rows, err := l.rowsAhead(in.dirs.relay)
+	if err != nil {
+		return err
+	}
+	for _, r := range rows { // sync the rename first: recovery cannot repeat a rename from the spare
+		in.dirs.root.MarkUnsynced(r.publishedAs)
+		if err := in.dirs.root.Sync(); err != nil {
+			return err
+		}
+	}
+	// ledgerWrite.now is left zero, so that no rows expire. Deleting rows needs free space in
+	// bbolt.
+	if _, err = l.write(ledgerWrite{prepare: rows}); disk.IsFull(err) && len(rows) == 0 {
+		return l.db.Sync()
+	}
+	return err
+}
+
 // write commits a transaction, which also deletes the next batch of obsolete rows. The caller holds
 // publisher.workMu or is opening the inbox.
 func (in *Inbox) write(w ledgerWrite) error {
@@ -205,7 +230,6 @@ func (in *Inbox) write(w ledgerWrite) error {
 		in.counts.last.Store(w.now.Unix())
 	}
 	w.times, w.owners = in.counts.encodeTimes(), in.owners.uncommitted()
-	in.publisher.spare.holder.Store(nil) // the transaction invalidates the write-ahead row
 	left, err := in.ledger.Load().write(w)
 	if err != nil {
 		return err

@@ -50,9 +50,8 @@ func arrival(key, name, text string) spool.Arrival {
 	return spool.Arrival{Key: key, Name: name, Size: int64(len(text)), Digest: &d}
 }
 
-// put uploads one item in a single Write, outside a batch.
+// put uploads one item in a single Write.
 func put(in *Inbox, a spool.Arrival, text string) (spool.Receipt, error) {
-	a.Unbatched = true
 	s, err := in.Begin(a)
 	if err != nil {
 		return spool.Receipt{}, err

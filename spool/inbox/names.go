@@ -190,7 +190,7 @@ func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (do
 				s.rejection, failed = spool.ErrBehind, append(failed, s)
 				continue
 			}
-			unpublished, err := in.renameOne(s.row.key.stageName(), s.row)
+			unpublished, err := in.renameOne(s.row)
 			if errors.Is(err, errSuperseded) {
 				unpublished, err = false, in.supersede(&s.row)
 			}
@@ -236,14 +236,15 @@ func (in *Inbox) renumber(names *namePicker, taken []*staging) (again, rejected 
 
 // renameOne moves one item into the inbox. After an error, unpublished reports that the item is
 // definitely not in the inbox: the stage file still exists, or another process removed it.
-func (in *Inbox) renameOne(from string, r row) (unpublished bool, err error) {
+func (in *Inbox) renameOne(r row) (unpublished bool, err error) {
+	from := r.key.stageName()
 	stage, root := in.dirs.stage, in.dirs.root
 	replace := in.cfg.OnConflict == ConflictReplace
 	if replace {
 		if err := in.checkWindowsPath(r.publishedAs); err != nil { // an earlier file of the group may be its twin
 			return true, err
 		}
-		if err := in.checkVersion(from, r); err != nil {
+		if err := in.checkVersion(r); err != nil {
 			return true, err
 		}
 	}

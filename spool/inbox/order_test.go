@@ -96,7 +96,7 @@ func TestGroupNeverSplitsAChain(t *testing.T) {
 func TestNumbersRiseAfterTheInboxWasEmptied(t *testing.T) {
 	dir := t.TempDir()
 	for run := range uint64(3) {
-		in := mustInbox(t, dir, numbered, func(c *Config) { c.ReserveBytes = 1 }) // the spare needs a reserve
+		in := mustInbox(t, dir, numbered)
 		for i := range uint64(3) {
 			n := 3*run + i + 1
 			r := mustPut(t, in, testID(n), "a.json", "x")

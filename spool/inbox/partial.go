@@ -35,7 +35,7 @@ func (in *Inbox) isWorthKeeping(k itemKey, n int64) bool {
 // keep makes the received bytes and their directory entry durable for a resume. It drops them
 // instead if they are too few or unusable, or if the item is settled.
 func (s *staging) keep() error {
-	if s.err != nil || s.content != nil || !s.in.isWorthKeeping(s.row.key, s.n) {
+	if s.err != nil || !s.in.isWorthKeeping(s.row.key, s.n) {
 		return s.drop()
 	}
 	if err := s.sync(); err != nil {
@@ -66,7 +66,6 @@ func (s *staging) drop() error {
 func (in *Inbox) removeStage(k itemKey) error {
 	err := disk.RemoveIfExists(in.dirs.stage, k.stageName())
 	in.index.recordRemoval(k, err == nil)
-	in.publisher.spare.stale.Store(true)
 	return err
 }
 

@@ -331,22 +331,21 @@ func TestUnmountedInboxReportsNoStates(t *testing.T) {
 	}
 }
 
-// The scenario uses the spare, batches, a resumed upload and conflicting names. After a power cut at any
+// The scenario uses single files, batches, a resumed upload and conflicting names. After a power cut at any
 // step, every file with a receipt is pending and has its tracking id, and none is published twice.
 func TestUnreadFilesArePendingAfterAPowerCut(t *testing.T) {
 	t.Parallel()
 	mustTagDir(t)
-	mode := func(c *Config) { alwaysIdle(c); acknowledgeProcessed(c) }
-	for n := range disktest.Steps(t, len(countOps(t, mode))+1, 5, 0) {
+	for n := range disktest.Steps(t, len(countOps(t, acknowledgeProcessed))+1, 5, 0) {
 		when, fd := fmt.Sprintf("power cut at op %d", n), disktest.New(t)
-		sc := &scenario{t: t, dir: disktest.MemDir(t), mode: mode}
+		sc := &scenario{t: t, dir: disktest.MemDir(t)}
 		fd.FailAt(n, disktest.ErrPowerCut)
-		if in, err := faultInbox(sc.dir, fd, mode); err == nil {
+		if in, err := faultInbox(sc.dir, fd, acknowledgeProcessed); err == nil {
 			sc.run(in)
 			_ = in.Close()
 		}
 		fd.Restore(nil, sc.dir)
-		in := mustFaultInbox(t, sc.dir, fd, mode)
+		in := mustFaultInbox(t, sc.dir, fd, acknowledgeProcessed)
 		sc.run(in)
 		sc.check(when, true)
 		for _, it := range sc.items {
@@ -364,8 +363,8 @@ func TestUnreadFilesArePendingAfterAPowerCut(t *testing.T) {
 // The simulated power cut does not revert tags, so this test checks the order of the operations instead.
 func TestTagIsSyncedBeforeTheRename(t *testing.T) {
 	mustTagDir(t)
-	tagged, synced, fromSpare := map[string]bool{}, map[string]bool{}, false
-	for _, op := range countOps(t, func(c *Config) { alwaysIdle(c); acknowledgeProcessed(c) }) {
+	tagged, synced := map[string]bool{}, map[string]bool{}
+	for _, op := range countOps(t, acknowledgeProcessed) {
 		_, isStageFile := parseStageName(op.Name)
 		switch {
 		case op.Kind == "tag":
@@ -378,31 +377,25 @@ func TestTagIsSyncedBeforeTheRename(t *testing.T) {
 			}
 		case op.Kind == "rename" && isStageFile:
 			want(t, op.String()+": the tag is durable", synced[op.Name], true)
-			if op.Name == spareName { // the next spare has the same name
-				tagged[op.Name], synced[op.Name], fromSpare = false, false, true
-			}
 		}
 	}
-	want(t, "the scenario used the spare", fromSpare, true)
 }
 
 func TestFileIsRejectedIfItsTagCannotBeWritten(t *testing.T) {
-	inBothModes(t, func(t *testing.T, mode func(*Config)) {
-		dir, fd := mustTagDir(t), disktest.New(t)
-		in := mustFaultInbox(t, dir, fd, mode, acknowledgeProcessed)
-		mustPut(t, in, testID(1), "a", "one")
-		in.publisher.work() // creates the spare if one is due
-		fd.FailWhen(func(op disktest.Op) error {
-			if op.Kind == "tag" {
-				return syscall.EPERM
-			}
-			return nil
-		})
-		_, err := put(in, arrival(testID(2), "b", "two"), "two")
-		wantErr(t, "put", err, spool.ErrIO)
-		want(t, "files", files(t, dir), "a=one")
-		wantStates(t, in, "rejected", "unknown", testID(2))
+	t.Parallel()
+	dir, fd := mustTagDir(t), disktest.New(t)
+	in := mustFaultInbox(t, dir, fd, acknowledgeProcessed)
+	mustPut(t, in, testID(1), "a", "one")
+	fd.FailWhen(func(op disktest.Op) error {
+		if op.Kind == "tag" {
+			return syscall.EPERM
+		}
+		return nil
 	})
+	_, err := put(in, arrival(testID(2), "b", "two"), "two")
+	wantErr(t, "put", err, spool.ErrIO)
+	want(t, "files", files(t, dir), "a=one")
+	wantStates(t, in, "rejected", "unknown", testID(2))
 }
 
 // tagIgnoringFile behaves like a file on a file system without extended attributes.
@@ -412,8 +405,8 @@ func (tagIgnoringFile) SetTag(string) error { return nil }
 func (tagIgnoringFile) Tag() string         { return "" }
 
 func TestIgnoredTagIsAnError(t *testing.T) {
-	s := &staging{in: &Inbox{cfg: Config{AcknowledgeProcessed: true}}}
-	wantErr(t, "writeTag", s.writeTag(tagIgnoringFile{}), errTagNotStored)
+	s := &staging{f: tagIgnoringFile{}, in: &Inbox{cfg: Config{AcknowledgeProcessed: true}}}
+	wantErr(t, "writeTag", s.writeTag(), errTagNotStored)
 }
 
 func TestOpenRejectsWhatCannotAcknowledgeProcessedFiles(t *testing.T) {

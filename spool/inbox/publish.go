@@ -41,8 +41,10 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	linkInOrder(all)
 	for i := range all {
 		s := all[i].(*staging)
-		if out[i].Err = s.begin(); out[i].Err == nil {
-			begun[i], s.result = s, make(chan spool.Result, 1)
+		out[i].Err = s.begin()
+		if out[i].Err == nil {
+			begun[i] = s
+			s.result = make(chan spool.Result, 1)
 		}
 	}
 	var complete []*staging
@@ -50,16 +52,12 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 		if s == nil {
 			continue
 		}
-		mayOvertake := len(all) == 1 || !s.arrival.InOrder
-		if mayOvertake && s.isCompleteInSpare() {
-			if hasResult := in.publisher.publishSpare(s); hasResult {
-				continue
-			}
-		}
-		if s.rejection = s.finalize(); s.rejection == nil && s.isBehindRejected() {
+		s.rejection = s.finalize()
+		if s.rejection == nil && s.isBehindRejected() {
 			s.rejection = spool.ErrBehind
 		}
-		if out[i].Err = s.rejection; s.rejection == nil {
+		out[i].Err = s.rejection
+		if s.rejection == nil {
 			complete = append(complete, s)
 		}
 	}
@@ -118,7 +116,6 @@ type publisher struct {
 	ctx    context.Context // canceled by stop
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	spare  spare
 	flush  atomic.Bool // commit the pending watermarks even if no file waits
 
 	mu                sync.Mutex
@@ -131,10 +128,9 @@ type publisher struct {
 	syncfsMu                    sync.Mutex    // held during a syncfs
 	lastSyncfs                  syncResult    // guarded by syncfsMu
 
-	// workMu is held by the goroutine while it works, and by any user of the spare. It guards the
-	// fields below. It is not needed while the inbox is being opened or after it has stopped.
+	// workMu is held by the goroutine while it works, and by calls that must run between two groups.
+	// It guards the fields below. It is not needed while the inbox is being opened or after it has stopped.
 	workMu      sync.Mutex
-	lastGroup   time.Time  // when the last group ended
 	published   []row      // rows of published files that await S9; Follow imports them too
 	sweeps      []epochKey // epochs that still have settled rows to drop
 	lastTagKey  []byte     // where tagsOf continues its search for obsolete tags
@@ -226,11 +222,8 @@ func (p *publisher) publishLoop() {
 
 // finalCommit brings the ledger up to date at shutdown. If it fails, recovery reaches the same state.
 func (p *publisher) finalCommit() {
-	if p.spare.state != spareMoving {
-		_ = p.dropSpare() // the next process may run as another user, who could not write to it
-	}
 	if p.in.index.unavailableErr() != nil {
-		return // a transaction would invalidate the write-ahead row of a file in doubt
+		return // the state of the ledger is unknown until recovery has run
 	}
 	if err := p.in.write(p.pendingWrite()); err != nil {
 		p.in.log.Warn("cannot update the ledger at shutdown; the next start will update it", "err", err)
@@ -239,21 +232,19 @@ func (p *publisher) finalCommit() {
 	p.published = nil
 }
 
-// work publishes the next group, or renews the spare if there is none. It reports whether there may
-// be more work.
+// work publishes the next group. It reports whether there may be more work.
 func (p *publisher) work() bool {
 	p.workMu.Lock()
 	defer p.workMu.Unlock()
-	if p.in.index.unavailableErr() != nil { // publishSpare may have failed while it held workMu
+	if p.in.index.unavailableErr() != nil { // forgetKeys may have failed while it held workMu
 		return true
 	}
 	group := p.dequeue()
-	if flush := p.flush.Swap(false); len(group) == 0 && len(p.sweeps) == 0 && !flush {
-		p.renewSpare()
+	flush := p.flush.Swap(false)
+	if len(group) == 0 && len(p.sweeps) == 0 && !flush {
 		return false
 	}
 	p.publishGroup(group)
-	p.lastGroup = time.Now()
 	return true
 }
 
@@ -347,7 +338,7 @@ func (p *publisher) moveGroup(names *namePicker, group []*staging) error {
 		return err
 	}
 	if len(done) > 0 {
-		if err := p.acknowledge(done, now, false); err != nil {
+		if err := p.acknowledge(done, now); err != nil {
 			return err
 		}
 	}
@@ -367,10 +358,8 @@ func (p *publisher) moveGroup(names *namePicker, group []*staging) error {
 	return nil
 }
 
-// acknowledge performs S7 and S8 for items that were renamed at the given time. The parameter ahead
-// is true if the only item came from the spare. Its row is then only written ahead, and acknowledge
-// commits it between S7 and S8.
-func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error {
+// acknowledge performs S7 and S8 for items that were renamed at the given time.
+func (p *publisher) acknowledge(done []*staging, at time.Time) error {
 	in := p.in
 	disk.Crash(disk.PointPublished)
 	// S7: until the inbox is synced, a power cut may undo the renames.
@@ -379,18 +368,12 @@ func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error
 		return err
 	}
 	disk.Crash(disk.PointInboxSynced)
-	if ahead { // a receipt must rest on a committed row, not on the write-ahead row
-		disk.Crash(disk.PointOnlyAhead)
-		if err := p.commit(done); err != nil {
-			p.published = append(p.published, done[0].row)
-			return err
-		}
-	}
 	p.published = slices.Grow(p.published, len(done))
 	publications := make([]Publication, 0, len(done))
 	for _, s := range done {
 		s.row.publishedAt(at)
-		p.published, publications = append(p.published, s.row), append(publications, s.row.publication())
+		p.published = append(p.published, s.row)
+		publications = append(publications, s.row.publication())
 		in.countPublished(s.row)
 	}
 	in.cfg.Published(publications)

@@ -16,9 +16,9 @@ import (
 // recover makes the inbox, stage/ and the ledger consistent, at startup and after a failure. It
 // skips uploads in flight unless they have a PREPARED row.
 //
-//  1. Remove the spare and its write-ahead row, which is already committed if it was valid. Sync
-//     stage/, the inbox and the target directories of prepared files, so that the next steps see
-//     only durable state.
+//  1. Remove the write-ahead row of an earlier version, which is already committed if it was valid.
+//     Sync stage/, the inbox and the target directories of prepared files, so that the next steps
+//     see only durable state.
 //  2. If a PREPARED row has a stage file, S6 did not happen. Rename the file. The files of an
 //     ordered outbox are renamed in their order.
 //  3. If a PREPARED row has no stage file, the file was published, because only S6 removes a
@@ -40,7 +40,10 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	for _, r := range published {
 		in.dirs.root.MarkUnsynced(r.publishedAs)
 	}
-	if err := errors.Join(in.publisher.dropSpare(), in.dirs.root.Sync()); err != nil {
+	if err := disk.RemoveIfExists(in.dirs.stage, aheadName); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(in.dirs.stage.Sync(), in.dirs.root.Sync()); err != nil {
 		return nil, err
 	}
 	epochs, sweeps, err := in.ledger.Load().epochs()

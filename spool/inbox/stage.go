@@ -49,8 +49,7 @@ type staging struct {
 	arrival spool.Arrival
 	row     row // only the item key is set until the content is complete
 
-	f       disk.File // the stage file; nil after closing, and if none was created because of the spare
-	content []byte    // content of a file in the spare, in case it needs a stage file later
+	f       disk.File // the stage file; nil after closing
 	hash    hash.Hash
 	n       int64 // bytes in the file
 	resumed bool  // some bytes were kept from an earlier upload
@@ -105,9 +104,6 @@ func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
 		return nil, err
 	}
 	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), syncfsFailures: in.publisher.syncfsFailures.Load()}
-	if s.mayUseSpare() {
-		return s, nil // the first Write chooses between the spare and a stage file
-	}
 	if err := s.create(); err != nil {
 		in.recordUpload(k, err)
 		return nil, err
@@ -172,16 +168,6 @@ func (s *staging) Write(p []byte) (int, error) {
 	}
 	if s.err != nil || len(p) == 0 {
 		return 0, s.err
-	}
-	if s.f == nil {
-		if isWholeFile := int64(len(p)) == s.arrival.Size; isWholeFile {
-			if filled := s.in.publisher.fillSpare(s, p); filled {
-				return len(p), nil
-			}
-		}
-		if s.err = s.create(); s.err != nil {
-			return 0, s.err
-		}
 	}
 	n, err := s.store(p)
 	s.n += int64(n)
@@ -286,19 +272,14 @@ func (s *staging) finalize() error {
 	if s.arrival.Size >= 0 && s.n != s.arrival.Size {
 		return fmt.Errorf("%w: %d of %d bytes", spool.ErrShort, s.n, s.arrival.Size)
 	}
-	if s.content != nil {
-		if err := s.leaveSpare(); err != nil {
-			return err
-		}
-	}
 	s.row = s.rowOf(s.n, spool.Digest(s.hash.Sum(nil)))
-	if !s.hasDigest() {
+	if s.arrival.Digest != nil && *s.arrival.Digest != s.row.digest {
 		if s.resumed {
 			return &spool.OffsetError{Have: 0}
 		}
 		return fmt.Errorf("%w: got %s, expected %s", spool.ErrDigest, s.row.digest, s.arrival.Digest)
 	}
-	if err := s.setAttributes(s.f); err != nil {
+	if err := s.setAttributes(); err != nil {
 		return diskError(err)
 	}
 	disk.Crash(disk.PointStageWritten)
@@ -316,24 +297,19 @@ func (s *staging) rowOf(size int64, digest spool.Digest) row {
 	return r
 }
 
-// hasDigest reports whether the row has the digest that was announced, if one was.
-func (s *staging) hasDigest() bool {
-	return s.arrival.Digest == nil || *s.arrival.Digest == s.row.digest
-}
-
-func (s *staging) setAttributes(f disk.File) error {
-	if err := s.writeTag(f); err != nil {
+func (s *staging) setAttributes() error {
+	if err := s.writeTag(); err != nil {
 		return err
 	}
 	if s.in.chmod || s.in.gid >= 0 {
-		if err := f.SetOwner(s.in.cfg.FileMode, s.in.gid); err != nil {
+		if err := s.f.SetOwner(s.in.cfg.FileMode, s.in.gid); err != nil {
 			return err
 		}
 	}
 	if s.arrival.MTime.IsZero() {
 		return nil
 	}
-	return f.SetTimes(s.arrival.MTime)
+	return s.f.SetTimes(s.arrival.MTime)
 }
 
 // sync performs S3.
@@ -406,10 +382,6 @@ func (s *staging) begin() error {
 // end releases the staging's resources. It releases the item key last.
 func (s *staging) end() {
 	s.close()
-	if p := s.in.publisher; s.content != nil { // the next spare is due
-		p.spare.holder.CompareAndSwap(s, nil)
-		p.signal()
-	}
 	s.in.recordUpload(s.row.key, cmp.Or(s.failure, s.err))
 	s.in.health.inUse.record(s.row.publishedAs, s.failure, s.in.cfg.seams.now)
 	s.in.index.release(s.row.key)

@@ -4,10 +4,14 @@ package inbox
 
 import (
 	"crypto/sha256"
+	"errors"
+	"io/fs"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
@@ -146,4 +150,83 @@ func TestWriterWaitsForASlowSync(t *testing.T) {
 		want(t, "drop", s.Drop(), nil)
 		want(t, "close", in.Close(), nil)
 	})
+}
+
+func readOnlyFiles(c *Config) { c.FileMode = 0o440 }
+
+// If the stage file had its final, read-only mode from the start, only root could reopen it for a
+// resume or set its tag.
+func TestStageFileIsWritableDespiteAReadOnlyFileMode(t *testing.T) {
+	in := mustFaultInbox(t, disktest.MemDir(t), disktest.New(t), readOnlyFiles)
+	keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
+	st, err := in.dirs.stage.Stat(testID(1))
+	wantErr(t, "stat", err, nil)
+	want(t, "mode of the stage file", st.Mode&0o600, fs.FileMode(0o600))
+	mustPut(t, in, testID(1), "a", longText)
+	st, err = in.dirs.root.Stat("a")
+	wantErr(t, "stat", err, nil)
+	want(t, "mode of the published file", st.Mode, fs.FileMode(0o440))
+}
+
+func TestCompleteReadOnlyPartialIsNotResumed(t *testing.T) {
+	if os.Getuid() == 0 {
+		t.Skip("root may write to any file")
+	}
+	for _, restart := range []bool{false, true} {
+		dir, fd := disktest.MemDir(t), disktest.New(t)
+		in := mustFaultInbox(t, dir, fd, readOnlyFiles)
+		a := arrival(testID(1), "a", longText)
+		fd.FailWhen(faultOnce("rename", "", func() error { return syscall.ENOSPC }))
+		_, err := put(in, a, longText)
+		wantErr(t, "put", err, spool.ErrFull)
+		if restart {
+			in = mustReopenAfterPowerCut(t, in, fd)
+		}
+		_, err = in.Resume(a, a.Size)
+		if off, is := errors.AsType[*spool.OffsetError](err); !is || off.Have != 0 {
+			t.Errorf("resume: got %v, want OffsetError at 0", err)
+		}
+	}
+}
+
+// Recovery matches a stage file to the row with the same item key. The file of an earlier attempt must
+// therefore not come back after a power cut.
+func TestStageFileOfAnEarlierAttemptIsNotRepublished(t *testing.T) {
+	for _, dropped := range []bool{false, true} {
+		dir, fd := disktest.MemDir(t), disktest.New(t)
+		in := mustFaultInbox(t, dir, fd)
+		a := arrival(testID(1), "a", longText)
+		keepHalf(t, in, a, longText, 20)
+		if dropped {
+			s, err := in.Resume(a, 20)
+			wantErr(t, "resume", errors.Join(err, s.Drop()), nil)
+		}
+		fd.FailWhen(faultOnce("committed", "", func() error { return disktest.ErrPowerCut }))
+		_, err := put(in, a, longText)
+		wantErr(t, "put", err, spool.ErrInDoubt)
+		wantDelivered(t, mustReopenAfterPowerCut(t, in, fd), testID(1), "a", longText)
+		want(t, "files", files(t, dir), "a="+longText)
+		want(t, "dead", relayEntries(t, dir, deadDir), []string{})
+	}
+}
+
+func TestUnavailableInboxRejectsAnUploadInFlight(t *testing.T) {
+	dir := t.TempDir()
+	in := mustInbox(t, dir, func(c *Config) { c.seams.retryAfter = time.Hour })
+	s := mustBegin(t, in, arrival(testID(1), "a", "one"))
+	mustFill(t, s, "one")
+	in.publisher.workMu.Lock()
+	in.publisher.fail(syscall.EIO)
+	in.publisher.workMu.Unlock()
+	_, err := s.Publish()
+	wantErr(t, "publish", err, spool.ErrUnavailable)
+	want(t, "files", files(t, dir), "")
+}
+
+func mustReopenAfterPowerCut(t *testing.T, in *Inbox, fd *disktest.Disk) *Inbox {
+	t.Helper()
+	fd.CutPower()
+	_ = in.Close()
+	fd.Restore(nil, in.cfg.Dir)
+	return mustFaultInbox(t, in.cfg.Dir, fd)
 }

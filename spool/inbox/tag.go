@@ -47,26 +47,27 @@ func (k itemKey) fileID(a spool.Arrival) spool.FileID {
 	return spool.NewFileID(append(identity, a.Name...))
 }
 
-// writeTag sets the tag of a stage file or the spare. The sync of the content makes the tag durable.
-func (s *staging) writeTag(f disk.File) error {
+// writeTag sets the tag of the stage file. The sync of the content makes the tag durable.
+func (s *staging) writeTag() error {
 	a := s.arrival
 	a.Digest = &s.row.digest // the sender need not announce it
 	tag := s.in.tagOf(s.row.key, a)
 	if s.in.hasTagsInLedger {
-		st, err := f.Stat()
-		s.tag, s.inode = tag, st.Ino
+		st, err := s.f.Stat()
+		s.tag = tag
+		s.inode = st.Ino
 		return err
 	}
 	if tag == "" {
 		return nil
 	}
-	err := f.SetTag(tag)
+	err := s.f.SetTag(tag)
 	switch {
 	case disk.IsFull(err):
 		return err
 	case !s.in.cfg.AcknowledgeProcessed:
 		return nil // delivery does not depend on the tag
-	case err == nil && f.Tag() != tag:
+	case err == nil && s.f.Tag() != tag:
 		return errTagNotStored
 	}
 	return err

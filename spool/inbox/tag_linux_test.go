@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 func TestCopiesOfAFileShareItsFileID(t *testing.T) {
@@ -36,20 +35,4 @@ func TestCopiesOfAFileShareItsFileID(t *testing.T) {
 			t.Errorf("a file with another %s has the id %q", what, other)
 		}
 	}
-}
-
-func TestFileInTheSpareGetsItsFileID(t *testing.T) {
-	if lacksTags(disktest.MemDir(t)) {
-		t.Skip("the file system has no extended attributes")
-	}
-	withSpare(t, func(t *testing.T, in *spareInbox) {
-		_, err := in.fill(2, "b", "two").Publish()
-		wantErr(t, "publish", err, nil)
-		want(t, "used the spare", in.usedSpare(), true)
-		f, err := in.dirs.root.Open("b")
-		wantErr(t, "open", err, nil)
-		defer func() { _ = f.Close() }()
-		k, _ := parseKey(testID(2))
-		want(t, "file id", spool.FileIDOf(f.Tag()), k.fileID(arrival(testID(2), "b", "two")))
-	}, acknowledgeProcessed)
 }

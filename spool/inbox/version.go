@@ -84,7 +84,7 @@ func (v version) supersedes(staged version) bool {
 // checkVersion returns errSuperseded or spool.ErrNewer if the file that a staged file would replace is newer. It runs
 // right before the rename, because that file may not be published yet when the group is prepared. An unreadable file
 // is replaced.
-func (in *Inbox) checkVersion(from string, r row) error {
+func (in *Inbox) checkVersion(r row) error {
 	tag, err := in.tagAt(in.dirs.root, r.publishedAs, r.publishedAs)
 	if err != nil {
 		return diskError(err)
@@ -93,7 +93,7 @@ func (in *Inbox) checkVersion(from string, r row) error {
 	if !ok {
 		return nil
 	}
-	if tag, err = in.tagAt(in.dirs.stage, from, r.publishedAs); err != nil {
+	if tag, err = in.tagAt(in.dirs.stage, r.key.stageName(), r.publishedAs); err != nil {
 		return diskError(err)
 	}
 	staged, ok := versionOf(tag)

@@ -3,7 +3,7 @@
 package inbox
 
 import (
-	"encoding/hex"
+	"archive/zip"
 	"errors"
 	"os"
 	"path/filepath"
@@ -11,87 +11,142 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-func wantDelivered(t *testing.T, in *Inbox, key, name, text string) {
+// spareStates lists the inboxes in testdata/0.7.0, and whether each has published sub/b. Version 0.7.0
+// wrote them. It received a=one as testID(1), then sub/b=two as testID(2), and ended without Close.
+var spareStates = map[string]bool{
+	"filled":    false, // killed at its crash point S5.spare-filled
+	"renamed":   true,  // killed at S6.published: only the write-ahead row records the file
+	"committed": true,  // killed at S8.answered
+	"idle":      true,  // with an outdated row and the next, empty spare
+}
+
+// mustUnpackSpareState returns the directory of an inbox in one of the spareStates.
+func mustUnpackSpareState(t *testing.T, state string) string {
 	t.Helper()
-	_, err := put(in, arrival(key, name, text), text)
-	if _, is := errors.AsType[*spool.DeliveredError](err); !is {
-		t.Errorf("repeated upload of %s: got %v, want DeliveredError", name, err)
+	archive, err := zip.OpenReader(filepath.Join("testdata", "0.7.0", "spare-"+state+".zip"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := disktest.MemDir(t)
+	wantErr(t, "mkdir", os.Mkdir(filepath.Join(dir, relayDir), 0o750), nil)
+	wantErr(t, "unpack", errors.Join(os.CopyFS(dir, archive), archive.Close()), nil)
+	return dir
+}
+
+// wantPublishedOnce removes sub/b as a consumer would, opens the inbox and repeats both uploads.
+func wantPublishedOnce(t *testing.T, dir string, wasPublished bool) {
+	t.Helper()
+	want(t, "published before the retry", os.Remove(filepath.Join(dir, "sub", "b")) == nil, wasPublished)
+	in := mustInbox(t, dir, func(c *Config) { c.Subdirectories = true })
+	wantDelivered(t, in, testID(1), "a", "one")
+	if wasPublished {
+		wantDelivered(t, in, testID(2), "sub/b", "two")
+		want(t, "files", files(t, filepath.Join(dir, "sub")), "")
+	} else {
+		mustPut(t, in, testID(2), "sub/b", "two")
+		want(t, "files", files(t, filepath.Join(dir, "sub")), "b=two")
+	}
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+	want(t, "dead", relayEntries(t, dir, deadDir), []string{})
+	mustClose(t, in)
+}
+
+func TestFileInAReleasedSpareIsPublishedOnce(t *testing.T) {
+	for state, wasPublished := range spareStates {
+		t.Run(state, func(t *testing.T) { wantPublishedOnce(t, mustUnpackSpareState(t, state), wasPublished) })
 	}
 }
 
-// cutAt uploads the file b and cuts the power before the first disk operation of the given kind.
-func (in *spareInbox) cutAt(kind string) {
-	in.t.Helper()
-	in.fd.FailWhen(faultOnce(kind, "", func() error { return disktest.ErrPowerCut }))
-	_, err := put(in.Inbox, arrival(testID(2), "b", "two"), "two")
-	wantErr(in.t, "put", err, spool.ErrInDoubt)
-	_ = in.Close()
-	in.fd.Restore(nil, in.dir)
+// recoveryOps returns the disk operations with which an inbox in one of the spareStates is opened.
+func recoveryOps(t *testing.T, state string) []disktest.Op {
+	t.Helper()
+	fd := disktest.New(t)
+	mustFaultInbox(t, mustUnpackSpareState(t, state), fd)
+	return fd.Ops()
 }
 
-func TestFileReadBeforeItsCommitIsNotRepublished(t *testing.T) {
-	withSpare(t, func(t *testing.T, in *spareInbox) {
-		in.cutAt("commit")
-		wantErr(t, "remove", os.Remove(filepath.Join(in.dir, "b")), nil)
-		wantDelivered(t, mustFaultInbox(t, in.dir, in.fd), testID(2), "b", "two")
-		want(t, "files", files(t, in.dir), "a=one")
-	})
+// The first commit invalidates the write-ahead row. On a full disk, the row stays valid until it is removed.
+func TestRecoveryOfAReleasedSpareSurvivesAKillAtEveryStep(t *testing.T) {
+	t.Parallel()
+	for _, state := range []string{"filled", "renamed"} {
+		steps := len(recoveryOps(t, state))
+		for i, fullOn := range []string{"nothing", "commit"} {
+			for n := range disktest.Steps(t, steps, 3, i) {
+				dir, fd := mustUnpackSpareState(t, state), disktest.New(t)
+				fd.FailWhen(func(op disktest.Op) error {
+					if op.N == n {
+						return disktest.ErrPowerCut
+					}
+					return diskFullOn(fullOn)(op)
+				})
+				if in, err := faultInbox(dir, fd); err == nil {
+					_ = in.Close()
+				}
+				wantPublishedOnce(t, dir, spareStates[state])
+				if t.Failed() {
+					t.Fatalf("%s, no space for %s, killed at step %d", state, fullOn, n)
+				}
+			}
+		}
+	}
 }
 
-// Format 1 of the write-ahead file was used without a spare: the content was in an ordinary stage
-// file, named after the item key.
-func TestWriteAheadRowOfVersion1IsRead(t *testing.T) {
-	withSpare(t, func(t *testing.T, in *spareInbox) {
-		head, err := in.ledger.Load().aheadHeader()
-		wantErr(t, "head", err, nil)
-		in.cutAt("rename")
-		text, err := os.ReadFile(in.staged(aheadName))
-		wantErr(t, "read", errors.Join(err, os.Rename(in.staged(spareName), in.staged(testID(2)))), nil)
-		r, _ := decodeAhead(head, text)
-		head[0] = 1
-		mustWrite(t, in.staged(aheadName), string(encodeAhead(head, r)))
-		wantDelivered(t, mustFaultInbox(t, in.dir, in.fd), testID(2), "b", "two")
-		want(t, "files", files(t, in.dir), "a=one b=two")
-	})
+// Without a sync in between, a power cut could bring back the row but not the spare. The row would then
+// indicate that the file was published.
+func TestWriteAheadRowIsDurablyRemovedBeforeTheSpare(t *testing.T) {
+	ops := recoveryOps(t, "filled")
+	rowAt := slices.IndexFunc(ops, func(op disktest.Op) bool { return op.Name == aheadName })
+	spareAt := slices.IndexFunc(ops, func(op disktest.Op) bool { return op.Name == spareName })
+	if rowAt < 0 || spareAt < rowAt || !syncsDir(ops[rowAt:spareAt], stageDir) {
+		t.Errorf("operations: %v", ops)
+	}
+}
+
+// A power cut could otherwise undo the rename of a file that the ledger records as published.
+func TestRenameOfTheSpareIsSyncedBeforeItsRowIsCommitted(t *testing.T) {
+	ops := recoveryOps(t, "renamed")
+	commitAt := slices.IndexFunc(ops, func(op disktest.Op) bool { return op.Kind == "commit" })
+	if commitAt < 0 || !syncsDir(ops[:commitAt], "sub") {
+		t.Errorf("operations: %v", ops)
+	}
+}
+
+func syncsDir(ops []disktest.Op, name string) bool {
+	return slices.ContainsFunc(ops, func(op disktest.Op) bool { return op.Kind == "dirsync" && filepath.Base(op.Dir) == name })
 }
 
 func TestCorruptWriteAheadRowIsRemoved(t *testing.T) {
 	for _, size := range []int{0, 4, aheadBytes, aheadBytes + 1} {
-		withSpare(t, func(t *testing.T, in *spareInbox) {
-			in.cutAt("commit")
-			mustWrite(t, in.staged(aheadName), strings.Repeat("x", size))
-			in.Inbox = mustFaultInbox(t, in.dir, in.fd)
-			want(t, "stage", relayEntries(t, in.dir, stageDir), []string{})
-			want(t, "dead", relayEntries(t, in.dir, deadDir), []string{})
-		})
+		dir := mustUnpackSpareState(t, "renamed")
+		mustWrite(t, filepath.Join(dir, relayDir, stageDir, aheadName), strings.Repeat("x", size))
+		mustInbox(t, dir)
+		want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+		want(t, "dead", relayEntries(t, dir, deadDir), []string{})
 	}
 }
 
-func TestWriteAheadRowFormat(t *testing.T) {
-	head := slices.Concat([]byte{aheadVersion}, testSpool[:], []byte{0, 0, 0, 0, 0, 0, 0, 9})
-	rowOf := func(seq uint64, name string) row {
-		return row{key: idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: seq}), name: name, publishedAs: name, size: 3, idempotencyKey: testID(seq)}
+func TestOutdatedOrTornWriteAheadRowIsIgnored(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(mustUnpackSpareState(t, "renamed"), relayDir, stageDir, aheadName))
+	if err != nil {
+		t.Fatal(err)
 	}
-	text := encodeAhead(head, rowOf(1, "a"))
-	const spoolID = "ab0102030405460788090a0b0c0d0e0f"
-	begin := "02" + spoolID + "0000000000000009" + "69" + spoolID + "0000000000000007" + "0000000000000001" + "003c" + hex.EncodeToString(rowOf(1, "a").encode())
-	want(t, "text", hex.EncodeToString(text), begin+strings.Repeat("0", 2*(4096-4)-len(begin))+"5e02ea54")
-	if r, ok := decodeAhead(head, text); !ok || r != rowOf(1, "a") {
-		t.Errorf("read back: %+v, %v", r, ok)
-	}
+	head := text[:1+16+8]
+	r, ok := decodeAhead(head, text)
+	want(t, "the intact row is valid", ok, true)
+	want(t, "its name", r.publishedAs, "sub/b")
 
-	later := append(slices.Clone(head[:len(head)-1]), 10)
-	next := encodeAhead(later, rowOf(2, strings.Repeat("b", spool.MaxNameBytes)))
-	for cut := range len(next) {
-		if r, ok := decodeAhead(later, slices.Concat(next[:cut], text[cut:])); ok {
-			t.Fatalf("a write torn after %d bytes decodes to a row: %+v", cut, r)
-		}
-		if r, ok := decodeAhead(later, next[:cut]); ok {
-			t.Fatalf("a file of %d bytes has a row: %+v", cut, r)
+	later := slices.Clone(head)
+	later[len(later)-1]++
+	_, ok = decodeAhead(later, text)
+	want(t, "valid after another transaction", ok, false)
+	_, ok = decodeAhead(later, slices.Concat(later, text[len(later):]))
+	want(t, "valid with a new header before an old row", ok, false)
+	for size := range len(text) {
+		if r, ok := decodeAhead(head, text[:size]); ok {
+			t.Fatalf("a file of %d bytes has a row: %+v", size, r)
 		}
 	}
 }

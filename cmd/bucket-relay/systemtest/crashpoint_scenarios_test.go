@@ -25,14 +25,13 @@ var plain = scenario{
 var oneByOne = scenario{
 	build: plain.build,
 	wave: func(r *crashRun) {
-		letInboxesIdle()
 		r.producer.drop(1)
 		r.awaitDelivered()
 	},
 }
 
-// letInboxesIdle sleeps until an inbox counts as idle, so that the next file takes the inbox's fast
-// path for single files. It has to sleep, because that state cannot be observed from outside.
+// letInboxesIdle sleeps until an inbox of versions 0.3.0 to 0.7.0 counts as idle, so that the next file
+// takes their path for single files. It has to sleep, because that state cannot be observed from outside.
 func letInboxesIdle() { <-time.After(10 * time.Millisecond) }
 
 // pair creates one outbox, one inbox and a node for each. The options apply to the outbox.

@@ -59,10 +59,7 @@ var crashCases = map[string]crashCase{
 	"C3.recovered-some": {"down", "", recovering},
 
 	"U1.claimed alone":   {"up", "claims", oneByOne},
-	"S4.spare-made":      {"down", "", oneByOne},
-	"S5.spare-filled":    {"down", "", oneByOne},
 	"S6.published alone": {"down", "", oneByOne},
-	"S7.only-ahead":      {"down", "", oneByOne},
 }
 
 // The test kills the process at each crash point and restarts it. No file may be lost, published

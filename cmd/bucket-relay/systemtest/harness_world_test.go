@@ -386,9 +386,8 @@ func (o *outbox) awaitClaimed(n int) {
 	})
 }
 
-// staged lists the inbox's stage files, except the two that an idle inbox keeps: the spare file,
-// which is created in advance for the next single file, and probe.new, which holds that file's
-// ledger row.
+// staged lists the inbox's stage files, except the two that an idle inbox of versions 0.3.0 to 0.7.0
+// keeps: the spare file for the next single file, and probe.new for that file's ledger row.
 func (in *inbox) staged() []string {
 	in.t.Helper()
 	return slices.DeleteFunc(listFiles(in.t, filepath.Join(in.dir, ".relay", "stage")), func(name string) bool {

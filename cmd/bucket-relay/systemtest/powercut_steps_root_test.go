@@ -27,7 +27,7 @@ type powerCutCase struct {
 // A wave is one round of files, which is repeated until a node reaches the crash point. lone relays
 // a single file, small relays a batch, and mixed adds a file that needs several writes.
 var (
-	lone  = func(r *powerCutRun) { letInboxesIdle(); r.produce(1, -1) }
+	lone  = func(r *powerCutRun) { r.produce(1, -1) }
 	small = func(r *powerCutRun) { r.produce(12, -1) }
 	mixed = func(r *powerCutRun) { r.produce(6, -1); r.produce(1, 3<<20) }
 )
@@ -70,10 +70,7 @@ var powerCutCases = map[string]powerCutCase{
 	"C1.partial-kept":   {owner: "down", build: withCutProxy, wave: cutHalfWay},
 	"C3.recovered-some": {owner: "down", wave: dieTwice},
 
-	"S4.spare-made":      {owner: "down", wave: lone},
-	"S5.spare-filled":    {owner: "down", wave: lone},
 	"S6.published alone": {owner: "down", wave: lone},
-	"S7.only-ahead":      {owner: "down", wave: lone},
 }
 
 // The test kills a process at each crash point and cuts the power of its disk, which discards

@@ -73,27 +73,6 @@ func (f *faultDir) Create(name string, mode fs.FileMode) (disk.File, error) {
 	return out, nil
 }
 
-// Overwrite counts as two steps. If the first fails, half of the text is written. If the second
-// fails, all of it is written.
-func (f *faultDir) Overwrite(name string, text []byte) error {
-	f.d.mu.Lock()
-	defer f.d.mu.Unlock()
-	if err := f.d.checkPowerLocked(); err != nil {
-		return err
-	}
-	if _, err := f.Dir.Stat(name); err != nil {
-		return err
-	}
-	if _, err := f.d.stepLocked("overwrite", f.Path(), name); err != nil {
-		return errors.Join(err, f.Dir.Overwrite(name, text[:len(text)/2]))
-	}
-	if err := f.Dir.Overwrite(name, text); err != nil {
-		return err
-	}
-	_, err := f.d.stepLocked("overwritten", f.Path(), name)
-	return err
-}
-
 func (f *faultDir) file(name string, in disk.File, err error) (disk.File, error) {
 	if err != nil {
 		return nil, err

@@ -23,7 +23,7 @@ var ErrPowerCut = errors.New("power is cut")
 // list) are not counted, except readlink.
 type Op struct {
 	N    int    // starts at 1 after each reset
-	Kind string // create write overwrite overwritten truncate sync dirsync syncall rename link symlink readlink remove mkdir rmdir times owner tag reserve
+	Kind string // create write truncate sync dirsync syncall rename link symlink readlink remove mkdir rmdir times owner tag reserve
 	Dir  string // path of the directory
 	Name string // "" for dirsync and syncall
 }
@@ -94,7 +94,7 @@ func (d *Disk) Open(path string) (disk.Dir, error) {
 }
 
 // FailWhen fails every change for which f returns an error. A failed change has no effect, except
-// that a write that fails with ENOSPC, or an overwrite, writes half of its data. ErrPowerCut cuts
+// that a write that fails with ENOSPC writes half of its data. ErrPowerCut cuts
 // the power before the change.
 func (d *Disk) FailWhen(f func(Op) error) {
 	d.mu.Lock()

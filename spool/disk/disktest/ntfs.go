@@ -209,14 +209,6 @@ func (d *ntfsDir) Create(name string, mode fs.FileMode) (disk.File, error) {
 	return d.openFile(name, forWriting, func(name string) (disk.File, error) { return d.Dir.Create(name, mode|0o600) })
 }
 
-func (d *ntfsDir) Overwrite(name string, text []byte) error {
-	name, err := d.resolveForChange(name, DeniesReading|DeniesWriting)
-	if err != nil {
-		return err
-	}
-	return d.Dir.Overwrite(name, text)
-}
-
 func (d *ntfsDir) Truncate(name string, size int64) error {
 	name, err := d.resolveForChange(name, DeniesWriting)
 	if err != nil {

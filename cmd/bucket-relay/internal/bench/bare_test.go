@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -37,8 +38,7 @@ const (
 	// after the other.
 	inOrder = "in-order"
 	// atOnce syncs the queue, the file and the ledger row concurrently. It does not sync the
-	// directory entry of the staged file. The real relay does not either, because it writes a
-	// single file into a spare file that was created and synced in advance.
+	// directory entry of the staged file, as if that file had been created in advance.
 	atOnce = "at-once"
 )
 
@@ -190,7 +190,7 @@ func (b bare) collect(w http.ResponseWriter, r *http.Request) {
 	name, text := r.URL.Path[1:], make([]byte, 1<<10)
 	_, err := io.ReadFull(r.Body, text)
 	sum := sha256.Sum256(text)
-	writeRow := func() error { return b.from.Overwrite("row", sum[:]) }
+	writeRow := func() error { return overwrite(filepath.Join(b.from.Path(), "row"), sum[:]) }
 	var row errgroup.Group
 	if b.order == atOnce {
 		row.Go(writeRow)
@@ -203,4 +203,14 @@ func (b bare) collect(w http.ResponseWriter, r *http.Request) {
 	if err := errors.Join(err, endErr, b.from.RenameNew(name, b.to, name), b.to.Sync()); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	}
+}
+
+// overwrite durably writes text at the start of an existing file, without waiting for its timestamps.
+func overwrite(path string, text []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|unix.O_DSYNC, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
+	return errors.Join(err, f.Close())
 }
