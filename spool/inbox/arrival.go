@@ -1,10 +1,13 @@
 package inbox
 
 import (
+	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
+	"strings"
 
 	bolterrors "go.etcd.io/bbolt/errors"
 
@@ -32,26 +35,68 @@ func (in *Inbox) Resume(a spool.Arrival, offset int64) (spool.Staging, error) {
 	return in.receive(a, func(k itemKey, a spool.Arrival) (*staging, error) { return in.stageResumed(k, a, offset) })
 }
 
+// PublishAll is like Publish for several distinct Stagings of this inbox, and ends all of them.
+// They share the syncs and the transaction. They fail independently, except that a failed shared
+// sync rejects all of them, and except for [spool.Arrival.InOrder]. The results are in the order of
+// the Stagings.
+func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
+	out := make([]spool.Result, len(all))
+	// Call begin on all stagings first, so that the deferred function ends all of them even after a
+	// panic. Otherwise an item key could stay in flight forever.
+	begun := make([]*staging, len(all)) // nil if the staging had already ended
+	defer func() {
+		for _, s := range begun {
+			if s != nil {
+				s.end()
+			}
+		}
+	}()
+	linkInOrder(all)
+	for i := range all {
+		s := all[i].(*staging)
+		out[i].Err = s.begin()
+		if out[i].Err == nil {
+			begun[i] = s
+			s.result = make(chan spool.Result, 1)
+		}
+	}
+	var complete []*staging
+	for i, s := range begun {
+		if s == nil {
+			continue
+		}
+		s.rejection = s.finalize()
+		if s.rejection == nil && s.isBehindRejected() {
+			s.rejection = spool.ErrBehind
+		}
+		out[i].Err = s.rejection
+		if s.rejection == nil {
+			complete = append(complete, s)
+		}
+	}
+	in.publisher.add(complete)
+	for i, s := range begun {
+		if s == nil {
+			continue
+		}
+		if out[i].Err == nil {
+			out[i] = <-s.result
+		}
+		if out[i].Err != nil {
+			s.reject(out[i].Err)
+		}
+	}
+	return out
+}
+
 // receive validates an arrival, acquires its item key for the caller and calls stage.
 func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*staging, error)) (spool.Staging, error) {
 	if err := in.index.enter(); err != nil {
 		return nil, err
 	}
 	defer in.index.leave()
-	check := spool.CheckName
-	if in.cfg.Subdirectories {
-		check = spool.CheckPath
-	}
-	if err := check(a.Name); err != nil {
+	if err := in.layout.checkName(a); err != nil {
 		return nil, err
-	}
-	if err := in.checkSenderPath(a); err != nil {
-		return nil, err
-	}
-	if in.cfg.Numbered {
-		if err := checkNumberedName(a.Name); err != nil {
-			return nil, err
-		}
 	}
 	if in.cfg.MaxFileBytes > 0 && a.Size > in.cfg.MaxFileBytes {
 		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", spool.ErrTooLarge, a.Size, in.cfg.MaxFileBytes)
@@ -97,8 +142,8 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 		in.counts.duplicates.Add(1)
 		return &spool.DeliveredError{Receipt: in.receiptOf(r, true)}
 	}
-	name := in.pathOf(a)
-	if err := in.checkWindowsPath(name); err != nil || in.cfg.OnConflict == ConflictSuffix {
+	name := in.layout.pathOf(a)
+	if err := in.layout.checkWindowsPath(name); err != nil || in.cfg.OnConflict == ConflictSuffix {
 		return err
 	}
 	st, err := in.dirs.root.Stat(name)
@@ -113,6 +158,58 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 		return fmt.Errorf("%w: %q", spool.ErrNameTaken, name)
 	}
 	return nil
+}
+
+// stageNew starts a new upload of an item that the caller owns.
+func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
+	if err := in.parts.ensureSpace(a.Size); err != nil {
+		return nil, err
+	}
+	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), syncfsFailures: in.syncer.syncfsFailures.Load()}
+	if err := s.create(); err != nil {
+		in.health.uploads.record(k, err)
+		return nil, err
+	}
+	if err := s.reserve(); err != nil {
+		in.health.uploads.record(k, err)
+		return nil, errors.Join(err, s.drop())
+	}
+	return s, nil
+}
+
+// stageResumed opens the kept bytes of an item that the caller owns.
+func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*staging, error) {
+	p, ok := in.index.part(k)
+	if ok && !p.continues(a) {
+		if err := in.parts.remove(k); err != nil {
+			return nil, diskError(err)
+		}
+		p = part{}
+		ok = false
+	}
+	if offset != p.size {
+		return nil, &spool.OffsetError{Have: p.size}
+	}
+	if !ok {
+		return in.stageNew(k, a)
+	}
+	if p.unsynced {
+		if err := in.parts.sync(k, false); err != nil {
+			return nil, errors.Join(in.parts.remove(k), &spool.OffsetError{Have: 0})
+		}
+	}
+	if err := in.parts.ensureSpace(a.Size - p.size); err != nil {
+		return nil, err
+	}
+	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), n: p.size, resumed: true, checked: p.size, flush: backgroundSync{size: p.size},
+		syncfsFailures: in.syncer.syncfsFailures.Load()}
+	if err := s.openKept(); err != nil {
+		return nil, err
+	}
+	if err := s.reserve(); err != nil {
+		return nil, errors.Join(err, s.f.Close())
+	}
+	return s, nil
 }
 
 // findScoped is like find for an idempotency key that may have a scope (see spool.ScopedKey). bare
@@ -198,4 +295,60 @@ func (in *Inbox) Settle(id spool.SpoolID, marks []spool.Watermark) {
 	for _, m := range marks {
 		in.index.acknowledge(epochKey{spool: id, epoch: m.Epoch}, m.Seq)
 	}
+}
+
+// OutboxID returns the id under which the inbox records the files that a sender offers under an outbox id.
+// That is the id itself for the name that first used it. Every other name gets an alias of its own, and can
+// therefore neither settle, replace nor query the owner's files. Senders without credentials are not separated.
+//
+// If bind is set, the sender becomes the owner of an id that has none. The binding is committed with the next
+// transaction, so OutboxID does not wait for the disk. It returns ErrUnavailable if the inbox was never open.
+func (in *Inbox) OutboxID(id spool.SpoolID, from spool.Sender, bind bool) (spool.SpoolID, error) {
+	sender := owner{name: cmp.Or(strings.ToLower(from.Name), tokenOwner), node: from.Node}
+	switch {
+	case from.Proof == spool.ProofMember:
+		sender.name = memberOwner
+	case from.Proof != spool.ProofToken:
+		return id, nil
+	}
+	if in.ledger.Load() == nil {
+		return id, cmp.Or(in.index.unavailableErr(), spool.ErrUnavailable)
+	}
+	holder := in.owners.resolve(id, sender, bind)
+	if holder == sender.name {
+		return id, nil
+	}
+	if in.owners.isWarningDue(in.cfg.seams.now()) {
+		in.log.Warn("a sender uses the outbox id of another sender; their files are recorded separately",
+			"outbox_id", id, "sender", sender.name, "owner", holder,
+			"remedy", "if the outbox was copied, give the sender a new outbox directory once its queues are empty; otherwise check both senders")
+	}
+	return aliasOf(id, sender.name), nil
+}
+
+// mayHaveFromOtherSender reports whether the inbox may have published an item while its outbox belonged to another
+// name. Such an item is flagged and published again, because a receipt would reveal the other sender's outcome.
+// Only the owner's watermarks count, so no other sender can have the owner's new files flagged.
+func (in *Inbox) mayHaveFromOtherSender(k itemKey, a spool.Arrival) bool {
+	if k.kind != keyItem {
+		return false
+	}
+	id := k.id()
+	others := in.index.aliasesOf(id.Epoch)
+	if isAlias(id.Spool) {
+		others = append(others, a.StatedOutbox)
+	}
+	for _, other := range others {
+		if other == id.Spool {
+			continue
+		}
+		r, state, err := in.find(idKey(spool.ID{Spool: other, Epoch: id.Epoch, Seq: id.Seq}))
+		hasRow := state == rowPrepared || state == rowDelivered
+		isPublished := hasRow && r.matches(a)
+		isSettledByOwner := state == rowSettled && !isAlias(other)
+		if err != nil || isPublished || isSettledByOwner {
+			return true
+		}
+	}
+	return false
 }

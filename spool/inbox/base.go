@@ -23,16 +23,16 @@ func (in *Inbox) OpenBase(a spool.Arrival) (spool.Base, error) {
 	if in.cfg.OnConflict != ConflictReplace {
 		return nil, errNoReplace
 	}
-	if err := errors.Join(spool.CheckPath(a.Name), in.checkSenderPath(a), in.checkWindowsPath(in.pathOf(a))); err != nil {
+	if err := errors.Join(spool.CheckPath(a.Name), in.layout.checkSenderPath(a), in.layout.checkWindowsPath(in.layout.pathOf(a))); err != nil {
 		return nil, err
 	}
-	f, err := in.dirs.root.Open(in.pathOf(a))
+	f, err := in.dirs.root.Open(in.layout.pathOf(a))
 	if err != nil {
 		return nil, err
 	}
 	tag := f.Tag()
-	if in.hasTagsInLedger {
-		tag, err = in.storedTag(in.pathOf(a), f.Opened())
+	if in.tags.inLedger {
+		tag, err = in.tags.storedTag(in.layout.pathOf(a), f.Opened())
 	}
 	if err != nil || !in.isFromSender(tag, a) {
 		return nil, errors.Join(errOtherSender, err, f.Close())

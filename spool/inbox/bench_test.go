@@ -179,10 +179,10 @@ func BenchmarkUnread(b *testing.B) {
 	in := mustInbox(b, dir)
 	steps, longest := 0, time.Duration(0)
 	for b.Loop() {
-		in.scan.quiet = false
-		for again := true; again; again = in.scan.names != nil {
+		in.scanner.scan.quiet = false
+		for again := true; again; again = in.scanner.scan.names != nil {
 			begun := time.Now()
-			in.scanStep()
+			in.scanner.step()
 			steps, longest = steps+1, max(longest, time.Since(begun))
 		}
 	}

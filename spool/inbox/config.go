@@ -161,3 +161,6 @@ func (c Config) validate() error {
 	}
 	return fmt.Errorf("inbox %s: unknown conflict policy %q", c.Dir, c.OnConflict)
 }
+
+// hasDirectories reports whether the inbox publishes files below its root.
+func (c Config) hasDirectories() bool { return c.Subdirectories || c.BySender }

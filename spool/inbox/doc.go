@@ -2,17 +2,37 @@
 // published once and never partially, and its receipt stays valid through kill -9 and power
 // cuts. An [Inbox] receives a file as a [spool.Staging] and returns a [spool.Receipt].
 //
-// arrival.go decides whether a file is new, stage.go stores its content, and names.go chooses its
-// name. publish.go publishes files in groups.
-// order.go keeps the order of a batch, and numbered.go gives files their numbers.
-// sender.go puts files into the directories of their senders, and owners.go binds outbox ids to senders.
-// recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
-// health.go and inuse.go report failures. follow.go and move.go continue in another directory.
-// windowsnames.go rejects the names that Windows cannot keep apart.
-// tag.go writes a file's extended attribute, ledger_tags.go stands in for that, and processed.go reports whether files are processed.
-// continuity.go forgets the absent files of an inbox that was away, copied or restored.
-// forget.go makes senders deliver a file again that its consumer has lost.
-// provenance.go keeps what the history needs through a crash. The package does not depend on the network or on clusters.
+// The package does not depend on the network or on clusters.
+//
+// # Files
+//
+// The methods of Inbox are in these files:
+//
+//	inbox.go       opens and closes the inbox
+//	arrival.go     decides whether an upload is new, and starts or resumes it
+//	base.go        opens a published file as the base of a patch
+//	processed.go   reports whether files are processed, and forgets lost files
+//	status.go      reports counters, errors and warnings
+//	recover.go     recovers after a crash or a disk error
+//	continuity.go  forgets the absent files of an inbox that was away, copied or restored
+//	follow.go      continues in another directory
+//
+// They use these types:
+//
+//	layout         layout.go               checks names and maps them to paths
+//	owners         owners.go               binds outbox ids to senders
+//	staging        stage.go, order.go      stores the content of one upload
+//	partStore      partial.go              keeps and removes interrupted uploads
+//	tagStore       tag.go, version.go      composes and reads tags, and orders versions by them
+//	syncer         sync.go                 makes stage files durable
+//	publisher      publish.go, failure.go  publishes groups, and reopens the inbox after a disk error
+//	renamer        names.go                resolves name conflicts and renames a group into the inbox
+//	numbering      numbered.go             gives files their numbers
+//	ledger         ledger*.go, row.go      records the published items
+//	index          index.go                holds the state of items in memory
+//	dirs           dirs.go, inherit.go     holds the directories open
+//	health         health.go               remembers the causes of failures
+//	unreadScanner  unread.go               counts the unread files
 //
 // # Terms
 //

@@ -35,7 +35,7 @@ func (p *publisher) fail(cause error) {
 		p.in.log.Debug("inbox is rejecting files", "err", cause)
 	}
 	if disk.IsFull(cause) {
-		p.in.dropSmallParts() // the ledger may need more space than the reserve
+		p.in.parts.dropSmall() // the ledger may need more space than the reserve
 	}
 	p.signal()
 }
@@ -84,7 +84,7 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	if err := in.closeLedger(); err != nil {
 		return nil, err
 	}
-	if err := in.reopenLedger(); err != nil {
+	if err := p.reopenLedger(); err != nil {
 		return nil, err
 	}
 	if published, err = in.recover(p.ctx, false); err != nil {
@@ -101,18 +101,18 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 // reopenLedger opens the ledger after a failure. Removing ledger-id is the operator's way to
 // request a new ledger, but a clean-up job may remove that file too. reopenLedger therefore starts
 // a new ledger only if an earlier call found the old one lost or corrupt, and recorded that in
-// in.ledgerUnusable. The caller holds publisher.workMu.
-func (in *Inbox) reopenLedger() error {
-	made, err := in.openLedger(!in.ledgerUnusable)
+// p.ledgerUnusable. The caller holds workMu.
+func (p *publisher) reopenLedger() error {
+	made, err := p.in.openLedger(!p.ledgerUnusable)
 	if made {
-		in.warnLedgerReset()
+		p.in.warnLedgerReset()
 	}
 	switch {
 	case err == nil:
-		in.ledgerUnusable = false
+		p.ledgerUnusable = false
 	case errors.Is(err, errLedgerIDGone): // a clean-up job may have removed it
 	case errors.Is(err, ErrLedgerCorrupt), errors.Is(err, ErrLedgerLost):
-		in.ledgerUnusable = true
+		p.ledgerUnusable = true
 	}
 	return err
 }

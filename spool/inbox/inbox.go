@@ -24,19 +24,21 @@ type Inbox struct {
 	chmod bool // new files need a chmod to get cfg.FileMode
 	phase phase
 
-	hasTagsInLedger bool // see ledger_tags.go
+	dirs   *dirs
+	ledger atomic.Pointer[ledger]
+	index  *index
 
-	dirs      *dirs
-	ledger    atomic.Pointer[ledger]
-	index     *index
+	layout    layout
 	owners    owners
+	parts     partStore
+	tags      tagStore
+	numbers   numbering // guarded by publisher.workMu
+	syncer    syncer
 	publisher *publisher
-	counts    *counts
-	health    health
-	scan      inboxScan // used only by Open, Follow and Close
 
-	ledgerUnusable bool   // see reopenLedger; guarded by publisher.workMu
-	lastNumber     uint64 // the highest number given to a file; guarded by publisher.workMu
+	counts  *counts
+	health  health
+	scanner unreadScanner
 }
 
 // phase is the lifecycle state of an inbox. It only increases.
@@ -69,6 +71,16 @@ func Open(ctx context.Context, cfg Config) (*Inbox, error) {
 	return open(ctx, cfg, nil)
 }
 
+// Unavailable returns a placeholder for an inbox that could not be opened. It rejects every upload
+// with spool.ErrUnavailable, and reports cause in Stats and Err. It holds no resources.
+// Follow and LedgerID must not be called on it.
+func Unavailable(cause error) *Inbox {
+	in := &Inbox{cfg: Config{Subdirectories: true}.withDefaults(), phase: closed, index: newIndex(), counts: &counts{}}
+	in.layout = layout{cfg: &in.cfg}
+	in.setCause(cause)
+	return in
+}
+
 // open implements Open. If former is not nil, the new inbox takes over its counters and its record
 // of deliveries.
 func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
@@ -89,20 +101,39 @@ func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := &Inbox{cfg: cfg, log: cfg.Logger.With("inbox", cfg.Dir), gid: gid, dirs: d, index: newIndex(), counts: &counts{}}
 	d.root.Group = gid
-	in.hasTagsInLedger = cfg.OnConflict == ConflictReplace && (d.hasWindowsRules || lacksTags(cfg.Dir))
-	if former != nil {
-		in.counts, in.lastNumber = former.counts, former.lastNumber
-		in.health.fellBack.Store(former.health.fellBack.Load())
-	}
-	in.publisher = newPublisher(in)
+	in := newInbox(cfg, d, gid, former)
 	if err := in.start(ctx, former); err != nil {
 		return nil, errors.Join(err, in.release())
 	}
 	in.publisher.start()
 	in.checkDisk()
 	return in, nil
+}
+
+// newInbox connects the components of an inbox. former may be nil.
+func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
+	in := &Inbox{cfg: cfg, log: cfg.Logger.With("inbox", cfg.Dir), gid: gid, dirs: d, index: newIndex(), counts: &counts{}}
+	if former != nil {
+		in.counts = former.counts
+		in.numbers = former.numbers
+		in.health.fellBack.Store(former.health.fellBack.Load())
+	}
+	in.layout = layout{cfg: &in.cfg, dirs: d}
+	in.parts = partStore{cfg: &in.cfg, dirs: d, index: in.index, log: in.log}
+	tagsInLedger := cfg.OnConflict == ConflictReplace && (d.hasWindowsRules || lacksTags(cfg.Dir))
+	in.tags = tagStore{cfg: &in.cfg, dirs: d, ledger: &in.ledger, inLedger: tagsInLedger}
+	in.publisher = newPublisher(in)
+	in.syncer = syncer{
+		dirs:     d,
+		minFiles: cfg.seams.syncfsMinFiles,
+		now:      cfg.seams.now,
+		failed:   in.publisher.syncFailed,
+		slots:    make(chan struct{}, maxConcurrentSyncs),
+	}
+	in.health.uploads = uploadFailures{now: cfg.seams.now, published: &in.counts.published}
+	in.scanner = unreadScanner{root: d.root, recursive: cfg.hasDirectories(), counts: in.counts, log: in.log}
+	return in
 }
 
 // start opens the ledger, tests the disk and recovers.
@@ -118,13 +149,15 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if err != nil {
 		return err
 	}
-	if err := in.inherit(); err != nil {
+	in.health.notInherited, err = in.dirs.inherit(in.log)
+	if err != nil {
 		return err
 	}
-	if in.chmod, err = in.dirs.probe(in.cfg.FileMode, in.gid); err != nil {
+	in.chmod, err = in.dirs.probe(in.cfg.FileMode, in.gid)
+	if err != nil {
 		return err
 	}
-	if err := in.markLayout(); err != nil {
+	if err := in.layout.writeMarkers(); err != nil {
 		return err
 	}
 	dead, err := in.dirs.countDead()
@@ -148,7 +181,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	// Without stage/, recovery deletes all PREPARED rows. Some of them belong to files that the
 	// former inbox has published, so mark those as DELIVERED first.
 	if former != nil && !hadStage && withRows {
-		if err := in.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
+		if err := in.publisher.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
 			return err
 		}
 	}
@@ -162,15 +195,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if err := in.checkContinuity(wasAway); err != nil || former == nil {
 		return err
 	}
-	return in.saveNumber()
-}
-
-// warningLedgerReset is the warning for an inbox that had to replace its ledger with an empty one.
-const warningLedgerReset = "the ledger was missing or replaced, and a new one was started: files that were delivered before are published again if their senders retry them"
-
-func (in *Inbox) warnLedgerReset() {
-	in.counts.ledgerReset.Store(true)
-	in.log.Warn(warningLedgerReset)
+	return in.numbers.save(in.ledger.Load())
 }
 
 // openLedger opens the ledger and reports whether it created one. With mustExist it never does.
@@ -219,27 +244,6 @@ func (in *Inbox) confirmLedger() error {
 	return err
 }
 
-// write commits a transaction, which also deletes the next batch of obsolete rows. The caller holds
-// publisher.workMu or is opening the inbox.
-func (in *Inbox) write(w ledgerWrite) error {
-	w.sweep, w.now = in.publisher.sweeps, in.cfg.seams.now()
-	if w.empty() {
-		return nil
-	}
-	if len(w.prepare) > 0 {
-		in.counts.last.Store(w.now.Unix())
-	}
-	w.times, w.owners = in.counts.encodeTimes(), in.owners.uncommitted()
-	left, err := in.ledger.Load().write(w)
-	if err != nil {
-		return err
-	}
-	in.publisher.sweeps = left
-	in.index.recordCommit(w)
-	in.owners.recordCommit(w.owners)
-	return nil
-}
-
 // setAside moves an entry from the given directory to dead/, and counts and logs it.
 func (in *Inbox) setAside(from disk.Dir, name, reason string) error {
 	if err := in.dirs.setAside(from, name, reason); err != nil {
@@ -278,7 +282,7 @@ func (in *Inbox) release() error {
 		return nil
 	}
 	in.phase = closed
-	return errors.Join(in.closeScan(), in.closeLedger(), in.dirs.close())
+	return errors.Join(in.scanner.close(), in.closeLedger(), in.dirs.close())
 }
 
 func (in *Inbox) closeLedger() error {

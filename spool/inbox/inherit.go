@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -18,24 +19,23 @@ const nextStage = disk.NewPrefix + stageDir
 
 // inherit replaces stage/ if necessary. It runs between openStage and recovery. A failure that leaves stage/
 // usable is only a warning.
-func (in *Inbox) inherit() error {
-	d := in.dirs
+func (d *dirs) inherit(log *slog.Logger) (warning string, err error) {
 	reopen, err := d.exchangeStage()
 	if err != nil {
-		in.health.notInherited = fmt.Sprintf("new files may lack the group or default ACL of the inbox directory (%v); "+
+		warning = fmt.Sprintf("new files may lack the group or default ACL of the inbox directory (%v); "+
 			"remove the cause and restart the node", err)
-		in.log.Warn("new files may lack the group or default ACL of the inbox directory", "err", err)
+		log.Warn("new files may lack the group or default ACL of the inbox directory", "err", err)
 	}
 	if reopen {
 		_ = d.stage.Close() // nothing was written to it
 		if _, err := d.openStage(); err != nil {
-			return err
+			return warning, err
 		}
 	}
 	if err := d.removeNextStage(); err != nil {
-		in.log.Warn("cannot remove a temporary directory of the inbox; the next start tries again", "err", err)
+		log.Warn("cannot remove a temporary directory of the inbox; the next start tries again", "err", err)
 	}
-	return nil
+	return warning, nil
 }
 
 // inheritanceChanged reports whether the inbox directory has another setgid group or default ACL than at Open.

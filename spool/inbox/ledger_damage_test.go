@@ -74,7 +74,7 @@ func TestLedgerDamagedWhileOpenStopsOnlyItsInbox(t *testing.T) {
 				nodetest.Eventually(t, "an attempt to reopen the ledger", func() (bool, string) {
 					in.publisher.workMu.Lock()
 					defer in.publisher.workMu.Unlock()
-					return in.ledgerUnusable, fmt.Sprint(in.Err())
+					return in.publisher.ledgerUnusable, fmt.Sprint(in.Err())
 				})
 				// The remedy works without a restart.
 				wantErr(t, "remove", os.Remove(filepath.Join(filepath.Dir(path), ledgerIDFile)), nil)

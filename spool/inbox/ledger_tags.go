@@ -3,13 +3,8 @@ package inbox
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
-	"io/fs"
 
 	"go.etcd.io/bbolt"
-
-	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // An inbox that replaces files needs their tags, to order versions and to find the base of a patch. Where the file system
@@ -38,35 +33,6 @@ func parseTagKey(b []byte) tagKey {
 type tagWrite struct {
 	put    map[tagKey]string
 	remove [][]byte
-}
-
-// tagsOf returns the tags of a group, and some tags that are obsolete. The caller holds workMu.
-func (p *publisher) tagsOf(group []*staging) (w tagWrite, err error) {
-	if !p.in.hasTagsInLedger || len(group) == 0 {
-		return w, nil
-	}
-	w.put = make(map[tagKey]string, len(group))
-	for _, s := range group {
-		w.put[tagKey{s.row.publishedAs, s.inode}] = s.tag
-	}
-	// Two tags are examined for each new one, so the obsolete tags cannot outgrow the others.
-	keys, err := p.in.ledger.Load().tagKeysAfter(p.lastTagKey, 2*len(group))
-	p.lastTagKey = nil
-	for _, key := range keys {
-		if p.lastTagKey = key; p.in.isObsolete(parseTagKey(key)) {
-			w.remove = append(w.remove, key)
-		}
-	}
-	return w, err
-}
-
-// isObsolete reports whether the file of a tag is known to have left its path.
-func (in *Inbox) isObsolete(k tagKey) bool {
-	st, err := in.dirs.root.Stat(k.path)
-	if err != nil {
-		return errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe)
-	}
-	return st.Ino != k.inode
 }
 
 // tagKeysAfter returns up to n keys that follow the given one. It continues at the first key if there are none.
@@ -109,15 +75,4 @@ func storeTags(tx *bbolt.Tx, w tagWrite) error {
 		}
 	}
 	return nil
-}
-
-// storedTag returns the tag of a file from the ledger, or "" if it has none.
-func (in *Inbox) storedTag(path string, st disk.Stat) (tag string, err error) {
-	err = in.ledger.Load().db.View(func(tx *bbolt.Tx) error {
-		if tags := tx.Bucket(bucketTags); tags != nil {
-			tag = string(tags.Get(tagKey{path, st.Ino}.bytes()))
-		}
-		return nil
-	})
-	return tag, err
 }

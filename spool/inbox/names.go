@@ -15,15 +15,15 @@ import (
 // check and the rename.
 const maxNameAttempts = 8
 
-// namePicker chooses the names of one group.
-type namePicker struct {
+// renamer chooses the names of one group, and renames its files into the inbox.
+type renamer struct {
 	in          *Inbox
 	chosen      map[string]bool // names assigned in this group, whether or not they are published yet
 	checkFirst  bool            // check the inbox before choosing a name
 	sawConflict bool            // a check found a name in use
 }
 
-func newNamePicker(in *Inbox) *namePicker { return &namePicker{in: in, chosen: map[string]bool{}} }
+func newRenamer(in *Inbox) *renamer { return &renamer{in: in, chosen: map[string]bool{}} }
 
 // hasDuplicateNames reports whether two files of a group have the same name. Such a group must
 // check its names first. Otherwise a conflict may be detected only by the rename, and that file is
@@ -40,9 +40,9 @@ func hasDuplicateNames(group []*staging) bool {
 // choose sets the name under which a row is published. Most names are free, so it normally does not
 // look at the inbox, and the rename detects a conflict. It does look if n.checkFirst is set or the
 // name has directories. Errors: ErrNameTaken, ErrInUse, ErrIO.
-func (n *namePicker) choose(r *row) error {
+func (n *renamer) choose(r *row) error {
 	if n.in.cfg.Numbered {
-		return n.in.assignNumber(r)
+		return n.in.numbers.assign(r)
 	}
 	wanted := r.path()
 	if n.in.cfg.OnConflict == ConflictReplace {
@@ -82,7 +82,7 @@ func (n *namePicker) choose(r *row) error {
 
 // usablePath chooses another directory if a component of path exists but is not a directory. If sub
 // is a file, sub/a.json becomes sub~2/a.json, and a later sub/b.json goes to sub~2 too.
-func (n *namePicker) usablePath(path string) (string, error) {
+func (n *renamer) usablePath(path string) (string, error) {
 	slash := strings.LastIndexByte(path, '/')
 	if slash < 0 {
 		return path, nil
@@ -91,7 +91,7 @@ func (n *namePicker) usablePath(path string) (string, error) {
 	return dir + path[slash:], err
 }
 
-func (n *namePicker) usableDir(dir string) (string, error) {
+func (n *renamer) usableDir(dir string) (string, error) {
 	if may, err := n.mayBeDir(dir); may || err != nil {
 		return dir, err
 	}
@@ -117,7 +117,7 @@ func (n *namePicker) usableDir(dir string) (string, error) {
 const maxDirNumber = 100
 
 // mayBeDir reports whether path is a directory or does not exist.
-func (n *namePicker) mayBeDir(path string) (bool, error) {
+func (n *renamer) mayBeDir(path string) (bool, error) {
 	st, err := n.in.dirs.root.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -136,7 +136,7 @@ func notADirectory(dir string) error {
 
 // numberedName returns a free alternative for a name in use, with the first number after those in
 // use, starting at 2. Thousands may be in use, so it uses an exponential search.
-func (n *namePicker) numberedName(name string) (string, error) {
+func (n *renamer) numberedName(name string) (string, error) {
 	var err error
 	taken := func(i int) bool {
 		taken, e := n.isTaken(spool.SuffixedName(name, strconv.Itoa(i)))
@@ -158,7 +158,7 @@ func (n *namePicker) numberedName(name string) (string, error) {
 }
 
 // isTaken reports whether a name was chosen or is in the inbox.
-func (n *namePicker) isTaken(name string) (bool, error) {
+func (n *renamer) isTaken(name string) (bool, error) {
 	if n.chosen[name] {
 		return true, nil
 	}
@@ -179,7 +179,7 @@ func (n *namePicker) isTaken(name string) (bool, error) {
 // It returns the items that are now in the inbox (done) and the items that are definitely not
 // (failed). The latter have their rejection field set. An error means that the state of some item
 // is unknown. The function between is called between any two renames, as a crash point for tests.
-func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (done, failed []*staging, err error) {
+func (n *renamer) rename(group []*staging, between func()) (done, failed []*staging, err error) {
 	for try := 0; len(group) > 0; try++ {
 		var taken []*staging
 		for i, s := range group {
@@ -187,12 +187,14 @@ func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (do
 				between()
 			}
 			if !s.mayBeRenamed() {
-				s.rejection, failed = spool.ErrBehind, append(failed, s)
+				s.rejection = spool.ErrBehind
+				failed = append(failed, s)
 				continue
 			}
-			unpublished, err := in.renameOne(s.row)
+			unpublished, err := n.renameOne(s.row)
 			if errors.Is(err, errSuperseded) {
-				unpublished, err = false, in.supersede(&s.row)
+				unpublished = false
+				err = n.supersede(&s.row)
 			}
 			switch {
 			case err == nil:
@@ -208,7 +210,7 @@ func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (do
 			}
 		}
 		var rejected []*staging
-		if group, rejected, err = in.renumber(names, taken); err != nil {
+		if group, rejected, err = n.renumber(taken); err != nil {
 			return done, failed, err
 		}
 		failed = append(failed, rejected...)
@@ -217,11 +219,12 @@ func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (do
 }
 
 // renumber chooses other names for items whose names are taken, and commits them.
-func (in *Inbox) renumber(names *namePicker, taken []*staging) (again, rejected []*staging, err error) {
-	names.checkFirst = true
+func (n *renamer) renumber(taken []*staging) (again, rejected []*staging, err error) {
+	n.checkFirst = true
 	var w ledgerWrite
 	for _, s := range taken {
-		if s.rejection = names.choose(&s.row); s.rejection != nil {
+		s.rejection = n.choose(&s.row)
+		if s.rejection != nil {
 			rejected = append(rejected, s)
 			continue
 		}
@@ -229,22 +232,22 @@ func (in *Inbox) renumber(names *namePicker, taken []*staging) (again, rejected 
 		w.prepare = append(w.prepare, s.row)
 	}
 	if len(again) > 0 {
-		err = in.write(w)
+		err = n.in.publisher.write(w)
 	}
 	return again, rejected, err
 }
 
 // renameOne moves one item into the inbox. After an error, unpublished reports that the item is
 // definitely not in the inbox: the stage file still exists, or another process removed it.
-func (in *Inbox) renameOne(r row) (unpublished bool, err error) {
+func (n *renamer) renameOne(r row) (unpublished bool, err error) {
 	from := r.key.stageName()
-	stage, root := in.dirs.stage, in.dirs.root
-	replace := in.cfg.OnConflict == ConflictReplace
+	stage, root := n.in.dirs.stage, n.in.dirs.root
+	replace := n.in.cfg.OnConflict == ConflictReplace
 	if replace {
-		if err := in.checkWindowsPath(r.publishedAs); err != nil { // an earlier file of the group may be its twin
+		if err := n.in.layout.checkWindowsPath(r.publishedAs); err != nil { // an earlier file of the group may be its twin
 			return true, err
 		}
-		if err := in.checkVersion(r); err != nil {
+		if err := n.in.tags.checkVersion(r); err != nil {
 			return true, err
 		}
 	}
@@ -261,7 +264,8 @@ func (in *Inbox) renameOne(r row) (unpublished bool, err error) {
 		return true, fmt.Errorf("%w: %w", spool.ErrNameTaken, err)
 	}
 	if errors.Is(err, spool.ErrUnsafe) {
-		if err = notADirectory(path.Dir(r.publishedAs)); !replace {
+		err = notADirectory(path.Dir(r.publishedAs))
+		if !replace {
 			err = fmt.Errorf("%w: %w", err, fs.ErrExist) // another name is chosen
 		}
 		return true, err
@@ -270,4 +274,14 @@ func (in *Inbox) renameOne(r row) (unpublished bool, err error) {
 		return true, fmt.Errorf("%w: %q is a directory", spool.ErrNameTaken, r.publishedAs)
 	}
 	return true, diskError(err)
+}
+
+// supersede performs S6 for a superseded item. The result is the same as if the item had been published just before the
+// newer version. After an error, the state of the item is unknown.
+func (n *renamer) supersede(r *row) error {
+	r.superseded = true
+	if err := n.in.dirs.stage.Remove(r.key.stageName()); err != nil {
+		return err
+	}
+	return n.in.dirs.stage.Sync() // recovery would publish a stage file that returns
 }

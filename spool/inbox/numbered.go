@@ -13,10 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// A numbered inbox gives each file the next number when it chooses the file's name. The highest
-// number is committed with the PREPARED rows, so no number that a consumer has seen is used again.
-// A rejected file leaves a gap.
-
 // metaNumber is the ledger's meta key for the highest number that a PREPARED row has had.
 var metaNumber = []byte("number")
 
@@ -26,6 +22,56 @@ const (
 	eachDir   = "each"
 	eachDepth = 3
 )
+
+// numbering gives each file of a numbered inbox the next number when its name is chosen. The highest
+// number is committed with the PREPARED rows, so no number that a consumer has seen is used again.
+// A rejected file leaves a gap.
+type numbering struct {
+	last uint64 // the highest number given to a file
+}
+
+// load raises n.last to the ledger's number. A ledger that is new or has lost its last
+// transaction (fellBack) may not know the highest number, so the names of unprocessed files count too.
+func (n *numbering) load(l *ledger, d *dirs, fellBack bool) error {
+	var stored uint64
+	err := l.db.View(func(tx *bbolt.Tx) error {
+		stored = storedNumber(tx)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	n.last = max(n.last, stored)
+	if stored > 0 && !fellBack {
+		return nil
+	}
+	unread, err := highestNumber(d.root, 0)
+	if err != nil {
+		return err
+	}
+	taken, err := highestNumberBelow(d.relay, eachDir, eachDepth)
+	n.last = max(n.last, unread, taken)
+	return err
+}
+
+// assign puts the next number into a row's published name.
+func (n *numbering) assign(r *row) error {
+	if n.last >= spool.MaxNumber {
+		return fmt.Errorf("%w: the inbox has used its highest number, %d", spool.ErrNameTaken, uint64(spool.MaxNumber))
+	}
+	n.last++
+	r.publishedAs = spool.NumberedName(n.last, r.name)
+	return nil
+}
+
+// save stores the number that the inbox has inherited from its former directory, so that a
+// restart before the next file does not begin again at 1.
+func (n *numbering) save(l *ledger) error {
+	if n.last == 0 {
+		return nil
+	}
+	return l.db.Update(func(tx *bbolt.Tx) error { return raiseNumber(tx, n.last) })
+}
 
 // number returns the number under which the row's item is published, or 0 if it has none.
 func (r row) number() uint64 {
@@ -38,24 +84,6 @@ func (r row) number() uint64 {
 	return 0
 }
 
-// checkNumberedName rejects a name that would be too long with a number.
-func checkNumberedName(name string) error {
-	if most := spool.MaxNameBytes - spool.NumberBytes; len(name) > most {
-		return fmt.Errorf("%w: longer than %d bytes, the limit of a numbered inbox", spool.ErrName, most)
-	}
-	return nil
-}
-
-// assignNumber is namePicker.choose for a numbered inbox.
-func (in *Inbox) assignNumber(r *row) error {
-	if in.lastNumber >= spool.MaxNumber {
-		return fmt.Errorf("%w: the inbox has used its highest number, %d", spool.ErrNameTaken, uint64(spool.MaxNumber))
-	}
-	in.lastNumber++
-	r.publishedAs = spool.NumberedName(in.lastNumber, r.name)
-	return nil
-}
-
 // storeNumber raises the ledger's number to the highest one among rows.
 func storeNumber(tx *bbolt.Tx, rows []row) error {
 	var highest uint64
@@ -63,15 +91,6 @@ func storeNumber(tx *bbolt.Tx, rows []row) error {
 		highest = max(highest, r.number())
 	}
 	return raiseNumber(tx, highest)
-}
-
-// saveNumber stores the number that the inbox has inherited from its former directory, so that a
-// restart before the next file does not begin again at 1.
-func (in *Inbox) saveNumber() error {
-	if in.lastNumber == 0 {
-		return nil
-	}
-	return in.ledger.Load().db.Update(func(tx *bbolt.Tx) error { return raiseNumber(tx, in.lastNumber) })
 }
 
 func raiseNumber(tx *bbolt.Tx, highest uint64) error {
@@ -86,29 +105,6 @@ func storedNumber(tx *bbolt.Tx) uint64 {
 		return binary.BigEndian.Uint64(v)
 	}
 	return 0
-}
-
-// loadNumber raises in.lastNumber to the ledger's number. A ledger that is new or has lost its last
-// transaction may not know the highest number, so the names of unprocessed files count too.
-func (in *Inbox) loadNumber() error {
-	if !in.cfg.Numbered {
-		return nil
-	}
-	var stored uint64
-	if err := in.ledger.Load().db.View(func(tx *bbolt.Tx) error { stored = storedNumber(tx); return nil }); err != nil {
-		return err
-	}
-	in.lastNumber = max(in.lastNumber, stored)
-	if stored > 0 && !in.health.fellBack.Load() {
-		return nil
-	}
-	unread, err := highestNumber(in.dirs.root, 0)
-	if err != nil {
-		return err
-	}
-	taken, err := highestNumberBelow(in.dirs.relay, eachDir, eachDepth)
-	in.lastNumber = max(in.lastNumber, unread, taken)
-	return err
 }
 
 // highestNumber returns the highest number in the names in d and in depth levels of directories
@@ -143,27 +139,4 @@ func highestNumberBelow(parent disk.Dir, name string, depth int) (uint64, error)
 		err = nil
 	}
 	return highest, err
-}
-
-// trackingMarker exists in .relay if the inbox acknowledges processed files. Package each reads it.
-const trackingMarker = "acknowledge-processed"
-
-// markLayout creates or removes the markers from which a consumer learns how the inbox names and
-// tracks its files. Every start repeats this, so the change need not be durable.
-func (in *Inbox) markLayout() error {
-	return errors.Join(setMarker(in.dirs.relay, spool.NumberedMarker, in.cfg.Numbered), setMarker(in.dirs.relay, spool.BySenderMarker, in.cfg.BySender),
-		setMarker(in.dirs.relay, trackingMarker, in.cfg.AcknowledgeProcessed))
-}
-
-func setMarker(relay disk.Dir, name string, wanted bool) error {
-	_, err := relay.Stat(name)
-	switch {
-	case err == nil && !wanted:
-		return relay.Remove(name)
-	case !errors.Is(err, fs.ErrNotExist):
-		return err
-	case wanted:
-		return disk.CreateFile(relay, name, nil, 0o644)
-	}
-	return nil
 }

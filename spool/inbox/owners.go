@@ -38,65 +38,14 @@ type owner struct {
 	node string // the id of its last client node, which recognizes a renamed site; may be empty
 }
 
-// OutboxID returns the id under which the inbox records the files that a sender offers under an outbox id.
-// That is the id itself for the name that first used it. Every other name gets an alias of its own, and can
-// therefore neither settle, replace nor query the owner's files. Senders without credentials are not separated.
-//
-// If bind is set, the sender becomes the owner of an id that has none. The binding is committed with the next
-// transaction, so OutboxID does not wait for the disk. It returns ErrUnavailable if the inbox was never open.
-func (in *Inbox) OutboxID(id spool.SpoolID, from spool.Sender, bind bool) (spool.SpoolID, error) {
-	sender := owner{name: cmp.Or(strings.ToLower(from.Name), tokenOwner), node: from.Node}
-	switch {
-	case from.Proof == spool.ProofMember:
-		sender.name = memberOwner
-	case from.Proof != spool.ProofToken:
-		return id, nil
-	}
-	if in.ledger.Load() == nil {
-		return id, cmp.Or(in.index.unavailableErr(), spool.ErrUnavailable)
-	}
-	holder := in.owners.resolve(id, sender, bind)
-	if holder == sender.name {
-		return id, nil
-	}
-	if in.owners.isWarningDue(in.cfg.seams.now()) {
-		in.log.Warn("a sender uses the outbox id of another sender; their files are recorded separately",
-			"outbox_id", id, "sender", sender.name, "owner", holder,
-			"remedy", "if the outbox was copied, give the sender a new outbox directory once its queues are empty; otherwise check both senders")
-	}
-	sum := sha256.Sum256(append(id[:], sender.name...))
+// aliasOf returns the id that replaces an outbox id for a sender that does not own it.
+func aliasOf(id spool.SpoolID, name string) spool.SpoolID {
+	sum := sha256.Sum256(append(id[:], name...))
 	copy(sum[:], aliasPrefix)
-	return spool.SpoolID(sum[:len(id)]), nil
+	return spool.SpoolID(sum[:len(id)])
 }
 
 func isAlias(id spool.SpoolID) bool { return string(id[:len(aliasPrefix)]) == aliasPrefix }
-
-// mayHaveFromOtherSender reports whether the inbox may have published an item while its outbox belonged to another
-// name. Such an item is flagged and published again, because a receipt would reveal the other sender's outcome.
-// Only the owner's watermarks count, so no other sender can have the owner's new files flagged.
-func (in *Inbox) mayHaveFromOtherSender(k itemKey, a spool.Arrival) bool {
-	if k.kind != keyItem {
-		return false
-	}
-	id := k.id()
-	others := in.index.aliasesOf(id.Epoch)
-	if isAlias(id.Spool) {
-		others = append(others, a.StatedOutbox)
-	}
-	for _, other := range others {
-		if other == id.Spool {
-			continue
-		}
-		r, state, err := in.find(idKey(spool.ID{Spool: other, Epoch: id.Epoch, Seq: id.Seq}))
-		hasRow := state == rowPrepared || state == rowDelivered
-		isPublished := hasRow && r.matches(a)
-		isSettledByOwner := state == rowSettled && !isAlias(other)
-		if err != nil || isPublished || isSettledByOwner {
-			return true
-		}
-	}
-	return false
-}
 
 // owners holds the bindings of outbox ids. It is safe for concurrent use after load.
 type owners struct {
@@ -118,7 +67,8 @@ func (o *owners) resolve(id spool.SpoolID, sender owner, bind bool) string {
 	if isBound && sender.name != current.name && !isRenamed {
 		return current.name
 	}
-	if sender.node = cmp.Or(sender.node, current.node); bind && sender != current {
+	sender.node = cmp.Or(sender.node, current.node)
+	if bind && sender != current {
 		o.byID[id], o.pending[id] = sender, sender
 	}
 	return sender.name

@@ -2,12 +2,12 @@ package inbox
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash"
 	"io"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -27,15 +27,160 @@ const minKeptBytes = 4 << 10
 // uploads each.
 const maxParts = 4096
 
-// isWorthKeeping reports whether an interrupted upload of n bytes becomes a part.
-func (in *Inbox) isWorthKeeping(k itemKey, n int64) bool {
-	return k.kind != keyPlain && n >= min(minKeptBytes, in.cfg.seams.resumeFrom)
+// partStore decides which stage files without a row are kept as parts, and removes the others. It is safe for
+// concurrent use. The list of parts is in the index, because only the owner of an item key may touch its part.
+type partStore struct {
+	cfg   *Config
+	dirs  *dirs
+	index *index
+	log   *slog.Logger
 }
+
+// isWorthKeeping reports whether an interrupted upload of n bytes becomes a part.
+func (ps *partStore) isWorthKeeping(k itemKey, n int64) bool {
+	return k.kind != keyPlain && n >= min(minKeptBytes, ps.cfg.seams.resumeFrom)
+}
+
+// remove removes the stage file of an item that the caller owns. The item must not have a
+// PREPARED row, because only S6 may remove a prepared file.
+func (ps *partStore) remove(k itemKey) error {
+	err := disk.RemoveIfExists(ps.dirs.stage, k.stageName())
+	ps.index.recordRemoval(k, err == nil)
+	return err
+}
+
+// keepOrRemove keeps an interrupted upload if it can be resumed, and removes it otherwise.
+func (ps *partStore) keepOrRemove(k itemKey) error {
+	if _, known := ps.index.part(k); known {
+		return nil
+	}
+	name := k.stageName()
+	st, err := ps.dirs.stage.Stat(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if !ps.isWorthKeeping(k, st.Size) || ps.index.isLeftover(k) || ps.isOld(st) {
+		return ps.remove(k)
+	}
+	// A killed collector leaves thousands of small files from its batches, and few of them are resumed.
+	// Syncing each one here would delay the start.
+	preallocated := st.Used > st.Size+largeFile
+	p := part{size: st.Size, unsynced: st.Size < ps.cfg.seams.resumeFrom && !preallocated}
+	if !p.unsynced {
+		if err := ps.sync(k, preallocated); err != nil {
+			return ps.remove(k)
+		}
+	}
+	ps.index.addPart(k, p)
+	return nil
+}
+
+// sync makes a part from an earlier process durable. If trim is set, it also frees the
+// preallocated space, which a resume allocates again. After an error the part must be removed.
+func (ps *partStore) sync(k itemKey, trim bool) error {
+	f, err := ps.dirs.stage.Append(k.stageName())
+	if err != nil {
+		return err
+	}
+	if trim {
+		var st disk.Stat
+		if st, err = f.Stat(); err == nil {
+			err = f.Truncate(st.Size)
+		}
+	}
+	// The previous process may have died after a failed sync. Linux then keeps the unwritten bytes
+	// in its cache, and this sync succeeds although the disk lacks them. Evicting the file from the
+	// cache makes a resume compute the digest from what is really on the disk.
+	if err = errors.Join(err, f.Sync(), f.Close(), evict(ps.dirs.stage, k.stageName())); err != nil {
+		ps.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
+	}
+	return err
+}
+
+// ensureSpace returns ErrFull if a file of n bytes does not fit, even after abandoned and small parts
+// are removed.
+func (ps *partStore) ensureSpace(n int64) error {
+	shortage := spaceShortage(ps.dirs.stage, ps.cfg.ReserveBytes, n)
+	if shortage == "" {
+		return nil
+	}
+	if removed := ps.dropIdle(true) + ps.dropSmall(); removed > 0 {
+		shortage = spaceShortage(ps.dirs.stage, ps.cfg.ReserveBytes, n)
+	}
+	if shortage != "" {
+		return fmt.Errorf("%w: %s", spool.ErrFull, shortage)
+	}
+	return nil
+}
+
+// dropIdle removes the parts of settled items and, if old is set, parts older than partAge. It
+// returns the number removed. It skips a part that keep is still working on.
+func (ps *partStore) dropIdle(old bool) (n int) {
+	for _, k := range ps.index.acquireIdleParts(old) {
+		st, err := ps.dirs.stage.Stat(k.stageName())
+		isExpired := err == nil && ps.isOld(st)
+		if ps.index.isSettled(k) || isExpired {
+			if ps.remove(k) == nil { // otherwise it is a leftover, and a later recovery retries
+				n++
+			}
+		}
+		ps.index.release(k)
+	}
+	return n
+}
+
+// dropSmall removes the idle parts that are cheap to send again, and returns their number. The
+// space of small files is not preallocated, so concurrent uploads can fill the disk together. Their
+// parts would then leave no space to complete any of them, and no consumer can remove a part.
+func (ps *partStore) dropSmall() (n int) {
+	for k, size := range ps.index.partSizes() {
+		if size > ps.cfg.seams.resumeFrom {
+			continue
+		}
+		if acquired := ps.index.acquireIdlePart(k); !acquired {
+			continue
+		}
+		if ps.remove(k) == nil { // otherwise it is a leftover, and a later recovery retries
+			n++
+		}
+		ps.index.release(k)
+	}
+	return n
+}
+
+// enforceLimit removes parts if there are more than maxParts. Old parts go first, and then the smallest
+// ones, which are the cheapest to send again. It frees an eighth of the limit, so it seldom has work.
+func (ps *partStore) enforceLimit() {
+	limit := cmp.Or(ps.cfg.seams.maxParts, maxParts)
+	if _, _, parts := ps.index.count(); parts <= limit {
+		return
+	}
+	removed := ps.dropIdle(true)
+	sizes := ps.index.partSizes()
+	keys := slices.SortedFunc(maps.Keys(sizes), func(a, b itemKey) int { return cmp.Compare(sizes[a], sizes[b]) })
+	for _, k := range keys[:max(0, len(keys)-(limit-limit/8))] {
+		if !ps.index.acquireIdlePart(k) {
+			continue
+		}
+		if ps.remove(k) == nil { // otherwise it is a leftover, and a later recovery retries
+			removed++
+		}
+		ps.index.release(k)
+	}
+	ps.log.Warn("too many partial uploads; the senders of the removed ones must start again", "limit", limit, "removed", removed)
+}
+
+// isOld reports whether a part is older than partAge. It uses the inode's change time if available,
+// because a complete file already has the modification time of its source.
+func (ps *partStore) isOld(st disk.Stat) bool { return ps.cfg.seams.now().Sub(st.Changed()) > partAge }
 
 // keep makes the received bytes and their directory entry durable for a resume. It drops them
 // instead if they are too few or unusable, or if the item is settled.
 func (s *staging) keep() error {
-	if s.err != nil || !s.in.isWorthKeeping(s.row.key, s.n) {
+	if s.err != nil || !s.in.parts.isWorthKeeping(s.row.key, s.n) {
 		return s.drop()
 	}
 	if err := s.sync(); err != nil {
@@ -51,90 +196,14 @@ func (s *staging) keep() error {
 	if s.in.index.isSettled(s.row.key) { // the watermark may arrive before the connection ends
 		return s.drop()
 	}
-	s.in.limitParts()
+	s.in.parts.enforceLimit()
 	return nil
 }
 
 // drop removes the received bytes.
 func (s *staging) drop() error {
 	s.close()
-	return s.in.removeStage(s.row.key)
-}
-
-// removeStage removes the stage file of an item that the caller owns. The item must not have a
-// PREPARED row, because only S6 may remove a prepared file.
-func (in *Inbox) removeStage(k itemKey) error {
-	err := disk.RemoveIfExists(in.dirs.stage, k.stageName())
-	in.index.recordRemoval(k, err == nil)
-	return err
-}
-
-// stageResumed opens the kept bytes of an item that the caller owns.
-func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*staging, error) {
-	p, ok := in.index.part(k)
-	if ok && !p.continues(a) {
-		if err := in.removeStage(k); err != nil {
-			return nil, diskError(err)
-		}
-		p, ok = part{}, false
-	}
-	if offset != p.size {
-		return nil, &spool.OffsetError{Have: p.size}
-	}
-	if !ok {
-		return in.stageNew(k, a)
-	}
-	if p.unsynced {
-		if err := in.syncPart(k, false); err != nil {
-			return nil, errors.Join(in.removeStage(k), &spool.OffsetError{Have: 0})
-		}
-	}
-	if err := in.ensureSpace(a.Size - p.size); err != nil {
-		return nil, err
-	}
-	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), n: p.size, resumed: true, checked: p.size, flush: backgroundSync{size: p.size},
-		syncfsFailures: in.publisher.syncfsFailures.Load()}
-	if err := s.openKept(); err != nil {
-		return nil, err
-	}
-	if err := s.reserve(); err != nil {
-		return nil, errors.Join(err, s.f.Close())
-	}
-	return s, nil
-}
-
-// syncPart makes a part from an earlier process durable. If trim is set, it also frees the
-// preallocated space, which a resume allocates again. After an error the part must be removed.
-func (in *Inbox) syncPart(k itemKey, trim bool) error {
-	f, err := in.dirs.stage.Append(k.stageName())
-	if err != nil {
-		return err
-	}
-	if trim {
-		var st disk.Stat
-		if st, err = f.Stat(); err == nil {
-			err = f.Truncate(st.Size)
-		}
-	}
-	// The previous process may have died after a failed sync. Linux then keeps the unwritten bytes
-	// in its cache, and this sync succeeds although the disk lacks them. Evicting the file from the
-	// cache makes a resume compute the digest from what is really on the disk.
-	if err = errors.Join(err, f.Sync(), f.Close(), evict(in.dirs.stage, k.stageName())); err != nil {
-		in.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
-	}
-	return err
-}
-
-// continues reports whether an arrival describes the same content as the part. After a restart the
-// first arrival is unknown, so a digest is required to verify the assembled file.
-func (p part) continues(a spool.Arrival) bool {
-	w := p.announced
-	if w == nil {
-		return a.Digest != nil && (a.Size < 0 || a.Size >= p.size)
-	}
-	sameSize := w.Size < 0 || a.Size < 0 || w.Size == a.Size
-	sameDigest := w.Digest == nil || a.Digest == nil || *w.Digest == *a.Digest
-	return w.Name == a.Name && sameSize && sameDigest
+	return s.in.parts.remove(s.row.key)
 }
 
 // openKept opens the stage file for appending and hashes its content. It discards a file that is
@@ -149,9 +218,21 @@ func (s *staging) openKept() error {
 		_ = f.Close()
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, fs.ErrPermission) {
-		return errors.Join(s.in.removeStage(s.row.key), &spool.OffsetError{Have: 0})
+		return errors.Join(s.in.parts.remove(s.row.key), &spool.OffsetError{Have: 0})
 	}
 	return diskError(err)
+}
+
+// continues reports whether an arrival describes the same content as the part. After a restart the
+// first arrival is unknown, so a digest is required to verify the assembled file.
+func (p part) continues(a spool.Arrival) bool {
+	w := p.announced
+	if w == nil {
+		return a.Digest != nil && (a.Size < 0 || a.Size >= p.size)
+	}
+	sameSize := w.Size < 0 || a.Size < 0 || w.Size == a.Size
+	sameDigest := w.Digest == nil || a.Digest == nil || *w.Digest == *a.Digest
+	return w.Name == a.Name && sameSize && sameDigest
 }
 
 // readKept hashes the first size bytes and truncates the file to that size.
@@ -169,80 +250,3 @@ func readKept(f disk.File, size int64, h hash.Hash) error {
 	}
 	return f.Truncate(size)
 }
-
-// ensureSpace returns ErrFull if a file of n bytes does not fit, even after abandoned and small parts
-// are removed.
-func (in *Inbox) ensureSpace(n int64) error {
-	shortage := spaceShortage(in.dirs.stage, in.cfg.ReserveBytes, n)
-	if shortage == "" {
-		return nil
-	}
-	if removed := in.dropIdleParts(true) + in.dropSmallParts(); removed > 0 {
-		shortage = spaceShortage(in.dirs.stage, in.cfg.ReserveBytes, n)
-	}
-	if shortage != "" {
-		return fmt.Errorf("%w: %s", spool.ErrFull, shortage)
-	}
-	return nil
-}
-
-// dropIdleParts removes the parts of settled items and, if old is set, parts older than partAge. It
-// returns the number removed. It skips a part that keep is still working on.
-func (in *Inbox) dropIdleParts(old bool) (n int) {
-	for _, k := range in.index.acquireIdleParts(old) {
-		st, err := in.dirs.stage.Stat(k.stageName())
-		isExpired := err == nil && in.isOld(st)
-		if in.index.isSettled(k) || isExpired {
-			if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
-				n++
-			}
-		}
-		in.index.release(k)
-	}
-	return n
-}
-
-// dropSmallParts removes the idle parts that are cheap to send again, and returns their number. The
-// space of small files is not preallocated, so concurrent uploads can fill the disk together. Their
-// parts would then leave no space to complete any of them, and no consumer can remove a part.
-func (in *Inbox) dropSmallParts() (n int) {
-	for k, size := range in.index.partSizes() {
-		if size > in.cfg.seams.resumeFrom {
-			continue
-		}
-		if acquired := in.index.acquireIdlePart(k); !acquired {
-			continue
-		}
-		if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
-			n++
-		}
-		in.index.release(k)
-	}
-	return n
-}
-
-// limitParts removes parts if there are more than maxParts. Old parts go first, and then the smallest
-// ones, which are the cheapest to send again. It frees an eighth of the limit, so it seldom has work.
-func (in *Inbox) limitParts() {
-	limit := cmp.Or(in.cfg.seams.maxParts, maxParts)
-	if _, _, parts := in.index.count(); parts <= limit {
-		return
-	}
-	removed := in.dropIdleParts(true)
-	sizes := in.index.partSizes()
-	keys := slices.SortedFunc(maps.Keys(sizes), func(a, b itemKey) int { return cmp.Compare(sizes[a], sizes[b]) })
-	for _, k := range keys[:max(0, len(keys)-(limit-limit/8))] {
-		if !in.index.acquireIdlePart(k) {
-			continue
-		}
-		if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
-			removed++
-		}
-		in.index.release(k)
-	}
-	in.log.Warn("too many partial uploads; the senders of the removed ones must start again", "limit", limit, "removed", removed)
-}
-
-// isOld reports whether a part is older than partAge. It uses the inode's change time if available,
-// because a complete file already has the modification time of its source.
-func (in *Inbox) isOld(st disk.Stat) bool { return in.cfg.seams.now().Sub(st.Changed()) > partAge }

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"path"
 
+	"go.etcd.io/bbolt"
+
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -48,8 +50,10 @@ func (in *Inbox) States(keys []string) ([]spool.Processing, error) {
 		if err != nil {
 			return nil, err
 		}
-		if states[i].State = spool.ProcessingUnknown; state != rowNone && state != rowSettled {
-			rows, rowAt = append(rows, r), append(rowAt, i)
+		states[i].State = spool.ProcessingUnknown
+		if state != rowNone && state != rowSettled {
+			rows = append(rows, r)
+			rowAt = append(rowAt, i)
 		}
 	}
 	known, err := in.statesOf(rows)
@@ -69,7 +73,7 @@ func (in *Inbox) States(keys []string) ([]spool.Processing, error) {
 		}
 	}
 	if len(refills) > 0 {
-		if err := in.forgetKeys(refills); err != nil {
+		if err := in.publisher.forgetKeys(refills); err != nil {
 			return nil, err
 		}
 	}
@@ -88,8 +92,10 @@ func (in *Inbox) statesOf(rows []row) ([]spool.Processing, error) {
 		if err != nil {
 			return nil, err
 		}
-		if states[i].State = spool.ProcessingPending; !unread {
-			taken, takenAt = append(taken, file), append(takenAt, i)
+		states[i].State = spool.ProcessingPending
+		if !unread {
+			taken = append(taken, file)
+			takenAt = append(takenAt, i)
 		}
 	}
 	outcomes, err := in.readJournal(taken)
@@ -98,7 +104,8 @@ func (in *Inbox) statesOf(rows []row) ([]spool.Processing, error) {
 	}
 	var finished []string
 	for j, i := range takenAt {
-		if states[i] = outcomes[j]; outcomes[j].State.Final() {
+		states[i] = outcomes[j]
+		if outcomes[j].State.Final() {
 			finished = append(finished, taken[j].Path)
 		}
 	}
@@ -117,6 +124,23 @@ func (in *Inbox) Knows(key string) (bool, error) {
 	defer in.index.leave()
 	_, state, err := in.findPublished(key)
 	return state != rowNone, err
+}
+
+// Forget durably deletes the ledger's record of published files that their consumer has lost. Their state
+// becomes [spool.ProcessingUnknown], so senders that retain them deliver them again. Forget ignores an id
+// without a record. It reads the whole ledger, so pass all ids in one call.
+//
+// Errors: ErrUnavailable, ErrIO, ErrClosed.
+func (in *Inbox) Forget(ids []spool.TrackingID) error {
+	if err := in.enterAvailable(); err != nil {
+		return err
+	}
+	defer in.index.leave()
+	keys, err := in.ledger.Load().keysOf(ids)
+	if err != nil {
+		return fmt.Errorf("%w: %w", spool.ErrIO, err)
+	}
+	return in.publisher.forgetKeys(keys)
 }
 
 // enterAvailable is like index.enter, but also fails while the inbox rejects files.
@@ -209,4 +233,25 @@ func (in *Inbox) receiptOf(r row, duplicate bool) spool.Receipt {
 	return receipt
 }
 
-func (k itemKey) trackingID() spool.TrackingID { return spool.NewTrackingID(k.ledgerKey()) }
+// keysOf returns the item keys of the rows that have one of the tracking ids.
+func (l *ledger) keysOf(ids []spool.TrackingID) (keys []itemKey, err error) {
+	wanted := make(map[spool.TrackingID]bool, len(ids))
+	for _, id := range ids {
+		wanted[id] = true
+	}
+	collect := func(ledgerKey, _ []byte) error {
+		if !wanted[spool.NewTrackingID(ledgerKey)] {
+			return nil
+		}
+		k, err := parseLedgerKey(ledgerKey)
+		keys = append(keys, k)
+		return err
+	}
+	err = l.db.View(func(tx *bbolt.Tx) error {
+		if err := tx.Bucket(bucketPrepared).ForEach(collect); err != nil {
+			return err
+		}
+		return tx.Bucket(bucketDelivered).ForEach(collect)
+	})
+	return keys, err
+}

@@ -405,7 +405,8 @@ func (tagIgnoringFile) SetTag(string) error { return nil }
 func (tagIgnoringFile) Tag() string         { return "" }
 
 func TestIgnoredTagIsAnError(t *testing.T) {
-	s := &staging{f: tagIgnoringFile{}, in: &Inbox{cfg: Config{AcknowledgeProcessed: true}}}
+	cfg := Config{AcknowledgeProcessed: true}
+	s := &staging{f: tagIgnoringFile{}, in: &Inbox{cfg: cfg, tags: tagStore{cfg: &cfg}}}
 	wantErr(t, "writeTag", s.writeTag(), errTagNotStored)
 }
 

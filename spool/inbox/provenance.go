@@ -1,9 +1,7 @@
 package inbox
 
 import (
-	"cmp"
 	"encoding/binary"
-	"slices"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -93,22 +91,4 @@ func (l *ledger) last() (p Publication, err error) {
 		return nil
 	})
 	return p, err
-}
-
-// reportRecovered passes the published files whose rows are still PREPARED to Config.Recovered. It
-// returns their rows, oldest first.
-func (in *Inbox) reportRecovered(rows []row) ([]row, error) {
-	last, err := in.ledger.Load().last()
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(rows, func(a, b row) int {
-		return cmp.Or(a.provenance.At.Compare(b.provenance.At), slices.Compare(a.key.b[:], b.key.b[:]))
-	})
-	unconfirmed := make([]Publication, len(rows))
-	for i, r := range rows {
-		unconfirmed[i] = r.publication()
-	}
-	in.cfg.Recovered(last, unconfirmed)
-	return rows, nil
 }

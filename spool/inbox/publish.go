@@ -2,6 +2,7 @@ package inbox
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,131 +15,38 @@ import (
 const (
 	// maxGroupFiles is the maximum number of files in one transaction.
 	maxGroupFiles = 1024
-	// maxConcurrentSyncs limits concurrent file syncs, each of which occupies a thread. Concurrent
-	// syncs share the commits of the file system's journal.
-	maxConcurrentSyncs = 64
 	// syncFailureInterval is the period in which two failed syncs stop the inbox. It then rejects
 	// files until a disk test succeeds.
 	syncFailureInterval = time.Minute
 )
-
-// PublishAll is like Publish for several distinct Stagings of this inbox, and ends all of them.
-// They share the syncs and the transaction. They fail independently, except that a failed shared
-// sync rejects all of them, and except for [spool.Arrival.InOrder]. The results are in the order of
-// the Stagings.
-func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
-	out := make([]spool.Result, len(all))
-	// Call begin on all stagings first, so that the deferred function ends all of them even after a
-	// panic. Otherwise an item key could stay in flight forever.
-	begun := make([]*staging, len(all)) // nil if the staging had already ended
-	defer func() {
-		for _, s := range begun {
-			if s != nil {
-				s.end()
-			}
-		}
-	}()
-	linkInOrder(all)
-	for i := range all {
-		s := all[i].(*staging)
-		out[i].Err = s.begin()
-		if out[i].Err == nil {
-			begun[i] = s
-			s.result = make(chan spool.Result, 1)
-		}
-	}
-	var complete []*staging
-	for i, s := range begun {
-		if s == nil {
-			continue
-		}
-		s.rejection = s.finalize()
-		if s.rejection == nil && s.isBehindRejected() {
-			s.rejection = spool.ErrBehind
-		}
-		out[i].Err = s.rejection
-		if s.rejection == nil {
-			complete = append(complete, s)
-		}
-	}
-	in.publisher.add(complete)
-	for i, s := range begun {
-		if s == nil {
-			continue
-		}
-		if out[i].Err == nil {
-			out[i] = <-s.result
-		}
-		if out[i].Err != nil {
-			s.reject(out[i].Err)
-		}
-	}
-	return out
-}
-
-// sendResult sends the result to the waiting caller. Only the first result counts.
-func (s *staging) sendResult(receipt spool.Receipt, err error) {
-	select {
-	case s.result <- spool.Result{Receipt: receipt, Err: err}:
-	default:
-	}
-}
-
-// reportRejected sends each rejected item its error and returns the remaining items. It also rejects
-// the items that follow a rejected one.
-func reportRejected(group []*staging) (rest []*staging) {
-	for _, s := range group {
-		if s.rejection == nil && s.isBehindRejected() {
-			s.rejection = spool.ErrBehind
-		}
-		if s.rejection != nil {
-			s.sendResult(spool.Receipt{}, s.rejection)
-		} else {
-			rest = append(rest, s)
-		}
-	}
-	return rest
-}
-
-func failAll(group []*staging, err error) {
-	for _, s := range group {
-		s.sendResult(spool.Receipt{}, err)
-	}
-}
 
 // publisher implements group commit. One goroutine takes all waiting items through the steps
 // together, and items that arrive meanwhile form the next group. There is no timer. Under low load
 // a group has one item and no delay, and under high load the groups grow.
 type publisher struct {
 	in     *Inbox
-	syncs  chan struct{}   // semaphore for running syncs; capacity maxConcurrentSyncs
 	wake   chan struct{}   // capacity 1: there is work, or the inbox failed
 	ctx    context.Context // canceled by stop
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	flush  atomic.Bool // commit the pending watermarks even if no file waits
 
-	mu                sync.Mutex
-	waiting           []*staging // bounded by the number of stagings in PublishAll
-	lastSyncFailure   time.Time  // time of the last failed sync
-	syncfsPausedUntil time.Time  // until this time, files are synced individually
-
-	// State of syncTogether.
-	syncfsFailures, syncfsCalls atomic.Uint64 // numbers of failed and of started syncfs calls
-	syncfsMu                    sync.Mutex    // held during a syncfs
-	lastSyncfs                  syncResult    // guarded by syncfsMu
+	mu              sync.Mutex
+	waiting         []*staging // bounded by the number of stagings in PublishAll
+	lastSyncFailure time.Time  // time of the last failed sync
 
 	// workMu is held by the goroutine while it works, and by calls that must run between two groups.
 	// It guards the fields below. It is not needed while the inbox is being opened or after it has stopped.
 	workMu      sync.Mutex
 	published   []row      // rows of published files that await S9; Follow imports them too
 	sweeps      []epochKey // epochs that still have settled rows to drop
-	lastTagKey  []byte     // where tagsOf continues its search for obsolete tags
 	hadConflict bool       // the last group had a name conflict, so the next checks its names first
+
+	ledgerUnusable bool // see reopenLedger
 }
 
 func newPublisher(in *Inbox) *publisher {
-	p := &publisher{in: in, syncs: make(chan struct{}, maxConcurrentSyncs), wake: make(chan struct{}, 1)}
+	p := &publisher{in: in, wake: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -162,7 +70,7 @@ func (p *publisher) add(group []*staging) {
 	if len(group) == 0 {
 		return
 	}
-	p.sync(group)
+	p.in.syncer.sync(group)
 	group = reportRejected(group)
 	p.mu.Lock()
 	p.waiting = append(p.waiting, group...)
@@ -183,6 +91,23 @@ func (p *publisher) flushWatermarks() {
 		p.flush.Store(true)
 		p.signal()
 	}
+}
+
+// forgetKeys durably deletes the rows of published items, between two groups.
+func (p *publisher) forgetKeys(keys []itemKey) (err error) {
+	p.workMu.Lock()
+	defer p.workMu.Unlock()
+	if err := p.in.index.unavailableErr(); err != nil {
+		return err
+	}
+	if err = p.commit(nil); err == nil { // S9 of the last group would otherwise restore its rows
+		err = p.write(ledgerWrite{forget: keys})
+	}
+	if err != nil {
+		p.fail(err)
+		return fmt.Errorf("%w: %w", spool.ErrIO, err)
+	}
+	return nil
 }
 
 // dequeue removes up to maxGroupFiles waiting items and returns them as the next group. It takes more
@@ -225,7 +150,7 @@ func (p *publisher) finalCommit() {
 	if p.in.index.unavailableErr() != nil {
 		return // the state of the ledger is unknown until recovery has run
 	}
-	if err := p.in.write(p.pendingWrite()); err != nil {
+	if err := p.write(p.pendingWrite()); err != nil {
 		p.in.log.Warn("cannot update the ledger at shutdown; the next start will update it", "err", err)
 		return
 	}
@@ -268,7 +193,7 @@ func (p *publisher) publishGroup(group []*staging) {
 		failAll(group, diskError(err))
 		return
 	}
-	names := newNamePicker(in)
+	names := newRenamer(in)
 	names.checkFirst = p.hadConflict || hasChain(group) || hasDuplicateNames(group) // a conflict at the rename would end a chain
 	for _, s := range group {
 		s.rejection = names.choose(&s.row)
@@ -292,7 +217,7 @@ func (p *publisher) publishGroup(group []*staging) {
 
 // commit writes the PREPARED rows of a group, together with the changes that are due.
 func (p *publisher) commit(group []*staging) error {
-	tags, err := p.tagsOf(group)
+	tags, err := p.in.tags.changesFor(group)
 	if err != nil {
 		return err
 	}
@@ -302,7 +227,7 @@ func (p *publisher) commit(group []*staging) error {
 	for _, s := range group {
 		w.prepare = append(w.prepare, s.row)
 	}
-	if err := p.in.write(w); err != nil {
+	if err := p.write(w); err != nil {
 		return err
 	}
 	if len(w.delivered) > 0 {
@@ -310,8 +235,32 @@ func (p *publisher) commit(group []*staging) error {
 	}
 	p.published = nil
 	if len(w.watermarks) > 0 {
-		p.in.dropIdleParts(false)
+		p.in.parts.dropIdle(false)
 	}
+	return nil
+}
+
+// write commits a transaction, which also deletes the next batch of obsolete rows. The caller holds
+// workMu or is opening the inbox.
+func (p *publisher) write(w ledgerWrite) error {
+	in := p.in
+	w.sweep = p.sweeps
+	w.now = in.cfg.seams.now()
+	if w.empty() {
+		return nil
+	}
+	if len(w.prepare) > 0 {
+		in.counts.last.Store(w.now.Unix())
+	}
+	w.times = in.counts.encodeTimes()
+	w.owners = in.owners.uncommitted()
+	left, err := in.ledger.Load().write(w)
+	if err != nil {
+		return err
+	}
+	p.sweeps = left
+	in.index.recordCommit(w)
+	in.owners.recordCommit(w.owners)
 	return nil
 }
 
@@ -331,9 +280,9 @@ func (p *publisher) syncNames(group []*staging) error {
 
 // moveGroup performs S6 to S8 for items with a PREPARED row. After an error it is unknown whether
 // the items without a result are in the inbox.
-func (p *publisher) moveGroup(names *namePicker, group []*staging) error {
-	in, now := p.in, p.in.cfg.seams.now()
-	done, failed, err := in.rename(names, group, func() { disk.Crash(disk.PointPublishedSome) }) // S6
+func (p *publisher) moveGroup(names *renamer, group []*staging) error {
+	now := p.in.cfg.seams.now()
+	done, failed, err := names.rename(group, func() { disk.Crash(disk.PointPublishedSome) }) // S6
 	if err != nil {
 		return err
 	}
@@ -351,7 +300,7 @@ func (p *publisher) moveGroup(names *namePicker, group []*staging) error {
 	for _, s := range failed {
 		w.undo = append(w.undo, s.row.key)
 	}
-	if err := in.write(w); err != nil {
+	if err := p.write(w); err != nil {
 		return err
 	}
 	reportRejected(failed)
@@ -374,7 +323,7 @@ func (p *publisher) acknowledge(done []*staging, at time.Time) error {
 		s.row.publishedAt(at)
 		p.published = append(p.published, s.row)
 		publications = append(publications, s.row.publication())
-		in.countPublished(s.row)
+		in.counts.addPublished(s.row)
 	}
 	in.cfg.Published(publications)
 	for _, s := range done { // S8
@@ -384,13 +333,24 @@ func (p *publisher) acknowledge(done []*staging, at time.Time) error {
 	return nil
 }
 
-// countPublished counts an item that is in the inbox.
-func (in *Inbox) countPublished(r row) {
-	if r.superseded {
-		return
+// reportRejected sends each rejected item its error and returns the remaining items. It also rejects
+// the items that follow a rejected one.
+func reportRejected(group []*staging) (rest []*staging) {
+	for _, s := range group {
+		if s.rejection == nil && s.isBehindRejected() {
+			s.rejection = spool.ErrBehind
+		}
+		if s.rejection != nil {
+			s.sendResult(spool.Receipt{}, s.rejection)
+		} else {
+			rest = append(rest, s)
+		}
 	}
-	in.counts.published.Add(1)
-	if r.publishedAs != r.path() && r.number() == 0 {
-		in.counts.renamed.Add(1)
+	return rest
+}
+
+func failAll(group []*staging, err error) {
+	for _, s := range group {
+		s.sendResult(spool.Receipt{}, err)
 	}
 }

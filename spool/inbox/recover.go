@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -50,8 +51,10 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	if err != nil {
 		return nil, err
 	}
-	if err := in.loadNumber(); err != nil {
-		return nil, err
+	if in.cfg.Numbered {
+		if err := in.numbers.load(in.ledger.Load(), in.dirs, in.health.fellBack.Load()); err != nil {
+			return nil, err
+		}
 	}
 	in.index.load(epochs)
 	in.publisher.sweeps = sweeps
@@ -66,7 +69,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		return nil, err
 	}
 	restoreOrder(staged, w.undo)
-	done, failed, err := in.rename(newNamePicker(in), staged, func() { disk.Crash(disk.PointRecovered) })
+	done, failed, err := newRenamer(in).rename(staged, func() { disk.Crash(disk.PointRecovered) })
 	if err != nil {
 		return nil, err
 	}
@@ -78,17 +81,18 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	}
 	for _, s := range done {
 		s.row.publishedAt(in.cfg.seams.now())
-		in.countPublished(s.row)
+		in.counts.addPublished(s.row)
 		published[s.row.key] = s.row
 	}
-	if w.delivered, err = in.reportRecovered(slices.Collect(maps.Values(published))); err != nil {
+	w.delivered, err = in.reportRecovered(slices.Collect(maps.Values(published)))
+	if err != nil {
 		return nil, err
 	}
 	for _, s := range failed {
 		in.log.Warn("cannot publish a file during recovery; its sender must send it again", "item", s.row.key.String(), "err", s.rejection)
 		w.undo = append(w.undo, s.row.key)
 	}
-	if err := in.write(w); err != nil {
+	if err := in.publisher.write(w); err != nil {
 		in.publisher.published = w.delivered
 		return nil, err
 	}
@@ -96,13 +100,13 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	for _, s := range failed {
 		_, state, err := in.find(s.row.key)
 		if err == nil && state == rowNone && !in.index.isInFlight(s.row.key) {
-			err = in.keepOrRemove(s.row.key)
+			err = in.parts.keepOrRemove(s.row.key)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	in.limitParts()
+	in.parts.enforceLimit()
 	return published, nil
 }
 
@@ -150,13 +154,13 @@ func (in *Inbox) classifyStage(ctx context.Context, prepared map[itemKey]row, w 
 		case err != nil:
 			return err
 		case state == rowSettled:
-			return in.removeStage(k)
+			return in.parts.remove(k)
 		case state == rowDelivered && st.Size == r.size && in.matchesDigest(r):
 			in.log.Error("the disk lost the directory entry of a published file; publishing the file again", "item", k.String())
 			staged = append(staged, &staging{row: r})
 			return nil
 		}
-		return in.keepOrRemove(k)
+		return in.parts.keepOrRemove(k)
 	})
 	return staged, err
 }
@@ -172,31 +176,20 @@ func (in *Inbox) matchesDigest(r row) bool {
 	return err == nil && spool.Digest(h.Sum(nil)) == r.digest
 }
 
-// keepOrRemove keeps an interrupted upload if it can be resumed, and removes it otherwise.
-func (in *Inbox) keepOrRemove(k itemKey) error {
-	if _, known := in.index.part(k); known {
-		return nil
-	}
-	name := k.stageName()
-	st, err := in.dirs.stage.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+// reportRecovered passes the published files whose rows are still PREPARED to Config.Recovered. It
+// returns their rows, oldest first.
+func (in *Inbox) reportRecovered(rows []row) ([]row, error) {
+	last, err := in.ledger.Load().last()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if !in.isWorthKeeping(k, st.Size) || in.index.isLeftover(k) || in.isOld(st) {
-		return in.removeStage(k)
+	slices.SortFunc(rows, func(a, b row) int {
+		return cmp.Or(a.provenance.At.Compare(b.provenance.At), slices.Compare(a.key.b[:], b.key.b[:]))
+	})
+	unconfirmed := make([]Publication, len(rows))
+	for i, r := range rows {
+		unconfirmed[i] = r.publication()
 	}
-	// A killed collector leaves thousands of small files from its batches, and few of them are resumed.
-	// Syncing each one here would delay the start.
-	preallocated := st.Used > st.Size+largeFile
-	p := part{size: st.Size, unsynced: st.Size < in.cfg.seams.resumeFrom && !preallocated}
-	if !p.unsynced {
-		if err := in.syncPart(k, preallocated); err != nil {
-			return in.removeStage(k)
-		}
-	}
-	in.index.addPart(k, p)
-	return nil
+	in.cfg.Recovered(last, unconfirmed)
+	return rows, nil
 }

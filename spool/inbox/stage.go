@@ -2,7 +2,6 @@ package inbox
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash"
@@ -56,13 +55,13 @@ type staging struct {
 	direct  bool  // writes bypass the page cache
 	checked int64 // n at the last check of the free space, if the size is unknown
 
-	tag   string // only with Inbox.hasTagsInLedger, like inode
+	tag   string // only with tagStore.inLedger, like inode
 	inode uint64
 
 	step           stagingStep
 	flush          backgroundSync
 	nameDurable    bool   // the entry in stage/ is durable: S4 is done
-	syncfsFailures uint64 // publisher.syncfsFailures when the upload began; see syncTogether
+	syncfsFailures uint64 // syncer.syncfsFailures when the upload began; see syncTogether
 
 	follows *staging // the item that must be published first; see order.go
 
@@ -98,23 +97,6 @@ func (b *backgroundSync) isDue(size int64, direct bool) bool {
 	return size-b.size >= flushBytes
 }
 
-// stageNew starts a new upload of an item that the caller owns.
-func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
-	if err := in.ensureSpace(a.Size); err != nil {
-		return nil, err
-	}
-	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), syncfsFailures: in.publisher.syncfsFailures.Load()}
-	if err := s.create(); err != nil {
-		in.recordUpload(k, err)
-		return nil, err
-	}
-	if err := s.reserve(); err != nil {
-		in.recordUpload(k, err)
-		return nil, errors.Join(err, s.drop())
-	}
-	return s, nil
-}
-
 // create performs S1: it creates an empty file in stage/.
 func (s *staging) create() error {
 	in := s.in
@@ -126,7 +108,7 @@ func (s *staging) create() error {
 	if errors.Is(err, fs.ErrExist) {
 		// The file remains from an earlier attempt. It is safe to remove: the caller owns the item
 		// key and has checked that there is no row.
-		if err = in.removeStage(s.row.key); err == nil {
+		if err = in.parts.remove(s.row.key); err == nil {
 			err = create()
 		}
 	}
@@ -196,7 +178,7 @@ func (s *staging) checkLimits(n int64) error {
 		return nil
 	}
 	s.checked = size
-	return s.in.ensureSpace(n)
+	return s.in.parts.ensureSpace(n)
 }
 
 // store writes p to the file and hashes it, concurrently if p is large. After an error the digest
@@ -287,7 +269,7 @@ func (s *staging) finalize() error {
 }
 
 func (s *staging) rowOf(size int64, digest spool.Digest) row {
-	r := row{key: s.row.key, name: s.arrival.Name, publishedAs: s.in.pathOf(s.arrival), size: size, digest: digest, idempotencyKey: s.arrival.Key}
+	r := row{key: s.row.key, name: s.arrival.Name, publishedAs: s.in.layout.pathOf(s.arrival), size: size, digest: digest, idempotencyKey: s.arrival.Key}
 	r.provenance = Provenance{Sender: s.arrival.Sender, Hops: s.arrival.Hops, PossibleDuplicate: s.arrival.PossibleDuplicate, MTime: s.arrival.MTime}
 	r.publishedAt(s.in.cfg.seams.now())
 	r.inOrder = s.arrival.InOrder && r.key.kind == keyItem
@@ -322,9 +304,9 @@ func (s *staging) sync() error {
 			return diskError(err)
 		}
 	}
-	s.in.publisher.syncs <- struct{}{}
+	s.in.syncer.slots <- struct{}{}
 	err := s.f.Sync()
-	<-s.in.publisher.syncs
+	<-s.in.syncer.slots
 	if err := s.recordSync(err); err != nil {
 		return err
 	}
@@ -349,6 +331,14 @@ func (s *staging) closeDurable() error {
 func (s *staging) Publish() (spool.Receipt, error) {
 	p := s.in.PublishAll([]spool.Staging{s})[0]
 	return p.Receipt, p.Err
+}
+
+// sendResult sends the result to the waiting caller. Only the first result counts.
+func (s *staging) sendResult(receipt spool.Receipt, err error) {
+	select {
+	case s.result <- spool.Result{Receipt: receipt, Err: err}:
+	default:
+	}
 }
 
 // Keep implements spool.Staging.
@@ -382,7 +372,7 @@ func (s *staging) begin() error {
 // end releases the staging's resources. It releases the item key last.
 func (s *staging) end() {
 	s.close()
-	s.in.recordUpload(s.row.key, cmp.Or(s.failure, s.err))
+	s.in.health.uploads.record(s.row.key, cmp.Or(s.failure, s.err))
 	s.in.health.inUse.record(s.row.publishedAs, s.failure, s.in.cfg.seams.now)
 	s.in.index.release(s.row.key)
 	s.in.index.leave()

@@ -3,10 +3,14 @@ package inbox
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
+	// maxConcurrentSyncs limits concurrent file syncs, each of which occupies a thread. Concurrent
+	// syncs share the commits of the file system's journal.
+	maxConcurrentSyncs = 64
 	// syncfsMinFiles is the minimum number of files for a sync of the whole file system. Fewer files
 	// are synced individually, which does not flush other programs' data.
 	syncfsMinFiles = 8
@@ -21,6 +25,23 @@ const (
 	pauseFactor = 10
 )
 
+// syncer performs S3, with an fsync for each file or one syncfs for many. It is safe for concurrent use.
+type syncer struct {
+	dirs     *dirs
+	minFiles int // minimum number of files for a syncfs
+	now      func() time.Time
+	failed   func(error)   // called after a failed syncfs
+	slots    chan struct{} // semaphore for running fsyncs; capacity maxConcurrentSyncs
+
+	syncfsFailures, syncfsCalls atomic.Uint64 // numbers of failed and of started syncfs calls
+
+	syncfsMu   sync.Mutex // held during a syncfs; taken before mu
+	lastSyncfs syncResult
+
+	mu                sync.Mutex
+	syncfsPausedUntil time.Time // until this time, files are synced individually
+}
+
 // syncResult is the result of a syncfs.
 type syncResult struct {
 	earlierFailures uint64 // number of earlier failed calls
@@ -28,22 +49,22 @@ type syncResult struct {
 }
 
 // shouldSyncTogether reports whether n files should share a sync of the file system.
-func (p *publisher) shouldSyncTogether(n int) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return n >= p.in.cfg.seams.syncfsMinFiles && !p.in.cfg.seams.now().Before(p.syncfsPausedUntil)
+func (y *syncer) shouldSyncTogether(n int) bool {
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	return n >= y.minFiles && !y.now().Before(y.syncfsPausedUntil)
 }
 
-func (p *publisher) pauseSyncfs(t time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.syncfsPausedUntil = t
+func (y *syncer) pauseSyncfs(t time.Time) {
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	y.syncfsPausedUntil = t
 }
 
 // sync performs S3 for a group. It sets rejection for each item that cannot be synced.
-func (p *publisher) sync(group []*staging) {
-	if p.shouldSyncTogether(len(group)) {
-		if handled := p.syncTogether(group); handled {
+func (y *syncer) sync(group []*staging) {
+	if y.shouldSyncTogether(len(group)) {
+		if handled := y.syncTogether(group); handled {
 			return
 		}
 	}
@@ -60,16 +81,16 @@ func (p *publisher) sync(group []*staging) {
 // The kernel reports an error only once and does not identify the file. Therefore only one syncfs
 // runs at a time, and a failure rejects all files that share it. A failure may also have lost data
 // of files that were still being written, and a later syncfs would not report that.
-// p.syncfsFailures therefore counts the failures. If it has grown since a file's upload began, that
+// y.syncfsFailures therefore counts the failures. If it has grown since a file's upload began, that
 // file gets its own fsync, which does report the file's errors.
-func (p *publisher) syncTogether(group []*staging) bool {
-	before := p.syncfsCalls.Load()
-	p.syncfsMu.Lock()
-	if p.syncfsCalls.Load() == before { // otherwise a syncfs has started and finished since, and covers the group
-		p.syncAll(len(group))
+func (y *syncer) syncTogether(group []*staging) bool {
+	before := y.syncfsCalls.Load()
+	y.syncfsMu.Lock()
+	if y.syncfsCalls.Load() == before { // otherwise a syncfs has started and finished since, and covers the group
+		y.syncAll(len(group))
 	}
-	last := p.lastSyncfs
-	p.syncfsMu.Unlock()
+	last := y.lastSyncfs
+	y.syncfsMu.Unlock()
 	if errors.Is(last.err, errors.ErrUnsupported) {
 		return false
 	}
@@ -82,7 +103,8 @@ func (p *publisher) syncTogether(group []*staging) bool {
 		case s.syncfsFailures != last.earlierFailures:
 			s.rejection = s.sync()
 		default:
-			if s.rejection = s.awaitFlush(); s.rejection == nil {
+			s.rejection = s.awaitFlush()
+			if s.rejection == nil {
 				s.rejection = s.closeDurable()
 			}
 		}
@@ -91,28 +113,27 @@ func (p *publisher) syncTogether(group []*staging) bool {
 }
 
 // syncAll syncs the whole file system for the given number of files and for other waiting groups.
-func (p *publisher) syncAll(files int) {
-	if !p.shouldSyncTogether(files) { // the previous syncfs may have started a pause
-		p.lastSyncfs = syncResult{err: errors.ErrUnsupported}
+func (y *syncer) syncAll(files int) {
+	if !y.shouldSyncTogether(files) { // the previous syncfs may have started a pause
+		y.lastSyncfs = syncResult{err: errors.ErrUnsupported}
 		return
 	}
-	p.syncfsCalls.Add(1)
-	p.lastSyncfs.earlierFailures = p.syncfsFailures.Load()
-	now := p.in.cfg.seams.now
-	began := now()
-	p.lastSyncfs.err = p.in.dirs.stage.SyncAll()
-	ended := now()
+	y.syncfsCalls.Add(1)
+	y.lastSyncfs.earlierFailures = y.syncfsFailures.Load()
+	began := y.now()
+	y.lastSyncfs.err = y.dirs.stage.SyncAll()
+	ended := y.now()
 	took := ended.Sub(began)
 	switch {
-	case errors.Is(p.lastSyncfs.err, errors.ErrUnsupported):
-		p.pauseSyncfs(ended.AddDate(100, 0, 0))
-	case p.lastSyncfs.err != nil:
+	case errors.Is(y.lastSyncfs.err, errors.ErrUnsupported):
+		y.pauseSyncfs(ended.AddDate(100, 0, 0))
+	case y.lastSyncfs.err != nil:
 		// The error may belong to another program and may recur. An fsync reports only the errors
 		// of its own file.
-		p.syncfsFailures.Add(1)
-		p.pauseSyncfs(ended.Add(syncFailureInterval))
-		p.syncFailed(p.lastSyncfs.err)
+		y.syncfsFailures.Add(1)
+		y.pauseSyncfs(ended.Add(syncFailureInterval))
+		y.failed(y.lastSyncfs.err)
 	case took > max(slowSync, fsyncCost*time.Duration(files)):
-		p.pauseSyncfs(ended.Add(pauseFactor * took))
+		y.pauseSyncfs(ended.Add(pauseFactor * took))
 	}
 }

@@ -3,7 +3,11 @@ package inbox
 import (
 	"cmp"
 	"errors"
+	"io/fs"
+	"sync/atomic"
 	"time"
+
+	"go.etcd.io/bbolt"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -13,13 +17,23 @@ import (
 // errTagNotStored is returned for a file whose file system has ignored its tag.
 var errTagNotStored = errors.New("the file system has not stored the extended attribute that `acknowledge: processed` needs")
 
+// tagStore composes and reads the tags of an inbox's files. A tag is an extended attribute, or an entry in the ledger.
+type tagStore struct {
+	cfg      *Config
+	dirs     *dirs
+	ledger   *atomic.Pointer[ledger]
+	inLedger bool // see ledger_tags.go
+
+	lastKey []byte // where changesFor continues its search for obsolete tags; guarded by publisher.workMu
+}
+
 // tagOf returns the tag of a file. See spool.SenderTag for its format.
-func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
+func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	tag := a.Hops
-	if in.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
+	if t.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
 		tag += version{k.id(), a.MTime, a.Position, time.Now()}.tagLines()
 	}
-	if in.cfg.AcknowledgeProcessed {
+	if t.cfg.AcknowledgeProcessed {
 		tag += spool.TrackingTag + string(k.trackingID()) + spool.FileIDTag + string(k.fileID(a))
 	}
 	if a.From != "" {
@@ -31,28 +45,71 @@ func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 	return tag
 }
 
-// fileID derives the id that all copies of an item share. It leaves out the epoch, which differs at a
-// stand-in. The name and the digest keep two items apart that have the same seq in different epochs.
-// The derivation must never change, because collectors of different versions must agree. For the same
-// reason it ignores an alias, which only this inbox uses.
-func (k itemKey) fileID(a spool.Arrival) spool.FileID {
-	if k.kind == keyItem {
-		id := k.id()
-		k = idKey(spool.ID{Spool: cmp.Or(a.StatedOutbox, id.Spool), Seq: id.Seq})
+// tagAt returns the tag of the file called name in d, which has or is about to get the given path in the inbox. It
+// returns "" if the file is unreadable or has no tag. An error comes from the ledger.
+func (t *tagStore) tagAt(d disk.Dir, name, path string) (string, error) {
+	if t.inLedger {
+		st, err := d.Stat(name) // works while another program has the file open
+		if err != nil {
+			return "", nil
+		}
+		return t.storedTag(path, st)
 	}
-	identity := k.ledgerKey()
-	if a.Digest != nil {
-		identity = append(identity, a.Digest[:]...)
+	f, err := d.Open(name)
+	if err != nil {
+		return "", nil
 	}
-	return spool.NewFileID(append(identity, a.Name...))
+	defer func() { _ = f.Close() }() // nothing was written
+	return f.Tag(), nil
+}
+
+// storedTag returns the tag of a file from the ledger, or "" if it has none.
+func (t *tagStore) storedTag(path string, st disk.Stat) (tag string, err error) {
+	err = t.ledger.Load().db.View(func(tx *bbolt.Tx) error {
+		if tags := tx.Bucket(bucketTags); tags != nil {
+			tag = string(tags.Get(tagKey{path, st.Ino}.bytes()))
+		}
+		return nil
+	})
+	return tag, err
+}
+
+// changesFor returns the tags of a group, and some tags that are obsolete. The caller holds publisher.workMu.
+func (t *tagStore) changesFor(group []*staging) (w tagWrite, err error) {
+	if !t.inLedger || len(group) == 0 {
+		return w, nil
+	}
+	w.put = make(map[tagKey]string, len(group))
+	for _, s := range group {
+		w.put[tagKey{s.row.publishedAs, s.inode}] = s.tag
+	}
+	// Two tags are examined for each new one, so the obsolete tags cannot outgrow the others.
+	keys, err := t.ledger.Load().tagKeysAfter(t.lastKey, 2*len(group))
+	t.lastKey = nil
+	for _, key := range keys {
+		t.lastKey = key
+		if t.isObsolete(parseTagKey(key)) {
+			w.remove = append(w.remove, key)
+		}
+	}
+	return w, err
+}
+
+// isObsolete reports whether the file of a tag is known to have left its path.
+func (t *tagStore) isObsolete(k tagKey) bool {
+	st, err := t.dirs.root.Stat(k.path)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe)
+	}
+	return st.Ino != k.inode
 }
 
 // writeTag sets the tag of the stage file. The sync of the content makes the tag durable.
 func (s *staging) writeTag() error {
 	a := s.arrival
 	a.Digest = &s.row.digest // the sender need not announce it
-	tag := s.in.tagOf(s.row.key, a)
-	if s.in.hasTagsInLedger {
+	tag := s.in.tags.tagOf(s.row.key, a)
+	if s.in.tags.inLedger {
 		st, err := s.f.Stat()
 		s.tag = tag
 		s.inode = st.Ino
@@ -73,23 +130,23 @@ func (s *staging) writeTag() error {
 	return err
 }
 
-// tagAt returns the tag of the file called name in d, which has or is about to get the given path in the inbox. It
-// returns "" if the file is unreadable or has no tag. An error comes from the ledger.
-func (in *Inbox) tagAt(d disk.Dir, name, path string) (string, error) {
-	if in.hasTagsInLedger {
-		st, err := d.Stat(name) // works while another program has the file open
-		if err != nil {
-			return "", nil
-		}
-		return in.storedTag(path, st)
+// fileID derives the id that all copies of an item share. It leaves out the epoch, which differs at a
+// stand-in. The name and the digest keep two items apart that have the same seq in different epochs.
+// The derivation must never change, because collectors of different versions must agree. For the same
+// reason it ignores an alias, which only this inbox uses.
+func (k itemKey) fileID(a spool.Arrival) spool.FileID {
+	if k.kind == keyItem {
+		id := k.id()
+		k = idKey(spool.ID{Spool: cmp.Or(a.StatedOutbox, id.Spool), Seq: id.Seq})
 	}
-	f, err := d.Open(name)
-	if err != nil {
-		return "", nil
+	identity := k.ledgerKey()
+	if a.Digest != nil {
+		identity = append(identity, a.Digest[:]...)
 	}
-	defer func() { _ = f.Close() }() // nothing was written
-	return f.Tag(), nil
+	return spool.NewFileID(append(identity, a.Name...))
 }
+
+func (k itemKey) trackingID() spool.TrackingID { return spool.NewTrackingID(k.ledgerKey()) }
 
 // CheckTags returns a *spool.RemedyError that wraps spool.ErrUnsafe if files in the directory at path cannot
 // have tags, which [Config.AcknowledgeProcessed] needs. It changes nothing. A path that cannot be examined

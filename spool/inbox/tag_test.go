@@ -12,8 +12,8 @@ func TestTagOfAPossibleDuplicateKeepsHopsAndOrigin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	in := &Inbox{cfg: Config{OnConflict: ConflictReplace}}
-	tag := in.tagOf(k, spool.Arrival{Hops: "n1, n2", From: "shop-3", MTime: time.Unix(7, 0), PossibleDuplicate: true})
+	tags := tagStore{cfg: &Config{OnConflict: ConflictReplace}}
+	tag := tags.tagOf(k, spool.Arrival{Hops: "n1, n2", From: "shop-3", MTime: time.Unix(7, 0), PossibleDuplicate: true})
 	if o, ok := versionOf(tag); !ok || o.id != k.id() || spool.HopsOf(tag) != "n1, n2" || spool.SenderOf(tag) != "shop-3" || !spool.PossibleDuplicate(tag) {
 		t.Errorf("tag %q", tag)
 	}
@@ -27,6 +27,6 @@ func TestDefaultTagIsTheSameForAllFilesOfASender(t *testing.T) {
 		wantErr(t, "parse", err, nil)
 		a := arrival(key, "a", "text")
 		a.Hops, a.From = "n1", "shop"
-		want(t, "tag", in.tagOf(k, a), "n1"+spool.SenderTag+"shop")
+		want(t, "tag", in.tags.tagOf(k, a), "n1"+spool.SenderTag+"shop")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -17,7 +18,7 @@ import (
 // Unread describes how well the consumer of an inbox keeps up.
 type Unread struct {
 	// Files is the number of unread files, or -1 if it is unknown. It can be minutes old; see
-	// scanStep. Names that begin with a dot do not count. Oldest is the arrival time of the
+	// unreadScanner.step. Names that begin with a dot do not count. Oldest is the arrival time of the
 	// oldest file, or zero if there is none. Above 1000 files it comes from a sample.
 	Files  int
 	Oldest time.Time
@@ -86,63 +87,73 @@ type inboxScan struct {
 	newlyPublished int64       // files published since the start of the previous scan
 }
 
-// scanStep counts the files in the inbox incrementally, because their number is unbounded. It
+// unreadScanner counts the unread files of an inbox. Only Open, Follow and Close use it.
+type unreadScanner struct {
+	root      *disk.Tree
+	recursive bool    // the inbox has directories
+	counts    *counts // receives the results
+	log       *slog.Logger
+	scan      inboxScan // the current or last scan
+}
+
+// step counts the files in the inbox incrementally, because their number is unbounded. It
 // continues the current scan, or starts one if the directory has changed. 200,000 files take about
 // ten calls, and a million about fifty.
-func (in *Inbox) scanStep() {
-	r := &in.scan
+func (s *unreadScanner) step() {
+	r := &s.scan
 	var err error
 	if r.names == nil {
-		err = in.beginScan()
+		err = s.begin()
 	}
 	for begun := time.Now(); err == nil && r.names != nil && time.Since(begun) < scanStepTime; {
-		err = in.readNames()
+		err = s.readNames()
 	}
 	if r.first {
-		in.storeScanResult()
+		s.storeResult()
 	}
 	if err != nil {
-		in.log.Debug("cannot count the files in the inbox", "err", errors.Join(err, in.closeScan()))
-		in.counts.lastScan.Store(nil)
-		in.scan = inboxScan{}
+		s.log.Debug("cannot count the files in the inbox", "err", errors.Join(err, s.close()))
+		s.counts.lastScan.Store(nil)
+		s.scan = inboxScan{}
 	}
 }
 
-// beginScan starts a scan unless the directory is unchanged. It first checks whether the oldest
+// begin starts a scan unless the directory is unchanged. It first checks whether the oldest
 // file of the previous scan still exists. If that file was removed within ReaderTime of its
 // arrival, the consumer is keeping up.
-func (in *Inbox) beginScan() error {
-	st, err := in.dirs.root.Self()
+func (s *unreadScanner) begin() error {
+	st, err := s.root.Self()
 	if err != nil {
 		return err
 	}
-	previous := &in.scan
-	if previous.quiet && previous.changed.Equal(st.MTime) && !in.cfg.hasDirectories() { // changes in subdirectories do not affect this time
+	previous := &s.scan
+	if previous.quiet && previous.changed.Equal(st.MTime) && !s.recursive { // changes in subdirectories do not affect this time
 		return nil
 	}
-	next := inboxScan{changed: st.MTime, quiet: time.Since(st.MTime) > quietTime, published: in.counts.published.Load()}
-	if next.first = previous.changed.IsZero(); !next.first {
+	next := inboxScan{changed: st.MTime, quiet: time.Since(st.MTime) > quietTime, published: s.counts.published.Load()}
+	next.first = previous.changed.IsZero()
+	if !next.first {
 		next.newlyPublished = next.published - previous.published
 	}
 	if name := previous.oldest.name; name != "" {
-		switch st, err := in.dirs.root.Stat(name); {
+		switch st, err := s.root.Stat(name); {
 		case err == nil:
 			next.oldest.update(name, st)
 		case errors.Is(err, fs.ErrNotExist) && time.Since(previous.oldest.arrived) < ReaderTime:
-			in.counts.keptUp.Store(time.Now().Unix())
+			s.counts.keptUp.Store(time.Now().Unix())
 		}
 	}
-	next.names, err = in.listFiles()
-	in.scan = next
+	next.names, err = s.listFiles()
+	s.scan = next
 	return err
 }
 
 // listFiles lists the inbox, recursively if it has directories.
-func (in *Inbox) listFiles() (disk.Lister, error) {
-	if !in.cfg.hasDirectories() {
-		return in.dirs.root.List()
+func (s *unreadScanner) listFiles() (disk.Lister, error) {
+	if !s.recursive {
+		return s.root.List()
 	}
-	w, err := in.dirs.root.Walk(nil)
+	w, err := s.root.Walk(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -150,15 +161,15 @@ func (in *Inbox) listFiles() (disk.Lister, error) {
 }
 
 // readNames reads the next entries of the scan, and ends the scan after the last entry.
-func (in *Inbox) readNames() error {
-	r := &in.scan
+func (s *unreadScanner) readNames() error {
+	r := &s.scan
 	entries, err := r.names.Next(scanBatchNames)
 	for _, e := range entries {
 		if e.Type != 0 || strings.HasPrefix(e.Name, ".") {
 			continue
 		}
 		if r.files%(1+r.files/sampleFiles) == 0 {
-			if st, err := in.dirs.root.Stat(e.Name); err == nil { // otherwise the consumer has removed it
+			if st, err := s.root.Stat(e.Name); err == nil { // otherwise the consumer has removed it
 				r.oldest.update(e.Name, st)
 			}
 		}
@@ -170,21 +181,22 @@ func (in *Inbox) readNames() error {
 	if r.files == 0 {
 		r.oldest = oldestFile{}
 		if r.newlyPublished > 0 { // the consumer has removed all new files
-			in.counts.keptUp.Store(time.Now().Unix())
+			s.counts.keptUp.Store(time.Now().Unix())
 		}
 	}
-	in.storeScanResult()
-	return in.closeScan()
+	s.storeResult()
+	return s.close()
 }
 
-func (in *Inbox) storeScanResult() {
-	seen := in.scan.scanResult
-	in.counts.lastScan.Store(&seen)
+func (s *unreadScanner) storeResult() {
+	seen := s.scan.scanResult
+	s.counts.lastScan.Store(&seen)
 }
 
-func (in *Inbox) closeScan() error {
-	names := in.scan.names
-	if in.scan.names = nil; names == nil {
+func (s *unreadScanner) close() error {
+	names := s.scan.names
+	s.scan.names = nil
+	if names == nil {
 		return nil
 	}
 	return names.Close()

@@ -19,8 +19,8 @@ func mustRemove(t *testing.T, dir string, names ...string) {
 
 // countFiles runs scan steps until the scan is complete.
 func countFiles(in *Inbox) {
-	for in.scanStep(); in.scan.names != nil; {
-		in.scanStep()
+	for in.scanner.step(); in.scanner.scan.names != nil; {
+		in.scanner.step()
 	}
 }
 
@@ -69,7 +69,7 @@ func TestCleanupJobDoesNotCountAsAReader(t *testing.T) {
 			mustPut(t, in, "k1", "a", "text")
 			countFiles(in)
 			mustPut(t, in, "k2", "b", "text")
-			in.scan.oldest.arrived = in.scan.oldest.arrived.Add(-c.waited)
+			in.scanner.scan.oldest.arrived = in.scanner.scan.oldest.arrived.Add(-c.waited)
 			mustRemove(t, dir, "a")
 			countFiles(in)
 			if st := in.Stats(); st.Files != 1 || st.KeptUp.IsZero() == c.keeps {
@@ -95,19 +95,19 @@ func TestScanIsIncremental(t *testing.T) {
 	}
 	in := mustInbox(t, dir)
 	countFiles(in)
-	in.scan.quiet = false
-	if err := in.beginScan(); err != nil {
+	in.scanner.scan.quiet = false
+	if err := in.scanner.begin(); err != nil {
 		t.Fatal(err)
 	}
-	if err := in.readNames(); err != nil || in.scan.names == nil {
-		t.Fatalf("the first step: %v, scan finished: %t", err, in.scan.names == nil)
+	if err := in.scanner.readNames(); err != nil || in.scanner.scan.names == nil {
+		t.Fatalf("the first step: %v, scan finished: %t", err, in.scanner.scan.names == nil)
 	}
 	countFiles(in)
 	if st := in.Stats(); st.Files != 2*scanBatchNames+1 {
 		t.Errorf("%+v, want %d files", st.Unread, 2*scanBatchNames+1)
 	}
-	in.scan.quiet = true
-	changed := in.scan.changed
+	in.scanner.scan.quiet = true
+	changed := in.scanner.scan.changed
 	mustRemove(t, dir, "7")
 	if err := os.Chtimes(dir, changed, changed); err != nil {
 		t.Fatal(err)

@@ -84,8 +84,8 @@ func (v version) supersedes(staged version) bool {
 // checkVersion returns errSuperseded or spool.ErrNewer if the file that a staged file would replace is newer. It runs
 // right before the rename, because that file may not be published yet when the group is prepared. An unreadable file
 // is replaced.
-func (in *Inbox) checkVersion(r row) error {
-	tag, err := in.tagAt(in.dirs.root, r.publishedAs, r.publishedAs)
+func (t *tagStore) checkVersion(r row) error {
+	tag, err := t.tagAt(t.dirs.root, r.publishedAs, r.publishedAs)
 	if err != nil {
 		return diskError(err)
 	}
@@ -93,7 +93,7 @@ func (in *Inbox) checkVersion(r row) error {
 	if !ok {
 		return nil
 	}
-	if tag, err = in.tagAt(in.dirs.stage, r.key.stageName(), r.publishedAs); err != nil {
+	if tag, err = t.tagAt(t.dirs.stage, r.key.stageName(), r.publishedAs); err != nil {
 		return diskError(err)
 	}
 	staged, ok := versionOf(tag)
@@ -106,14 +106,4 @@ func (in *Inbox) checkVersion(r row) error {
 		return spool.ErrNewer
 	}
 	return errSuperseded
-}
-
-// supersede performs S6 for a superseded item. The result is the same as if the item had been published just before the
-// newer version. After an error, the state of the item is unknown.
-func (in *Inbox) supersede(r *row) error {
-	r.superseded = true
-	if err := in.dirs.stage.Remove(r.key.stageName()); err != nil {
-		return err
-	}
-	return in.dirs.stage.Sync() // recovery would publish a stage file that returns
 }

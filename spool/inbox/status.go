@@ -1,6 +1,11 @@
 package inbox
 
-import "sync/atomic"
+import (
+	"cmp"
+	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
 
 // Stats is a snapshot of an inbox's state. Counters start at zero with the process, except Dead.
 type Stats struct {
@@ -39,6 +44,17 @@ type counts struct {
 	dead, published, renamed, duplicates, syncFailures atomic.Int64
 }
 
+// addPublished counts an item that is in the inbox.
+func (c *counts) addPublished(r row) {
+	if r.superseded {
+		return
+	}
+	c.published.Add(1)
+	if r.publishedAs != r.path() && r.number() == 0 {
+		c.renamed.Add(1)
+	}
+}
+
 // diskStatus is the result of updateDiskStatus; see Stats.
 type diskStatus struct {
 	full                string
@@ -59,6 +75,67 @@ func (in *Inbox) Stats() Stats {
 		s.FreeBytes, s.SizeBytes, s.ReserveBytes = l.free, l.size, l.reserve
 	}
 	return s
+}
+
+// Err returns the error behind Stats.Reason, or nil if the inbox accepts files.
+func (in *Inbox) Err() error {
+	if cause := in.health.cause.Load(); cause != nil && in.index.unavailableErr() != nil {
+		return *cause
+	}
+	return nil
+}
+
+// UploadErr returns the disk error with which uploads fail repeatedly, or nil. It reveals causes
+// that the inbox's own tests miss, such as a quota or an unwritable subdirectory.
+func (in *Inbox) UploadErr() error {
+	if f := in.health.uploads.current(); f != nil && f.repeated {
+		return f.err
+	}
+	return nil
+}
+
+// AccessErr returns why the inbox was not writable at the last Open or Follow, or nil.
+func (in *Inbox) AccessErr() error {
+	if err := in.health.access.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// InUse returns the sorted paths of the files that another program has open while a sender retries their new versions.
+func (in *Inbox) InUse() []string { return in.health.inUse.paths(in.cfg.seams.now()) }
+
+// Warnings returns the events since the start that may cause duplicates or unreadable files.
+func (in *Inbox) Warnings() (warnings []string) {
+	if in.counts.ledgerReset.Load() {
+		warnings = append(warnings, warningLedgerReset)
+	}
+	if in.health.fellBack.Load() {
+		warnings = append(warnings, warningLedgerFellBack)
+	}
+	if in.health.notInherited != "" {
+		warnings = append(warnings, in.health.notInherited)
+	}
+	return warnings
+}
+
+// setCause makes the inbox reject files. It reports whether the cause has changed.
+func (in *Inbox) setCause(cause error) bool {
+	in.health.cause.Store(&cause)
+	return in.index.setReason(cause.Error())
+}
+
+func (in *Inbox) warnLedgerReset() {
+	in.counts.ledgerReset.Store(true)
+	in.log.Warn(warningLedgerReset)
+}
+
+// checkDisk updates the free space, the permissions and the number of unread files.
+func (in *Inbox) checkDisk() {
+	in.updateDiskStatus()
+	denied := cmp.Or(disk.MayWrite(in.dirs.root), disk.MayWrite(in.dirs.stage))
+	in.health.access.Store(&denied)
+	in.scanner.step()
 }
 
 // updateDiskStatus checks whether the disk is full. Otherwise that would not be noticed until a

@@ -74,6 +74,6 @@ func TestStoredRowKeepsTheDirectoryOfItsSender(t *testing.T) {
 	k := mustKey(t, testID(2))
 	r, err := decodeRow(k, row{key: k, name: "x", publishedAs: "a/x"}.encode())
 	wantErr(t, "decode", err, nil)
-	wantErr(t, "choose", newNamePicker(in).choose(&r), nil)
+	wantErr(t, "choose", newRenamer(in).choose(&r), nil)
 	want(t, "the new name", r.publishedAs, "a/x~2")
 }

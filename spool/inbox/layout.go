@@ -1,0 +1,140 @@
+package inbox
+
+import (
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// layout decides which names an inbox accepts, and at which path a file belongs. It is safe for concurrent use.
+//
+// With Config.BySender, the sender's directory is part of a row's published name, but not of its name.
+// A retry therefore matches its row even if the setting or the sender's name has changed meanwhile.
+type layout struct {
+	cfg  *Config
+	dirs *dirs
+}
+
+// pathOf returns the path that an arrival gets if that path is free.
+func (l layout) pathOf(a spool.Arrival) string {
+	if !l.cfg.BySender {
+		return a.Name
+	}
+	return l.senderDir(a.From) + "/" + a.Name
+}
+
+// senderDir returns the directory of a sender. It encodes a name that is valid, but that Windows cannot store.
+func (l layout) senderDir(from string) string {
+	if l.dirs.hasWindowsRules && spool.CheckName(from) == nil && spool.CheckWindowsPath(from) != nil {
+		return "_hex-" + hex.EncodeToString([]byte(from))
+	}
+	return cmp.Or(from, spool.UnknownSender)
+}
+
+// checkName rejects an arrival whose name the layout does not allow. It does not access the disk.
+func (l layout) checkName(a spool.Arrival) error {
+	check := spool.CheckName
+	if l.cfg.Subdirectories {
+		check = spool.CheckPath
+	}
+	if err := check(a.Name); err != nil {
+		return err
+	}
+	if err := l.checkSenderPath(a); err != nil {
+		return err
+	}
+	if most := spool.MaxNameBytes - spool.NumberBytes; l.cfg.Numbered && len(a.Name) > most {
+		return fmt.Errorf("%w: longer than %d bytes, the limit of a numbered inbox", spool.ErrName, most)
+	}
+	return nil
+}
+
+// checkSenderPath rejects an arrival whose name does not fit below the directory of its sender.
+func (l layout) checkSenderPath(a spool.Arrival) error {
+	if !l.cfg.BySender {
+		return nil
+	}
+	err := spool.CheckName(l.senderDir(a.From))
+	if err == nil {
+		err = spool.CheckPath(l.pathOf(a))
+	}
+	if err != nil {
+		return fmt.Errorf("%w, including the directory that `by_sender` adds", err)
+	}
+	return nil
+}
+
+// checkWindowsPath rejects a path that an inbox on Windows cannot store, or that would lead to an entry with another
+// name. Errors: ErrName, ErrIO.
+//
+// An inbox that keeps existing files handles a name that differs only in case like any other conflict. It rejects only
+// the short name of a directory, such as RELAY~1 for .relay. An inbox that replaces files needs the exact spelling, or
+// one file would overwrite another.
+func (l layout) checkWindowsPath(wanted string) error {
+	if !l.dirs.hasWindowsRules {
+		return nil
+	}
+	if err := spool.CheckWindowsPath(wanted); err != nil {
+		return err
+	}
+	replaces := l.cfg.OnConflict == ConflictReplace
+	if !replaces {
+		wanted = path.Dir(wanted)
+	}
+	if wanted == "." {
+		return nil
+	}
+	listed, err := l.dirs.root.ListedPath(wanted)
+	switch {
+	case err != nil:
+		return diskError(err)
+	case !strings.EqualFold(listed, wanted):
+		return fmt.Errorf("%w: Windows uses it as the short name of another file or directory in the inbox", spool.ErrName)
+	case replaces && listed != wanted:
+		return fmt.Errorf("%w: it differs only in case from a file or directory in the inbox, and Windows ignores case", spool.ErrName)
+	}
+	return nil
+}
+
+// trackingMarker exists in .relay if the inbox acknowledges processed files. Package each reads it.
+const trackingMarker = "acknowledge-processed"
+
+// writeMarkers creates or removes the markers from which a consumer learns how the inbox names and
+// tracks its files. Every start repeats this, so the change need not be durable.
+func (l layout) writeMarkers() error {
+	return errors.Join(
+		setMarker(l.dirs.relay, spool.NumberedMarker, l.cfg.Numbered),
+		setMarker(l.dirs.relay, spool.BySenderMarker, l.cfg.BySender),
+		setMarker(l.dirs.relay, trackingMarker, l.cfg.AcknowledgeProcessed),
+	)
+}
+
+func setMarker(relay disk.Dir, name string, wanted bool) error {
+	_, err := relay.Stat(name)
+	switch {
+	case err == nil && !wanted:
+		return relay.Remove(name)
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	case wanted:
+		return disk.CreateFile(relay, name, nil, 0o644)
+	}
+	return nil
+}
+
+// path returns the path that the row's item gets if that path is free. It depends only on stored fields,
+// so recovery keeps a file in the directory of its sender.
+func (r row) path() string {
+	if strings.Count(r.publishedAs, "/") <= strings.Count(r.name, "/") {
+		return r.name
+	}
+	dir, _, _ := strings.Cut(r.publishedAs, "/")
+	return dir + "/" + r.name
+}
