@@ -1,10 +1,12 @@
 package systemtest
 
 import (
+	"archive/zip"
 	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -21,6 +23,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // command runs a client command of the current version against the node and returns its standard output.
@@ -438,11 +441,11 @@ func TestReleasedLedgerIsKept(t *testing.T) {
 	})
 }
 
-// An inbox writes a single small file into its spare file, and writes the file's ledger row ahead
-// to a second file. At startup, such a row without the spare file means that the file was
+// Versions 0.3.0 to 0.7.0 write a single small file into a spare file, and write the file's ledger row
+// ahead to a second file. At startup, such a row without the spare file means that the file was
 // published.
 //
-// The test kills the collector before it publishes the file, runs 0.2.0, and upgrades again.
+// The test takes an inbox in which 0.7.0 was killed before it published the file, runs 0.2.0, and upgrades.
 // Release 0.2.0 removes the spare file without knowing about the row. The current version must not
 // conclude from this that the file was published.
 func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
@@ -451,26 +454,19 @@ func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	released, w := releasedBinary(t), newWorld(t)
 	in := w.inbox("c1", "c")
 	down := w.node("down", in)
-	down.bin = crashBinary(t)
-	down.startReady("BUCKET_RELAY_CRASH=S5.spare-filled:1")
-	var names []string
-	nodetest.Within(t, waitLimit, "a file goes into the spare", func() (bool, string) {
-		letInboxesIdle()
-		name := fmt.Sprint("a", len(names))
-		names = append(names, name)
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, fmt.Sprintf("http://127.0.0.1:%d/%s", in.port, name), bytes.NewReader(storedBody(name)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		req.Header.Set("Idempotency-Key", name)
-		resp, err := harnessClient.Do(req)
-		if err != nil {
-			return true, ""
-		}
-		_ = resp.Body.Close()
-		return false, resp.Status
-	})
-	down.awaitEnd(waitLimit)
+	archive, err := zip.OpenReader("../../../spool/inbox/testdata/0.7.0/spare-filled.zip")
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = errors.Join(
+		os.MkdirAll(filepath.Join(in.dir, ".relay"), 0o750),
+		os.CopyFS(in.dir, archive),
+		archive.Close(),
+		os.Remove(filepath.Join(in.dir, "a")), // an earlier file
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if all := listFiles(t, filepath.Join(in.dir, ".relay", "stage")); len(all) != 2 {
 		t.Fatalf("stage/ has %q, want the spare file and its row", all)
 	}
@@ -479,11 +475,12 @@ func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	down.stop()
 	down.bin = ""
 	down.startReady()
-	last := names[len(names)-1]
-	if status, _, body := in.request(http.MethodPut, last, map[string]string{"Idempotency-Key": last}, storedBody(last)); status != http.StatusCreated {
+	// If the row counted, its item id would be rejected for another name and content.
+	id := spool.ID{Spool: spool.SpoolID{0xab, 1, 2, 3, 4, 5, 0x46, 7, 0x88, 9, 10, 11, 12, 13, 14, 15}, Epoch: 7, Seq: 2}
+	if status, _, body := in.request(http.MethodPut, "b", map[string]string{"Idempotency-Key": id.String()}, storedBody("b")); status != http.StatusCreated {
 		t.Errorf("sent again: %d %s", status, body)
 	}
-	readInboxOf(t, in.dir, identifyStored, nil).checkIDs(names...)
+	readInboxOf(t, in.dir, identifyStored, nil).checkIDs("b")
 	if dead := listFiles(t, filepath.Join(in.dir, ".relay", "dead")); len(dead) > 0 {
 		t.Errorf("unexpected dead letters: %q", dead)
 	}
