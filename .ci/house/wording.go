@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/token"
 	"go/types"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -41,6 +40,7 @@ var (
 // withoutStructure lists the files whose texts cannot have structure, with the reasons.
 var withoutStructure = map[string]string{
 	"httpapi/admin/metrics/families.go":   "the help of a metric is constant text in Prometheus's format",
+	"node/internal/display/stored.go":     "its pattern finds the collector in a stored command",
 	"node/keyring/ca.go":                  "the name of a certificate authority only looks like the start of a command",
 	"spool/sidecar/each/lost.go":          "a dead letter stores its reason as a sentence",
 	"spool/outbox/version1/claimed.go":    "the text is a file for the operators of older versions",
@@ -59,12 +59,18 @@ func spellsCommand(file string, literal *ast.BasicLit) bool {
 // conditionAreas create conditions. An assignment there would leave a condition's Detail with the former text.
 var conditionAreas = []string{"node/sending/delivery", "node/machine/diskguard", "node/status/expect", "node/network/fleet", "node/health", "node/receiving", "node/sending", "node/network/site"}
 
-// readsReleasedText reports whether a file may match the sentences of released versions, whose wording is fixed.
-func readsReleasedText(file string) bool { return path.Base(file) == "released.go" }
+// readsReleasedText lists the files that may match the sentences of released versions, whose wording is fixed. Each
+// entry says what depends on the match. A better hint is not a sufficient reason.
+var readsReleasedText = map[string]string{
+	"cmd/bucket-relay/internal/commands/setupcmd/released.go": "the exit code of add",
+	"httpapi/released.go":               "a caller that may only read must not see a command's output",
+	"node/internal/display/released.go": "a queue must not be dropped on the wrong node",
+	"node/status/notify/released.go":    "a webhook must not get the recovery of a problem that lasts",
+}
 
 // badWording returns why a file may not have a node of the syntax tree, or "" if it may.
 func badWording(file string, n ast.Node) string {
-	if supportsTests(file) || readsReleasedText(file) {
+	if supportsTests(file) || readsReleasedText[file] != "" {
 		return ""
 	}
 	switch n := n.(type) {

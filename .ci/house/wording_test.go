@@ -14,6 +14,7 @@ func TestMatchingOnReasonsAndRemediesIsRejected(t *testing.T) {
 		{"node/a.go", `_ = c.Reason == "" || strings.Contains(name, "@")`, 0},
 		{"node/a_test.go", `_ = strings.Contains(q.Remedy, "queue move")`, 0},
 		{"node/status/notify/released.go", `_ = strings.Contains(q.Remedy, "queue move")`, 0},
+		{"httpapi/page/released.go", `_ = strings.Contains(q.Remedy, "queue move")`, 1},
 	} {
 		found, err := checkFile(c.file, []byte("package a; func f() { "+c.code+" }"))
 		if err != nil || len(found) != c.findings {

@@ -58,7 +58,7 @@ func TestProblems(t *testing.T) {
 		"a failing webhook": {
 			func(s *fakeNetwork) {
 				s.nodes[0].Status.FailingWebhooks, s.nodes[0].Status.Warnings = 1, []string{"notify[0] fails; check it"}
-				s.nodes[0].Status.SetCondition(spool.Stuck("", "notify[0] fails", "check it"))
+				s.nodes[0].Status.SetCondition(spool.Stuck(spool.CodeWebhook, "notify[0] fails", "check it"))
 			},
 			[]string{"stuck: Node n1 is stuck"},
 		},
@@ -173,7 +173,6 @@ func TestSimilarProblemsAreGrouped(t *testing.T) {
 	}
 }
 
-// The other tests use the reports of older nodes, which have no codes.
 func TestProblemsAreRecognizedByCodeNotByText(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -185,6 +184,7 @@ func TestProblemsAreRecognizedByCodeNotByText(t *testing.T) {
 		{"outbox", spool.CodePaused, nil},
 		{"outbox", spool.CodeDeadLetters, nil},
 		{httpapi.SourceQueue, "", nil},
+		{"", "", []string{"stuck: Node n1 is stuck", "stuck: Outbox camera on n1 is stuck"}}, // version 0.4.0
 	} {
 		s := newHealthyNetwork()
 		n := &s.nodes[0]

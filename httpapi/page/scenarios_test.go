@@ -178,6 +178,7 @@ func (s *fakeNetwork) addQueue(node int, queue string, files int, oldestS float6
 	sp.SetCondition(c)
 	c.Reason = "queue " + c.Reason
 	n.Status.SetCondition(c)
+	sp.Source, n.Status.Source = httpapi.SourceQueue, httpapi.SourceQueue
 }
 
 // newShopsNetwork returns a healthy network with n shops that send sales and collect prices. The member

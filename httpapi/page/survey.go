@@ -120,7 +120,6 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 	s.sites = newSiteRows(network.Sites(), table, s.at)
 	for i, n := range s.nodes {
 		if n.Error == "" {
-			s.nodes[i].InferCodes()
 			s.lastSeen[n.id()] = seenReport{s.nodes[i], s.at}
 			continue
 		}

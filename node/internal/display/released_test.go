@@ -43,12 +43,10 @@ func TestCollectorThatLostItsIDIsNotNamedAfterTheOwner(t *testing.T) {
 	const text = "collector prices-e87b: not registered"
 	for node, want := range map[string]string{"shop-4": "prices on shop-4", "shop-5": ""} {
 		current := spool.Stuck(spool.CodeUnregistered, message.Format("collector %s: not registered", message.Inbox("prices-e87b")), "")
-		for _, c := range []spool.Condition{spool.Stuck("", text, ""), current.At(message.Place{Node: node})} {
-			spools := []httpapi.Spool{{Kind: httpapi.KindInbox, Name: "prices-e87b"}}
-			spools[0].SetCondition(c)
-			if viewAt("hq").Of(node).NamedSpools(spools); spools[0].CollectorName != want || (spools[0].Reason == text) != (want == "") {
-				t.Errorf("%s: got %+v", node, spools[0])
-			}
+		spools := []httpapi.Spool{{Kind: httpapi.KindInbox, Name: "prices-e87b"}}
+		spools[0].SetCondition(current.At(message.Place{Node: node}))
+		if viewAt("hq").Of(node).NamedSpools(spools); spools[0].CollectorName != want || (spools[0].Reason == text) != (want == "") {
+			t.Errorf("%s: got %+v", node, spools[0])
 		}
 	}
 }
@@ -60,7 +58,7 @@ func TestTargetKeepsANameThatOnlyItsNodeKnows(t *testing.T) {
 	}
 }
 
-func TestRemediesOfReleasedNodesSayWhereTheyRun(t *testing.T) {
+func TestOnlyQueueCommandsOfReleasedNodesAreRewritten(t *testing.T) {
 	const drop = "run `bucket-relay queue drop prices@p1`"
 	hq := viewAt("hq")
 	managed, unmanaged := hq.OfSite(httpapi.Site{Name: "shop-1", Managed: httpapi.ManagedAll}), hq.OfSite(httpapi.Site{Name: "shop-1"})
@@ -68,17 +66,18 @@ func TestRemediesOfReleasedNodesSayWhereTheyRun(t *testing.T) {
 		view         View
 		remedy, want string
 	}{
-		{hq.Of("hq-2"), drop, "run `bucket-relay queue drop prices@shop-2` on hq-2"},
+		{hq.Of("hq-2"), drop, "run `bucket-relay queue drop prices@p1` on hq-2"},
 		{managed, drop, "run `bucket-relay queue drop prices@shop-2 --site shop-1`"},
 		{unmanaged, drop, drop + " on shop-1"},
-		{managed, "run `bucket-relay queue move prices@prices-e87b`", "run `bucket-relay queue move prices@shop-4` on shop-1"},
-		{managed, "`bucket-relay dead ls` shows the reasons", "on shop-1: `bucket-relay dead ls` shows the reasons"},
+		{managed, "run `bucket-relay queue move prices@prices-e87b`", "run `bucket-relay queue move prices@prices-e87b` on shop-1"},
+		{managed, "run `bucket-relay queue drop prices@p1 --site shop-1`", "run `bucket-relay queue drop prices@p1 --site shop-1`"},
+		{managed, "`bucket-relay dead ls` shows the reasons", "`bucket-relay dead ls` shows the reasons"},
 		{managed, "run `bucket-relay drain COLLECTOR --undo`", "run `bucket-relay drain COLLECTOR --undo`"},
 		{managed, "on the collector's node, `bucket-relay dead ls`", "on the collector's node, `bucket-relay dead ls`"},
 		{managed, "run `bucket-relay invite shop-1 --replace` on a member", "run `bucket-relay invite shop-1 --replace` on a member"},
 	} {
 		got := c.view.Condition(spool.Stuck("", "collector p1 is not registered", c.remedy))
-		if again := c.view.Condition(got); got.Remedy != c.want || again.Remedy != c.want || got.Reason != "collector prices on shop-2 is not registered" {
+		if again := c.view.Condition(got); got.Remedy != c.want || again.Remedy != c.want || got.Reason != "collector p1 is not registered" {
 			t.Errorf("got %q, %q and then %q; want %q", got.Reason, got.Remedy, again.Remedy, c.want)
 		}
 	}

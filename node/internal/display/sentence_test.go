@@ -41,7 +41,7 @@ func TestErrorIsRenderedForItsReader(t *testing.T) {
 		// A site cannot pass for a member.
 		{message.Format("see %s", message.Run("spools")), message.Place{Node: "hq", Member: true, Service: true}, fromSite, "see `bucket-relay spools` on shop-1"},
 		// Version 0.6.0 and older send only words.
-		{message.Of("`bucket-relay spools` and `bucket-relay queue ls` show the names"), site, fromSite, "`bucket-relay spools` on shop-1 and `bucket-relay queue ls --site shop-1` show the names"},
+		{message.Of("`bucket-relay spools` and `bucket-relay queue ls` show the names"), site, fromSite, "`bucket-relay spools` and `bucket-relay queue ls` show the names"},
 	} {
 		p := sent(t, c.text, c.origin)
 		p.Render(c.reader)

@@ -61,6 +61,13 @@ func (v View) Names() httpapi.CollectorNames {
 	return v.viewer.Names()
 }
 
+func (v View) table() fsm.Table {
+	if v.viewer.Table == nil {
+		return fsm.Table{}
+	}
+	return v.viewer.Table()
+}
+
 // Text renders a text of this node.
 func (v View) Text(t message.Text) string { return v.viewer.Place.Text(t) }
 
@@ -91,7 +98,7 @@ const maxGrowth = 4
 // Sentence renders an error message, a warning or a line of a reload's result. It implements httpapi.Renderer.
 func (v View) Sentence(sentence string, d message.Detail) (string, message.Detail) {
 	if v.source.name != "" && d.Node == "" {
-		d = v.releasedSentence(sentence)
+		return sentence, message.Detail{} // it has no structure
 	}
 	if v.source.isSite {
 		d = v.source.ofSite(*httpapi.BoundedDetail(&message.Detail{Reason: d.Reason, Windows: d.Windows}))

@@ -59,7 +59,6 @@ func (o *Overview) NameQueues(node string, queues []httpapi.Queue) {
 }
 
 func render(view display.View, report *page.NodeReport) {
-	report.InferCodes() // before the text changes
 	view.Status(&report.Status)
 	view.NamedSpools(report.Spools)
 	view.Queues(report.Queues)
