@@ -3,12 +3,17 @@
 // [Receipt] of a file, and the errors that determine what a sender does next. It does no I/O.
 //
 // Outboxes and inboxes are ordinary directories. The relay keeps its own data in their
-// subdirectory .relay. The main subpackages are:
+// subdirectory .relay. The subpackages are:
 //
-//	spool/outbox  the directory in which a service puts files to send
-//	spool/inbox   the directory in which a service finds received files
-//	spool/disk    file system access for both
-//	spool/bucket  writes entries into an outbox, one file per time slice
+//	spool/outbox    the directory in which a service puts files to send
+//	spool/inbox     the directory in which a service finds received files
+//	spool/disk      file system access for both
+//	spool/copydir   sends the files of a directory that it only reads
+//	spool/bucket    writes entries into an outbox, one file per time slice
+//	spool/sidecar   the commands each and fetch, which run beside the node
+//	spool/message   reasons and remedies as data
+//	spool/retry     the delays of every retry loop
+//	spool/longlock  a lock whose holder may wait for a timeout or the network
 //
 // An item is a file together with its id and metadata. The id consists of the UUID of the outbox,
 // an epoch and a sequence number (seq). The epoch is a random 64-bit number that is chosen each

@@ -9,5 +9,13 @@
 //
 // On Windows, [FromNTFS] hides what it can of the differences, and [HasWindowsRules] reveals the rest.
 //
+// The subpackages are:
+//
+//	mount     finds mount points, and detects that a path leads to another disk
+//	perm      reads, tests and changes owners and permissions
+//	safepath  lets root work in directories that other users can change
+//	userdb    finds users and groups
+//	disktest  simulates errors, kills and power cuts for tests
+//
 // The package does not depend on the names, ids or layout of a spool.
 package disk
