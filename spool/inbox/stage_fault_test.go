@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -221,6 +222,54 @@ func TestUnavailableInboxRejectsAnUploadInFlight(t *testing.T) {
 	_, err := s.Publish()
 	wantErr(t, "publish", err, spool.ErrUnavailable)
 	want(t, "files", files(t, dir), "")
+}
+
+func TestWrongDigestAnnouncedAfterTheContentIsRejected(t *testing.T) {
+	dir := disktest.MemDir(t)
+	s := mustBegin(t, mustInbox(t, dir), spool.Arrival{Key: testID(1), Name: "a", Size: 3})
+	mustFill(t, s, "one")
+	s.Announce(spool.Digest{1})
+	_, err := s.Publish()
+	wantErr(t, "publish", err, spool.ErrDigest)
+	want(t, "files", files(t, dir), "")
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+}
+
+// The stage file has the announced size and digest, so only the failed write reveals the excess.
+func TestExcessAfterTheCompleteContentIsRejected(t *testing.T) {
+	dir := disktest.MemDir(t)
+	s := mustBegin(t, mustInbox(t, dir), arrival(testID(1), "a", "one"))
+	mustFill(t, s, "one")
+	_, err := s.Write([]byte("more"))
+	wantErr(t, "write", err, spool.ErrTooLarge)
+	_, err = s.Publish()
+	wantErr(t, "publish", err, spool.ErrTooLarge)
+	want(t, "files", files(t, dir), "")
+}
+
+func TestOutcomeOfALateNameConflictSurvivesAPowerCut(t *testing.T) {
+	for policy, outcome := range map[Conflict]struct {
+		err   error
+		files string
+	}{
+		ConflictSuffix:  {nil, "a=theirs a~2=ours"},
+		ConflictReplace: {nil, "a=ours"},
+		ConflictReject:  {spool.ErrNameTaken, "a=theirs"},
+	} {
+		t.Run(string(policy), func(t *testing.T) {
+			dir, fd := disktest.MemDir(t), disktest.New(t)
+			in := mustFaultInbox(t, dir, fd, func(c *Config) { c.OnConflict = policy })
+			s := mustBegin(t, in, arrival(testID(1), "a", "ours"))
+			mustFill(t, s, "ours")
+			mustWrite(t, filepath.Join(dir, "a"), "theirs")
+			_, err := s.Publish()
+			wantErr(t, "publish", err, outcome.err)
+			in = mustReopenAfterPowerCut(t, in, fd)
+			want(t, "files", files(t, dir), outcome.files)
+			p, _ := in.Progress(testID(1)) // fails for an unknown item
+			want(t, "has a receipt", p.Receipt != nil, outcome.err == nil)
+		})
+	}
 }
 
 func mustReopenAfterPowerCut(t *testing.T, in *Inbox, fd *disktest.Disk) *Inbox {

@@ -60,6 +60,17 @@ func TestFileInAReleasedSpareIsPublishedOnce(t *testing.T) {
 	}
 }
 
+// A restore may bring back the row of an unpublished file without its spare.
+func TestWriteAheadRowThatReturnsAfterRecoveryIsIgnored(t *testing.T) {
+	dir := mustUnpackSpareState(t, "filled")
+	path := filepath.Join(dir, relayDir, stageDir, aheadName)
+	text, err := os.ReadFile(path)
+	wantErr(t, "read", err, nil)
+	mustClose(t, mustInbox(t, dir))
+	mustWrite(t, path, string(text))
+	wantPublishedOnce(t, dir, false)
+}
+
 // recoveryOps returns the disk operations with which an inbox in one of the spareStates is opened.
 func recoveryOps(t *testing.T, state string) []disktest.Op {
 	t.Helper()
