@@ -9,4 +9,6 @@
 //	manifest.json   the [Manifest], with the owner and permissions of each path
 //	network.snap    the table, as from 'bucket-relay snapshot save'
 //	files/PATH      the content of each file in the manifest
+//
+// Subpackage restore returns a network to the state in a snapshot, and lets a new member continue a lost network.
 package backup

@@ -18,5 +18,6 @@
 // [Inspect] reads a configured node, whose directories can be added, changed or closed. Like a plan, that results
 // in a [Change], which does all writes and can undo them.
 //
-// The package opens no connections and starts no node.
+// The package opens no connections and starts no node. Subpackage launch does both for init and join.
+// Subpackage instance installs each and fetch as services, and rotation changes the file of network keys.
 package setup
