@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -18,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // This file counts and reports the files in closed and orphaned directories. A producer may keep writing, so an empty
@@ -25,22 +27,33 @@ import (
 
 var errCovered = errors.New("a mount hides the directory")
 
+// reuse says whether the configuration has another use for a closed or orphaned directory. If so, the visible files belong
+// to that use, and only the files that are queued in .relay are counted.
+type reuse int
+
+const (
+	notReused      reuse = iota
+	reusedByOutbox       // it is copied, or is an archive
+	reusedAsInbox        // its .relay also holds the inbox's ledger
+)
+
 // leftovers is one count of a closed or orphaned directory.
 type leftovers struct {
 	outbox.Leftovers
-	err      error // why the count has failed
-	isReused bool  // the directory has another use now, so only the files in its .relay were counted
-	isEnded  bool  // the directory was removed, or is in use again
+	err     error // why the count has failed
+	reuse   reuse
+	isEnded bool // the directory was removed, or is in use again
 }
 
-// countLeftovers counts the files of the closed and orphaned directories, and forgets the closed ones that have ended. An
-// orphaned directory stays in the list, so that it is drained or reported as missing when its outbox returns.
+// countLeftovers counts the files of the closed and orphaned directories, and forgets those that have ended. An orphaned
+// directory without another use stays in the list, so that it is drained or reported as missing when its outbox returns.
 func (ds *directories) countLeftovers() {
 	for _, d := range ds.in(stateClosed, stateOrphaned) {
 		next := ds.count(d)
 		ds.locked(func() { d.view = next })
 		isBusy := d.attempt != nil || d.watch != nil
-		if d.left.isEnded && d.state == stateClosed && !isBusy {
+		awaitsOutbox := d.state == stateOrphaned && (d.left.reuse == notReused || d.record.HadFiles)
+		if d.left.isEnded && !awaitsOutbox && !isBusy {
 			ds.forget(d)
 		}
 	}
@@ -49,12 +62,11 @@ func (ds *directories) countLeftovers() {
 // count returns the view of a directory with a new count. It waits at most diskguard.CheckWait.
 func (ds *directories) count(d *directory) view {
 	v := d.view
-	isInbox := ds.isInbox != nil && ds.isInbox(v.path)
-	if isInbox || v.record.ID == "" || !ds.ownsPath(d) {
+	if v.record.ID == "" || !ds.ownsPath(d) {
 		v.left = leftovers{isEnded: true}
 		return v
 	}
-	v.left = leftovers{isReused: slices.ContainsFunc(ds.cfg, v.isReusedBy)}
+	v.left = leftovers{reuse: ds.reuseOf(&v)}
 	counted := v // a task that hangs keeps this copy
 	open := ds.roles()
 	if !d.counting.Run(diskguard.CheckWait, func() { counted.count(ds.mounts.Host(), open) }) {
@@ -67,18 +79,45 @@ func (ds *directories) count(d *directory) view {
 	return counted
 }
 
+// reuseOf returns the use that accounts for the visible files of a directory. It does not access the disk.
+func (ds *directories) reuseOf(v *view) reuse {
+	if ds.isInbox != nil && ds.isInbox(v.path) {
+		return reusedAsInbox
+	}
+	if slices.ContainsFunc(ds.cfg, v.isReusedBy) {
+		return reusedByOutbox
+	}
+	return notReused
+}
+
 // isReusedBy reports whether an outbox accounts for the visible files of a directory. A copier sends the files that it
 // finds. An archive does not, so the directory must have had none.
 func (v *view) isReusedBy(c config.Uploader) bool {
-	isHere := func(path string) bool { return path != "" && (path == v.path || path == v.record.Origin.Path) }
-	return isHere(c.Copy) || (isHere(c.Archive) && !v.record.HadFiles)
+	resolved := cmp.Or(v.record.Origin.Path, v.path)
+	isHere := func(path string) bool { return path == v.path || path == resolved }
+	isCopied := isHere(c.Copy) || copiesSubdirectory(c, resolved)
+	return isCopied || (isHere(c.Archive) && !v.record.HadFiles)
+}
+
+// copiesSubdirectory reports whether the copier of an outbox descends to a path, which must have no symbolic links.
+func copiesSubdirectory(c config.Uploader, path string) bool {
+	if c.Copy == "" || !c.Subdirectories {
+		return false
+	}
+	name, err := filepath.Rel(c.Copy, path)
+	if err != nil || !filepath.IsLocal(name) {
+		return false
+	}
+	name = filepath.ToSlash(name)
+	isHidden := strings.Contains("/"+name, "/.")
+	return !isHidden && !intake.Ignores(c.Ignore, name, true)
 }
 
 // count reads the directory, and updates v.left and v.record.
 func (v *view) count(host *mount.View, open []*role) {
 	record, left := &v.record, &v.left
 	sent := record.selection()
-	sent.OnlyClaimed = left.isReused
+	sent.OnlyClaimed = left.reuse != notReused
 	if v.strays.Files > 0 && leadsElsewhere(v.path, v.strays.Place) {
 		left.err = errCovered
 		record.HadFiles = true
@@ -117,7 +156,7 @@ func (v *view) count(host *mount.View, open []*role) {
 	record.HadFiles = left.Files > 0
 	isOpenHere := func(r *role) bool { return r.outbox.SpoolID() == id && r.outbox.IsAt(v.path) } // through another path
 	isOutboxAgain := record.LastRun != run || slices.ContainsFunc(open, isOpenHere)
-	left.isEnded = isOutboxAgain || (left.isReused && left.Files == 0)
+	left.isEnded = isOutboxAgain || (sent.OnlyClaimed && left.Files == 0)
 }
 
 // checkMount returns an error if the directory's file system is not mounted, or if its path leads into another mount than
@@ -174,7 +213,12 @@ func (v *view) closedCondition(node *Config) spool.Condition {
 			message.Format("%s; to abandon the files, stop the node, delete the entry %q from %s and start the node",
 				reach, v.path, files))
 	}
-	if v.left.isReused { // an outbox at this path would remove the files that are meant to stay
+	if v.left.reuse == reusedAsInbox { // moving or removing .relay would take the ledger along
+		return spool.Stuck(spool.CodeUnclaimed, "it is an inbox now, so the outgoing files that are still queued in its .relay directory are not sent",
+			message.Format("to send them, close the inbox, move its unread files away, and open the directory again with %s; "+
+				"to abandon them, remove only queues, shared and the subdirectories of dead from %s", add, filepath.Join(v.path, ".relay")))
+	}
+	if v.left.reuse == reusedByOutbox { // an outbox at this path would remove the files that are meant to stay
 		return spool.Stuck(spool.CodeUnclaimed, "it is not an outbox any more, so the files that are still queued in its .relay directory are not sent",
 			message.Format("to send them, move %s into a new directory on the same disk, and open that directory with %s; to abandon them, remove .relay",
 				filepath.Join(v.path, ".relay"), add))

@@ -23,7 +23,7 @@ const (
 	stateAway                  // it was open, and its path is unusable now
 	stateDraining              // another directory has taken its path, and its remaining files are sent
 	stateWaiting               // like draining, but not open; each check tries to open it
-	stateOrphaned              // like waiting, but its outbox is not configured; its files are counted and reported
+	stateOrphaned              // like waiting, but its outbox is not configured, or it has another use; its files are counted
 )
 
 // isFormer reports whether another directory has taken the outbox's path.
@@ -188,7 +188,7 @@ func (ds *directories) followConfiguration() {
 			ds.enter(d, statePending, nil, diskguard.ErrOpening)
 		case d.state == statePending && !isConfigured:
 			ds.enter(d, stateClosed, nil, nil)
-		case d.state == stateOrphaned && isConfigured:
+		case d.state == stateOrphaned && isConfigured && ds.reuseOf(&d.view) == notReused: // draining removes the visible files
 			ds.enter(d, stateWaiting, nil, nil)
 		case d.state == stateWaiting && !isConfigured:
 			ds.orphan(d)

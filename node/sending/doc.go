@@ -27,8 +27,10 @@
 // directory (package copydir). The files of a closed or orphaned directory are only counted and reported. Stray files,
 // which are underneath the mount of an outbox, belong to its record and do not change its state.
 //
-// The node forgets a draining directory when it is empty, and a closed one when it is removed or has another use. If a
-// closed outbox is copied, only the files that are still queued in its .relay keep it in the report.
+// The node forgets a draining directory when it is empty, and a closed one when it is removed. A closed or orphaned
+// directory may get another use: as an inbox, as an archive, or as a part of a copied tree. It is then not drained, and
+// is forgotten as soon as no files are queued in its .relay.
 //
-// Package delivery decides what to send, and package spool/outbox keeps the files on disk.
+// Subpackage delivery decides what to send, and httplink connects it to the collectors. Package spool/outbox keeps the
+// files on disk.
 package sending

@@ -96,14 +96,16 @@ func (o *Outboxes) drop(d *directory) []message.Text {
 		r.log.Warn("cannot close the outbox cleanly", "err", err)
 	}
 	st, _ := r.stats()
+	files := st.Unclaimed + st.Claimed + st.Dead - countIntended(st)
 	if d.state == stateDraining {
 		o.postpone(d)
 	} else {
+		o.dirs.locked(func() { d.record.HadFiles = files+st.Retained > 0 }) // the first count may fail
 		o.dirs.enter(d, stateClosed, nil, nil)
 		r.closeWithin(o.life, replacedCloseTime)
 	}
 	var warnings []message.Text
-	if files := st.Unclaimed + st.Claimed + st.Dead - countIntended(st); files > 0 {
+	if files > 0 {
 		r.log.Warn("outbox was removed from the configuration but still has unsent files", "path", path, "files", files)
 		warnings = append(warnings, message.Format("unsent files that stay in %s until it is configured as an outbox again: %d", cmp.Or(r.cfg.Copy, path), files))
 	}
