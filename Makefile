@@ -143,6 +143,7 @@ containers: ## test the demo in containers: kills, partitions, address changes a
 tidy: ## format the code and tidy go.mod
 	gofmt -w $$(go list -f '{{.Dir}}' ./...) .ci
 	go mod tidy
+	go -C cmd/bucket-compare mod tidy
 
 .PHONY: clean
 clean: ## remove the build output

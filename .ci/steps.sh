@@ -1,15 +1,22 @@
 # Functions that run and time the steps of .ci/run.
 
 timings=()
-running=
+failed=()
 
-step() { # step NAME COMMAND…
-  local name=$1 start=$SECONDS
+# step NAME COMMAND… runs the command in a subshell, and records its duration and any failure.
+step() {
+  local name=$1 start=$SECONDS status
   shift
   printf '\n=== %s\n' "$name"
-  running=$name
-  "$@"
-  running=
+  # Inside a condition, bash would ignore the failure of every command but the last.
+  set +e
+  (
+    set -e
+    "$@"
+  )
+  status=$?
+  set -e
+  ((status == 0)) || failed+=("$name")
   timings+=("$(printf '%5ds  %s' $((SECONDS - start)) "$name")")
 }
 
@@ -19,35 +26,25 @@ print_timings() {
   printf '%5ds  in total\n' "$SECONDS"
 }
 
-# Most tests spend much of their time waiting. Jobs that have no timeouts therefore run beside
-# them, with the lowest priority. `await` prints a job's output and returns its exit code.
-declare -A job_pid job_log
-trap finish EXIT
-
-finish() {
-  local status=$? pid
-  for pid in "${job_pid[@]}"; do kill -- "-$pid" || true; done
-  if ((status != 0)) && [[ -n $running ]]; then
-    print_timings
-    echo "run: the step \"$running\" failed" >&2
-  fi
+exit_if_failed() {
+  ((${#failed[@]} > 0)) || return 0
+  print_timings
+  printf 'run: the step "%s" failed\n' "${failed[@]}" >&2
+  exit 1
 }
 
-background() { # background JOB COMMAND…
-  local job=$1
-  shift
-  job_log[$job]=$(mktemp)
+# background COMMAND… runs a command with the lowest priority, and ignores its result. It uses the time
+# that tests spend waiting.
+background() {
   set -m # gives the job its own process group, which the trap ends
-  (renice -n 19 -p "$BASHPID" >/dev/null && "$@") </dev/null &>"${job_log[$job]}" &
+  (renice -n 19 -p "$BASHPID" && "$@") </dev/null &>/dev/null &
   set +m
-  job_pid[$job]=$!
 }
 
-await() { # await JOB
-  local status=0
-  wait "${job_pid[$1]}" || status=$?
-  unset "job_pid[$1]"
-  cat "${job_log[$1]}"
-  rm "${job_log[$1]}"
-  return "$status"
+end_background() {
+  local pid
+  for pid in $(jobs -rp); do kill -- "-$pid" || true; done
 }
+
+trap end_background EXIT
+trap 'exit 130' INT

@@ -2,6 +2,7 @@ package main
 
 import (
 	_ "embed"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -49,7 +50,7 @@ func (g gap) String() string {
 		failed:    "failed",
 		skipped:   fmt.Sprintf("was skipped: %q; install what it needs, or list the reason in .ci/tests/skips.txt", g.reason),
 		sampled:   "ran only sampled; it needs the full pass",
-		disturbed: "declares the measured tier too late; call tier.Measured before anything that can skip, in a file without the tag root",
+		disturbed: "declares the measured tier too late; call tier.Measured before anything that can skip, without tier.Gate and the tag root",
 	}[g.kind]
 }
 
@@ -81,7 +82,7 @@ func (rec *record) gapsOf(t sourceTest) []gap {
 	return gaps
 }
 
-// check fails unless every test has passed in its full form. It ends with go test's lines for the packages.
+// check fails unless every test has passed in its full form.
 func (r *runner) check(rec *record) error {
 	var incomplete, elsewhere int
 	for _, t := range r.tests {
@@ -101,6 +102,27 @@ func (r *runner) check(rec *record) error {
 		return fmt.Errorf("%s did not pass completely", count(incomplete, "test"))
 	}
 	fmt.Fprintf(r.out, "All %d tests for this system passed in their full form, or were skipped for a listed reason.\n", len(r.tests)-elsewhere)
+	return nil
+}
+
+// checkGate fails unless the gate pass has completed each of its tests. Otherwise a missing program would
+// shorten the gate in silence.
+func (r *runner) checkGate(results *passResults) error {
+	rec := &record{passes: map[pass]*passResults{quickPass: newPassResults(), gatePass: results}}
+	var errs []error
+	for _, t := range r.tests {
+		if !t.inGate {
+			continue
+		}
+		for _, g := range rec.gapsOf(t) {
+			errs = append(errs, errors.New(g.String()))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// passed prints go test's line for each package that has passed.
+func (r *runner) passed(rec *record) error {
 	for _, p := range allPasses {
 		if results := rec.passes[p]; results != nil && len(results.okLines) > 0 {
 			fmt.Fprintf(r.out, "# %s pass\n%s", p, strings.Join(results.okLines, ""))

@@ -61,16 +61,32 @@ func (r *runner) execute(ctx context.Context, p pass, pl plan) error {
 	if len(results.tests) == 0 && len(pl.commands) > 0 && errors.Join(errs...) == nil {
 		return errors.New("no test ran; check TESTFLAGS")
 	}
-	return r.failure(p, results, errors.Join(errs...))
+	if err := r.failure(p, results, errors.Join(errs...)); err != nil {
+		return err
+	}
+	if p == gatePass {
+		return r.checkGate(results)
+	}
+	return nil
 }
 
 // failure returns the error of a failed pass, with a command that repeats each failed test. It returns nil
 // if go test succeeded and no test failed. A TestMain can hide a failure from go test.
 func (r *runner) failure(p pass, results *passResults, cause error) error {
-	const full = "BUCKET_RELAY_FULL=1 .ci/with-programs go test"
+	const (
+		full = "BUCKET_RELAY_FULL=1 .ci/with-programs go test"
+		root = "sudo " + full + " -tags root"
+		race = "go test -race -cpu 1"
+	)
 	prefix := map[pass]string{
-		quickPass: "go test", fullPass: full, measuredPass: full, rootPass: "sudo " + full + " -tags root", racePass: "go test -race -cpu 1",
-		winePass: "go test -tags wine",
+		quickPass:    "go test",
+		fullPass:     full,
+		measuredPass: full,
+		gatePass:     root,
+		rootPass:     root,
+		coreRacePass: race,
+		racePass:     race,
+		winePass:     "go test -tags wine",
 	}[p]
 	var lines strings.Builder
 	for _, t := range r.tests {

@@ -6,16 +6,19 @@
 // These steps are passes. Each saves the output of go test -json in dist/tests/STEP.json.
 //
 //	quick     runs all tests in the quick tier, and deletes earlier results
+//	gate      runs the tests that call tier.Gate, in their full form; it fails if one is skipped
 //	full      runs each test that the quick pass skipped or sampled, in its full form
 //	measured  runs the measured tier, one package at a time
 //	root      runs the tests in files with the build tag root
 //	wine      runs the tests in files with the build tag wine
 //	race      runs the quick and full tiers under the race detector, sampled and in random order
+//	race-core does the same for the concurrent core only
 //
 // These steps read the saved results, and run no test.
 //
 //	summary   says which tests have not run in their full form
 //	slowest   lists the slowest packages and tests
+//	passed    prints go test's line for each package
 //	check     fails if a test ran in no pass, ran only sampled, or was skipped for a reason not in skips.txt
 //
 // Package node/nodetest/tier explains how a test declares its tier.
@@ -39,13 +42,14 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, r, steps)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "tests:", err)
 		os.Exit(1)
 	}
 }
 
-const usage = "the steps are quick, full, measured, root, wine, race, summary, slowest and check"
+const usage = "the steps are quick, gate, full, measured, root, wine, race, race-core, summary, slowest, passed and check"
 
 var filterFlag = regexp.MustCompile(`^--?(test\.)?(run|skip)(=|$)`)
 
@@ -55,7 +59,7 @@ func run(ctx context.Context, r *runner, steps []string) (err error) {
 	}
 	// Later passes select their tests by what the quick pass has seen, and with a -run of their own.
 	selects := func(step string) bool {
-		return slices.Contains([]pass{fullPass, measuredPass, rootPass, winePass}, pass(step))
+		return slices.Contains([]pass{gatePass, fullPass, measuredPass, rootPass, winePass}, pass(step))
 	}
 	if slices.ContainsFunc(steps, selects) && slices.ContainsFunc(r.flags, filterFlag.MatchString) {
 		return errors.New("-run and -skip work only with make test and make race; to run some tests in full, " +
@@ -73,11 +77,10 @@ func run(ctx context.Context, r *runner, steps []string) (err error) {
 }
 
 func runStep(ctx context.Context, r *runner, step string) error {
-	switch p := pass(step); p {
-	case quickPass, fullPass, measuredPass, rootPass, winePass, racePass:
+	if p := pass(step); slices.Contains(allPasses, p) {
 		return r.runPass(ctx, p)
 	}
-	report, ok := map[string]func(*record) error{"summary": r.summary, "slowest": r.slowest, "check": r.check}[step]
+	report, ok := map[string]func(*record) error{"summary": r.summary, "slowest": r.slowest, "passed": r.passed, "check": r.check}[step]
 	if !ok {
 		return fmt.Errorf("unknown step %q; %s", step, usage)
 	}

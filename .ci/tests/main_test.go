@@ -108,7 +108,7 @@ func TestEachTestRunsOnceInItsFullForm(t *testing.T) {
 	m.wantRan("TestSweep/part[1] TestSlow[] TestSlowPart/part[]")
 	m.want("check", false, "TestSlowTimed was skipped", "1 test did not pass")
 
-	m.want("measured check slowest", true, "All 6 tests", "# measured pass ok m/a", "full m/a TestSweep")
+	m.want("measured check passed slowest", true, "All 6 tests", "# measured pass ok m/a", "full m/a TestSweep")
 	m.wantRan("TestSlowTimed[]")
 
 	m.want("quick check", false, "4 tests did not pass") // the other passes are out of date
@@ -142,6 +142,24 @@ func TestWineTestsRunOnlyInTheirOwnPass(t *testing.T) {
 	m.wantRan("TestQuick[]")
 	m.want("wine check", true, "All 2 tests")
 	m.wantRan("TestWine[]")
+}
+
+func TestGateRunsOnlyItsTestsAndAcceptsNoSkip(t *testing.T) {
+	m := newModule(t)
+	m.writeTests(`
+		func TestSlow(t *testing.T) { tier.Full(t); ran(t) }
+		func TestInGate(t *testing.T) { tier.Full(t); tier.Gate(t); ran(t, tier.Sample(t, 7, 1)) }`)
+	m.write("a/root_test.go", "//go:build root\n\n"+`package a
+		import ("testing"; "m/tier")
+		func TestRoot(t *testing.T) { ran(t) }
+		func TestRootInGate(t *testing.T) { tier.Gate(t); ran(t) }`)
+	m.want("quick gate summary", true, "2 tests passed.", "1 in the full tier", "1 in the root tier")
+	m.wantRan("TestInGate[1] TestRootInGate[]")
+
+	m.writeTests(`
+		func TestInGate(t *testing.T) { tier.Gate(t); t.Skip("needs a tool") }
+		func TestTimed(t *testing.T) { tier.Measured(t); tier.Gate(t) }`)
+	m.want("gate", false, `TestInGate was skipped: "needs a tool"`, "TestTimed declares the measured tier")
 }
 
 func TestFailuresShowOnlyTheirOwnOutput(t *testing.T) {

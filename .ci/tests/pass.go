@@ -21,14 +21,27 @@ type pass string
 
 const (
 	quickPass    pass = "quick"
+	gatePass     pass = "gate"
 	fullPass     pass = "full"
 	measuredPass pass = "measured"
 	rootPass     pass = "root"
 	winePass     pass = "wine"
 	racePass     pass = "race"
+	coreRacePass pass = "race-core"
 )
 
-var allPasses = []pass{quickPass, fullPass, measuredPass, rootPass, winePass, racePass}
+var allPasses = []pass{quickPass, gatePass, fullPass, measuredPass, rootPass, winePass, coreRacePass, racePass}
+
+// detectsRaces reports whether p runs under the race detector.
+func (p pass) detectsRaces() bool { return p == racePass || p == coreRacePass }
+
+// concurrentCore lists the packages whose goroutines share the files, the table or the connections of a node.
+var concurrentCore = []string{
+	"./node", "./node/sending", "./node/sending/delivery", "./node/receiving",
+	"./node/network", "./node/network/consensus", "./node/network/fleet", "./node/network/site", "./membership",
+	"./spool/outbox", "./spool/outbox/intake", "./spool/inbox", "./spool/copydir",
+	"./httpapi/transfer", "./httpapi/dial", "./httpapi/dial/tunnel",
+}
 
 // runner performs the steps.
 type runner struct {
@@ -65,7 +78,7 @@ func (r *runner) runPass(ctx context.Context, p pass) error {
 	if err != nil {
 		return err
 	}
-	if p != racePass { // its tests build their own binaries, with the detector
+	if !p.detectsRaces() { // its tests build their own binaries, with the detector
 		env, err := r.buildBinaries(ctx)
 		if err != nil {
 			return err
@@ -81,16 +94,24 @@ func (r *runner) plan(p pass) (plan, error) {
 	switch p {
 	case quickPass:
 		return everything, nil
-	case racePass:
+	case racePass, coreRacePass:
+		if p == coreRacePass {
+			everything.commands = [][]string{concurrentCore}
+		}
 		// By default, every process under the detector sleeps for a second before it exits.
 		everything.env = append(everything.env, "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0")
 		// Timers of testing/synctest crash the detector on two processors (golang/go#78156).
 		everything.flags = append(everything.flags, "-race", "-cpu", "1", "-shuffle", "on")
 		return everything, nil
-	case rootPass:
+	case rootPass, gatePass:
 		// The packages share the loop devices. The system tests limit themselves; see harness_slots_root_test.go.
 		selected.flags = append(selected.flags, "-tags", "root", "-parallel", "256")
-		selected.commands = selectTests(r.tests, func(t sourceTest) bool { return t.constraint == rootBuild })
+		selected.commands = selectTests(r.tests, func(t sourceTest) bool {
+			if p == gatePass {
+				return t.inGate
+			}
+			return t.constraint == rootBuild
+		})
 		return selected, nil
 	case winePass:
 		selected.flags = append(selected.flags, "-tags", "wine")

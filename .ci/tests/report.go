@@ -29,9 +29,9 @@ func (r *runner) summary(rec *record) error {
 		fmt.Fprintf(w, "%6d\t%s\n", len(ids), strings.Replace(line, example, ids[0].String(), 1))
 	}
 	if rec.passes[racePass] == nil {
-		fmt.Fprint(w, "\tthe race detector\tmake race\n")
+		fmt.Fprint(w, "\tthe race detector on all packages\tmake race\n")
 	}
-	fmt.Fprint(w, "\tlint, fuzzing, containers and packages\tsudo .ci/run\n")
+	fmt.Fprint(w, "\tthe suites that are not Go tests\t.ci/run --help\n")
 	return w.Flush()
 }
 

@@ -152,11 +152,11 @@ func loadRecord(dir string) (*record, error) {
 	return rec, nil
 }
 
-// resultsOf returns the results of a test, in the order of the passes. The race pass does not count,
-// because it runs only samples.
+// resultsOf returns the results of a test, in the order of the passes. The race passes do not count,
+// because they run only samples.
 func (rec *record) resultsOf(id testID) (all []*result) {
 	for _, p := range allPasses {
-		if results := rec.passes[p]; p != racePass && results != nil && results.tests[id] != nil {
+		if results := rec.passes[p]; !p.detectsRaces() && results != nil && results.tests[id] != nil {
 			all = append(all, results.tests[id])
 		}
 	}

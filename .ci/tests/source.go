@@ -7,6 +7,7 @@ import (
 	"go/doc"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path"
@@ -46,6 +47,7 @@ type sourceTest struct {
 	testID
 	dir        string // relative to the root, as an argument for go test
 	constraint constraint
+	inGate     bool // the test calls tier.Gate
 }
 
 var (
@@ -71,32 +73,42 @@ func findTests(root string) ([]sourceTest, error) {
 		case entry.IsDir() || !strings.HasSuffix(file, "_test.go"):
 			return nil
 		}
-		names, err := testsInFile(filepath.Join(root, file))
+		found, err := testsInFile(filepath.Join(root, file))
 		dir, c := path.Dir(file), constraintOf(filepath.Join(root, file))
-		for _, name := range names {
-			tests = append(tests, sourceTest{testID{path.Join(string(module[1]), dir), name}, "./" + dir, c})
+		for _, t := range found {
+			t.pkg = path.Join(string(module[1]), dir)
+			t.dir = "./" + dir
+			t.constraint = c
+			tests = append(tests, t)
 		}
 		return err
 	})
 	return tests, err
 }
 
-func testsInFile(file string) ([]string, error) {
+// testsInFile returns the tests of a file, without their location.
+func testsInFile(file string) ([]sourceTest, error) {
 	parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution|parser.ParseComments)
 	if err != nil {
 		return nil, err
 	}
-	var names []string
+	var tests []sourceTest
 	for _, decl := range parsed.Decls {
 		if f, ok := decl.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name != "TestMain" && testName.MatchString(f.Name.Name) {
-			names = append(names, f.Name.Name)
+			inGate := slices.ContainsFunc(f.Body.List, callsGate)
+			tests = append(tests, sourceTest{testID: testID{name: f.Name.Name}, inGate: inGate})
 		}
 	}
 	// go test only compiles an example without an output comment, so the step check reports it.
 	for _, example := range doc.Examples(parsed) {
-		names = append(names, "Example"+example.Name)
+		tests = append(tests, sourceTest{testID: testID{name: "Example" + example.Name}})
 	}
-	return names, nil
+	return tests, nil
+}
+
+func callsGate(s ast.Stmt) bool {
+	call, ok := s.(*ast.ExprStmt)
+	return ok && strings.HasPrefix(types.ExprString(call.X), "tier.Gate(")
 }
 
 func constraintOf(file string) constraint {

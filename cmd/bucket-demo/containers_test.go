@@ -31,6 +31,7 @@ const containersVar = "BUCKET_DEMO_CONTAINERS"
 // accepted report is in the warehouse. Only the loss of a node's volumes may repeat a report.
 func TestContainersLoseNothing(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	tier.NoRace(t)
 	c := startContainers(t)
 	nodes := []string{"n1", "n2", "n3"}

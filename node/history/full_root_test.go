@@ -10,10 +10,13 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The latest events are kept, each once.
 func TestFullDiskDropsTheOldestEvents(t *testing.T) {
+	tier.Gate(t)
 	dir := mustMountSmall(t)
 	l, _ := mustOpen(t, filepath.Join(dir, "history"), 1<<20)
 	add := func(name string) {
@@ -39,6 +42,7 @@ func TestFullDiskDropsTheOldestEvents(t *testing.T) {
 // Another program takes every block that the history frees, as happens while the blocks that ext4
 // reserves for root are in use. Removing further segments would then only erase the history.
 func TestFullDiskDoesNotEraseTheHistory(t *testing.T) {
+	tier.Gate(t)
 	dir := mustMountSmall(t)
 	var filler *os.File
 	fill := func(c *Config) {

@@ -217,6 +217,7 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 // A writer that keeps writing does not delay the exit. The command reports the unwritten input and
 // does not write the truncated last line.
 func TestBucketEndsSoonAfterASignal(t *testing.T) {
+	tier.Full(t)
 	// The test is serial, because other tests in this process would delay its writer.
 	for range 5 {
 		if signalBucketDuringInput(t) {

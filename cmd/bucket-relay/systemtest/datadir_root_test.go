@@ -11,11 +11,13 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Every kind of node restarts and delivers while data_dir has neither bytes nor inodes left. The members
 // and client nodes also have a new collector, whose id and port cannot be saved yet.
 func TestStartOnAFullDataDir(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	t.Parallel()
 	for _, kind := range []string{"static", "member", "client"} {

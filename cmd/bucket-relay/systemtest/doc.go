@@ -53,6 +53,7 @@
 //     and replaces each sample by its full form. BUCKET_RELAY_SEED repeats the random choices of a logged seed.
 //   - tier.Measured marks the tests that enforce a limit on time or cost. They need an idle machine.
 //   - The build tag root adds the tests that mount file systems and create network namespaces.
+//   - tier.Gate adds a full or root test to CI's gate.
 //
 // Some full tests are skipped unless a variable names the programs that they run:
 //

@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The disk of data_dir loses power, and with it the history's latest events. Every published file must be
 // listed or lie in a reported gap, and the files after the restart must be listed.
 func TestPowerCutLeavesNoUnreportedGap(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	busySlots.parallel(t)
 	r := newPowerCutRun(t, "safe", "safe")

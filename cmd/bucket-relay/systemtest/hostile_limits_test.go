@@ -19,6 +19,7 @@ import (
 
 // Clients that only tie up connections must not keep the collector from accepting valid files.
 func TestMisbehavingClientsDoNotBlockUploads(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in := w.inbox("in", "c")

@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
 func TestPowerCutDuringAPatchLeavesAWholeVersion(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	t.Parallel()
 	for _, point := range patchCrashPoints {
@@ -29,6 +31,7 @@ func TestPowerCutDuringAPatchLeavesAWholeVersion(t *testing.T) {
 }
 
 func TestFullDiskGivesUpPreviousVersions(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	t.Parallel()
 	r := newVersionRun(t, asSlowLink)

@@ -10,12 +10,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A consumer takes the files as soon as they appear. A file taken just before a power cut may be
 // published again, which only the consumer could prevent. No other file may be duplicated, and none
 // may be lost.
 func TestPowerCutWithConsumer(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	busySlots.parallel(t)
 	r := newPowerCutRun(t, "safe", "disk")

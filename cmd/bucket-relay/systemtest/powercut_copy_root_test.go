@@ -11,10 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The copied directory is on the disk that loses its power, so it is also unmounted and mounted again.
 func TestPowerCutWhileCopying(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	t.Parallel()
 	for _, point := range []string{"P1.listed", "P2.staged", "P3.recorded", "U0.claim-renamed", "P4.queued", "U6.removed"} {

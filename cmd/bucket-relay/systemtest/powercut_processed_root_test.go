@@ -13,12 +13,14 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The inbox has "acknowledge: processed", and neither the producer nor the consumer syncs. The power is cut
 // just after the sender has released some files, and then just after new files have entered the outbox.
 // Finally the inbox is lost, so that the retained copies are the only ones.
 func TestPowerCutUntilProcessed(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	t.Parallel()
 	for name, cut := range map[string]struct{ sender, collector bool }{

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // powerCutRun is a relay on disks whose power can be cut.
@@ -218,6 +219,7 @@ func (r *powerCutRun) checkOnce() {
 // The test cuts the power of one side at random moments while files flow, and restarts that side.
 // There is no consumer, so each file must finally be in the inbox exactly once.
 func TestPowerCutAtRandom(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	t.Parallel()
 	seed := seedOf(t)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // powerCutCase describes how to reach a crash point on a disk whose power can be cut.
@@ -76,6 +77,7 @@ var powerCutCases = map[string]powerCutCase{
 // The test kills a process at each crash point and cuts the power of its disk, which discards
 // everything that was not synced.
 func TestPowerCutAfterEveryStep(t *testing.T) {
+	tier.Gate(t)
 	needRoot(t)
 	t.Parallel()
 	checkPoints(t, maps.Keys(powerCutCases))

@@ -6,6 +6,8 @@
 //	root      mounts file systems or creates network namespaces; its file has the build tag root
 //	wine      runs Windows programs under Wine; its file has the build tag wine
 //
+// CI's gate runs the quick tier, and the tests of the full and root tiers that call [Gate].
+//
 // BUCKET_RELAY_FULL=1 selects a full run, which enables the full and measured tiers and replaces each [Sample]
 // by its full form.
 //
@@ -49,6 +51,10 @@ func Full(t testing.TB) {
 	t.Helper()
 	declare(t, FullTier, isFullRun() || UnderRace(), "set "+FullVar+"=1")
 }
+
+// Gate adds a test of the full or root tier to CI's gate, which every change must pass. It does not change the
+// test's tier. The program .ci/tests finds the call in the source, so the call must be a statement of the test function.
+func Gate(testing.TB) {}
 
 // Measured skips t except in a full run without the race detector. No other package is tested at the same
 // time. The test must not call t.Parallel unless it leaves the machine idle.

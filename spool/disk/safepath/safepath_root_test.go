@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 const alice, bob = 70001, 70002
@@ -27,6 +29,7 @@ func closed(c io.Closer, err error) error {
 }
 
 func TestRootFollowsOnlyLinksOfRootOrTheTargetsOwner(t *testing.T) {
+	tier.Gate(t)
 	operations := map[string]func() error{
 		"OpenDir":      func() error { return closed(OpenDir("link")) },
 		"OpenRoot":     func() error { return closed(OpenRoot("link")) },
@@ -67,6 +70,7 @@ func TestRootFollowsOnlyLinksOfRootOrTheTargetsOwner(t *testing.T) {
 }
 
 func TestRootCreatesNothingThroughAUsersDanglingLink(t *testing.T) {
+	tier.Gate(t)
 	t.Chdir(t.TempDir())
 	must(t, linkAs(alice, "missing", "link"))
 	_, isRejected := errors.AsType[*LinkError](closed(OpenFile("link", os.O_CREATE|os.O_WRONLY, 0o600)))
@@ -77,6 +81,7 @@ func TestRootCreatesNothingThroughAUsersDanglingLink(t *testing.T) {
 }
 
 func TestALinkThatAppearsDuringACallIsNotFollowed(t *testing.T) {
+	tier.Gate(t)
 	t.Chdir(t.TempDir())
 	must(t, os.Mkdir("private", 0o700), os.Mkdir("dir", 0o700), linkAs(alice, "private", "link"))
 	var swapper sync.WaitGroup

@@ -1,0 +1,95 @@
+# The suites of .ci/run. The function suite_NAME runs the suite NAME.
+
+gate=(lint test api system quick-start race-core alerts)
+# The gate's suites system, quick-start and race-core are parts of root, full, packages and race.
+all=(lint test api alerts measured root full packages containers wine race arm-vet fuzz)
+
+declare -A about=(
+  [lint]="the linters and the house rules"
+  [test]="make test as an ordinary user, with the stored data of every release"
+  [api]="the stable Go API against every release"
+  [system]="power cuts, full disks, a mixed network with the latest release, and the compose demo"
+  [quick-start]="the README's quick start on two hosts with systemd"
+  [race-core]="the race detector on the concurrent core"
+  [alerts]="the alerting rules for Prometheus"
+  [measured]="the tests with a limit on real time or cost; needs an idle machine"
+  [root]="all tests that need root, such as mounts, partitions and emulated links"
+  [full]="slow tests, long sweeps, further seeds, older releases and real servers"
+  [packages]="all package scenarios: upgrades, removal, services and the manual's commands"
+  [containers]="the manual's set-up for Kubernetes, in Docker"
+  [wine]="a Windows site under Wine"
+  [race]="the race detector on all packages"
+  [arm-vet]="vet for 32-bit ARM"
+  [fuzz]="every fuzz target"
+)
+
+suite_lint() { make lint; }
+suite_api() { make api; }
+suite_alerts() { .ci/alerts; }
+suite_quick-start() { .ci/packages quick_start; }
+suite_packages() { .ci/packages; }
+suite_containers() { .ci/containers; }
+suite_race-core() { go run ./.ci/tests race-core; }
+suite_race() { make race; }
+suite_root() { make root; }
+suite_wine() { make windows; }
+suite_arm-vet() { GOARCH=arm GOARM=6 go vet ./...; }
+suite_fuzz() { make fuzz FUZZRUNS=20000x; }
+
+# suite_test runs the README's `make test` as an ordinary user, in a copy of the work tree. Root would
+# bypass the permission checks that some tests provoke. The user keeps its own build cache between runs.
+suite_test() {
+  local home=/var/cache/bucket-relay-ci modules status=0
+  modules=$(go env GOMODCACHE)
+  rm -rf dist/tests # the results of the other suites describe older sources
+  install -d -m 755 "$home" "$home/modules"
+  rm -rf "$home/work"
+  install -d -o nobody -g nogroup "$home/cache" "$home/work"
+  git ls-files -z --cached --others --exclude-standard | tar --null --files-from - --ignore-failed-read -c |
+    setpriv --reuid nobody --regid nogroup --clear-groups tar -x -C "$home/work"
+  # The user cannot enter root's home directory, so a private mount provides the downloaded modules.
+  unshare --mount sh -c 'mount --bind -o ro "$0" "$1" && shift && exec "$@"' "$modules" "$home/modules" \
+    setpriv --reuid nobody --regid nogroup --clear-groups \
+    env -i -C "$home/work" PATH="$(go env GOROOT)/bin:/usr/bin:/bin" HOME="$home/cache" GOMODCACHE="$home/modules" GOPROXY=off \
+    sh -c 'go clean -testcache && make test' || status=$?
+  install -D -m 644 "$home/work/dist/tests/quick.json" dist/tests/quick.json
+  return "$status"
+}
+
+suite_system() {
+  BUCKET_RELAY_RELEASED=$(.ci/released)
+  export BUCKET_RELAY_RELEASED
+  with_containers go run ./.ci/tests gate
+}
+
+suite_measured() {
+  need_quick_results
+  .ci/with-programs go run ./.ci/tests measured
+}
+
+suite_full() {
+  need_quick_results
+  with_containers .ci/with-programs go run ./.ci/tests full
+}
+
+# need_quick_results runs the suite test unless its results are current. They say which tests remain.
+need_quick_results() {
+  local results=dist/tests/quick.json
+  if [[ ! -e $results || $(find . -name '*_test.go' -newer $results -print -quit) ]]; then
+    suite_test
+  fi
+}
+
+# with_containers COMMAND… lets the tests of the demo use containers and save their screenshots.
+with_containers() {
+  mkdir -p dist/shots
+  BUCKET_DEMO_CONTAINERS=1 BUCKET_DEMO_SHOTS=$PWD/dist/shots "$@"
+}
+
+# compile_ahead fills the build cache for the last suites of the full run.
+compile_ahead() {
+  export GOGC=400 # compilers spend much of their time collecting garbage
+  CGO_ENABLED=1 go list -race -test -export ./...
+  suite_arm-vet
+  .ci/fuzz --build
+}
