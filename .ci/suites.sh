@@ -6,9 +6,9 @@ all=(lint test api alerts measured root full packages containers wine race arm-v
 
 declare -A about=(
   [lint]="the linters and the house rules"
-  [test]="make test as an ordinary user, with the stored data of every release"
+  [test]="make test as an ordinary user"
   [api]="the stable Go API against every release"
-  [system]="power cuts, full disks, a mixed network with the latest release, and the compose demo"
+  [system]="power cuts, full disks, the data of every release, a mixed network, and the compose demo"
   [quick-start]="the README's quick start on two hosts with systemd"
   [race-core]="the race detector on the concurrent core"
   [alerts]="the alerting rules for Prometheus"

@@ -12,6 +12,7 @@ import (
 // The lists of ids stop at MaxDeadIDs and set Cut, while the counts continue. The largest possible
 // response fits the client's size limit.
 func TestDeadChangedIsTruncated(t *testing.T) {
+	tier.Full(t)
 	tier.NoRace(t)
 	t.Parallel()
 	var done DeadChanged

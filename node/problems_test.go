@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/node/status/notify"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -73,6 +74,7 @@ func (c *chat) want(events ...string) {
 }
 
 func TestDeadLeaderRaisesEveryAlarmOnce(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
@@ -102,6 +104,7 @@ func TestDeadLeaderRaisesEveryAlarmOnce(t *testing.T) {
 }
 
 func TestSurvivorsWithoutAQuorumReportItOnce(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3", "n4", "n5")

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // restoredShop is a hub with a backup, and a site that derives its outboxes and inboxes from its token.
@@ -161,6 +162,7 @@ func (s *restoredShop) renewedToken() string {
 }
 
 func TestRestoreKeepsTheLaterRightsOfASite(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	type changes = []httpapi.SiteChange
 	send := func(cluster string) httpapi.SiteChange { return httpapi.SiteChange{Send: []string{cluster}} }

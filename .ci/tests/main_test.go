@@ -90,6 +90,7 @@ func (m module) wantRan(want string) {
 }
 
 func TestEachTestRunsOnceInItsFullForm(t *testing.T) {
+	tier.Full(t)
 	m := newModule(t)
 	m.writeTests(`
 		func TestQuick(t *testing.T) { ran(t) }
@@ -115,6 +116,7 @@ func TestEachTestRunsOnceInItsFullForm(t *testing.T) {
 }
 
 func TestCheckFindsForgottenTests(t *testing.T) {
+	tier.Full(t)
 	m := newModule(t)
 	m.writeTests(`
 		func TestSkipped(t *testing.T) { t.Run("part", func(t *testing.T) { t.Skip("needs a tool") }) }
@@ -135,6 +137,7 @@ func TestCheckFindsForgottenTests(t *testing.T) {
 }
 
 func TestWineTestsRunOnlyInTheirOwnPass(t *testing.T) {
+	tier.Full(t)
 	m := newModule(t)
 	m.writeTests(`func TestQuick(t *testing.T) { ran(t) }`)
 	m.write("a/wine_test.go", "//go:build wine\n\npackage a\nimport \"testing\"\nfunc TestWine(t *testing.T) { ran(t) }")
@@ -197,6 +200,7 @@ func TestSuccessNeedsATestAndNoFailure(t *testing.T) {
 }
 
 func TestExamplesCountAsTests(t *testing.T) {
+	tier.Full(t)
 	m := newModule(t)
 	m.writeTests(`
 		func Example() {

@@ -163,7 +163,7 @@ func forEachFault(t *testing.T, quick sample, setUp func(t *testing.T) *simulati
 
 func TestFilesArriveOnceAfterAnyDiskFault(t *testing.T) {
 	// Seed 3 has all options, so it gets a power cut at every step. Seed 0 has none.
-	for seed, quick := range []sample{{3, 41}, {59, 59}, {61, 61}, {1, 43}} {
+	for seed, quick := range []sample{{13, 41}, {59, 59}, {61, 61}, {1, 43}} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			forEachFault(t, quick, func(t *testing.T) *simulation {
 				m := newSimulation(t, seed)

@@ -18,9 +18,10 @@ const (
 )
 
 func TestModel(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	tier.NoRace(t) // the scenarios run the same code under the detector
-	seeds := tier.Sample(t, 1, 6)
+	seeds := 6
 	if rounds, err := strconv.Atoi(os.Getenv("BUCKET_RELAY_ROUNDS")); err == nil {
 		seeds = rounds
 	}

@@ -20,6 +20,7 @@ import (
 
 // A fetcher is killed twice at each of its crash points, while the test takes its files as a node would.
 func TestEveryCrashPointOfFetch(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, point := range fetchPoints(t) {
 		t.Run(point, func(t *testing.T) {

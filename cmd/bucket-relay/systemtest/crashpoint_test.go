@@ -64,7 +64,7 @@ var crashCases = map[string]crashCase{
 
 // The test kills the process at each crash point and restarts it. No file may be lost, published
 // twice or visible while incomplete. The crash happens either the first time that the process
-// reaches the point or at a later time. The sample tries one of the two in every second case.
+// reaches the point or at a later time. The sample tries one of the two in every fourth case.
 func TestEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "windows" {
@@ -72,7 +72,7 @@ func TestEveryCrashPoint(t *testing.T) {
 	}
 	checkPoints(t, maps.Keys(crashCases))
 	seed := seedOf(t)
-	step := tier.Sample(t, 2, 1)
+	step := tier.Sample(t, 4, 1)
 	for i, name := range slices.Sorted(maps.Keys(crashCases)) {
 		if (i+1)%step != 0 {
 			continue

@@ -46,7 +46,7 @@
 //
 // A test declares its tier with package tier, in its first statement.
 //
-//   - Quick tests cover the main job (failover_test.go), authorization, the data that each release stored
+//   - Quick tests cover the main job (failover_test.go), authorization, the data that two releases stored
 //     (testdata/released), and a sample of the crash points and of the random kills. They need
 //     only Go. A new test is quick if it costs less than about a second of CPU time.
 //   - tier.Full marks tests that are slower or need another program. BUCKET_RELAY_FULL=1 enables them,

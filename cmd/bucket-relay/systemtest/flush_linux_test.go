@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // withShellWords appends flags or redirections to the node's command line.
@@ -117,6 +118,7 @@ func TestFlushThatLeavesFilesExitsWith3(t *testing.T) {
 
 // A short job may end while its sidecar starts. A named pipe in place of a state file holds the node in its start.
 func TestSignalDuringTheStartStillFlushes(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in, out := w.inbox("in", "c"), w.outbox("out", "c")

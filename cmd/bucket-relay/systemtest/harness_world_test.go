@@ -317,7 +317,7 @@ func (n *node) spools(into any) {
 	n.w.t.Helper()
 	var status int
 	var body string
-	nodetest.Within(n.w.t, 5*time.Second, "a response from "+n.name, func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, "a response from "+n.name, func() (bool, string) {
 		status, body = n.httpGet("/v1/spools") // on a busy machine, one request may time out
 		return status != 0, body
 	})

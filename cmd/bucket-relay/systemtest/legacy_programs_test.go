@@ -184,6 +184,7 @@ func TestNodeJSNetworkServer(t *testing.T) {
 // cluster without collectors, and a request with an unknown Host header.
 func TestNodeJSProgramsInANetwork(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	nodes, out, _ := newHeartbeatTrio(w)

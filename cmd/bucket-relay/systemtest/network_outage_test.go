@@ -102,6 +102,7 @@ func TestNetworkRecoversQuicklyAfterAllNodesAreKilled(t *testing.T) {
 
 // The test restarts the nodes one at a time, under load.
 func TestRollingRestartLosesNothing(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	restarts := tier.Sample(t, 3, 9)
 	w := newWorld(t)

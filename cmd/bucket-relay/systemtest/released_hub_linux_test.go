@@ -129,6 +129,7 @@ func readNetworkID(t testing.TB, dataDir string) string {
 // The current version continues a change of the network key, and makes a patch from a version that the release kept.
 func TestReleasedHubIsKept(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	forEachReleaseSince(t, fifthRelease, func(t *testing.T, rel release) {
 		h := openReleasedHub(t, rel)
 		h.finishKeyChange()
@@ -143,6 +144,7 @@ func TestReleasedHubIsKept(t *testing.T) {
 // The current version replaces a lost hub from the backup that the release saved. The site needs no change.
 func TestReleasedBackupIsRestored(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	forEachReleaseSince(t, fifthRelease, func(t *testing.T, rel release) {
 		h := openReleasedHub(t, rel)
 		for _, path := range []string{h.hub.dataDir(), h.keyFile, h.prices.dir, h.sales.dir} {

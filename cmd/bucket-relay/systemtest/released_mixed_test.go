@@ -21,6 +21,7 @@ import (
 
 func TestReleasedLatestAndCurrentNodesInOneNetwork(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	t.Parallel()
 	checkMixedNetwork(t, latestRelease, latestRelease)
 }
@@ -133,6 +134,7 @@ func splitKeys(t *testing.T, ins []*inbox, round string) map[string][]string {
 
 func TestReleasedLatestNetworkIsUpgradedUnderLoad(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	t.Parallel()
 	checkUpgradeUnderLoad(t, latestRelease)
 }
@@ -186,6 +188,7 @@ func checkUpgradeUnderLoad(t *testing.T, rel release) {
 
 func TestReleasedLatestAndCurrentClientAndMember(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	t.Parallel()
 	checkMixedClientAndMember(t, latestRelease)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // releasedNetworkClusters holds the cluster settings of the archived network. The client's
@@ -69,7 +70,8 @@ func readStoredIdentity(t *testing.T, dir string) (id storedIdentity) {
 // The current version starts on the data directories of a released network. Both nodes keep their
 // identities, the table is unchanged, and the queued files arrive.
 func TestReleasedNetworkStateIsKept(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	tier.Gate(t)
+	forReleases(t, sampleReleases(t), func(t *testing.T, rel release) {
 		r := openReleasedRelay(newWorld(t), rel)
 		member, client := r.releasedNetwork()
 		nodes := []*node{member, client}

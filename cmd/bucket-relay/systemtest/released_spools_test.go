@@ -136,7 +136,8 @@ func awaitPending(t *testing.T, readers []recipient) {
 // The current version starts on outboxes that a release left with every kind of pending file. Each
 // collector must get its pending files once, and none that it already had.
 func TestReleasedOutboxIsDelivered(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	tier.Gate(t)
+	forReleases(t, sampleReleases(t), func(t *testing.T, rel release) {
 		r := openReleasedRelay(newRaceWorld(t), rel)
 		up, online, offline := r.nodes()
 		startAll(online, offline)
@@ -392,7 +393,8 @@ func (in *inbox) request(method, name string, header map[string]string, body []b
 
 // The test resends items that a released collector had published, and completes a partial upload.
 func TestReleasedLedgerIsKept(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	tier.Gate(t)
+	forReleases(t, sampleReleases(t), func(t *testing.T, rel release) {
 		r := openReleasedRelay(newWorld(t), rel)
 		in := r.ins["l1"]
 		down := r.node("down", in)

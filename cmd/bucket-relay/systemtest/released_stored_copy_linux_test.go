@@ -70,6 +70,7 @@ func makeReleasedCopy(w *world, rel release) {
 // Each inbox gets the files that it lacks, and no others. Unpacking has changed all times, so the stored digests decide.
 func TestReleasedCopyBacklogIsDelivered(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		c := newReleasedCopy(w)

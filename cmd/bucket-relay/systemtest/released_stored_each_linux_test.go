@@ -137,6 +137,7 @@ func (c *releasedChain) restoreTags() {
 // a file until its output has left the middle node.
 func TestReleasedChainIsContinued(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
 		c := newReleasedChain(newWorld(t))
 		unpackReleased(t, rel, c.dir)

@@ -116,6 +116,7 @@ func makeReleasedFetch(t *testing.T, w *world) {
 // The current version finishes each interrupted download, keeps the dead letter, and fetches no file again.
 func TestReleasedFetchIsContinued(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)

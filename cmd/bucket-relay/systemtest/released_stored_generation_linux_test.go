@@ -60,6 +60,7 @@ func (n *node) storedGeneration() uint64 {
 // The recovered member keeps its generation and its table. The other member waits for rejoin, and then delivers its files.
 func TestReleasedGenerationIsKept(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		recovered, superseded := w.releasedGenerations()

@@ -51,6 +51,7 @@ func makeReleasedUpload(w *world, rel release) {
 // and does not upload it again.
 func TestReleasedUploadIsNotRepeated(t *testing.T) {
 	tier.Full(t)
+	tier.Gate(t)
 	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)

@@ -56,6 +56,11 @@ func releasedBinary(t testing.TB) string {
 	return firstRelease.binary(t)
 }
 
+// sampleReleases returns all releases in a full run, and otherwise the oldest and the latest.
+func sampleReleases(t *testing.T) []release {
+	return tier.Sample(t, []release{firstRelease, latestRelease}, releases)
+}
+
 // forEachRelease runs the test in parallel with others, with one parallel subtest per release.
 func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	forReleases(t, releases, test)

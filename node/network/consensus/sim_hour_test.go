@@ -14,6 +14,7 @@ import (
 // A round takes 20 simulated minutes, so BUCKET_RELAY_ROUNDS=18 simulates six hours. The quick tier
 // sets raft's multiplier to 5, so that its timers fire less often.
 func TestSimHoursOfFaults(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	rng := mustSeed(t)
 	inSim(t, tier.Sample(t, 5, 1), func(t *testing.T, s *sim) {
