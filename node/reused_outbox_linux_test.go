@@ -179,22 +179,28 @@ func mustHoldFile(t *testing.T, h *rightsHub, name string) {
 
 func TestCopiedFormerDirectoryIsNotDrained(t *testing.T) {
 	t.Parallel()
-	simnet.Test(t, func(t *testing.T) {
-		h := mustOpenRightsHub(t)
-		setOutbox := outboxSetter(t, h.Node, h.dir)
-		setOutbox("spool: out, name: held")
-		mustHoldFile(t, h, "kept")
-		if err := errors.Join(os.Rename(h.dir+"/out", h.dir+"/old"), os.Mkdir(h.dir+"/out", 0o750)); err != nil {
-			t.Fatal(err)
-		}
-		checkUntil(t, h.Node, "the former outbox", func() (bool, string) { return len(h.outboxes.Statuses()) == 2, fmt.Sprint(h.Spools()) })
-		setOutbox("")
+	for name, wasClosed := range map[string]bool{"orphaned": true, "draining": false} {
+		t.Run(name, func(t *testing.T) {
+			simnet.Test(t, func(t *testing.T) {
+				h := mustOpenRightsHub(t)
+				setOutbox := outboxSetter(t, h.Node, h.dir)
+				setOutbox("spool: out, name: held")
+				mustHoldFile(t, h, "kept")
+				if err := errors.Join(os.Rename(h.dir+"/out", h.dir+"/old"), os.Mkdir(h.dir+"/out", 0o750)); err != nil {
+					t.Fatal(err)
+				}
+				checkUntil(t, h.Node, "the former outbox", func() (bool, string) { return len(h.outboxes.Statuses()) == 2, fmt.Sprint(h.Spools()) })
+				if wasClosed {
+					setOutbox("")
+				}
 
-		setOutbox("copy: old, nexthop: [ { match: '', cluster: alarms } ] }, { spool: out")
-		time.Sleep(4 * checkInterval)
-		if _, err := os.Stat(h.dir + "/old/kept"); err != nil {
-			t.Errorf("the copied directory has lost its file: %v", err)
-		}
-		awaitClosedFiles(t, h.Node, 0)
-	})
+				setOutbox("copy: old, nexthop: [ { match: '', cluster: alarms } ] }, { spool: out")
+				time.Sleep(4 * checkInterval)
+				if _, err := os.Stat(h.dir + "/old/kept"); err != nil {
+					t.Errorf("the copied directory has lost its file: %v", err)
+				}
+				awaitClosedFiles(t, h.Node, 0)
+			})
+		})
+	}
 }

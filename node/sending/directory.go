@@ -188,9 +188,9 @@ func (ds *directories) followConfiguration() {
 			ds.enter(d, statePending, nil, diskguard.ErrOpening)
 		case d.state == statePending && !isConfigured:
 			ds.enter(d, stateClosed, nil, nil)
-		case d.state == stateOrphaned && isConfigured && ds.reuseOf(&d.view) == notReused: // draining removes the visible files
+		case d.state == stateOrphaned && isConfigured && !ds.isReusedFormer(d):
 			ds.enter(d, stateWaiting, nil, nil)
-		case d.state == stateWaiting && !isConfigured:
+		case d.state == stateWaiting && (!isConfigured || ds.isReusedFormer(d)):
 			ds.orphan(d)
 		}
 		if !isConfigured || d.state.isFormer() {
@@ -198,6 +198,15 @@ func (ds *directories) followConfiguration() {
 		}
 	}
 	ds.locked(func() { ds.list = ordered })
+}
+
+// isReusedFormer reports whether a former directory has another use. Draining it would remove the files of that use.
+func (ds *directories) isReusedFormer(d *directory) bool {
+	v := d.view
+	if v.state != stateOrphaned {
+		v.record.HadFiles = !v.isDrained
+	}
+	return v.path != "" && ds.reuseOf(&v) != notReused
 }
 
 // orphan makes a waiting directory orphaned. Its files are counted with the last settings of its outbox.

@@ -27,7 +27,7 @@
 // directory (package copydir). The files of a closed or orphaned directory are only counted and reported. Stray files,
 // which are underneath the mount of an outbox, belong to its record and do not change its state.
 //
-// The node forgets a draining directory when it is empty, and a closed one when it is removed. A closed or orphaned
+// The node forgets a draining directory when it is empty, and a closed one when it is removed. A closed or former
 // directory may get another use: as an inbox, as an archive, or as a part of a copied tree. It is then not drained, and
 // is forgotten as soon as no files are queued in its .relay.
 //

@@ -56,6 +56,11 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	}
 	between()
 	o.dirs.locked(func() { o.dirs.cfg = slices.Clone(next) })
+	for _, d := range o.dirs.in(stateDraining) {
+		if o.dirs.isReusedFormer(d) {
+			o.postpone(d)
+		}
+	}
 	_ = o.openPending(diskguard.ReloadWait) // Statuses reports the errors
 	for _, d := range reopening {
 		done.Retried = append(done.Retried, o.reopen(d)...)
