@@ -99,7 +99,7 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 		unpackReleased(t, rel, dir)
 		parts := []map[string]int{archivedByAll, archivedBy[rel]}
 		if !rel.isBefore(sixthRelease) {
-			parts = append(parts, archivedCopy, archivedGenerations, archivedFetch, archivedChain, archivedUpload)
+			parts = append(parts, archivedCopy, archivedGenerations, archivedFetch, archivedChain, archivedOrder, archivedUpload)
 		}
 		for _, patterns := range parts {
 			for pattern, least := range patterns {
@@ -161,6 +161,7 @@ func makeReleased(t *testing.T, rel release) {
 		makeReleasedGenerations(r.world, rel)
 		makeReleasedFetch(t, r.world)
 		makeReleasedChain(r.world, rel)
+		makeReleasedOrder(r.world, rel)
 		makeReleasedUpload(r.world, rel)
 	}
 	r.pack()

@@ -9,5 +9,5 @@ cd "$(dirname "$0")/../../../../.."
 BUCKET_RELAY_RELEASED=$(.ci/released)
 BUCKET_RELAY_RELEASED_CRASHING=$(dirname "$(.ci/released crashpoints)")/released-$release-crashpoints
 export BUCKET_RELAY_RELEASED BUCKET_RELAY_RELEASED_CRASHING
-go test -count=1 -v -run "^TestReleasedFixtureIsComplete\$/^$release\$" ./cmd/bucket-relay/systemtest -update
+BUCKET_RELAY_FULL=1 go test -count=1 -v -run "^TestReleasedFixtureIsComplete\$/^$release\$" ./cmd/bucket-relay/systemtest -update
 ls -l cmd/bucket-relay/systemtest/testdata/released
