@@ -162,7 +162,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	s.nodes[1].Queues[0].BlockedBy = "2026/a.jpg"
 	s.nodes[0].Queues[0].Reason += " since 2001-02-03T04:05:06Z"
 	s.nodes[0].Spools[1].Name, s.nodes[0].Spools[1].Targets[0].InFlight = "/var/spool/accounting/exports/out", 1
-	s.addQueue(2, "archive@vault", 1, 60, spool.Waiting("", "outside the send window until Mon 2026-07-06 22:00 CEST", "change send_window"))
+	s.addQueue(2, "archive@vault", 1, 60, spool.Waiting(spool.CodeSendWindow, "outside the send window until Mon 2026-07-06 22:00 CEST", "change send_window"))
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
