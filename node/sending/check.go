@@ -131,6 +131,7 @@ func (o *Outboxes) collect(d *directory) {
 	case d.state == statePending && d.cfg.SameButRules(a.cfg):
 		a.role.log.Info("uploading", "path", d.cfg.Dir())
 		o.run(d, stateOpen, a.role)
+		o.dirs.findPrevious(d)
 		o.schedule(d, d.cfg)
 	default: // a reload has changed or removed the outbox meanwhile
 		a.role.closeWithin(o.life, replacedCloseTime)

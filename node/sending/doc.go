@@ -27,6 +27,8 @@
 // directory (package copydir). The files of a closed or orphaned directory are only counted and reported. Stray files,
 // which are underneath the mount of an outbox, belong to its record and do not change its state.
 //
+// If an outbox was replaced while it was not open, its previous directory is closed, provided that the node finds it.
+//
 // The node forgets a draining directory when it is empty, and a closed one when it is removed. A closed or former
 // directory may get another use: as an inbox, as an archive, or as a part of a copied tree. It is then not drained, and
 // is forgotten as soon as no files are queued in its .relay.
