@@ -104,7 +104,8 @@ func copyCollision(u, v Directory) (message, remedy string) {
 	case v.Role == RoleDataDir && (overlaps || within(u, v)):
 		return fmt.Sprintf("%s %s overlaps data_dir, so the node would send its own state", u.Role, u.Path), "use separate directories"
 	case v.Role == roleOutbox && overlaps:
-		return fmt.Sprintf("%s %s overlaps the outbox %s, which removes its files", u.Role, u.Path, v.Path), "use separate directories"
+		return fmt.Sprintf("%s %s overlaps the outbox %s, which removes its files", u.Role, u.Path, v.Path),
+			"use separate directories, or first close the existing one when it has no queued files"
 	case v.Role == roleInbox && overlaps && reachesInbox:
 		return fmt.Sprintf("%s %s overlaps the inbox %s, so files would be relayed in an endless loop", u.Role, u.Path, v.Path),
 			"use separate directories, or rules that name only other clusters"
