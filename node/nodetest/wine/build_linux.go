@@ -17,7 +17,7 @@ const (
 )
 
 func checkTools() error {
-	for _, tool := range []string{loader, server, compiler, "unshare"} {
+	for _, tool := range []string{loader, server, compiler, "unshare", "setarch"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			return fmt.Errorf("%w; install the packages wine, wine64, gcc-mingw-w64-x86-64-win32 and iproute2", err)
 		}

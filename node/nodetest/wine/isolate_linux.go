@@ -60,6 +60,9 @@ func restart(dir string) (exitCode int, err error) {
 	if os.Geteuid() != 0 {
 		args = append(args, "--map-root-user")
 	}
+	// Debian's Wine has no preloader to reserve the fixed addresses of Windows. If a randomly placed heap covers the shared
+	// user data, the program exits with code 1 before it starts.
+	args = append(args, "setarch", "--addr-no-randomize")
 	// The shell stays as process 1, which collects Wine's orphans. The kernel ends all other processes with it.
 	args = append(args, "sh", "-c", `PATH=$PATH:/usr/sbin:/sbin ip link set lo up && "$@"; exit $?`, "sh", self)
 	// Without its log of inputs, go test caches no result. The log would lack the sources of the built programs.
