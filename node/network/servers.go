@@ -95,7 +95,7 @@ func (n *Network) SayFarewell(ctx context.Context, left site.Remainder) {
 		return c.follower.poller.SayFarewell(ctx, server, left)
 	})
 	if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member has no list
-		c.log.Warn("cannot tell the members that this site has ended", "err", err,
+		c.log.Warn("cannot report to the members that this site has ended", "err", err,
 			"remedy", fmt.Sprintf("if it is listed as silent, run %s", message.RunOnMember("sites rm")))
 	}
 }

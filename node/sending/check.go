@@ -118,7 +118,7 @@ func (o *Outboxes) beginAttempt(d *directory, timeout time.Duration) {
 	d.attempt = a
 }
 
-// collect applies the result of a directory's attempt, if it has one that has finished.
+// collect applies the result of a directory's finished attempt, if any.
 func (o *Outboxes) collect(d *directory) {
 	a := d.attempt
 	if a == nil || !diskguard.ClosedBy(a.done, time.Now()) {

@@ -45,7 +45,7 @@ type leftovers struct {
 	isEnded bool // the directory was removed, or is in use again
 }
 
-// countLeftovers counts the files of the closed and orphaned directories, and forgets those that have ended. An orphaned
+// countLeftovers counts the files of the closed and orphaned directories, and forgets ended directories. An orphaned
 // directory without another use stays in the list, so that it is drained or reported as missing when its outbox returns.
 func (ds *directories) countLeftovers() {
 	for _, d := range ds.in(stateClosed, stateOrphaned) {

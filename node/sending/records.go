@@ -183,7 +183,7 @@ func (ds *directories) save() {
 	}
 }
 
-// ownsPath reports whether a directory is the one that is stored and counted under its path. Mounts can give several
+// ownsPath reports whether a directory is stored and counted under its path. Mounts can give several
 // directories the same path.
 func (ds *directories) ownsPath(d *directory) bool {
 	if owner := ds.at(d.path); owner != nil {

@@ -88,7 +88,7 @@ func (r *role) lastPath() string {
 	return path
 }
 
-// isDrained reports whether an outbox has nothing left to send: it holds no files except those that
+// isDrained reports whether an outbox has nothing left to send: it holds only files that
 // the configuration leaves there on purpose (see countIntended).
 func (r *role) isDrained() bool {
 	quiet := r.outbox.IsUpToDate() // must precede reading the counts

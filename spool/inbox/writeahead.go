@@ -25,7 +25,7 @@ import (
 //	02 | uuid of the ledger (16) | bbolt's transaction id (8) | item key (33)
 //	| length (2) row | zeros | checksum of all preceding bytes (4)
 //
-// The row is valid only while the id is that of the ledger's last transaction.
+// The row is valid only while the ledger's last transaction has this id.
 
 const (
 	// spareName looks like the stage file of an upload without an idempotency key, so recovery removes it.

@@ -25,9 +25,11 @@ var collectorMention = sync.OnceValue(func() *regexp.Regexp {
 func (v View) Stored(reason string) string { return v.withNames(reason) }
 
 func (v View) withStoredReason(c spool.Condition) spool.Condition {
-	if c.Reason = v.withNames(c.Reason); c.Detail != nil {
+	c.Reason = v.withNames(c.Reason)
+	if c.Detail != nil {
 		d := *c.Detail
-		d.Reason, c.Detail = nil, &d
+		d.Reason = nil
+		c.Detail = &d
 	}
 	return c
 }
