@@ -1826,6 +1826,15 @@ components:
         sites: { type: array, items: { $ref: '#/components/schemas/DependentSite' }, description: 'sorted by name' }
         tokens: { type: array, items: { $ref: '#/components/schemas/DependentToken' }, description: 'sorted by id; omits the tokens of listed sites' }
         tokens_error: { type: string, description: 'Says why the list of tokens may be incomplete.' }
+    LeftOut:
+      description: 'Counts the entries of a directory that are not sent for the same reason, as of the last scan. An excluded directory counts once.'
+      type: object
+      required: [kind, reason, entries]
+      properties:
+        kind: { type: string, description: 'such as pattern or system' }
+        reason: { type: string, description: 'human-readable' }
+        entries: { type: integer }
+        sample: { type: string, description: 'the path of one of the entries' }
     ListedProblem:
       description: 'One cause in a node''s list of problems.'
       type: object
@@ -2592,6 +2601,7 @@ components:
         pools: { type: array, items: { $ref: '#/components/schemas/Queue' }, description: 'outbox: the queues with files that wait for any collector of a cluster' }
         waiting: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: files not yet offered to any collector' }
         rejected: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: entries that cannot be claimed as they are' }
+        left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' }, description: 'outbox: entries that are not sent, and are no problem' }
         notes: { type: array, items: { type: string }, description: 'active fallbacks, such as working without leases' }
         fetchers: { type: array, items: { $ref: '#/components/schemas/Fetcher' }, description: 'outbox: the processes of ''bucket-relay fetch'' that fill it' }
         copy: { $ref: '#/components/schemas/Copy' }

@@ -32,8 +32,8 @@ var (
 	ErrClosed = errors.New("spool is closed")
 )
 
-// ErrInUse is returned when another program has a file open in a way that excludes the operation. Only Windows has
-// such a state. It is not a disk error: only that file waits, and a retry succeeds after the program has closed it.
+// ErrInUse is returned when another program has a file open in a way that excludes the operation. Only Windows and SMB
+// have such a state. It is not a disk error: only that file waits, and a retry succeeds after the program has closed it.
 var ErrInUse = errors.New("the file is in use by another program")
 
 // Errors of receiving a file. Unless stated otherwise, the upload is not published and will not be

@@ -77,8 +77,8 @@ func explainComplete(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 
 // skipReason returns why an outbox skips a name before evaluating its rules, or "".
 func skipReason(u Uploader, name string) string {
-	if intake.Ignores(u.Ignore, name, false) {
-		return intake.Ignored.Text
+	if why := u.Exclusions().ReasonFor(name, false); why.Text != "" {
+		return why.Text
 	}
 	if err := checkName(u, name); err != nil {
 		return err.Error()
@@ -103,8 +103,8 @@ func checkName(u Uploader, name string) error {
 // renameWaitReason returns why an outbox waits for a file that was written in place under this name to
 // be renamed, or "" if it does not wait.
 func renameWaitReason(u Uploader, name string) string {
-	if u.Ready == string(intake.DoneFile) || checkName(u, name) != nil || intake.Ignores(u.Ignore, name, false) ||
-		!routing.AwaitsRename(name, u.Filter, u.FinalNames) {
+	isSkipped := checkName(u, name) != nil || u.Exclusions().Excludes(name, false)
+	if isSkipped || u.Ready == string(intake.DoneFile) || !routing.AwaitsRename(name, u.Filter, u.FinalNames) {
 		return ""
 	}
 	return fmt.Sprintf("the suffix %s marks an unfinished upload, so a file written in place waits to be renamed; "+

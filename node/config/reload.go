@@ -69,10 +69,10 @@ func SpoolDifferences(before, after Config) []message.Text {
 		spoolDifferences("inbox", message.InboxDir, before.Collectors, after.Collectors, func(c Collector) string { return c.Spool }))
 }
 
-// SameButRules reports whether two outboxes differ only in nexthop, filter and final_names. A reload
+// SameButRules reports whether two outboxes differ only in nexthop and filter. A reload
 // applies those at once. Any other change closes the outbox and opens it again.
 func (u Uploader) SameButRules(v Uploader) bool {
-	if patternText(u.Ignore) != patternText(v.Ignore) {
+	if patternText(u.Ignore) != patternText(v.Ignore) || patternText(u.FinalNames) != patternText(v.FinalNames) {
 		return false
 	}
 	u.Nexthop, u.Filter, u.FinalNames, u.Ignore = v.Nexthop, v.Filter, v.FinalNames, v.Ignore

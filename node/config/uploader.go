@@ -49,7 +49,7 @@ type Uploader struct {
 	// reload may replace it.
 	Filter *regexp.Regexp `setting:"filter"`
 	// Ignore matches the paths of files and directories that the node neither sends nor
-	// reports; nil matches none. See intake.Ignores.
+	// reports; nil matches none. See intake.Exclusions.
 	Ignore *regexp.Regexp `setting:"ignore"`
 	// FinalNames matches the names of files that are complete although their suffix suggests an
 	// unfinished upload (see spool.IncompleteSuffix). Any other file with such a suffix waits to be
@@ -98,6 +98,11 @@ type Uploader struct {
 
 // minRate is the lowest rate. Below it, headers would be a large part of the traffic.
 const minRate = 1000
+
+// Exclusions returns the settings that leave entries out.
+func (u Uploader) Exclusions() intake.Exclusions {
+	return intake.Exclusions{Ignore: u.Ignore, Final: u.FinalNames}
+}
 
 // SettleUnseen returns how long a file must be unchanged when the node cannot see its writers. That
 // is intake.DefaultSettleUnseen while Settle has its default value. Otherwise it is Settle, but at

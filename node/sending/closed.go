@@ -19,7 +19,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // This file counts and reports the files in closed and orphaned directories. A producer may keep writing, so an empty
@@ -110,7 +109,7 @@ func copiesSubdirectory(c config.Uploader, path string) bool {
 	}
 	name = filepath.ToSlash(name)
 	isHidden := strings.Contains("/"+name, "/.")
-	return !isHidden && !intake.Ignores(c.Ignore, name, true)
+	return !isHidden && !c.Exclusions().Excludes(name, true)
 }
 
 // count reads the directory, and updates v.left and v.record.

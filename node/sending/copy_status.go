@@ -36,12 +36,13 @@ func (r *role) stats() (st outbox.Stats, copied *CopyStatus) {
 	copied = &CopyStatus{r.copying.Status(), int(r.copying.inboxes.unanswered.Load())} // first, because its files move to the outbox
 	st = r.outbox.Stats()
 	st.Unclaimed += copied.Backlog.Files
+	st.LeftOut = copied.LeftOut
 	st.Fallbacks = append(st.Fallbacks, copied.Fallbacks...)
 	for why, count := range copied.Waiting {
 		if why.Kind == intake.Intended { // such a file stays for good, and is no backlog
 			continue
 		}
-		if why == intake.Settling || why == intake.Unconfirmed || why == intake.HasWriter {
+		if why.IsUnfinished() {
 			count.Oldest = time.Time{} // an old file passes through these states too, and Restless has the files that stay in them
 		}
 		st.Unclaimed += count.N

@@ -119,7 +119,7 @@ func (o *opener) outboxConfig(c config.Uploader) outbox.Config {
 func (o *opener) intakeOf(c config.Uploader) intake.Config {
 	return intake.Config{
 		Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
-		Subdirectories: c.Subdirectories, Ordered: c.Ordered, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.moved,
+		Subdirectories: c.Subdirectories, Ordered: c.Ordered, Exclusions: c.Exclusions(), Watch: c.Watch, Scheduled: !c.Watch, Moved: o.moved,
 		Poller: o.node.Poller,
 	}
 }

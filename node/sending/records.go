@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // stateFiles stores the directories. Earlier releases read the same files; see "Directories" in node/DESIGN.md.
@@ -43,12 +44,16 @@ type outboxSettings struct {
 	Subdirectories bool   `json:"subdirectories,omitempty"`
 	Ignore         string `json:"ignore,omitempty"`
 	Filter         string `json:"filter,omitempty"`
+	FinalNames     string `json:"final_names,omitempty"`
 }
 
 func settingsOf(c config.Uploader) outboxSettings {
 	s := outboxSettings{Name: c.Name, Copy: c.Copy, Subdirectories: c.Subdirectories}
 	if c.Ignore != nil {
 		s.Ignore = c.Ignore.String()
+	}
+	if c.FinalNames != nil {
+		s.FinalNames = c.FinalNames.String()
 	}
 	if c.Filter != nil {
 		s.Filter = c.Filter.String()
@@ -64,7 +69,8 @@ func (s outboxSettings) selection() outbox.Selection {
 		pattern, _ := regexp.Compile(source) // after a damage to the record, more files are counted
 		return pattern
 	}
-	return outbox.Selection{Subdirectories: s.Subdirectories, Ignore: compile(s.Ignore), Filter: compile(s.Filter)}
+	excluded := intake.Exclusions{Ignore: compile(s.Ignore), Final: compile(s.FinalNames)}
+	return outbox.Selection{Subdirectories: s.Subdirectories, Exclusions: excluded, Filter: compile(s.Filter)}
 }
 
 // formerRecord records a former outbox: a directory that was replaced while it still held files.

@@ -24,7 +24,7 @@ import (
 // node often may not write to a bare mount point.
 
 func selectionOf(c config.Uploader) outbox.Selection {
-	return outbox.Selection{Subdirectories: c.Subdirectories, Ignore: c.Ignore, Filter: c.Filter}
+	return outbox.Selection{Subdirectories: c.Subdirectories, Exclusions: c.Exclusions(), Filter: c.Filter}
 }
 
 // bareDir is an outbox's path on the file system underneath its mount. It stays readable after the mount, so files that

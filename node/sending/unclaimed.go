@@ -140,7 +140,7 @@ func routeCommand(name string) message.Command {
 func unclaimedCondition(why intake.Reason, oldest time.Time) spool.Condition {
 	c := spool.Condition{Status: spool.StatusOK, Reason: why.Text}
 	switch {
-	case why.Kind == intake.Intended, why == intake.Scheduled:
+	case why.Kind == intake.Intended, why == intake.Scheduled, why == intake.Resting:
 	case why.Code == codeAwaitsSites:
 		c = spool.Waiting(spool.CodeUnclaimed, why.Text, why.Remedy)
 	case why.Remedy != "":

@@ -64,7 +64,7 @@ func TestNoRemedyChangesACopiedDirectory(t *testing.T) {
 			}
 		}
 	}
-	if !intake.Ignores(regexp.MustCompile(`\x{FFFD}`), "caf\xe9", false) {
+	if !(intake.Exclusions{Ignore: regexp.MustCompile(`\x{FFFD}`)}).Excludes("caf\xe9", false) {
 		t.Error("the suggested pattern does not match an invalid name")
 	}
 }

@@ -71,17 +71,13 @@ func (c *Copier) openDirectory() error {
 }
 
 func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) error {
-	on, err := disk.FileSystemOf(c.cfg.Dir)
-	if err == nil {
-		err = c.checkMount()
-	}
-	if err != nil {
+	if err := c.checkMount(); err != nil {
 		_ = opened.Close() // it was not read
 		return err
 	}
 	cfg := c.cfg.Intake
 	d := &directory{handle: &handle{Dir: opened, path: c.cfg.Dir}, identity: identity, mounts: mounts, records: &c.ledger.records, isScheduled: cfg.Scheduled}
-	d.Source = Source{disk.NewTree(disk.GuardLeases(d.handle, on)), cfg.Ready.ChecksWriters()}
+	d.Source = Source{disk.NewTree(d.handle), cfg.Ready.ChecksWriters()}
 	cfg.Kept, cfg.Moved = d, c.Scan
 	cfg.Bounds.Count, cfg.Bounds.Dirs = 0, math.MaxInt // the entries ahead of a pass are no backlog, and nextScan limits its cost
 	d.finder = intake.New(cfg, d.handle, c.cfg.Logger)

@@ -24,8 +24,9 @@ var ErrUnreadableDir = errors.New(intake.UnreadableDir.Text)
 type Existing struct {
 	Dir            string
 	Subdirectories bool
-	// Ignore, Filter and Final are the settings ignore, filter and final_names. Each may be nil.
-	Ignore, Filter, Final *regexp.Regexp
+	intake.Exclusions
+	// Filter is the setting filter. It may be nil.
+	Filter *regexp.Regexp
 	// Before, unless zero, selects only the files with an earlier modification time.
 	Before time.Time
 }
@@ -82,7 +83,7 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 		return err
 	}
 	defer func() { _ = dir.Close() }() // it was only read
-	enter := func(name string) bool { return in.Subdirectories && !intake.Ignores(in.Ignore, name, true) }
+	enter := func(name string) bool { return in.Subdirectories && !in.Excludes(name, true) }
 	var unreadable string
 	err = Source{Tree: disk.NewTree(dir)}.List(ctx, enter, func(page []remote.Entry) error {
 		for _, e := range page {
@@ -91,7 +92,7 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 			}
 			isSendable := e.Kind == remote.Regular && spool.CheckPath(e.Name) == nil
 			isTooNew := !in.Before.IsZero() && !e.ModTime.Before(in.Before.Truncate(time.Second))
-			isLeftOut := in.isUnfinished(e.Name) || intake.Ignores(in.Ignore, e.Name, false)
+			isLeftOut := in.isUnfinished(e.Name) || in.Excludes(e.Name, false)
 			if isSendable && !isTooNew && !isLeftOut {
 				if err := visit(e.Version); err != nil {
 					return err

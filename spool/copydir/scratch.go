@@ -11,9 +11,9 @@ import (
 // reasonScratch is the reason of a file that isScratch matches.
 var reasonScratch = intake.Reason{Kind: intake.Intended, Text: "is a lock file or temporary file; final_names can allow its name"}
 
-// scratchPatterns match the lower-case names of the working files of Microsoft Office, Access, AutoCAD, InDesign, Emacs, Vim
-// and Windows Explorer. LibreOffice and macOS use hidden names.
-var scratchPatterns = []string{"~$*", "*.tmp", "*.laccdb", "*.dwl", "*.dwl2", "*.idlk", "#*#", "*~", "*.swp", "*.swo", "thumbs.db", "desktop.ini"}
+// scratchPatterns match the lower-case names of the temporary files of office programs, Emacs and Vim. An outbox sends
+// such a file if it is renamed in, so they are not among the system entries of package intake.
+var scratchPatterns = []string{"*.tmp", "#*#", "*~", "*.swp", "*.swo"}
 
 func isScratch(name string) bool {
 	base := strings.ToLower(path.Base(name))
@@ -21,10 +21,7 @@ func isScratch(name string) bool {
 		return len(stem) < 6 || strings.Trim(stem, "0123456789") != ""
 	}
 	return slices.ContainsFunc(scratchPatterns, func(pattern string) bool {
-		prefix, suffix, hasWildcard := strings.Cut(pattern, "*")
-		if !hasWildcard {
-			return base == pattern
-		}
+		prefix, suffix, _ := strings.Cut(pattern, "*")
 		return strings.HasPrefix(base, prefix) && strings.HasSuffix(base, suffix)
 	})
 }

@@ -116,7 +116,7 @@ func TestWorkingFilesAreSkipped(t *testing.T) {
 		r.write("a.xlsx=1", "~$a.xlsx=", "sub/5F3A.TMP=", ".~lock.a.ods#=", "#a#=", "a~=", "Thumbs.db=", "Orders.LDB=", "2026.ldb=", "000005.ldb=2")
 		r.start()
 		r.want(first, "a.xlsx=1", "000005.ldb=2")
-		r.wantStatus("no problem", func(s Status) bool { return s.Waiting[reasonScratch].N == 7 })
+		r.wantStatus("no problem", func(s Status) bool { return s.Waiting[reasonScratch].N == 5 && s.LeftOut[intake.SystemEntry].N == 2 })
 	})
 }
 
@@ -198,7 +198,7 @@ func TestExistingFilesFollowTheSettings(t *testing.T) {
 		r.write("a.csv=1", "final.tmp=2", "final.part=3", "other.tmp=4", "filtered.txt=5", strings.Repeat("deep/", spool.MaxDepth+2)+"b.csv=6")
 		existing := Existing{
 			Dir: r.src, Subdirectories: true,
-			Ignore: regexp.MustCompile("deep"), Filter: regexp.MustCompile("csv|tmp|part"), Final: regexp.MustCompile("final"),
+			Exclusions: intake.Exclusions{Ignore: regexp.MustCompile("deep"), Final: regexp.MustCompile("final")}, Filter: regexp.MustCompile("csv|tmp|part"),
 		}
 		if files, _, err := Survey(r.t.Context(), existing); files != 3 || err != nil {
 			t.Errorf("found %d files: %v", files, err)

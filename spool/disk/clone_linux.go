@@ -31,8 +31,6 @@ func osFileOf(f File) *osFile {
 		return f
 	case *monitoredFile:
 		return osFileOf(f.File)
-	case remoteFile:
-		return osFileOf(f.File)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,6 +20,7 @@ import (
 type osDir struct {
 	f    *os.File
 	path string
+	on   atomic.Pointer[FileSystem] // nil until it is needed
 }
 
 // Open opens a directory by path. It follows the symbolic links that package safepath permits.
@@ -40,7 +42,7 @@ func (d *osDir) Path() string { return d.path }
 func (d *osDir) Close() error { return d.f.Close() }
 
 func (d *osDir) fail(op, name string, err error) error {
-	return &fs.PathError{Op: op, Path: filepath.Join(d.path, name), Err: err}
+	return &fs.PathError{Op: op, Path: filepath.Join(d.path, name), Err: d.explainConflict(d.fd(), err, unix.EBUSY)}
 }
 
 func (d *osDir) openat(op, name string, flags int, mode uint32) (*os.File, error) {
@@ -146,6 +148,7 @@ func (d *osDir) linkError(op, name string, to *osDir, newName string, err error)
 	if err == nil {
 		return nil
 	}
+	err = d.explainConflict(d.fd(), err, unix.EBUSY)
 	return &os.LinkError{Op: op, Old: filepath.Join(d.path, name), New: filepath.Join(to.path, newName), Err: err}
 }
 

@@ -21,8 +21,9 @@ var ErrNoLease = errors.New("file leases are not available")
 // A Dir that wraps another must have a method Unwrap() Dir, because operations between two
 // directories need the underlying ones.
 //
-// Errors are *fs.PathError or *os.LinkError and wrap the system's error. On Windows they wrap spool.ErrInUse
-// instead if another program's use of the file is the cause. All methods except List are safe for concurrent use.
+// Errors are *fs.PathError or *os.LinkError and wrap the system's error. On Windows and SMB they wrap
+// spool.ErrInUse instead if another program's use of the file is the cause. All methods except List are safe for
+// concurrent use.
 type Dir interface {
 	// Path returns the path at which the directory was opened, for messages.
 	Path() string
@@ -68,6 +69,8 @@ type Dir interface {
 	SyncAll() error
 	// Space returns the free and total space of the file system.
 	Space() (Space, error)
+	// FileSystem classifies the file system.
+	FileSystem() (FileSystem, error)
 	// Self describes the directory itself.
 	Self() (Stat, error)
 	// SetOwner sets the directory's mode and, unless gid is negative, its group.
@@ -119,8 +122,12 @@ type File interface {
 	// requires Sync. Direct returns false if direct I/O is unsupported.
 	Direct() bool
 	// Writer reports whether any process has the file open for writing. It returns ErrNoLease if
-	// that cannot be determined. On Windows, a writer that shares nothing already makes Dir.Open fail.
+	// that cannot be determined. On Windows and SMB, a writer that shares nothing already makes Dir.Open fail.
 	Writer() (bool, error)
+	// LeaseForWriting requests a write lease, which lasts until Close. On SMB, a grant shows that no client has
+	// another handle of the file, not even this process. A server without leases refuses every request.
+	// LeaseForWriting returns ErrNoLease if the process cannot ask.
+	LeaseForWriting() (granted bool, err error)
 }
 
 // Stat is the file metadata that the spool uses.

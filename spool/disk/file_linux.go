@@ -2,7 +2,6 @@ package disk
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -22,8 +21,9 @@ const tagName = "user.bucket-relay.hops"
 // several times during a delivery, and each os.NewFile costs one or two more system calls and a
 // finalizer.
 type osFile struct {
-	dir, name string
-	opened    Stat
+	dir    *osDir // may be closed
+	name   string
+	opened Stat
 
 	// mu prevents the descriptor from being closed and reused during a call.
 	mu  sync.RWMutex
@@ -59,7 +59,7 @@ func (d *osDir) openFile(op, name string, flags int, mode fs.FileMode) (File, er
 	if err != nil {
 		return nil, d.fail(op, name, err)
 	}
-	f := &osFile{dir: d.path, name: name, fd: fd}
+	f := &osFile{dir: d, name: name, fd: fd}
 	if flags&unix.O_CREAT != 0 {
 		return f, nil
 	}
@@ -90,7 +90,7 @@ func (f *osFile) use(op string, call func(fd int) error) error {
 }
 
 func (f *osFile) fail(op string, err error) error {
-	return &fs.PathError{Op: op, Path: filepath.Join(f.dir, f.name), Err: err}
+	return &fs.PathError{Op: op, Path: filepath.Join(f.dir.path, f.name), Err: err}
 }
 
 func (f *osFile) Read(p []byte) (int, error) {
@@ -125,7 +125,7 @@ func (f *osFile) readAt(p []byte, off int64) (n int, err error) {
 			err = io.EOF
 		}
 		n = max(k, 0)
-		return err
+		return f.dir.explainConflict(fd, err, unix.EACCES)
 	})
 	return n, err
 }
@@ -163,23 +163,6 @@ func (f *osFile) Tag() string {
 		return ""
 	}
 	return string(buf[:n])
-}
-
-// Writer requests a read lease, which the kernel grants only if no process has the file open for
-// writing (fcntl(2), Leases). The lease lasts until Close and blocks any process that opens the
-// file for writing, so close the file soon.
-func (f *osFile) Writer() (bool, error) {
-	err := f.use("lease", func(fd int) error {
-		_, err := unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_RDLCK)
-		return err
-	})
-	if errors.Is(err, unix.EAGAIN) {
-		return true, nil
-	}
-	if err != nil && !errors.Is(err, os.ErrClosed) {
-		err = fmt.Errorf("%w: %w", ErrNoLease, err)
-	}
-	return false, err
 }
 
 func (f *osFile) Close() error {

@@ -1,6 +1,6 @@
 package disk
 
-// Kind groups file systems by who can change their files.
+// Kind groups file systems by the rules that their files need.
 type Kind int
 
 // The kinds of file systems.
@@ -8,6 +8,8 @@ const (
 	// Local is a file system that only this host's kernel writes to. A type that is not
 	// recognized counts as Local.
 	Local Kind = iota
+	// FAT is a local FAT or exFAT file system.
+	FAT
 	// NFS is a mount of any NFS version.
 	NFS
 	// SMB is a mount of an SMB or CIFS share.
@@ -22,7 +24,7 @@ const (
 type FileSystem struct {
 	Kind Kind
 	// Name is a name for messages, such as "NFS" or "CephFS". For the kind Local it is "local", except on
-	// Windows, where it is the type, such as "NTFS" or "FAT32".
+	// Windows, where it is the type, such as "NTFS".
 	Name string
 }
 
@@ -32,7 +34,11 @@ func (f FileSystem) CheckSpool() error { return checkSpool(f) }
 
 // IsLocal reports whether this host's kernel sees every access to the files. Leases, locks and
 // change events are complete only on such a file system.
-func (f FileSystem) IsLocal() bool { return f.Kind == Local }
+func (f FileSystem) IsLocal() bool { return f.Kind == Local || f.Kind == FAT }
+
+// HasChangeTimes reports whether [Stat.CTime] comes from this host's clock, and no producer can set it. Samba and FAT
+// report the modification time in its place, and a server has a clock of its own.
+func (f FileSystem) HasChangeTimes() bool { return f.Kind == Local }
 
 // FileSystemOf classifies the file system that holds path, which must exist. It follows symbolic
 // links. It blocks while a network file system does not respond. An error is an *fs.PathError.

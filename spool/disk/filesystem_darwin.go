@@ -17,6 +17,10 @@ func fileSystemOf(path string) (FileSystem, error) {
 		return FileSystem{NFS, "NFS"}, nil
 	case name == "smbfs":
 		return FileSystem{SMB, "SMB"}, nil
+	case name == "msdos":
+		return FileSystem{FAT, "FAT"}, nil
+	case name == "exfat":
+		return FileSystem{FAT, "exFAT"}, nil
 	case strings.Contains(name, "fuse"):
 		return FileSystem{FUSE, "FUSE"}, nil
 	case st.Flags&unix.MNT_LOCAL == 0:

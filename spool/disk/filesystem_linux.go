@@ -1,13 +1,19 @@
 package disk
 
 import (
+	"cmp"
+	"errors"
 	"io/fs"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// remoteFileSystems maps the f_type of statfs(2) to the file systems that are not local.
-var remoteFileSystems = map[uint32]FileSystem{
+// fileSystems maps the f_type of statfs(2) to the file systems of all kinds but Local.
+var fileSystems = map[uint32]FileSystem{
+	unix.MSDOS_SUPER_MAGIC: {FAT, "FAT"},
+	unix.EXFAT_SUPER_MAGIC: {FAT, "exFAT"},
 	unix.NFS_SUPER_MAGIC:   {NFS, "NFS"},
 	unix.SMB_SUPER_MAGIC:   {SMB, "SMB"},
 	unix.SMB2_SUPER_MAGIC:  {SMB, "SMB"},
@@ -34,8 +40,44 @@ func fileSystemOf(path string) (FileSystem, error) {
 	if err := retry(func() error { return unix.Statfs(path, &st) }); err != nil {
 		return FileSystem{}, &fs.PathError{Op: "statfs", Path: path, Err: err}
 	}
-	if remote, ok := remoteFileSystems[uint32(st.Type)]; ok {
-		return remote, nil
+	return classify(&st), nil
+}
+
+func classify(st *unix.Statfs_t) FileSystem {
+	return cmp.Or(fileSystems[uint32(st.Type)], localFileSystem)
+}
+
+func (d *osDir) FileSystem() (FileSystem, error) {
+	on, err := d.fileSystemThrough(d.fd())
+	if err != nil {
+		return on, d.fail("statfs", "", err)
 	}
-	return localFileSystem, nil
+	return on, nil
+}
+
+// fileSystemThrough classifies the directory's file system once, because statfs(2) on a share asks the server. fd
+// belongs to the directory, or to a file that may have outlived it.
+func (d *osDir) fileSystemThrough(fd int) (FileSystem, error) {
+	if on := d.on.Load(); on != nil {
+		return *on, nil
+	}
+	var st unix.Statfs_t
+	if err := retry(func() error { return unix.Fstatfs(fd, &st) }); err != nil {
+		return FileSystem{}, err
+	}
+	on := classify(&st)
+	d.on.Store(&on)
+	return on, nil
+}
+
+// explainConflict returns spool.ErrInUse on SMB if err is the given errno, and otherwise err. The kernel reports another
+// client's share mode as EBUSY, and the bytes that another client has locked as EACCES.
+func (d *osDir) explainConflict(fd int, err error, errno unix.Errno) error {
+	if !errors.Is(err, errno) {
+		return err
+	}
+	if on, _ := d.fileSystemThrough(fd); on.Kind == SMB { // after an error, err stands
+		return spool.ErrInUse
+	}
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 
 	"golang.org/x/sys/windows"
 
@@ -30,7 +31,11 @@ func fileSystemOf(path string) (FileSystem, error) {
 	if err := windows.GetVolumeInformation(&root[0], nil, 0, nil, nil, nil, &kind[0], uint32(len(kind))); err != nil {
 		return FileSystem{}, &fs.PathError{Op: "GetVolumeInformation", Path: path, Err: err}
 	}
-	return FileSystem{Local, windows.UTF16ToString(kind[:])}, nil
+	on := FileSystem{Local, windows.UTF16ToString(kind[:])}
+	if strings.Contains(on.Name, "FAT") {
+		on.Kind = FAT
+	}
+	return on, nil
 }
 
 func checkSpool(f FileSystem) error {

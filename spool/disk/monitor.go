@@ -155,6 +155,11 @@ func (d *monitoredDir) Space() (Space, error) {
 	return d.Dir.Space()
 }
 
+func (d *monitoredDir) FileSystem() (FileSystem, error) {
+	defer d.m.begin().Add(-1)
+	return d.Dir.FileSystem()
+}
+
 func (d *monitoredDir) List() (Lister, error) {
 	defer d.m.begin().Add(-1)
 	l, err := d.Dir.List()
@@ -224,6 +229,11 @@ func (f *monitoredFile) SetOwner(mode fs.FileMode, gid int) error {
 func (f *monitoredFile) SetTag(text string) error {
 	defer f.m.begin().Add(-1)
 	return f.File.SetTag(text)
+}
+
+func (f *monitoredFile) Writer() (bool, error) {
+	defer f.m.begin().Add(-1)
+	return f.File.Writer()
 }
 
 func (f *monitoredFile) Close() error {

@@ -3,8 +3,6 @@ package disk
 import (
 	"errors"
 	"io/fs"
-	"path"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -57,8 +55,8 @@ func ntfsOf(d Dir) NTFSDir {
 	}
 }
 
-// HasWindowsRules reports whether a directory follows the rules of Windows: it ignores the case of names, stores only
-// the names that spool.CheckWindowsPath accepts, and has no tags. It also has no event for the close of a file.
+// HasWindowsRules reports whether Windows provides a directory. [HasWindowsNames] then applies, and the close of a file
+// causes no event.
 func HasWindowsRules(d Dir) bool { return ntfsOf(d) != nil }
 
 func (d ntfsDir) Sub(name string, create bool) (Dir, error) {
@@ -140,30 +138,6 @@ func (f appendedFile) Truncate(size int64) error {
 		return &fs.PathError{Op: "truncate", Path: f.name, Err: fs.ErrNotExist}
 	}
 	return f.dir.Truncate(f.name, size)
-}
-
-// ListedPath returns a path with its existing components spelled as their directories list them. The result differs
-// from the argument only if [HasWindowsRules] applies.
-func (t *Tree) ListedPath(wanted string) (string, error) {
-	if !HasWindowsRules(t) {
-		return wanted, nil
-	}
-	listed := ""
-	for rest := wanted; rest != ""; {
-		name, below, _ := strings.Cut(rest, "/")
-		err := t.withParent(path.Join(listed, name), false, func(d Dir, as string) (err error) {
-			name, err = ntfsOf(d).ListedName(as)
-			return err
-		})
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe) {
-			return path.Join(listed, rest), nil
-		}
-		if err != nil {
-			return "", err
-		}
-		listed, rest = path.Join(listed, name), below
-	}
-	return listed, nil
 }
 
 // IsInUse reports whether another program prevents the rename or removal of the file at path. That happens only if

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+func (d *osDir) FileSystem() (FileSystem, error) { return fileSystemOf(d.path) }
+
+func (f osFile) LeaseForWriting() (bool, error) { return false, ErrNoLease }
+
 // CurrentPath returns "", because the current path of an open directory is unknown on these systems.
 func CurrentPath(Dir) string { return "" }
 

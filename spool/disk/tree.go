@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -174,7 +173,8 @@ func (t *Tree) mkdir(parent Dir, name string) (Dir, error) {
 	if !inherited {
 		t.inheritPermissions(d, st)
 	}
-	if err = parent.RenameNew(fresh, parent, name); errors.Is(err, syscall.EINVAL) {
+	err = parent.RenameNew(fresh, parent, name)
+	if LacksRenameNew(err) {
 		// NFS and FUSE may not support RenameNew. A plain rename is safe here, because it can
 		// replace only an empty directory.
 		err = parent.Rename(fresh, parent, name)

@@ -174,7 +174,7 @@ func isNameTaken(err error) bool {
 func (a *archive) move(from disk.Dir, at string, it Item) error {
 	var err error
 	for _, name := range archiveNames(it) {
-		err = putNew(a.dir, from, at, name)
+		err = a.dir.PutNew(from, at, name)
 		if !isNameTaken(err) {
 			return err
 		}
@@ -286,7 +286,7 @@ func (a *archive) copy(q *Queue, it Item) error {
 		return errors.Join(err, disk.RemoveIfExists(a.dir, part))
 	}
 	for _, name := range archiveNames(it) {
-		if err = putNew(a.dir, a.dir.Dir, part, name); !isNameTaken(err) {
+		if err = a.dir.PutNew(a.dir.Dir, part, name); !isNameTaken(err) {
 			break
 		}
 	}

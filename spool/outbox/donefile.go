@@ -95,7 +95,7 @@ func (r *doneRecords) restore(f *claim) {
 // gone.
 func (r *doneRecords) undo(name, record string) error {
 	err := r.root.Put(r.dir, record, name+intake.DoneSuffix, false)
-	if lacksRenameNew(err) {
+	if disk.LacksRenameNew(err) {
 		err = r.root.Put(r.dir, record, name+intake.DoneSuffix, true)
 	}
 	if isNameTaken(err) {

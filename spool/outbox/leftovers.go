@@ -18,7 +18,8 @@ const maxLeftovers = 10_000
 // Selection says which of a producer's files an outbox sends. A nil pattern has no effect.
 type Selection struct {
 	Subdirectories bool
-	Ignore, Filter *regexp.Regexp
+	intake.Exclusions
+	Filter *regexp.Regexp
 	// OnlyClaimed makes CountLeftovers skip the producer's files, without listing them.
 	OnlyClaimed bool
 }
@@ -109,7 +110,7 @@ func (c *leftoverCount) addQueue(parent disk.Dir, queue disk.Entry) error {
 func (c *leftoverCount) addUnclaimed(dir disk.Dir, prefix string, e disk.Entry) error {
 	name, isDir := prefix+e.Name, e.Type.IsDir()
 	switch {
-	case strings.HasPrefix(e.Name, "."), intake.Ignores(c.sent.Ignore, name, isDir):
+	case strings.HasPrefix(e.Name, "."), c.sent.Excludes(name, isDir):
 		return nil
 	case isDir && c.sent.Subdirectories:
 		return eachEntryBelow(dir, e.Name, func(sub disk.Dir, e disk.Entry) error { return c.addUnclaimed(sub, name+"/", e) })

@@ -88,6 +88,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		return err
 	}
 	o.reserve.existed = o.reserve.fill()
+	o.finder.ProbeLeases(relayName + "/" + spoolIDName)
 	o.finder.Watch() // last, because events are needed only from the first pass on
 	return nil
 }
@@ -144,15 +145,8 @@ func (o *Outbox) openRelay() error {
 	if err != nil {
 		return err
 	}
-	on, err := disk.FileSystemOf(o.cfg.Dir)
-	o.dirs.root = disk.NewTree(disk.GuardLeases(root, on))
-	if err != nil {
-		return err
-	}
+	o.dirs.root = disk.NewTree(root)
 	o.finder = intake.New(o.cfg.Config, o.dirs.root, o.log)
-	if !on.IsLocal() && o.cfg.Ready.ChecksWriters() {
-		o.finder.ReportNoLease(disk.ErrNoLease)
-	}
 	if o.dirs.relay, err = o.dirs.root.Sub(relayName, true); err != nil {
 		return err
 	}

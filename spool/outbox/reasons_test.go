@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestIgnoredEntriesAreNeitherTakenNorReported(t *testing.T) {
+func TestIgnoredEntriesAreNotTakenAndDoNotWait(t *testing.T) {
 	for _, tree := range []bool{false, true} {
 		d := newOutboxDir(t)
 		o := d.mustOpen(mode(intake.Rename), watched, func(c *Config) {

@@ -135,7 +135,7 @@ func (s *sweep) isExpired(st disk.Stat) bool { return !st.CTime.IsZero() && st.C
 // not, it restores the name. It creates no test file, because the disk may be full.
 func (s *sweep) removeFirst(name string, was disk.Stat) (gone bool, err error) {
 	hidden := fmt.Sprintf("%s-%d", disk.ProbeName, was.Ino) // a crash can leave the file under this name
-	if err = s.dir.RenameNew(name, s.dir.Dir, hidden); lacksRenameNew(err) {
+	if err = s.dir.RenameNew(name, s.dir.Dir, hidden); disk.LacksRenameNew(err) {
 		err = s.dir.Rename(name, s.dir.Dir, hidden) // no other file has this inode number
 	}
 	if err != nil {
@@ -151,5 +151,5 @@ func (s *sweep) removeFirst(name string, was disk.Stat) (gone bool, err error) {
 	if isSame { // otherwise another file has taken the name in the meantime
 		err = errNoRenameTime
 	}
-	return false, errors.Join(err, putNew(s.dir, s.dir.Dir, hidden, name))
+	return false, errors.Join(err, s.dir.PutNew(s.dir.Dir, hidden, name))
 }

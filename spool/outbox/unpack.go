@@ -114,7 +114,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 			err = u.createDoneFile(name)
 		}
 		if err == nil {
-			err = putNew(u.o.dirs.root, d, at, name)
+			err = u.o.dirs.root.PutNew(d, at, name)
 		}
 		dirIsFile := errors.Is(err, spool.ErrUnsafe)
 		pathTooLong := errors.Is(err, spool.ErrName) && own != path.Base(own) // with the number in its name
@@ -123,7 +123,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 			continue
 		}
 		if errors.Is(err, fs.ErrExist) {
-			if it.Shared() && isSameInode(u.o.dirs.root, name, d, at) { // putNew was interrupted
+			if it.Shared() && disk.IsSameInode(u.o.dirs.root, name, d, at) { // PutNew was interrupted
 				u.result.Again++
 				return errors.Join(d.Remove(at), disk.RemoveIfExists(q.dir, it.fileName()))
 			}

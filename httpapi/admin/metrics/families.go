@@ -58,6 +58,7 @@ var (
 	metricDead     = gauge("outbox_dead_files", "Dead letters of an outbox.", "outbox")
 	metricOldest   = gauge("outbox_oldest_seconds", "Age of the oldest file waiting in an outbox, including files that the rules leave there.", "outbox")
 	metricWaiting  = gauge("outbox_waiting_files", "Files that have not been offered to any inbox yet.", "outbox")
+	metricLeftOut  = gauge("outbox_left_out_entries", "Entries that are not sent and are no problem, by kind. An excluded directory counts once.", "outbox", "kind")
 	metricRejected = gauge("outbox_rejected_files", "Entries that cannot be sent, such as symbolic links.", "outbox")
 
 	metricSetAside   = counter("outbox_set_aside_files_total", "Files that became dead letters.", "outbox")

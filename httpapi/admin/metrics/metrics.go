@@ -158,6 +158,13 @@ func (s scrape) outbox(sp httpapi.Spool) {
 	s.emit(metricOldest, sp.OldestS, sp.Name)
 	s.emit(metricWaiting, countFiles(sp.Waiting), sp.Name)
 	s.emit(metricRejected, countFiles(sp.Rejected), sp.Name)
+	leftOut := map[string]int{}
+	for _, l := range sp.LeftOut {
+		leftOut[l.Kind] += l.Entries
+	}
+	for kind, n := range leftOut {
+		s.emit(metricLeftOut, float64(n), sp.Name, kind)
+	}
 	if c := sp.Outbox; c != nil {
 		s.emit(metricSetAside, float64(c.SetAside), sp.Name)
 		s.emit(metricFlagged, float64(c.PossibleDuplicates), sp.Name)

@@ -93,6 +93,7 @@ func TestSpoolMetrics(t *testing.T) {
 	outbox := httpapi.Spool{
 		Name: "/out\xff", Kind: httpapi.KindOutbox, Status: httpapi.StatusStuck, Queued: 3, InFlight: 1, Dead: 2, OldestS: 4.5,
 		Waiting: []httpapi.Waiting{{Reason: "no rule matches", Files: 2}, {Reason: "no cluster", Files: 3}}, Rejected: []httpapi.Waiting{{Reason: "symlink", Files: 1}},
+		LeftOut: []httpapi.LeftOut{{Kind: "pattern", Entries: 2}, {Kind: "pattern", Entries: 4}},
 		Targets: []httpapi.Target{{Collector: "c1", Cluster: "images", Delivered: 7, DeliveredBytes: 7e6, WireBytes: 2e6, Queued: 3, InFlight: 1, Limit: 7, State: httpapi.TargetBackoff}, {Collector: "c2", State: httpapi.TargetOK}},
 	}
 	outbox.Outbox = &httpapi.OutboxCounts{SetAside: 6, SavedBytes: 900, Superseded: 3, PreviousVersionBytes: 500, Failures: map[string]uint64{"unreachable": 8}}
@@ -135,6 +136,7 @@ func TestSpoolMetrics(t *testing.T) {
 		`relay_outbox_possible_duplicate_files_total{outbox="/out�"} 0`,
 		`relay_outbox_delivery_seconds_sum{outbox="/out�"} 172802.01`, `relay_outbox_delivery_seconds_count{outbox="/out�"} 4`,
 		`relay_outbox_rejected_files{outbox="/out�"} 1`, `relay_outbox_waiting_files{outbox="/out�"} 5`,
+		`relay_outbox_left_out_entries{kind="pattern",outbox="/out�"} 6`,
 		`relay_target_in_flight_files{collector="c1",outbox="/out�"} 1`, `relay_target_in_flight_files{collector="c2",outbox="/out�"} 0`,
 		`relay_target_limit_requests{collector="c1",outbox="/out�"} 7`, `relay_target_limit_requests{collector="c2",outbox="/out�"} 0`,
 		`relay_target_ok{collector="c1",outbox="/out�"} 0`, `relay_target_ok{collector="c2",outbox="/out�"} 1`,

@@ -72,14 +72,7 @@ func (n *NTFS) OpenRaw(path string) (disk.NTFSDir, error) {
 // Hold lets another program use the file at path until release is called.
 func (n *NTFS) Hold(t testing.TB, path string, use Use) (release func()) {
 	t.Helper()
-	d, err := disk.Open(filepath.Dir(path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	st, err := d.Stat(filepath.Base(path))
-	if err := errors.Join(err, d.Close()); err != nil {
-		t.Fatal(err)
-	}
+	st := mustStat(t, path)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.holds[st.Ino] = use
@@ -88,6 +81,19 @@ func (n *NTFS) Hold(t testing.TB, path string, use Use) (release func()) {
 		defer n.mu.Unlock()
 		delete(n.holds, st.Ino)
 	}
+}
+
+func mustStat(t testing.TB, path string) disk.Stat {
+	t.Helper()
+	d, err := disk.Open(filepath.Dir(path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	st, err := d.Stat(filepath.Base(path))
+	if err := errors.Join(err, d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return st
 }
 
 // SetShortName makes short open every entry called name, as RELAY~1 opens .relay.

@@ -2,7 +2,6 @@ package intake
 
 import (
 	"context"
-	"regexp"
 	"time"
 )
 
@@ -56,8 +55,8 @@ type Config struct {
 	Poller Poller
 	// Scheduled takes files only after ScanOnSchedule. Other passes count them.
 	Scheduled bool
-	// Ignore matches entries that are neither taken nor counted; see Ignores. It may be nil.
-	Ignore *regexp.Regexp
+	// Exclusions selects the entries that are left out.
+	Exclusions
 	// Moved, if set, is called when an event shows that the directory was renamed. It must not
 	// block.
 	Moved func()

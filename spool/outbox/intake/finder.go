@@ -41,9 +41,10 @@ type File struct {
 	due     time.Time // when the next check is due
 	// credit is how long the file had been unchanged before since, according to its ctime.
 	credit  time.Duration
-	wasOpen bool // the last check found a writer
-	retried bool // its reason is kept until the claim succeeds
-	checks  int  // checks since the last event
+	wasOpen bool          // the last check found a writer
+	retried bool          // its reason is kept until the claim succeeds
+	checks  int           // checks since the last event
+	content *contentCheck // nil unless only the content can show a writer
 }
 
 // Recipient is a destination queue of a file. Copy plans store this struct on disk.
@@ -64,10 +65,10 @@ type Finder struct {
 	lostWatch     atomic.Bool
 	events        eventQueue
 	records       reasonRecords
-	watch         *watcher // nil without events
-	fs            disk.FileSystem
-	opens         *openFiles // nil where leases work for every file, and without events
-	clock         fileClock
+	watch         *watcher           // nil without events
+	fs            disk.FileSystem    // of the top directory
+	volumes       map[uint64]*volume // by device, because a share may be mounted below the directory
+	opens         *openFiles         // nil where leases work for every file, and without events
 	flush         flushState
 	order         *ordering // nil unless Config.Ordered is set; it then replaces events and pass
 
@@ -85,19 +86,22 @@ type Finder struct {
 // New returns a Finder for an open directory, which the caller continues to own. The config must
 // have its defaults applied.
 func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
-	on, err := disk.FileSystemOf(dir.Path())
+	on, err := dir.FileSystem()
 	if err != nil { // the directory was moved a moment ago
-		on = disk.FileSystem{Kind: disk.OtherRemote, Name: "an unknown file system"}
+		on = unknownFileSystem
+	}
+	if !on.IsLocal() { // every file of a backlog is observed for SettleUnseen
+		cfg.Bounds.Observe = max(cfg.Bounds.Observe, cfg.Bounds.Reasons)
 	}
 	var order *ordering
 	if cfg.Ordered {
 		order = &ordering{events: orderedEvents{max: cfg.Bounds.Sorted}, mustList: true}
 	}
 	return &Finder{
-		order: order, cfg: cfg, fs: on, dir: disk.NewTree(disk.GuardLeases(dir, on)), log: log, wake: make(chan struct{}, 1),
+		order: order, cfg: cfg, fs: on, dir: disk.NewTree(dir), log: log, wake: make(chan struct{}, 1),
 		events: eventQueue{max: cfg.Bounds.Events, moved: map[string]bool{}}, records: newReasonRecords(cfg.Bounds.Reasons),
 		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}}, returned: map[string]uint64{},
-		lacksCloseEvents: disk.HasWindowsRules(dir),
+		lacksCloseEvents: disk.HasWindowsRules(dir), volumes: map[uint64]*volume{},
 	}
 }
 
@@ -144,9 +148,9 @@ func (f *Finder) Stats() Stats { return f.records.stats(time.Now()) }
 // since which it applies. The reason is zero if the file was taken, has not been checked yet, or
 // exceeds Bounds.Reasons.
 func (f *Finder) WaitReason(name string) (why Reason, since time.Time) {
-	if filepath.IsLocal(name) && f.ignores(name, false) {
+	if filepath.IsLocal(name) && f.cfg.Excludes(name, false) {
 		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
-			return Ignored, time.Time{}
+			return f.cfg.ReasonFor(name, false), time.Time{}
 		}
 	}
 	why, since = f.records.lookup(name)
@@ -314,11 +318,11 @@ func (f *Finder) fileFor(name string) (subject string, isDone bool) {
 // checkName checks one name. The file becomes ready, is observed for another check, or is left with a
 // reason.
 func (f *Finder) checkName(r *findState, name string, movedIn bool) {
-	if _, twice := r.names[name]; twice || isHidden(name) || f.ignores(name, false) {
+	if _, twice := r.names[name]; twice || isHidden(name) || f.cfg.Excludes(name, false) {
 		return
 	}
 	st, err := f.dir.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) || f.isIgnoredDir(name, st.Mode) {
+	if errors.Is(err, fs.ErrNotExist) || f.isExcludedDir(name, st.Mode) {
 		f.forget(name)
 		return
 	}
@@ -327,6 +331,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		return
 	}
 	if f.isTaken(r, name, st) {
+		f.probeVolume(name, st)
 		f.forget(name)
 		return
 	}
@@ -357,7 +362,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	if file == nil {
 		file = &File{Name: name, Stat: st, since: time.Now()}
 		if r.inPass {
-			file.credit = f.clock.age(st, f.fs, file.since)
+			file.credit = f.ageOf(file)
 		}
 	}
 	file.To, file.movedIn = to.To, movedIn
@@ -409,13 +414,22 @@ func (f *Finder) observe(r *findState, file *File, now disk.Stat, why Reason, af
 	if !f.observed.put(file) {
 		f.wantPass.Store(true) // the set is full; a later pass finds the file again
 	}
-	f.records.put(file.Name, why, now.Changed(), r.inPass)
+	f.record(file.Name, now, why, r.inPass)
 }
 
 // leaveInPlace records why a file stays in place. The next event or pass checks it again.
 func (f *Finder) leaveInPlace(r *findState, name string, st disk.Stat, why Reason) {
 	f.observed.drop(name)
-	f.records.put(name, why, st.Changed(), r.inPass)
+	f.record(name, st, why, r.inPass)
+}
+
+// record records why a file is not taken. Without change times, the wait counts from the first check that saw this version.
+func (f *Finder) record(name string, st disk.Stat, why Reason, inPass bool) {
+	n := reasonRecord{Reason: why, at: st.Changed(), version: versionOf(st)}
+	if !n.at.IsZero() && !f.volumeOf(name, st).HasChangeTimes() {
+		n.at = f.records.firstSeen(name, n.version)
+	}
+	f.records.put(name, n, inPass)
 }
 
 func (f *Finder) forget(name string) {

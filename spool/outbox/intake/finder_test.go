@@ -59,14 +59,14 @@ func TestTemporaryNameIsStuckAfterTenMinutes(t *testing.T) {
 func TestReasonOfUnchangedFileSurvivesNextPass(t *testing.T) {
 	rs := newReasonRecords(8)
 	at := time.Now()
-	rs.put("a", Unreadable(os.ErrPermission), at, false)
+	rs.put("a", reasonRecord{Reason: Unreadable(os.ErrPermission), at: at}, false)
 	rs.beginPass()
-	rs.put("a", Settling, at, true) // the pass restarts the settle time
+	rs.put("a", reasonRecord{Reason: Settling, at: at}, true) // the pass restarts the settle time
 	rs.endPass()
 	if s := rs.stats(at); s.Rejected[Unreadable(os.ErrPermission)].N != 1 {
 		t.Errorf("unexpected result: %+v", s)
 	}
-	rs.put("a", Settling, at.Add(1), true)
+	rs.put("a", reasonRecord{Reason: Settling, at: at.Add(1)}, true)
 	if s := rs.stats(at); s.Waiting[Settling].N != 1 {
 		t.Errorf("after the file changed: %+v", s)
 	}

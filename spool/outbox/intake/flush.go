@@ -98,7 +98,7 @@ func (s *hiddenSearch) search(ctx context.Context, dir disk.Dir, prefix string) 
 		name := prefix + e.Name
 		hidden := isHidden(name)
 		switch {
-		case hidden && s.checksLeft <= 0, isOwnState(name), s.f.ignores(name, e.Type.IsDir()):
+		case hidden && s.checksLeft <= 0, isOwnState(name), s.f.cfg.Excludes(name, e.Type.IsDir()):
 		case e.Type.IsDir() && (hidden || s.f.cfg.Subdirectories):
 			s.descend(ctx, dir, name)
 		case e.Type.IsRegular() && hidden:

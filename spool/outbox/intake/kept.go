@@ -28,14 +28,14 @@ var Reading = Reason{Code: "reading", Text: "is being read"}
 func (f *Finder) BeginReading(file *File) {
 	why, _ := f.records.lookup(file.Name)
 	if hasFailed := why.Remedy != "" || why.Kind == failedClaim; !hasFailed {
-		f.records.put(file.Name, Reading, time.Time{}, false)
+		f.records.put(file.Name, reasonRecord{Reason: Reading}, false)
 	}
 }
 
-// Recheck checks a name again after the settle time. It must not be called during Find, and ScheduleWake must follow.
+// Recheck checks a name again soon. It must not be called during Find, and ScheduleWake must follow.
 func (f *Finder) Recheck(name string) {
 	now := time.Now()
-	f.observe(&findState{}, &File{Name: name, since: now}, disk.Stat{MTime: now}, Settling, f.cfg.Grace)
+	f.observe(&findState{}, &File{Name: name, since: now}, disk.Stat{MTime: now}, Settling, min(f.cfg.Grace, maxCheckPause))
 }
 
 // Reasons returns why the matching files are not taken, for up to limit files.
@@ -53,7 +53,7 @@ func (f *Finder) Reasons(matches func(name string) bool, limit int) map[string]R
 
 // Leave records why a file is not taken. The next event or pass checks it again.
 func (f *Finder) Leave(name string, why Reason, since time.Time) {
-	f.records.put(name, why, since, false)
+	f.records.put(name, reasonRecord{Reason: why, at: since}, false)
 }
 
 // IsListing reports whether a pass has open directories. It must not be called during Find.
@@ -79,10 +79,14 @@ func (f *Finder) isTaken(r *findState, name string, st disk.Stat) bool {
 	return f.cfg.Kept != nil && r.inPass && f.cfg.Kept.Has(name, st)
 }
 
-// isKeptOpen replaces the lease that a claim requests after its rename.
-func (f *Finder) isKeptOpen(file *File) bool {
+// mayBeKeptOpen replaces the lease that a claim requests after its rename. On Windows the check itself would obstruct a
+// producer that opens the file again, so a renamed file must settle like any other.
+func (f *Finder) mayBeKeptOpen(file *File) bool {
 	if f.cfg.Kept == nil {
 		return false
+	}
+	if disk.HasWindowsRules(f.dir) {
+		return true
 	}
 	busy, _ := IsOpenForWriting(f.dir, file.Name) // without a lease, the rename is the evidence
 	return busy

@@ -29,10 +29,10 @@ type ordering struct {
 
 // candidate is a file in the line.
 type candidate struct {
-	name     string
-	kind     evidence
-	since    time.Time // of its event or listing
-	modified int64     // its modification time in the listing
+	name    string
+	kind    evidence
+	since   time.Time   // of its event or listing
+	version fileVersion // in the listing
 }
 
 // trustsEvents reports whether every new file causes an event.
@@ -99,7 +99,7 @@ func (f *Finder) extendLine(r *findState) (more bool, err error) {
 	o := f.order
 	if p := o.pass; p != nil && p.hasFiles() {
 		file := p.next()
-		o.front = append(o.front, candidate{file.name, listed, p.endedAt, file.modified})
+		o.front = append(o.front, candidate{file.name, listed, p.endedAt, file.version})
 		return true, nil
 	}
 	if p := o.pass; p != nil && p.isComplete() {
@@ -181,11 +181,11 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 	o := f.order
 	c := &o.front[0]
 	hasLaterEvent := f.trustsEvents() && o.events.replaces(c.name, c.kind) // it gives the file a later position
-	if hasLaterEvent || f.ignores(c.name, false) {
+	if hasLaterEvent || f.cfg.Excludes(c.name, false) {
 		return nil, 0
 	}
 	st, err := f.dir.Stat(c.name)
-	if errors.Is(err, fs.ErrNotExist) || f.isIgnoredDir(c.name, st.Mode) {
+	if errors.Is(err, fs.ErrNotExist) || f.isExcludedDir(c.name, st.Mode) {
 		f.forget(c.name)
 		return nil, 0
 	}
@@ -213,7 +213,7 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 		}
 	case f.cfg.Scheduled && (o.pass == nil || !o.pass.scheduled):
 		f.leaveInPlace(r, c.name, st, Scheduled)
-	case c.kind == listed && c.modified != st.MTime.UnixNano(): // the listing no longer gives its position
+	case c.kind == listed && c.version != versionOf(st): // the listing no longer gives its position
 		f.leaveLine(r, c.name, st, Settling)
 	default:
 		return f.checkHeadReady(r, st, to.To)
@@ -229,7 +229,7 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 	if o.head == nil {
 		o.head = &File{Name: c.name, Stat: st, since: c.since, movedIn: c.kind == renamedIn}
 		if c.kind == listed {
-			o.head.credit = f.clock.age(st, f.fs, c.since)
+			o.head.credit = f.ageOf(o.head)
 		}
 	}
 	file := o.head
@@ -292,7 +292,7 @@ func (f *Finder) returnToLine(file *File, err error) {
 	pause := f.shortPause()
 	if !errors.Is(err, fs.ErrNotExist) {
 		pause = min(f.cfg.Settle, maxCheckPause)
-		f.records.put(file.Name, Unclaimable(err), file.Stat.Changed(), false)
+		f.record(file.Name, file.Stat, Unclaimable(err), false)
 	}
 	o.notBefore = time.Now().Add(pause)
 	o.due = o.notBefore

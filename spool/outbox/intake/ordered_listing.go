@@ -12,10 +12,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// listedFile is a file that a listing has found. The times are in nanoseconds since 1970.
+// listedFile is a file that a listing has found. The time is in nanoseconds since 1970.
 type listedFile struct {
-	name              string
-	changed, modified int64
+	name    string
+	changed int64
+	version fileVersion
 }
 
 // compare orders files by their change times and then by their names.
@@ -55,6 +56,7 @@ func (f *Finder) continueListing(r *findState, p *orderedPass) (ended bool, err 
 			return false, err
 		}
 		p.files, p.cutoff, p.omitted, p.seen = nil, nil, 0, 0
+		f.records.restartLeftOut()
 	}
 	for err == nil && !r.done() {
 		err = f.readChunk(r, p)
@@ -82,7 +84,10 @@ func (f *Finder) readChunk(r *findState, p *orderedPass) error {
 	r.checksLeft -= len(entries)
 	p.seen += len(entries)
 	for _, e := range entries {
-		if isHidden(e.Name) || f.ignores(e.Name, e.Type.IsDir()) {
+		if isHidden(e.Name) {
+			continue
+		}
+		if isLeftOut := f.leaveOut(e.Name, e.Type.IsDir()); isLeftOut {
 			continue
 		}
 		if f.trustsEvents() && f.order.events.replaces(e.Name, listed) {
@@ -96,7 +101,7 @@ func (f *Finder) readChunk(r *findState, p *orderedPass) error {
 		if err != nil {
 			return err
 		}
-		p.add(listedFile{e.Name, st.Changed().UnixNano(), st.MTime.UnixNano()}, f.cfg.Bounds.Sorted)
+		p.add(listedFile{e.Name, st.Changed().UnixNano(), versionOf(st)}, f.cfg.Bounds.Sorted)
 	}
 	return nil
 }

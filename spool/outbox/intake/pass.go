@@ -76,7 +76,7 @@ func (f *Finder) continuePass(r *findState) error {
 func (f *Finder) beginPass() error {
 	p := &pass{}
 	var err error
-	if p.list, p.walk, err = f.list(f.watchSubdir); err != nil {
+	if p.list, p.walk, err = f.list(f.watchSubdir, f.leaveOut); err != nil {
 		return err
 	}
 	f.wantPass.Store(false)
@@ -87,7 +87,7 @@ func (f *Finder) beginPass() error {
 }
 
 // list starts listing the directory or the tree. See disk.Tree.Walk for enter.
-func (f *Finder) list(enter func(dir string)) (disk.Lister, *disk.Walk, error) {
+func (f *Finder) list(enter func(dir string), skip func(name string, isDir bool) bool) (disk.Lister, *disk.Walk, error) {
 	if !f.cfg.Subdirectories {
 		l, err := f.dir.List()
 		return l, nil, err
@@ -96,7 +96,7 @@ func (f *Finder) list(enter func(dir string)) (disk.Lister, *disk.Walk, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	w.Skip = func(dir string) bool { return f.ignores(dir, true) }
+	w.Skip = func(dir string) bool { return skip(dir, true) }
 	return w, w, nil
 }
 
@@ -133,7 +133,10 @@ func countedEntry(e disk.Entry) bool { return e.Type.IsRegular() && !isHidden(e.
 // checkEntry checks one directory entry.
 func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 	r.checksLeft--
-	if isHidden(e.Name) || f.ignores(e.Name, e.Type.IsDir()) {
+	if isHidden(e.Name) {
+		return
+	}
+	if isLeftOut := f.leaveOut(e.Name, e.Type.IsDir()); isLeftOut {
 		return
 	}
 	f.records.markSeen(e.Name)
@@ -159,7 +162,7 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 		return
 	}
 	if file := f.observed.files[name]; file != nil {
-		f.records.put(name, file.Reason, file.Stat.Changed(), true)
+		f.record(name, file.Stat, file.Reason, true)
 		return
 	}
 	f.checkName(r, name, false)
@@ -170,7 +173,7 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 func (f *Finder) countAhead() error {
 	p := f.pass
 	if p.counter == nil && !p.ended {
-		l, _, err := f.list(nil)
+		l, _, err := f.list(nil, f.cfg.Excludes)
 		if err != nil {
 			return err
 		}

@@ -110,7 +110,7 @@ func (f *Finder) checkReady(file *File, st disk.Stat) (why Reason, after time.Du
 	case Quiet:
 		return f.checkSettled(file, f.cfg.Settle, now)
 	}
-	if file.movedIn && f.opens.state(file.Name) != writing && !f.isKeptOpen(file) {
+	if file.movedIn && f.opens.state(file.Name) != writing && !f.mayBeKeptOpen(file) {
 		return Reason{}, 0 // the claim asks for a lease after its rename
 	}
 	return f.checkSettled(file, f.cfg.Grace, now)
@@ -185,6 +185,9 @@ func fallbackRemedy(feature string) string {
 	case "lease":
 		return "to avoid the wait, rename complete files into the outbox and set `ready: rename`" +
 			message.BySystem("; on a local Linux file system, CAP_LEASE also avoids it", "")
+	case "content":
+		return "to avoid that, turn on leases on the server and the mount, and give the node CAP_LEASE or mount the share with its uid; " +
+			"or rename complete files into the directory and set `ready: rename`"
 	case "links":
 		return message.BySystem("to avoid the copies, move the outbox to a file system that supports links", "leave free space for the copies")
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Reason explains why a file is not taken. The zero value means that there is no reason. Reasons are
@@ -59,19 +58,30 @@ const (
 // awaitsCluster reports whether a rule matches the file, so that the file will get recipients.
 func (r Reason) awaitsCluster() bool { return r.Kind == UnknownCluster || r.Kind == NoCollector }
 
+// IsUnfinished reports whether a file waits because a program may still be working on it.
+func (r Reason) IsUnfinished() bool {
+	switch r {
+	case Settling, Resting, Unconfirmed, HasWriter, InUse:
+		return true
+	}
+	return false
+}
+
 // Reasons that need no operator.
 var (
 	Settling         = Reason{Code: "settling", Text: "not ready: modified recently"}
 	HasWriter        = Reason{Code: "has-writer", Text: "not ready: open for writing"}
 	InUse            = Reason{Kind: failedClaim, Code: "in-use", Text: "is in use by another program"}
 	Unconfirmed      = Reason{Code: "unconfirmed", Text: "not ready: the node cannot detect whether the file is still open, so it waits longer for changes"}
+	Resting          = Reason{Code: "resting", Text: "not ready: a file on a share must stay unchanged for a while"}
 	AwaitsDoneFile   = Reason{Code: "awaits-done-file", Text: "not ready: waiting for its .done file"}
 	OrphanedDoneFile = Reason{Code: "orphaned-done-file", Text: "is a .done file without a matching file"}
 	AwaitsRename     = Reason{Code: "awaits-rename", Text: "has a temporary name and is waiting to be renamed"}
 	AwaitsDirRename  = Reason{Code: "awaits-dir-rename", Text: "is in a directory with a temporary name and is waiting for the directory to be renamed"}
 	Scheduled        = Reason{Code: "scheduled", Text: "is waiting for the next scan at cron_time"}
 	Behind           = Reason{Code: "behind", Text: "is waiting behind an earlier file of the ordered outbox"}
-	Ignored          = Reason{Kind: Intended, Text: "is ignored because it matches `ignore` or " + message.BySystem("is in lost+found", "belongs to Windows or Office")}
+	Ignored          = Reason{Kind: Intended, Code: "pattern", Text: "is ignored because it matches `ignore`"}
+	SystemEntry      = Reason{Kind: Intended, Code: "system", Text: "belongs to a NAS, an operating system or an office program; final_names can allow its name"}
 )
 
 // Reasons that need an operator. An outbox adds Orphaned and Foreign for entries in its .relay directory.

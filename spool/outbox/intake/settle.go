@@ -12,6 +12,9 @@ import (
 // checkSettled is checkReady for a file that must be closed and unchanged for settle. If there is no
 // evidence about its writers, the file must be unchanged for SettleUnseen instead.
 func (f *Finder) checkSettled(file *File, settle time.Duration, now time.Time) (why Reason, after time.Duration) {
+	if on := f.volumeOf(file.Name, file.Stat); on.Kind == disk.SMB && !file.movedIn {
+		return f.checkOnSMB(file, on, now)
+	}
 	if left := file.remaining(settle, now); left > 0 {
 		if f.opens.state(file.Name) == writing {
 			return HasWriter, left
@@ -72,7 +75,7 @@ func (f *Finder) ReportNoLease(err error) {
 	pathErr := (*fs.PathError)(nil)
 	switch {
 	case !f.fs.IsLocal():
-		cause = " (" + f.fs.Name + " does not report writers on other hosts)"
+		cause = " (" + f.fs.Name + " does not report all writers on other hosts)"
 	case errors.Is(err, fs.ErrPermission):
 		cause = " (files belong to another user, and the process lacks CAP_LEASE)"
 	case errors.As(err, &pathErr):
@@ -88,34 +91,26 @@ func (f *Finder) ReportNoLease(err error) {
 func (f *Finder) shortPause() time.Duration { return min(f.cfg.Grace, minCheckPause) }
 
 // restart begins the file's settle time again.
-func (file *File) restart(now time.Time) { file.since, file.credit = now, 0 }
+func (file *File) restart(now time.Time) {
+	file.since, file.credit = now, 0
+	file.content = nil
+}
 
 // remaining returns how much longer the file must stay unchanged to reach settle.
 func (file *File) remaining(settle time.Duration, now time.Time) time.Duration {
 	return max(settle-file.credit, min(settle, minCheckPause)) - now.Sub(file.since)
 }
 
-// fileClock estimates how long a file was unchanged before a pass found it. Without that
-// estimate, a backlog would leave at only Bounds.Observe files per settle time.
-type fileClock struct {
-	// latest is a ctime from a remote file system, and seenAt is the local time at which it was read. The
-	// remote clock had reached at least that ctime by then.
-	latest, seenAt time.Time
-}
-
-// age returns a lower bound for the time since the file last changed. It uses the ctime, which a
-// producer cannot set. A server's clock may be behind this host's, so on a remote file system the
-// ctime is also compared with the newest ctime seen there.
-func (c *fileClock) age(st disk.Stat, on disk.FileSystem, now time.Time) time.Duration {
-	if st.CTime.IsZero() {
+// ageOf returns how long a file had been unchanged when a pass found it. Without that credit, a backlog leaves at only
+// Bounds.Observe files per settle time.
+func (f *Finder) ageOf(file *File) time.Duration {
+	if file.Stat.CTime.IsZero() || !f.volumeOf(file.Name, file.Stat).HasChangeTimes() {
 		return 0
 	}
-	age := now.Sub(st.CTime)
-	if !on.IsLocal() && age > 0 {
-		if c.seenAt.IsZero() || st.CTime.After(c.latest.Add(now.Sub(c.seenAt))) {
-			c.latest, c.seenAt = st.CTime, now
-		}
-		age = min(age, c.latest.Add(now.Sub(c.seenAt)).Sub(st.CTime))
-	}
-	return max(0, age)
+	return max(0, file.since.Sub(file.Stat.CTime))
 }
+
+// fileVersion has the metadata that a write changes. It needs the size, because Samba freezes the time of an open file.
+type fileVersion struct{ size, modified int64 }
+
+func versionOf(st disk.Stat) fileVersion { return fileVersion{st.Size, st.MTime.UnixNano()} }

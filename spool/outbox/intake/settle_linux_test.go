@@ -1,7 +1,6 @@
 package intake
 
 import (
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -157,52 +156,6 @@ func TestWithoutLeasesRenamedFileIsReadyAtOnce(t *testing.T) {
 	rename(t, dir, ".making", "renamed")
 	if got := find(t, f); !slices.Equal(got, []string{"renamed"}) {
 		t.Errorf("found %v at once", got)
-	}
-}
-
-func TestLeasesAreTrustedOnlyWhereTheyAreMeaningful(t *testing.T) {
-	dir := disktest.MemDir(t)
-	write(t, dir, "closed")
-	mustOpen(t, dir, "open", os.O_CREATE|os.O_WRONLY) // NFS 4 without a delegation refuses the lease like this
-	d, err := disk.Open(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = d.Close() }()
-	for _, c := range []struct {
-		kind          disk.Kind
-		name          string
-		busy, unknown bool
-	}{
-		{disk.Local, "open", true, false}, {disk.Local, "closed", false, false},
-		{disk.FUSE, "open", true, false}, {disk.FUSE, "closed", false, true},
-		{disk.NFS, "open", false, true}, {disk.NFS, "closed", false, true}, {disk.SMB, "open", false, true},
-	} {
-		sub, err := disk.GuardLeases(d, disk.FileSystem{Kind: c.kind}).Sub(".", false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if busy, err := IsOpenForWriting(sub, c.name); busy != c.busy || errors.Is(err, disk.ErrNoLease) != c.unknown {
-			t.Errorf("%+v: %v, %v", c, busy, err)
-		}
-		_ = sub.Close()
-	}
-}
-
-func TestBacklogAgeDistrustsAServerClockThatIsBehind(t *testing.T) {
-	now, nfs := time.Now(), disk.FileSystem{Kind: disk.NFS}
-	changed := func(ago time.Duration) disk.Stat { return disk.Stat{CTime: now.Add(-ago)} }
-	var c fileClock
-	for i, step := range []struct{ got, want time.Duration }{
-		{c.age(changed(time.Hour), disk.FileSystem{}, now), time.Hour},
-		{c.age(changed(-time.Hour), nfs, now), 0},
-		{c.age(changed(time.Hour), nfs, now), 0}, // the server's clock may be an hour behind
-		{c.age(changed(3*time.Hour), nfs, now), 2 * time.Hour},
-		{c.age(changed(time.Hour), nfs, now.Add(time.Minute)), time.Minute},
-	} {
-		if step.got != step.want {
-			t.Errorf("step %d: age %v, want %v", i, step.got, step.want)
-		}
 	}
 }
 

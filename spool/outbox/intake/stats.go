@@ -14,6 +14,14 @@ type Count struct {
 	Oldest time.Time // the earliest last-change time of these files; zero if unknown
 }
 
+// Plus returns the count of both groups of files. The sample does not depend on their order.
+func (c Count) Plus(other Count) Count {
+	if c.Sample == "" || (other.Sample != "" && other.Sample < c.Sample) {
+		c.Sample = other.Sample
+	}
+	return Count{c.N + other.N, c.Sample, earlier(c.Oldest, other.Oldest)}
+}
+
 // Stats describes the files in the directory. It is derived from the directory's contents, so the
 // next pass corrects any drift.
 type Stats struct {
@@ -25,6 +33,8 @@ type Stats struct {
 	// Waiting counts the files that are not taken yet. Rejected counts the entries that will never
 	// be taken and stay in place.
 	Waiting, Rejected map[Reason]Count
+	// LeftOut counts the entries that the last complete pass has left out. A directory counts once.
+	LeftOut map[Reason]Count
 	// Fallbacks describes the features that are unavailable and what is done instead.
 	Fallbacks []string
 }
@@ -44,8 +54,9 @@ func otherReasons(isRejected bool) Reason {
 // reasonRecord records why one name was not taken.
 type reasonRecord struct {
 	Reason
-	at   time.Time // when the file entered this state
-	pass uint64    // the last pass that saw the file
+	at      time.Time // when the file entered this state
+	version fileVersion
+	pass    uint64 // the last pass that saw the file
 	// putBacks counts the consecutive claims that ended with the file back under its name.
 	putBacks int
 	// busySince is when the Finder first saw that the file is being written. It is zero for other reasons.
@@ -65,7 +76,7 @@ func (n reasonRecord) explainsFailure() bool {
 
 // isPending reports whether a reason only delays the next attempt to claim a file.
 func (r Reason) isPending() bool {
-	return r == Settling || r == Unconfirmed || r == Scheduled
+	return slices.Contains([]Reason{Settling, Resting, Unconfirmed, Scheduled}, r)
 }
 
 // asOf returns the reason that applies at the given time. A file that waits too long for its rename
@@ -86,15 +97,17 @@ func (n reasonRecord) asOf(now time.Time) Reason {
 // reasonRecords records why files are not taken. It keeps up to max names, and for further files only the
 // counts of the last pass. It is safe for concurrent use.
 type reasonRecords struct {
-	mu        sync.Mutex
-	max       int
-	pass      uint64 // the current or last pass
-	files     map[string]reasonRecord
-	extra     map[Reason]int // files beyond max in the last pass
-	extraNext map[Reason]int // files beyond max in the current pass
-	ahead     int            // entries that the pass has not reached
-	holder    string         // the file of an ordered directory that holds back the ahead entries; "" for none
-	fallbacks map[string]string
+	mu          sync.Mutex
+	max         int
+	pass        uint64 // the current or last pass
+	files       map[string]reasonRecord
+	extra       map[Reason]int   // files beyond max in the last pass
+	extraNext   map[Reason]int   // files beyond max in the current pass
+	leftOut     map[Reason]Count // in the last pass
+	leftOutNext map[Reason]Count // in the current pass
+	ahead       int              // entries that the pass has not reached
+	holder      string           // the file of an ordered directory that holds back the ahead entries; "" for none
+	fallbacks   map[string]string
 }
 
 func newReasonRecords(max int) reasonRecords {
@@ -102,18 +115,19 @@ func newReasonRecords(max int) reasonRecords {
 }
 
 // put records why a name is not taken. inPass reports that the pass found the name.
-func (rs *reasonRecords) put(name string, why Reason, at time.Time, inPass bool) {
+func (rs *reasonRecords) put(name string, n reasonRecord, inPass bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	was, known := rs.files[name]
-	if was.explainsFailure() && why.isPending() && at.Equal(was.at) {
-		why = was.Reason // the file has not changed, so the cause holds until the next attempt
+	if was.explainsFailure() && n.isPending() && n.at.Equal(was.at) {
+		n.Reason = was.Reason // the file has not changed, so the cause holds until the next attempt
 	}
 	if was.putBacks >= maxPutBacks {
-		at = was.at // every claim changes the ctime
+		n.at = was.at // every claim changes the ctime
 	}
-	n := reasonRecord{Reason: why, at: at, pass: rs.pass, putBacks: was.putBacks}
-	if why == Settling || why == Unconfirmed || why == HasWriter {
+	n.pass = rs.pass
+	n.putBacks = was.putBacks
+	if n.IsUnfinished() {
 		n.busySince = earlier(was.busySince, time.Now())
 		n.busyFor = time.Since(n.busySince)
 	}
@@ -122,6 +136,30 @@ func (rs *reasonRecords) put(name string, why Reason, at time.Time, inPass bool)
 	} else if inPass {
 		rs.extraNext[n.asOf(time.Now())]++
 	}
+}
+
+// firstSeen returns the time in the record of this version of a file, or else the present time.
+func (rs *reasonRecords) firstSeen(name string, version fileVersion) time.Time {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if n, known := rs.files[name]; known && n.version == version {
+		return n.at
+	}
+	return time.Now()
+}
+
+// countLeftOut counts an entry of the current pass. Such an entry gets no record, because there may be millions.
+func (rs *reasonRecords) countLeftOut(name string, why Reason) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.leftOutNext[why] = rs.leftOutNext[why].Plus(Count{N: 1, Sample: name})
+}
+
+// restartLeftOut discards the counts of the current pass, which lists the directory again.
+func (rs *reasonRecords) restartLeftOut() {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.leftOutNext = map[Reason]Count{}
 }
 
 // markSeen keeps the record of a name, if it has one, beyond the end of the current pass.
@@ -169,6 +207,7 @@ func (rs *reasonRecords) beginPass() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.pass++
+	rs.leftOutNext = map[Reason]Count{}
 	rs.extraNext = map[Reason]int{}
 }
 
@@ -176,6 +215,7 @@ func (rs *reasonRecords) endPass() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.ahead = 0
+	rs.leftOut = rs.leftOutNext
 	rs.extra, rs.extraNext = rs.extraNext, map[Reason]int{}
 	maps.DeleteFunc(rs.files, func(_ string, n reasonRecord) bool { return n.pass != rs.pass })
 }
@@ -221,6 +261,7 @@ func (rs *reasonRecords) stats(now time.Time) Stats {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	s := Stats{Unclaimed: rs.ahead, Waiting: map[Reason]Count{}, Rejected: map[Reason]Count{}, Fallbacks: slices.Sorted(maps.Values(rs.fallbacks))}
+	s.LeftOut = maps.Clone(rs.leftOut)
 	for name, n := range rs.files {
 		why := n.asOf(now)
 		s.add(why, Count{1, name, n.at})
@@ -250,11 +291,7 @@ func (s *Stats) add(why Reason, c Count) {
 	if _, ok := to[why]; !ok && len(to) >= maxReasons {
 		why = otherReasons(why.Rejected)
 	}
-	was := to[why]
-	if c.Sample == "" || (was.Sample != "" && was.Sample < c.Sample) {
-		c.Sample = was.Sample
-	}
-	to[why] = Count{was.N + c.N, c.Sample, earlier(was.Oldest, c.Oldest)}
+	to[why] = to[why].Plus(c)
 }
 
 // earlier returns the earlier of two times, ignoring a zero time.

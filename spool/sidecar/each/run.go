@@ -154,6 +154,7 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 		r.reportError(fmt.Errorf("cannot report the status to the node: %w", err))
 	}
 	r.finder = intake.New(intake.Config{
+		Exclusions:     exclusionsOf(s.root),
 		Ready:          ready,
 		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.second, Grace: cfg.seams.second / 20,
 		SettleUnseen: cfg.seams.second, // a collector publishes only complete files

@@ -5,10 +5,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -200,4 +202,12 @@ func countUnfinished(each disk.Dir) (waiting, taken int, err error) {
 		return 0, n, err
 	}
 	return n, 0, nil
+}
+
+// exclusionsOf leaves system entries out only where Windows creates them. Elsewhere a sender has delivered them.
+func exclusionsOf(inbox disk.Dir) intake.Exclusions {
+	if disk.HasWindowsNames(inbox) {
+		return intake.Exclusions{}
+	}
+	return intake.Exclusions{Final: regexp.MustCompile("")}
 }

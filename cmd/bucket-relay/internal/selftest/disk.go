@@ -31,16 +31,15 @@ func checkWriters(_ context.Context, t trial) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	guarded := disk.GuardLeases(d, t.fileSystem)
 	for i, w := range writers {
 		name := fmt.Sprint("file", i)
 		f, err := w.create(filepath.Join(t.dir, name))
 		if err != nil {
 			return err
 		}
-		whileOpen, openErr := hasWriter(guarded, name)
+		whileOpen, openErr := hasWriter(d, name)
 		closeErr := f.Close()
-		afterClose, afterErr := hasWriter(guarded, name)
+		afterClose, afterErr := hasWriter(d, name)
 		switch err := cmp.Or(openErr, closeErr, afterErr); {
 		case err != nil:
 			return err

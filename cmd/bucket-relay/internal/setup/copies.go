@@ -90,7 +90,7 @@ func (p Plan) ExistingFiles(s Spool) copydir.Existing {
 	}
 	return copydir.Existing{
 		Dir: s.Path, Subdirectories: p.Local.Copy.Subdirectories(s, p.Subdirectories),
-		Ignore: pattern("ignore"), Filter: pattern("filter"), Final: pattern("final_names"),
+		Exclusions: config.Uploader{Ignore: pattern("ignore"), FinalNames: pattern("final_names")}.Exclusions(), Filter: pattern("filter"),
 	}
 }
 
@@ -106,5 +106,5 @@ func (c *Change) ExistingFiles(o Opened) copydir.Existing {
 
 // ExistingOf selects the present files of a copied directory by its entry.
 func ExistingOf(u config.Uploader) copydir.Existing {
-	return copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Ignore: u.Ignore, Filter: u.Filter, Final: u.FinalNames}
+	return copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Exclusions: u.Exclusions(), Filter: u.Filter}
 }

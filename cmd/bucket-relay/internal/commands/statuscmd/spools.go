@@ -199,6 +199,9 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 	for _, w := range s.Rejected {
 		t.Add("  cannot be sent", strconv.Itoa(w.Files), "", "", "", withSample(w))
 	}
+	for _, l := range s.LeftOut {
+		t.Add("  left out", "", "", "", "", fmt.Sprintf("%s, such as %s, which %s", console.Count(l.Entries, "entry", "entries"), l.Sample, l.Reason))
+	}
 	if o := s.Outbox; o != nil && o.PreviousVersions > 0 {
 		t.Add("  previous versions", "", "", "", "", fmt.Sprintf("%d kept for patches, %s", o.PreviousVersions, console.Bytes(o.PreviousVersionBytes)))
 	}
