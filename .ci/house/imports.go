@@ -33,7 +33,8 @@ var allowedImports = map[string][]string{
 	},
 	"cmd/bucket-relay/internal/bench": {"cmd/bucket-relay/internal/cli/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
 	"cmd/bucket-relay/internal/selftest": { // exercises the node's own code
-		"cmd/bucket-relay/internal/cli/console", "node/machine/service", "=spool", "=spool/disk", "spool/inbox",
+		"cmd/bucket-relay/internal/cli/console", "node/machine/service", "=spool", "spool/disk", "spool/inbox",
+		"=spool/outbox", "spool/outbox/intake", "spool/copydir",
 	},
 	"cmd/bucket-relay/internal/send": { // only a test imports spool/inbox
 		"node/config", "node/sending/httplink", "node/config/routing", "httpapi", "=spool", "spool/disk", "spool/inbox",

@@ -19,6 +19,7 @@ func TestSelftestClaimsOnlyWhatWineShows(t *testing.T) {
 	// All other checks must be skipped.
 	want := map[string]selftest.Outcome{
 		"writer-detection": selftest.Pass, "open-file": selftest.Pass, "names": selftest.Pass, "case-twins": selftest.Pass,
+		"safe-rename": selftest.Pass, "outbox": selftest.Pass, "copy": selftest.Pass, "archive": selftest.Pass,
 	}
 	wantSelftest(t, pc, 0, want)
 

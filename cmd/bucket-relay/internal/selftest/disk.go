@@ -6,15 +6,39 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path/filepath"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 func checkFileSystem(_ context.Context, t trial) error {
-	return cmp.Or(t.fileSystem.CheckSpool(), inbox.CheckFileSystem(t.dir))
+	if err := t.fileSystem.CheckSpool(); err != nil || t.fileSystem.IsLocal() {
+		return err
+	}
+	return fmt.Errorf("an inbox cannot be on %s; put it on a local disk, and see the other roles below", t.fileSystem.Name)
+}
+
+func checkSafeRename(_ context.Context, t trial) (err error) {
+	d, err := t.OpenDir(t.dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	publish := func() error {
+		if err := writeSample(t.dir); err != nil {
+			return err
+		}
+		return disk.NewTree(d).PutNew(d, sampleName, "result")
+	}
+	if err := publish(); err != nil {
+		return err
+	}
+	if err := publish(); !errors.Is(err, fs.ErrExist) {
+		return cmp.Or(err, errors.New("a file has replaced another file"))
+	}
+	return nil
 }
 
 func checkFlush(_ context.Context, t trial) error {
@@ -37,10 +61,12 @@ func checkWriters(_ context.Context, t trial) (err error) {
 		if err != nil {
 			return err
 		}
-		whileOpen, openErr := hasWriter(d, name)
+		whileOpen, openErr := intake.IsOpenForWriting(d, name)
 		closeErr := f.Close()
-		afterClose, afterErr := hasWriter(d, name)
+		afterClose, afterErr := intake.IsOpenForWriting(d, name)
 		switch err := cmp.Or(openErr, closeErr, afterErr); {
+		case errors.Is(err, disk.ErrNoLease) && !t.fileSystem.IsLocal():
+			return skip(t.fileSystem.Name + " does not show all writers, so by default a file must be unchanged for a minute")
 		case err != nil:
 			return err
 		case !whileOpen:
@@ -56,16 +82,4 @@ func checkWriters(_ context.Context, t trial) (err error) {
 type writer struct {
 	name   string
 	create func(path string) (io.Closer, error)
-}
-
-func hasWriter(d disk.Dir, name string) (bool, error) {
-	f, err := d.Open(name)
-	if errors.Is(err, spool.ErrInUse) {
-		return true, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	isOpen, err := f.Writer()
-	return isOpen, errors.Join(err, f.Close())
 }

@@ -26,6 +26,9 @@ type testInbox struct {
 // inInbox returns a check that works in an inbox, which already has the file "prices" with the content "old".
 func inInbox(run func(testInbox) error) func(context.Context, trial) error {
 	return func(ctx context.Context, t trial) error {
+		if checkFileSystem(ctx, t) != nil {
+			return skip("it needs an inbox")
+		}
 		opened, err := inbox.Open(ctx, inbox.Config{Dir: t.dir, OnConflict: inbox.ConflictReplace, Subdirectories: true, OpenDir: t.OpenDir})
 		if err != nil {
 			return err
@@ -50,18 +53,18 @@ func (in testInbox) deliver(name, content string) error {
 	if _, err := staging.Publish(); err != nil {
 		return err
 	}
-	return in.want(name, content)
+	return wantFile(in.dir, name, content)
 }
 
-// want returns an error unless a file is listed under exactly this name, and has this content.
-func (in testInbox) want(name, content string) error {
-	dir, base := path.Split(in.dir + "/" + name) // filepath would interpret a difficult name
+// wantFile returns an error unless a file is listed under exactly this name, and has this content.
+func wantFile(root, name, content string) error {
+	dir, base := path.Split(root + "/" + name) // filepath would interpret a difficult name
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == base }) {
-		return fmt.Errorf("the inbox has no file with the exact name %q", name)
+		return fmt.Errorf("there is no file with the exact name %q", name)
 	}
 	got, err := os.ReadFile(dir + base)
 	if err == nil && string(got) != content {
@@ -77,7 +80,7 @@ func (in testInbox) deliverOrReject(names ...string) error {
 			return fmt.Errorf("deliver %q: %w", name, err)
 		}
 	}
-	return in.want("prices", "old")
+	return wantFile(in.dir, "prices", "old")
 }
 
 func isFinalRejection(err error) bool {
@@ -91,7 +94,7 @@ func checkOpenFile(in testInbox) error {
 	}
 	err = in.deliver("prices", "new")
 	if errors.Is(err, spool.ErrInUse) {
-		err = in.want("prices", "old")
+		err = wantFile(in.dir, "prices", "old")
 	}
 	if err := cmp.Or(err, in.deliver("other", "other"), reader.Close()); err != nil {
 		return fmt.Errorf("while a file is open: %w", err)

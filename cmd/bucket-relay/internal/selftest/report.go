@@ -15,6 +15,7 @@ type Report struct {
 	FileSystem string   `json:"file_system"`
 	OK         bool     `json:"ok"` // no check has failed
 	Checks     []Result `json:"checks"`
+	Roles      []Role   `json:"roles"`
 	Manual     []string `json:"manual"` // what only a person can test
 }
 
@@ -52,7 +53,15 @@ func Print(w io.Writer, r Report) {
 		fmt.Fprintf(w, "%-7s  %-16s  %s\n", c.Outcome, c.Name, console.Printable(c.Reason))
 		count[c.Outcome]++
 	}
-	fmt.Fprintf(w, "\n%d passed, %d failed, %d skipped.\n\nOnly a person can test the following:\n", count[Pass], count[Fail], count[Skipped])
+	fmt.Fprintf(w, "\n%d passed, %d failed, %d skipped.\n\nRoles on this file system:\n", count[Pass], count[Fail], count[Skipped])
+	for _, role := range r.Roles {
+		answer := "no"
+		if role.Works {
+			answer = "yes"
+		}
+		fmt.Fprintf(w, "  %-8s  %-3s  %s\n", role.Name, answer, role.Reason)
+	}
+	fmt.Fprintln(w, "\nOnly a person can test the following:")
 	for _, test := range r.Manual {
 		fmt.Fprintln(w, "  -", test)
 	}

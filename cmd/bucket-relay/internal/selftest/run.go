@@ -13,14 +13,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
+// dirPrefix begins the names of the self-test's directories. A copied directory skips hidden names.
+const dirPrefix = ".bucket-relay-selftest-"
+
 // Config says what to test. Tests replace the functions.
 type Config struct {
-	Dir       string // the parent of the self-test's own directory
-	Version   string // of the program
-	ConfigDir string // has the service's token or network key
-	System    System
-	OpenDir   func(path string) (disk.Dir, error)
-	Service   func(context.Context) (service.State, error)
+	Dir          string // the parent of the self-test's own directory
+	Version      string // of the program
+	ConfigDir    string // has the service's token or network key
+	System       System
+	OpenDir      func(path string) (disk.Dir, error)
+	FileSystemOf func(path string) (disk.FileSystem, error)
+	Service      func(context.Context) (service.State, error)
 }
 
 // System describes the operating system.
@@ -33,7 +37,7 @@ type System struct {
 func DefaultConfig(version string) Config {
 	return Config{
 		Dir: os.TempDir(), Version: version, ConfigDir: filepath.Dir(service.Paths().ConfigFile),
-		System: thisSystem(), OpenDir: disk.Open, Service: service.Local().State,
+		System: thisSystem(), OpenDir: disk.Open, FileSystemOf: disk.FileSystemOf, Service: service.Local().State,
 	}
 }
 
@@ -61,6 +65,10 @@ var checks = []check{
 	{"file-system", checkFileSystem, "outboxes and inboxes can be on it", "the type of a real volume"},
 	{"directory-flush", checkFlush, "the system accepts the flush of a directory", "whether Windows flushes a directory"},
 	{"writer-detection", checkWriters, "a file counts as open until its writer closes it", ""},
+	{"safe-rename", checkSafeRename, "a file can get its name without replacing another file", ""},
+	{"outbox", checkOutbox, "an outbox takes a file, reads it and removes it", ""},
+	{"copy", checkCopy, "a file is copied, and stays in place", ""},
+	{"archive", checkArchive, "a sent file reaches the archive", ""},
 	{"open-file", inInbox(checkOpenFile), "an open file delays no other file, and gets its new version", ""},
 	{"read-only-file", inInbox(checkReadOnlyFile), "a read-only file gets its new version", "the read-only attribute"},
 	{"names", inInbox(checkNames), "each difficult name is stored exactly, or rejected", ""},
@@ -77,7 +85,7 @@ func Run(ctx context.Context, cfg Config) (_ Report, err error) {
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return Report{}, err
 	}
-	fileSystem, err := disk.FileSystemOf(cfg.Dir)
+	fileSystem, err := cfg.FileSystemOf(cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Report{}, fmt.Errorf("%s: %w; name a directory on the disk of your outboxes and inboxes", cfg.Dir, fs.ErrNotExist)
 	}
@@ -87,9 +95,9 @@ func Run(ctx context.Context, cfg Config) (_ Report, err error) {
 	if spool := enclosingSpool(cfg.Dir); spool != "" {
 		return Report{}, fmt.Errorf("%s is an outbox or inbox; name another directory on the same disk", spool)
 	}
-	own, err := os.MkdirTemp(cfg.Dir, ".bucket-relay-selftest-") // a copied directory skips hidden names
+	own, err := os.MkdirTemp(cfg.Dir, dirPrefix)
 	if err != nil {
-		return Report{}, fmt.Errorf("create the self-test's directory: %w", err)
+		return Report{}, fmt.Errorf("create the self-test's directory: %w; every role except --copy needs write access", err)
 	}
 	defer func() { err = errors.Join(err, safepath.RemoveAll(own)) }()
 
@@ -102,6 +110,7 @@ func Run(ctx context.Context, cfg Config) (_ Report, err error) {
 		result := c.resultOf(c.run(ctx, t), cfg.System)
 		report.Checks, report.OK = append(report.Checks, result), report.OK && result.Outcome != Fail
 	}
+	report.Roles = rolesOf(report.Checks)
 	return report, nil
 }
 

@@ -10,18 +10,20 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 // healthy returns the configuration of a machine on which every check passes.
 func healthy(t *testing.T) Config {
 	t.Helper()
 	cfg := DefaultConfig("1.2.3")
-	cfg.Dir, cfg.ConfigDir, cfg.Service = t.TempDir(), t.TempDir(), serviceWith(func(*service.State) {})
+	cfg.Dir, cfg.ConfigDir, cfg.Service = disktest.MemDir(t), t.TempDir(), serviceWith(func(*service.State) {})
 	// Other users can reach the directory, so only the token's own mode protects it.
 	if err := errors.Join(os.Chmod(cfg.ConfigDir, 0o755), os.Chmod(filepath.Dir(cfg.ConfigDir), 0o755)); err != nil {
 		t.Fatal(err)
@@ -37,9 +39,10 @@ func serviceWith(change func(*service.State)) func(context.Context) (service.Sta
 }
 
 // wantOutcomes runs the self-test. Every check that is not named must pass.
-func wantOutcomes(t *testing.T, cfg Config, want map[string]Outcome) {
+func wantOutcomes(t *testing.T, cfg Config, want map[string]Outcome) (report Report) {
 	t.Helper()
-	report, err := Run(t.Context(), cfg)
+	var err error
+	synctest.Test(t, func(t *testing.T) { report, err = Run(t.Context(), cfg) })
 	if err != nil || len(report.Checks) != len(checks) {
 		t.Fatalf("got %+v, %v", report, err)
 	}
@@ -54,6 +57,7 @@ func wantOutcomes(t *testing.T, cfg Config, want map[string]Outcome) {
 		t.Errorf("got %+v, want %v", report, want)
 	}
 	wantEmpty(t, cfg.Dir)
+	return report
 }
 
 func wantEmpty(t *testing.T, dir string) {
@@ -80,10 +84,38 @@ func TestWineGetsNoPassForWhatItCannotShow(t *testing.T) {
 	wantOutcomes(t, cfg, want)
 }
 
+func TestShareHasEveryRoleButTheInbox(t *testing.T) {
+	for kind, share := range map[disk.Kind]*disktest.Share{disk.SMB: disktest.NewSMB(disk.Open), disk.NFS: disktest.NewNFS(disk.Open)} {
+		cfg := healthy(t)
+		t.Setenv("TMPDIR", disktest.MemDir(t))
+		cfg.OpenDir = share.Open
+		cfg.FileSystemOf = func(string) (disk.FileSystem, error) { return disk.FileSystem{Kind: kind, Name: "a share"}, nil }
+		report := wantOutcomes(t, cfg, map[string]Outcome{
+			"file-system": Fail, "writer-detection": Skipped,
+			"open-file": Skipped, "read-only-file": Skipped, "names": Skipped, "case-twins": Skipped, "long-paths": Skipped,
+		})
+		if got := failedRoles(report); got != "inbox" {
+			t.Errorf("kind %v: the roles %q do not work", kind, got)
+		}
+		wantEmpty(t, os.TempDir())
+	}
+}
+
+func failedRoles(r Report) string {
+	var names []string
+	for _, role := range r.Roles {
+		if !role.Works {
+			names = append(names, role.Name)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
 // faults describes a disk that misbehaves.
 type faults struct {
-	sync   error
-	writer func() (bool, error)
+	sync       error
+	overwrites bool // in RenameNew
+	writer     func() (bool, error)
 	// rename returns the name that a file gets in the directory at path.
 	rename func(path, name string) (string, error)
 }
@@ -111,6 +143,13 @@ func (d faultyDir) Rename(name string, to disk.Dir, newName string) (err error) 
 		}
 	}
 	return d.Dir.Rename(name, to, newName)
+}
+
+func (d faultyDir) RenameNew(name string, to disk.Dir, newName string) error {
+	if d.overwrites {
+		return d.Dir.Rename(name, to, newName)
+	}
+	return d.Dir.RenameNew(name, to, newName)
 }
 
 func (d faultyDir) Open(name string) (disk.File, error) {
@@ -144,6 +183,10 @@ func TestEachCheckOfTheDiskCanFail(t *testing.T) {
 		"unseen writer":      {"writer-detection", faults{writer: func() (bool, error) { return false, nil }}},
 		"permanent writer":   {"writer-detection", faults{writer: func() (bool, error) { return true, nil }}},
 		"no leases":          {"writer-detection", faults{writer: func() (bool, error) { return false, disk.ErrNoLease }}},
+		"rename overwrites":  {"safe-rename", faults{overwrites: true}},
+		"file stays":         {"outbox", faults{writer: func() (bool, error) { return true, nil }}},
+		"file is unreadable": {"copy", faults{writer: func() (bool, error) { return false, syscall.EIO }}},
+		"archive fails":      {"archive", faults{sync: syscall.EIO}},
 		"open file stays":    {"open-file", faults{rename: refuseExisting}},
 		"read-only stays":    {"read-only-file", faults{rename: refuseExisting}},
 		"trailing dot drops": {"names", faults{rename: func(_, name string) (string, error) { return strings.TrimSuffix(name, "."), nil }}},
@@ -170,7 +213,9 @@ func TestEachCheckOfTheDiskCanFail(t *testing.T) {
 				}
 				return faultyDir{d, c.faults}, nil
 			}
-			wantOutcomes(t, cfg, map[string]Outcome{c.check: Fail})
+			if report := wantOutcomes(t, cfg, map[string]Outcome{c.check: Fail}); failedRoles(report) == "" {
+				t.Error("all roles are said to work")
+			}
 		})
 	}
 }
