@@ -40,6 +40,14 @@ func (f FileSystem) IsLocal() bool { return f.Kind == Local || f.Kind == FAT }
 // report the modification time in its place, and a server has a clock of its own.
 func (f FileSystem) HasChangeTimes() bool { return f.Kind == Local }
 
+// MaxFileBytes returns the size of the largest file on FAT32 or an older FAT. It is 0 for all other file systems.
+func (f FileSystem) MaxFileBytes() int64 {
+	if f.Kind == FAT && f.Name != "exFAT" {
+		return 1<<32 - 1
+	}
+	return 0
+}
+
 // FileSystemOf classifies the file system that holds path, which must exist. It follows symbolic
 // links. It blocks while a network file system does not respond. An error is an *fs.PathError.
 //

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -17,6 +18,12 @@ func HasWindowsNames(d Dir) bool {
 	}
 	on, _ := d.FileSystem() // the caller's next operation reports a failed disk
 	return on.Kind == FAT
+}
+
+// IsRejectedName reports whether the lookup or creation of a name has failed because the file system cannot store the
+// name. That depends on the character set of a mount, so no check can predict it.
+func IsRejectedName(err error) bool {
+	return errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EILSEQ) || errors.Is(err, syscall.ENAMETOOLONG)
 }
 
 // ListedPath returns a path with its existing components spelled as their directories list them. The result differs

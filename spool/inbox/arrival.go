@@ -125,7 +125,7 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	return s, nil
 }
 
-// checkAdmissible returns an error if the item was already published or cannot have its name.
+// checkAdmissible returns an error if the item was already published or cannot have its name or size.
 func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 	r, state, err := in.findScoped(k, a.Key)
 	if r.key != k && state != rowSettled && !r.matches(a) {
@@ -142,6 +142,9 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 		in.counts.duplicates.Add(1)
 		return &spool.DeliveredError{Receipt: in.receiptOf(r, true)}
 	}
+	if err := in.dirs.checkSize(a.Size); err != nil {
+		return err
+	}
 	name := in.layout.pathOf(a)
 	if err := in.layout.checkWindowsPath(name); err != nil || in.cfg.OnConflict == ConflictSuffix {
 		return err
@@ -153,7 +156,7 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 	case errors.Is(err, spool.ErrUnsafe):
 		return notADirectory(path.Dir(name))
 	case err != nil:
-		return fmt.Errorf("%w: %w", spool.ErrIO, err)
+		return in.dirs.nameError(err)
 	case in.cfg.OnConflict == ConflictReject || st.Mode.IsDir():
 		return fmt.Errorf("%w: %q", spool.ErrNameTaken, name)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -42,7 +43,8 @@ type dirs struct {
 	lock    *os.File
 
 	inheritance     disk.Inheritance // of root, when the inbox was opened
-	hasWindowsRules bool             // see disk.HasWindowsRules
+	fileSystem      disk.FileSystem
+	hasWindowsNames bool // see disk.HasWindowsNames
 }
 
 // openDirs opens the directories except stage/, creates missing ones, and takes the lock. It
@@ -58,14 +60,19 @@ func openDirs(path string, open func(string) (disk.Dir, error), followLink bool)
 	if err != nil {
 		return d, err
 	}
-	d.root, d.hasWindowsRules = disk.NewTree(root), disk.HasWindowsRules(root)
+	d.root = disk.NewTree(root)
+	d.fileSystem, err = root.FileSystem()
+	if err != nil {
+		return d, err
+	}
+	d.hasWindowsNames = disk.HasWindowsNames(root)
 	if d.wasLink = disk.IsLink(path); d.wasLink && !followLink {
 		return d, disk.ErrLink
 	}
 	if d.relay, err = d.root.Sub(relayDir, true); err != nil {
 		return d, err
 	}
-	if err = checkNotWorldWritable(d.relay); err != nil {
+	if err = checkNotWorldWritable(d.relay, d.fileSystem); err != nil {
 		return d, err
 	}
 	if d.lock, err = disk.LockFile(filepath.Join(path, relayDir), "lock"); err != nil {
@@ -86,7 +93,7 @@ func CheckFileSystem(path string) error {
 	}
 	return &spool.RemedyError{
 		Err:    message.Errorf("%w: %s is on %s, where files could be lost or duplicated after a crash", spool.ErrUnsafe, message.PathAfter("the inbox", path), fsys.Name),
-		Remedy: message.Of("put the inbox on a local file system; `bucket-relay each` can copy its files to the share"),
+		Remedy: message.Of("put the inbox on a local file system; `bucket-relay each` with --out and --share can move its files to the share"),
 	}
 }
 
@@ -109,15 +116,19 @@ func (d *dirs) openStage() (was bool, err error) {
 
 // checkNotWorldWritable rejects a world-writable directory. Files placed there would be published
 // as if they had been received.
-func checkNotWorldWritable(d disk.Dir) error {
+func checkNotWorldWritable(d disk.Dir, on disk.FileSystem) error {
 	st, err := d.Self()
 	if err != nil {
 		return err
 	}
-	if st.Mode&0o002 != 0 {
-		return &spool.RemedyError{Err: message.Errorf("%w: %s is world-writable", spool.ErrUnsafe, message.Path(d.Path())), Remedy: message.Of("chmod o-w " + d.Path())}
+	if st.Mode&0o002 == 0 {
+		return nil
 	}
-	return nil
+	remedy := "chmod o-w " + d.Path()
+	if on.Kind == disk.FAT { // it ignores chmod
+		remedy = "mount the disk with the options uid=" + userdb.OwnName() + ",umask=002"
+	}
+	return &spool.RemedyError{Err: message.Errorf("%w: %s is world-writable", spool.ErrUnsafe, message.Path(d.Path())), Remedy: message.Of(remedy)}
 }
 
 // checkSameFileSystem verifies that a file can be renamed from stage/ to the inbox. It renames a
@@ -283,6 +294,23 @@ func reserveOf(sp disk.Space, reserve int64) int64 {
 		reserve = sp.Reserve()
 	}
 	return max(reserve, 0)
+}
+
+// checkSize returns spool.ErrTooLarge if the file system cannot store a file of that size.
+func (d *dirs) checkSize(size int64) error {
+	if limit := d.fileSystem.MaxFileBytes(); limit > 0 && size > limit {
+		return fmt.Errorf("%w: the inbox is on %s, which stores no file of 4 GiB or more; move the inbox to another file system", spool.ErrTooLarge, d.fileSystem.Name)
+	}
+	return nil
+}
+
+// nameError is diskError for an operation on a name that a sender has chosen. It returns spool.ErrName if FAT rejects
+// the name.
+func (d *dirs) nameError(err error) error {
+	if d.fileSystem.Kind == disk.FAT && disk.IsRejectedName(err) {
+		return fmt.Errorf("%w: the inbox is on %s, and its mount cannot store this name; rename the file, or mount the disk with the option utf8", spool.ErrName, d.fileSystem.Name)
+	}
+	return diskError(err)
 }
 
 // diskError wraps a disk error in spool.ErrFull or spool.ErrIO. A file in use is not a disk error.

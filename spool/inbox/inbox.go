@@ -122,7 +122,7 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	}
 	in.layout = layout{cfg: &in.cfg, dirs: d}
 	in.parts = partStore{cfg: &in.cfg, dirs: d, index: in.index, log: in.log}
-	tagsInLedger := cfg.OnConflict == ConflictReplace && (d.hasWindowsRules || lacksTags(cfg.Dir))
+	tagsInLedger := cfg.OnConflict == ConflictReplace && (d.hasWindowsNames || lacksTags(cfg.Dir))
 	in.tags = tagStore{cfg: &in.cfg, dirs: d, ledger: &in.ledger, inLedger: tagsInLedger}
 	in.publisher = newPublisher(in)
 	in.syncer = syncer{

@@ -32,7 +32,7 @@ func (l layout) pathOf(a spool.Arrival) string {
 
 // senderDir returns the directory of a sender. It encodes a name that is valid, but that Windows cannot store.
 func (l layout) senderDir(from string) string {
-	if l.dirs.hasWindowsRules && spool.CheckName(from) == nil && spool.CheckWindowsPath(from) != nil {
+	if l.dirs.hasWindowsNames && spool.CheckName(from) == nil && spool.CheckWindowsPath(from) != nil {
 		return "_hex-" + hex.EncodeToString([]byte(from))
 	}
 	return cmp.Or(from, spool.UnknownSender)
@@ -71,18 +71,22 @@ func (l layout) checkSenderPath(a spool.Arrival) error {
 	return nil
 }
 
-// checkWindowsPath rejects a path that an inbox on Windows cannot store, or that would lead to an entry with another
-// name. Errors: ErrName, ErrIO.
+// checkWindowsPath rejects a path that an inbox on Windows or FAT cannot store, or that would lead to an entry with
+// another name. Errors: ErrName, ErrIO.
 //
 // An inbox that keeps existing files handles a name that differs only in case like any other conflict. It rejects only
 // the short name of a directory, such as RELAY~1 for .relay. An inbox that replaces files needs the exact spelling, or
 // one file would overwrite another.
 func (l layout) checkWindowsPath(wanted string) error {
-	if !l.dirs.hasWindowsRules {
+	if !l.dirs.hasWindowsNames {
 		return nil
 	}
+	system, relation := "Windows", ""
+	if on := l.dirs.fileSystem; on.Kind == disk.FAT {
+		system, relation = on.Name, "; that rule applies because the inbox is on "+on.Name
+	}
 	if err := spool.CheckWindowsPath(wanted); err != nil {
-		return err
+		return fmt.Errorf("%w%s", err, relation)
 	}
 	replaces := l.cfg.OnConflict == ConflictReplace
 	if !replaces {
@@ -94,11 +98,11 @@ func (l layout) checkWindowsPath(wanted string) error {
 	listed, err := l.dirs.root.ListedPath(wanted)
 	switch {
 	case err != nil:
-		return diskError(err)
+		return l.dirs.nameError(err)
 	case !strings.EqualFold(listed, wanted):
-		return fmt.Errorf("%w: Windows uses it as the short name of another file or directory in the inbox", spool.ErrName)
+		return fmt.Errorf("%w: %s uses it as the short name of another file or directory in the inbox", spool.ErrName, system)
 	case replaces && listed != wanted:
-		return fmt.Errorf("%w: it differs only in case from a file or directory in the inbox, and Windows ignores case", spool.ErrName)
+		return fmt.Errorf("%w: it differs only in case from a file or directory in the inbox, and %s ignores case", spool.ErrName, system)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func hasDuplicateNames(group []*staging) bool {
 
 // choose sets the name under which a row is published. Most names are free, so it normally does not
 // look at the inbox, and the rename detects a conflict. It does look if n.checkFirst is set or the
-// name has directories. Errors: ErrNameTaken, ErrInUse, ErrIO.
+// name has directories. Errors: ErrName, ErrNameTaken, ErrInUse, ErrIO.
 func (n *renamer) choose(r *row) error {
 	if n.in.cfg.Numbered {
 		return n.in.numbers.assign(r)
@@ -125,7 +125,7 @@ func (n *renamer) mayBeDir(path string) (bool, error) {
 	case errors.Is(err, spool.ErrUnsafe):
 		return false, nil
 	case err != nil:
-		return false, diskError(err)
+		return false, n.in.dirs.nameError(err)
 	}
 	return st.Mode.IsDir(), nil
 }
@@ -167,7 +167,7 @@ func (n *renamer) isTaken(name string) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, diskError(err)
+		return false, n.in.dirs.nameError(err)
 	}
 	return true, nil
 }
@@ -273,7 +273,7 @@ func (n *renamer) renameOne(r row) (unpublished bool, err error) {
 	if st, statErr := root.Stat(r.publishedAs); replace && statErr == nil && st.Mode.IsDir() {
 		return true, fmt.Errorf("%w: %q is a directory", spool.ErrNameTaken, r.publishedAs)
 	}
-	return true, diskError(err)
+	return true, n.in.dirs.nameError(err)
 }
 
 // supersede performs S6 for a superseded item. The result is the same as if the item had been published just before the

@@ -167,6 +167,9 @@ func (s *staging) Write(p []byte) (int, error) {
 // announced, it checks Config.MaxFileBytes instead, and checks the free space at intervals.
 func (s *staging) checkLimits(n int64) error {
 	size, limit := s.n+n, s.in.cfg.MaxFileBytes
+	if err := s.in.dirs.checkSize(size); err != nil {
+		return err
+	}
 	switch {
 	case s.arrival.Size >= 0 && size > s.arrival.Size:
 		return fmt.Errorf("%w: more than the %d bytes that were announced", spool.ErrTooLarge, s.arrival.Size)

@@ -16,6 +16,6 @@
 // [Steps] selects the steps of a fault sweep: all in a full run, and a sample otherwise.
 // [Disk.FailWhen] fails the steps that a function selects by kind, directory and name.
 // [WithoutLeases] and [WithMounts] open real directories with one behavior changed.
-// [NTFS] opens them under the rules of Windows, and [Share] as on an SMB or NFS mount.
+// [NTFS] opens them under the rules of Windows, [Share] as on an SMB or NFS mount, and [OnFAT] as on a USB disk.
 // [Disk] is available only on Unix.
 package disktest
