@@ -165,7 +165,7 @@ func (o *Outboxes) checkLocation(d *directory) {
 		if next := o.openInPlace(d, err); next != nil {
 			o.drainPrevious(d, next)
 		}
-	case isRemoved, errors.Is(err, spool.ErrClosed):
+	case isRemoved, errors.Is(err, outbox.ErrRemounted), errors.Is(err, spool.ErrClosed):
 		ctx, cancel := context.WithTimeout(o.life, replacedCloseTime)
 		defer cancel()
 		closeErr := r.Close(ctx)

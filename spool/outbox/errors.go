@@ -32,6 +32,9 @@ var (
 	// ErrMoved is returned when a different directory is at the path of the outbox. This Outbox can
 	// still send its files while another Outbox is opened for the new directory.
 	ErrMoved = errors.New("a different directory is now at this path")
+	// ErrRemounted is returned when the path leads to the same outbox through a new mount. Close the outbox
+	// and open its path again.
+	ErrRemounted = errors.New("its file system was mounted again")
 	// ErrRemoved is returned when the outbox or a required directory in .relay was removed. Close
 	// the outbox and open its path again.
 	ErrRemoved = errors.New("the outbox or one of its .relay directories was removed")

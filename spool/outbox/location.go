@@ -4,20 +4,24 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // CheckLocation returns nil if the outbox is still at its path and has all its directories. It restores a
-// missing spool-id file. It returns ErrMoved, ErrRemoved, or another error if nothing is at the
-// path.
+// missing spool-id file. It returns ErrMoved, ErrRemounted, ErrRemoved, or another error if nothing is at
+// the path.
 func (o *Outbox) CheckLocation() error {
 	if err := o.calls.enter(); err != nil {
 		return err
 	}
 	defer o.calls.leave()
 	err := disk.CheckAtPath(o.cfg.OpenDir, o.dirs.root, o.dirs.wasLink)
+	if err != nil && !errors.Is(err, disk.ErrLink) && o.isRemounted() {
+		return fmt.Errorf("outbox %s: %w", o.cfg.Dir, ErrRemounted)
+	}
 	if errors.Is(err, disk.ErrReplaced) {
 		if st, selfErr := o.dirs.root.Self(); selfErr == nil && st.Links > 0 {
 			return fmt.Errorf("outbox %s: %w", o.cfg.Dir, ErrMoved)
@@ -33,6 +37,29 @@ func (o *Outbox) CheckLocation() error {
 		return fmt.Errorf("%w: %w", ErrRemoved, err)
 	}
 	return nil
+}
+
+// isRemounted reports whether the directory at the outbox's path is this outbox on a new mount. Draining the open
+// directory would then fail forever, or send each file a second time. A copy has the same id, but its original still
+// works and is still mounted.
+func (o *Outbox) isRemounted() bool {
+	if id, err := ReadSpoolID(o.cfg.Dir); err != nil || id != o.id {
+		return false
+	}
+	if _, err := o.dirs.root.Self(); err != nil {
+		return true
+	}
+	was := disk.CurrentPath(o.dirs.root)
+	isReachable := was != "" && disk.CheckPathLeadsTo(o.cfg.OpenDir, was, o.dirs.root) == nil
+	if was == "" || isReachable || was != disk.CurrentPath(o.dirs.root) {
+		return false // it was removed or renamed
+	}
+	if now, err := filepath.EvalSymlinks(o.cfg.Dir); err == nil && now != was {
+		return true // its mount is detached
+	}
+	// The new mount covers the previous mount. A second mount of a share shows this outbox's own lock.
+	isLocked, _ := disk.IsLocked(filepath.Join(o.cfg.Dir, relayName), lockName) // the next Open reports an error
+	return isLocked || o.dirs.relay.Sync() != nil
 }
 
 // restoreIDFile restores the spool-id file if it was removed, for example by a job that deletes old files.

@@ -3,6 +3,8 @@ package outbox
 import (
 	"errors"
 	"os"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -137,5 +139,50 @@ func TestRemovedSpoolIDFileIsRestored(t *testing.T) {
 	mustClose(t, o)
 	if again := d.mustOpen(); again.SpoolID() != o.SpoolID() {
 		t.Errorf("spool id %s after a reopen, want %s", again.SpoolID(), o.SpoolID())
+	}
+}
+
+// staleDir is a directory whose server or device can go away.
+type staleDir struct {
+	disk.Dir
+	isStale *atomic.Bool
+}
+
+func (d staleDir) Unwrap() disk.Dir { return d.Dir }
+
+func (d staleDir) Self() (disk.Stat, error) {
+	if d.isStale.Load() {
+		return disk.Stat{}, syscall.ESTALE
+	}
+	return d.Dir.Self()
+}
+
+func TestOutboxOnANewMountDiffersFromACopy(t *testing.T) {
+	needLinux(t)
+	for original, want := range map[string]error{"works": ErrMoved, "detached": ErrRemounted, "stale": ErrRemounted} {
+		t.Run(original, func(t *testing.T) {
+			d := newOutboxDir(t)
+			d.mkdir("out")
+			d.path = d.join("out")
+			var isStale atomic.Bool
+			open := func(path string) (disk.Dir, error) {
+				if original == "detached" && path != d.path {
+					return nil, os.ErrNotExist
+				}
+				dir, err := disk.Open(path)
+				if err != nil || isStale.Load() {
+					return dir, err
+				}
+				return staleDir{dir, &isStale}, nil
+			}
+			o := d.mustOpen(func(c *Config) { c.OpenDir = open })
+			if err := errors.Join(os.Rename(d.path, d.path+".old"), os.CopyFS(d.path, os.DirFS(d.path+".old"))); err != nil {
+				t.Fatal(err)
+			}
+			isStale.Store(original == "stale")
+			if err := o.CheckLocation(); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		})
 	}
 }
