@@ -126,6 +126,9 @@ func (p Pattern) Literal() (longest string) {
 	return longest
 }
 
+// Alternatives returns the patterns that result from expanding the braces.
+func (p Pattern) Alternatives() []string { return strings.Split(p.globs, "\x00") }
+
 // Matches reports whether the pattern selects a name, which may have directories.
 func (p Pattern) Matches(name string) bool {
 	return p.text == "" || p.text == name || p.MatchesWithEnding(name, "")

@@ -150,7 +150,7 @@ var allowedImports = map[string][]string{
 		"spool/sidecar/remote/remotetest",
 	},
 	"spool/copydir": {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote"},
-	"spool/sidecar": {"=spool", "spool/disk", "=spool/sidecar/remote"},
+	"spool/sidecar": {"=spool", "spool/disk", "spool/outbox/intake", "=spool/sidecar/remote"},
 
 	"spool/sidecar/remote": { // only the conformance suite imports copydir
 		"=spool", "spool/disk", "spool/copydir", "spool/sidecar/remote/remotetest",

@@ -94,6 +94,19 @@ func TestAnyChangeMayFail(t *testing.T) {
 	}
 }
 
+func TestAnyChangeMayFailOnNFS(t *testing.T) {
+	everyChange(t, func(t *testing.T, d *disktest.Disk, n int) int {
+		dir := disktest.MemDir(t)
+		m := mustOpen(t, Config{Dir: dir, Unit: time.Second, open: disktest.NewNFS(d.Open).Open})
+		d.FailAt(n, syscall.EIO)
+		accepted := putSome(m, 0)
+		time.Sleep(time.Hour) // lets all retries run
+		mustClose(t, m)
+		checkOnce(t, dir, accepted)
+		return len(d.Ops())
+	})
+}
+
 // Close makes exactly one more attempt. A slice that fails is kept if it has a journal or its file
 // is complete. Otherwise Close reports its entries as lost.
 func TestAnyChangeMayFailAtClose(t *testing.T) {

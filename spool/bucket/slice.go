@@ -93,7 +93,11 @@ func (m *Maker) commit(s *slice, content []byte) error {
 	}
 	s.journaled = false
 	for nth := 1; s.whole; nth++ { // use the first free name
-		err := stage.RenameNew(s.file(suffixWhole), dir, nameOf(m.cfg.Prefix, m.cfg.Suffix, s.slot, nth))
+		staged, name := s.file(suffixWhole), nameOf(m.cfg.Prefix, m.cfg.Suffix, s.slot, nth)
+		err := disk.WithLinkFallback(stage).RenameNew(staged, dir, name)
+		if errors.Is(err, fs.ErrExist) && disk.IsSameInode(stage, staged, dir, name) { // the fallback was interrupted
+			err = stage.Remove(staged)
+		}
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}

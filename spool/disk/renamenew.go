@@ -17,10 +17,12 @@ func LacksRenameNew(err error) bool {
 // PutNew moves a file to a path that must be free, also on a file system without RenameNew. There,
 // a crash can leave the file under both names, and the caller must recognize that on its next attempt.
 func (t *Tree) PutNew(from Dir, name, path string) error {
-	return t.Put(linkingDir{from}, name, path, false)
+	return t.Put(WithLinkFallback(from), name, path, false)
 }
 
-// linkingDir is a directory whose RenameNew falls back to a link and an unlink.
+// WithLinkFallback returns a directory whose RenameNew falls back to a link and an unlink; see [Tree.PutNew].
+func WithLinkFallback(d Dir) Dir { return linkingDir{d} }
+
 type linkingDir struct{ Dir }
 
 // Unwrap returns the underlying directory.
@@ -33,6 +35,9 @@ func (d linkingDir) RenameNew(name string, to Dir, newName string) error {
 	err := d.Link(name, to, newName)
 	// An NFS client that repeats the request after a lost response finds its own link.
 	if err != nil && (!errors.Is(err, fs.ErrExist) || !IsSameInode(d, name, to, newName)) {
+		return err
+	}
+	if err := to.Sync(); err != nil { // on FUSE, a power cut could otherwise keep only the unlink
 		return err
 	}
 	return d.Remove(name)

@@ -132,6 +132,9 @@ func (t *Tree) OpenDir(path string) (d Dir, err error) {
 	return d, err
 }
 
+// EnsureDir is like OpenDir, and creates missing directories with the permissions of their parents.
+func (t *Tree) EnsureDir(path string) (Dir, error) { return t.open(path, true) }
+
 // open opens a subdirectory, and creates missing directories if create is set.
 func (t *Tree) open(path string, create bool) (Dir, error) {
 	at := t.Dir

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // Outbox is an outbox together with a hidden directory in it, in which a sidecar stages files.
@@ -132,3 +133,6 @@ func moveIfFree(from disk.Dir, source string, to *disk.Tree, as string, before f
 	}
 	return to.Put(from, source, as, false)
 }
+
+// IsSystemEntry reports whether an outbox leaves a path out unless its setting final_names matches the path.
+func IsSystemEntry(name string, isDir bool) bool { return intake.Exclusions{}.Excludes(name, isDir) }

@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
@@ -29,13 +30,16 @@ func NewBlocker(cause remote.Cause, reason, remedy string) Blocker {
 	return Blocker{spool.Stuck("", reason, remedy), cause}
 }
 
-// BlockerOf describes an error. Anything but a *remote.Failure or a file in use counts as an error of the local disk.
+// BlockerOf describes an error. An error without a known remedy counts as an error of the disk.
 func BlockerOf(err error) Blocker {
 	if f, ok := errors.AsType[*remote.Failure](err); ok {
 		return NewBlocker(f.Cause, f.Reason, f.Remedy)
 	}
 	if errors.Is(err, spool.ErrInUse) {
-		return NewBlocker("", err.Error(), "close the file in that program")
+		return NewBlocker("", err.Error(), "close the file in that program; on a share, it may run on another computer")
+	}
+	if reason, remedy := message.Explain(err); len(remedy) > 0 {
+		return NewBlocker("", reason.String(), remedy.String())
 	}
 	return NewBlocker("", err.Error(), "free up space on that disk, or repair the directory or its permissions")
 }

@@ -2,9 +2,12 @@ package sidecar
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -18,9 +21,18 @@ func CheckWritable(dir string) error {
 	}
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return message.Errorf("cannot write to %s: %w; run %s", dir, fs.ErrPermission, message.Grant(userdb.OwnName(), dir))
+		return DeniedError(dir)
 	case err != nil:
 		return message.Errorf("cannot write to %s: %w", dir, err)
 	}
 	return nil
+}
+
+// DeniedError returns the error and the remedy for a directory to which this process may not write.
+func DeniedError(dir string) error {
+	user := userdb.OwnName()
+	return &spool.RemedyError{
+		Err:    fmt.Errorf("cannot write to %s: %w", dir, fs.ErrPermission),
+		Remedy: message.First(message.Of(mount.AccessRemedy(dir, user)), message.Format("run %s", message.Grant(user, dir))),
+	}
 }

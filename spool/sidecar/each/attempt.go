@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
@@ -43,16 +44,17 @@ type Result struct {
 	// uses up no attempt. That can happen every 16 s for as long as the server rejects all files.
 	IsRepeat bool `json:"-"`
 
-	failure      *remote.Failure // why an attempt or a check has failed, or nil
-	lastLine     string          // of a failed command
-	changed      *Dead           // the dead letter, if the command has changed its input
-	isUndecided  bool            // the decision was isUndecided
-	isCheck      bool            // the result of Destination.Check, not of an attempt
-	droppedEmpty bool            // the input and the output were empty, and nothing was published
-	timedOut     bool            // an upload has exceeded Config.Timeout
-	isSettling   bool            // counted in runner.settling
-	blockErr     error           // a cause that blocks all files, or nil
-	blocker      sidecar.Blocker // describes blockErr without the command's output
+	failure       *remote.Failure // why an attempt or a check has failed, or nil
+	lastLine      string          // of a failed command
+	changed       *Dead           // the dead letter, if the command has changed its input
+	isUndecided   bool            // the decision was isUndecided
+	isCheck       bool            // the result of Destination.Check, not of an attempt
+	droppedEmpty  bool            // the input and the output were empty, and nothing was published
+	isSystemEntry bool            // the output is in an outbox, which may leave it out
+	timedOut      bool            // an upload has exceeded Config.Timeout
+	isSettling    bool            // counted in runner.settling
+	blockErr      error           // a cause that blocks all files, or nil
+	blocker       sidecar.Blocker // describes blockErr without the command's output
 }
 
 // slowCommandTime is how long a command may run before the runner reports it.
@@ -141,6 +143,9 @@ func (r *runner) runFor(t *input, log *outputLog, res *Result) (decision, comman
 		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", t.path, slowCommandTime))
 	}).Stop()
 	out, err := r.begin(t)
+	if errors.Is(err, spool.ErrName) {
+		return isRejected, commandResult{err: err}
+	}
 	if err != nil {
 		return isBlocked, commandResult{err: err}
 	}
@@ -155,6 +160,7 @@ func (r *runner) runFor(t *input, log *outputLog, res *Result) (decision, comman
 		if res.PublishedAs, err = r.deliver(t, out); err != nil {
 			v, e.err = isBlocked, fmt.Errorf("cannot store the command's output: %w", err)
 		}
+		res.isSystemEntry = sidecar.IsSystemEntry(res.PublishedAs, false) && out.isOutbox()
 		res.droppedEmpty = err == nil && isEmpty && out.bytes == 0 && !r.cfg.KeepEmpty
 	}
 	if err := out.close(); err != nil { // the next attempt or start removes an incomplete output
@@ -222,6 +228,9 @@ func (r *runner) deliver(t *input, out *output) (as string, err error) {
 		name, err := out.publish()
 		if name != "" {
 			as = name
+		}
+		if mount.IsUnreachable(err) && r.store.hasStage(r.cfg.Out, r.cfg.seams.open) {
+			out.reopen(r.store.id, r.cfg.seams.open)
 		}
 		return err
 	})
@@ -360,7 +369,7 @@ func codeOf(e commandResult) string {
 		return string(e.cause)
 	case errors.Is(e.err, errOutputLeftOpen):
 		return "output-open"
-	case errors.Is(e.err, errUnsafeName):
+	case errors.Is(e.err, errUnsafeName), errors.Is(e.err, spool.ErrName):
 		return "unsafe-name"
 	case e.code < 0:
 		return "signal"

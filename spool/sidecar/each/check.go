@@ -23,21 +23,34 @@ func Check(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
+	if err := checkInboxAccess(cfg); err != nil {
+		return err
+	}
+	if cfg.Share {
+		err = checkShare(cfg)
+	} else if cfg.Out != "" {
+		err = sidecar.CheckWritable(cfg.Out)
+	}
+	if err != nil {
+		return err
+	}
+	if cfg.To != nil {
+		return cfg.To.Check(ctx)
+	}
+	return checkProgram(cfg.Command[0])
+}
+
+func checkInboxAccess(cfg Config) error {
+	if cfg.awaitsInbox() {
+		return nil
+	}
 	if err := sidecar.CheckWritable(cfg.Inbox); err != nil {
 		return err
 	}
 	if err := checkJournal(cfg); err != nil {
 		return spool.ErrorAt("inbox", cfg.Inbox, withPermissionRemedy(err))
 	}
-	if cfg.Out != "" {
-		if err := sidecar.CheckWritable(cfg.Out); err != nil {
-			return err
-		}
-	}
-	if cfg.To != nil {
-		return cfg.To.Check(ctx)
-	}
-	return checkProgram(cfg.Command[0])
+	return nil
 }
 
 func checkJournal(cfg Config) (err error) {

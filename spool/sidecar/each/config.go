@@ -34,6 +34,9 @@ type Config struct {
 	Subdirectories bool
 	// Out is the directory in which outputs are published, usually an outbox. It may be empty.
 	Out string
+	// Share says that Out is on a network or FUSE file system. All files then wait while that is not mounted. The runner
+	// creates a missing Out on the share, and waits for a missing Inbox.
+	Share bool
 	// KeepEmpty publishes an empty output if the input was empty too. No other empty output is published.
 	KeepEmpty bool
 	// Command is the program and its arguments. Each {} is replaced with the path of the file. If
@@ -125,6 +128,9 @@ func (c Config) Validate() error {
 	if c.To != nil && (len(c.Command) > 0 || c.Out != "") {
 		problem("--to cannot be combined with a command or with --out")
 	}
+	if c.Share && c.Out == "" {
+		problem("--share has no effect without --out")
+	}
 	if c.KeepEmpty && c.Out == "" {
 		problem("--keep-empty has no effect without --out")
 	}
@@ -200,6 +206,9 @@ func (c Config) resolve() (Config, error) {
 	}
 	if c.seams.open == nil {
 		c.seams.open = mount.Inherited().Open
+	}
+	if c.Share {
+		c.seams.open = share{c.Out, c.seams.open}.openAny
 	}
 	if c.seams.backoff == nil {
 		c.seams.backoff = backoffFor

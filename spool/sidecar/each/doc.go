@@ -8,6 +8,7 @@
 // checksum.go detects a command that changes its input. process.go ends an attempt's processes,
 // workdir.go manages its directory, and output.go publishes its output. On Windows, cmdline.go quotes its command line,
 // and inuse.go waits for a file that another program holds.
+// share.go keeps the outputs off the bare mount point of a share.
 // backoff.go schedules retries, dead.go stores dead letters, and recover.go recovers
 // after a crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
 // and blocked.go reports the ones that wait.

@@ -6,7 +6,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// On Windows, a file that another program holds open can be neither moved nor removed. Only that file waits: a new
+// On Windows and SMB, a file that another program holds open can be neither moved nor removed. Only that file waits: a new
 // file stays in the inbox, a file in backoff stays in its slot, and an attempt gives its worker to the next file.
 
 // maxHeldAttempts limits the attempts that wait for their files without occupying a worker.
@@ -26,6 +26,8 @@ func (r *runner) whileInUse(do func() error) (err error) {
 // lendWorker lets another attempt start in place of the caller's, until the caller calls the result.
 func (r *runner) lendWorker() (takeBack func()) {
 	r.held.Add(1)
-	r.finder.Signal()
+	if r.finder != nil { // the wait for a share precedes it
+		r.finder.Signal()
+	}
 	return func() { r.held.Add(-1) }
 }

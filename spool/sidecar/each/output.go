@@ -1,6 +1,7 @@
 package each
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -52,7 +53,24 @@ func openOut(path string, id spool.SpoolID, open func(string) (disk.Dir, error))
 	return &output{Outbox: out}, nil
 }
 
-// begin creates the file that an attempt writes to.
+// reopen replaces the open directories, which stay unusable after their share has been mounted again.
+func (o *output) reopen(id spool.SpoolID, open func(string) (disk.Dir, error)) {
+	next, err := openOut(o.Root.Path(), id, open)
+	if err != nil {
+		return // the caller retries
+	}
+	_ = o.Close() // they have failed already
+	o.Outbox = next.Outbox
+	o.Root.MarkUnsynced(o.path)
+}
+
+// isOutbox reports whether a node may be using the directory as an outbox.
+func (o *output) isOutbox() bool {
+	_, err := o.Root.Stat(queuesPath)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// begin creates the file that an attempt writes to. It returns spool.ErrName if the file system rejects the name.
 func (o *output) begin(t *input) (err error) {
 	o.path, o.name = t.path, fmt.Sprintf("%d..%s", t.try, workName(t.path)) // no flat name has this form
 	if fitsInEntry(t.path) {
@@ -65,10 +83,13 @@ func (o *output) begin(t *input) (err error) {
 		}
 		o.lastChange = st.Changed()
 	}
-	if err := disk.RemoveIfExists(o.Stage, o.name+partSuffix); err != nil {
-		return err
+	err = disk.RemoveIfExists(o.Stage, o.name+partSuffix)
+	if err == nil {
+		o.part, err = o.Stage.Create(o.name+partSuffix, 0o666) // the umask determines the permissions
 	}
-	o.part, err = o.Stage.Create(o.name+partSuffix, 0o666) // the umask determines the permissions
+	if disk.IsRejectedName(err) {
+		return fmt.Errorf("%w: the file system of %s cannot store it; send the file under another name", spool.ErrName, o.Root.Path())
+	}
 	return err
 }
 
@@ -125,10 +146,7 @@ func (o *output) complete() (bool, error) {
 // publish moves a complete output into the outbox and returns its name there. It may be called again
 // after an error. The input must already be removed durably.
 func (o *output) publish() (as string, err error) {
-	as, err = o.Publish(o.name+wholeSuffix, publicName(o.path, o.ordered), nil)
-	if errors.Is(err, fs.ErrNotExist) { // an earlier call moved it
-		err = nil
-	}
+	as, err = o.move()
 	if errors.Is(err, fs.ErrPermission) {
 		err = fmt.Errorf("cannot move the output for %q into %s: %w; give this user write access to the file's directory there",
 			o.path, o.Root.Path(), fs.ErrPermission)
@@ -137,6 +155,43 @@ func (o *output) publish() (as string, err error) {
 		return as, err
 	}
 	return as, disk.RemoveIfExists(o.Stage, o.name+pathSuffix)
+}
+
+// move is the rename of publish. On NFS it consists of a link and an unlink, and move completes an interrupted pair.
+func (o *output) move() (as string, err error) {
+	staged := o.name + wholeSuffix
+	isLinked, err := o.isLinkedInOutbox(staged)
+	if errors.Is(err, fs.ErrNotExist) { // an earlier call moved it
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	if !isLinked {
+		return sidecar.MoveFree(disk.WithLinkFallback(o.Stage), staged, o.Root, publicName(o.path, o.ordered), nil)
+	}
+	o.Root.MarkUnsynced(o.path)
+	if err := o.Root.Sync(); err != nil {
+		return "", err
+	}
+	return "", o.Stage.Remove(staged)
+}
+
+// isLinkedInOutbox reports whether a staged file has a name in the outbox or its queues. The link count alone proves
+// nothing, because a backup may have linked the file.
+func (o *output) isLinkedInOutbox(staged string) (bool, error) {
+	stagedNames := uint64(1)
+	if o.id != "" {
+		stagedNames++ // see link
+	}
+	st, err := o.Stage.Stat(staged)
+	if err != nil || st.Links <= stagedNames {
+		return false, err
+	}
+	if disk.IsSameInode(o.Stage, staged, o.Root, publicName(o.path, o.ordered)) {
+		return true, nil
+	}
+	return hasInode(context.Background(), o.Root, st.Ino)
 }
 
 func (o *output) close() error {

@@ -95,8 +95,16 @@ func Run(ctx, kill context.Context, cfg Config) error {
 		defer wg.Wait()
 		defer stop()
 	}
+	awaitsInbox := cfg.awaitsInbox()
 	r, err := open(ctx, kill, cfg, procs)
-	if errors.Is(err, spool.ErrInUse) { // recovery must move a file that another program holds
+	if errors.Is(err, errStopped) {
+		return nil
+	}
+	isMissing := awaitsInbox && err != nil
+	if isMissing {
+		err = fmt.Errorf("waiting for the inbox %s, which does not exist yet", cfg.Inbox)
+	}
+	if isMissing || errors.Is(err, spool.ErrInUse) { // recovery may have to move a file that another program holds
 		if r = (&runner{cfg: cfg, ctx: ctx, kill: kill, children: procs}).reopen(err); r == nil {
 			return nil
 		}
@@ -118,6 +126,9 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	return err
 }
 
+// errStopped is returned by open when its context ends during the wait for a share.
+var errStopped = errors.New("stopped while waiting for the share")
+
 // open locks the inbox and recovers from a crash.
 func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, err error) {
 	s, err := openStore(cfg.Inbox, cfg.seams.open)
@@ -135,6 +146,11 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	}
 	if cfg.Ordered {
 		err = checkNumbered(s.root)
+	}
+	if err == nil && cfg.Share { // recovery needs the outputs that are staged there
+		if isUsable := r.retryUntilDone(func() error { return checkShare(cfg) }); !isUsable {
+			err = errStopped
+		}
 	}
 	if err == nil {
 		err = r.recover()
@@ -263,6 +279,9 @@ func (r *runner) record(res Result) {
 	r.cfg.Report(res)
 	if res.droppedEmpty {
 		r.reportOnce(fmt.Sprintf("%q is empty and so is its output, so nothing was published; use --keep-empty to pass such files on", res.Name), "empty")
+	}
+	if res.isSystemEntry {
+		r.reportOnce(fmt.Sprintf("the output %q may stay in %s: %s; %s", res.PublishedAs, r.cfg.Out, leftOutReason, leftOutRemedy), leftOutReason)
 	}
 	suspect := r.recordAttempt(res)
 	switch {

@@ -24,6 +24,12 @@ const (
 	outboxLockName = "lock"
 )
 
+// These texts describe an output with a name such as Thumbs.db.
+const (
+	leftOutReason = "an outbox leaves out the files and directories that a NAS or a desktop creates for its own use"
+	leftOutRemedy = "match the name with final_names on the outbox, or delete the output"
+)
+
 // WaitingOutputs describes the outputs whose inputs are pending because the outputs have not left their outbox.
 type WaitingOutputs struct {
 	Files  int    `json:"files"`
@@ -147,6 +153,9 @@ func (c *chain) search(ctx context.Context, f followed) (reason, remedy string, 
 	}
 	if !isServed {
 		return "no running node uses the outbox " + outbox, "start its node; if the outbox has moved, restart `each` with the new path as --out", nil
+	}
+	if sidecar.IsSystemEntry(f.note.path, false) && disk.IsSameInode(tree, f.note.path, tree, linkPath) {
+		return leftOutReason, leftOutRemedy, nil
 	}
 	if found, err := hasInode(ctx, root, link.Ino); found || err != nil {
 		return "", "", err

@@ -107,6 +107,20 @@ func TestSelection(t *testing.T) {
 	})
 }
 
+func TestSystemEntriesStayOnTheServer(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.cfg.Subdirectories = true
+		for _, name := range []string{"a.xlsx", "~$a.xlsx", "Thumbs.db", "#recycle/b.xlsx", "sub/@eaDir/c"} {
+			w.put(name, "1")
+		}
+		w.mustOnce()
+		w.wantOutbox("a.xlsx", "1")
+		w.cfg.Match = patterns("*.xlsx", "Thumbs.db")
+		w.mustOnce()
+		w.wantOutbox("a.xlsx", "1", "Thumbs.db", "1")
+	})
+}
+
 func TestBadNamesAreReportedAndNeverLeaveTheOutbox(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.cfg.Subdirectories = true

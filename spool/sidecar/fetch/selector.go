@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // obstacle says why a file waits on the server, and what the operator can do.
@@ -22,6 +23,10 @@ var (
 		"it has a temporary name",
 		"if such files are finished, spell out their ending in a --match, as in --match '*' --match '*.TMP', and set final_names on the outbox; " +
 			"otherwise ask the partner to finish the file" + excludeRemedy,
+	}
+	systemName = &obstacle{
+		"it has the name of a system or lock file, which an outbox leaves out",
+		"spell out the name in a --match, as in --match '*' --match Thumbs.db, and set final_names on the outbox" + excludeRemedy,
 	}
 	temporaryDir = &obstacle{
 		"its directory has a temporary name", "ask the partner to rename the directory, name it in the URL of another `fetch`" + excludeRemedy,
@@ -42,7 +47,7 @@ type selector struct {
 // operator may not have meant to leave the directory out.
 func (s selector) enters(dir string) (bool, *obstacle) {
 	switch name := path.Base(dir); {
-	case !s.cfg.Subdirectories, isHidden(name), name == "lost+found", matchesAny(s.cfg.Exclude, dir), s.moveTo.is(dir):
+	case !s.cfg.Subdirectories, isHidden(name), sidecar.IsSystemEntry(name, true), matchesAny(s.cfg.Exclude, dir), s.moveTo.is(dir):
 		return false, nil
 	case s.moveTo.mayBe(dir):
 		return false, moveToInOtherCase
@@ -74,8 +79,18 @@ func (s selector) selects(name string) (bool, *obstacle) {
 		return true, temporaryDir
 	case ending != "":
 		return true, temporaryName
+	case sidecar.IsSystemEntry(base, false) && !s.namesSystemEntry(name):
+		return true, systemName
 	}
 	return true, nil
+}
+
+// namesSystemEntry reports whether a file matches a pattern that asks for system entries, such as Thumbs.db or ~$*.
+func (s selector) namesSystemEntry(name string) bool {
+	isSystem := func(glob string) bool { return sidecar.IsSystemEntry(glob, false) }
+	return slices.ContainsFunc(s.cfg.Match, func(p spool.Pattern) bool {
+		return p.Matches(name) && slices.ContainsFunc(p.Alternatives(), isSystem)
+	})
 }
 
 func isHidden(name string) bool { return strings.HasPrefix(name, ".") }

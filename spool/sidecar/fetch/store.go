@@ -8,7 +8,6 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
-	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -71,7 +70,7 @@ func (s *store) checkFileSystem() error {
 	if known, ok := errors.AsType[*spool.RemedyError](err); ok { // the kernel is the cause
 		return known
 	}
-	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+	if disk.LacksRenameNew(err) {
 		return fmt.Errorf("the file system of the outbox %s cannot rename a file without overwriting another, like NFS and most FUSE mounts: "+
 			"fetch into an outbox on a local file system", s.Root.Path())
 	}

@@ -23,10 +23,11 @@ import (
 const eachHelp = `Run a command for each file that arrives in an inbox, or upload each file by S3
 or SFTP with --to, until a signal stops it. No running node is required.
 
-  bucket-relay each /srv/in -- import-order {}
+  bucket-relay each /srv/in -- import-order "{}"
   bucket-relay each /srv/in --to s3://orders/incoming/
 
 {} is replaced by the path of the file, which ends in the file's own name.
+PowerShell needs the quotation marks around it.
 Without {}, the file is the command's standard input. The command is run
 directly, not by a shell. Its environment has these variables:
 
@@ -60,11 +61,16 @@ published once, even if the command ran several times. Empty output creates no
 file, except for an empty input with --keep-empty. Without --out, the output
 goes to standard output. If it cannot be written, the input is kept.
 
+With --share, the directory of --out is on a mounted share, such as NFS or SMB.
+All files wait while the share is not mounted. A missing directory is created on
+the share, and a missing inbox is awaited. On NFS, a crash at the moment of
+publishing can repeat an output.
+
 If the collector has 'acknowledge: processed', the sender retains a file until
 its command or upload has succeeded, or until 'dead rm' has removed it. With
 --out, the output must also have left the outbox.
 
-Do not write results next to {}, as 'gzip {}' does. Such files are moved to
+Do not write results next to {}, as 'gzip "{}"' does. Such files are moved to
 .relay/each/leftovers in the inbox and are not delivered.
 
 A retry never gets a file that a failed command has changed. The file is
@@ -99,12 +105,13 @@ func NewEach() *cobra.Command {
 		Use:   "each INBOX [flags] {-- COMMAND [ARG…] | --to URL}",
 		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
 		Long:  eachHelp,
-		Example: `  bucket-relay each /srv/orders/in -- import-order {}
-  sudo bucket-relay each /srv/orders/in --start -- /usr/local/bin/import-order {}
+		Example: `  bucket-relay each /srv/orders/in -- import-order "{}"
+  sudo bucket-relay each /srv/orders/in --start -- /usr/local/bin/import-order "{}"
   bucket-relay each /srv/in --out /srv/out -- jq -c .items
-  bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order {}
-  bucket-relay each /srv/in --ordered --by-sender --parallel 8 -- import-sales {}
-  bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh {}
+  bucket-relay each /srv/in --out /mnt/nas/in --share --subdirectories --keep-empty -- cat
+  bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order "{}"
+  bucket-relay each /srv/in --ordered --by-sender --parallel 8 -- import-sales "{}"
+  bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh "{}"
   bucket-relay each /srv/in --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
   bucket-relay each /srv/in --to sftp://acme@partner.example.com/drop --identity id_ed25519 --known-hosts hosts`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -112,13 +119,14 @@ func NewEach() *cobra.Command {
 				return nil
 			}
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
-				return cli.Usage(errors.New("give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order {}"))
+				return cli.Usage(errors.New(`give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order "{}"`))
 			}
 			return nil
 		},
 		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
 	}
 	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
+	cmd.Flags().BoolVar(&cfg.Share, "share", false, "the directory of --out is on a share: wait while that is not mounted")
 	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done sidecar is")
 	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")

@@ -36,8 +36,9 @@ A file is fetched when two listings, --settle apart, show the same version. An
 upload that stalls for longer looks complete. If the partner writes NAME.done
 after each file, use --done-file .done instead. A name that begins with a dot is
 not fetched. Neither is a name that ends like an unfinished upload (.part, .tmp),
-unless a --match spells out that ending. Links are not followed. The output names
-each file that waits, with the reason.
+unless a --match spells out that ending. System files such as Thumbs.db need a
+--match of their own. Links are not followed, and the recycle bin and snapshots
+of a NAS are not entered. The output names each waiting file, with the reason.
 
 The server is changed only with --delete or --move-to, and only after the file
 has left the outbox: not while it is queued or a dead letter. With --once, a

@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/sftp"
@@ -48,7 +49,8 @@ func eachJob(cfg *each.Config, to *destinationFlags) job {
 }
 
 func completeEach(p *instance.Plan, cfg *each.Config) (inbox string, command []string, err error) {
-	if inbox, err = openSpool(p, cfg.Inbox, "--collect"); err != nil {
+	inbox, err = openInbox(p, cfg)
+	if err != nil {
 		return "", nil, err
 	}
 	if node, err := setup.Inspect(setup.ServiceConfig, nil); err == nil { // each needs no node
@@ -63,16 +65,44 @@ func completeEach(p *instance.Plan, cfg *each.Config) (inbox string, command []s
 	}
 	p.Journals = []string{filepath.Join(inbox, ".relay", "each")}
 	if cfg.Out != "" {
-		if cfg.Out, err = openSpool(p, cfg.Out, "--send"); err != nil {
+		cfg.Out, err = openOut(p, cfg)
+		if err != nil {
 			return "", nil, err
 		}
-		p.Journals = append(p.Journals, filepath.Join(cfg.Out, ".each"))
 	}
 	if len(cfg.Command) == 0 {
 		return inbox, nil, nil
 	}
 	command, err = p.OpenCommand(cfg.Command)
 	return inbox, append([]string{"--"}, command...), err
+}
+
+// openInbox opens the inbox of each. With --share, the service can wait for an inbox that its sandbox will show.
+func openInbox(p *instance.Plan, cfg *each.Config) (string, error) {
+	inbox := canonicalDir(cfg.Inbox)
+	if cfg.Share && !config.Exists(inbox) && strings.HasPrefix(inbox, setup.ServiceDir+"/") {
+		p.Notes = append(p.Notes, "the service waits for "+inbox+"; make that directory an inbox with --collect CLUSTER="+config.ShellWord(inbox))
+		return inbox, nil
+	}
+	return openSpool(p, cfg.Inbox, "--collect")
+}
+
+// openOut opens the directory of --out. On a share, root may be unable to reach it, and cannot change its owners.
+func openOut(p *instance.Plan, cfg *each.Config) (string, error) {
+	out, err := filepath.Abs(cfg.Out)
+	if err != nil {
+		return "", err
+	}
+	nearest, on := mount.Nearest(out)
+	switch {
+	case !on.IsLocal():
+		_, err := p.Open(nearest)
+		return out, err
+	case cfg.Share:
+		return "", fmt.Errorf("%s is not on a mounted share, so the service cannot be checked; mount the share, and repeat the command", out)
+	}
+	p.Journals = append(p.Journals, filepath.Join(out, ".each"))
+	return openSpool(p, cfg.Out, "--send")
 }
 
 // checkInbox compares the directory of each with the node's configuration, and returns notes for the operator.

@@ -1,0 +1,61 @@
+package mount
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+)
+
+// Nearest returns the deepest part of a path that this process can look up, and its file system. It blocks while a
+// share does not respond.
+func Nearest(path string) (string, disk.FileSystem) {
+	for ; ; path = filepath.Dir(path) {
+		on, err := disk.FileSystemOf(path)
+		if err == nil || path == filepath.Dir(path) {
+			return path, on
+		}
+	}
+}
+
+// AccessRemedy says how a user gets write access to a path if a server or the options of a mount decide about that.
+// It returns "" if root can grant the access on this machine.
+func AccessRemedy(path, user string) string {
+	if !perm.IsSupported {
+		return ""
+	}
+	dir, on := Nearest(path)
+	return accessRemedy(on, dir, user)
+}
+
+func accessRemedy(on disk.FileSystem, dir, user string) string {
+	switch on.Kind {
+	case disk.FAT:
+		return fmt.Sprintf("mount the disk with the option uid=%s, because %s stores no owners", user, on.Name)
+	case disk.SMB:
+		return fmt.Sprintf("mount the share with the option uid=%s, and with an account that may write to %s", user, dir)
+	case disk.NFS:
+		if user == "root" {
+			return "use another user than root, which an NFS server with root_squash treats as a guest"
+		}
+		return fmt.Sprintf("on the NFS server, let the user id that %s has on this machine write to the directory that is mounted as %s", user, dir)
+	}
+	return ""
+}
+
+// SquashedDir returns the directory on NFS in which an operation of root has been denied, or "" for any other error.
+// The usual cause is root_squash, the default option of an export.
+func SquashedDir(err error) string {
+	denied, hasPath := errors.AsType[*fs.PathError](err)
+	if !hasPath || !errors.Is(err, fs.ErrPermission) || os.Geteuid() != 0 {
+		return ""
+	}
+	if dir, on := Nearest(denied.Path); on.Kind == disk.NFS {
+		return dir
+	}
+	return ""
+}
