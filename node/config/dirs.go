@@ -12,9 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
-	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -82,7 +80,7 @@ func (c Config) checkDirectories(ps *Problems) {
 	dirs, known := c.Directories(), c.OpenedDirs()
 	for i, u := range dirs {
 		from := len(*ps)
-		isSpool := checkState(ps, u, known[u.Path] || c.source.draft.creates(u.Path))
+		isSpool := c.checkState(ps, u, known[u.Path] || c.source.draft.creates(u.Path))
 		c.checkPlace(ps, u)
 		if u.Role != RoleDataDir && !isInRelayDir(u.Path) {
 			ps.markFaults(from, u.Path)
@@ -104,18 +102,20 @@ func (c Config) checkDirectories(ps *Problems) {
 }
 
 // checkState validates one directory. It reports whether an archive with keep is an outbox or inbox.
-func checkState(ps *Problems, u Directory, known bool) (isSpool bool) {
+func (c Config) checkState(ps *Problems, u Directory, known bool) (isSpool bool) {
 	if u.hung {
 		ps.add(u.At, "check the kernel log for a failing device or a lost mount", "the disk of %s %s does not respond", u.Role, u.Path)
 		return false
+	}
+	if u.Role == roleInbox {
+		if isRejected := c.checkInboxFileSystem(ps, u); isRejected {
+			return false
+		}
 	}
 	if u.Role != RoleDataDir {
 		checkExists(ps, u, known)
 	} else if info, err := os.Stat(u.Path); err == nil && !info.IsDir() {
 		ps.add(u.At, "use the path of a directory", "data_dir %s is not a directory", u.Path)
-	}
-	if u.Role == roleInbox {
-		checkInboxFileSystem(ps, u)
 	}
 	if isInRelayDir(u.Resolved) {
 		ps.add(u.At, "use another directory", "%s %s is inside a %s directory, which is reserved for an outbox's or inbox's own state", u.Role, u.Path, relayDir)
@@ -187,13 +187,6 @@ func (c Config) OpenedDirs() map[string]bool {
 		}
 	}
 	return known
-}
-
-// checkInboxFileSystem rejects an inbox on a network or FUSE file system.
-func checkInboxFileSystem(ps *Problems, u Directory) {
-	if err, ok := errors.AsType[*spool.RemedyError](inbox.CheckFileSystem(u.Path)); ok && !message.ThisSystem.IsWindows() { // see checkPlace
-		ps.Add(u.At, err.Remedy, "%v", err.Err)
-	}
 }
 
 // checkExists rejects a path that is not a directory. known says that the node has opened the

@@ -263,7 +263,7 @@ func (c Config) unusable(u Directory, taken []Directory) (reason string, remedy 
 	var ps Problems
 	c.checkPlace(&ps, u)
 	if u.Role == roleInbox {
-		checkInboxFileSystem(&ps, u)
+		c.checkInboxFileSystem(&ps, u)
 	}
 	if len(ps) > 0 {
 		return ps[0].Message, ps[0].RemedyText()

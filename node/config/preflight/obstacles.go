@@ -136,6 +136,7 @@ func (a *access) checkDirs(hint string) {
 		if u.Role != config.RoleDataDir && perm.IsSupported { // the data directory has secrets, so it is not shared
 			remedy = message.Format("give the user access with %s", message.Grant(a.user, u.Path))
 		}
+		remedy = message.First(message.Of(mount.AccessRemedy(u.Path, a.user)), remedy)
 		for _, path := range ownPaths(u) {
 			if err := a.checkWritable(path); mount.IsUnreachable(err) {
 				a.problems.Add(u.At, message.Of("repair its disk or share, and mount it again"), "%s %s is unreachable: %v", u.Role, u.Path, config.Cause(err))

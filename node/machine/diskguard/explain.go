@@ -57,7 +57,7 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, spool.ErrLocked):
 		return fmt.Sprintf("stop the other process that uses %s, or configure another directory and reload", path)
 	case errors.Is(err, spool.ErrInUse):
-		return fmt.Sprintf("stop the program that has the file open, or exclude the directory .relay in %s from virus scans and backups", path)
+		return fmt.Sprintf("stop the program that has the file open, on this computer or another client of its share, or exclude the directory .relay in %s from virus scans and backups", path)
 	case errors.Is(err, disk.ErrLink):
 		return "restore the directory, or restart the node to follow the symbolic link"
 	case errors.Is(err, syscall.EROFS):

@@ -237,7 +237,7 @@ func diskCondition(err error, ob *outbox.Outbox) spool.Condition {
 
 // openFilesRemedy returns the remedy for claimed files that another process has open.
 func openFilesRemedy(ob *outbox.Outbox) message.Text {
-	return message.Format("if this persists, stop the process that has files open in %s", ob.Text())
+	return message.Format("if this persists, stop the process that has files open in %s; on a share, it may run on another computer", ob.Text())
 }
 
 // diskRemedy returns the remedy for files that cannot be claimed, moved or removed.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
@@ -117,7 +118,8 @@ func (c *Change) handedDirs() []sharing {
 	all := append(sharingsOf(c.Next, nil), c.closed...) // Withdraw reduces the new user's access to a closed outbox
 	for _, i := range readInstances(c.Config.File) {
 		for _, s := range []sharing{{dir: i.inbox, isInbox: true, subdirectories: true}, {dir: i.out, subdirectories: true}} {
-			if _, err := LocalDir(s.dir); err == nil && isDir(s.dir) {
+			_, on := mount.Nearest(s.dir) // the permissions of a share are set on its server
+			if _, err := LocalDir(s.dir); err == nil && isDir(s.dir) && on.IsLocal() {
 				all = append(all, s)
 			}
 		}

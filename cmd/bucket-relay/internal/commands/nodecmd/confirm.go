@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 )
 
 // NewConfirm returns the command confirm.
@@ -55,6 +56,8 @@ files, as with the data directory. Answer with --skip-existing, --since or
 		switch err := diskguard.Confirm(dir); {
 		case errors.Is(err, fs.ErrNotExist):
 			return fmt.Errorf("%s does not exist\nMount its disk, or create the directory", dir)
+		case mount.SquashedDir(err) != "":
+			return fmt.Errorf("%w\nThe NFS server treats root as a guest (root_squash). Run the command as the node's user", err)
 		case errors.Is(err, fs.ErrPermission):
 			return fmt.Errorf("%w\nRun the command %s", err, service.AsAdmin)
 		case err != nil:

@@ -79,7 +79,7 @@ func NewAdd() *cobra.Command {
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
 	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
 	cli.NoCompletion(cmd, "user", "notify")
-	return cli.LocalCommand(cmd, f.run)
+	return setupCommand(cmd, f.run)
 }
 
 func (f *addFlags) run(ctx context.Context, c *cli.Call) error {

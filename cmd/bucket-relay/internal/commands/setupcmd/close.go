@@ -45,7 +45,7 @@ that.`,
 	cmd.Flags().StringArrayVar(&alarms.notify, "notify", nil, "remove the webhook with this `url` or position, as in notify[0]; - reads the URL; can be repeated")
 	cmd.Flags().StringArrayVar(&alarms.expect, "expect", nil, "remove the expectation with this `name`; can be repeated")
 	cli.NoCompletion(cmd, "notify", "expect")
-	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+	return setupCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		if len(c.Args) == 0 && alarms.isEmpty() {
 			return cli.Usage(errors.New("name a directory, or give --notify or --expect"))
 		}

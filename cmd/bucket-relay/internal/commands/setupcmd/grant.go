@@ -47,7 +47,7 @@ can still pass through the parent directories.`,
 		Args: cobra.MinimumNArgs(2),
 	}
 	remove := cmd.Flags().Bool("remove", false, "withdraw the access instead")
-	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+	return setupCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		user, err := userdb.Lookup(c.Args[0])
 		if err != nil {
 			return cli.Usage(err)
@@ -62,8 +62,11 @@ can still pass through the parent directories.`,
 			return removeGrant(ctx, c, user, dirs)
 		}
 		grants, err := setup.Share(user, dirs...)
+		remedy := mountRemedy(err)
 		switch {
-		case errors.Is(err, fs.ErrPermission):
+		case remedy != "":
+			return fmt.Errorf("%s; nothing was changed\nInstead, %s", err.Error(), remedy) // no further remedy applies
+		case errors.Is(err, fs.ErrPermission) && !service.IsAdmin():
 			return fmt.Errorf("%w; nothing was changed\nRun the command with sudo:\n  %s", err, grantCommand(user.Name, dirs...))
 		case errors.Is(err, errors.ErrUnsupported):
 			return fmt.Errorf("%w; nothing was changed\nThe file system has no POSIX ACLs. Run the node as the user who works in the directory", err)

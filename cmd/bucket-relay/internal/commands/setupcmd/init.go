@@ -48,7 +48,7 @@ of the previous network to previous/ in the data directory, and deletes nothing.
 	}
 	spools := addSpoolFlags(cmd).addCopyFlags(cmd)
 	machine := machineFlags(cmd)
-	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) (err error) {
+	return setupCommand(cmd, func(ctx context.Context, c *cli.Call) (err error) {
 		inv := setup.Invitation{Keys: keyring.NewKey(time.Now()).Secret()}
 		if len(c.Args) > 0 {
 			inv.Name = c.Args[0]

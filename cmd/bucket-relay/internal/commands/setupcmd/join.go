@@ -71,7 +71,7 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 	flags.BoolVar(&machine.choices.NewIdentity, "new-identity", false, "like --force, and become a new node even if the name is the same; for a copy of another machine")
 	cli.GroupFlags(cmd, "Flags for a site", "proxy", "no-tunnel", "renew", "unmanaged")
 	cli.NoCompletion(cmd, "proxy")
-	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+	return setupCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		inv, err := readInvitation(ctx, c)
 		if err != nil {
 			return err

@@ -131,10 +131,16 @@ func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (
 	return p, nil
 }
 
-// checkMachine rejects a machine that already has another configuration, or another node.
+// checkMachine rejects a machine that already has another configuration or another node, and an inbox on a share.
 func checkMachine(p setup.Plan) error {
 	if err := p.Check(); err != nil || p.Existing == setup.Renew {
 		return explainSetup(err, p)
+	}
+	_, inboxes := p.InUse()
+	for _, s := range inboxes { // before Apply tries to create them on a share
+		if err := config.CheckInboxPlace(p.ConfigFile, s.Cluster, s.Path); err != nil {
+			return explainRejected(err)
+		}
 	}
 	return explainSetup(p.CheckDataDir(), p)
 }
@@ -146,8 +152,12 @@ func explainSetup(err error, p setup.Plan) error {
 	switch {
 	case isInvalid && p.Existing != setup.Renew: // a renewal reads the existing file
 		return explainRejected(err)
+	case squashedDir(err) != "": // setupCommand adds the remedy
+		return fmt.Errorf("%w; nothing was changed", err)
 	case notShared && sharing.Owner.UID != 0 && sharing.Owner.UID != p.Owner.UID:
 		return fmt.Errorf("%w; nothing was changed\nRun the node as the directory's owner, which needs no ACL: repeat the command with --user %s", err, config.ShellWord(sharing.Owner.Name))
+	case mountRemedy(err) != "":
+		return fmt.Errorf("%w; nothing was changed\nBefore you repeat the command, %s", err, mountRemedy(err))
 	case notShared:
 		return fmt.Errorf("%w; nothing was changed\nRun 'sudo chown %s %s', and repeat the command", err, config.ShellWord(p.Owner.Name), config.ShellWord(sharing.Dir))
 	case errors.Is(err, setup.ErrOtherNode), errors.Is(err, setup.ErrExists) && p.OtherNode() != "":
@@ -156,6 +166,8 @@ func explainSetup(err error, p setup.Plan) error {
 		return fmt.Errorf("%w; nothing was changed\nUse --force to replace the configuration and the network key, and keep backups", err)
 	case errors.Is(err, setup.ErrExists):
 		return fmt.Errorf("%w; nothing was changed\nAdd a directory with 'bucket-relay add'. Use --renew to replace only the token, or --force to replace the configuration too and keep backups", err)
+	case errors.Is(err, fs.ErrPermission) && service.IsAdmin():
+		return fmt.Errorf("%w; nothing was changed\nCheck the permissions and the mount of that path, or choose other directories", err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w; nothing was changed\nRun the command %s, or choose your own directories with --config and --dir", err, service.AsAdmin)
 	}

@@ -1,0 +1,56 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+)
+
+// setupCommand is [cli.LocalCommand] for a command that examines the operator's directories as root. An NFS server can
+// deny any of its steps.
+func setupCommand(cmd *cobra.Command, run func(context.Context, *cli.Call) error) *cobra.Command {
+	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		err := run(ctx, c)
+		if dir := squashedDir(err); dir != "" {
+			return fmt.Errorf("%w\n%s", err, squashRemedy(dir, perm.OwnerOf(dir)))
+		}
+		return err
+	})
+}
+
+// squashedDir is [mount.SquashedDir], also for an error whose cause has no whole path.
+func squashedDir(err error) string {
+	if sharing, ok := errors.AsType[*setup.ShareError](err); ok {
+		err = &fs.PathError{Path: sharing.Dir, Err: sharing.Err}
+	}
+	return mount.SquashedDir(err)
+}
+
+func squashRemedy(dir string, owner *userdb.User) string {
+	cause := dir + " is on NFS, and the server treats root as a guest (root_squash).\n"
+	if owner.UID == 0 {
+		return cause + "On the server, create the directory, give it to the node's user, and let others read it. Then repeat the command."
+	}
+	return cause + fmt.Sprintf("Repeat the command with --user %s, so that the node runs as the directory's owner. Before that, do one of these:\n"+
+		"  - As that user, create any missing directory, and let others read it: chmod o+rx %s\n"+
+		"  - Export the share with no_root_squash.\n"+
+		"The running node needs neither, so you can undo the change afterwards.", config.ShellWord(owner.Name), config.ShellWord(dir))
+}
+
+// mountRemedy returns the remedy for a [setup.ShareError] on a file system whose permissions root cannot change, or "".
+func mountRemedy(err error) string {
+	if sharing, ok := errors.AsType[*setup.ShareError](err); ok {
+		return mount.AccessRemedy(sharing.Dir, sharing.User)
+	}
+	return ""
+}
