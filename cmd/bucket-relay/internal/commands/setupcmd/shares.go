@@ -43,8 +43,7 @@ func squashRemedy(dir string, owner *userdb.User) string {
 	}
 	return cause + fmt.Sprintf("Repeat the command with --user %s, so that the node runs as the directory's owner. Before that, do one of these:\n"+
 		"  - As that user, create any missing directory, and let others read it: chmod o+rx %s\n"+
-		"  - Export the share with no_root_squash.\n"+
-		"The running node needs neither, so you can undo the change afterwards.", config.ShellWord(owner.Name), config.ShellWord(dir))
+		"  - Export the share with no_root_squash.", config.ShellWord(owner.Name), config.ShellWord(dir))
 }
 
 // mountRemedy returns the remedy for a [setup.ShareError] on a file system whose permissions root cannot change, or "".
