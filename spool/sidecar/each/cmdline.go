@@ -57,7 +57,7 @@ func checkWindowsCommand(command []string) error {
 		return nil
 	}
 	if at := slices.IndexFunc(command[:last], isPowerShell); at >= 0 && !runsScriptFile(command[at+1:]) {
-		return errors.New("PowerShell would run a file name as code: pass it to a script, as in: powershell -NoProfile -File import.ps1 {}")
+		return errors.New(`PowerShell would run a file name as code: pass it to a script, as in: powershell -NoProfile -File import.ps1 "{}"`)
 	}
 	words := command
 	if isCmd(command[0]) {
@@ -67,7 +67,7 @@ func checkWindowsCommand(command []string) error {
 	}
 	isScript := len(words) == 1 && strings.Contains(words[0], " ")
 	if len(words) == 0 || isScript || slices.ContainsFunc(words, isCmdSyntax) {
-		return errors.New(`cmd would run a file name as code: use only separate words without quotes and operators, as in: cmd /c type {}; ` +
+		return errors.New(`cmd would run a file name as code: use only separate words without quotes and operators, as in: cmd /c type "{}"; ` +
 			`put anything else into a batch file, which reads the name as "%~1"`)
 	}
 	return nil

@@ -135,7 +135,7 @@ func (c Config) Validate() error {
 		problem("--keep-empty has no effect without --out")
 	}
 	if c.To == nil && (len(c.Command) == 0 || c.Command[0] == "") {
-		problem("no command: put it after --, as in: each INBOX -- import-order {}")
+		problem(`no command: put it after --, as in: each INBOX -- import-order "{}"`)
 	}
 	for _, arg := range c.Command {
 		if rest := strings.ReplaceAll(arg, "{}", ""); rest != arg && strings.Trim(rest, safeArgChars) != "" {

@@ -17,7 +17,7 @@ const (
 	// findProcess precedes a directory in the advice on how to find the processes that use it.
 	findProcess = "fuser -v "
 	// scriptExample shows how a script gets a file's path.
-	scriptExample = `sh -c 'import-order "$1"' sh {}`
+	scriptExample = `sh -c 'import-order "$1"' sh "{}"`
 )
 
 // checkSystem accepts every configuration.

@@ -21,7 +21,7 @@ const (
 	// findProcess precedes a directory in the advice on how to find the processes that use it.
 	findProcess = "Resource Monitor, under Associated Handles, by searching for "
 	// scriptExample shows how a script gets a file's path.
-	scriptExample = `import.bat {}`
+	scriptExample = `import.bat "{}"`
 )
 
 var (

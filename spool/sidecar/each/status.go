@@ -40,7 +40,7 @@ func (r *runner) attemptBlocker(e commandResult) sidecar.Blocker {
 	case e.startFailed:
 		return sidecar.Blocker{Condition: spool.Stuck("", "cannot start the command: "+e.err.Error(), message.BySystem(
 			"install the program and make it executable for the user of `each`",
-			"install the program; start a script other than a batch file with its interpreter, as in: powershell -File import.ps1 {}"))}
+			`install the program; start a script other than a batch file with its interpreter, as in: powershell -File import.ps1 "{}"`))}
 	}
 	return sidecar.BlockerOf(e.err)
 }
