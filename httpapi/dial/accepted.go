@@ -23,7 +23,8 @@ const (
 // A ServerConn is safe for concurrent use.
 type ServerConn struct {
 	net.Conn
-	grace time.Duration // added to each deadline; 0 for a near client
+	grace     time.Duration // added to each deadline; 0 for a near client
+	canResume bool          // see canResumeWrite
 
 	mu          sync.Mutex // guards the fields below
 	read, write deadline
@@ -39,7 +40,7 @@ type deadline struct {
 
 // Accepted wraps a connection that a listener has just accepted.
 func Accepted(conn net.Conn) *ServerConn {
-	c := &ServerConn{Conn: conn}
+	c := &ServerConn{Conn: conn, canResume: canResumeWrite(conn)}
 	if s, _ := readSocket(conn); !isNear(peerOf(conn).Addr(), s.least) {
 		c.grace = min(max(8*s.retransmitTimeout(), minGrace), maxGrace)
 	}
@@ -60,7 +61,8 @@ func (c *ServerConn) Read(p []byte) (int, error) {
 func (c *ServerConn) Write(p []byte) (sent int, err error) {
 	for {
 		n, err := c.Conn.Write(p[sent:])
-		if sent += n; !errors.Is(err, os.ErrDeadlineExceeded) || !c.renewWrite(n) {
+		sent += n
+		if !c.canResume || !errors.Is(err, os.ErrDeadlineExceeded) || !c.renewWrite(n) {
 			return sent, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"time"
 )
@@ -22,6 +23,8 @@ const (
 	// assumedRate, in bytes per second, estimates when written data has reached a distant peer if
 	// the kernel does not report it.
 	assumedRate = 1 << 10
+	// pieceSize is the unit of progress of writeInPieces. It fills three packets, which take 2 s at 16 kbit/s.
+	pieceSize = 3 * 1460
 	// patientResends is the number of retransmission timeouts that covers a packet that is lost twice,
 	// because TCP doubles its timeout each time.
 	patientResends = 4
@@ -36,13 +39,14 @@ const (
 // nothing is known.
 type Conn struct {
 	net.Conn
-	socket   net.Conn // the TCP connection
-	relay    *Relay   // nil unless the socket leads to an intermediary
-	to       netip.Addr
-	observed bool          // the kernel reports the socket's state
-	stall    time.Duration // 0 for no limit
-	paths    *paths
-	peer     *peer
+	socket    net.Conn // the TCP connection
+	relay     *Relay   // nil unless the socket leads to an intermediary
+	to        netip.Addr
+	observed  bool          // the kernel reports the socket's state
+	canResume bool          // see canResumeWrite
+	stall     time.Duration // 0 for no limit
+	paths     *paths
+	peer      *peer
 
 	mu         sync.Mutex  // guards the fields below
 	near       bool        // once set, it stays set
@@ -66,6 +70,7 @@ func newConn(conn net.Conn, address string, handshake, stall time.Duration, p *p
 		handshake = max(handshake, time.Microsecond) // the clock may be coarse
 		c.state.least, c.state.smoothed, c.state.variation = handshake, handshake, handshake/2
 	}
+	c.canResume = canResumeWrite(conn)
 	c.near = isNear(c.to, c.state.least)
 	p.recordSample(c.to, c.measurementLocked(), c.state.smoothed)
 	return c
@@ -99,8 +104,10 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 		n, err = c.writeRelayed(p)
 	case c.observed || c.stall == 0:
 		n, err = c.writeWithinLimit(p)
-	default:
+	case c.canResume:
 		n, err = c.writeUnobserved(p)
+	default:
+		n, err = c.writeInPieces(p)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -238,6 +245,19 @@ func (c *Conn) writeUnobserved(p []byte) (sent int, err error) {
 			return sent, err
 		}
 	}
+}
+
+// writeInPieces is writeUnobserved without deadlines. The watchdog ends a stalled write by closing the connection.
+func (c *Conn) writeInPieces(p []byte) (sent int, err error) {
+	for piece := range slices.Chunk(p, pieceSize) {
+		n, err := c.Conn.Write(piece)
+		sent += n
+		if err != nil {
+			return sent, err
+		}
+		c.recordBuffered(n)
+	}
+	return sent, nil
 }
 
 func (c *Conn) recordBuffered(n int) {

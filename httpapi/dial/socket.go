@@ -3,6 +3,7 @@ package dial
 import (
 	"net"
 	"net/netip"
+	"runtime"
 	"time"
 )
 
@@ -45,6 +46,13 @@ func readSocket(conn net.Conn) (_ socketState, ok bool) {
 	return socketState{
 		least: p.RoundTrip, smoothed: p.RoundTrip, variation: p.RoundTrip / 2, delivered: p.Acknowledged, sinceAck: p.SinceAck, pending: p.Pending,
 	}, ok
+}
+
+// canResumeWrite reports whether a write that has timed out returns the exact number of bytes that it has sent. Windows
+// cancels the operation, and may have sent more (Go issue 24727). Another write could then repeat those bytes.
+func canResumeWrite(conn net.Conn) bool {
+	_, isSocket := conn.(*net.TCPConn)
+	return !isSocket || runtime.GOOS != "windows"
 }
 
 // peerOf returns the remote address of a TCP connection, or the zero value for other connections.
