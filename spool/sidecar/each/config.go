@@ -142,7 +142,7 @@ func (c Config) Validate() error {
 			problem(`{} in %q would run a file name as code: pass it as a separate argument, as in: %s`, arg, scriptExample)
 		}
 	}
-	found = append(found, c.checkSystem())
+	found = append(found, c.checkSystem(), checkScriptBlock(c.Command))
 	if _, err := regexp.Compile(c.Key); err != nil {
 		problem("--key: %w", err)
 	}

@@ -17,7 +17,8 @@ administrators change that file and the command's own files.`
 
 const systemHelp = `On Windows, --to, --ordered and --start are not supported, and RELAY_SENDER can
 be empty. A batch file must quote the name, as "%~1" or "%RELAY_NAME%", or cmd
-runs a part of it. PowerShell needs -File. A timeout or a stop kills all
-processes of the command without a signal.
+runs a part of it. A PowerShell script needs -File, and must set
+$ErrorActionPreference = 'Stop', or it succeeds after an error and its file is
+removed. A timeout or a stop kills all processes of the command without a signal.
 
 ` + taskHelp
