@@ -67,7 +67,11 @@ func (c *Config) completeCopies() {
 		if u.Copy == "" {
 			continue
 		}
-		if u.CopyBuffer = cmp.Or(u.CopyBuffer, defaultCopyBuffer); u.Spool == "" {
+		if c.isOnWindows() && !c.source.positions.given(fmt.Sprintf("uploaders[%d].settle", i)) {
+			u.Settle = defaultCopySettle
+		}
+		u.CopyBuffer = cmp.Or(u.CopyBuffer, defaultCopyBuffer)
+		if u.Spool == "" {
 			u.Spool, u.HasDefaultSpool = c.DefaultSpoolOf(u.Copy), true
 		}
 	}

@@ -70,7 +70,7 @@ type Uploader struct {
 	// "quiet" or "rename".
 	Ready string `setting:"ready"`
 	// Settle is how long a closed file must be unchanged under "auto" and "quiet".
-	// More than 0, at most 1h; the default is 1s. See also SettleUnseen.
+	// More than 0, at most 1h; the default is 1s, or 1m with Copy on Windows. See also SettleUnseen.
 	Settle time.Duration `setting:"settle"`
 	// Window is the maximum number of queued files in memory, 1–1,000,000. A larger number uses more memory,
 	// and a smaller one reduces throughput. The default is 4096.

@@ -38,6 +38,10 @@ func (f Feature) Refusal() error { return errors.New(f.reason() + "; " + f.Remed
 // under Wine can find then does not destroy the only copy.
 const defaultKeep = 7 * 24 * time.Hour
 
+// defaultCopySettle is the default of settle for a copied directory on Windows. While the node has a file open, its program
+// cannot open it exclusively, and many programs open a file again soon after they have closed it.
+const defaultCopySettle = time.Minute
+
 func (c Config) isOnWindows() bool { return c.source.system.IsWindows() }
 
 // checkWindows rejects the settings that Windows lacks.

@@ -107,3 +107,21 @@ func TestRecordOfACopiedDirectoryIgnoresCaseOnlyOnWindows(t *testing.T) {
 		}
 	}
 }
+
+func TestCopiedFileOnWindowsRestsForAMinuteByDefault(t *testing.T) {
+	for _, tc := range []struct {
+		system   message.System
+		settings string
+		want     time.Duration
+	}{
+		{message.Windows, "copy: own", time.Minute},
+		{message.Windows, "copy: own, settle: 1s", time.Second},
+		{message.Windows, "spool: own", time.Second},
+		{message.Unix, "copy: own", time.Second},
+	} {
+		c, _, err := loadSite(t, tc.system, keyring.Token{Scopes: []string{"send:a"}}, "uploaders: [{"+tc.settings+", "+ruleToA+"}]")
+		if err != nil || c.Uploaders[0].Settle != tc.want {
+			t.Errorf("%+v: got %+v, %v", tc, c.Uploaders, err)
+		}
+	}
+}

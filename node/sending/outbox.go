@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
@@ -110,9 +111,13 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 }
 
 func (o *opener) outboxConfig(c config.Uploader) outbox.Config {
+	readiness := o.intakeOf(c)
+	if c.HasDefaultSpool { // it gets only complete copies, so a long settle time would only delay its retries
+		readiness.Settle = min(readiness.Settle, time.Second)
+	}
 	return outbox.Config{
 		OpenDir: o.openerFor(c), Dir: c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, VersionBytes: c.PreviousVersions,
-		Config: o.intakeOf(c), Logger: o.node.Logger,
+		Config: readiness, Logger: o.node.Logger,
 	}
 }
 

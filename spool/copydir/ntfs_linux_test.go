@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,53 @@ func TestFileInUseWaitsLikeAFileWithAWriter(t *testing.T) {
 				r.settle() // a close causes no event
 				r.want(first, "backlog=1", "new=1")
 				r.wantStatus("no report", func(s Status) bool { return s.Restless.N+s.Unsent == 0 })
+			})
+		})
+	}
+}
+
+// windowsVolume is a directory on Windows that has the given kind, and counts how often its files are opened.
+type windowsVolume struct {
+	disk.Dir
+	kind  disk.Kind
+	opens *atomic.Int64
+}
+
+func (d windowsVolume) Unwrap() disk.Dir { return d.Dir }
+func (d windowsVolume) FileSystem() (disk.FileSystem, error) {
+	return disk.FileSystem{Kind: d.kind}, nil
+}
+
+func (d windowsVolume) Open(name string) (disk.File, error) {
+	d.opens.Add(1)
+	return d.Dir.Open(name)
+}
+
+func TestWriterOnWindowsIsAwaitedAndRarelyDisturbed(t *testing.T) {
+	for name, kind := range map[string]disk.Kind{"local": disk.Local, "share": disk.SMB} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(r *rig) {
+				var opens atomic.Int64
+				ntfs := r.useNTFS()
+				r.openSource = func(path string) (disk.Dir, error) {
+					d, err := ntfs.Open(path)
+					return windowsVolume{d, kind, &opens}, err
+				}
+				r.adjust = func(c *Config) { c.Intake.Settle = time.Minute }
+				r.write("run=half")
+				release := ntfs.Hold(r.t, r.path("run"), disktest.Writes)
+				began := time.Now()
+				for r.start(); time.Since(began) < 10*time.Minute; r.scan() {
+					if opens.Load() > int64(time.Since(began)/time.Minute) {
+						r.t.Fatalf("the file was opened %d times in %v", opens.Load(), time.Since(began))
+					}
+				}
+				r.want(first)
+				r.write("run=whole")
+				release()
+				time.Sleep(3 * time.Minute)
+				r.settle()
+				r.want(first, "run=whole")
 			})
 		})
 	}

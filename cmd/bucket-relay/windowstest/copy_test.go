@@ -13,6 +13,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wine"
 )
 
+// promptCopy avoids the default rest of a minute.
+var promptCopy = options{copies: true, outbox: "settle=1s"}
+
 // metadataOf describes everything below dir, including hidden files. Any change of a file changes its ctime.
 func metadataOf(t testing.TB, dir string) map[string]string {
 	t.Helper()
@@ -42,7 +45,7 @@ func (s *site) awaitCopied() {
 
 func TestCopySendsEachVersionOnceAndChangesNothing(t *testing.T) {
 	t.Parallel()
-	s := invite(t, sharedPC, options{copies: true})
+	s := invite(t, sharedPC, promptCopy)
 	want := files{"run.csv": "1", "2026/old.csv": "old"}
 	for name, content := range want {
 		put(t, s.out, name, content)
@@ -74,7 +77,7 @@ func TestCopySendsEachVersionOnceAndChangesNothing(t *testing.T) {
 
 func TestCopyAwaitsAPausedWriter(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, options{copies: true})
+	s := startSite(t, promptCopy)
 	finish := s.pauseWriters()
 	s.wantNoWrongBlame()
 	want := finish()
@@ -86,7 +89,7 @@ func TestCopyAwaitsAPausedWriter(t *testing.T) {
 
 func TestCopyLosesAndRepeatsNoFileThroughKills(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, options{copies: true})
+	s := startSite(t, promptCopy)
 	hub, sent := &consumer{t, s.hub.in, files{}}, files{}
 	for range 5 {
 		before := len(sent)

@@ -154,7 +154,20 @@ func (f *Finder) backoff(file *File, why Reason) (Reason, time.Duration) {
 	if file.checks >= maxChecks && !awaitsSilentClose {
 		return why, 0
 	}
-	return why, min(retry.Control.Delay(file.checks, nil), maxCheckPause)
+	pause := min(retry.Control.Delay(file.checks, nil), maxCheckPause)
+	if why == HasWriter {
+		pause = f.reopenPause(pause)
+	}
+	return why, pause
+}
+
+// reopenPause lengthens the pause after a check has found a writer of a copied file on Windows. Frequent checks would open
+// the file just after its close, when its program is most likely to open it again.
+func (f *Finder) reopenPause(usual time.Duration) time.Duration {
+	if f.cfg.Kept != nil && disk.HasWindowsRules(f.dir) {
+		return max(usual, f.cfg.Settle)
+	}
+	return usual
 }
 
 // IsOpenForWriting reports whether some process has a file open for writing. A process that denies reading counts as

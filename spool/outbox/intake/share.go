@@ -110,7 +110,7 @@ func (f *Finder) checkOnSMB(file *File, on *volume, now time.Time) (why Reason, 
 	switch {
 	case isOpen || errors.Is(err, spool.ErrInUse):
 		file.wasOpen = true
-		return InUse, inUsePause
+		return InUse, f.reopenPause(inUsePause)
 	case err != nil:
 		return Unreadable(err), 0
 	case after > 0:

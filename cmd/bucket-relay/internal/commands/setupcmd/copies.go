@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config/preflight"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // copyHelp is the part of the help that init, join and add share.
@@ -150,7 +151,7 @@ func holdUnrecordedCopies(ctx context.Context, c *cli.Call, p setup.Plan) {
 }
 
 func describeCopy(s setup.Spool) string {
-	return s.Path + ": new and changed files are copied to the cluster " + s.Cluster
+	return s.Path + ": new and changed files are copied to the cluster " + s.Cluster + message.BySystem("", ", by default after a minute")
 }
 
 // warnOfUnreadableCopies prints why the node cannot read a copied directory.
