@@ -25,6 +25,9 @@ var versionFile string
 
 func main() {
 	configureCrashes()
+	if len(os.Args) > 1 { // Cobra takes every start by Explorer for a double click, but a shortcut has arguments
+		cobra.MousetrapHelpText = ""
+	}
 	if zone, err := sendwindow.LoadZone("Local"); err == nil { // otherwise times are printed in UTC
 		time.Local = zone // package time knows neither POSIX rules nor the built-in zones
 	}

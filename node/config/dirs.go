@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -292,7 +293,7 @@ func (c Config) checkConfigFiles(ps *Problems, dirs []Directory) {
 
 // Resolve resolves the symbolic links in the part of a path that exists.
 func Resolve(path string) string {
-	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+	if resolved, err := safepath.RealPath(path); err == nil {
 		return resolved
 	}
 	parent := filepath.Dir(path)

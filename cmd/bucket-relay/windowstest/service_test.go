@@ -17,6 +17,9 @@ import (
 
 const serviceKey = `HKLM\System\CurrentControlSet\Services\bucket-relay`
 
+// delayedStart matches Wine's trace of the request for a delayed start. Wine does not store that setting.
+var delayedStart = regexp.MustCompile(`ChangeServiceConfig2W \S+ 3 `)
+
 var toolOfLinux = regexp.MustCompile(`\b(sudo|systemctl|journalctl|chmod|chown|apt)\b`)
 
 // wantOutput runs the Windows program, and checks its exit code and that its output has all the parts.
@@ -67,7 +70,7 @@ func TestServiceFromJoinToRemoval(t *testing.T) {
 	// The paths have another case and a final backslash. The later commands find the port in the configuration.
 	wantOutput(t, pc, []string{
 		"join", pc.Path(s.invitation), "--http", s.addr, "--start",
-		"--copy", "up=" + strings.ToLower(pc.Path(s.out)) + `\`, "--collect", "down=" + pc.Path(s.in) + `\,replace`,
+		"--copy", "up=" + strings.ToLower(pc.Path(s.out)) + `\,settle=1s`, "--collect", "down=" + pc.Path(s.in) + `\,replace`,
 	}, 0, "preview, tested under Wine", "bucket-relay selftest", "The node is ready", pc.Path(installed), pc.Path(s.out)+": new and changed")
 	s.exchange("first.csv")
 	if info, err := os.Stat(state); err != nil || info.Mode()&0o007 != 0 { // Wine stores an ACL as a mode
@@ -108,7 +111,11 @@ func TestServiceFromJoinToRemoval(t *testing.T) {
 	// The service runs its own copy of a new version.
 	version := contentOf(windowsRelay) + "next version"
 	put(t, s.dir, "next.exe", version)
-	wine.MustRun(t, pc.Command(filepath.Join(s.dir, "next.exe"), "service", "install"))
+	install := pc.Command(filepath.Join(s.dir, "next.exe"), "service", "install")
+	install.Env = append(install.Env, "WINEDEBUG=-all,trace+service")
+	if trace := wine.MustRun(t, install); !delayedStart.MatchString(trace) {
+		t.Errorf("the delayed start was not requested:\n%s", trace)
+	}
 	if err := os.Remove(filepath.Join(s.dir, "next.exe")); err != nil || contentOf(installed) != version {
 		t.Errorf("the program was not replaced: %v", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/windows"
 	"golang.org/x/sys/windows/svc"
@@ -135,11 +136,23 @@ func register() error {
 		if err := s.SetRecoveryActions(actions, uint32(time.Hour.Seconds())); err != nil {
 			return err
 		}
-		if err := s.SetRecoveryActionsOnNonCrashFailures(true); !errors.Is(err, windows.ERROR_INVALID_LEVEL) { // Wine lacks the setting
-			return err
-		}
-		return nil
+		return errors.Join(ignoreUnknownSetting(s.SetRecoveryActionsOnNonCrashFailures(true)), ignoreUnknownSetting(delayStart(s)))
 	})
+}
+
+// delayStart moves the start behind the busiest part of a boot. Windows gives a service 30 s to respond, and its recovery
+// actions do not cover a missed start.
+func delayStart(s *mgr.Service) error {
+	info := windows.SERVICE_DELAYED_AUTO_START_INFO{IsDelayedAutoStartUp: 1}
+	return windows.ChangeServiceConfig2(s.Handle, windows.SERVICE_CONFIG_DELAYED_AUTO_START_INFO, (*byte)(unsafe.Pointer(&info)))
+}
+
+// ignoreUnknownSetting drops the error for a setting that Wine lacks.
+func ignoreUnknownSetting(err error) error {
+	if errors.Is(err, windows.ERROR_INVALID_LEVEL) {
+		return nil
+	}
+	return err
 }
 
 func start() error {

@@ -49,9 +49,13 @@ func Stat(path string) (fs.FileInfo, error) {
 	return f.Stat()
 }
 
-// EvalSymlinks is filepath.EvalSymlinks under the rule. Open the result with this package too.
+// RealPath is filepath.EvalSymlinks, but also resolves the junctions of Windows. It does not apply the rule, so use the
+// result only to compare paths.
+func RealPath(path string) (string, error) { return realPath(path) }
+
+// EvalSymlinks is [RealPath] under the rule. Open the result with this package too.
 func EvalSymlinks(path string) (string, error) {
-	resolved, err := filepath.EvalSymlinks(path)
+	resolved, err := RealPath(path)
 	if !applies() {
 		return resolved, err
 	}

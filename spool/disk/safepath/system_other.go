@@ -2,7 +2,12 @@
 
 package safepath
 
-import "os"
+import (
+	"os"
+	"path/filepath"
+)
+
+func realPath(path string) (string, error) { return filepath.EvalSymlinks(path) }
 
 func syncOpen(f *os.File) error { return f.Sync() }
 

@@ -4,11 +4,47 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
 )
+
+// realPath asks Windows only about a path with a junction, which package os takes for an irregular file. For other paths,
+// Windows would also replace the letter of a mapped drive.
+func realPath(path string) (string, error) {
+	resolved, err := filepath.EvalSymlinks(path)
+	if errors.Is(err, syscall.ENOTDIR) {
+		return finalPath(path)
+	}
+	if err != nil {
+		return "", err
+	}
+	if info, err := os.Lstat(resolved); err == nil && info.Mode().Type() == fs.ModeIrregular {
+		return finalPath(resolved)
+	}
+	return resolved, nil
+}
+
+func finalPath(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = f.Close() }() // not read
+	buffer := make([]uint16, windows.MAX_LONG_PATH)
+	if _, err := windows.GetFinalPathNameByHandle(windows.Handle(f.Fd()), &buffer[0], uint32(len(buffer)), 0); err != nil {
+		return "", &fs.PathError{Op: "resolve", Path: path, Err: err}
+	}
+	final := windows.UTF16ToString(buffer)
+	if share, isShare := strings.CutPrefix(final, `\\?\UNC\`); isShare {
+		return filepath.Clean(`\\` + share), nil
+	}
+	return filepath.Clean(strings.TrimPrefix(final, `\\?\`)), nil
+}
 
 // syncOpen opens a directory again, because Windows flushes only through a handle with write access.
 func syncOpen(f *os.File) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // spoolMarkers are the files by which an outbox and an inbox of any node can be recognized.
@@ -50,7 +51,7 @@ func (c *Call) ProtectOutput(spools ...string) error {
 // CheckSecretPath rejects a file in or below an outbox or inbox. It recognizes the directories that a node has opened, and the
 // directories in spools.
 func CheckSecretPath(path string, spools ...string) error {
-	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
+	dir, err := safepath.RealPath(filepath.Dir(path))
 	if err == nil {
 		dir, err = filepath.Abs(dir)
 	}

@@ -37,7 +37,7 @@ const (
 )
 
 var manualTests = []string{
-	"Reboot. The service must run again, and a file from before must still exist; a write filter would discard it.",
+	"Reboot. The service must run again within minutes, and a file from before must still exist; a write filter would discard it.",
 	"End the service's process. It must return by itself.",
 	"Send 1,000 files each way with the virus scanner on, and compare both sides.",
 	"Cut the power during a transfer, and compare both sides.",

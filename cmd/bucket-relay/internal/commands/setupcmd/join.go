@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
@@ -208,10 +207,8 @@ func readInvitation(ctx context.Context, c *cli.Call) (setup.Invitation, error) 
 		}
 		defer func() { _ = f.Close() }() // only read
 		source, in = c.Args[0], f
-	} else if f, ok := in.(*os.File); ok {
-		if _, isTerminal := console.Width(f); isTerminal {
-			fmt.Fprintln(c.Stderr, "Paste the invitation, and then press Enter"+message.BySystem(" and Ctrl-D.", ", Ctrl-Z and Enter."))
-		}
+	} else if c.IsInteractive() {
+		fmt.Fprintln(c.Stderr, "Paste the invitation, and then press Enter"+message.BySystem(" and Ctrl-D.", ", Ctrl-Z and Enter."))
 	}
 	text, err := readAtMost(ctx, in, setup.MaxBytes)
 	if err == nil && strings.TrimSpace(text) == "" {
