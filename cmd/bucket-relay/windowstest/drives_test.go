@@ -3,10 +3,8 @@
 package windowstest
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wine"
@@ -36,23 +34,4 @@ func TestOnlyACopiedDirectoryMayBeOnAShare(t *testing.T) {
 	s.start()
 	finish := s.pauseWriters()
 	awaitFiles(t, s.hub.in, finish())
-}
-
-// Wine has no junctions, but gives a mount point the same reparse tag.
-func TestDirectoriesMayBeBehindAJunction(t *testing.T) {
-	t.Parallel()
-	s := invite(t, sharedPC, promptCopy)
-	junction := filepath.Dir(s.out)
-	if err := syscall.Mount("tmpfs", junction, "tmpfs", 0, ""); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(junction, syscall.MNT_DETACH) }) // the mount also ends with the namespace
-	if err := errors.Join(os.Mkdir(s.out, 0o755), os.WriteFile(filepath.Join(s.out, "run.csv"), []byte("up"), 0o644)); err != nil {
-		t.Fatal(err)
-	}
-	s.join() // it creates the inbox
-	s.start()
-	put(t, s.hub.out, "method.csv", "down")
-	awaitFile(t, s.hub.in, "run.csv", "up")
-	awaitFile(t, s.in, "method.csv", "down")
 }

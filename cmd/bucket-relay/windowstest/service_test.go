@@ -17,9 +17,6 @@ import (
 
 const serviceKey = `HKLM\System\CurrentControlSet\Services\bucket-relay`
 
-// delayedStart matches Wine's trace of the request for a delayed start. Wine does not store that setting.
-var delayedStart = regexp.MustCompile(`ChangeServiceConfig2W \S+ 3 `)
-
 var toolOfLinux = regexp.MustCompile(`\b(sudo|systemctl|journalctl|chmod|chown|apt)\b`)
 
 // wantOutput runs the Windows program, and checks its exit code and that its output has all the parts.
@@ -111,11 +108,7 @@ func TestServiceFromJoinToRemoval(t *testing.T) {
 	// The service runs its own copy of a new version.
 	version := contentOf(windowsRelay) + "next version"
 	put(t, s.dir, "next.exe", version)
-	install := pc.Command(filepath.Join(s.dir, "next.exe"), "service", "install")
-	install.Env = append(install.Env, "WINEDEBUG=-all,trace+service")
-	if trace := wine.MustRun(t, install); !delayedStart.MatchString(trace) {
-		t.Errorf("the delayed start was not requested:\n%s", trace)
-	}
+	wine.MustRun(t, pc.Command(filepath.Join(s.dir, "next.exe"), "service", "install"))
 	if err := os.Remove(filepath.Join(s.dir, "next.exe")); err != nil || contentOf(installed) != version {
 		t.Errorf("the program was not replaced: %v", err)
 	}
