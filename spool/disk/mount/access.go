@@ -22,6 +22,13 @@ func Nearest(path string) (string, disk.FileSystem) {
 	}
 }
 
+// FixesOwners reports whether the options of a mount decide the owner and the mode of a path, so that even root is
+// denied a change.
+func FixesOwners(path string) bool {
+	_, on := Nearest(path)
+	return on.Kind == disk.FAT
+}
+
 // AccessRemedy says how a user gets write access to a path if a server or the options of a mount decide about that.
 // It returns "" if root can grant the access on this machine.
 func AccessRemedy(path, user string) string {

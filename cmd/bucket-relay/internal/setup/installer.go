@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
@@ -99,13 +100,21 @@ func (in *installer) makeDir(path string, mode fs.FileMode, owner *userdb.User) 
 	if err := in.makeDir(filepath.Dir(path), 0o755, nil); err != nil {
 		return err
 	}
-	uid, gid := owner.IDs()
-	if err := safepath.CreateDir(path, mode, uid, gid); err != nil {
+	if err := createOwnedDir(path, mode, owner); err != nil {
 		return err
 	}
 	in.undo = append(in.undo, func() error { return safepath.Remove(path) })
 	in.result.Created = append(in.result.Created, path)
 	return nil
+}
+
+// createOwnedDir creates a directory for a user, unless its mount decides the owner.
+func createOwnedDir(path string, mode fs.FileMode, owner *userdb.User) error {
+	if mount.FixesOwners(path) {
+		return safepath.Mkdir(path, mode.Perm())
+	}
+	uid, gid := owner.IDs()
+	return safepath.CreateDir(path, mode, uid, gid)
 }
 
 // file is a file that a change writes.
