@@ -1,7 +1,8 @@
 # `make` without a target lists the targets.
 # Only Go is needed, except for `race` (a C compiler), `root` (root), `windows` and `wine` (see node/nodetest/wine),
 # `arm` (root, qemu-user and faketime), `benchmarks` (see .ci/benchmarks), `debian13` (root and debootstrap),
-# `release-check` (all of these), and `demo-compose` and `containers` (docker and docker-compose).
+# `release-check` (all of these), `shares` (root on Debian 12), and `demo-compose` and `containers`
+# (docker and docker-compose).
 
 SHELL   := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -72,6 +73,11 @@ root: ## run the root tier: power cuts, full disks and emulated links (needs roo
 .PHONY: windows
 windows: ## run the wine tier: a Windows site under Wine, against a Linux hub (needs Wine, and root or user namespaces)
 	@$(TESTENV) BUCKET_RELAY_RELEASED=$$(.ci/released) $(TESTS) wine -- $(TESTFLAGS)
+
+.PHONY: shares
+shares: ## run the shares tier: Samba, NFS, vfat and exFAT in a virtual machine (needs root on Debian 12; installs QEMU)
+	@.ci/guest/image >/dev/null
+	@$(TESTENV) $(TESTS) shares -- $(TESTFLAGS)
 
 .PHONY: release-check
 release-check: cross arm wine debian13 ## test what CI leaves to a release: other platforms, and the comparisons with other tools (needs root)

@@ -2,7 +2,7 @@
 
 gate=(lint test api system quick-start race-core alerts)
 # The gate's suites system, quick-start and race-core are parts of root, full, packages and race.
-all=(lint test api alerts measured root full packages containers wine race arm-vet fuzz)
+all=(lint test api alerts measured root full packages containers wine shares race arm-vet fuzz)
 
 declare -A about=(
   [lint]="the linters and the house rules"
@@ -18,6 +18,7 @@ declare -A about=(
   [packages]="all package scenarios: upgrades, removal, services and the manual's commands"
   [containers]="the manual's set-up for Kubernetes, in Docker"
   [wine]="a Windows site under Wine"
+  [shares]="Samba, NFS, vfat and exFAT in a virtual machine"
   [race]="the race detector on all packages"
   [arm-vet]="vet for 32-bit ARM"
   [fuzz]="every fuzz target"
@@ -33,6 +34,7 @@ suite_race-core() { go run ./.ci/tests race-core; }
 suite_race() { make race; }
 suite_root() { make root; }
 suite_wine() { make windows; }
+suite_shares() { make shares; }
 suite_arm-vet() { GOARCH=arm GOARM=6 go vet ./...; }
 suite_fuzz() { make fuzz FUZZRUNS=20000x; }
 

@@ -87,6 +87,7 @@ func (r *runner) failure(p pass, results *passResults, cause error) error {
 		coreRacePass: race,
 		racePass:     race,
 		winePass:     "go test -tags wine",
+		sharesPass:   "go test -tags shares",
 	}[p]
 	var lines strings.Builder
 	for _, t := range r.tests {

@@ -11,6 +11,7 @@
 //	measured  runs the measured tier, one package at a time
 //	root      runs the tests in files with the build tag root
 //	wine      runs the tests in files with the build tag wine
+//	shares    runs the tests in files with the build tag shares
 //	race      runs the quick and full tiers under the race detector, sampled and in random order
 //	race-core does the same for the concurrent core only
 //
@@ -49,7 +50,7 @@ func main() {
 	}
 }
 
-const usage = "the steps are quick, gate, full, measured, root, wine, race, race-core, summary, slowest, passed and check"
+const usage = "the steps are quick, gate, full, measured, root, wine, shares, race, race-core, summary, slowest, passed and check"
 
 var filterFlag = regexp.MustCompile(`^--?(test\.)?(run|skip)(=|$)`)
 
@@ -59,7 +60,7 @@ func run(ctx context.Context, r *runner, steps []string) (err error) {
 	}
 	// Later passes select their tests by what the quick pass has seen, and with a -run of their own.
 	selects := func(step string) bool {
-		return slices.Contains([]pass{gatePass, fullPass, measuredPass, rootPass, winePass}, pass(step))
+		return slices.Contains([]pass{gatePass, fullPass, measuredPass, rootPass, winePass, sharesPass}, pass(step))
 	}
 	if slices.ContainsFunc(steps, selects) && slices.ContainsFunc(r.flags, filterFlag.MatchString) {
 		return errors.New("-run and -skip work only with make test and make race; to run some tests in full, " +

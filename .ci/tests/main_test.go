@@ -136,15 +136,18 @@ func TestCheckFindsForgottenTests(t *testing.T) {
 		"TestMisspelled did not run", "TestRoot did not run", "TestIgnored did not run", "6 tests did not pass")
 }
 
-func TestWineTestsRunOnlyInTheirOwnPass(t *testing.T) {
+func TestTaggedTestsRunOnlyInTheirOwnPass(t *testing.T) {
 	tier.Full(t)
 	m := newModule(t)
 	m.writeTests(`func TestQuick(t *testing.T) { ran(t) }`)
 	m.write("a/wine_test.go", "//go:build wine\n\npackage a\nimport \"testing\"\nfunc TestWine(t *testing.T) { ran(t) }")
-	m.want("quick full summary check", false, "1 in the wine tier sudo make windows", "TestWine did not run")
+	m.write("a/shares_test.go", "//go:build shares\n\npackage a\nimport \"testing\"\nfunc TestShare(t *testing.T) { ran(t) }")
+	m.want("quick full summary check", false, "1 in the wine tier sudo make windows", "1 in the shares tier sudo make shares", "TestWine did not run")
 	m.wantRan("TestQuick[]")
-	m.want("wine check", true, "All 2 tests")
+	m.want("wine check", false, "TestShare did not run")
 	m.wantRan("TestWine[]")
+	m.want("shares check", true, "All 3 tests")
+	m.wantRan("TestShare[]")
 }
 
 func TestGateRunsOnlyItsTestsAndAcceptsNoSkip(t *testing.T) {

@@ -26,11 +26,12 @@ const (
 	measuredPass pass = "measured"
 	rootPass     pass = "root"
 	winePass     pass = "wine"
+	sharesPass   pass = "shares"
 	racePass     pass = "race"
 	coreRacePass pass = "race-core"
 )
 
-var allPasses = []pass{quickPass, gatePass, fullPass, measuredPass, rootPass, winePass, coreRacePass, racePass}
+var allPasses = []pass{quickPass, gatePass, fullPass, measuredPass, rootPass, winePass, sharesPass, coreRacePass, racePass}
 
 // detectsRaces reports whether p runs under the race detector.
 func (p pass) detectsRaces() bool { return p == racePass || p == coreRacePass }
@@ -116,6 +117,10 @@ func (r *runner) plan(p pass) (plan, error) {
 	case winePass:
 		selected.flags = append(selected.flags, "-tags", "wine")
 		selected.commands = selectTests(r.tests, func(t sourceTest) bool { return t.constraint == wineBuild })
+		return selected, nil
+	case sharesPass:
+		selected.flags = append(selected.flags, "-tags", "shares")
+		selected.commands = selectTests(r.tests, func(t sourceTest) bool { return t.constraint == sharesBuild })
 		return selected, nil
 	}
 	rec, err := loadRecord(r.dir)

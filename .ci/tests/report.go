@@ -49,6 +49,8 @@ func (rec *record) describeGap(t sourceTest, g gap) string {
 		return "in the root tier\tsudo make root"
 	case declared == tier.WineTier && g.kind == notRun:
 		return "in the wine tier\tsudo make windows"
+	case declared == tier.SharesTier && g.kind == notRun:
+		return "in the shares tier\tsudo make shares"
 	case g.kind == notRun:
 		return "did not run\tsuch as " + example + "; check TESTFLAGS and its build constraint"
 	case declared == tier.MeasuredTier && rec.passes[measuredPass] == nil, declared == tier.FullTier && rec.passes[fullPass] == nil:

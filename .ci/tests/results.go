@@ -165,11 +165,13 @@ func (rec *record) resultsOf(id testID) (all []*result) {
 
 // tierOf returns the tier that a test has declared.
 func (rec *record) tierOf(t sourceTest) tier.Name {
-	if t.constraint == rootBuild {
+	switch t.constraint {
+	case rootBuild:
 		return tier.RootTier
-	}
-	if t.constraint == wineBuild {
+	case wineBuild:
 		return tier.WineTier
+	case sharesBuild:
+		return tier.SharesTier
 	}
 	if res := rec.passes[quickPass].tests[t.testID]; res != nil {
 		return res.tier

@@ -38,6 +38,7 @@ const (
 	everyBuild  constraint = iota
 	rootBuild              // needs the build tag root
 	wineBuild              // needs the build tag wine
+	sharesBuild            // needs the build tag shares
 	otherSystem            // is for another operating system
 	noBuild                // has a build constraint that no pass satisfies
 )
@@ -125,7 +126,9 @@ func constraintOf(file string) constraint {
 		return rootBuild
 	case matches(runtime.GOOS, "wine"):
 		return wineBuild
-	case matches("linux", "root", "wine") || matches("darwin", "root") || matches("windows", "root"):
+	case matches(runtime.GOOS, "shares"):
+		return sharesBuild
+	case matches("linux", "root", "wine", "shares") || matches("darwin", "root") || matches("windows", "root"):
 		return otherSystem
 	}
 	return noBuild

@@ -5,6 +5,7 @@
 //	measured  enforces a limit on time or cost, and needs an idle machine; see [Measured]
 //	root      mounts file systems or creates network namespaces; its file has the build tag root
 //	wine      runs Windows programs under Wine; its file has the build tag wine
+//	shares    needs real SMB, NFS or FAT, in a virtual machine; its file has the build tag shares
 //
 // CI's gate runs the quick tier, and the tests of the full and root tiers that call [Gate].
 //
@@ -42,6 +43,7 @@ const (
 	MeasuredTier Name = "measured"
 	RootTier     Name = "root"
 	WineTier     Name = "wine"
+	SharesTier   Name = "shares"
 )
 
 func isFullRun() bool { return os.Getenv(FullVar) == "1" }
