@@ -15,11 +15,14 @@ import (
 func TestOldTimeDoesNotShortenTheWait(t *testing.T) {
 	t.Parallel()
 	movedAndCopied(t, []kind{smb}, func(t *testing.T, v *volume, n *node) {
+		// The earlier file shows the server's clock, by which the next file would seem to have rested for years.
+		put(t, v.stored, files{"earlier": "0"})
+		awaitFile(t, n.inbox+"/earlier")
 		old := time.Date(1980, time.June, 1, 0, 0, 0, 0, time.UTC)
 		began := time.Now()
 		put(t, v.stored, files{"scan.pdf": "1"})
 		must(t, os.Chtimes(v.stored+"/scan.pdf", old, old))
-		awaitFiles(t, n.inbox, files{"scan.pdf": "1"})
+		awaitFile(t, n.inbox+"/scan.pdf")
 		if waited := time.Since(began); waited < longWait {
 			t.Errorf("the file arrived after %v, want at least %v", waited, longWait)
 		}
