@@ -22,7 +22,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	schemas, err := wiretest.GenerateSchemas([]string{".", "../spool/message"}, names,
 		problemJSON{}, Status{}, ProblemList{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
 		KeyDependents{}, KeyCarry{}, KeyCarried{}, ApprovalList{}, ReloadRequest{},
-		History{}, HistoryPage{}, SharedSettings{}, Notified{}, Resend{}, Resent{},
+		History{}, HistoryPage{}, SharedSettings{}, Notified{}, Resend{}, Resent{}, Wait{}, Waited{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},
 		Clusters{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		GenerationNotice{}, RejoinRequest{}, Rejoined{},

@@ -183,6 +183,21 @@ paths:
             application/json: { schema: { $ref: '#/components/schemas/Resent' } }
             application/x-ndjson: { schema: { $ref: '#/components/schemas/Resent' } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/wait:
+    post:
+      operationId: waitForDelivery
+      tags: [node]
+      x-right: operate
+      summary: Scan directories, and wait until their present files are delivered or left out
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/Wait' } } }
+      responses:
+        '200':
+          description: One state per line, about once a second. The last state has `done`, unless the node stops.
+          content:
+            application/x-ndjson: { schema: { $ref: '#/components/schemas/Waited' } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/dead:
     get:
       operationId: listDeadFiles
@@ -1289,6 +1304,21 @@ components:
       additionalProperties: { type: object, additionalProperties: { $ref: '#/components/schemas/OriginalAddress' } }
 
     # The remaining schemas are generated from the Go types by 'go generate ./httpapi'. Do not edit them.
+    Account:
+      description: 'Says what has become of the entries of an outbox or a copied directory, as of the last scan. Each entry is delivered, to go, failed or left out. A directory is an entry only if it is empty or is not entered.'
+      type: object
+      required: [delivered, to_go, failed, left_out, delivered_bytes, to_go_bytes]
+      properties:
+        delivered: { type: integer, description: 'Counts the files with a receipt from every inbox that was due to get them. For a copied directory, these are present files in their present versions. For an outbox, the count begins when it is opened.' }
+        to_go: { type: integer, description: 'files that are being written, wait or are being sent' }
+        failed: { type: integer, description: 'dead letters, and entries that cannot be sent as they are' }
+        left_out: { type: integer, description: 'entries that are not meant to be sent' }
+        delivered_bytes: { type: integer, format: int64 }
+        to_go_bytes: { type: integer, format: int64, description: 'an estimate for an outbox that was opened with a large backlog' }
+        sent_bytes: { type: integer, format: int64, description: 'the part of `to_go_bytes` that has left in running uploads' }
+        bytes_per_s: { type: integer, format: int64, description: 'over the last 30 seconds, before compression; omitted while nothing moves' }
+        left_s: { type: number, description: 'the time that the files to go need at that speed' }
+        counting: { type: boolean, description: 'Set while the directory may have more entries, because a scan has not ended or cannot see all of them.' }
     Activity:
       description: 'The response to GET /v1/activity: the node''s traffic in the last hour. The node keeps it in memory, so it starts empty after a restart.'
       type: object
@@ -1831,8 +1861,8 @@ components:
       type: object
       required: [kind, reason, entries]
       properties:
-        kind: { type: string, description: 'such as pattern or system' }
-        reason: { type: string, description: 'human-readable' }
+        kind: { type: string, description: 'Hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded or unmounted. Later versions may add kinds.' }
+        reason: { type: string, description: 'human-readable; it continues a sentence that begins with one entry' }
         entries: { type: integer }
         sample: { type: string, description: 'the path of one of the entries' }
     ListedProblem:
@@ -2601,6 +2631,7 @@ components:
         pools: { type: array, items: { $ref: '#/components/schemas/Queue' }, description: 'outbox: the queues with files that wait for any collector of a cluster' }
         waiting: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: files not yet offered to any collector' }
         rejected: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: entries that cannot be claimed as they are' }
+        account: { $ref: '#/components/schemas/Account' }
         left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' }, description: 'outbox: entries that are not sent, and are no problem' }
         notes: { type: array, items: { type: string }, description: 'active fallbacks, such as working without leases' }
         fetchers: { type: array, items: { $ref: '#/components/schemas/Fetcher' }, description: 'outbox: the processes of ''bucket-relay fetch'' that fill it' }
@@ -2898,6 +2929,30 @@ components:
       properties:
         files: { type: integer }
         oldest: { type: string, format: date-time, description: 'arrival time of the oldest file, if there is one' }
+    Wait:
+      description: 'A request to scan directories, and to wait for the files that they have now.'
+      type: object
+      properties:
+        directories: { type: array, items: { type: string }, description: 'Has paths or names of outboxes and copied directories. The default is all of them.' }
+    Waited:
+      description: 'The state of a wait.'
+      type: object
+      required: [done, directories]
+      properties:
+        done: { type: boolean, description: 'all directories are delivered, or one has failed' }
+        directories: { type: array, items: { $ref: '#/components/schemas/WaitedDirectory' } }
+    WaitedDirectory:
+      description: 'The state of one directory of a wait.'
+      type: object
+      required: [name, path, outcome, account]
+      properties:
+        name: { type: string, description: 'of its outbox' }
+        path: { type: string }
+        copied: { type: boolean }
+        outcome: { type: string, description: 'pending, delivered or failed' }
+        reason: { type: string, description: 'explains the outcome if the status of the outbox does not' }
+        account: { $ref: '#/components/schemas/Account' }
+        left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' } }
     Waiting:
       description: 'Counts the files that remain in an outbox for the same reason. Files that the filter excludes and files that are being written have the status ok.'
       type: object

@@ -47,6 +47,7 @@ type Spool struct {
 	Pools    []Queue   `json:"pools,omitempty"`    // outbox: the queues with files that wait for any collector of a cluster
 	Waiting  []Waiting `json:"waiting,omitempty"`  // outbox: files not yet offered to any collector
 	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that cannot be claimed as they are
+	Account  *Account  `json:"account,omitempty"`  // outbox: what has become of its entries; omitted unless it is open
 	LeftOut  []LeftOut `json:"left_out,omitempty"` // outbox: entries that are not sent, and are no problem
 	Notes    []string  `json:"notes,omitempty"`    // active fallbacks, such as working without leases
 	Fetchers []Fetcher `json:"fetchers,omitempty"` // outbox: the processes of 'bucket-relay fetch' that fill it
@@ -141,15 +142,6 @@ type Waiting struct {
 	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
 	Detail *message.Detail `json:"detail,omitempty"`
 	Since  *time.Time      `json:"since,omitempty"` // the earliest time at which one of the files last changed, in UTC
-}
-
-// LeftOut counts the entries of a directory that are not sent for the same reason, as of the last scan. An excluded
-// directory counts once.
-type LeftOut struct {
-	Kind    string `json:"kind"`   // such as pattern or system
-	Reason  string `json:"reason"` // human-readable
-	Entries int    `json:"entries"`
-	Sample  string `json:"sample,omitempty"` // the path of one of the entries
 }
 
 // Copy is the state of a copied directory.

@@ -54,7 +54,7 @@ func commandGroups(version string) []commandGroup {
 			nodecmd.NewConfirm(),
 		}},
 		{"See what is happening:", []*cobra.Command{
-			statuscmd.NewStatus(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewTrace(),
+			statuscmd.NewStatus(), statuscmd.NewWait(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewTrace(),
 			historycmd.NewHistory(), statuscmd.NewPage(),
 		}},
 		{"Work with files:", []*cobra.Command{

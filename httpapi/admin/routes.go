@@ -49,6 +49,7 @@ var api = []Route{
 	{"GET /v1/history?since&until&match&cluster&to&outcome&site&format", httpapi.RightRead, forPage},
 	{"GET /v1/history/page?since&until&match&cluster&to&outcome&after&limit", httpapi.RightRead, 0},
 	{"POST /v1/resend?node", httpapi.RightOperate, proxied},
+	{"POST /v1/wait", httpapi.RightOperate, 0},
 	{"POST /v1/reload", httpapi.RightOperate, 0},
 	{"POST /v1/pause?node", httpapi.RightOperate, proxied | forPage},
 	{"POST /v1/resume?node", httpapi.RightOperate, proxied | forPage},

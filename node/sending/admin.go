@@ -24,6 +24,7 @@ func (o *Outboxes) Handlers() admin.Handlers {
 		"POST /v1/queues/skip": o.serveSkip,
 		"POST /v1/pause":       o.Router.servePause,
 		"POST /v1/resume":      o.Router.serveResume,
+		"POST /v1/wait":        o.serveWait,
 		"POST /v1/resend":      o.serveResend,
 	}
 }

@@ -76,15 +76,6 @@ func (c *copying) stop() {
 	}
 }
 
-// awaitScan reports whether a new pass has ended before ctx. c may be nil.
-func (c *copying) awaitScan(ctx context.Context) bool {
-	if c == nil {
-		return true
-	}
-	c.Scan()
-	return pollUntil(ctx, flushPoll, func() bool { return c.Status().IsUpToDate })
-}
-
 // createDefaultSpool durably creates the outbox of a copied directory in the data directory.
 func createDefaultSpool(path string) error {
 	dirs, err := sidecar.OpenOutbox(disk.Open, filepath.Dir(filepath.Dir(path)), datadir.CopiesDir, filepath.Base(path))

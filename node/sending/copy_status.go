@@ -36,7 +36,6 @@ func (r *role) stats() (st outbox.Stats, copied *CopyStatus) {
 	copied = &CopyStatus{r.copying.Status(), int(r.copying.inboxes.unanswered.Load())} // first, because its files move to the outbox
 	st = r.outbox.Stats()
 	st.Unclaimed += copied.Backlog.Files
-	st.LeftOut = copied.LeftOut
 	st.Fallbacks = append(st.Fallbacks, copied.Fallbacks...)
 	for why, count := range copied.Waiting {
 		if why.Kind == intake.Intended { // such a file stays for good, and is no backlog
@@ -65,6 +64,14 @@ func (c *CopyStatus) DroppedFiles() (n int) {
 		n += d.Files
 	}
 	return n
+}
+
+// mayHideFiles reports whether the copier cannot see all files. c may be nil.
+func (c *CopyStatus) mayHideFiles() bool {
+	if c == nil {
+		return false
+	}
+	return c.Err != nil || c.IsEmpty || len(c.Unmounted) > 0
 }
 
 // leftOut returns the files that the configuration excludes.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -88,7 +87,7 @@ func (f *Flusher) Flush(ctx context.Context, deadline time.Time) {
 			return
 		case <-time.After(quiet):
 		}
-		f.scan(ctx, (*outbox.Outbox).ScanOnSchedule)
+		f.scan(ctx)
 		if f.isIdle() && f.countFinished() == before {
 			f.flushed.Store(true)
 			return
@@ -100,7 +99,7 @@ func (f *Flusher) Flush(ctx context.Context, deadline time.Time) {
 func (f *Flusher) awaitIdle(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		// A scan comes last, because files may arrive during the deliveries.
-		f.scan(ctx, (*outbox.Outbox).ScanOnSchedule)
+		f.scan(ctx)
 		if f.isIdle() {
 			return true
 		}
@@ -122,8 +121,8 @@ func (f *Flusher) countFinished() (n uint64) {
 	return n
 }
 
-// scan calls begin for every outbox, and waits until all have examined their whole directory or ctx ends.
-func (f *Flusher) scan(ctx context.Context, begin func(*outbox.Outbox)) {
+// scan waits until all outboxes have examined their whole directory or ctx ends. Without a flush, it only counts.
+func (f *Flusher) scan(ctx context.Context) {
 	var scans []chan struct{}
 	for _, r := range f.dirs.roles() {
 		r.scanned.Store(false)
@@ -135,11 +134,12 @@ func (f *Flusher) scan(ctx context.Context, begin func(*outbox.Outbox)) {
 					return // the backlog stays partial
 				}
 				r.unfinished.Store(&names)
-				if !r.copying.awaitScan(ctx) {
+				if isScanned := r.awaitScan(ctx); !isScanned {
 					return
 				}
+			} else {
+				r.outbox.Rescan()
 			}
-			begin(r.outbox)
 			if pollUntil(ctx, flushPoll, r.outbox.ContinueScan) {
 				r.scanned.Store(true)
 			}
@@ -151,6 +151,16 @@ func (f *Flusher) scan(ctx context.Context, begin func(*outbox.Outbox)) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// awaitScan reports whether a drain has scanned the directories before ctx ended. Unlike the command wait, a flush also
+// covers later files, so it begins a drain in each round.
+func (r *role) awaitScan(ctx context.Context) bool {
+	d := r.beginDrain()
+	defer d.close()
+	return pollUntil(ctx, flushPoll, func() bool {
+		return d.state().isScanned && (r.copying == nil || r.copying.Status().IsUpToDate)
+	})
 }
 
 // pollUntil reports whether done returned true before ctx ended.
@@ -170,7 +180,7 @@ func (f *Flusher) countBeforeClose(ctx context.Context) {
 	if !f.flushed.Load() {
 		ctx, cancel := context.WithTimeout(ctx, countTime)
 		defer cancel()
-		f.scan(ctx, (*outbox.Outbox).Rescan)
+		f.scan(ctx)
 	}
 }
 

@@ -64,6 +64,10 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	settings := o.outboxConfig(c)
 	settings.OpenDir = monitor.Wrap(settings.OpenDir)
 	settings.Logger = log
+	copies := copydir.NewCopies()
+	if c.Copy != "" {
+		settings.Observer = copies
+	}
 	ob, err := outbox.Open(ctx, settings)
 	if err != nil {
 		return nil, err // it names the outbox
@@ -105,7 +109,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	r.sampleSpace()
 	r.sampleFetchers()
 	if c.Copy != "" {
-		r.copying = o.startCopying(r, o.router.routesOf(c, table))
+		r.copying = o.startCopying(r, copies, o.router.routesOf(c, table))
 	}
 	return r, nil
 }
@@ -176,12 +180,12 @@ func (o *opener) checkArchive(c config.Uploader) error {
 }
 
 // startCopying does not access the copied directory, so a hung share delays neither the node nor the queued files.
-func (o *opener) startCopying(r *role, routes delivery.Routes) *copying {
+func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.Routes) *copying {
 	ctx, cancel := context.WithCancel(context.Background()) // a flush outlasts Outboxes.life
 	c := &copying{cancel: cancel}
 	c.Copier = copydir.New(copydir.Config{
 		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
-		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log,
+		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log, Copies: copies, Origin: mountOrigin,
 		MountPoint: o.hostMountPoint, MountsBelow: o.node.Mounts.Host().PointsBelow, IsFormerID: o.node.Mounts.IsInherited,
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r, c.SetInbox)
@@ -207,4 +211,9 @@ func (o *opener) hostMountPoint(path string) string {
 	}
 	point, _ := mount.PointOf(path) // an unknown mount point is not checked
 	return point
+}
+
+func mountOrigin(path string) string {
+	origin, _ := mount.OriginOf(path) // some systems have no mount table
+	return origin.FileSystem + origin.Dir
 }

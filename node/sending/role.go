@@ -32,6 +32,7 @@ type role struct {
 	rate       *link.RateLimit // nil without a rate limit
 	log        *slog.Logger
 	monitor    *disk.Monitor
+	speed      speedometer
 	check      diskguard.Task
 	hostErr    error                           // the result of checkHost; valid after responds has returned true
 	moved      time.Time                       // when its directory was replaced; zero unless that happened while it was open

@@ -128,7 +128,7 @@ func (r outboxRules) Clusters(name string, size int64) ([]fsm.ClusterName, intak
 	case len(d.Clusters) > 0:
 		return d.Clusters, intake.Reason{}
 	case d.Intended:
-		return nil, intake.Reason{Kind: intake.Intended, Text: d.Reason}
+		return nil, intake.Reason{Kind: intake.Intended, Code: "rules", Text: d.Reason}
 	}
 	return nil, intake.Unrouted(d.Reason)
 }

@@ -29,6 +29,7 @@ type Status struct {
 	Stopped    string         // why no files are claimed; "" if they are
 	Issues     []health.Issue // of the outbox and its queues, the most specific first
 
+	Account  *Account // nil unless the outbox is open
 	Stats    outbox.Stats
 	InFlight int         // files being sent, each counted once
 	Queued   int         // claimed and unclaimed files that are not in flight
@@ -44,6 +45,8 @@ type Status struct {
 	Swept     uint64 // files that were removed from the archive
 	Throttled bool   // Config.Rate slows deliveries
 	Space     diskguard.Space
+
+	mayHideFiles bool // a missing mount or another fault keeps the node from seeing all files
 }
 
 // Statuses returns the status of the open outboxes, including former ones, and then of the pending
@@ -124,6 +127,9 @@ func (o *Outboxes) statusOf(v view) Status {
 		s.Space = *space
 	}
 	s.Retained = retainedOf(s.Queues, loopback.Table(), s.Stats.Claimed+s.Stats.Retained)
+	s.mayHideFiles = !claims.OK() || v.strays.Files > 0 || copied.mayHideFiles()
+	s.Account = new(r.account(s.Queues, s.Retained))
+	s.Account.Counting = s.Account.Counting || s.mayHideFiles
 	s.WireBytes = make(map[string]uint64, len(s.Queues))
 	for i, q := range s.Queues {
 		s.WireBytes[q.Name] = r.links.WireBytes(q.Address)

@@ -24,11 +24,15 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
 		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
 		Targets: targetsOf(view, s), Pools: poolsOf(view, s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
-		LeftOut: leftOutOf(s), Copy: copyOf(s), Fetchers: fetchersOf(s.Fetchers), Notes: outboxNotes(s), Disk: diskOf(s.Space),
+		Copy: copyOf(s), Fetchers: fetchersOf(s.Fetchers), Notes: outboxNotes(s), Disk: diskOf(s.Space),
 		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
 	}
+	if a := s.Account; a != nil {
+		out.Account, out.LeftOut = &a.Account, a.Reasons
+	}
 	setIssue(&out, worst)
-	if out.Closed = s.Closed; s.Pending || s.Closed {
+	out.Closed = s.Closed
+	if s.Pending || s.Closed {
 		return out
 	}
 	out.Outbox = &httpapi.OutboxCounts{
@@ -132,14 +136,6 @@ func waitingOf(all []sending.Unclaimed) (waiting []httpapi.Waiting) {
 		waiting = append(waiting, w)
 	}
 	return waiting
-}
-
-func leftOutOf(s sending.Status) (all []httpapi.LeftOut) {
-	for why, count := range s.Stats.LeftOut {
-		all = append(all, httpapi.LeftOut{Kind: string(why.Code), Reason: why.Text, Entries: count.N, Sample: count.Sample})
-	}
-	slices.SortFunc(all, func(a, b httpapi.LeftOut) int { return cmp.Compare(a.Reason, b.Reason) })
-	return all
 }
 
 func copyOf(s sending.Status) *httpapi.Copy {

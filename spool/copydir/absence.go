@@ -30,11 +30,16 @@ func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
 	c.missed.N = 0
 	maps.DeleteFunc(c.torn, func(name string, _ time.Time) bool {
 		r := c.ledger.records.get(sumOf(name))
-		return r == nil || !r.isListed
+		return r == nil || !r.is(isListed)
 	})
 	for r := range c.ledger.records.all {
-		wasListed, absence := r.isListed, now.Sub(time.Unix(int64(r.AbsentAt), 0))
-		switch r.isListed = false; {
+		wasListed, absence := r.is(isListed), now.Sub(time.Unix(int64(r.AbsentAt), 0))
+		if wasListed {
+			c.ledger.records.mark(r, 0, isListed)
+		} else {
+			c.markGone(r)
+		}
+		switch {
 		case wasListed && r.AbsentAt != 0:
 			returned := *r
 			returned.AbsentAt, returned.IsMissed = 0, false
@@ -65,7 +70,7 @@ func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
 // findMissed records the files that have vanished since the last pass, although a target has yet to get them.
 func (c *Copier) findMissed(ctx context.Context) error {
 	from, firstDue := c.ledger.head, c.ledger.firstCursor()
-	hasVanished := func(r *record) bool { return !r.isListed && r.AbsentAt == 0 }
+	hasVanished := func(r *record) bool { return !r.is(isListed) && r.AbsentAt == 0 }
 	for r := range c.ledger.records.all {
 		if mayBeDue := r.Version >= firstDue || !r.owed.isEmpty(); mayBeDue && hasVanished(r) {
 			from = min(from, r.Version)

@@ -3,6 +3,7 @@ package copydir
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 )
 
@@ -47,10 +48,39 @@ func (c *Copier) countBacklog(ctx context.Context) error {
 		return nil
 	}
 	c.backlog = backlog{}
-	return c.ledger.eachCurrent(ctx, first, func(e entry, r record) error {
+	records := &c.ledger.records
+	err := c.ledger.eachCurrent(ctx, first, func(e entry, r record) error {
 		if c.isDue(e, c.lazyPools(e, r)) {
 			c.backlog.add(r.Size, time.UnixMilli(e.At))
+			records.markKey(r.Key, isDue|isRecounted, 0)
 		}
 		return nil
 	})
+	if err != nil || records.due == 0 {
+		return err
+	}
+	for r := range records.all { // only now, so that a due file never counts as delivered
+		if r.is(isRecounted) {
+			records.mark(r, 0, isRecounted)
+		} else if r.is(isDue) {
+			records.mark(r, 0, isDue)
+		}
+	}
+	return nil
+}
+
+// markQueued clears isDue for the versions whose entries all feeds have taken. While files are repeated, a version may have
+// another entry, so the next count decides.
+func (c *Copier) markQueued(taken []entry) {
+	hasRepeats := slices.ContainsFunc(taken, func(e entry) bool { return e.Lane == laneRepeat })
+	for id := range c.ledger.feeds {
+		hasRepeats = hasRepeats || id.Lane == laneRepeat
+	}
+	if hasRepeats {
+		c.backlog.hasSuperseded = true
+		return
+	}
+	for _, e := range taken {
+		c.ledger.records.mark(c.ledger.recordOf(e), 0, isDue)
+	}
 }

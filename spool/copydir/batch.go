@@ -35,6 +35,7 @@ type batch struct {
 	files      []outbox.Staged
 	staged     map[targetSet][]string
 	served     map[*feed]bool // the feeds that have taken an entry
+	taken      []entry        // no feed wants them any more
 	bytes      int64
 	recipients int
 }
@@ -45,6 +46,7 @@ func (c *Copier) advanceFeeds(ctx context.Context) error {
 		return err
 	}
 	for due := c.dueFeeds(); len(due) > 0; {
+		c.advanceCheckpoints()
 		b := &batch{Copier: c, id: rand.Text()[:13], free: c.space(), staged: map[targetSet][]string{}, served: map[*feed]bool{}}
 		reached, err := b.fill(ctx, due)
 		if err != nil {
@@ -53,6 +55,7 @@ func (c *Copier) advanceFeeds(ctx context.Context) error {
 		if err := b.queue(ctx); err != nil {
 			return err
 		}
+		c.markQueued(b.taken)
 		c.publishProgress() // the outbox now counts the batch
 		due = due[reached:]
 	}
@@ -76,7 +79,7 @@ func (b *batch) fill(ctx context.Context, due []*feed) (reached int, err error) 
 		if err := b.take(ctx, e, due[:reached]); err != nil {
 			return 0, err
 		}
-		if b.bytes >= batchBytes || b.recipients >= batchRecipients {
+		if b.bytes >= batchBytes || b.recipients >= batchRecipients || b.endsCheckpoint(e) {
 			break
 		}
 	}
@@ -116,6 +119,7 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 	case len(targets) > 0:
 		if !b.isDue(e, pools) {
 			b.backlog.remove(r.Size, time.UnixMilli(e.At))
+			b.taken = append(b.taken, e)
 		}
 		return b.copy(ctx, e, r, targets, isFirstCopy)
 	case needsDigest:
@@ -138,7 +142,8 @@ func (b *batch) copy(ctx context.Context, e entry, r record, targets []string, i
 			return err
 		}
 		if errors.Is(err, remote.ErrGone) {
-			r.AbsentAt, r.isListed = cmp.Or(r.AbsentAt, uint32(time.Now().Unix())), false
+			r.AbsentAt = cmp.Or(r.AbsentAt, uint32(time.Now().Unix()))
+			b.markGone(b.ledger.recordOf(e))
 			if isFirstCopy && !r.IsMissed {
 				b.markMissed(e.Name, &r)
 			}

@@ -18,6 +18,8 @@ type Config struct {
 	Intake intake.Config
 	// Outbox sends the copies, and its directory holds the state.
 	Outbox *outbox.Outbox
+	// Copies is the observer of Outbox.
+	Copies *Copies
 	// IsFormerID reports whether Outbox had an id before [outbox.RenewID], which keeps the queues. It may be nil.
 	IsFormerID func(id string) bool
 	// Enqueue calls Outbox.Enqueue. It may replace a cluster's pool among the recipients with one of its collectors.
@@ -28,6 +30,8 @@ type Config struct {
 	OpenSource, OpenOutbox func(path string) (disk.Dir, error)
 	// MountPoint returns the mount point of a directory, or "" if it is unknown.
 	MountPoint func(path string) string
+	// Origin identifies the file system and the place in it that hold a directory. It returns "" if they are unknown.
+	Origin func(path string) string
 	// MountsBelow returns the mount points below a directory, as relative paths with slashes.
 	MountsBelow func(path string) []string
 	Logger      *slog.Logger

@@ -28,14 +28,15 @@ type Copier struct {
 	view  view
 
 	// Run owns the remaining fields.
-	store   *store            // nil until it is locked
-	ledger  *ledger           // nil until recovery, and after an error
-	dir     *directory        // nil while the copied directory cannot be used
-	routes  *Routes           // as applied to the feeds
-	usage   map[string]*usage // by target
-	backlog backlog
-	missed  intake.Count
-	torn    map[string]time.Time // since when each file has changed during every read
+	store       *store            // nil until it is locked
+	ledger      *ledger           // nil until recovery, and after an error
+	dir         *directory        // nil while the copied directory cannot be used
+	routes      *Routes           // as applied to the feeds
+	usage       map[string]*usage // by target
+	backlog     backlog
+	checkpoints []*Checkpoint
+	missed      intake.Count
+	torn        map[string]time.Time // since when each file has changed during every read
 }
 
 // requests holds the input of the next step.
@@ -43,6 +44,7 @@ type requests struct {
 	routes          *Routes
 	inboxes         map[string]Inbox // see SetInbox
 	scan, forceScan bool
+	checkpoints     []*Checkpoint // the open ones; replaced at each change
 }
 
 // New returns a Copier, which does nothing until Run is called.
@@ -124,12 +126,16 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
+	if err := c.recordDiscarded(); err != nil {
+		return false, err
+	}
 	if err := c.openDirectory(); err != nil || ctx.Err() != nil {
 		return false, cmp.Or(ctx.Err(), error(SourceError{err}))
 	}
 	defer c.dir.release()
 	defer c.dir.finder.ScheduleWake(time.Time{})
 	asked := c.takeRequests()
+	c.followCheckpoints(asked.checkpoints)
 	c.dir.schedule(asked, asked.routes != c.routes)
 	if err := c.updateFeeds(ctx, asked); err != nil {
 		return false, err
@@ -148,7 +154,11 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
-	return more || len(c.dueFeeds()) > 0, c.countBacklog(ctx)
+	if err := c.countBacklog(ctx); err != nil {
+		return false, err
+	}
+	c.advanceCheckpoints()
+	return more || len(c.dueFeeds()) > 0, nil
 }
 
 // await returns when the next step may have work. It serves at most one call.
@@ -171,6 +181,7 @@ func (c *Copier) await(ctx context.Context, more bool) {
 			call()
 		case <-c.dir.finder.Wake():
 		case <-c.wake:
+		case <-c.cfg.Copies.changed:
 		case <-ctx.Done():
 		}
 		return

@@ -1,6 +1,7 @@
 package copydir
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"time"
@@ -32,14 +33,17 @@ type directory struct {
 
 	pass        passResult  // of the running pass
 	ended       *passResult // until the ledger has it
+	last        passResult
 	nextScan    time.Time
+	isAtOrigin  bool // it is stored where it was when it last had files
 	isEmpty     bool // the last pass found nothing, although there are records
 	awaitsRoute bool // a file had no recipient under the current routes
 }
 
 type passResult struct {
-	entries      int
-	hasUnreadDir bool // a subdirectory was unreadable, or subdirectories are off
+	entries            int
+	hasUnreadDir       bool   // a subdirectory was unreadable, or subdirectories are off
+	skipped, discarded string // examples for the account
 }
 
 // openDirectory opens the directory at the configured path. It starts a new finder if that is another directory than before,
@@ -122,14 +126,24 @@ func (d *directory) schedule(asked requests, hasNewRoutes bool) {
 // Has implements intake.Kept.
 func (d *directory) Has(name string, st disk.Stat) bool {
 	r := d.records.get(sumOf(name))
-	return r != nil && r.Stamp == stampOf(st) && r.owed.isEmpty()
+	if r == nil || r.Stamp != stampOf(st) || !r.owed.isEmpty() {
+		return false
+	}
+	d.records.mark(r, isCurrent, isWithFinder)
+	switch {
+	case r.is(isDiscarded):
+		d.pass.discarded = min(name, cmp.Or(d.pass.discarded, name))
+	case r.IsSkipped:
+		d.pass.skipped = min(name, cmp.Or(d.pass.skipped, name))
+	}
+	return true
 }
 
 // Listed implements intake.Kept.
 func (d *directory) Listed(e disk.Entry) {
 	d.pass.entries++
-	if r := d.records.get(sumOf(e.Name)); r != nil {
-		r.isListed = true
+	if e.Type.IsRegular() {
+		d.records.markKey(sumOf(e.Name), isListed, 0)
 	}
 	d.pass.hasUnreadDir = d.pass.hasUnreadDir || e.Type.IsDir()
 }
@@ -138,5 +152,6 @@ func (d *directory) Listed(e disk.Entry) {
 func (d *directory) EndPass() {
 	d.isEmpty = d.pass.entries == 0 && d.records.count > 0
 	d.nextScan = time.Now().Add(time.Duration(d.pass.entries) * scanPausePerFile)
+	d.last = d.pass
 	d.ended, d.pass = new(d.pass), passResult{}
 }

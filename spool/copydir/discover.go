@@ -20,11 +20,17 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 	d := c.dir
 	ready, more, err := d.finder.Find(ctx, batchFiles, func(f intake.File) intake.File {
 		if d.mounts.isUnmounted(f.Name) {
+			d.records.markKey(sumOf(f.Name), 0, isCurrent)
 			return intake.File{Reason: reasonUnmounted, Final: true}
 		}
 		routed := c.routes.route(f)
 		isUnrouted := len(routed.To) == 0 && routed.Reason.Kind != intake.Intended
 		d.isEmpty, d.awaitsRoute = false, d.awaitsRoute || isUnrouted
+		if routed.Reason.Kind == intake.Intended {
+			d.records.markKey(sumOf(f.Name), 0, isCurrent|isWithFinder)
+		} else {
+			d.records.markKey(sumOf(f.Name), isWithFinder, isCurrent)
+		}
 		return routed
 	})
 	if err != nil || ctx.Err() != nil {
@@ -50,7 +56,7 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 	}
 	if pass := d.ended; pass != nil {
 		d.ended, c.backlog.isStale = nil, c.backlog.isStale || c.backlog.hasSuperseded
-		return more, c.recordAbsences(ctx, *pass)
+		return more, cmp.Or(c.recordAbsences(ctx, *pass), c.checkOrigin(*pass))
 	}
 	return more, nil
 }
@@ -63,22 +69,31 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 	if err != nil {
 		return err
 	}
+	found := isCurrent
+	if isInPass := c.dir.finder.IsListing() || c.dir.ended != nil; isInPass {
+		found |= isListed
+	}
 	if !isSame {
 		e := entry{Name: f.Name, To: queuesOf(f.To)}
 		if c.routes.Urgent != nil && c.routes.Urgent(f.Name) {
 			e.Lane = laneUrgent
 		}
-		c.ledger.setRecord(record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: c.ledger.addEntry(e), isListed: true})
+		r := record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: c.ledger.addEntry(e), flags: found | isDue}
+		c.followVersion(&old, r.Version)
+		c.ledger.setRecord(r)
 		c.backlog.add(f.Stat.Size, time.Now())
 		c.backlog.hasSuperseded = c.backlog.hasSuperseded || old.Version != 0
 		return nil
 	}
 	delete(c.torn, f.Name)
 	next := old
-	if next.Stamp, next.owed = stampOf(f.Stat), (targetSet{}); next != old {
+	next.Stamp = stampOf(f.Stat)
+	next.owed = targetSet{}
+	if next != old {
 		c.repeat(f.Name, old, old.owed.list())
 		c.ledger.setRecord(next)
 	}
+	c.ledger.records.markKey(key, found, isWithFinder)
 	return nil
 }
 
@@ -114,11 +129,12 @@ func (c *Copier) postpone(name string, since time.Time, err error) bool {
 	unreadable, isUnreadable := errors.AsType[unreadableError](err)
 	switch {
 	case errors.Is(err, errExcluded): // the finder returns the file when it is included or mounted again
+		return true
 	case isUnreadable:
 		c.dir.finder.Leave(name, unreadable.reason(), since)
 	case errors.Is(err, errNoSpace):
 		c.dir.finder.Leave(name, intake.Reason{
-			Code: "no-space", Text: errNoSpace.Error(), Remedy: "free space on the disk of " + c.cfg.Outbox.Dir() + ", or match the files with `ignore`",
+			Code: intake.CodeNoSpace, Text: errNoSpace.Error(), Remedy: "free space on the disk of " + c.cfg.Outbox.Dir() + ", or match the files with `ignore`",
 		}, since)
 	case errors.Is(err, remote.ErrChanged):
 		if c.torn[name].IsZero() && len(c.torn) < maxTorn {
@@ -129,6 +145,9 @@ func (c *Copier) postpone(name string, since time.Time, err error) bool {
 		c.dir.finder.Recheck(name)
 	default:
 		return false
+	}
+	if r := c.ledger.records.get(sumOf(name)); r != nil && r.is(isCurrent) {
+		c.ledger.records.mark(r, isWithFinder, isCurrent)
 	}
 	return true
 }

@@ -23,6 +23,7 @@
 //	  mount      the copied directory and its mount point, separated by a NUL
 //	  mounts     the copied directory and the mount points below it, separated by NULs
 //	  needs-log  empty; if it exists, a missing log is lost
+//	  origin     the copied directory and where it was stored when it last had files, separated by a NUL
 //	  stage/     <batch>.<seq>.<hash of the name>
 //	  tallies    JSON: what each inbox has confirmed; see storedTallies
 //

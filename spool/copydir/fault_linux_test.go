@@ -89,6 +89,11 @@ func TestVanishedDirectoryIsReportedAndCausesNoFlood(t *testing.T) {
 		r.want(first, "a=1")
 		r.must(os.Remove(r.path("a")))
 		r.scan()
+		r.start()
+		r.wantStatus("no alarm for a directory that its owner has emptied", func(s Status) bool { return !s.IsEmpty })
+		r.stop()
+		r.origin = "another disk"
+		r.start()
 		r.wantStatus("an empty directory", func(s Status) bool { return s.IsEmpty })
 		r.must(os.Remove(r.src))
 		r.scan()

@@ -172,6 +172,7 @@ func (c *Copier) repeat(name string, r record, targets []string) {
 	}
 	seq := c.ledger.addEntry(entry{Name: name, Lane: laneRepeat, To: targets, Repeats: r.Version})
 	c.backlog.add(r.Size, time.Now())
+	c.ledger.records.markKey(r.Key, isDue, 0)
 	for _, target := range targets {
 		if id := (feedID{target, laneRepeat}); c.ledger.feeds[id] == nil {
 			c.ledger.setFeed(&feed{feedID: id, Cursor: seq, Settled: seq, isUnlisted: !c.routes.Listed[target]})
@@ -226,6 +227,9 @@ func (c *Copier) retire(ctx context.Context, f *feed) error {
 	if dropped.Files > 0 {
 		c.ledger.storeDropped(dropped)
 		c.ledger.pending.Dropped = append(c.ledger.pending.Dropped, dropped)
+	}
+	for _, p := range c.checkpoints {
+		p.restart() // some files are routed again
 	}
 	c.ledger.endFeed(f)
 	c.backlog.isStale = true

@@ -32,6 +32,7 @@ type rig struct {
 	*Copier
 	t          *testing.T
 	src, out   string
+	origin     string // changed only while the copier is stopped
 	faults     *disktest.Disk
 	openSource func(string) (disk.Dir, error)
 	openOutbox func(string) (disk.Dir, error)
@@ -92,12 +93,14 @@ func (r *rig) setTargets(targets ...string) {
 func (r *rig) start() {
 	r.stop()
 	var err error
-	r.box, err = outbox.Open(r.t.Context(), outbox.Config{Dir: r.out, OpenDir: r.openOutbox})
+	copies := NewCopies()
+	r.box, err = outbox.Open(r.t.Context(), outbox.Config{Observer: copies, Dir: r.out, OpenDir: r.openOutbox})
 	r.must(err)
 	cfg := Config{
 		Dir: r.src, Outbox: r.box, Enqueue: r.box.Enqueue, BufferBytes: 1 << 30, Intake: intake.Config{Subdirectories: true},
 		OpenOutbox: r.openOutbox, Logger: slog.New(slog.DiscardHandler), MountPoint: func(string) string { return fmt.Sprint(r.mountPoint.Load()) },
 		MountsBelow: func(string) []string { return strings.Fields(fmt.Sprint(r.submounts.Load())) },
+		Copies:      copies, Origin: func(string) string { return r.origin },
 		OpenSource: func(path string) (disk.Dir, error) {
 			d, err := r.openSource(path)
 			return observedDir{d, r}, err

@@ -43,14 +43,15 @@ type entry struct {
 
 // transaction is one line of the log, so it applies completely or not at all.
 type transaction struct {
-	Format  int                    `json:"format,omitempty"`
-	Outbox  string                 `json:"outbox,omitempty"` // the id of the outbox that has the queued files
-	Head    uint64                 `json:"head,omitempty"`
-	Entries []entry                `json:"entries,omitempty"`
-	Records map[targetSet][]record `json:"records,omitempty"` // by record.owed
-	Feeds   []*feed                `json:"feeds,omitempty"`
-	Dropped []Dropped              `json:"dropped,omitempty"`
-	Staged  map[targetSet][]string `json:"staged,omitempty"` // the names in stage/, by their targets
+	Format    int                    `json:"format,omitempty"`
+	Outbox    string                 `json:"outbox,omitempty"` // the id of the outbox that has the queued files
+	Head      uint64                 `json:"head,omitempty"`
+	Entries   []entry                `json:"entries,omitempty"`
+	Records   map[targetSet][]record `json:"records,omitempty"` // by record.owed
+	Feeds     []*feed                `json:"feeds,omitempty"`
+	Dropped   []Dropped              `json:"dropped,omitempty"`
+	Discarded []sum                  `json:"discarded,omitempty"` // the keys of the Records that have isDiscarded
+	Staged    map[targetSet][]string `json:"staged,omitempty"`    // the names in stage/, by their targets
 }
 
 func (t *transaction) items() int {
@@ -66,6 +67,9 @@ func (t *transaction) addRecord(r record) {
 		t.Records = map[targetSet][]record{}
 	}
 	t.Records[r.owed] = append(t.Records[r.owed], r)
+	if r.is(isDiscarded) {
+		t.Discarded = append(t.Discarded, r.Key)
+	}
 }
 
 // ledger is the state that the log describes. The entries stay on disk. A change applies to the memory at once, and is
@@ -131,7 +135,11 @@ func (l *ledger) apply(t *transaction) {
 		for _, r := range records {
 			r.owed = owed
 			l.records.put(r)
+			l.records.markKey(r.Key, 0, isDiscarded)
 		}
+	}
+	for _, key := range t.Discarded {
+		l.records.markKey(key, isDiscarded, 0)
 	}
 	for _, f := range t.Feeds {
 		l.storeFeed(f)
@@ -176,6 +184,15 @@ func (l *ledger) firstCursor() uint64 {
 func (l *ledger) setRecord(r record) {
 	l.records.put(r)
 	l.changed[r.Key] = struct{}{}
+}
+
+func (l *ledger) setDiscarded(key sum, is bool) {
+	var set recordFlags
+	if is {
+		set = isDiscarded
+	}
+	l.records.markKey(key, set, isDiscarded)
+	l.changed[key] = struct{}{}
 }
 
 // addEntry returns the seq of the new entry.

@@ -17,13 +17,14 @@ import (
 
 const (
 	mountName     = "mount"
+	originName    = "origin"
 	submountsName = "mounts"
 	// SubmountsPath is the path in an outbox of the file that lists the expected mounts below the copied directory.
 	SubmountsPath = stateName + "/" + submountsName
 )
 
 // reasonUnmounted is the reason of a file underneath a missing mount. Status.Unmounted reports the problem.
-var reasonUnmounted = intake.Reason{Kind: intake.Intended, Text: "is in a directory whose file system is not mounted"}
+var reasonUnmounted = intake.Reason{Kind: intake.Intended, Code: "unmounted", Text: "is in a directory whose file system is not mounted"}
 
 // submounts has the sorted mount points below the copied directory.
 type submounts struct{ present, missing []string }
@@ -55,6 +56,25 @@ func (c *Copier) checkMount() error {
 		}
 	}
 	return c.savePoints(mountName, now)
+}
+
+// checkOrigin records where a directory with files is stored. An empty directory in the same place was emptied by its
+// owner. Elsewhere it may be a bare mount point that checkMount cannot recognize, as in a container.
+func (c *Copier) checkOrigin(pass passResult) error {
+	if c.dir.isAtOrigin {
+		return nil
+	}
+	stored, err := c.loadPoints(originName)
+	if err != nil {
+		return err
+	}
+	now := c.cfg.Origin(c.cfg.Dir)
+	c.dir.isAtOrigin = slices.Contains(stored, now)
+	if c.dir.isAtOrigin || pass.entries == 0 {
+		return nil
+	}
+	c.dir.isAtOrigin = true
+	return c.savePoints(originName, now)
 }
 
 // checkSubmounts records the mounts below the directory, and finds the recorded mounts that are missing.

@@ -10,6 +10,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"sync"
 	"unique"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -89,8 +90,26 @@ type record struct {
 	IsRead    bool      `json:"read,omitempty"`
 	IsSkipped bool      `json:"skipped,omitempty"`
 	IsMissed  bool      `json:"missed,omitempty"` // the file was deleted before an inbox got its copy
-	isListed  bool      // by the current pass
+	flags     recordFlags
 }
+
+// recordFlags is the state of a version. Only isDiscarded is stored.
+type recordFlags uint8
+
+const (
+	isListed     recordFlags = 1 << iota // by the current pass
+	isCurrent                            // the directory had this version at the last check
+	isWithFinder                         // the finder counts the file, which may have changed
+	isDue                                // a feed has yet to take an entry of the version
+	isRecounted                          // the running count of the backlog has confirmed isDue
+	isDiscarded                          // a copy has left the outbox without a receipt
+)
+
+// is reports whether one of the flags is set.
+func (r record) is(flags recordFlags) bool { return r.flags&flags != 0 }
+
+// isUnqueued reports whether some target has yet to get a copy of the version.
+func (r record) isUnqueued() bool { return r.is(isDue) || !r.owed.isEmpty() }
 
 // isUnsent reports whether a version has left the backlog without a copy. A refill does not need deleted files.
 func (r record) isUnsent() bool { return !r.owed.isEmpty() && (r.AbsentAt == 0 || r.IsMissed) }
@@ -99,7 +118,12 @@ func (r record) isUnsent() bool { return !r.owed.isEmpty() && (r.AbsentAt == 0 |
 func provisionalDigest(v remote.Version) sum { return sumOf(fmt.Sprint(v.Size, v.ModTime.Unix())) }
 
 // recordSet holds records in sorted buckets. A map would need up to twice the memory.
+//
+// One goroutine changes the set, and reads it without the mutex.
 type recordSet struct {
+	mu      sync.Mutex
+	totals  Account
+	due     int // the records with isDue
 	buckets [1 << 12][]record
 	count   int
 	unsent  int // the records for which isUnsent holds
@@ -111,7 +135,7 @@ func (s *recordSet) locate(key sum) (bucket *[]record, index int, found bool) {
 	return bucket, index, found
 }
 
-// get returns nil for an unknown key. The result is valid until the next put. Only isListed may be changed in place.
+// get returns nil for an unknown key. The result is valid until the next put. Only mark may change it.
 func (s *recordSet) get(key sum) *record {
 	if bucket, i, found := s.locate(key); found {
 		return &(*bucket)[i]
@@ -119,14 +143,19 @@ func (s *recordSet) get(key sum) *record {
 	return nil
 }
 
+// put stores a record. A version that is stored already keeps its flags.
 func (s *recordSet) put(r record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	bucket, i, found := s.locate(r.Key)
-	if found && (*bucket)[i].isUnsent() {
-		s.unsent--
+	if found {
+		old := &(*bucket)[i]
+		s.countLocked(old, -1)
+		if old.Version == r.Version {
+			r.flags = old.flags
+		}
 	}
-	if r.isUnsent() {
-		s.unsent++
-	}
+	s.countLocked(&r, 1)
 	switch {
 	case found && r.Version == 0:
 		*bucket, s.count = slices.Delete(*bucket, i, i+1), s.count-1
@@ -138,6 +167,40 @@ func (s *recordSet) put(r record) {
 		}
 		*bucket, s.count = slices.Insert(*bucket, i, r), s.count+1
 	}
+}
+
+// mark sets and clears flags of a record from get or all. r may be nil.
+func (s *recordSet) mark(r *record, set, clear recordFlags) {
+	if r == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.countLocked(r, -1)
+	r.flags = r.flags&^clear | set
+	s.countLocked(r, 1)
+}
+
+// markKey is mark for the record with a key, if there is one.
+func (s *recordSet) markKey(key sum, set, clear recordFlags) { s.mark(s.get(key), set, clear) }
+
+func (s *recordSet) countLocked(r *record, sign int) {
+	s.totals.add(r, sign)
+	if r.isUnsent() {
+		s.unsent += sign
+	}
+	if r.is(isDue) {
+		s.due += sign
+	}
+}
+
+func (s *recordSet) contains(matches func(*record) bool) bool {
+	for r := range s.all {
+		if matches(r) {
+			return true
+		}
+	}
+	return false
 }
 
 // all yields the records. The caller must not add or remove any.

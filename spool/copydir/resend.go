@@ -29,7 +29,11 @@ func (c *Copier) Resend(ctx context.Context, req Resend) error {
 			if len(targets) == 0 || !req.Selects(file) || req.DryRun {
 				return nil
 			}
-			if c.repeat(e.Name, r, targets); r.IsSkipped && r.IsRead {
+			c.repeat(e.Name, r, targets)
+			if r.is(isDiscarded) {
+				c.ledger.setDiscarded(r.Key, false)
+			}
+			if r.IsSkipped && r.IsRead {
 				r.IsSkipped = false
 				c.ledger.setRecord(r)
 			}

@@ -9,7 +9,7 @@ import (
 )
 
 // reasonScratch is the reason of a file that isScratch matches.
-var reasonScratch = intake.Reason{Kind: intake.Intended, Text: "is a lock file or temporary file; final_names can allow its name"}
+var reasonScratch = intake.Reason{Kind: intake.Intended, Code: intake.Temporary.Code, Text: "is a lock file or temporary file; final_names can allow its name"}
 
 // scratchPatterns match the lower-case names of the temporary files of office programs, Emacs and Vim. An outbox sends
 // such a file if it is renamed in, so they are not among the system entries of package intake.

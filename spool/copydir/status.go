@@ -19,6 +19,7 @@ type Status struct {
 	// Err is why no file is copied. It is a SourceError, or an error of the outbox's disk.
 	Err     error
 	Backlog Backlog
+	Account Account
 	// Recorded counts the files that have been sent or skipped, or are in the backlog. It includes deleted files.
 	Recorded int
 	// Unsent counts the recorded files that could not be copied in their turn, because they were deleted or unreadable, for example.
@@ -33,7 +34,8 @@ type Status struct {
 	Dropped []Dropped
 	// Unmounted has the subdirectories whose mount is missing.
 	Unmounted []string
-	// IsEmpty reports that all files have vanished from the directory.
+	// IsEmpty reports that all files have vanished from the directory, and that this needs attention: some were not
+	// copied yet, or the path now leads to another file system.
 	IsEmpty bool
 	// IsUpToDate reports that no pass or event is pending.
 	IsUpToDate bool
@@ -43,6 +45,8 @@ type Status struct {
 type view struct {
 	Status
 	finder  *intake.Finder // may be nil
+	records *recordSet     // nil if finder is
+	last    passResult
 	torn    map[string]time.Time
 	staging string // the file that the running step copies; may be ""
 }
@@ -61,7 +65,10 @@ func (c *Copier) publish(err error) {
 	}
 	if c.dir != nil {
 		v.Unmounted = c.dir.mounts.missing
-		v.finder, v.IsEmpty, v.IsUpToDate = c.dir.finder, c.dir.isEmpty, c.dir.finder.IsUpToDate()
+		v.finder, v.records = c.dir.finder, c.dir.records
+		v.last = c.dir.last
+		v.IsEmpty = c.dir.isEmpty && (v.Backlog.Files > 0 || !c.dir.isAtOrigin)
+		v.IsUpToDate = c.dir.finder.IsUpToDate()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +79,10 @@ func (c *Copier) publish(err error) {
 func (c *Copier) publishProgress() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.view.finder, c.view.Backlog, c.view.Recorded, c.view.staging = c.dir.finder, c.backlog.Backlog, c.ledger.records.count, ""
+	c.view.finder, c.view.records = c.dir.finder, c.dir.records
+	c.view.Backlog = c.backlog.Backlog
+	c.view.Recorded = c.ledger.records.count
+	c.view.staging = ""
 }
 
 func (c *Copier) publishStaging(name string) {
@@ -98,6 +108,15 @@ func (c *Copier) Status() Status {
 	}
 	v.Stats = v.finder.Stats()
 	v.Backlog = c.currentView().Backlog // read in the order in which files move, to miss none
+	v.Account = v.records.account(c.cfg.Copies)
+	for why, count := range map[intake.Reason]intake.Count{
+		reasonSkipped:   {N: v.Account.Skipped.Files, Sample: v.last.skipped},
+		reasonDiscarded: {N: v.Account.Discarded.Files, Sample: v.last.discarded},
+	} {
+		if count.N > 0 {
+			v.LeftOut[why] = count
+		}
+	}
 	busy := v.finder.Busy(RestlessTime)
 	maps.Copy(busy, v.torn)
 	for name, since := range busy {
@@ -113,9 +132,10 @@ func (c *Copier) Status() Status {
 
 // The reasons that Waiting adds to the reasons of package intake.
 var (
-	reasonBacklog = intake.Reason{Kind: intake.Intended, Text: "is in the backlog of the copied directory, behind the queued files"}
-	reasonSkipped = intake.Reason{Kind: intake.Intended, Text: "existed when the directory was set up, and was skipped"}
-	reasonMissed  = intake.Reason{Code: "missed", Text: "was deleted before it could be copied", Remedy: "restore the file"}
+	reasonBacklog   = intake.Reason{Kind: intake.Intended, Text: "is in the backlog of the copied directory, behind the queued files"}
+	reasonSkipped   = intake.Reason{Kind: intake.Intended, Code: "skipped", Text: "existed when the directory was set up, and was skipped"}
+	reasonDiscarded = intake.Reason{Kind: intake.Intended, Code: "discarded", Text: "was removed from a queue or from the dead letters before an inbox had it; a resend sends it"}
+	reasonMissed    = intake.Reason{Code: "missed", Text: "was deleted before it could be copied", Remedy: "restore the file"}
 )
 
 // Waiting returns why the matching files are not queued, for up to limit files.
@@ -132,6 +152,8 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 				found[e.Name] = reasonMissed
 			case c.isDue(e, c.lazyPools(e, r)):
 				found[e.Name] = reasonBacklog
+			case r.is(isDiscarded):
+				found[e.Name] = reasonDiscarded
 			case r.IsSkipped:
 				found[e.Name] = reasonSkipped
 			}

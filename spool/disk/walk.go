@@ -15,17 +15,20 @@ import (
 type Walk struct {
 	Dirs int // number of directories entered so far
 	// Skip, if not nil, reports whether a directory below is left out together with its contents.
-	Skip   func(path string) bool
-	enter  func(path string) // called before a subdirectory is read
-	levels []level           // from the top down
+	Skip func(path string) bool
+	// Omitted, if not nil, is called for each hidden entry and each empty subdirectory.
+	Omitted func(path string)
+	enter   func(path string) // called before a subdirectory is read
+	levels  []level           // from the top down
 }
 
 // level is a directory that is being read.
 type level struct {
-	dir  Dir
-	list Lister
-	path string   // prefix of its entries: "" or "sub/"
-	subs []string // subdirectories that are still to be read
+	dir        Dir
+	list       Lister
+	path       string   // prefix of its entries: "" or "sub/"
+	subs       []string // subdirectories that are still to be read
+	hasEntries bool
 }
 
 // Walk starts reading the tree. If enter is not nil, it is called with the path of each
@@ -51,11 +54,16 @@ func (w *Walk) Next(n int) ([]Entry, error) {
 	}
 	es, err := l.list.Next(n)
 	if errors.Is(err, io.EOF) {
+		if !l.hasEntries && l.path != "" {
+			w.omit(strings.TrimSuffix(l.path, "/"))
+		}
 		return nil, w.ascend()
 	}
+	l.hasEntries = l.hasEntries || len(es) > 0
 	out := es[:0]
 	for _, e := range es {
 		if strings.HasPrefix(e.Name, ".") {
+			w.omit(l.path + e.Name)
 			continue
 		}
 		if e.Type.IsDir() && len(w.levels) <= spool.MaxDepth {
@@ -66,6 +74,12 @@ func (w *Walk) Next(n int) ([]Entry, error) {
 		out = append(out, e)
 	}
 	return out, err
+}
+
+func (w *Walk) omit(path string) {
+	if w.Omitted != nil {
+		w.Omitted(path)
+	}
 }
 
 // descend starts reading a subdirectory. It skips a directory that has been removed meanwhile.

@@ -89,6 +89,9 @@ func (cl *claimer) newRequeueBatch(q *Queue) *claimBatch {
 			return err
 		}
 		for _, f := range files {
+			for _, it := range f.items {
+				it.queue.hold(it) // so that the Observer does not miss the file
+			}
 			q.forget(f.sourceItem)
 		}
 		return nil
@@ -133,6 +136,7 @@ func (cl *claimer) finishClaims() error {
 		return fmt.Errorf("claim: %w", err)
 	}
 	cl.unfinished = nil
+	cl.countEntering(c)
 	for _, f := range c.files {
 		for _, it := range f.items {
 			if f.hasWriter {

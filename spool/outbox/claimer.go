@@ -26,6 +26,7 @@ type claimer struct {
 	bodies                 *bodyStore
 	reserve                *reserve
 	writers                *writers
+	turnover               *turnover
 	inProgress             atomic.Int64 // files that are being claimed from the outbox
 
 	mu          sync.Mutex     // held while a batch is formed and claimed; guards all fields below

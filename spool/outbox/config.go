@@ -22,6 +22,8 @@ type Config struct {
 	MaxAge time.Duration
 	// VersionBytes limits the space for previous versions; see [Outbox.Versions]. 0 keeps none.
 	VersionBytes int64
+	// Observer may be nil. Otherwise Open lists all queues for it.
+	Observer Observer
 	// Logger receives log records. If it is nil, they are discarded.
 	Logger *slog.Logger
 
@@ -45,6 +47,9 @@ func (c Config) withDefaults() Config {
 	c.Config = c.Defaults()
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Observer == nil {
+		c.Observer = noObserver{}
 	}
 	if c.OpenDir == nil {
 		c.OpenDir = disk.Open

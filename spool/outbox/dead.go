@@ -96,7 +96,7 @@ func (q *Queue) DeadLetter(ctx context.Context, items []Item, reasons []Reason) 
 		case err == nil:
 			m.before, m.after = append(m.before, it), append(m.after, it)
 		case errors.Is(err, fs.ErrNotExist):
-			q.forget(it)
+			q.forgetVanished(it)
 			errs = append(errs, disk.RemoveIfExists(to.dir, reasonName(it.ID, it.Name)))
 		default:
 			left, errs = append(left, it), append(errs, err)

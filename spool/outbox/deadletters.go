@@ -108,7 +108,7 @@ func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSel
 		if !exists {
 			if failed = append(failed, err); err == nil { // only a stale marker was left
 				dq.removeReasons([]Item{it})
-				dl.addCount(queue, -1)
+				dq.countDead(-1, it)
 			}
 			return ctx.Err()
 		}
@@ -210,7 +210,7 @@ func (dl *DeadLetters) Remove(ctx context.Context, selects DeadSelector, match f
 				gone = append(gone, it)
 			}
 		}
-		dl.addCount(queue, -len(gone))
+		dq.countDead(-1, gone...)
 		dq.removeReasons(gone)
 		return len(gone), errors.Join(append(errs, err)...)
 	})
@@ -293,9 +293,10 @@ func (dl *DeadLetters) loadQueue(queue string) error {
 		w, isFile := parseEntry(e)
 		switch {
 		case isFile:
-			_, exists, err := dq.loadItem(w)
+			it, exists, err := dq.loadItem(w)
 			if exists || err != nil { // an unreadable dead letter still counts
 				files[e.Name] = struct{}{}
+				dq.countDead(1, it)
 			}
 		case strings.Contains(e.Name, reasonInfix):
 			reasons = append(reasons, e.Name)
@@ -307,7 +308,6 @@ func (dl *DeadLetters) loadQueue(queue string) error {
 			err = disk.RemoveIfExists(dq.dir, name)
 		}
 	}
-	dl.addCount(queue, len(files))
 	return err
 }
 

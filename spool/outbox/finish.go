@@ -61,6 +61,7 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 			continue
 		}
 		gone = append(gone, it)
+		q.countRemoval(it, delivered, disposals[i].removesContent())
 		if id := digestIDOf(q.name, it.key(), it.body); disposals[i].removesContent() && (o.positions.mayHave(id) || o.digests.mayHave(id)) {
 			records = append(records, id)
 		}

@@ -209,6 +209,13 @@ func (s *idAllocator) earlierMarks(oldest uint64) (marks []spool.Watermark, clos
 func (q *Queue) lowestSeqs() (old, now uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	held := q.lowestWaitingLocked()
+	q.retained.oldest(func(k fileKey) { held.add(diskFile{fileKey: k}, k.epoch == q.o.ids.epoch) })
+	return held.earlierSeq, held.currentSeq
+}
+
+// lowestWaitingLocked is lowestSeqs without the retained files. Only the seqs of the result are valid.
+func (q *Queue) lowestWaitingLocked() diskBacklog {
 	held := q.onDisk
 	if !q.scanned {
 		held.earlierSeq = 1
@@ -220,7 +227,6 @@ func (q *Queue) lowestSeqs() (old, now uint64) {
 	for k := range q.incoming {
 		count(k)
 	}
-	q.retained.oldest(count)
 	if len(q.loaded) > 0 { // sorted, with earlier runs first
 		count(q.loaded[0].fileKey)
 		i, _ := slices.BinarySearchFunc(q.loaded, q.o.ids.epoch, func(w queueEntry, epoch uint64) int {
@@ -233,5 +239,5 @@ func (q *Queue) lowestSeqs() (old, now uint64) {
 			count(q.loaded[i].fileKey)
 		}
 	}
-	return held.earlierSeq, held.currentSeq
+	return held
 }

@@ -27,8 +27,8 @@ type mover struct {
 	origins   *originStore
 	digests   *digestStore
 	positions *positionStore
-	dead      *DeadLetters // counts the files that enter and leave
-	claims    *claimer     // a rerouted file is claimed again
+	barriers  *barriers
+	claims    *claimer // a rerouted file is claimed again
 
 	mu       sync.Mutex
 	unsynced []*move // guarded by mu: the moves whose sync failed
@@ -89,7 +89,7 @@ func (q *Queue) move(ctx context.Context, items []Item, m *move) (moved, left []
 		case err == nil:
 			m.before, m.after = append(m.before, it), append(m.after, is)
 		case errors.Is(err, fs.ErrNotExist):
-			q.forget(it)
+			q.forgetVanished(it)
 		default:
 			left = append(left, it)
 			errs = append(errs, fmt.Errorf("%s: %w", it.Name, err))
@@ -106,6 +106,7 @@ func (q *Queue) move(ctx context.Context, items []Item, m *move) (moved, left []
 func (mv *mover) renameTo(m *move, it Item) (Item, error) {
 	is := it
 	is.ID, is.FromEarlierRun, is.queue = mv.origins.nextID(it, it.Fixed, m.target.name), false, m.target
+	mv.barriers.follow(it, is.ID, m.target.name)
 	carried, err := mv.digests.carry(it.digestID(), is.digestID())
 	if err != nil {
 		return it, err
@@ -172,16 +173,13 @@ func (mv *mover) sync(m *move) error {
 		mv.claims.signalLater()
 		return fmt.Errorf("move files to %s: %w", m.target.name, err)
 	}
+	m.countMove()
 	m.source.forget(m.before...)
 	if m.alloc != nil {
 		mv.removeOldRecords(m.before)
 		mv.ids.end(m.alloc)
 	}
-	if m.target.kind == deadLetters {
-		mv.dead.addCount(m.target.name, len(m.after))
-	}
 	if m.source.kind == deadLetters {
-		mv.dead.addCount(m.source.name, -len(m.before))
 		m.source.removeReasons(m.before)
 	}
 	return nil
@@ -224,6 +222,7 @@ func (mv *mover) reroute(ctx context.Context, q *Queue, items []Item, admit func
 			queues[i] = to.Queue
 		}
 		id := mv.origins.nextID(it, false, queues...)
+		mv.barriers.follow(it, id, queues...)
 		if err := mv.carryToRecipients(it, id, r.To); err != nil {
 			left, errs = append(left, it), append(errs, err)
 			continue

@@ -83,10 +83,12 @@ func (o *Outbox) open(ctx context.Context) error {
 		o.dead.load,
 		o.loadPositions,
 		o.checkMarkers, // needs all queues and dead letters
+		o.announceQueued,
 	)
 	if err != nil {
 		return err
 	}
+	o.sampleSizes()
 	o.reserve.existed = o.reserve.fill()
 	o.finder.ProbeLeases(relayName + "/" + spoolIDName)
 	o.finder.Watch() // last, because events are needed only from the first pass on
@@ -120,7 +122,7 @@ func (o *Outbox) createParts() {
 	o.writers = &writers{finder: o.finder, grace: cfg.Grace, settleUnseen: cfg.SettleUnseen}
 	o.claims = &claimer{
 		ordered: cfg.Ordered, checksWriters: cfg.Ready.ChecksWriters(), settle: cfg.Settle, log: o.log, root: o.dirs.root,
-		ids: ids, queues: o.queues, bodies: o.bodies, reserve: &o.reserve, writers: o.writers, finder: o.finder,
+		ids: ids, queues: o.queues, bodies: o.bodies, reserve: &o.reserve, writers: o.writers, finder: o.finder, turnover: &o.turnover,
 		copier: copier{checksWriters: cfg.Ready.ChecksWriters(), bodies: o.bodies, queues: o.queues, resent: o.resent},
 		done: doneRecords{enabled: cfg.Ready == intake.DoneFile, root: o.dirs.root, dir: o.dirs.done, finder: o.finder, log: o.log,
 			shared: o.dirs.shared.Dir, queues: o.claimedQueues},
@@ -128,7 +130,7 @@ func (o *Outbox) createParts() {
 	o.adopter = &adopter{relay: relay, claims: o.claims, waiting: map[intake.Reason]intake.Count{}}
 	o.dead = &DeadLetters{calls: &o.calls, spoolID: o.id, ordered: cfg.Ordered, dir: o.dirs.dead, dirs: deadDirs,
 		queues: o.queues, claims: o.claims, counts: map[string]int{}}
-	o.mover = &mover{ordered: cfg.Ordered, ids: ids, origins: &o.origins, digests: o.digests, positions: o.positions, dead: o.dead, claims: o.claims}
+	o.mover = &mover{ordered: cfg.Ordered, ids: ids, origins: &o.origins, digests: o.digests, positions: o.positions, barriers: &o.barriers, claims: o.claims}
 	o.remover = &remover{archive: o.archive, bodies: o.bodies, positions: o.positions, resent: o.resent,
 		workers: semaphore.NewWeighted(maxRemovers - 1)}
 	o.remover.logsOrder.Store(cfg.Ordered)

@@ -21,21 +21,23 @@ import (
 // return spool.ErrClosed.
 type Outbox struct {
 	// Open sets these fields. Each part guards its own state; DESIGN.md has the lock order.
-	cfg     Config
-	log     *slog.Logger
-	id      spool.SpoolID
-	calls   callGate
-	dirs    dirs
-	links   linkState
-	reserve reserve
-	finder  *intake.Finder // guarded by claims.mu, except for its concurrency-safe methods
-	ids     idAllocator
-	ages    ageLog
-	origins originStore
-	foreign foreignNames
-	sealing sealing
-	syncAll fileSystemSync
-	urgent  atomic.Pointer[func(name string) bool] // nil if no name is urgent
+	cfg      Config
+	log      *slog.Logger
+	id       spool.SpoolID
+	calls    callGate
+	dirs     dirs
+	links    linkState
+	reserve  reserve
+	finder   *intake.Finder // guarded by claims.mu, except for its concurrency-safe methods
+	ids      idAllocator
+	ages     ageLog
+	origins  originStore
+	foreign  foreignNames
+	sealing  sealing
+	turnover turnover
+	barriers barriers
+	syncAll  fileSystemSync
+	urgent   atomic.Pointer[func(name string) bool] // nil if no name is urgent
 
 	versions  *versions.Cache
 	queues    *queueSet

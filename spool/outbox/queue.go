@@ -196,6 +196,7 @@ func (q *Queue) signal() {
 func (q *Queue) add(it Item, seen bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.announceLocked(it)
 	delete(q.incoming, it.key())
 	delete(q.dequeued, it.key()) // a remnant of an earlier attempt may have been dequeued
 	q.noteReleasedLocked(it)
@@ -307,6 +308,7 @@ func (q *Queue) aboveLocked(upTo uint64) []diskFile {
 func (q *Queue) hold(it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.announceLocked(it)
 	q.dequeued[it.key()] = it.Shared()
 	q.noteReleasedLocked(it)
 	q.trackLocked(it.unsealed())
@@ -317,7 +319,7 @@ func (q *Queue) forget(items ...Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, it := range items {
-		delete(q.dequeued, it.key())
+		q.endDequeuedLocked(it)
 		delete(q.unsealed.files, it.key())
 	}
 	q.retained.remove(items)

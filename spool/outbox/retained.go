@@ -59,7 +59,7 @@ func (q *Queue) Retain(items []Item) []RetainedFile {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, it := range items {
-		delete(q.dequeued, it.key())
+		q.endDequeuedLocked(it)
 		q.untrackRetainedLocked(it.key())
 		q.retained.add(diskFile{fileKey: it.key(), shared: it.Shared()})
 	}
@@ -100,6 +100,7 @@ func (q *Queue) Release(files []*RetainedFile) {
 	}
 	entries := make([]queueEntry, len(files))
 	for i, f := range files {
+		q.o.cfg.Observer.Held(f.name, 1, 0)
 		entries[i] = queueEntry{fileKey: f.key(), name: q.IDOf(f).FileName(f.name), shared: f.Shared(), urgent: q.isUrgent(f.name)}
 	}
 	q.scanMu.Lock()
@@ -124,6 +125,11 @@ func (q *Queue) Release(files []*RetainedFile) {
 func (q *Queue) reclaim(items []Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	for _, it := range items {
+		if q.retained.contains(it.key()) {
+			q.announceLocked(it)
+		}
+	}
 	for _, f := range q.retained.remove(items) {
 		q.dequeued[f.fileKey] = f.shared
 	}

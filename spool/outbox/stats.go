@@ -24,10 +24,12 @@ type Stats struct {
 	Full bool
 	// Versions describes the cache of delivered versions.
 	Versions versions.Usage
+	Turnover
 }
 
 // Stats returns the current state of the outbox. It never waits for the disk.
 func (o *Outbox) Stats() Stats {
+	finished := o.turnover.snapshot(0)                               // first, so that no file counts as both retained and finished
 	s := Stats{Stats: o.finder.Stats(), Full: o.reserve.used.Load()} // read in the order in which files move, to miss none
 	s.Unclaimed += int(o.claims.inProgress.Load())
 	if reason := o.sealing.failure.Load(); reason != nil {
@@ -61,6 +63,9 @@ func (o *Outbox) Stats() Stats {
 	}
 	waiting := min(shared, max(mostMarkers, shared-retainedMarkers))
 	s.Claimed, s.Retained = s.Claimed+waiting, s.Retained+shared-waiting
+	s.IsCounted = s.IsCounted && known
+	s.Turnover = o.turnover.snapshot(s.Claimed + s.Retained)
+	s.Finished, s.FinishedBytes = finished.Finished, finished.FinishedBytes
 	return s
 }
 

@@ -75,6 +75,7 @@ func (r *request) start() {
 		r.storeReceipts()
 		r.examineDiffering()
 		r.finish()
+		r.from.u.uploads.end(r)
 	})
 }
 

@@ -206,7 +206,7 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 }
 
 // reasonFilter is the reason of a file that the filter excludes.
-var reasonFilter = intake.Reason{Kind: intake.Intended, Text: "name does not pass the filter"}
+var reasonFilter = intake.Reason{Kind: intake.Intended, Code: intake.Ignored.Code, Text: "name does not pass the filter"}
 
 func reasonUnknownCluster(c fsm.ClusterName) intake.Reason {
 	return intake.Reason{Kind: intake.UnknownCluster, Code: intake.CodeUnknownCluster, Cluster: string(c), Text: "cluster " + string(c) + " is unknown",

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -138,6 +139,10 @@ func (t *transmission) send(offers []link.Offer) []spool.Result {
 		for i, o := range offers {
 			offers[i].Body = t.r.watchRecovery(o)
 		}
+	}
+	if o := offers[0]; len(offers) == 1 && o.BodySize() > schedule.MaxBufferedSize {
+		o.Body = t.r.from.u.uploads.watch(t.r, o)
+		offers = []link.Offer{o}
 	}
 	return t.r.link.Send(t.r.sendContext(), offers)
 }

@@ -33,6 +33,7 @@ type Uploader struct {
 	reader   *reader
 	patcher  *patcher
 	events   *recorder
+	uploads  uploads
 
 	ctx      context.Context // canceled by Close
 	cancel   context.CancelFunc

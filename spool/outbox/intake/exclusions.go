@@ -79,12 +79,3 @@ func isSystemEntry(name string) bool {
 func (f *Finder) isExcludedDir(name string, mode fs.FileMode) bool {
 	return mode.IsDir() && f.cfg.Excludes(name, true)
 }
-
-// leaveOut counts an entry of the current pass if it is excluded, and reports whether it is.
-func (f *Finder) leaveOut(name string, isDir bool) bool {
-	why := f.cfg.ReasonFor(name, isDir)
-	if why.Text != "" {
-		f.records.countLeftOut(name, why)
-	}
-	return why.Text != ""
-}

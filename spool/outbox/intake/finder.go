@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -70,6 +71,7 @@ type Finder struct {
 	volumes       map[uint64]*volume // by device, because a share may be mounted below the directory
 	opens         *openFiles         // nil where leases work for every file, and without events
 	flush         flushState
+	checkpoints   checkpoints
 	order         *ordering // nil unless Config.Ordered is set; it then replaces events and pass
 
 	lacksCloseEvents bool // as on Windows
@@ -97,12 +99,14 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 	if cfg.Ordered {
 		order = &ordering{events: orderedEvents{max: cfg.Bounds.Sorted}, mustList: true}
 	}
-	return &Finder{
+	f := &Finder{
 		order: order, cfg: cfg, fs: on, dir: disk.NewTree(dir), log: log, wake: make(chan struct{}, 1),
 		events: eventQueue{max: cfg.Bounds.Events, moved: map[string]bool{}}, records: newReasonRecords(cfg.Bounds.Reasons),
 		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}}, returned: map[string]uint64{},
 		lacksCloseEvents: disk.HasWindowsRules(dir), volumes: map[uint64]*volume{},
 	}
+	f.checkpoints = checkpoints{maxNames: cfg.Bounds.Reasons, scan: f.ScanOnSchedule}
+	return f
 }
 
 // Close stops watching. The Finder must not be used afterwards.
@@ -332,6 +336,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	}
 	if f.isTaken(r, name, st) {
 		f.probeVolume(name, st)
+		f.checkpoints.markDone(name)
 		f.forget(name)
 		return
 	}
@@ -425,6 +430,19 @@ func (f *Finder) leaveInPlace(r *findState, name string, st disk.Stat, why Reaso
 
 // record records why a file is not taken. Without change times, the wait counts from the first check that saw this version.
 func (f *Finder) record(name string, st disk.Stat, why Reason, inPass bool) {
+	if f.cfg.Kept != nil {
+		why = keptReason(why)
+	}
+	if why.Outcome() == LeftOut {
+		f.checkpoints.markDone(name)
+	}
+	if f.cfg.Kept != nil && slices.Contains([]Reason{Link, Special, Temporary, DoneMarker}, why) {
+		f.records.forget(name)
+		if inPass {
+			f.records.countLeftOut(name, why)
+		}
+		return
+	}
 	n := reasonRecord{Reason: why, at: st.Changed(), version: versionOf(st)}
 	if !n.at.IsZero() && !f.volumeOf(name, st).HasChangeTimes() {
 		n.at = f.records.firstSeen(name, n.version)
@@ -433,12 +451,16 @@ func (f *Finder) record(name string, st disk.Stat, why Reason, inPass bool) {
 }
 
 func (f *Finder) forget(name string) {
+	f.checkpoints.markVanished(name)
 	f.observed.drop(name)
 	f.records.forget(name)
 }
 
 // Claimed removes a file from Stats after the caller has renamed it away.
-func (f *Finder) Claimed(file *File) { f.records.forget(file.Name) }
+func (f *Finder) Claimed(file *File) {
+	f.records.forget(file.Name)
+	f.checkpoints.markDone(file.Name)
+}
 
 // ClaimStarted is Claimed for a claim that may still be undone. It is followed by ClaimSucceeded, PutBack or
 // ClaimFailed. A file whose last claim failed keeps its reason meanwhile, so its status does not flap.
@@ -446,6 +468,7 @@ func (f *Finder) ClaimStarted(file *File) { file.retried = f.records.forgetUnles
 
 // ClaimSucceeded records that a claim succeeded.
 func (f *Finder) ClaimSucceeded(file *File) {
+	f.checkpoints.markDone(file.Name)
 	if file.retried {
 		f.records.forget(file.Name)
 	}
@@ -462,7 +485,7 @@ func (f *Finder) ClaimFailed(file *File, err error) {
 		return
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		f.records.forget(file.Name)
+		f.forget(file.Name)
 		return
 	}
 	why, after := Unclaimable(err), f.cfg.Settle

@@ -28,7 +28,7 @@ var Reading = Reason{Code: "reading", Text: "is being read"}
 func (f *Finder) BeginReading(file *File) {
 	why, _ := f.records.lookup(file.Name)
 	if hasFailed := why.Remedy != "" || why.Kind == failedClaim; !hasFailed {
-		f.records.put(file.Name, reasonRecord{Reason: Reading}, false)
+		f.records.put(file.Name, reasonRecord{Reason: Reading, version: versionOf(file.Stat)}, false)
 	}
 }
 

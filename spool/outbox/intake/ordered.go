@@ -142,9 +142,10 @@ func (f *Finder) continueOrderedPass(r *findState) error {
 	}
 	if o.pass == nil {
 		f.wantPass.Store(false)
-		scheduled := f.wantScheduled.Swap(false)
+		scheduled := f.takeScheduled()
 		o.pass = &orderedPass{scheduled: scheduled, surveying: !f.trustsEvents() && (scheduled || !f.cfg.Scheduled)}
 		f.records.beginPass()
+		f.checkpoints.beginPass()
 	}
 	p := o.pass
 	if p.list == nil {
@@ -173,6 +174,7 @@ func (f *Finder) endOrderedPass() {
 	}
 	f.order.pass = nil
 	f.records.endPass()
+	f.checkpoints.endPass()
 }
 
 // checkHead checks the first file of the line. It returns the file if it is ready, or the time after

@@ -84,12 +84,10 @@ func (f *Finder) readChunk(r *findState, p *orderedPass) error {
 	r.checksLeft -= len(entries)
 	p.seen += len(entries)
 	for _, e := range entries {
-		if isHidden(e.Name) {
-			continue
-		}
 		if isLeftOut := f.leaveOut(e.Name, e.Type.IsDir()); isLeftOut {
 			continue
 		}
+		f.checkpoints.markListed(e.Name)
 		if f.trustsEvents() && f.order.events.replaces(e.Name, listed) {
 			f.records.markSeen(e.Name)
 			continue

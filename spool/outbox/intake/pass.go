@@ -35,7 +35,7 @@ func (f *Finder) continuePass(r *findState) error {
 	case !f.wantPass.Load() || r.done():
 		return nil
 	case f.pass != nil:
-		f.wantPass.Store(false)
+		f.wantPass.Store(f.checkpoints.isActive()) // a checkpoint needs a pass from the beginning
 		f.pass.paused, f.pass.dirs = false, f.pass.walk.Dirs
 	default:
 		if err := f.beginPass(); err != nil {
@@ -52,6 +52,7 @@ func (f *Finder) continuePass(r *findState) error {
 			f.planRecount()
 			f.endPass()
 			f.records.endPass()
+			f.checkpoints.endPass()
 			if f.cfg.Kept != nil {
 				f.cfg.Kept.EndPass()
 			}
@@ -64,11 +65,15 @@ func (f *Finder) continuePass(r *findState) error {
 			return err
 		}
 		f.checkEntry(r, e)
-		if f.pass.walk != nil && len(f.pass.chunk) == 0 && f.pass.walk.Dirs-f.pass.dirs >= f.cfg.Bounds.Dirs {
+		mayPause := f.pass.walk != nil && len(f.pass.chunk) == 0
+		if mayPause && f.pass.walk.Dirs-f.pass.dirs >= f.cfg.Bounds.Dirs && !f.checkpoints.isActive() {
 			f.planRecount()
 			f.pass.paused = true
 			return nil
 		}
+	}
+	if f.observed.full() {
+		f.records.markUncounted()
 	}
 	return f.countAhead()
 }
@@ -80,9 +85,13 @@ func (f *Finder) beginPass() error {
 		return err
 	}
 	f.wantPass.Store(false)
-	p.scheduled = f.wantScheduled.Swap(false)
+	p.scheduled = f.takeScheduled()
+	if p.walk != nil {
+		p.walk.Omitted = f.countOmitted
+	}
 	f.pass = p
 	f.records.beginPass()
+	f.checkpoints.beginPass()
 	return nil
 }
 
@@ -133,13 +142,14 @@ func countedEntry(e disk.Entry) bool { return e.Type.IsRegular() && !isHidden(e.
 // checkEntry checks one directory entry.
 func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 	r.checksLeft--
-	if isHidden(e.Name) {
-		return
-	}
 	if isLeftOut := f.leaveOut(e.Name, e.Type.IsDir()); isLeftOut {
 		return
 	}
 	f.records.markSeen(e.Name)
+	name, isDone := f.fileFor(e.Name)
+	if !isDone {
+		f.checkpoints.markListed(name)
+	}
 	if f.cfg.Kept != nil {
 		f.cfg.Kept.Listed(e)
 	}
@@ -154,10 +164,11 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 		f.leaveInPlace(r, e.Name, disk.Stat{}, why)
 		return
 	}
-	name, isDone := f.fileFor(e.Name)
 	if isDone { // the file is checked under its own entry, if it exists
 		if _, err := f.dir.Stat(name); err != nil {
 			f.leaveInPlace(r, e.Name, disk.Stat{}, OrphanedDoneFile)
+		} else if f.cfg.Kept != nil { // an outbox removes it with its file
+			f.records.countLeftOut(e.Name, DoneMarker)
 		}
 		return
 	}

@@ -40,6 +40,7 @@ const (
 	CodeDraining       Code = "draining"
 	CodeDirectory      Code = "directory"
 	CodeUnclaimable    Code = "unclaimable"
+	CodeNoSpace        Code = "no-space"
 	CodeDenied         Code = "denied" // the node's user may lack access
 )
 

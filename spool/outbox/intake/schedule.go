@@ -15,6 +15,12 @@ func (f *Finder) ScanOnSchedule() {
 	f.Rescan()
 }
 
+// takeScheduled reports whether the pass that begins now takes files from a Scheduled directory.
+func (f *Finder) takeScheduled() bool {
+	isRequested := f.wantScheduled.Swap(false)
+	return isRequested || (f.cfg.Scheduled && f.checkpoints.isActive())
+}
+
 // followSchedule requests a scheduled pass or a counting pass when either is due.
 func (f *Finder) followSchedule() {
 	if !f.cfg.Scheduled {

@@ -33,6 +33,10 @@ type Stats struct {
 	// Waiting counts the files that are not taken yet. Rejected counts the entries that will never
 	// be taken and stay in place.
 	Waiting, Rejected map[Reason]Count
+	// ToGoBytes is the size of the checked files whose outcome is ToGo.
+	ToGoBytes int64
+	// IsCounted is false until a pass has ended, and while a backlog holds up a later pass.
+	IsCounted bool
 	// LeftOut counts the entries that the last complete pass has left out. A directory counts once.
 	LeftOut map[Reason]Count
 	// Fallbacks describes the features that are unavailable and what is done instead.
@@ -107,11 +111,12 @@ type reasonRecords struct {
 	leftOutNext map[Reason]Count // in the current pass
 	ahead       int              // entries that the pass has not reached
 	holder      string           // the file of an ordered directory that holds back the ahead entries; "" for none
+	isCounted   bool
 	fallbacks   map[string]string
 }
 
 func newReasonRecords(max int) reasonRecords {
-	return reasonRecords{max: max, files: map[string]reasonRecord{}, extraNext: map[Reason]int{}, fallbacks: map[string]string{}}
+	return reasonRecords{max: max, leftOut: map[Reason]Count{}, files: map[string]reasonRecord{}, extraNext: map[Reason]int{}, fallbacks: map[string]string{}}
 }
 
 // put records why a name is not taken. inPass reports that the pass found the name.
@@ -216,6 +221,7 @@ func (rs *reasonRecords) endPass() {
 	defer rs.mu.Unlock()
 	rs.ahead = 0
 	rs.leftOut = rs.leftOutNext
+	rs.isCounted = true
 	rs.extra, rs.extraNext = rs.extraNext, map[Reason]int{}
 	maps.DeleteFunc(rs.files, func(_ string, n reasonRecord) bool { return n.pass != rs.pass })
 }
@@ -226,6 +232,12 @@ func (rs *reasonRecords) lookup(name string) (why Reason, since time.Time) {
 	defer rs.mu.Unlock()
 	n := rs.files[name]
 	return n.asOf(time.Now()), n.at
+}
+
+func (rs *reasonRecords) markUncounted() {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.isCounted = false
 }
 
 func (rs *reasonRecords) setAhead(n int) {
@@ -261,10 +273,14 @@ func (rs *reasonRecords) stats(now time.Time) Stats {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	s := Stats{Unclaimed: rs.ahead, Waiting: map[Reason]Count{}, Rejected: map[Reason]Count{}, Fallbacks: slices.Sorted(maps.Values(rs.fallbacks))}
+	s.IsCounted = rs.isCounted
 	s.LeftOut = maps.Clone(rs.leftOut)
 	for name, n := range rs.files {
 		why := n.asOf(now)
 		s.add(why, Count{1, name, n.at})
+		if why.Outcome() == ToGo {
+			s.ToGoBytes += n.version.size
+		}
 		if !why.Rejected {
 			s.Oldest = earlier(s.Oldest, n.at)
 		}

@@ -1,0 +1,241 @@
+package statuscmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// maxSilence is how long a wait may get no state. A node sends one each second.
+const maxSilence = 2 * time.Minute
+
+var (
+	errTimeout = errors.New("the timeout has passed before all files were delivered; the node continues to send them")
+	errSilent  = errors.New("the node has stopped responding")
+)
+
+// NewWait returns the command wait.
+func NewWait() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "wait [DIRECTORY...]",
+		Short: "Wait until the files of a directory have arrived",
+		Long: `Scan outboxes or copied directories now, and wait until each entry is delivered
+or left out. Delivered means that every inbox has confirmed the file. Files that
+appear after the scan are not awaited. Without a directory, the command covers
+all outboxes and copied directories of the node.
+
+The output lists the entries that are left out, such as hidden files and links.
+They do not arrive. Use --strict before you delete the originals.
+
+The exit code is 0 if everything has arrived or is left out. It is 1 if a file
+has failed, the timeout has passed, or the node stops or cannot be reached. An
+unreachable inbox, a pause and a closed send window only prolong the wait.`,
+		Example: `  sudo bucket-relay wait
+  sudo bucket-relay wait /data/instrument --timeout 2h && poweroff
+  sudo bucket-relay wait /data/instrument --strict --json`,
+		Args: cobra.ArbitraryArgs,
+	}
+	timeout := cli.DurationFlag(cmd, "timeout", 0, "how long to wait; 0 means no limit")
+	strict := cmd.Flags().Bool("strict", false, "fail if an entry is left out")
+	cli.NoCompletion(cmd, "timeout")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		if *timeout < 0 {
+			return cli.Usage(errors.New("--timeout must not be negative"))
+		}
+		w := &waiting{Call: c, line: console.NewLine(c.Stderr), shown: map[string]bool{}}
+		state, err := w.follow(ctx, *timeout)
+		w.line.Erase()
+		if err == nil {
+			err = judgeWait(state, *strict)
+		}
+		result := waitResult{OK: err == nil, Directories: append([]httpapi.WaitedDirectory{}, state.Directories...)}
+		if err != nil {
+			result.Error = err.Error()
+			w.showProblems(ctx, state)
+		}
+		return cmp.Or(cli.Show(c, result, nil, printWaited), err)
+	})
+}
+
+// waitResult is the output of wait.
+type waitResult struct {
+	OK          bool                      `json:"ok"`
+	Error       string                    `json:"error,omitempty"`
+	Directories []httpapi.WaitedDirectory `json:"directories"`
+}
+
+// waiting is one run of wait.
+type waiting struct {
+	*cli.Call
+	line   *console.Line
+	states int             // received so far
+	shown  map[string]bool // the problems that have been printed
+}
+
+// follow returns the last state of the wait. The error is nil if the node has ended the wait.
+func (w *waiting) follow(ctx context.Context, timeout time.Duration) (state httpapi.Waited, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if timeout > 0 {
+		defer time.AfterFunc(timeout, func() { cancel(errTimeout) }).Stop()
+	}
+	silence := time.AfterFunc(maxSilence, func() { cancel(errSilent) })
+	defer silence.Stop()
+	spools, err := w.Node.Spools(ctx)
+	if err == nil {
+		state, err = w.Node.Wait(ctx, httpapi.Wait{Directories: directoriesOf(w.Args, spools.Spools)}, func(state httpapi.Waited) {
+			silence.Reset(maxSilence)
+			w.showProgress(ctx, state)
+		})
+	}
+	switch {
+	case err == nil:
+		return state, nil
+	case ctx.Err() != nil:
+		return state, context.Cause(ctx)
+	case errors.Is(err, httpapi.ErrNotFound):
+		return state, errors.New("the node is too old for this command; upgrade or restart it")
+	case w.states > 0:
+		return state, errors.New("the node has stopped or the connection has broken; run the command again when the node is back")
+	}
+	return state, err
+}
+
+// directoriesOf replaces each argument that leads to one of the node's directories with the node's path for it.
+func directoriesOf(args []string, spools []httpapi.Spool) (dirs []string) {
+	paths := make([]string, len(spools))
+	for i, s := range spools {
+		paths[i] = s.Path
+		if s.Copy != nil {
+			paths[i] = s.Copy.Path
+		}
+	}
+	for _, arg := range args {
+		absolute, _ := filepath.Abs(arg) // without it, the node rejects a relative path
+		i := slices.Index(paths, absolute)
+		if i < 0 { // only now, because another directory may hang
+			i = slices.IndexFunc(paths, func(path string) bool { return isSameDirectory(arg, path) })
+		}
+		if i >= 0 && arg != "" {
+			arg = paths[i]
+		}
+		dirs = append(dirs, arg)
+	}
+	return dirs
+}
+
+func isSameDirectory(a, b string) bool {
+	first, err := os.Stat(a)
+	if err != nil {
+		return false
+	}
+	second, err := os.Stat(b)
+	return err == nil && os.SameFile(first, second)
+}
+
+func (w *waiting) showProgress(ctx context.Context, state httpapi.Waited) {
+	var sum httpapi.Account
+	for _, d := range state.Directories {
+		a := d.Account
+		sum.Delivered += a.Delivered
+		sum.DeliveredBytes += a.DeliveredBytes
+		sum.ToGo += a.ToGo
+		sum.ToGoBytes += a.ToGoBytes
+		sum.SentBytes += a.SentBytes
+		sum.BytesPerS += a.BytesPerS
+		sum.LeftS = max(sum.LeftS, a.LeftS)
+		sum.Counting = sum.Counting || a.Counting
+	}
+	w.states++
+	if w.states%5 == 0 && sum.BytesPerS == 0 {
+		w.showProblems(ctx, state)
+	}
+	if !w.JSON {
+		sent, total := sum.Bytes()
+		w.line.Show(float64(sent)/float64(max(total, 1)), func() string { return view.Progress(sum) })
+	}
+}
+
+// showProblems prints once why the unfinished directories make no progress.
+func (w *waiting) showProblems(ctx context.Context, state httpapi.Waited) {
+	if state.Outcome() == httpapi.WaitDelivered {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	spools, _ := w.Node.Spools(ctx) // the wait itself reports a node that fails
+	for _, d := range state.Directories {
+		i := slices.IndexFunc(spools.Spools, func(s httpapi.Spool) bool { return s.Name == d.Name })
+		if i < 0 || d.Outcome == httpapi.WaitDelivered {
+			continue
+		}
+		s := spools.Spools[i]
+		w.showOnce(d.Path, s.Reason, s.Remedy)
+		for _, files := range s.Waiting {
+			isLeftOut := slices.ContainsFunc(s.LeftOut, func(l httpapi.LeftOut) bool { return l.Sample == files.Sample })
+			if s.Reason == "" && !isLeftOut && !w.shown[d.Path+files.Reason] {
+				w.showOnce(d.Path, withSample(files), "")
+				w.shown[d.Path+files.Reason] = true
+			}
+		}
+	}
+}
+
+// showOnce identifies a problem by its remedy, because a reason may contain a time.
+func (w *waiting) showOnce(dir, reason, remedy string) {
+	problem := dir + cmp.Or(remedy, reason)
+	if reason == "" || w.shown[problem] {
+		return
+	}
+	w.shown[problem] = true
+	w.line.Above(w.Stderr, console.Printable(dir+": "+reason))
+	if remedy != "" {
+		w.line.Above(w.Stderr, "  remedy: "+console.Printable(remedy))
+	}
+}
+
+// judgeWait returns the error for the last state of a wait.
+func judgeWait(state httpapi.Waited, isStrict bool) error {
+	for _, d := range state.Directories {
+		if d.Outcome == httpapi.WaitFailed {
+			return fmt.Errorf("%s is not delivered: %s", d.Path, cmp.Or(d.Reason, "some files have failed"))
+		}
+	}
+	for _, d := range state.Directories {
+		isMissing := func(l httpapi.LeftOut) bool {
+			isEmptied := l.Kind == "empty-directory" && !d.Copied // an outbox leaves the directories of its files behind
+			return !isEmptied && l.Kind != "done-file"
+		}
+		if isStrict && slices.ContainsFunc(d.LeftOut, isMissing) {
+			return fmt.Errorf("%s has entries that are left out, which --strict does not allow", d.Path)
+		}
+	}
+	return nil
+}
+
+func printWaited(w io.Writer, result waitResult) {
+	for _, d := range result.Directories {
+		a := d.Account
+		a.BytesPerS, a.LeftS = 0, 0
+		fmt.Fprintf(w, "%s: %s\n", console.Printable(d.Path), view.Progress(a))
+		if d.Outcome == httpapi.WaitDelivered && a.ToGo > 0 {
+			fmt.Fprintf(w, "  %s appeared or changed during the wait\n", console.Count(a.ToGo, "file has", "files have"))
+		}
+		if text := view.LeftOut(d.LeftOut); text != "" {
+			fmt.Fprintf(w, "  %s\n", text)
+		}
+	}
+}

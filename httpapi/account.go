@@ -1,0 +1,92 @@
+package httpapi
+
+import "context"
+
+// Account says what has become of the entries of an outbox or a copied directory, as of the last scan. Each entry is
+// delivered, to go, failed or left out. A directory is an entry only if it is empty or is not entered.
+type Account struct {
+	// Delivered counts the files with a receipt from every inbox that was due to get them. For a copied directory, these
+	// are present files in their present versions. For an outbox, the count begins when it is opened.
+	Delivered int `json:"delivered"`
+	ToGo      int `json:"to_go"`    // files that are being written, wait or are being sent
+	Failed    int `json:"failed"`   // dead letters, and entries that cannot be sent as they are
+	LeftOut   int `json:"left_out"` // entries that are not meant to be sent
+
+	DeliveredBytes int64   `json:"delivered_bytes"`
+	ToGoBytes      int64   `json:"to_go_bytes"`           // an estimate for an outbox that was opened with a large backlog
+	SentBytes      int64   `json:"sent_bytes,omitempty"`  // the part of ToGoBytes that has left in running uploads
+	BytesPerS      int64   `json:"bytes_per_s,omitempty"` // over the last 30 seconds, before compression; omitted while nothing moves
+	LeftS          float64 `json:"left_s,omitempty"`      // the time that the files to go need at that speed
+	// Counting is set while the directory may have more entries, because a scan has not ended or cannot see all of them.
+	Counting bool `json:"counting,omitempty"`
+}
+
+// Files returns the number of files that are not left out.
+func (a Account) Files() int { return a.Delivered + a.ToGo + a.Failed }
+
+// Bytes returns how many bytes have been sent, and the size of the files that are delivered or to go.
+func (a Account) Bytes() (sent, total int64) {
+	return a.DeliveredBytes + a.SentBytes, a.DeliveredBytes + a.ToGoBytes
+}
+
+// LeftOut counts the entries of a directory that are not sent for the same reason, as of the last scan. An excluded
+// directory counts once.
+type LeftOut struct {
+	// Kind is hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded or
+	// unmounted. Later versions may add kinds.
+	Kind    string `json:"kind"`
+	Reason  string `json:"reason"` // human-readable; it continues a sentence that begins with one entry
+	Entries int    `json:"entries"`
+	Sample  string `json:"sample,omitempty"` // the path of one of the entries
+}
+
+// Wait is a request to scan directories, and to wait for the files that they have now.
+type Wait struct {
+	// Directories has paths or names of outboxes and copied directories. The default is all of them.
+	Directories []string `json:"directories,omitempty"`
+}
+
+// WaitOutcome is the state of a wait.
+type WaitOutcome string
+
+// The outcomes of a wait.
+const (
+	WaitPending   WaitOutcome = "pending"
+	WaitDelivered WaitOutcome = "delivered" // each awaited entry is delivered or left out
+	WaitFailed    WaitOutcome = "failed"
+)
+
+// Waited is the state of a wait.
+type Waited struct {
+	Done        bool              `json:"done"` // all directories are delivered, or one has failed
+	Directories []WaitedDirectory `json:"directories"`
+}
+
+// WaitedDirectory is the state of one directory of a wait.
+type WaitedDirectory struct {
+	Name    string      `json:"name"` // of its outbox
+	Path    string      `json:"path"`
+	Copied  bool        `json:"copied,omitempty"`
+	Outcome WaitOutcome `json:"outcome"`          // pending, delivered or failed
+	Reason  string      `json:"reason,omitempty"` // explains the outcome if the status of the outbox does not
+	Account Account     `json:"account"`          // it includes the files that have appeared since the wait began
+	LeftOut []LeftOut   `json:"left_out,omitempty"`
+}
+
+// Outcome returns the worst outcome of the directories.
+func (w Waited) Outcome() WaitOutcome {
+	worst := WaitDelivered
+	for _, d := range w.Directories {
+		if d.Outcome != WaitDelivered && worst != WaitFailed {
+			worst = d.Outcome
+		}
+	}
+	return worst
+}
+
+// Wait returns when the files that some directories have now are delivered or left out, or when one has failed. It calls
+// progress about once a second. After an error it returns the last state that it received. A node of version 0.7.0 or
+// older returns ErrNotFound.
+func (c *Client) Wait(ctx context.Context, w Wait, progress func(Waited)) (Waited, error) {
+	return postAndFollow(ctx, c, "/v1/wait", w, 0, func(state Waited) bool { return state.Done }, progress)
+}

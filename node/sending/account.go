@@ -1,0 +1,129 @@
+package sending
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// Account says what has become of the entries of an outbox or a copied directory.
+type Account struct {
+	httpapi.Account
+	Reasons []httpapi.LeftOut // of the entries that are left out, the most frequent first
+}
+
+// account is the only place that computes an Account. It never waits for a disk.
+func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Account) {
+	var copied copydir.Status
+	if r.copying != nil {
+		copied = r.copying.Status() // first, because its files move to the outbox
+	}
+	st := r.outbox.Stats()
+	if r.copying != nil {
+		a.addEntries(copied.Stats)
+		a.Delivered, a.DeliveredBytes = copied.Account.Delivered.Files, copied.Account.Delivered.Bytes
+		a.ToGo += copied.Account.ToGo.Files
+		a.ToGoBytes += copied.Account.ToGo.Bytes
+		a.Failed += copied.Account.Failed.Files
+	} else {
+		a.addEntries(st.Stats)
+		a.Delivered, a.DeliveredBytes = st.Finished+st.Retained, st.FinishedBytes+retained.Bytes
+		blocked := min(countBlocked(queues), st.Claimed)
+		a.ToGo += st.Claimed - blocked
+		a.Failed += st.Dead + blocked + int(r.fetchDead.Load())
+		if st.Claimed > 0 {
+			a.ToGoBytes += max(0, st.QueuedBytes-retained.Bytes)
+		}
+	}
+	progress := r.uploader.Progress()
+	a.SentBytes = min(progress.SentBytes, a.ToGoBytes)
+	moved := st.FinishedBytes + retained.Bytes + a.SentBytes + progress.Correction
+	a.BytesPerS = r.speed.measure(moved, st.Claimed > 0)
+	if a.BytesPerS > 0 && !a.Counting {
+		a.LeftS = math.Ceil(float64(a.ToGoBytes-a.SentBytes) / float64(a.BytesPerS))
+	}
+	return a
+}
+
+// addEntries counts the entries that are still with a finder.
+func (a *Account) addEntries(st intake.Stats) {
+	a.Counting = !st.IsCounted
+	a.ToGo, a.ToGoBytes = st.Unclaimed, st.ToGoBytes
+	leftOut := map[intake.Reason]intake.Count{}
+	maps.Copy(leftOut, st.LeftOut)
+	for why, count := range st.Waiting {
+		switch why.Outcome() {
+		case intake.Failed:
+			a.ToGo -= count.N
+			a.Failed += count.N
+		case intake.LeftOut:
+			a.ToGo -= count.N
+			leftOut[why.AsLeftOut()] = leftOut[why.AsLeftOut()].Plus(count)
+		}
+	}
+	for _, count := range st.Rejected {
+		a.Failed += count.N
+	}
+	for why, count := range leftOut {
+		a.LeftOut += count.N
+		a.Reasons = append(a.Reasons, httpapi.LeftOut{Kind: string(why.Code), Reason: why.Text, Entries: count.N, Sample: count.Sample})
+	}
+	slices.SortFunc(a.Reasons, func(x, y httpapi.LeftOut) int {
+		return cmp.Or(cmp.Compare(y.Entries, x.Entries), cmp.Compare(x.Reason, y.Reason))
+	})
+}
+
+// countBlocked counts the files that block an ordered queue.
+func countBlocked(queues []delivery.QueueStatus) int {
+	names := map[string]bool{}
+	for _, q := range queues {
+		if q.BlockedBy != "" {
+			names[q.BlockedBy] = true
+		}
+	}
+	return len(names)
+}
+
+// speedTime is the time over which a speed is averaged.
+const speedTime = 30 * time.Second
+
+// speedometer derives a speed from the calls that the node's status makes anyway. It is safe for concurrent use.
+type speedometer struct {
+	mu      sync.Mutex
+	samples []speedSample // oldest first, at least a second apart
+}
+
+type speedSample struct {
+	at    time.Time
+	bytes int64
+}
+
+// measure returns the bytes per second for a counter of bytes, or 0 if that is unknown. Idle time does not count.
+func (s *speedometer) measure(bytes int64, isBusy bool) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !isBusy {
+		s.samples = nil
+		return 0
+	}
+	now := time.Now()
+	if n := len(s.samples); n == 0 || now.Sub(s.samples[n-1].at) >= time.Second {
+		s.samples = append(s.samples, speedSample{now, bytes})
+	}
+	if len(s.samples) == 1 {
+		return 0
+	}
+	for now.Sub(s.samples[1].at) >= speedTime {
+		s.samples = s.samples[1:]
+	}
+	first := s.samples[0]
+	return max(0, int64(float64(bytes-first.bytes)/now.Sub(first.at).Seconds()))
+}

@@ -1,0 +1,59 @@
+package sending
+
+import (
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// drain follows the files that a role has at one moment, until each has its receipts or is left out. It serves the command
+// wait and the flush of a stopping node. It never waits for a disk, and is not safe for concurrent use.
+type drain struct {
+	role      *role
+	discarded int                 // by the outbox before the drain began
+	found     *intake.Checkpoint  // of the outbox's own directory
+	queued    *outbox.Barrier     // nil until found is reached
+	copied    *copydir.Checkpoint // nil without a copied directory
+}
+
+// drainState is the progress of a drain.
+type drainState struct {
+	isScanned bool
+	isPassed  bool // no file is to go; a later account shows whether any has failed
+	lost      int  // files that were deleted or discarded without a receipt
+}
+
+// beginDrain scans the directories, also outside their schedule. The caller must close the result.
+func (r *role) beginDrain() *drain {
+	d := &drain{role: r, discarded: r.outbox.Stats().Discarded, found: r.outbox.NewCheckpoint()}
+	if r.copying != nil {
+		d.copied = r.copying.NewCheckpoint()
+	}
+	return d
+}
+
+func (d *drain) state() drainState {
+	isScanned, isFound := d.found.State()
+	if isFound && d.queued == nil {
+		d.queued = d.role.outbox.NewBarrier()
+	}
+	s := drainState{isScanned: isScanned, isPassed: isFound && d.queued.IsPassed()}
+	if d.copied != nil {
+		copied := d.copied.State()
+		s.isScanned = s.isScanned && copied.IsScanned
+		s.isPassed = s.isPassed && copied.Barrier != nil && copied.Barrier.IsPassed()
+		s.lost = copied.Lost
+	}
+	s.lost += d.role.outbox.Stats().Discarded - d.discarded
+	return s
+}
+
+func (d *drain) close() {
+	d.found.Close()
+	if d.queued != nil {
+		d.queued.Close()
+	}
+	if d.copied != nil {
+		d.copied.Close()
+	}
+}

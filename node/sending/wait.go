@@ -1,0 +1,156 @@
+package sending
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+// waitHeartbeat is the longest time between two states of a wait, so that the client can notice a node that hangs.
+const waitHeartbeat = time.Second
+
+// serveWait streams the state of some directories until their present files are delivered or left out, or one has failed.
+func (o *Outboxes) serveWait(w http.ResponseWriter, r *admin.Request) error {
+	var req httpapi.Wait
+	if err := r.Decode(&req); err != nil {
+		return err
+	}
+	spools, err := o.selectSpools(req.Directories)
+	if err != nil {
+		return err
+	}
+	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}}
+	defer wait.close()
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	var written time.Time
+	pollUntil(r.Context(), progressInterval, func() bool {
+		state := wait.poll()
+		if state.Done || time.Since(written) >= waitHeartbeat {
+			written = time.Now()
+			// If the client disconnects, the request's context ends.
+			_ = json.NewEncoder(w).Encode(state)
+			_ = http.NewResponseController(w).Flush()
+		}
+		return state.Done || o.life.Err() != nil
+	})
+	return nil
+}
+
+// selectSpools returns the paths of the outboxes with the given names or directories, or of all outboxes.
+func (o *Outboxes) selectSpools(wanted []string) (spools []string, _ error) {
+	known := map[string][]string{}
+	var dirs []string
+	for _, v := range o.dirs.views() {
+		if v.isFinished() {
+			continue
+		}
+		for _, name := range []string{v.cfg.Name, v.source(), v.spool} {
+			known[name] = append(known[name], v.spool)
+		}
+		dirs = append(dirs, v.source())
+		if len(wanted) == 0 {
+			spools = append(spools, v.spool)
+		}
+	}
+	if len(dirs) == 0 {
+		return nil, httpapi.Problemf(httpapi.ErrInvalid, "the node has no outbox and no copied directory; wait on the machine that sends the files")
+	}
+	for _, name := range wanted {
+		if name == "" || known[name] == nil {
+			return nil, httpapi.Problemf(httpapi.ErrInvalid, "%q is neither an outbox nor a copied directory; the node has %s", name, strings.Join(dirs, ", "))
+		}
+		spools = append(spools, known[name]...)
+	}
+	return spools, nil
+}
+
+// isFinished reports whether a directory is no longer in use, and has no files.
+func (v *view) isFinished() bool {
+	if v.state == stateClosed || v.state == stateOrphaned {
+		return !v.hasLeftovers()
+	}
+	return v.state == stateWaiting && v.isDrained
+}
+
+// source returns the directory in which the producer puts its files.
+func (v *view) source() string { return cmp.Or(v.cfg.Copy, v.record.Copy, v.spool) }
+
+// waiter is the state of one wait. An outbox that is opened again gets a new drain.
+type waiter struct {
+	o      *Outboxes
+	spools []string
+	drains map[*role]*drain
+}
+
+func (w *waiter) close() {
+	for _, d := range w.drains {
+		d.close()
+	}
+}
+
+func (w *waiter) poll() httpapi.Waited {
+	var state httpapi.Waited
+	isSeen := map[string]bool{}
+	for _, v := range w.o.dirs.views() {
+		if slices.Contains(w.spools, v.spool) && !v.isFinished() {
+			isSeen[v.spool] = true
+			state.Directories = append(state.Directories, w.describe(v))
+		}
+	}
+	for _, path := range w.spools {
+		if !isSeen[path] {
+			state.Directories = append(state.Directories, httpapi.WaitedDirectory{Path: path, Outcome: httpapi.WaitFailed, Reason: "it has left the configuration"})
+		}
+	}
+	state.Done = state.Outcome() != httpapi.WaitPending
+	return state
+}
+
+func (w *waiter) describe(v view) httpapi.WaitedDirectory {
+	out := httpapi.WaitedDirectory{Path: v.source(), Copied: v.source() != v.spool, Outcome: httpapi.WaitPending}
+	var s Status
+	switch {
+	case v.role != nil:
+		if w.drains[v.role] == nil {
+			w.drains[v.role] = v.role.beginDrain()
+		}
+		drained := w.drains[v.role].state()
+		s = w.o.statusOf(v)
+		out.Outcome = outcomeOf(drained, s)
+		if drained.lost > 0 {
+			out.Reason = fmt.Sprintf("%d of its files were deleted, renamed or dropped before they were delivered", drained.lost)
+		}
+	case v.state == statePending:
+		s = v.pendingStatus()
+	case v.state == stateWaiting:
+		out.Reason = v.waitingCondition().Reason
+	default:
+		s = v.closedStatus(w.o.node)
+		out.Outcome = httpapi.WaitFailed
+	}
+	out.Name = s.Name
+	out.Account.Counting = true
+	if s.Account != nil {
+		out.Account, out.LeftOut = s.Account.Account, s.Account.Reasons
+	}
+	return out
+}
+
+// outcomeOf judges a drain by a later status.
+func outcomeOf(drained drainState, s Status) httpapi.WaitOutcome {
+	hasFailed := s.Account.Failed+s.Stats.Dead > 0
+	switch {
+	case drained.lost > 0, drained.isScanned && hasFailed:
+		return httpapi.WaitFailed
+	case drained.isPassed && !s.mayHideFiles:
+		return httpapi.WaitDelivered
+	}
+	return httpapi.WaitPending
+}

@@ -1,0 +1,151 @@
+package copydir
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+)
+
+// Amount is a number of files and their size.
+type Amount struct {
+	Files int
+	Bytes int64
+}
+
+func (a *Amount) add(size int64, sign int) {
+	a.Files += sign
+	a.Bytes += int64(sign) * size
+}
+
+// Account counts each recorded file of the directory once. It omits the files that [Status.Stats] counts, because they
+// have changed or cannot be read. A deleted file counts for as long as the outbox holds its copy.
+type Account struct {
+	Delivered Amount // every target that was due to get the present version has confirmed it
+	ToGo      Amount
+	Failed    Amount // a copy is a dead letter
+	Skipped   Amount // at set-up
+	Discarded Amount // a copy has left the outbox without a receipt
+}
+
+// columnOf returns where a record counts while the outbox has no copy of it, or nil.
+func (a *Account) columnOf(r *record) *Amount {
+	switch {
+	case !r.is(isCurrent):
+		return nil
+	case r.isUnqueued():
+		return &a.ToGo
+	case r.is(isDiscarded):
+		return &a.Discarded
+	case r.IsSkipped:
+		return &a.Skipped
+	}
+	return &a.Delivered
+}
+
+func (a *Account) add(r *record, sign int) {
+	if column := a.columnOf(r); column != nil {
+		column.add(r.Size, sign)
+	}
+}
+
+// Copies follows the copies in an outbox. It implements [outbox.Observer]. The buffers bound its size.
+type Copies struct {
+	changed chan struct{} // capacity 1: a copy was discarded
+
+	mu     sync.Mutex // acquired after recordSet.mu
+	byName map[sum]heldCopies
+}
+
+type heldCopies struct {
+	queued, dead int
+	discarded    []int64 // the sizes of the discarded copies that the ledger does not show yet
+}
+
+// NewCopies returns the observer for an outbox that is about to be opened.
+func NewCopies() *Copies {
+	return &Copies{changed: make(chan struct{}, 1), byName: map[sum]heldCopies{}}
+}
+
+// Held implements outbox.Observer.
+func (c *Copies) Held(name string, queued, dead int) {
+	c.update(sumOf(name), func(h *heldCopies) {
+		h.queued = max(0, h.queued+queued)
+		h.dead = max(0, h.dead+dead)
+	})
+}
+
+// Discarded implements outbox.Observer.
+func (c *Copies) Discarded(name string, size int64) {
+	c.update(sumOf(name), func(h *heldCopies) { h.discarded = append(h.discarded, size) })
+	select {
+	case c.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (c *Copies) update(key sum, change func(*heldCopies)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := c.byName[key]
+	change(&h)
+	if h.queued+h.dead+len(h.discarded) == 0 {
+		delete(c.byName, key)
+		return
+	}
+	c.byName[key] = h
+}
+
+func (c *Copies) listDiscarded() map[sum][]int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	sizes := map[sum][]int64{}
+	for key, h := range c.byName {
+		if len(h.discarded) > 0 {
+			sizes[key] = h.discarded
+		}
+	}
+	return sizes
+}
+
+// account combines the records with the copies. It is safe for concurrent use.
+func (s *recordSet) account(copies *Copies) Account {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	copies.mu.Lock()
+	defer copies.mu.Unlock()
+	a := s.totals
+	for key, h := range copies.byName {
+		r := cmp.Or(s.get(key), &record{})
+		a.add(r, -1)
+		switch {
+		case r.is(isWithFinder):
+		case h.dead > 0:
+			a.Failed.add(r.Size, 1)
+		case h.queued > 0:
+			a.ToGo.add(r.Size, 1)
+		default:
+			a.Discarded.add(r.Size, 1)
+		}
+	}
+	return a
+}
+
+// recordDiscarded durably flags the versions whose copies were discarded. A copy of another size was an earlier version.
+func (c *Copier) recordDiscarded() error {
+	discarded := c.cfg.Copies.listDiscarded()
+	for key, sizes := range discarded {
+		if r := c.ledger.records.get(key); r != nil && slices.Contains(sizes, r.Size) {
+			c.ledger.setDiscarded(key, true)
+		}
+		if err := c.ledger.commitIfLarge(); err != nil {
+			return err
+		}
+	}
+	if err := c.ledger.commit(); err != nil {
+		return err
+	}
+	for key, sizes := range discarded {
+		c.cfg.Copies.update(key, func(h *heldCopies) { h.discarded = h.discarded[len(sizes):] })
+	}
+	return nil
+}

@@ -1,0 +1,212 @@
+package outbox
+
+import (
+	"io/fs"
+	"slices"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// Observer follows the files of an outbox by name. A file for several queues counts once for each. The methods are called
+// concurrently and under locks of the outbox, so they must neither block nor call the outbox.
+type Observer interface {
+	// Held changes the number of queued files without a receipt, and of dead letters. A moving file enters its new
+	// place before it leaves the previous place.
+	Held(name string, queued, dead int)
+	// Discarded reports that a file is leaving without a receipt.
+	Discarded(name string, size int64)
+}
+
+type noObserver struct{}
+
+func (noObserver) Held(string, int, int)   {}
+func (noObserver) Discarded(string, int64) {}
+
+// Turnover counts the files that have passed through an outbox since it was opened.
+type Turnover struct {
+	Finished      int // files that have left with a receipt from every queue
+	FinishedBytes int64
+	Discarded     int // queue entries and dead letters that have left without a receipt
+	// QueuedBytes is the size of the queued and retained files. It is an estimate if Open has found more than sampledFiles.
+	QueuedBytes int64
+}
+
+// sampledFiles bounds the files whose sizes Open reads, so that a large backlog does not delay the first delivery.
+const sampledFiles = 256
+
+// turnover keeps a Turnover. It is safe for concurrent use.
+type turnover struct {
+	mu    sync.Mutex
+	total Turnover
+	// files and bytes are what has entered with a known size, minus all that has left. They may be negative.
+	files       int
+	bytes       int64
+	averageSize int64 // stands for each unknown size
+	partial     int   // shared files that are still queued, but were discarded from another queue
+}
+
+// add counts a file that enters the queues, or leaves them if sign is -1.
+func (t *turnover) add(size int64, sign int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.files += sign
+	t.bytes += int64(sign) * size
+}
+
+// reset discards the error of the estimate. The queues must be empty.
+func (t *turnover) reset() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.files, t.bytes = 0, 0
+}
+
+// countRemoval counts an entry that has left. It is unknown which shared files are partial, so the next ones stand for them.
+func (t *turnover) countRemoval(it Item, hasReceipt, isLast bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !hasReceipt {
+		t.total.Discarded++
+	}
+	switch {
+	case !isLast && !hasReceipt:
+		t.partial++
+	case !isLast:
+	case it.Shared() && t.partial > 0:
+		t.partial--
+	case hasReceipt:
+		t.total.Finished++
+		t.total.FinishedBytes += it.Size
+	}
+}
+
+// snapshot needs the number of queued and retained files.
+func (t *turnover) snapshot(files int) Turnover {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	total := t.total
+	if files > 0 {
+		total.QueuedBytes = max(0, t.bytes+int64(files-t.files)*t.averageSize)
+	}
+	return total
+}
+
+// countRemoval records that an entry has left the outbox. It must precede forget, so that no account misses a loss.
+func (q *Queue) countRemoval(it Item, delivered, isLast bool) {
+	hasReceipt := delivered || it.retained || it.Released
+	if !hasReceipt {
+		q.o.cfg.Observer.Discarded(it.Name, it.Size)
+	}
+	if isLast && (q.kind != deadLetters || it.Shared()) {
+		q.o.turnover.add(it.Size, -1)
+	}
+	q.o.turnover.countRemoval(it, hasReceipt, isLast)
+}
+
+// forgetVanished forgets a file that another program has removed from the queue.
+func (q *Queue) forgetVanished(it Item) {
+	q.countRemoval(it, false, !it.Shared())
+	q.forget(it)
+}
+
+// sampleSizes reads the sizes of the first files that earlier runs have queued.
+func (o *Outbox) sampleSizes() {
+	t := &o.turnover
+	dirs := []disk.Dir{o.dirs.shared.Dir}
+	for _, q := range o.queues.all() {
+		dirs = append(dirs, q.dir.Dir)
+	}
+	left := sampledFiles
+	for _, dir := range dirs {
+		_ = disk.Each(dir, func(e disk.Entry) error { // an error only makes the estimate worse
+			if left == 0 {
+				return fs.SkipAll
+			}
+			left--
+			_, isQueued := parseEntry(e)
+			if !e.Type.IsRegular() || (!isQueued && !isBody(e.Name)) {
+				return nil
+			}
+			st, err := dir.Stat(e.Name)
+			t.add(st.Size, 1)
+			return err
+		})
+	}
+	t.averageSize = t.bytes / int64(max(1, t.files))
+}
+
+// announceQueued shows the Observer the files that earlier runs have queued.
+func (o *Outbox) announceQueued() error {
+	if o.cfg.Observer == (noObserver{}) {
+		return nil
+	}
+	for _, q := range o.queues.all() {
+		err := disk.Each(q.dir, func(e disk.Entry) error {
+			if w, name, isFile := parseNamedEntry(e); isFile && !q.expects(w.fileKey) {
+				o.cfg.Observer.Held(name, 1, 0)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// countEntering counts the files of a batch that is about to become available, unless they come from another queue.
+func (cl *claimer) countEntering(c *claimBatch) {
+	if c.source != nil {
+		return
+	}
+	if hasFiles := func(q *Queue) bool { return !q.Empty() }; !slices.ContainsFunc(cl.queues.all(), hasFiles) {
+		cl.turnover.reset()
+	}
+	for _, f := range c.files {
+		for i, it := range f.items {
+			if hasOwnContent := i == 0 || !it.Shared(); hasOwnContent {
+				cl.turnover.add(f.Stat.Size, 1)
+			}
+		}
+	}
+}
+
+// announceLocked shows the Observer an item that enters the queue, unless the queue holds it already.
+func (q *Queue) announceLocked(it Item) {
+	if _, isHeld := q.dequeued[it.key()]; !isHeld {
+		q.o.cfg.Observer.Held(it.Name, 1, 0)
+	}
+}
+
+// endDequeuedLocked records that a dequeued item no longer waits for a receipt in this queue.
+func (q *Queue) endDequeuedLocked(it Item) {
+	if _, isHeld := q.dequeued[it.key()]; isHeld {
+		delete(q.dequeued, it.key())
+		q.o.cfg.Observer.Held(it.Name, -1, 0)
+	}
+}
+
+// countDead counts items that become dead letters in this directory, or leave it if sign is -1.
+func (q *Queue) countDead(sign int, items ...Item) {
+	q.o.dead.addCount(q.name, sign*len(items))
+	for _, it := range items {
+		q.o.cfg.Observer.Held(it.Name, 0, sign)
+	}
+}
+
+// countMove counts the files of a move that become dead letters or are retried. The body of a shared file stays in place.
+func (m *move) countMove() {
+	dead, sign := m.target, 1
+	if m.source.kind == deadLetters {
+		dead, sign = m.source, -1
+	}
+	if dead.kind != deadLetters {
+		return
+	}
+	dead.countDead(sign, m.before...)
+	for _, it := range m.before {
+		if !it.Shared() {
+			dead.o.turnover.add(it.Size, -sign)
+		}
+	}
+}
