@@ -33,6 +33,10 @@ type Spool struct {
 	Path string `json:"path"`
 	// Closed is set for a directory that is no longer an outbox, and has files. Queued counts them, up to 10,000.
 	Closed bool `json:"closed,omitempty"`
+	// Options has the settings that differ from their defaults, such as rate=2MB/s. It omits the id, address and port of an inbox.
+	Options []string `json:"options,omitempty"`
+	// Clusters has the clusters that the rules of an outbox name.
+	Clusters []string `json:"clusters,omitempty"`
 
 	Queued   int     `json:"queued"`    // outbox: files that wait, claimed or not; inbox: partial uploads
 	InFlight int     `json:"in_flight"` // being sent, or being received
@@ -142,6 +146,8 @@ type Waiting struct {
 	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
 	Detail *message.Detail `json:"detail,omitempty"`
 	Since  *time.Time      `json:"since,omitempty"` // the earliest time at which one of the files last changed, in UTC
+	// LeftOut is set if the outbox's list of left-out entries counts these files too.
+	LeftOut bool `json:"left_out,omitempty"`
 }
 
 // Copy is the state of a copied directory.

@@ -28,6 +28,9 @@ Files leave a directory called an outbox, and arrive in one called an inbox.
 A cluster is a named destination with one or more inboxes. Each machine runs a
 node: the first is a member, and the machines that it invites are sites.
 
+Three commands show what is happening: status for this machine, health for the
+network, and trace for one file.
+
 Most commands query a running node, by default the one on this machine.`
 
 const rootExample = `  # Move every file from /srv/A on machine a to /srv/B on machine b:
@@ -35,8 +38,9 @@ const rootExample = `  # Move every file from /srv/A on machine a to /srv/B on m
   b$ sudo bucket-relay invite a --send files > a.invite
   a$ sudo bucket-relay join a.invite --send files=/srv/A --start
 
-  # See what is waiting and why, and find a file:
-  a$ sudo bucket-relay spools
+  # See this machine, the network and one file:
+  a$ sudo bucket-relay status
+  b$ sudo bucket-relay health
   b$ sudo bucket-relay trace hello.txt`
 
 // commandGroup is a section of the help.
@@ -54,11 +58,13 @@ func commandGroups(version string) []commandGroup {
 			nodecmd.NewConfirm(),
 		}},
 		{"See what is happening:", []*cobra.Command{
-			statuscmd.NewStatus(), statuscmd.NewWait(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewTrace(),
-			historycmd.NewHistory(), statuscmd.NewPage(),
+			statuscmd.NewStatus(), membercmd.NewHealth(), historycmd.NewTrace(),
+		}},
+		{"See more detail:", []*cobra.Command{
+			statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(), statuscmd.NewPage(),
 		}},
 		{"Work with files:", []*cobra.Command{
-			sendcmd.NewSend(), sidecarcmd.NewEach(), sidecarcmd.NewFetch(), queuecmd.NewDead(),
+			statuscmd.NewWait(), sendcmd.NewSend(), sidecarcmd.NewEach(), sidecarcmd.NewFetch(), queuecmd.NewDead(),
 			queuecmd.NewQueue(), queuecmd.NewResend(), queuecmd.NewPause(), queuecmd.NewResume(),
 		}},
 		{"Configure and run a node:", []*cobra.Command{
@@ -66,7 +72,7 @@ func commandGroups(version string) []commandGroup {
 			nodecmd.NewNotify(), selftestcmd.NewSelftest(version),
 		}},
 		{"Manage the network:", []*cobra.Command{
-			clustercmd.NewClusters(), clustercmd.NewCollectors(), membercmd.NewMembers(), membercmd.NewHealth(),
+			clustercmd.NewClusters(), clustercmd.NewCollectors(), membercmd.NewMembers(),
 			accesscmd.NewToken(), accesscmd.NewKey(), clustercmd.NewDrain(), membercmd.NewLeave(),
 			membercmd.NewRemove(), backupcmd.NewBackup(), membercmd.NewSnapshot(),
 		}},

@@ -171,6 +171,9 @@ func (m *problemMember) wantShown(t *testing.T, name string, issue health.Issue,
 	if got := m.runAt(t, "status", "--check"); got.code != exitCode || !strings.Contains(got.out, issue.Reason) {
 		t.Errorf("%s: status --check: got %+v, want the exit code %d", name, got, exitCode)
 	}
+	if got := m.runAt(t, "status"); got.code != 0 || strings.Count(got.out, issue.Reason) != 1 {
+		t.Errorf("%s: status: got %+v", name, got)
+	}
 	isUnhealthy := want.IsAlarm() && (issue.Kind == health.KindMember || issue.Kind == health.KindNetwork)
 	if got := m.runAt(t, "health"); (got.code == 1) != isUnhealthy || strings.Count(got.out, issue.Reason) != 1 || !strings.Contains(got.out, string(want)+": ") {
 		t.Errorf("%s: health: got %+v", name, got)

@@ -24,6 +24,9 @@ type Unclaimed struct {
 	why intake.Reason
 }
 
+// IsLeftOut reports whether the account counts the files as left out.
+func (u Unclaimed) IsLeftOut() bool { return u.why.Outcome() == intake.LeftOut }
+
 // unclaimedSteps has the facts that complete the commands for the files that stay in an outbox.
 type unclaimedSteps struct {
 	name     string // of the outbox, as configured

@@ -187,7 +187,9 @@ func (r *Reporter) read(outboxes []sending.Status, inboxes []receiving.Status) S
 func (r *Reporter) spools(view display.View, outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {
 	spools := []httpapi.Spool{}
 	for _, s := range outboxes {
-		spools = append(spools, outboxSpool(view, s, r.worst(s.Issues)))
+		out := outboxSpool(view, s, r.worst(s.Issues))
+		setOptions(&out, s, r.cfg.Outboxes.Configuration())
+		spools = append(spools, out)
 	}
 	unregistered := r.unregisteredInboxes()
 	for _, s := range inboxes {

@@ -46,6 +46,19 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 	return out
 }
 
+// setOptions adds the options and clusters of a configured outbox. Its status may have older rules, because a reload
+// replaces them without reopening the outbox.
+func setOptions(out *httpapi.Spool, s sending.Status, configured []config.Uploader) {
+	i := slices.IndexFunc(configured, func(u config.Uploader) bool { return u.Spool == s.Config.Spool })
+	if i < 0 {
+		return
+	}
+	out.Options = configured[i].ChosenOptions()
+	for _, cluster := range configured[i].Nexthop.Clusters() {
+		out.Clusters = append(out.Clusters, string(cluster))
+	}
+}
+
 // rateText formats a rate in the decimal units of the configuration.
 func rateText(bytesPerSecond int64) string {
 	if bytesPerSecond < 1e6 {
@@ -131,7 +144,7 @@ func poolsOf(view display.View, s sending.Status) []httpapi.Queue {
 
 func waitingOf(all []sending.Unclaimed) (waiting []httpapi.Waiting) {
 	for _, u := range all {
-		w := httpapi.Waiting{Files: u.Files, Sample: u.Sample}
+		w := httpapi.Waiting{Files: u.Files, Sample: u.Sample, LeftOut: u.IsLeftOut()}
 		w.SetCondition(u.Condition)
 		waiting = append(waiting, w)
 	}
@@ -168,7 +181,7 @@ func fetchersOf(all []sending.FetcherStatus) (fetchers []httpapi.Fetcher) {
 func inboxSpool(s receiving.Status, worst health.Issue) httpapi.Spool {
 	c, st := s.Collector, s.Stats
 	out := httpapi.Spool{
-		Name: string(c.ID), Kind: httpapi.KindInbox, Path: c.Spool, State: s.Stopped,
+		Name: string(c.ID), Kind: httpapi.KindInbox, Path: c.Spool, State: s.Stopped, Options: c.ChosenOptions(),
 		Queued: st.Partials, InFlight: st.InFlight, Dead: st.Dead, Targets: []httpapi.Target{}, Notes: s.Warnings,
 		Disk: diskOf(diskguard.Space{FreeBytes: st.FreeBytes, SizeBytes: st.SizeBytes, ReserveBytes: st.ReserveBytes}),
 		Inbox: &httpapi.InboxCounts{

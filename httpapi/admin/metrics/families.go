@@ -61,6 +61,11 @@ var (
 	metricLeftOut  = gauge("outbox_left_out_entries", "Entries that are not sent and are no problem, by kind. An excluded directory counts once.", "outbox", "kind")
 	metricRejected = gauge("outbox_rejected_files", "Entries that cannot be sent, such as symbolic links.", "outbox")
 
+	metricAccount         = gauge("outbox_account_entries", "Entries of an outbox or copied directory. The state is delivered, to_go, failed or left_out. An outbox counts delivered files since it was opened.", "outbox", "state")
+	metricAccountBytes    = gauge("outbox_account_bytes", "Size of the files in the state delivered or to_go.", "outbox", "state")
+	metricAccountSent     = gauge("outbox_account_sent_bytes", "The part of the bytes to go that has left in running uploads.", "outbox")
+	metricAccountCounting = gauge("outbox_account_counting", "1 while the directory may have entries that the account lacks.", "outbox")
+
 	metricSetAside   = counter("outbox_set_aside_files_total", "Files that became dead letters.", "outbox")
 	metricFlagged    = counter("outbox_possible_duplicate_files_total", "Delivered files that another inbox may have published too.", "outbox")
 	metricFailures   = counter("outbox_failed_attempts_total", "Failed attempts to send a file, by error code.", "outbox", "code")

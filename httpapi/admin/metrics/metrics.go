@@ -158,6 +158,9 @@ func (s scrape) outbox(sp httpapi.Spool) {
 	s.emit(metricOldest, sp.OldestS, sp.Name)
 	s.emit(metricWaiting, countFiles(sp.Waiting), sp.Name)
 	s.emit(metricRejected, countFiles(sp.Rejected), sp.Name)
+	if a := sp.Account; a != nil {
+		s.account(*a, sp.Name)
+	}
 	leftOut := map[string]int{}
 	for _, l := range sp.LeftOut {
 		leftOut[l.Kind] += l.Entries
@@ -205,6 +208,17 @@ func (s scrape) outbox(sp httpapi.Spool) {
 		s.emit(metricWireBytes, float64(t.WireBytes), sp.Name, httpapi.QueueName(t.Cluster, t.Collector))
 		s.retained(t, sp.Name, httpapi.QueueName(t.Cluster, t.Collector))
 	}
+}
+
+func (s scrape) account(a httpapi.Account, outbox string) {
+	s.emit(metricAccount, float64(a.Delivered), outbox, "delivered")
+	s.emit(metricAccount, float64(a.ToGo), outbox, "to_go")
+	s.emit(metricAccount, float64(a.Failed), outbox, "failed")
+	s.emit(metricAccount, float64(a.LeftOut), outbox, "left_out")
+	s.emit(metricAccountBytes, float64(a.DeliveredBytes), outbox, "delivered")
+	s.emit(metricAccountBytes, float64(a.ToGoBytes), outbox, "to_go")
+	s.emit(metricAccountSent, float64(a.SentBytes), outbox)
+	s.emit(metricAccountCounting, boolValue(a.Counting), outbox)
 }
 
 // retained adds no series for the default acknowledgment, which most of a large network's queues have.

@@ -230,3 +230,21 @@ func TestSiteMetrics(t *testing.T) {
 		t.Error("a site without a report has a backlog")
 	}
 }
+
+func TestAccountMetrics(t *testing.T) {
+	t.Parallel()
+	m := newMetrics()
+	a := httpapi.Account{Delivered: 1, ToGo: 2, Failed: 3, LeftOut: 4, DeliveredBytes: 5, ToGoBytes: 7, SentBytes: 6, Counting: true}
+	m.Spools = func() httpapi.Spools {
+		return httpapi.Spools{Spools: []httpapi.Spool{{Name: "o", Kind: httpapi.KindOutbox, Account: &a}, {Name: "closed", Kind: httpapi.KindOutbox}}}
+	}
+	want := []string{
+		`relay_outbox_account_entries{outbox="o",state="delivered"} 1`, `relay_outbox_account_entries{outbox="o",state="to_go"} 2`,
+		`relay_outbox_account_entries{outbox="o",state="failed"} 3`, `relay_outbox_account_entries{outbox="o",state="left_out"} 4`,
+		`relay_outbox_account_bytes{outbox="o",state="delivered"} 5`, `relay_outbox_account_bytes{outbox="o",state="to_go"} 7`,
+		`relay_outbox_account_sent_bytes{outbox="o"} 6`, `relay_outbox_account_counting{outbox="o"} 1`,
+	}
+	if diff := cmp.Diff(want, mustScrape(t, m, "relay_outbox_account_"), ignoreOrder); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}

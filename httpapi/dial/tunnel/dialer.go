@@ -128,8 +128,14 @@ func (e *gatewayError) Unwrap() error { return e.rejection }
 // rarely on a metered link.
 func (e *gatewayError) Connected() bool { return e.handshake }
 
+// IsOfGateway reports whether no gateway has responded, so that the collector's own address has no part in the failure.
+func (e *gatewayError) IsOfGateway() bool { return e.rejection == nil }
+
 // outageError is the reason why no connection is attempted. It wraps the last error of a server.
 type outageError struct{ cause error }
 
 func (e outageError) Error() string { return "no server is usable: " + describe(e.cause) }
 func (e outageError) Unwrap() error { return e.cause }
+
+// IsOfGateway reports that the collector's own address has no part in the failure.
+func (outageError) IsOfGateway() bool { return true }

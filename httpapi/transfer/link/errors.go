@@ -194,8 +194,13 @@ func (e *Error) Describe(collector message.Text) message.Text {
 	return message.Format("delivery to %s failed: %s", collector, e.Cause())
 }
 
-// hasAddress reports whether the address helps an operator. The address of a tunnel does not.
+// hasAddress reports whether the address helps an operator. The address of a tunnel does not. Neither does an address
+// behind a failed gateway, because its port need not be open to this node.
 func (e *Error) hasAddress() bool {
+	var cause interface{ IsOfGateway() bool }
+	if errors.As(e.Err, &cause) && cause.IsOfGateway() {
+		return false
+	}
 	host, _, _ := strings.Cut(e.Address, ":")
 	_, tunneled := fsm.TunnelNode(host)
 	return e.Address != "" && !tunneled

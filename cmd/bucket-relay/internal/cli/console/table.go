@@ -42,8 +42,9 @@ func (t *Table) AddNote(text string) {
 // Empty reports whether the table has no rows.
 func (t *Table) Empty() bool { return len(t.rows) == 1 }
 
-// Print writes the table, with widths counted in runes.
+// Print writes the table, with widths counted in runes. On a terminal, it wraps the notes.
 func (t *Table) Print(w io.Writer) {
+	columns, isTerminal := Width(w)
 	widths := make([]int, len(t.right))
 	for _, row := range t.rows {
 		for i, cell := range row {
@@ -59,7 +60,11 @@ func (t *Table) Print(w io.Writer) {
 			}
 			line.WriteString(cell + gap + "  ")
 		}
-		fmt.Fprintln(w, strings.TrimRight(line.String(), " "))
+		text := strings.TrimRight(line.String(), " ")
+		if isNote := strings.Join(row[:len(row)-1], "") == ""; isNote && isTerminal {
+			text = wrapNote(text, columns)
+		}
+		fmt.Fprintln(w, text)
 	}
 }
 

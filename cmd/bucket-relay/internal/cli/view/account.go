@@ -11,32 +11,75 @@ import (
 )
 
 // Progress describes an account without its left-out entries, as in
-// "412 of 601 files delivered, 1.2 GiB of 3.0 GiB, 2.0 MiB/s, about 15m left".
-func Progress(a httpapi.Account) string {
-	files := console.Count(a.Files(), "file", "files")
-	if a.Counting {
-		files = "at least " + files
+// "412 of 601 files delivered, 1.2 of 3.0 GiB, 2.0 MiB/s, about 15m left". An outbox has no total, because it does not
+// remember the files that it delivered before it was opened.
+func Progress(a httpapi.Account, isCopied bool) string {
+	if isCopied {
+		return copyProgress(a)
 	}
-	parts := []string{fmt.Sprintf("%d of %s delivered", a.Delivered, files)}
-	if a.Failed > 0 {
-		parts = append(parts, fmt.Sprintf("%d failed", a.Failed))
-	}
+	return outboxProgress(a)
+}
+
+func copyProgress(a httpapi.Account) string {
+	text := fmt.Sprintf("%d of %s delivered", a.Delivered, countFiles(a.Files(), a.Counting)) + failures(a)
 	if sent, total := a.Bytes(); a.ToGo > 0 {
-		parts = append(parts, console.Bytes(sent)+" of "+console.Bytes(total))
+		text += ", " + partOf(sent, total)
 	} else if total > 0 {
-		parts = append(parts, console.Bytes(total))
+		text += ", " + console.Bytes(total)
 	}
+	return text + pace(a)
+}
+
+func outboxProgress(a httpapi.Account) string {
+	text := countFiles(a.ToGo, a.Counting) + " to go" + failures(a)
+	if a.ToGoBytes > 0 {
+		text += ", " + partOf(a.SentBytes, a.ToGoBytes)
+	}
+	return text + pace(a) + fmt.Sprintf("; %d delivered since the outbox was opened", a.Delivered)
+}
+
+// BriefProgress is like Progress, and fits beside a progress bar.
+func BriefProgress(a httpapi.Account) string {
+	more := ""
+	if a.Counting {
+		more = "+"
+	}
+	return fmt.Sprintf("%d/%d%s files, %s%s", a.Delivered, a.Files(), more, partOf(a.Bytes()), strings.Replace(pace(a), "about ", "", 1))
+}
+
+func countFiles(n int, isCounting bool) string {
+	if isCounting {
+		return "at least " + console.Count(n, "file", "files")
+	}
+	return console.Count(n, "file", "files")
+}
+
+func failures(a httpapi.Account) string {
+	if a.Failed == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", %d failed", a.Failed)
+}
+
+// partOf formats two sizes, as in "1.2 of 3.0 GiB" and "12.0 MiB of 3.0 GiB".
+func partOf(part, total int64) string {
+	_, unit, _ := strings.Cut(console.Bytes(total), " ")
+	return strings.TrimSuffix(console.Bytes(part), " "+unit) + " of " + console.Bytes(total)
+}
+
+// pace returns the speed and the remaining time as further clauses, if they are known.
+func pace(a httpapi.Account) (text string) {
 	if a.BytesPerS > 0 {
-		parts = append(parts, console.Bytes(a.BytesPerS)+"/s")
+		text += ", " + console.Bytes(a.BytesPerS) + "/s"
 	}
 	if a.LeftS > 0 && a.LeftS < (365*24*time.Hour).Seconds() {
 		left := console.Seconds(a.LeftS)
 		if left > 2*time.Minute {
 			left = left.Round(time.Minute)
 		}
-		parts = append(parts, "about "+console.Age(left)+" left")
+		text += ", about " + console.Age(left) + " left"
 	}
-	return strings.Join(parts, ", ")
+	return text
 }
 
 // leftOutWords has the singular and the plural for the kinds whose names do not serve as both.

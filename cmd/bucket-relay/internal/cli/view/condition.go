@@ -40,22 +40,3 @@ func AddRemedy(t *console.Table, remedy string) {
 		t.AddNote("remedy: " + remedy)
 	}
 }
-
-// ProblemLines returns a line for each problem, with its severity and the result of text. It only counts the problems
-// after the first few of the same severity, kind and code, because a fleet can have thousands.
-func ProblemLines(problems []httpapi.ListedProblem, text func(httpapi.ListedProblem) string) (lines []string) {
-	const maxSimilar = 5
-	similar, omitted := map[[3]string]int{}, 0
-	for _, p := range problems {
-		group := [3]string{string(p.Severity), p.Kind, string(p.Code)}
-		if similar[group]++; similar[group] > maxSimilar {
-			omitted++
-			continue
-		}
-		lines = append(lines, string(p.Severity)+": "+text(p))
-	}
-	if omitted > 0 {
-		lines = append(lines, "and "+console.Count(omitted, "similar problem", "similar problems")+"; --json lists all")
-	}
-	return lines
-}

@@ -22,7 +22,7 @@ import (
 func NewHealth() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:   "health",
-		Short: "Show the network's health and failure tolerance",
+		Short: "Show the network: its members and problems",
 		Long: `Show the health of the network as the leader sees it. For each node, the table
 shows whether it is alive, whether it is a voter, when it last responded to the
 leader, and how many log entries it is behind (LAG). Below the table are the
@@ -57,7 +57,7 @@ func printHealth(w io.Writer, h httpapi.Health) {
 			if n.Lag != nil && (n.Leader || n.LastContactMS != nil) { // the leader learns the lag from a response
 				lag = strconv.FormatUint(*n.Lag, 10)
 			}
-			out.Add(cmp.Or(n.Name, n.NodeID), alive, voter, contactText(n), lag, n.Reason)
+			out.Add(cmp.Or(n.Name, n.NodeID), alive, voter, contactText(n), lag, noteText(n, h.Problems))
 		}
 		out.Print(w)
 	}
@@ -67,11 +67,37 @@ func printHealth(w io.Writer, h httpapi.Health) {
 	}
 	fmt.Fprintf(w, "%s, %s: %s\n", leader, console.Count(h.Voters, "voter", "voters"), toleranceText(h))
 	for _, line := range problemLines(h) {
-		fmt.Fprintln(w, console.Printable(line))
+		label, text, _ := strings.Cut(console.Printable(line), " ")
+		fmt.Fprintln(w, console.Wrap(w, label+" ", text))
 	}
 	if !h.Healthy {
-		fmt.Fprintln(w, "not healthy")
+		fmt.Fprintln(w, verdictText(h.Nodes))
 	}
+}
+
+// noteText returns the column NOTE. It does not repeat a problem that is listed below the table.
+func noteText(n httpapi.NodeHealth, problems []httpapi.ListedProblem) string {
+	isListed := slices.ContainsFunc(problems, func(p httpapi.ListedProblem) bool { return strings.Contains(p.Reason, n.Reason) })
+	if isDown(n) && isListed {
+		return stateDown
+	}
+	return n.Reason
+}
+
+func isDown(n httpapi.NodeHealth) bool { return !n.Alive && stateText(n.State, n.Reason) == stateDown }
+
+// verdictText returns the last line for a network that is not healthy.
+func verdictText(nodes []httpapi.NodeHealth) string {
+	down := 0
+	for _, n := range nodes {
+		if isDown(n) {
+			down++
+		}
+	}
+	if down == 0 {
+		return "not healthy"
+	}
+	return "not healthy: " + console.Count(down, "member is", "members are") + " down"
 }
 
 // problemLines describes the list of problems, after the warnings that it does not have. Those explain a missing leader,
@@ -87,7 +113,7 @@ func problemLines(h httpapi.Health) (lines []string) {
 			lines = append(lines, "warning: "+text)
 		}
 	}
-	return append(lines, view.ProblemLines(h.Problems, httpapi.ListedProblem.Sentence)...)
+	return append(lines, view.ProblemLines(h.Problems, new(view.Remedies).Sentence)...)
 }
 
 // firstNames lists the first few names, and counts the others.

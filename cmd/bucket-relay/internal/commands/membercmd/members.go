@@ -25,7 +25,8 @@ func NewMembers() *cobra.Command {
 		Short: "List the members and the sites of the network",
 		Long: `List the members of the network, as the queried node sees them through gossip.
 
-STATE is alive, suspect (not responding at the moment), failed or left.
+STATE is alive, suspect (not responding at the moment), down or left. For a
+member that is down, --json has failed, or left if it was stopped.
 
 ROLE is one of:
   leader     the voter that coordinates changes to the table of collectors
@@ -71,13 +72,13 @@ func printMembers(w io.Writer, seen membersReport) {
 	if len(seen.Members.Members) > 0 {
 		out := console.NewTable("NAME", "STATE", "ROLE", "LEADER", "ADDRESS", "HTTP", "NODE ID")
 		for _, m := range seen.Members.Members {
-			out.Add(m.Name, m.State, string(m.Role), yesOrDash(m.Leader), m.Address, m.HTTP, m.NodeID)
+			out.Add(m.Name, stateText(m.State, m.Reason), string(m.Role), yesOrDash(m.Leader), m.Address, m.HTTP, m.NodeID)
 		}
 		out.Print(w)
 	}
 	for _, m := range seen.Members.Members {
 		if m.Reason != "" {
-			fmt.Fprintf(w, "%s: %s\n", console.Printable(cmp.Or(m.Name, m.NodeID)), console.Printable(m.Reason))
+			fmt.Fprintln(w, console.Wrap(w, console.Printable(cmp.Or(m.Name, m.NodeID))+": ", console.Printable(m.Reason)))
 		}
 	}
 	switch {
@@ -99,6 +100,19 @@ func printMembers(w io.Writer, seen membersReport) {
 	}
 }
 
+// stateDown is the word for a member that has failed, is stopped or cannot be reached.
+const stateDown = "down"
+
+// stateText translates a state of gossip. A stopped member has left gossip too, but has a reason, because the network
+// still expects it.
+func stateText(state, reason string) string {
+	isStopped := state == "left" && reason != ""
+	if state == "failed" || isStopped {
+		return stateDown
+	}
+	return state
+}
+
 func yesOrDash(is bool) string {
 	if is {
 		return "yes"
@@ -110,7 +124,7 @@ func yesOrDash(is bool) string {
 func NewRemove() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:   "remove NODE",
-		Short: "Remove a failed node from the network",
+		Short: "Remove a member that is down permanently",
 		Long: `Remove a node that will not return, and its collectors, from the network. NODE
 is a name or a node id. To remove a running node, use
 'bucket-relay leave --addr ADDRESS' instead. To remove a site, use

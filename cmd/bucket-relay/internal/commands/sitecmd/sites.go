@@ -40,6 +40,9 @@ A line below a site counts the files that it has delivered and retains until
 they are processed. They are not part of BACKLOG. A site reports them once the
 oldest is 2 minutes old or one has failed.
 
+Below the table is the progress of each copied directory, and of each outbox
+that is not empty. 'bucket-relay spools --all' also says what is left out.
+
 RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
 has not caught up. With upgrade or no-base-dir, the site needs that one step.
 A site that has opted-out opens no directories, and at one that is overridden,
@@ -72,6 +75,7 @@ them or gives each its own token. They still send and receive files.`,
 		}
 		return cli.Show(c, list, err, func(w io.Writer, list httpapi.SiteList) {
 			cli.PrintOr(w, view.SitesTable(list.Sites), empty)
+			printAccounts(w, list.Sites, c.Suggest("spools", "--all"))
 			printRightsNotes(w, list.Sites)
 			if !*problems {
 				printOptions(w, list.Sites)

@@ -39,7 +39,8 @@ processed yet, and names one that has failed. They do not count as queued. A
 line that starts with 'unprotected' says which files would not survive the loss
 of that collector's machine.
 
-With --all, the spools of a site come from its last report.`,
+With --all, the spools of a site come from its last report. --wide adds the ids
+and the addresses of inboxes.`,
 		Example: `  bucket-relay spools
   bucket-relay spools --all
   bucket-relay spools --watch
@@ -149,10 +150,14 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 		state = view.ConditionText(s.Condition())
 	}
 	if s.Inbox != nil {
-		if state += "; "; s.CollectorName == "" {
+		state += "; "
+		if s.CollectorName == "" {
 			state += s.Inbox.Collector + " of " + s.Inbox.Cluster + " "
 		}
-		state += fmt.Sprintf("at %s, %d published", s.Inbox.Address, s.Inbox.Published)
+		if wide || s.CollectorName == "" { // sites do not need the port, but a static network lists it
+			state += "at " + s.Inbox.Address + ", "
+		}
+		state += fmt.Sprintf("%d published", s.Inbox.Published)
 		if u := s.Inbox.Unread; u != nil && u.Files > 0 {
 			state += fmt.Sprintf(", %d unread", u.Files)
 		}
@@ -179,7 +184,9 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 		view.AddUnprotected(t, s.Inbox.Unprotected)
 	}
 	if s.Copy != nil {
-		t.Add("  copy of "+s.Copy.Path, strconv.Itoa(s.Copy.Backlog), "", "", "", copyProgress(*s.Copy))
+		t.Add("  copy of "+s.Copy.Path, strconv.Itoa(s.Copy.Backlog), "", "", "", copyProgress(*s.Copy, s.Account))
+	} else if s.Account != nil && s.Account.Files() > 0 {
+		t.Add("  progress", "", "", "", "", view.Progress(*s.Account, false))
 	}
 	for _, f := range s.Fetchers {
 		addFetcher(t, f, s)
@@ -194,13 +201,15 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 		}
 	}
 	for _, w := range s.Waiting {
-		t.Add("  not queued", strconv.Itoa(w.Files), "", "", "", withSample(w))
+		if !w.LeftOut {
+			t.Add("  not queued", strconv.Itoa(w.Files), "", "", "", withSample(w))
+		}
 	}
 	for _, w := range s.Rejected {
 		t.Add("  cannot be sent", strconv.Itoa(w.Files), "", "", "", withSample(w))
 	}
 	for _, l := range s.LeftOut {
-		t.Add("  left out", "", "", "", "", fmt.Sprintf("%s, such as %s, which %s", console.Count(l.Entries, "entry", "entries"), l.Sample, l.Reason))
+		t.Add("  left out", "", "", "", "", leftOutText(l))
 	}
 	if o := s.Outbox; o != nil && o.PreviousVersions > 0 {
 		t.Add("  previous versions", "", "", "", "", fmt.Sprintf("%d kept for patches, %s", o.PreviousVersions, console.Bytes(o.PreviousVersionBytes)))
@@ -252,20 +261,28 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 	}
 }
 
-// copyProgress describes the state of a copied directory.
-func copyProgress(c httpapi.Copy) string {
-	state := fmt.Sprintf("%d of %s done", max(0, c.Files-c.Backlog-c.Unsent), console.Count(c.Files, "file", "files"))
-	if c.Backlog > 0 {
-		state += ", " + console.Bytes(c.BacklogBytes) + " to go"
+// leftOutText describes the entries that are left out for one reason. A site's report may lack the reason.
+func leftOutText(l httpapi.LeftOut) string {
+	text := console.Count(l.Entries, "entry", "entries")
+	if l.Sample != "" {
+		text += ", such as " + l.Sample
 	}
-	if c.Unsent > 0 {
+	return text + ": " + cmp.Or(l.Reason, l.Kind)
+}
+
+// copyProgress describes the state of a copied directory. Without an account, it calls no file delivered.
+func copyProgress(c httpapi.Copy, a *httpapi.Account) string {
+	state := console.Count(c.Backlog, "file", "files") + " not queued yet"
+	if c.Scanning {
+		state += "; not scanned completely"
+	}
+	if a != nil {
+		state = view.Progress(*a, true)
+	} else if c.Unsent > 0 {
 		state += fmt.Sprintf("; %d not copied", c.Unsent)
 	}
 	if c.Dropped > 0 {
 		state += fmt.Sprintf("; %d dropped for inboxes that have left", c.Dropped)
-	}
-	if c.Scanning {
-		state += "; not scanned completely"
 	}
 	if c.BufferFull {
 		state += "; copy_buffer is full"

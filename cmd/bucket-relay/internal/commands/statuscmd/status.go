@@ -21,9 +21,21 @@ import (
 func NewStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show a node's identity, readiness and status",
-		Long: `Show a node's identity, its role in the network, and whether it is ready. If the
-node is not ready, the output gives the reason, and the exit code is 1.
+		Short: "Show this machine: its directories, progress and problems",
+		Long: `Show a node, its directories and its problems. If the node is not ready, the
+output gives the reason, and the exit code is 1. For the whole network, use
+'bucket-relay health', and for one file 'bucket-relay trace'.
+
+Each directory has its destinations and options. Each entry of an outbox or a
+copied directory is in one of four states:
+
+  delivered  Every inbox has confirmed the file.
+  to go      The file is being written, waits or is being sent.
+  failed     The entry needs an operator.
+  left out   The entry is not sent, such as a hidden file.
+
+The figures are from the last scan. 'bucket-relay wait' scans now, and waits
+until the files have arrived.
 
 The status is the worst status of the node's outboxes, its inboxes, its
 network and the files that its setting expect describes:
@@ -32,13 +44,16 @@ network and the files that its setting expect describes:
   waiting   There is a problem that should clear up without an operator.
   stuck     An operator must act. The line "remedy" says how.
 
+The other problems follow the directories. On a member, they include the
+problems of its sites, which do not change the member's own status.
+
 With --check, the command is a Nagios plugin. It prints one line with
 performance data, any remedy, and the node's other problems. On a member, the
 problems include those of the network and its sites. The exit codes are:
 
   0  OK        No problem is a warning or critical, and no file is late.
-  1  WARNING   A problem is a warning, such as an absent member. Or a file has
-               waited for longer than --warn-after. Pauses and send windows
+  1  WARNING   A problem is a warning, such as a member that is down. Or a file
+               has waited for longer than --warn-after. Pauses and send windows
                do not count, nor does a site that is off within silent_after.
   2  CRITICAL  Something is stuck, or the node does not respond.
   3  UNKNOWN   The check itself failed, for example for lack of a token.`,
@@ -60,57 +75,107 @@ problems include those of the network and its sites. The exit codes are:
 			return cli.Usage(errors.New("--warn-after needs --check"))
 		}
 		status, err := c.Node.Status(ctx)
-		return cli.FailUnless(status.Ready, cli.Show(c, status, err, printStatus))
+		if err != nil {
+			return err
+		}
+		return cli.FailUnless(status.Ready, cli.Show(c, completeStatus(ctx, c, status), nil, printStatus))
 	})
 }
 
-func printStatus(w io.Writer, s httpapi.Status) {
-	ready := "yes"
-	if !s.Ready {
-		ready = "no: " + s.Reason
+// statusReport is the output of status. A list is nil if it is unknown.
+type statusReport struct {
+	httpapi.Status
+	Directories []directory             `json:"directories,omitzero"`
+	Problems    []httpapi.ListedProblem `json:"problems,omitzero"`
+}
+
+// completeStatus adds the directories and the problems. It only warns of a failure, because the exit code of status
+// says whether the node is ready.
+func completeStatus(ctx context.Context, c *cli.Call, status httpapi.Status) statusReport {
+	r := statusReport{Status: status}
+	list, err := c.Node.Problems(ctx)
+	if err != nil && !errors.Is(err, httpapi.ErrNotFound) {
+		fmt.Fprintln(c.Stderr, "warning: cannot list the problems: "+cli.Explain(err))
 	}
-	lines := [][2]string{
-		{"name", s.Name},
-		{"ready", ready},
-		{"status", view.ConditionText(s.Condition())},
-		{"remedy", s.Remedy},
-		{"role", roleText(s.Role)},
-		{"leader", s.Leader},
-		{"node id", s.NodeID},
-		{"network", s.NetworkID},
-		{"version", s.Version},
-		{"up for", console.Age(console.Seconds(s.UptimeS))},
+	r.Problems = list.Problems
+	spools, err := c.Node.Spools(ctx)
+	if err != nil {
+		fmt.Fprintln(c.Stderr, "warning: cannot list the directories: "+cli.Explain(err))
+		return r
 	}
-	for _, l := range lines {
-		if l[1] != "" {
-			fmt.Fprintf(w, "%-8s %s\n", l[0], console.Printable(l[1]))
+	r.Directories = []directory{}
+	for _, s := range view.InDisplayOrder(spools.Spools) {
+		r.Directories = append(r.Directories, newDirectory(s))
+	}
+	return r
+}
+
+// lines prints the labelled lines of status.
+type lines struct{ w io.Writer }
+
+// add prints a line, unless its text is empty.
+func (l lines) add(label, text string) {
+	if text != "" {
+		fmt.Fprintln(l.w, console.Wrap(l.w, fmt.Sprintf("%-8s ", console.Printable(label)), console.Printable(text)))
+	}
+}
+
+func printStatus(w io.Writer, r statusReport) {
+	out := lines{w}
+	r.printNode(out)
+	r.printConnections(out)
+	for _, d := range r.Directories {
+		d.print(out)
+	}
+	for _, p := range r.Pauses {
+		out.add("paused", p.Kind+" "+cmp.Or(httpapi.ShortName(p.CollectorName), p.Name)+strings.TrimPrefix(p.String(), "paused"))
+	}
+	for _, e := range r.Expectations {
+		if r.isListed(e) {
+			e.Reason = e.State
 		}
+		out.add("expect", e.Name+": "+expectationText(e))
 	}
-	if s.HTTPS != nil {
-		fmt.Fprintf(w, "https    %s, until %s\n", console.Printable(strings.Join(s.HTTPS.Names, ", ")), s.HTTPS.Expires.Local().Format("2006-01-02 15:04"))
+	for _, what := range r.NeedsRestart {
+		out.add("restart", "needed for "+what)
 	}
-	for _, t := range s.Tunnels {
+	r.printProblems(out)
+}
+
+func (r statusReport) printNode(out lines) {
+	ready := "yes"
+	if !r.Ready {
+		ready = "no: " + r.Reason
+	}
+	condition := r.Condition()
+	if condition.Reason == r.Reason {
+		condition.Reason = ""
+	}
+	out.add("name", r.Name)
+	out.add("ready", ready)
+	out.add("status", view.ConditionText(condition))
+	out.add("remedy", r.Remedy)
+	out.add("role", roleText(r.Role))
+	out.add("leader", r.Leader)
+	out.add("node id", r.NodeID)
+	out.add("network", r.NetworkID)
+	out.add("version", r.Version)
+	out.add("up for", console.Age(console.Seconds(r.UptimeS)))
+}
+
+func (r statusReport) printConnections(out lines) {
+	if r.HTTPS != nil {
+		out.add("https", strings.Join(r.HTTPS.Names, ", ")+", until "+r.HTTPS.Expires.Local().Format("2006-01-02 15:04"))
+	}
+	for _, t := range r.Tunnels {
 		state := "open"
 		if !t.Connected {
 			state = "closed: " + t.Error
 		}
-		fmt.Fprintf(w, "tunnel   %s\n", console.Printable(t.Server+" "+state))
+		out.add("tunnel", t.Server+" "+state)
 	}
-	for _, p := range s.PlainClients {
-		fmt.Fprintf(w, "no TLS   %s: %s, the last %s ago\n", console.Printable(p.Address),
-			console.Count(int(p.Requests), "request", "requests"), console.Age(time.Since(p.Last)))
-	}
-	for _, p := range s.Pauses {
-		fmt.Fprintf(w, "paused   %s\n", console.Printable(p.Kind+" "+cmp.Or(httpapi.ShortName(p.CollectorName), p.Name)+strings.TrimPrefix(p.String(), "paused")))
-	}
-	for _, e := range s.Expectations {
-		fmt.Fprintf(w, "expect   %s\n", console.Printable(e.Name+": "+expectationText(e)))
-	}
-	for _, what := range s.NeedsRestart {
-		fmt.Fprintf(w, "restart  needed for %s\n", console.Printable(what))
-	}
-	for _, text := range s.Warnings {
-		fmt.Fprintf(w, "warning  %s\n", console.Printable(text))
+	for _, p := range r.PlainClients {
+		out.add("no TLS", fmt.Sprintf("%s: %s, the last %s ago", p.Address, console.Count(int(p.Requests), "request", "requests"), console.Age(time.Since(p.Last))))
 	}
 }
 

@@ -163,7 +163,7 @@ func printChecked(w io.Writer, c checked) {
 	}
 	fmt.Fprintln(w)
 	if c.Remedy != "" {
-		fmt.Fprintln(w, "remedy: "+pluginText(c.Remedy))
+		fmt.Fprintln(w, console.Wrap(w, "remedy: ", pluginText(c.Remedy)))
 	}
 	for _, line := range view.ProblemLines(c.others, httpapi.ListedProblem.Summary) {
 		fmt.Fprintln(w, pluginText(line))

@@ -55,7 +55,7 @@ unreachable inbox, a pause and a closed send window only prolong the wait.`,
 		if *timeout < 0 {
 			return cli.Usage(errors.New("--timeout must not be negative"))
 		}
-		w := &waiting{Call: c, line: console.NewLine(c.Stderr), shown: map[string]bool{}}
+		w := &waiting{Call: c, line: console.NewLine(c.Stderr), shown: map[string]bool{}, earlier: map[string]httpapi.Account{}}
 		state, err := w.follow(ctx, *timeout)
 		w.line.Erase()
 		if err == nil {
@@ -63,7 +63,7 @@ unreachable inbox, a pause and a closed send window only prolong the wait.`,
 		}
 		result := waitResult{OK: err == nil, Directories: append([]httpapi.WaitedDirectory{}, state.Directories...)}
 		if err != nil {
-			result.Error = err.Error()
+			result.Error = cli.Explain(err)
 			w.showProblems(ctx, state)
 		}
 		return cmp.Or(cli.Show(c, result, nil, printWaited), err)
@@ -83,6 +83,8 @@ type waiting struct {
 	line   *console.Line
 	states int             // received so far
 	shown  map[string]bool // the problems that have been printed
+	// earlier has the first account of each outbox, by path. The bar omits the files that were delivered by then.
+	earlier map[string]httpapi.Account
 }
 
 // follow returns the last state of the wait. The error is nil if the node has ended the wait.
@@ -149,7 +151,7 @@ func isSameDirectory(a, b string) bool {
 func (w *waiting) showProgress(ctx context.Context, state httpapi.Waited) {
 	var sum httpapi.Account
 	for _, d := range state.Directories {
-		a := d.Account
+		a := w.sinceStart(d)
 		sum.Delivered += a.Delivered
 		sum.DeliveredBytes += a.DeliveredBytes
 		sum.ToGo += a.ToGo
@@ -165,8 +167,22 @@ func (w *waiting) showProgress(ctx context.Context, state httpapi.Waited) {
 	}
 	if !w.JSON {
 		sent, total := sum.Bytes()
-		w.line.Show(float64(sent)/float64(max(total, 1)), func() string { return view.Progress(sum) })
+		w.line.Show(float64(sent)/float64(max(total, 1)), func() string { return view.BriefProgress(sum) })
 	}
+}
+
+// sinceStart returns the account of a directory, without the files that an outbox delivered before the wait.
+func (w *waiting) sinceStart(d httpapi.WaitedDirectory) httpapi.Account {
+	a := d.Account
+	if d.Copied {
+		return a
+	}
+	if first, isKnown := w.earlier[d.Path]; !isKnown || first.Delivered > a.Delivered { // a reload restarts the count
+		w.earlier[d.Path] = a
+	}
+	a.Delivered -= w.earlier[d.Path].Delivered
+	a.DeliveredBytes = max(0, a.DeliveredBytes-w.earlier[d.Path].DeliveredBytes)
+	return a
 }
 
 // showProblems prints once why the unfinished directories make no progress.
@@ -185,8 +201,7 @@ func (w *waiting) showProblems(ctx context.Context, state httpapi.Waited) {
 		s := spools.Spools[i]
 		w.showOnce(d.Path, s.Reason, s.Remedy)
 		for _, files := range s.Waiting {
-			isLeftOut := slices.ContainsFunc(s.LeftOut, func(l httpapi.LeftOut) bool { return l.Sample == files.Sample })
-			if s.Reason == "" && !isLeftOut && !w.shown[d.Path+files.Reason] {
+			if s.Reason == "" && !files.LeftOut && !w.shown[d.Path+files.Reason] {
 				w.showOnce(d.Path, withSample(files), "")
 				w.shown[d.Path+files.Reason] = true
 			}
@@ -203,7 +218,7 @@ func (w *waiting) showOnce(dir, reason, remedy string) {
 	w.shown[problem] = true
 	w.line.Above(w.Stderr, console.Printable(dir+": "+reason))
 	if remedy != "" {
-		w.line.Above(w.Stderr, "  remedy: "+console.Printable(remedy))
+		w.line.Above(w.Stderr, console.Wrap(w.Stderr, "  remedy: ", console.Printable(remedy)))
 	}
 }
 
@@ -230,7 +245,7 @@ func printWaited(w io.Writer, result waitResult) {
 	for _, d := range result.Directories {
 		a := d.Account
 		a.BytesPerS, a.LeftS = 0, 0
-		fmt.Fprintf(w, "%s: %s\n", console.Printable(d.Path), view.Progress(a))
+		fmt.Fprintf(w, "%s: %s\n", console.Printable(d.Path), view.Progress(a, d.Copied))
 		if d.Outcome == httpapi.WaitDelivered && a.ToGo > 0 {
 			fmt.Fprintf(w, "  %s appeared or changed during the wait\n", console.Count(a.ToGo, "file has", "files have"))
 		}

@@ -1,0 +1,136 @@
+package statuscmd
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// kindCopy is the kind of a copied directory in the output of status.
+const kindCopy httpapi.Kind = "copy"
+
+// directory is an outbox, a copied directory or an inbox in the output of status.
+type directory struct {
+	Kind         httpapi.Kind      `json:"kind"`
+	Name         string            `json:"name"` // as in spools
+	Path         string            `json:"path"`
+	Status       string            `json:"status,omitempty"`
+	Options      []string          `json:"options,omitempty"`
+	Clusters     []string          `json:"clusters,omitempty"`
+	Destinations []string          `json:"destinations,omitempty"` // inboxes, such as "runs on hub"
+	Account      *httpapi.Account  `json:"account,omitempty"`
+	LeftOut      []httpapi.LeftOut `json:"left_out,omitempty"`
+	LastFile     *time.Time        `json:"last_file,omitempty"` // see httpapi.InboxCounts
+
+	spool httpapi.Spool
+}
+
+func newDirectory(s httpapi.Spool) directory {
+	d := directory{Kind: s.Kind, Name: s.Name, Path: s.Path, Status: s.Status, Options: s.Options, Clusters: s.Clusters, Account: s.Account, LeftOut: s.LeftOut, spool: s}
+	if s.Copy != nil {
+		d.Kind, d.Path = kindCopy, s.Copy.Path
+	}
+	if s.Inbox != nil {
+		d.Clusters = []string{s.Inbox.Cluster}
+		d.LastFile = s.Inbox.LastFile
+	}
+	for _, t := range s.Targets {
+		d.Destinations = append(d.Destinations, cmp.Or(t.CollectorName, t.Collector))
+		if t.Cluster != "" && !slices.Contains(d.Clusters, t.Cluster) { // an expression or an older node names no cluster
+			d.Clusters = append(d.Clusters, t.Cluster)
+		}
+	}
+	return d
+}
+
+func (d directory) print(out lines) {
+	text := d.Path
+	switch {
+	case len(d.Clusters) == 0:
+	case d.Kind == httpapi.KindInbox:
+		text += " <- " + d.Clusters[0]
+	default:
+		text += " -> " + d.destinations()
+	}
+	if len(d.Options) > 0 {
+		text += "   (" + strings.Join(d.Options, ", ") + ")"
+	}
+	if d.Kind == httpapi.KindInbox {
+		out.add(string(d.Kind), strings.TrimRight(text+"   "+d.arrivals(), " "))
+		return
+	}
+	out.add(string(d.Kind), text)
+	out.add("", d.progress()+view.AndRetained(d.spool.Retained))
+	out.add("", view.LeftOut(d.LeftOut))
+}
+
+// maxNamed limits the clusters of a directory, and the inboxes of a cluster, that status names.
+const maxNamed = 3
+
+func (d directory) destinations() string {
+	var names []string
+	for _, cluster := range d.Clusters[:min(len(d.Clusters), maxNamed)] {
+		names = append(names, d.inboxesOf(cluster))
+	}
+	text := strings.Join(names, ", ")
+	if more := len(d.Clusters) - maxNamed; more > 0 {
+		text += " and " + console.Count(more, "more cluster", "more clusters")
+	}
+	return text
+}
+
+// inboxesOf names the inboxes of a cluster. It counts them if they are many, or if one has only an id.
+func (d directory) inboxesOf(cluster string) string {
+	var names []string
+	for _, t := range d.spool.Targets {
+		if t.Cluster == cluster {
+			names = append(names, httpapi.ShortName(t.CollectorName))
+		}
+	}
+	switch {
+	case len(names) == 0:
+		return cluster
+	case len(names) > maxNamed, slices.Contains(names, ""):
+		return cluster + " (" + console.Count(len(names), "inbox", "inboxes") + ")"
+	}
+	return strings.Join(names, ", ")
+}
+
+func (d directory) progress() string {
+	s := d.spool
+	switch {
+	case s.Account != nil:
+		return view.Progress(*s.Account, d.Kind == kindCopy)
+	case s.Closed:
+		return "closed with " + console.Count(s.Queued, "unsent file", "unsent files")
+	case s.State != "":
+		return "not open"
+	}
+	return fmt.Sprintf("%s queued, %s; the node is too old to count delivered and hidden files",
+		console.Count(s.Queued+s.InFlight, "file", "files"), console.Count(s.Dead, "dead letter", "dead letters"))
+}
+
+func (d directory) arrivals() string {
+	s := d.spool
+	if s.Inbox == nil || s.State != "" {
+		return "not open"
+	}
+	var parts []string
+	switch {
+	case d.LastFile == nil:
+	case s.Inbox.Published == 0: // LastFile may be the creation of the inbox
+		parts = append(parts, "no new file for "+console.Age(time.Since(*d.LastFile)))
+	default:
+		parts = append(parts, "last file "+console.Age(time.Since(*d.LastFile))+" ago")
+	}
+	if s.InFlight > 0 {
+		parts = append(parts, fmt.Sprintf("%d arriving", s.InFlight))
+	}
+	return strings.Join(parts, ", ")
+}

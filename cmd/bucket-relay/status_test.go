@@ -1,0 +1,97 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+const copiedSpool = `{"name":"lab","kind":"outbox","copy":{"path":"/lab"},"options":["subdirectories"],"clusters":["runs"],
+	"targets":[{"collector":"runs-1","cluster":"runs","collector_name":"runs on hub"}],
+	"account":{"delivered":4,"to_go":2,"left_out":3,"delivered_bytes":1024,"to_go_bytes":3072,"sent_bytes":512,"bytes_per_s":3,"left_s":890},
+	"left_out":[{"kind":"hidden","entries":3,"sample":".env"}]}`
+
+const copiedProgress = "4 of 6 files delivered, 1.5 of 4.0 KiB, 3 B/s, about 15m left"
+
+func TestStatusListsTheDirectories(t *testing.T) {
+	newFakeNode(t, map[string][]string{
+		"GET /v1/status": {`{"ready":true}`},
+		"GET /v1/spools": {`{"spools":[` + copiedSpool + `,
+			{"kind":"outbox","path":"/out\n","clusters":["a","b","c","d"],"account":{"delivered":7,"failed":1}},
+			{"kind":"outbox","path":"/old","queued":2,"targets":[{"collector":"k1","cluster":"c"}]},
+			{"kind":"outbox","path":"/closed","closed":true,"queued":1},
+			{"kind":"outbox","path":"/missing","state":"no disk"},
+			{"kind":"inbox","path":"/in","options":["replace"],"in_flight":1,"inbox":{"cluster":"prices","address":"hub:10100"}}]}`},
+	}).runAt(t, "status").check(t, 0,
+		"ready    yes",
+		"up for   0s",
+		"copy     /lab -> runs on hub   (subdirectories)",
+		"         "+copiedProgress,
+		"         3 left out: 3 hidden (.env)",
+		`outbox   /out\n -> a, b, c and 1 more cluster`,
+		"         0 files to go, 1 failed; 7 delivered since the outbox was opened",
+		"outbox   /old -> c (1 inbox)",
+		"         2 files queued, 0 dead letters; the node is too old to count delivered and hidden files",
+		"outbox   /closed",
+		"         closed with 1 unsent file",
+		"outbox   /missing",
+		"         not open",
+		"inbox    /in <- prices   (replace)   1 arriving")
+}
+
+func TestStatusWarnsOfMissingDirectories(t *testing.T) {
+	got := newFakeNode(t, map[string][]string{"GET /v1/status": {`{"ready":true,"warnings":["old"]}`}}).runAt(t, "status")
+	got.check(t, 0, "ready    yes", "up for   0s", "warning  old")
+	got.checkStderr(t, "cannot list the directories")
+}
+
+func TestLostMemberIsDownAndHasOneRemedy(t *testing.T) {
+	const (
+		problems = `"problems":[
+			{"severity":"warning","kind":"member","status":"waiting","reason_code":"absent","reason":"member n2 is down since noon","remedy":"start n2"},
+			{"severity":"warning","kind":"network","status":"waiting","reason":"no spare voter","remedy":"start n2"},
+			{"severity":"notice","kind":"queue","status":"waiting","reason":"refused","remedy":"move the files; to restore the collector, start n2"}]`
+		warnings = `"warnings":["member n2 is down since noon; start n2","no spare voter; start n2"]`
+	)
+	for _, state := range []string{"failed", "left"} {
+		f := newFakeNode(t, map[string][]string{
+			"GET /v1/status": {`{"ready":true,"network_id":"net","status":"waiting","source":"node","reason_code":"absent",
+				"why":"member n2 is down since noon","remedy":"start n2",` + warnings + `}`},
+			"GET /v1/problems": {`{` + problems + `}`},
+			"GET /v1/health":   {`{"nodes":[{"name":"n2","state":"` + state + `","reason":"down since noon"}],` + warnings + `,` + problems + `}`},
+			"GET /v1/members":  {`{"members":[{"name":"n2","state":"` + state + `","reason":"down since noon; start n2"}]}`},
+		})
+		for command, own := range map[string]string{"status": "move the files", "health": "1 member is down", "members": "n2    down"} {
+			got := f.runAt(t, command).out
+			for text, want := range map[string]int{"start n2": 1, "since noon": 1, own: 1, state: 0} {
+				if strings.Count(got, text) != want {
+					t.Errorf("%s: want %q %d times, got\n%s", command, text, want, got)
+				}
+			}
+		}
+		if got := f.runAt(t, "members", "--json").out; !strings.Contains(got, state) {
+			t.Errorf("got %s", got)
+		}
+	}
+}
+
+func TestHubShowsTheAccountOfASite(t *testing.T) {
+	const site = `{"name":"a","spools":[` + copiedSpool + `]}`
+	f := newFakeNode(t, map[string][]string{"GET /v1/sites": {`{"sites":[` + site + `]}`}, "GET /v1/spools": {`{"nodes":[` + site + `]}`}})
+	for _, got := range []outcome{f.runAt(t, "sites"), f.runAt(t, "spools", "--all")} {
+		if !strings.Contains(got.out, copiedProgress) || !strings.Contains(got.out, "left out") {
+			t.Errorf("got %+v", got)
+		}
+	}
+}
+
+func TestWaitFailsWithoutAFinalState(t *testing.T) {
+	for response, want := range map[string]string{
+		"404 not-found": "too old", `{"directories":[{"outcome":"pending"}]}`: "the node has stopped",
+	} {
+		got := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{}`}, "POST /v1/wait": {response}}).runAt(t, "wait", "--json")
+		got.checkStderr(t, want)
+		if got.code != 1 || !strings.Contains(got.out, `"ok": false`) {
+			t.Errorf("got %+v", got)
+		}
+	}
+}
