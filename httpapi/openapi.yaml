@@ -2621,6 +2621,8 @@ components:
         kind: { type: string, description: 'outbox or inbox' }
         path: { type: string }
         closed: { type: boolean, description: 'Set for a directory that is no longer an outbox, and has files. Queued counts them, up to 10,000.' }
+        options: { type: array, items: { type: string }, description: 'Has the settings that differ from their defaults, such as rate=2MB/s. It omits the id, address and port of an inbox.' }
+        clusters: { type: array, items: { type: string }, description: 'Has the clusters that the rules of an outbox name.' }
         queued: { type: integer, description: 'outbox: files that wait, claimed or not; inbox: partial uploads' }
         in_flight: { type: integer, description: 'being sent, or being received' }
         dead: { type: integer, description: 'dead letters' }
@@ -2966,3 +2968,4 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'the earliest time at which one of the files last changed, in UTC' }
+        left_out: { type: boolean, description: 'Set if the outbox''s list of left-out entries counts these files too.' }

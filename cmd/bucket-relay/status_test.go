@@ -44,6 +44,20 @@ func TestStatusWarnsOfMissingDirectories(t *testing.T) {
 	got.checkStderr(t, "cannot list the directories")
 }
 
+func TestStatusDoesNotRepeatItsOwnLines(t *testing.T) {
+	got := newFakeNode(t, map[string][]string{
+		"GET /v1/status": {`{"reason":"no table","status":"waiting","why":"no table","needs_restart":["gossip"],
+			"pauses":[{"kind":"outbox","name":"lab"}],"expectations":[{"name":"sales","state":"missing","reason":"no file"}]}`},
+		"GET /v1/problems": {`{"problems":[{"kind":"node","reason":"no table","remedy":"check the link"},{"kind":"node","reason":"changed: gossip"},
+			{"kind":"outbox","name":"lab","reason_code":"paused"},{"kind":"expect","name":"sales","reason":"no file"}]}`},
+	}).runAt(t, "status")
+	for _, text := range []string{"no table", "check the link", "gossip", "lab", "no file"} {
+		if got.code != 1 || strings.Count(got.out, text) != 1 {
+			t.Errorf("want %q once, got %+v", text, got)
+		}
+	}
+}
+
 func TestLostMemberIsDownAndHasOneRemedy(t *testing.T) {
 	const (
 		problems = `"problems":[

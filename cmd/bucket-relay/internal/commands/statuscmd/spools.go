@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -261,13 +262,16 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 	}
 }
 
-// leftOutText describes the entries that are left out for one reason. A site's report may lack the reason.
+// leftOutText describes the entries that are left out for one reason.
 func leftOutText(l httpapi.LeftOut) string {
 	text := console.Count(l.Entries, "entry", "entries")
 	if l.Sample != "" {
 		text += ", such as " + l.Sample
 	}
-	return text + ": " + cmp.Or(l.Reason, l.Kind)
+	if l.Sample != "" && strings.HasPrefix(l.Reason, "is ") {
+		return text + ", which " + l.Reason
+	}
+	return text + ": " + l.Reason
 }
 
 // copyProgress describes the state of a copied directory. Without an account, it calls no file delivered.

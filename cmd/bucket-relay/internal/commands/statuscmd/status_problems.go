@@ -18,6 +18,9 @@ func (r statusReport) printProblems(out lines) {
 		if label == spool.SeverityAdvice || slices.Contains(r.Warnings, p.Sentence()) { // the released label
 			label = spool.SeverityWarning
 		}
+		if p.Summary() == r.Reason { // the line "ready" has the reason
+			p.Reason = "the node is not ready"
+		}
 		out.add(string(label), remedies.Sentence(p))
 	}
 	out.add("", rest)
