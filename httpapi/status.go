@@ -88,6 +88,9 @@ type Loading struct {
 	NeedsRestart []string `json:"needs_restart,omitempty"`
 }
 
+// CauseRestart is the cause in the detail of the problem that describes [Loading.NeedsRestart].
+const CauseRestart = "restart"
+
 // Reloaded is the response to POST /v1/reload. It lists the changed settings by their names in the
 // configuration file. An invalid configuration changes nothing and returns a [Problem] that lists
 // the errors.

@@ -48,7 +48,7 @@ func TestStatusDoesNotRepeatItsOwnLines(t *testing.T) {
 	got := newFakeNode(t, map[string][]string{
 		"GET /v1/status": {`{"reason":"no table","status":"waiting","why":"no table","needs_restart":["gossip"],
 			"pauses":[{"kind":"outbox","name":"lab"}],"expectations":[{"name":"sales","state":"missing","reason":"no file"}]}`},
-		"GET /v1/problems": {`{"problems":[{"kind":"node","reason":"no table","remedy":"check the link"},{"kind":"node","reason":"changed: gossip"},
+		"GET /v1/problems": {`{"problems":[{"kind":"node","reason":"no table","remedy":"check the link"},{"kind":"node","reason":"changed: gossip","detail":{"cause":"restart"}},
 			{"kind":"outbox","name":"lab","reason_code":"paused"},{"kind":"expect","name":"sales","reason":"no file"}]}`},
 	}).runAt(t, "status")
 	for _, text := range []string{"no table", "check the link", "gossip", "lab", "no file"} {
@@ -61,9 +61,9 @@ func TestStatusDoesNotRepeatItsOwnLines(t *testing.T) {
 func TestLostMemberIsDownAndHasOneRemedy(t *testing.T) {
 	const (
 		problems = `"problems":[
-			{"severity":"warning","kind":"member","status":"waiting","reason_code":"absent","reason":"member n2 is down since noon","remedy":"start n2"},
+			{"severity":"warning","kind":"member","name":"n2","status":"waiting","reason_code":"absent","reason":"member n2 is down since noon","remedy":"start n2"},
 			{"severity":"warning","kind":"network","status":"waiting","reason":"no spare voter","remedy":"start n2"},
-			{"severity":"notice","kind":"queue","status":"waiting","reason":"refused","remedy":"move the files; to restore the collector, start n2"}]`
+			{"severity":"notice","kind":"queue","status":"waiting","reason":"refused","remedy":"move the files"}]`
 		warnings = `"warnings":["member n2 is down since noon; start n2","no spare voter; start n2"]`
 	)
 	for _, state := range []string{"failed", "left"} {

@@ -2,7 +2,6 @@ package view
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -41,20 +40,11 @@ func ProblemLines(problems []httpapi.ListedProblem, text func(httpapi.ListedProb
 // Remedies are the remedies that a command has printed. One cause, such as a lost member, can have several problems.
 type Remedies []string
 
-// Sentence returns the summary of a problem, and the part of its remedy that has not been printed.
+// Sentence returns the summary of a problem, and its remedy unless that has been printed.
 func (r *Remedies) Sentence(p httpapi.ListedProblem) string {
-	remedy := p.Remedy
-	if remedy == "" {
-		return p.Summary()
-	}
-	if slices.ContainsFunc(*r, func(printed string) bool { return printed == remedy || strings.HasSuffix(printed, ", "+remedy) }) {
+	if p.Remedy != "" && slices.Contains(*r, p.Remedy) {
 		return p.Summary() + " (remedy above)"
 	}
-	for _, printed := range *r {
-		if own, endsAlike := strings.CutSuffix(remedy, ", "+printed); endsAlike {
-			p.Remedy = own + ", see above"
-		}
-	}
-	*r = append(*r, remedy)
+	*r = append(*r, p.Remedy)
 	return p.Sentence()
 }

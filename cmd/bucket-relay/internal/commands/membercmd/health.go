@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // NewHealth returns the command health.
@@ -77,7 +78,7 @@ func printHealth(w io.Writer, h httpapi.Health) {
 
 // noteText returns the column NOTE. It does not repeat a problem that is listed below the table.
 func noteText(n httpapi.NodeHealth, problems []httpapi.ListedProblem) string {
-	isListed := slices.ContainsFunc(problems, func(p httpapi.ListedProblem) bool { return strings.Contains(p.Reason, n.Reason) })
+	isListed := slices.ContainsFunc(problems, func(p httpapi.ListedProblem) bool { return p.Code == spool.CodeAbsent && p.Name == n.Name })
 	if isDown(n) && isListed {
 		return stateDown
 	}

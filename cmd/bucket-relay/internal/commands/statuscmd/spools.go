@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -264,14 +263,11 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 
 // leftOutText describes the entries that are left out for one reason.
 func leftOutText(l httpapi.LeftOut) string {
-	text := console.Count(l.Entries, "entry", "entries")
+	text := console.Count(l.Entries, "entry", "entries") + ": " + l.Reason
 	if l.Sample != "" {
-		text += ", such as " + l.Sample
+		text += " (example: " + l.Sample + ")"
 	}
-	if l.Sample != "" && strings.HasPrefix(l.Reason, "is ") {
-		return text + ", which " + l.Reason
-	}
-	return text + ": " + l.Reason
+	return text
 }
 
 // copyProgress describes the state of a copied directory. Without an account, it calls no file delivered.

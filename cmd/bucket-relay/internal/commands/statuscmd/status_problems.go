@@ -2,7 +2,6 @@ package statuscmd
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -65,7 +64,7 @@ func (r statusReport) hasOwnLine(p httpapi.ListedProblem) bool {
 	case p.Code == spool.CodePaused:
 		return len(r.Pauses) > 0
 	}
-	return len(r.NeedsRestart) > 0 && strings.HasSuffix(p.Reason, ": "+strings.Join(r.NeedsRestart, ", "))
+	return p.Detail != nil && p.Detail.Cause == httpapi.CauseRestart
 }
 
 // isListed reports whether the node's list describes an expectation.
