@@ -125,7 +125,7 @@ func (n *Node) connectReporting() {
 		NodeNames: n.network.Names().PresentNodes, KnownNames: n.network.Names().RecordedNodes, SenderAddress: n.inboxes.SenderAddress,
 	})
 	n.overview = query.New(query.Config{
-		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, MarkLate: n.expected.MarkLate,
+		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, SourceOf: n.outboxes.SourceOf, MarkLate: n.expected.MarkLate,
 		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity, Viewer: n.viewer(),
 		FailedCommand: n.inboxes.FailedCommand,
 	})

@@ -138,11 +138,7 @@ func (p Pattern) Matches(name string) bool {
 // The pattern *.TMP does so for a.TMP and .tmp, but a.* does not.
 func (p Pattern) MatchesWithEnding(name, ending string) bool {
 	for glob := range strings.SplitSeq(p.globs, "\x00") {
-		subject := name
-		if !strings.Contains(glob, "/") {
-			subject = path.Base(name)
-		}
-		matched, _ := path.Match(glob, subject) // ParsePattern has checked the syntax
+		matched := matchesGlob(glob, name)
 		if at := len(glob) - len(ending); matched && at >= 0 && strings.EqualFold(glob[at:], ending) {
 			return true
 		}

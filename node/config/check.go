@@ -56,6 +56,7 @@ func (c Config) FindWarnings() Problems {
 	c.certificateWarnings(ps)
 	c.webhookWarnings(ps)
 	c.ruleWarnings(ps)
+	c.patternWarnings(ps)
 	c.sendWindowWarnings(ps)
 	c.expectWarnings(ps)
 	*ps = append(*ps, c.source.warnings...)

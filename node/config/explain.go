@@ -83,6 +83,9 @@ func skipReason(u Uploader, name string) string {
 	if err := checkName(u, name); err != nil {
 		return err.Error()
 	}
+	if !u.Exclusions().Match.Selects(name, "") {
+		return intake.Unmatched.Text
+	}
 	if u.Filter != nil && !u.Filter.MatchString(name) {
 		return fmt.Sprintf("the filter '%s' does not match the name", u.Filter)
 	}

@@ -68,6 +68,7 @@ func (o Options) After(subject string) string {
 }
 
 // SplitOptions splits a text at its commas. A value in quotes, as in NAME="a,b", keeps its commas and loses the quotes.
+// A shell pattern keeps the commas between its braces.
 func SplitOptions(text string) (words []string, _ error) {
 	for text += ","; text != ""; {
 		word, rest, _ := strings.Cut(text, ",")
@@ -77,10 +78,30 @@ func SplitOptions(text string) (words []string, _ error) {
 				return nil, fmt.Errorf("the value of %s lacks its closing quote", quote(name))
 			}
 			word, rest = name+"="+quoted, after
+		} else if isPatternSetting(optionName(name)) {
+			end := patternEnd(text)
+			word, rest = text[:end], text[end+1:]
 		}
 		words, text = append(words, word), rest
 	}
 	return words, nil
+}
+
+// patternEnd returns the position of the first comma outside braces. If a brace is not closed, it returns the position
+// of the first comma.
+func patternEnd(text string) int {
+	depth := 0
+	for i, c := range text {
+		switch {
+		case c == '{':
+			depth++
+		case c == '}' && depth > 0:
+			depth--
+		case c == ',' && depth == 0:
+			return i
+		}
+	}
+	return strings.IndexByte(text, ',')
 }
 
 // optionName normalizes a name, which may have any case, and - in place of _.
@@ -122,6 +143,8 @@ func commaHint(previous string) string {
 		return ""
 	case optionName(name) == "from":
 		return "\nFor several senders, " + repeatFrom
+	case isPatternSetting(optionName(name)):
+		return "\nPut several patterns in braces, as in '" + optionName(name) + "={*.csv,*.txt}'"
 	}
 	return "\nPut a value that has a comma in quotes, as in 'NAME=\"a,b\"'"
 }
@@ -216,6 +239,7 @@ func (s Schema) unknown(word string) error {
 // OptionWarnings returns the part of [Config.FindWarnings] that the options of a command line can cause.
 func (c Config) OptionWarnings() (ps Problems) {
 	c.ruleWarnings(&ps)
+	c.patternWarnings(&ps)
 	c.sendWindowWarnings(&ps)
 	c.expectWarnings(&ps)
 	return ps
@@ -248,6 +272,8 @@ func (s Schema) IsUnlikePath(word string) bool {
 	isQuoted := strings.IndexAny(value, `"'`) == 0
 	switch {
 	case field != nil && isQuoted, isPattern && strings.ContainsAny(value, `^$*?|([\`):
+		return true
+	case isList && isPatternSetting(name): // as in exclude=cache/
 		return true
 	case strings.HasSuffix(value, "/"):
 		return false

@@ -135,6 +135,15 @@ func (s Schema) decode(o Options) (c Config, _ error) {
 	return c, r.problems.first()
 }
 
+// Uploader returns an outbox that has only the given options. It omits malformed values, which [Schema.Check] reports.
+func (o Options) Uploader() Uploader {
+	c, _ := OutboxSchema().decode(o)
+	if len(c.Uploaders) == 0 {
+		return defaultUploader()
+	}
+	return c.Uploaders[0]
+}
+
 // Check rejects unknown options and malformed values.
 func (s Schema) Check(o Options) error {
 	_, err := s.decode(o)

@@ -11,18 +11,11 @@ import (
 
 // sendWindow reads one window or a list of windows.
 func (f fileReader) sendWindow(to *[]string) decodeFunc {
-	add := func(n ast.Node, path string) {
+	return f.oneOrList(func(n ast.Node, path string) {
 		if text, ok := f.str(n, path); ok {
 			*to = append(*to, text)
 		}
-	}
-	return func(n ast.Node, path string) {
-		if _, isList := n.(*ast.SequenceNode); isList {
-			f.list(n, path, add)
-		} else {
-			add(n, path)
-		}
-	}
+	})
 }
 
 func (u Uploader) checkSendWindow(k checker) {

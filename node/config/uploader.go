@@ -45,6 +45,10 @@ type Uploader struct {
 	// MaxConn is the maximum number of requests in flight to one collector, 1–1000. The default is
 	// 30. The uploader adapts the actual number within this limit.
 	MaxConn int `setting:"max_conn"`
+	// Match has shell patterns for the files to send. The default, none, selects all files.
+	Match []string `setting:"match"`
+	// Exclude has shell patterns for the files and directories to leave out. It overrides Match.
+	Exclude []string `setting:"exclude"`
 	// Filter selects the names to send, and nil selects all. Other files stay in the outbox. A
 	// reload may replace it.
 	Filter *regexp.Regexp `setting:"filter"`
@@ -101,7 +105,10 @@ const minRate = 1000
 
 // Exclusions returns the settings that leave entries out.
 func (u Uploader) Exclusions() intake.Exclusions {
-	return intake.Exclusions{Ignore: u.Ignore, Final: u.FinalNames}
+	return intake.Exclusions{
+		Match: parsePatterns(u.Match), Exclude: parsePatterns(u.Exclude), HasDoneFiles: u.Ready == string(intake.DoneFile),
+		Ignore: u.Ignore, Final: u.FinalNames,
+	}
 }
 
 // SettleUnseen returns how long a file must be unchanged when the node cannot see its writers. That
@@ -147,8 +154,10 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"cron_time", f.text(&u.CronTime)},
 			field{"watch", f.boolean(&u.Watch)},
 			field{"max_conn", f.integer(&u.MaxConn)},
-			field{"filter", f.regexp(&u.Filter)},
-			field{"ignore", f.regexp(&u.Ignore)},
+			field{"match", f.patterns(&u.Match, "match")},
+			field{"exclude", f.patterns(&u.Exclude, "exclude")},
+			field{"filter", f.selectingRegexp(&u.Filter)},
+			field{"ignore", f.selectingRegexp(&u.Ignore)},
 			field{"final_names", f.regexp(&u.FinalNames)},
 			field{"nexthop", f.nexthop(&u.Nexthop)},
 			field{"after", f.after(&u)},
@@ -191,6 +200,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 		k.problem("cron_time", `use six fields (second, minute, hour, day, month, weekday) and an optional time zone, such as "*/10 * * * * *"`, "cron_time %s: %v", quote(u.CronTime), err)
 	}
 	u.checkSendWindow(k)
+	u.checkMatch(k)
 	if u.Ignore != nil && u.Ignore.String() == "" {
 		k.problem("ignore", "set a pattern or remove the setting", "ignore is empty, which matches every file")
 	}

@@ -291,6 +291,17 @@ func (r *reader) list(n ast.Node, path string, each decodeFunc) bool {
 	return true
 }
 
+// oneOrList reads a list, or a single item in its place.
+func (r *reader) oneOrList(each decodeFunc) decodeFunc {
+	return func(n ast.Node, path string) {
+		if _, isList := n.(*ast.SequenceNode); isList {
+			r.list(n, path, each)
+		} else {
+			each(n, path)
+		}
+	}
+}
+
 // join appends the name of a setting to a path.
 func join(path, key string) string {
 	if path == "" {

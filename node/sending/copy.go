@@ -2,15 +2,12 @@ package sending
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
-	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
@@ -18,7 +15,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -102,29 +98,4 @@ func (r *role) resendCopied(ctx context.Context, req httpapi.Resend, pattern spo
 		tally.Queued += tally.Files - before
 	}
 	return err
-}
-
-// maxLocated bounds the files of a copied directory in one trace.
-const maxLocated = 1000
-
-// locateCopied adds a step for each file of a copied directory that is not queued yet.
-func (r *role) locateCopied(ctx context.Context, search *trace.Search, steps unclaimedSteps) error {
-	if r.copying == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, diskguard.ReloadWait)
-	defer cancel()
-	found, err := r.copying.Waiting(ctx, func(name string) bool { return search.Wanted.Matches(spool.ID{}, name) }, maxLocated)
-	for _, name := range slices.Sorted(maps.Keys(found)) {
-		step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, Name: name, Spool: r.name}
-		step.SetCondition(steps.describe(map[intake.Reason]intake.Count{found[name]: {N: 1, Sample: name}})[0].Condition)
-		search.Add(step)
-		if err := search.CheckLimit(); err != nil {
-			return err
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("search the backlog of %s: %w", r.cfg.Copy, err)
-	}
-	return nil
 }

@@ -106,7 +106,7 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 	}
 	if st.Restless.N > 0 {
 		warn("restless", fmt.Sprintf("files are not copied, because they have been open or changing for %.0f minutes", copydir.RestlessTime.Minutes()),
-			message.Of("they are sent when they are finished; for a log or a database, match the file with `ignore`, and let its program write rotated files or dumps"), st.Restless)
+			message.Of("they are sent when they are finished; for a log or a database, match the file with `exclude`, and let its program write rotated files or dumps"), st.Restless)
 	}
 	if st.Missed.N > 0 {
 		warn("missed", "files were deleted or renamed before they could be copied",

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
@@ -45,10 +46,17 @@ type outboxSettings struct {
 	Ignore         string `json:"ignore,omitempty"`
 	Filter         string `json:"filter,omitempty"`
 	FinalNames     string `json:"final_names,omitempty"`
+	// Match and Exclude have one pattern on each line, because a record must be comparable.
+	Match        string `json:"match,omitempty"`
+	Exclude      string `json:"exclude,omitempty"`
+	HasDoneFiles bool   `json:"done_files,omitempty"`
 }
 
 func settingsOf(c config.Uploader) outboxSettings {
 	s := outboxSettings{Name: c.Name, Copy: c.Copy, Subdirectories: c.Subdirectories}
+	s.Match = strings.Join(c.Match, "\n")
+	s.Exclude = strings.Join(c.Exclude, "\n")
+	s.HasDoneFiles = c.Ready == string(intake.DoneFile)
 	if c.Ignore != nil {
 		s.Ignore = c.Ignore.String()
 	}
@@ -69,7 +77,10 @@ func (s outboxSettings) selection() outbox.Selection {
 		pattern, _ := regexp.Compile(source) // after a damage to the record, more files are counted
 		return pattern
 	}
-	excluded := intake.Exclusions{Ignore: compile(s.Ignore), Final: compile(s.FinalNames)}
+	excluded := config.Uploader{
+		Match: strings.Split(s.Match, "\n"), Exclude: strings.Split(s.Exclude, "\n"), Ignore: compile(s.Ignore), FinalNames: compile(s.FinalNames),
+	}.Exclusions()
+	excluded.HasDoneFiles = s.HasDoneFiles
 	return outbox.Selection{Subdirectories: s.Subdirectories, Exclusions: excluded, Filter: compile(s.Filter)}
 }
 

@@ -68,3 +68,13 @@ func TestReleasedStateFilesSurviveAnUpgradeAndADowngrade(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordKeepsThePatternsOfAClosedOutbox(t *testing.T) {
+	t.Parallel()
+	sent := settingsOf(config.Uploader{Match: []string{"*.a", "*.b"}, Exclude: []string{"old/"}, Ready: "done-file"}).selection()
+	for name, want := range map[string]bool{"1.a": false, "1.b.done": false, "1.c": true, "old/1.a": true} {
+		if sent.Excludes(name, false) != want || (outboxSettings{}).selection().Excludes(name, false) {
+			t.Errorf("%s: want excluded = %t, and false without patterns", name, want)
+		}
+	}
+}

@@ -34,6 +34,7 @@ type role struct {
 	monitor    *disk.Monitor
 	speed      speedometer
 	check      diskguard.Task
+	probe      diskguard.Task                  // examines the paths of a trace
 	hostErr    error                           // the result of checkHost; valid after responds has returned true
 	moved      time.Time                       // when its directory was replaced; zero unless that happened while it was open
 	former     bool                            // it drains a former directory, and follows that directory when it moves

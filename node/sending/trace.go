@@ -4,52 +4,53 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"path"
+	"path/filepath"
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history/trace"
+	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // Locate implements trace.Locator. It searches every outbox, its queues and its dead letters, and asks its fetchers.
 func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 	var errs []error
 	for _, r := range o.dirs.roles() {
-		names, err := search.NamesIn(ctx, r.path(), r.cfg.Subdirectories)
-		for _, name := range names {
-			r.locateUnclaimed(search, name, o.ownToken(r), o.unclaimedSteps(r, o.node.Network.Loopback().Table()))
+		err := o.locateEntries(ctx, r, search)
+		if errors.Is(err, diskguard.ErrStalled) && r.copying == nil { // the queues are on the same disk
+			errs = append(errs, err)
+			continue
 		}
 		errs = append(errs, err, r.locateQueued(ctx, search, o.explainer(r)), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
 			return search.CheckLimit()
-		}), r.locateFetchDead(ctx, search), r.locateFetched(ctx, search), r.locateCopied(ctx, search, o.unclaimedSteps(r, o.node.Network.Loopback().Table())))
+		}), r.locateFetchDead(ctx, search), r.locateFetched(ctx, search))
 	}
 	return errors.Join(errs...)
 }
 
-// locateUnclaimed adds a step that explains why a file in the outbox is not claimed.
-func (r *role) locateUnclaimed(search *trace.Search, name string, token ownToken, steps unclaimedSteps) {
-	why, since := r.outbox.WaitReason(name)
-	if why.Text == "" && !trace.FileExists(r.path(), name) {
-		return
-	}
-	for dir := path.Dir(name); why.Text == "" && dir != "."; dir = path.Dir(dir) { // the node may not enter the directory
-		if why, since = r.outbox.WaitReason(dir); why.Text != "" {
-			why.Text = "is in " + dir + ", which " + why.Text
+// SourceOf resolves an absolute path in the innermost outbox or copied directory that contains it. It reads no disk.
+func (o *Outboxes) SourceOf(path string) (source trace.Source, ok bool) {
+	for _, c := range o.dirs.configuration() {
+		name, err := filepath.Rel(c.Dir(), filepath.FromSlash(path)) // fails for a relative path
+		if err != nil || name == "." || !filepath.IsLocal(name) {
+			continue
+		}
+		if !ok || len(name) < len(source.Name) {
+			source = trace.Source{Node: o.node.NodeName, Outbox: c.Name, Name: filepath.ToSlash(name)}
+			ok = true
 		}
 	}
-	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "the node has not scanned it yet"}
-	if why.Text != "" {
-		file := steps.describe(map[intake.Reason]intake.Count{why: {N: 1, Oldest: since, Sample: name}})
-		token.explainUnclaimed(file)
-		step.SetCondition(file[0].Condition)
+	for _, r := range o.dirs.roles() {
+		if r.cfg.Name == source.Outbox {
+			source.IDs = append(source.IDs, r.outbox.SpoolID())
+		}
 	}
-	search.Add(step)
+	return source, ok
 }
 
 // explainer returns a function that completes the condition of a file in a queue of r. A file that waits for the same

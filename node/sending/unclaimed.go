@@ -62,7 +62,7 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 		return restoredRemedy(why.Code, s.name)
 	case why.Code == intake.CodeDirectory && s.cluster != "":
 		add := message.Run("add").With("--send", s.flagValue()).With("--subdirectories")
-		return message.Format("to send the files in these directories, run %s; otherwise match the directories with `ignore`, or move them elsewhere", add)
+		return message.Format("to send the files in these directories, run %s; otherwise match the directories with `exclude`, or move them elsewhere", add)
 	case why.Code == intake.CodeUnclaimable && why.Rejected:
 		return message.Format("%s; %s gives the permission; %s", why.Remedy, message.Grant(userdb.OwnName(), s.path), lastingAccess())
 	case why.Code == intake.CodeDenied:
@@ -84,25 +84,23 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 
 // copiedRemedy replaces the remedies that would change a copied directory. It returns nil for all others.
 func (s unclaimedSteps) copiedRemedy(why intake.Reason) message.Text {
-	const ignore = "to leave them out, match them with `ignore`"
+	const exclude = "to leave them out, match them with `exclude`"
 	if !s.isCopied {
 		return nil
 	}
 	switch why.Code {
 	case intake.CodeDirectory:
 		if s.cluster == "" {
-			return message.Of("enable `subdirectories` to send the files in these directories; " + ignore)
+			return message.Of("enable `subdirectories` to send the files in these directories; " + exclude)
 		}
 		add := message.Run("add").With("--copy", s.flagValue()).With("--subdirectories")
-		return message.Format("to send the files in these directories, run %s; %s", add, ignore)
+		return message.Format("to send the files in these directories, run %s; %s", add, exclude)
 	case intake.CodeDenied:
-		return message.Format("%s; to leave the files out, match them with `ignore`", readAccessRemedy())
+		return message.Format("%s; to leave the files out, match them with `exclude`", readAccessRemedy())
 	case intake.CodeNameEncoding:
-		return message.Of("to send the files, set the character set of their writer or mount to UTF-8; " + ignore + `, where \x{FFFD} matches an invalid byte`)
-	case intake.CodeNotRegular, intake.CodeInvalidName:
-		return message.Of("these entries cannot be copied; " + ignore)
-	case intake.NotRenamed.Code, intake.DirNotRenamed.Code:
-		return message.Of("to send the files, allow the names with final_names; " + ignore)
+		return message.Of("to send the files, set the character set of their writer or mount to UTF-8; " + exclude + ", where ? matches an invalid byte")
+	case intake.CodeNotRegular, intake.CodeInvalidName: // a .done file may be a link
+		return message.Of("these entries cannot be copied; " + exclude)
 	}
 	return nil
 }

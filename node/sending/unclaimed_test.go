@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -55,16 +56,15 @@ func TestNoRemedyChangesACopiedDirectory(t *testing.T) {
 	for _, cluster := range []fsm.ClusterName{"", "c"} {
 		for _, code := range []intake.Code{
 			intake.CodeDirectory, intake.CodeDenied, intake.CodeNameEncoding, intake.CodeNotRegular, intake.CodeInvalidName,
-			intake.NotRenamed.Code, intake.DirNotRenamed.Code,
 		} {
 			steps := unclaimedSteps{path: "/data", isCopied: true, cluster: cluster}
 			got := steps.describe(map[intake.Reason]intake.Count{{Code: code, Remedy: "move them"}: {N: 1}})[0].Condition.Remedy
-			if changes.MatchString(got) || !strings.Contains(got, "`ignore`") {
+			if changes.MatchString(got) || !strings.Contains(got, "`exclude`") {
 				t.Errorf("%s: got %q", code, got)
 			}
 		}
 	}
-	if !(intake.Exclusions{Ignore: regexp.MustCompile(`\x{FFFD}`)}).Excludes("caf\xe9", false) {
+	if !(config.Uploader{Exclude: []string{"caf?"}}).Exclusions().Excludes("caf\xe9", false) {
 		t.Error("the suggested pattern does not match an invalid name")
 	}
 }

@@ -23,7 +23,7 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 			d.records.markKey(sumOf(f.Name), 0, isCurrent)
 			return intake.File{Reason: reasonUnmounted, Final: true}
 		}
-		routed := c.routes.route(f)
+		routed := c.routes.Route(f)
 		isUnrouted := len(routed.To) == 0 && routed.Reason.Kind != intake.Intended
 		d.isEmpty, d.awaitsRoute = false, d.awaitsRoute || isUnrouted
 		if routed.Reason.Kind == intake.Intended {
@@ -134,7 +134,7 @@ func (c *Copier) postpone(name string, since time.Time, err error) bool {
 		c.dir.finder.Leave(name, unreadable.reason(), since)
 	case errors.Is(err, errNoSpace):
 		c.dir.finder.Leave(name, intake.Reason{
-			Code: intake.CodeNoSpace, Text: errNoSpace.Error(), Remedy: "free space on the disk of " + c.cfg.Outbox.Dir() + ", or match the files with `ignore`",
+			Code: intake.CodeNoSpace, Text: errNoSpace.Error(), Remedy: "free space on the disk of " + c.cfg.Outbox.Dir() + ", or match the files with `exclude`",
 		}, since)
 	case errors.Is(err, remote.ErrChanged):
 		if c.torn[name].IsZero() && len(c.torn) < maxTorn {

@@ -34,7 +34,7 @@ type Existing struct {
 // Survey returns the number and the total size of the files that would be sent.
 func Survey(ctx context.Context, in Existing) (files int, bytes int64, err error) {
 	err = in.each(ctx, func(v remote.Version) error {
-		if in.Filter == nil || in.Filter.MatchString(v.Name) {
+		if in.sends(v.Name) {
 			files, bytes = files+1, bytes+v.Size
 		}
 		return nil
@@ -54,7 +54,8 @@ func writeLine(w io.Writer, t *transaction) error {
 }
 
 // SkipExisting writes a log in which the present files are skipped. The caller stores it at LogPath, unless a log exists.
-// The log includes the files that Filter excludes, so a wider filter does not send them later.
+// The log includes the files that Filter, Match and Exclude leave out, so other patterns do not send them later.
+// It lacks the content of excluded directories, which are never read.
 func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 	t := transaction{Format: logFormat, Head: 1, Feeds: []*feed{{feedID: feedID{Lane: laneSkipped}}}}
 	flush := func() error {
@@ -77,6 +78,13 @@ func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 	return flush()
 }
 
+// sends reports whether the patterns select a file.
+func (in Existing) sends(name string) bool {
+	passesFilter := in.Filter == nil || in.Filter.MatchString(name)
+	return passesFilter && !in.Excludes(name, false)
+}
+
+// each also visits the files for which sends is false.
 func (in Existing) each(ctx context.Context, visit func(remote.Version) error) error {
 	dir, err := disk.Open(in.Dir)
 	if err != nil {
@@ -92,7 +100,8 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 			}
 			isSendable := e.Kind == remote.Regular && spool.CheckPath(e.Name) == nil
 			isTooNew := !in.Before.IsZero() && !e.ModTime.Before(in.Before.Truncate(time.Second))
-			isLeftOut := in.isUnfinished(e.Name) || in.Excludes(e.Name, false)
+			why := in.ReasonFor(e.Name, false)
+			isLeftOut := in.isUnfinished(e.Name) || why == intake.Ignored || why == intake.SystemEntry
 			if isSendable && !isTooNew && !isLeftOut {
 				if err := visit(e.Version); err != nil {
 					return err

@@ -33,7 +33,7 @@ func Repeats(ctx context.Context, in Existing, log []byte, saved time.Time) (nam
 		r := l.records.get(sumOf(v.Name))
 		isDelivered := r != nil && r.owed.isEmpty() && !unsettled[v.Name]
 		isDue := !isDelivered || r.looksChanged(v, saved)
-		if isDue && (in.Filter == nil || in.Filter.MatchString(v.Name)) {
+		if isDue && in.sends(v.Name) {
 			names = append(names, v.Name)
 		}
 		return nil

@@ -24,8 +24,8 @@ type Routes struct {
 	Granted map[Grant][]string
 }
 
-// route is Admit for a file that may be a working file.
-func (r *Routes) route(f intake.File) intake.File {
+// Route is Admit for a file that may be a working file.
+func (r *Routes) Route(f intake.File) intake.File {
 	if isAllowed := r.Final != nil && r.Final.MatchString(f.Name); isScratch(f.Name) && !isAllowed {
 		return intake.File{Reason: reasonScratch, Final: true} // no rename is expected
 	}
@@ -35,7 +35,7 @@ func (r *Routes) route(f intake.File) intake.File {
 // poolsOf returns the pools of the clusters that the rules choose for a recorded file. While one of them has no inbox,
 // the earlier choice stands.
 func (r *Routes) poolsOf(e entry, size int64) []string {
-	routed := r.route(intake.File{Name: e.Name, Stat: disk.Stat{Size: size}})
+	routed := r.Route(intake.File{Name: e.Name, Stat: disk.Stat{Size: size}})
 	if routed.Reason.Cluster != "" {
 		return e.To
 	}

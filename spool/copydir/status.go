@@ -165,3 +165,15 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 	}
 	return found, err
 }
+
+// IsRecorded reports whether the present version of a file has a record. It never waits for a disk.
+func (c *Copier) IsRecorded(name string) bool {
+	records := c.currentView().records
+	if records == nil {
+		return false
+	}
+	records.mu.Lock()
+	defer records.mu.Unlock()
+	r := records.get(sumOf(name))
+	return r != nil && r.is(isCurrent)
+}

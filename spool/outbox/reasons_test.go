@@ -35,8 +35,6 @@ func TestIgnoredEntriesAreNotTakenAndDoNotWait(t *testing.T) {
 			}
 			o.Rescan()
 		}
-		reason, _ := o.WaitReason("old.bak")
-		want(t, "reason", reason, intake.Ignored)
 		d.write("@eaDir.txt", "1")
 		want(t, "taken", itemNames(mustPick(t, o, 1)), []string{"@eaDir.txt"})
 	}

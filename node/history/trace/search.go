@@ -3,14 +3,13 @@ package trace
 import (
 	"cmp"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -202,13 +201,18 @@ func SortSteps(steps []httpapi.Step) {
 	})
 }
 
-// FileExists reports whether name is a valid name and a regular file in dir.
+// FileExists reports whether name is a valid name and a regular file in dir. It follows no symbolic link below dir.
 func FileExists(dir, name string) bool {
 	if spool.CheckPath(name) != nil {
 		return false
 	}
-	info, err := os.Lstat(filepath.Join(dir, name))
-	return err == nil && info.Mode().IsRegular()
+	top, err := disk.Open(dir)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = top.Close() }() // it was only read
+	st, err := disk.NewTree(top).Stat(name)
+	return err == nil && st.Mode.IsRegular()
 }
 
 // Time converts a time for a step: to UTC, or to nil if it is zero.

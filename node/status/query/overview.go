@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -41,8 +42,10 @@ type Config struct {
 	Network      Network
 	Reporter     Reporter
 	Tracer       Tracer
-	Activity     func() httpapi.Activity // returns this node's traffic in the last hour
-	Viewer       display.Viewer
+	// SourceOf resolves an absolute path in one of the directories that this node sends. It may be nil.
+	SourceOf func(path string) (trace.Source, bool)
+	Activity func() httpapi.Activity // returns this node's traffic in the last hour
+	Viewer   display.Viewer
 	// FailedCommand describes the command of an inbox. The Reporter omits it, because any client may see its reports.
 	FailedCommand func(inbox string) httpapi.FailedCommand
 	// MarkLate sets the field Late of the sites whose expected file is overdue. It may be nil.

@@ -17,6 +17,22 @@ import (
 // query. No member records a file that goes from site to site, so only
 // q.Site leads to such a file.
 func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
+	if o.cfg.SourceOf == nil {
+		return o.traceName(ctx, q)
+	}
+	source, isOwnPath := o.cfg.SourceOf(q.Name)
+	if isOwnPath {
+		q.Name = source.Name
+	}
+	found, err := o.traceName(ctx, q)
+	if isOwnPath && q.Site == "" { // the site may have a directory with the same path
+		source.Narrow(&found)
+	}
+	return found, err
+}
+
+// traceName is Trace after this node has resolved its own paths. Other nodes resolve theirs.
+func (o *Overview) traceName(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
 	site, found := findSite(o.cfg.Network.Sites(), q.Site)
 	switch {
 	case q.Local:

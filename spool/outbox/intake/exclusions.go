@@ -5,11 +5,19 @@ import (
 	"path"
 	"regexp"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Exclusions selects the entries that are left out because of their paths. A nil pattern matches nothing. The path of a
-// directory is matched both with and without a trailing slash.
+// Exclusions selects the entries that are left out because of their paths. A nil regular expression matches nothing.
+// The path of a directory is matched both with and without a trailing slash.
 type Exclusions struct {
+	// Match selects the files that are sent, or all files if it is empty. It does not apply to directories.
+	Match spool.Patterns
+	// Exclude matches files and directories that are left out.
+	Exclude spool.Patterns
+	// HasDoneFiles makes Match and Exclude treat a .done file like the file that it declares complete.
+	HasDoneFiles bool
 	// Ignore matches entries that are left out.
 	Ignore *regexp.Regexp
 	// Final matches system entries that are sent nevertheless.
@@ -37,6 +45,14 @@ func (x Exclusions) ReasonFor(name string, isDir bool) Reason {
 	return Reason{}
 }
 
+// pathReason is like ReasonFor, and includes hidden entries.
+func (x Exclusions) pathReason(name string, isDir bool) Reason {
+	if isHidden(name) {
+		return Hidden
+	}
+	return x.ReasonFor(name, isDir)
+}
+
 // checkLast is ReasonFor without the parents. The path of a directory ends with a slash.
 func (x Exclusions) checkLast(entry string) Reason {
 	name, isDir := strings.CutSuffix(entry, "/")
@@ -53,8 +69,49 @@ func (x Exclusions) checkLast(entry string) Reason {
 		return SystemEntry
 	case isSystemEntry(base) && !matches(x.Final):
 		return SystemEntry
+	case !isDir:
+		return x.checkPatterns(name)
+	case x.Exclude.MatchesDir(name):
+		return Excluded
 	}
 	return Reason{}
+}
+
+// checkPatterns applies Match and Exclude to a file. An unfinished file passes Match if it may get a matching name, so
+// that a flush waits for it.
+func (x Exclusions) checkPatterns(name string) Reason {
+	if len(x.Match)+len(x.Exclude) == 0 {
+		return Reason{}
+	}
+	ending := ""
+	if x.HasDoneFiles {
+		name = strings.TrimSuffix(name, DoneSuffix)
+	} else if x.Final == nil || !x.Final.MatchString(name) {
+		ending = spool.IncompleteSuffix(name)
+	}
+	switch {
+	case x.Exclude.Matches(name, ending):
+		return Excluded
+	case !isHidden(name) && !x.Match.Selects(name, ending):
+		return Unmatched
+	}
+	return Reason{}
+}
+
+// admitMatching gives a file recipients only if its present name matches. A file that is renamed to a temporary name
+// passes checkPatterns and counts as complete, so it would otherwise be sent.
+func (x Exclusions) admitMatching(admit func(File) File) func(File) File {
+	if len(x.Match) == 0 {
+		return admit
+	}
+	return func(file File) File {
+		routed := admit(file)
+		if !x.Match.Matches(file.Name, "") {
+			routed.To = nil
+			routed.Reason = Unmatched
+		}
+		return routed
+	}
 }
 
 // isSystemEntry reports whether a NAS, a desktop or an office program creates an entry for its own use. The list is the

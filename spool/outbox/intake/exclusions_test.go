@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestSystemEntriesAreLeftOutUnlessFinalNamesAllowsThem(t *testing.T) {
@@ -47,5 +49,40 @@ func TestExcludedDirectoryCountsOnce(t *testing.T) {
 				t.Errorf("%+v: found %q; %+v", cfg, found, s)
 			}
 		}
+	}
+}
+
+func patterns(t *testing.T, text string) spool.Patterns {
+	t.Helper()
+	p, err := spool.ParsePattern(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return spool.Patterns{p}
+}
+
+func TestMatchAndExclude(t *testing.T) {
+	x := Exclusions{Match: patterns(t, "{*.csv,cache}"), Exclude: patterns(t, "{~*,cache/,eu/old/,tmp*}")}
+	for name, want := range map[string]Reason{
+		"a.csv": {}, "d/a.csv": {}, "html.csv": {}, "cache": {}, "us/eu/old/a.csv": {},
+		"a.csv.part": {}, ".a.csv.X1b2": {}, // a flush waits for them
+		"a.txt": Unmatched, "a.txt.part": Unmatched, "a.csv.done": Unmatched,
+		"~a.csv": Excluded, "d/cache/a.csv": Excluded, "eu/old/a.csv": Excluded, "tmp1/a.csv": Excluded,
+	} {
+		if got := x.ReasonFor(name, false); got != want {
+			t.Errorf("%s: got %q, want %q", name, got.Text, want.Text)
+		}
+	}
+	x.HasDoneFiles = true
+	if x.Excludes("a.csv.done", false) || !x.Excludes("a.txt.done", false) {
+		t.Error("a .done file does not follow its file")
+	}
+}
+
+func TestFileThatIsRenamedToATemporaryNameMustMatch(t *testing.T) {
+	f, _ := newFinder(t, Config{Ready: Rename, Exclusions: Exclusions{Match: patterns(t, "*.csv")}}, "a.csv.part")
+	f.events.add("a.csv.part", true)
+	if found := find(t, f); len(found) > 0 {
+		t.Errorf("found %q", found)
 	}
 }

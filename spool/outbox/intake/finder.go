@@ -150,13 +150,8 @@ func (f *Finder) Stats() Stats { return f.records.stats(time.Now()) }
 
 // WaitReason returns the reason why a file is not taken, and the time
 // since which it applies. The reason is zero if the file was taken, has not been checked yet, or
-// exceeds Bounds.Reasons.
+// exceeds Bounds.Reasons. [Config.LeftOutReason] explains the entries that have no record.
 func (f *Finder) WaitReason(name string) (why Reason, since time.Time) {
-	if filepath.IsLocal(name) && f.cfg.Excludes(name, false) {
-		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
-			return f.cfg.ReasonFor(name, false), time.Time{}
-		}
-	}
 	why, since = f.records.lookup(name)
 	if front, cause := f.records.front(); why.Text == "" && front != "" && filepath.IsLocal(name) {
 		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
@@ -219,7 +214,7 @@ func (r *findState) done() bool {
 // from reading the directory and may be returned together with files. A file that cannot be taken
 // causes no error. It is counted in Stats with its reason.
 func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (ready []*File, more bool, err error) {
-	r := &findState{ctx: ctx, admit: admit, maxReady: max, checksLeft: f.cfg.Bounds.Checks, names: map[string]struct{}{}}
+	r := &findState{ctx: ctx, admit: f.cfg.admitMatching(admit), maxReady: max, checksLeft: f.cfg.Bounds.Checks, names: map[string]struct{}{}}
 	if f.watch != nil {
 		f.watch.drain()
 	}

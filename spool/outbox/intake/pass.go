@@ -143,6 +143,7 @@ func countedEntry(e disk.Entry) bool { return e.Type.IsRegular() && !isHidden(e.
 func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 	r.checksLeft--
 	if isLeftOut := f.leaveOut(e.Name, e.Type.IsDir()); isLeftOut {
+		f.keepRecord(e)
 		return
 	}
 	f.records.markSeen(e.Name)

@@ -82,6 +82,8 @@ var (
 	Scheduled        = Reason{Code: "scheduled", Text: "is waiting for the next scan at cron_time"}
 	Behind           = Reason{Code: "behind", Text: "is waiting behind an earlier file of the ordered outbox"}
 	Ignored          = Reason{Kind: Intended, Code: "pattern", Text: "is ignored because it matches `ignore`"}
+	Excluded         = Reason{Kind: Intended, Code: Ignored.Code, Text: "matches `exclude`"}
+	Unmatched        = Reason{Kind: Intended, Code: Ignored.Code, Text: "matches no pattern of `match`"}
 	SystemEntry      = Reason{Kind: Intended, Code: "system", Text: "belongs to a NAS, an operating system or an office program; final_names can allow its name"}
 )
 
@@ -160,7 +162,7 @@ func checkType(mode fs.FileMode) Reason {
 	case mode.IsRegular():
 		return Reason{}
 	case mode.IsDir():
-		return rejected(CodeDirectory, disk.DescribeType(mode), "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere")
+		return rejected(CodeDirectory, disk.DescribeType(mode), "enable `subdirectories` to send the files in these directories, match the directories with `exclude`, or move them elsewhere")
 	}
 	return rejected(CodeNotRegular, disk.DescribeType(mode), remedyInvalidEntry)
 }

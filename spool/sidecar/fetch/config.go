@@ -49,7 +49,7 @@ type Config struct {
 	AcceptOlderDoneFile bool
 	// Match selects the files that match one of its patterns, or all files if it is empty. Exclude leaves out
 	// files and directories. A file with a temporary ending is fetched only if a pattern of Match spells out that ending.
-	Match, Exclude []spool.Pattern
+	Match, Exclude spool.Patterns
 	// Subdirectories also fetches the files below the source's subdirectories, under their paths.
 	Subdirectories bool
 	// Ordered holds back the later files while an older one is not ready or cannot be downloaded.

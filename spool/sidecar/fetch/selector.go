@@ -47,7 +47,7 @@ type selector struct {
 // operator may not have meant to leave the directory out.
 func (s selector) enters(dir string) (bool, *obstacle) {
 	switch name := path.Base(dir); {
-	case !s.cfg.Subdirectories, isHidden(name), sidecar.IsSystemEntry(name, true), matchesAny(s.cfg.Exclude, dir), s.moveTo.is(dir):
+	case !s.cfg.Subdirectories, isHidden(name), sidecar.IsSystemEntry(name, true), s.cfg.Exclude.MatchesDir(dir), s.moveTo.is(dir):
 		return false, nil
 	case s.moveTo.mayBe(dir):
 		return false, moveToInOtherCase
@@ -67,14 +67,11 @@ func (s selector) selects(name string) (bool, *obstacle) {
 	if slices.ContainsFunc(s.cfg.Match, func(p spool.Pattern) bool { return ending != "" && p.MatchesWithEnding(name, ending) }) {
 		ending = ""
 	}
-	final := name[:len(name)-len(ending)]
 	switch {
-	case matchesAny(s.cfg.Exclude, name), ending != "" && matchesAny(s.cfg.Exclude, final):
-		return false, nil
-	case len(s.cfg.Match) > 0 && !matchesAny(s.cfg.Match, name) && !matchesAny(s.cfg.Match, final):
+	case s.cfg.Exclude.Matches(name, ending), !s.cfg.Match.Selects(name, ending):
 		return false, nil
 	case isHidden(base): // a name without an extension, such as .profile or .keep, is no data unless a pattern spells out its dot
-		return strings.Contains(base[1:], ".") || len(s.cfg.Match) > 0 && !matchesAny(s.cfg.Match, dir+base[1:]), hiddenName
+		return strings.Contains(base[1:], ".") || !s.cfg.Match.Selects(dir+base[1:], ""), hiddenName
 	case anyParent(name, isTemporaryDir):
 		return true, temporaryDir
 	case ending != "":
@@ -108,8 +105,4 @@ func anyParent(name string, condition func(dir string) bool) bool {
 		}
 	}
 	return false
-}
-
-func matchesAny(patterns []spool.Pattern, name string) bool {
-	return slices.ContainsFunc(patterns, func(p spool.Pattern) bool { return p.Matches(name) })
 }

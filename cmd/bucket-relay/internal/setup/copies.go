@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -82,16 +81,9 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 
 // ExistingFiles selects the present files of a copied directory by its options.
 func (p Plan) ExistingFiles(s Spool) copydir.Existing {
-	pattern := func(option string) (compiled *regexp.Regexp) {
-		if text := p.Local.Copy.of(s)[option]; text != "" {
-			compiled, _ = regexp.Compile(text) // Apply reports the error
-		}
-		return compiled
-	}
-	return copydir.Existing{
-		Dir: s.Path, Subdirectories: p.Local.Copy.Subdirectories(s, p.Subdirectories),
-		Exclusions: config.Uploader{Ignore: pattern("ignore"), FinalNames: pattern("final_names")}.Exclusions(), Filter: pattern("filter"),
-	}
+	u := p.Local.Copy.Uploader(s, p.Subdirectories)
+	u.Copy = s.Path
+	return ExistingOf(u)
 }
 
 // ExistingFiles selects the present files of a copied directory by its new settings.

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
@@ -79,12 +80,26 @@ type Content struct {
 
 // Survey counts the content of a directory. A missing directory is empty. The function "isFinal"
 // reports whether an outbox sends a file of that name.
-func Survey(dir string, subdirectories bool, isFinal func(name string) bool) (c Content, err error) {
+func Survey(dir string, subdirectories bool, isFinal func(name string) bool) (Content, error) {
+	return survey(dir, subdirectories, func(name string, isDir bool) bool { return !isDir && !isFinal(filepath.Base(name)) })
+}
+
+// SurveyOutbox is like Survey, and omits unfinished and excluded entries.
+func SurveyOutbox(dir string, subdirectories bool, excludes func(name string, isDir bool) bool) (Content, error) {
+	return survey(dir, subdirectories, func(name string, isDir bool) bool {
+		isUnfinished := !isDir && spool.IncompleteSuffix(name) != ""
+		return isUnfinished || excludes(filepath.ToSlash(name), isDir)
+	})
+}
+
+func survey(dir string, subdirectories bool, omits func(name string, isDir bool) bool) (c Content, err error) {
 	err = walkVisible(dir, subdirectories, func(name string, isDir bool) error {
-		switch {
+		switch isOmitted := omits(name, isDir); {
+		case isOmitted && isDir:
+			return fs.SkipDir
 		case isDir && !subdirectories:
 			c.SkippedDirs++
-		case !isDir && isFinal(filepath.Base(name)):
+		case !isDir && !isOmitted:
 			c.Files++
 		}
 		return nil

@@ -34,6 +34,13 @@ func (o SpoolOptions) Subdirectories(s Spool, flag bool) bool {
 	return flag
 }
 
+// Uploader returns the settings that the options give a new directory. flag is the value of --subdirectories.
+func (o SpoolOptions) Uploader(s Spool, flag bool) config.Uploader {
+	u := o.of(s).Uploader()
+	u.Subdirectories = o.Subdirectories(s, flag)
+	return u
+}
+
 // needsEntry reports whether the options make a directory differ from a managed directory.
 func (o SpoolOptions) needsEntry(s Spool, subdirectories bool) bool {
 	return o.of(s).HasValues() || o.Subdirectories(s, subdirectories) != subdirectories

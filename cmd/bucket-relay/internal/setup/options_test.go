@@ -42,6 +42,10 @@ func TestOptionsOfAnOutbox(t *testing.T) {
 		"s=/a,cron_time=*/5 * * * * *": "s=/a [] map[cron_time:",
 		"s=/a,name=x,rate=5000/s":      "s=/a [] map[name:x rate:5000/s]",
 
+		"s=/a,exclude=cache/":                      "s=/a [] map[exclude:cache/]",
+		"s=/a,match=*.{a,b},match={c,d}/*,ordered": "s=/a [] map[match:*.{a,b};{c,d}/* ordered:true]",
+		"s=/a,exclude={,ordered":                   "s=/a [] map[exclude:{ ordered:true]",
+
 		"s=/a,b/c,ordered":         "s=/a,b/c [] map[ordered:true]",
 		"s=/a,ordered/":            "s=/a,ordered/ [] map[]",
 		"s=/y=1,month=2/out":       "s=/y=1,month=2/out [] map[]",

@@ -36,6 +36,10 @@ NAME is the full file name, or a file id from a log or 'bucket-relay dead ls'.
 If a collector renamed the file because its name was in use, trace the new name
 to follow the file further. NAME may also be a pattern, such as 'order-*.json'.
 
+An absolute path, or a path that begins with ./, names one entry of an outbox or
+a copied directory. If an entry is left out, for example because it is hidden or
+excluded, its name or path shows the reason.
+
 Current states are read from the outboxes and inboxes. Past events come from
 each node's history, whose size is limited by the setting history_size, so old
 files may be missing. If the file is not found, the command shows how far back
@@ -63,6 +67,7 @@ and 2 if the search failed. A file that has failed counts as found. To see where
 a file would be sent, use 'bucket-relay route'.`,
 		Example: `  bucket-relay trace order-17.json
   bucket-relay trace 'order-17*'
+  bucket-relay trace /data/instrument/.env
   bucket-relay trace order-17.json --json | jq -r '.steps[-1].node'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -82,7 +87,7 @@ a file would be sent, use 'bucket-relay route'.`,
 				return cli.Usage(fmt.Errorf("--before %q: %w", *before, err))
 			}
 		}
-		found, err := search(ctx, c, q)
+		found, err := searchPath(ctx, c, q)
 		printIncomplete(c, found)
 		if errors.Is(err, httpapi.ErrNotFound) {
 			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
@@ -97,6 +102,27 @@ a file would be sent, use 'bucket-relay route'.`,
 		}
 		return cli.FailUnless(len(found.Steps) > 0, nil)
 	})
+}
+
+// searchPath is like search, and also accepts a path that begins with a dot or leads through a symbolic link. The set-up
+// commands store directories without links.
+func searchPath(ctx context.Context, c *cli.Call, q httpapi.TraceQuery) (httpapi.Trace, error) {
+	isPath := filepath.IsAbs(q.Name) || strings.HasPrefix(q.Name, "./") || strings.HasPrefix(q.Name, "../")
+	path, err := filepath.Abs(q.Name)
+	if !isPath || err != nil {
+		return search(ctx, c, q)
+	}
+	q.Name = filepath.ToSlash(path)
+	found, err := search(ctx, c, q)
+	mayHang := slices.ContainsFunc(found.Nodes, func(n httpapi.TracedNode) bool { return n.Error != "" && n.Error != httpapi.NeedsReadScope })
+	if err != nil || len(found.Steps) > 0 || mayHang {
+		return found, err
+	}
+	if dir, err := filepath.EvalSymlinks(filepath.Dir(path)); err == nil && dir != filepath.Dir(path) {
+		q.Name = filepath.ToSlash(filepath.Join(dir, filepath.Base(path)))
+		return search(ctx, c, q)
+	}
+	return found, nil
 }
 
 // search continues a trace until it has a step or all histories are searched.
@@ -162,6 +188,9 @@ func printTraceGaps(c *cli.Call, found httpapi.Trace) {
 	printFailedNodes(c, found)
 	if len(found.Steps) == 0 {
 		fmt.Fprintln(c.Stderr, "no responding node has a record of "+console.Printable(c.Args[0]))
+		if filepath.IsAbs(c.Args[0]) {
+			fmt.Fprintln(c.Stderr, "a path must name a file in an outbox or a copied directory; for any other file, give its name below the outbox or inbox")
+		}
 		if _, err := spool.ParsePattern(c.Args[0]); err != nil && spool.HasWildcards(c.Args[0]) {
 			fmt.Fprintf(c.Stderr, "only this exact name was searched for, because %v\n", err)
 		}

@@ -17,7 +17,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func addHelp() string {
@@ -257,12 +256,11 @@ func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error
 		all = append(all, fmt.Sprintf("The user %s was not found, so %s gets its outboxes, inboxes and archives. Do not continue if the name service is down.",
 			lost.User.Name, change.User().Name))
 	}
-	isFinal := func(name string) bool { return spool.IncompleteSuffix(name) == "" }
 	for _, o := range change.Outboxes {
 		if o.IsCopied || !o.GainsFiles() {
 			continue
 		}
-		content, err := setup.Survey(o.Path, o.Subdirectories, isFinal)
+		content, err := setup.SurveyOutbox(o.Path, o.Subdirectories, uploaderAt(change.Next, o.Path).Exclusions().Excludes)
 		if err != nil {
 			return nil, err
 		}
@@ -284,5 +282,5 @@ func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error
 			all = append(all, fmt.Sprintf("The inbox for the cluster %s will move, and leave %s in %s.", s.Cluster, console.Count(content.Files, "unread file", "unread files"), s.Path))
 		}
 	}
-	return append(all, expiryOfChange(change)...), nil
+	return slices.Concat(all, expiryOfChange(change), droppedExcludes(change)), nil
 }

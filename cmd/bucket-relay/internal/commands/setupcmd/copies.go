@@ -104,14 +104,14 @@ func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, exis
 	isPartial := errors.Is(err, copydir.ErrUnreadableDir)
 	switch {
 	case isPartial && f.skipExisting:
-		return false, fmt.Errorf("cannot skip the files in %s: %w; make it readable, match it with `ignore`, or send the existing files with --yes; nothing was changed", s.Path, err)
+		return false, fmt.Errorf("cannot skip the files in %s: %w; make it readable, match it with `exclude`, or send the existing files with --yes; nothing was changed", s.Path, err)
 	case isPartial:
-		fmt.Fprintf(c.Stderr, "warning: in %s, %v, so its files are not counted; make it readable, or match it with `ignore`\n", s.Path, err)
+		fmt.Fprintf(c.Stderr, "warning: in %s, %v, so its files are not counted; make it readable, or match it with `exclude`\n", s.Path, err)
 	case err != nil:
 		return false, fmt.Errorf("count the files in %s: %w; nothing was changed", s.Path, err)
 	}
 	if !existing.Subdirectories {
-		content, _ := setup.Survey(s.Path, false, func(string) bool { return true }) // it has just been read
+		content, _ := setup.SurveyOutbox(s.Path, false, existing.Excludes) // it has just been read
 		noteSkippedDirs(c.Stderr, s.Path, content)
 	}
 	fmt.Fprintf(c.Stderr, "%s contains %s (%s).\n", s.Path, console.Count(files, "file", "files"), console.Bytes(size))

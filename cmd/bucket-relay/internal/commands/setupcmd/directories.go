@@ -20,7 +20,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -152,7 +151,8 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 	}
 	consequences := expiryOfPlan(p)
 	for _, s := range p.SendDirs {
-		content, err := setup.Survey(s.Path, p.Local.Send.Subdirectories(s, p.Subdirectories), func(name string) bool { return spool.IncompleteSuffix(name) == "" })
+		u := p.Local.Send.Uploader(s, p.Subdirectories)
+		content, err := setup.SurveyOutbox(s.Path, u.Subdirectories, u.Exclusions().Excludes)
 		if err != nil {
 			return explainSetup(err, p)
 		}

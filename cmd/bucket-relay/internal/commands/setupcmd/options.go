@@ -20,6 +20,8 @@ func optionsHelp() string {
 	return `Settings follow a comma, under their names in the configuration, as in
 sales,ordered,rate=1MB/s. no-NAME restores the default. A value with a comma
 needs quotes of its own, as in 'sales,send_window="Sat,Sun Europe/Berlin"'.
+match and exclude take shell patterns and can be repeated, as in
+'sales,match=*.{csv,txt},exclude=cache/,exclude=~*'.
 ` + listOptions("--send", config.SendSchema()) + "\n" + listOptions("--copy", config.CopySchema()) + "\n" +
 		listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp
 }
@@ -102,6 +104,28 @@ func describeExpiry(archive string) []string {
 	}
 	return []string{fmt.Sprintf("The archive %s contains %s. The option keep DELETES each file there when it is old enough.",
 		archive, console.Count(content.Files, "file", "files"))}
+}
+
+// droppedExcludes describes the patterns that a new list of exclude lacks. The operator may have meant to extend the list.
+func droppedExcludes(change *setup.Change) (all []string) {
+	for _, u := range change.Next.Uploaders {
+		for _, pattern := range uploaderAt(change.Config, u.Dir()).Exclude {
+			if len(u.Exclude) > 0 && !slices.Contains(u.Exclude, pattern) {
+				all = append(all, fmt.Sprintf("%s will no longer exclude %q, so such files may be sent. To keep a pattern, repeat it in the same option list.", u.Dir(), pattern))
+			}
+		}
+	}
+	return all
+}
+
+// uploaderAt returns the settings of an outbox or copied directory, or the zero value.
+func uploaderAt(cfg config.Config, dir string) config.Uploader {
+	for _, u := range cfg.Uploaders {
+		if u.Dir() == dir {
+			return u
+		}
+	}
+	return config.Uploader{}
 }
 
 // optionLike matches the part of a path that may be a mistyped option.

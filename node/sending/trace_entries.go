@@ -1,0 +1,172 @@
+package sending
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/history/trace"
+	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// maxLocated bounds the files of a copied directory in one trace.
+const maxLocated = 1000
+
+// entryTrace explains the entries of one outbox or copied directory that are in no queue.
+type entryTrace struct {
+	*role
+	search   *trace.Search
+	settings intake.Config
+	admit    func(intake.File) intake.File
+	steps    unclaimedSteps
+	token    ownToken
+}
+
+// locateEntries adds a step for each wanted entry that is not queued. Its error wraps diskguard.ErrStalled if the
+// directory hangs.
+func (o *Outboxes) locateEntries(ctx context.Context, r *role, search *trace.Search) error {
+	table := o.node.Network.Loopback().Table()
+	cfg, isConfigured := o.dirs.configured(r.cfg.Spool) // a reload may have replaced the rules
+	if !isConfigured {
+		cfg = r.cfg
+	}
+	routes := o.Router.routesOf(cfg, table).ForCopier()
+	t := entryTrace{r, search, o.opener.intakeOf(r.cfg), routes.Admit, o.unclaimedSteps(r, table), o.ownToken(r)}
+	entries, err := r.probePaths(disk.Open, strings.TrimSuffix(search.Wanted.Name, "/"))
+	switch {
+	case errors.Is(err, diskguard.ErrStalled):
+		return err
+	case r.copying != nil:
+		t.admit = routes.Route
+		return errors.Join(err, t.locateCopied(ctx, entries))
+	}
+	names, listErr := search.NamesIn(ctx, r.path(), r.cfg.Subdirectories)
+	matches, matchErr := r.probePaths(disk.Open, names[1:]...) // the first name is the wanted text
+	for _, e := range slices.Concat(entries, matches) {
+		t.locateUnclaimed(e)
+	}
+	return cmp.Or(err, listErr, matchErr)
+}
+
+// probePaths returns the entries of the producer's directory that have the given names. A directory that hangs occupies
+// one goroutine, however many traces ask for it.
+func (r *role) probePaths(open func(string) (disk.Dir, error), names ...string) ([]intake.Entry, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	dir := cmp.Or(r.cfg.Copy, r.path())
+	var entries []intake.Entry
+	var err error
+	probe := func() { entries, err = probeIn(open, dir, names) }
+	if diskguard.IsStalled(r.monitor) || !r.probe.Run(diskguard.CheckWait, probe) {
+		return nil, fmt.Errorf("search %s: %w", dir, diskguard.ErrStalled)
+	}
+	return entries, err
+}
+
+func probeIn(open func(string) (disk.Dir, error), dir string, names []string) (entries []intake.Entry, _ error) {
+	top, err := open(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = top.Close() }() // it was only read
+	tree := disk.NewTree(top)
+	for _, name := range names {
+		e, err := intake.Probe(tree, name)
+		if err != nil {
+			return entries, err
+		}
+		if e.Name != "" {
+			entries = append(entries, e)
+		}
+	}
+	return entries, nil
+}
+
+// reasonUnscanned is the reason of an entry of an outbox that has no other reason.
+var reasonUnscanned = intake.Reason{Text: "the node has not scanned it yet"}
+
+// locateUnclaimed adds a step that explains why an entry of an outbox is not claimed.
+func (t entryTrace) locateUnclaimed(e intake.Entry) {
+	if why := t.settings.LeftOutReason(e, false); why.Text != "" {
+		t.add(e.Name, why, time.Time{})
+		return
+	}
+	for name := e.Name; name != "."; name = path.Dir(name) { // the node may not enter a parent
+		why, since := t.outbox.WaitReason(name)
+		if why.Text == "" {
+			continue
+		}
+		if name != e.Name {
+			why = why.Below(name)
+		}
+		t.add(e.Name, why, since)
+		return
+	}
+	if !e.Stat.Mode.IsDir() {
+		t.add(e.Name, cmp.Or(t.routedReason(e), reasonUnscanned), time.Time{})
+	}
+}
+
+// locateCopied adds a step for each file of a copied directory that is not queued. entries has the wanted path if it exists.
+func (t entryTrace) locateCopied(ctx context.Context, entries []intake.Entry) error {
+	ctx, cancel := context.WithTimeout(ctx, diskguard.ReloadWait)
+	defer cancel()
+	found, err := t.copying.Waiting(ctx, func(name string) bool {
+		isOnPath := len(entries) > 0 && isAtOrBelow(entries[0].Name, name)
+		return isOnPath || t.search.Wanted.Matches(spool.ID{}, name)
+	}, maxLocated)
+	for _, e := range entries {
+		why := cmp.Or(t.settings.LeftOutReason(e, true), found[e.Name])
+		if why.Text == "" && !t.copying.IsRecorded(e.Name) {
+			why = t.routedReason(e)
+		}
+		if why.Text != "" {
+			found[e.Name] = why
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		t.add(name, found[name], time.Time{})
+		if err := t.search.CheckLimit(); err != nil {
+			return err
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("search the backlog of %s: %w", t.cfg.Copy, err)
+	}
+	return nil
+}
+
+func (t entryTrace) routedReason(e intake.Entry) intake.Reason {
+	if !e.Stat.Mode.IsRegular() {
+		return intake.Reason{}
+	}
+	return t.settings.RoutedReason(e.Name, t.admit(intake.File{Name: e.Name, Stat: e.Stat}))
+}
+
+func (t entryTrace) add(name string, why intake.Reason, since time.Time) {
+	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: t.name}
+	file := t.steps.describe(map[intake.Reason]intake.Count{why: {N: 1, Oldest: since, Sample: name}})
+	t.token.explainUnclaimed(file)
+	step.SetCondition(file[0].Condition)
+	t.search.Add(step)
+}
+
+func isAtOrBelow(name, dir string) bool {
+	rest, hasPrefix := strings.CutPrefix(name, dir)
+	return hasPrefix && (rest == "" || rest[0] == '/')
+}

@@ -1,0 +1,39 @@
+package copydir
+
+import (
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+func TestOtherPatternsDoNotSendSkippedFiles(t *testing.T) {
+	csv, err := spool.ParsePattern("*.csv")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, narrow := range map[string]intake.Exclusions{"match": {Match: spool.Patterns{csv}}, "exclude": {Exclude: spool.Patterns{csv}}} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(r *rig) {
+				r.write("a.csv=1", "b.txt=2")
+				existing := Existing{Dir: r.src, Exclusions: narrow}
+				if files, _, err := Survey(r.t.Context(), existing); files != 1 || err != nil {
+					t.Errorf("found %d files: %v", files, err)
+				}
+				r.skip(existing)
+				r.adjust = func(c *Config) { c.Intake.Exclusions = narrow }
+				r.start()
+				r.wantStatus("each file counted once", func(s Status) bool { return s.Account.Skipped.Files == 1 })
+				r.must(r.call(r.t.Context(), func() error {
+					if r.ledger.records.contains(func(r *record) bool { return r.AbsentAt != 0 }) {
+						t.Error("the record of a present file will expire")
+					}
+					return nil
+				}))
+				r.write("new.txt=3")
+				r.startWithBuffer(10)
+				r.want(first, "new.txt=3")
+			})
+		})
+	}
+}

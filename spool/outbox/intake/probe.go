@@ -1,0 +1,105 @@
+package intake
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// Entry is the result of Probe. The zero value means that the path does not exist.
+type Entry struct {
+	Name       string
+	Stat       disk.Stat
+	IsEmptyDir bool
+}
+
+// Probe examines a path from a user. It never leaves the tree, and never enters the node's own state. If a parent is a
+// symbolic link or cannot be entered, it returns that parent.
+func Probe(tree *disk.Tree, name string) (Entry, error) {
+	top, _, _ := strings.Cut(name, "/")
+	isCanonical := name != "." && name == path.Clean(filepath.ToSlash(name))
+	if !isCanonical || !filepath.IsLocal(name) || isOwnState(top) {
+		return Entry{}, nil
+	}
+	st, err := tree.Stat(name)
+	isBlocked := errors.Is(err, spool.ErrUnsafe) || errors.Is(err, fs.ErrPermission)
+	mayBeInvalid := spool.CheckPath(name) != nil || strings.ContainsAny(name, `*?"<>|:`) // on some file systems
+	switch {
+	case err == nil:
+		return Entry{name, st, st.Mode.IsDir() && isEmptyDir(tree, name)}, nil
+	case isBlocked && name != top:
+		parent, err := Probe(tree, path.Dir(name))
+		if parent.Stat.Mode.IsRegular() {
+			return Entry{}, err
+		}
+		return parent, err
+	case errors.Is(err, fs.ErrNotExist), mayBeInvalid:
+		return Entry{}, nil
+	}
+	return Entry{}, err
+}
+
+// isEmptyDir reports false for an unreadable directory, which the pass reports.
+func isEmptyDir(tree *disk.Tree, name string) bool {
+	dir, err := tree.OpenDir(name)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = dir.Close() }() // it was only read
+	return disk.Each(dir, func(disk.Entry) error { return io.EOF }) == nil
+}
+
+// LeftOutReason returns why a pass leaves an entry out without asking the rules, or the zero Reason. isKept says that
+// the directory keeps its files.
+func (c Config) LeftOutReason(e Entry, isKept bool) Reason {
+	for i, char := range e.Name {
+		if char != '/' {
+			continue
+		}
+		if why := c.pathReason(e.Name[:i], true); why.Text != "" {
+			return why.Below(e.Name[:i])
+		}
+	}
+	switch why := c.pathReason(e.Name, e.Stat.Mode.IsDir()); {
+	case why.Text != "":
+		return why
+	case e.IsEmptyDir && c.Subdirectories:
+		return EmptyDir
+	case !isKept, e.Stat.Mode.IsDir():
+		return Reason{}
+	case e.Stat.Mode.IsRegular() && c.isDoneFile(e.Name):
+		return DoneMarker
+	}
+	return keptReason(checkType(e.Stat.Mode))
+}
+
+// RoutedReason returns why a pass leaves a regular file out, or the zero Reason. routed is the result of the function
+// "admit" of [Finder.Find].
+func (c Config) RoutedReason(name string, routed File) Reason {
+	isTemporary := routed.InTempDir || isTemporaryName(name, routed.Final)
+	switch {
+	case c.isDoneFile(name):
+		return DoneMarker
+	case isTemporary && c.Ready != DoneFile:
+		return Temporary
+	case len(routed.To) == 0 && routed.Reason.Kind == Intended:
+		return routed.Reason
+	}
+	return Reason{}
+}
+
+func (c Config) isDoneFile(name string) bool {
+	return c.Ready == DoneFile && strings.HasSuffix(name, DoneSuffix)
+}
+
+// Below turns the reason of a directory into the reason of the entries in it.
+func (r Reason) Below(dir string) Reason {
+	r.Text = "is in " + dir + ", which " + r.Text
+	return r
+}
