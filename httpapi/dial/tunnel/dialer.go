@@ -59,7 +59,7 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 	}
 	if t.Outage != nil {
 		if err := t.Outage(); err != nil {
-			return nil, dialError(errors.New(outageError{err}.Error())) // the cause does not concern the collector
+			return nil, dialError(&gatewayError{causes: []string{outageError{err}.Error()}}) // the cause does not concern the collector
 		}
 	}
 	preferred, _ := t.preferred.Load().(string)
@@ -128,14 +128,13 @@ func (e *gatewayError) Unwrap() error { return e.rejection }
 // rarely on a metered link.
 func (e *gatewayError) Connected() bool { return e.handshake }
 
-// IsOfGateway reports whether no gateway has responded, so that the collector's own address has no part in the failure.
-func (e *gatewayError) IsOfGateway() bool { return e.rejection == nil }
+// IsOfGateway reports whether no gateway has admitted the caller, so that the collector's address is not the cause.
+func (e *gatewayError) IsOfGateway() bool {
+	return e.rejection == nil || errors.Is(e.rejection, httpapi.ErrNoToken)
+}
 
 // outageError is the reason why no connection is attempted. It wraps the last error of a server.
 type outageError struct{ cause error }
 
 func (e outageError) Error() string { return "no server is usable: " + describe(e.cause) }
 func (e outageError) Unwrap() error { return e.cause }
-
-// IsOfGateway reports that the collector's own address has no part in the failure.
-func (outageError) IsOfGateway() bool { return true }
