@@ -14,6 +14,14 @@ type Activity struct {
 	Rates   []ActivityRate   `json:"rates"`   // only for routes that carried files in the last minute
 	// Senders divides the rates of the inboxes by sender. Version 0.4.0 and older omit it.
 	Senders []SenderRate `json:"senders"`
+	// Speed is omitted by version 0.7.0 and older, whose samples have neither OutBytes nor InBytes.
+	Speed *Speed `json:"speed,omitempty"`
+}
+
+// Speed is the average traffic of the last ten seconds, before compression.
+type Speed struct {
+	OutBytesPerS float64 `json:"out_bytes_per_s"`
+	InBytesPerS  float64 `json:"in_bytes_per_s"`
 }
 
 // ActivitySample describes one interval. A file that goes to several collectors is sent several
@@ -28,6 +36,10 @@ type ActivitySample struct {
 	// SitesQueued counts the files that were queued at client nodes at the end of the interval,
 	// according to their reports to this node.
 	SitesQueued int `json:"sites_queued,omitempty"`
+	// OutBytes is the content that left the outboxes, before compression. It includes parts of files.
+	OutBytes uint64 `json:"out_bytes,omitempty"`
+	// InBytes is the content that the inboxes stored. It includes parts of files.
+	InBytes uint64 `json:"in_bytes,omitempty"`
 }
 
 // ActivityRate is the average rate of the last minute, from an outbox to one collector or into an

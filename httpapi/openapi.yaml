@@ -1329,6 +1329,7 @@ components:
         samples: { type: array, items: { $ref: '#/components/schemas/ActivitySample' }, description: 'oldest first; the last interval may be incomplete' }
         rates: { type: array, items: { $ref: '#/components/schemas/ActivityRate' }, description: 'only for routes that carried files in the last minute' }
         senders: { type: array, items: { $ref: '#/components/schemas/SenderRate' }, description: 'Divides the rates of the inboxes by sender. Version 0.4.0 and older omit it.' }
+        speed: { $ref: '#/components/schemas/Speed' }
     ActivityRate:
       description: 'The average rate of the last minute, from an outbox to one collector or into an inbox.'
       type: object
@@ -1352,6 +1353,8 @@ components:
         received: { type: integer, format: int64, description: 'files published in the node''s inboxes' }
         queued: { type: integer, description: 'files in the node''s outboxes at the end of the interval' }
         sites_queued: { type: integer, description: 'Counts the files that were queued at client nodes at the end of the interval, according to their reports to this node.' }
+        out_bytes: { type: integer, format: int64, description: 'The content that left the outboxes, before compression. It includes parts of files.' }
+        in_bytes: { type: integer, format: int64, description: 'The content that the inboxes stored. It includes parts of files.' }
     AddressRecord:
       description: 'The setting site_addresses of one member, as the members share and store it.'
       type: object
@@ -2342,6 +2345,7 @@ components:
         redundancy: { $ref: '#/components/schemas/SiteRedundancy' }
         cut_off: { type: boolean, description: 'Set if the site has fallen silent together with others, and the cause is at the centre.' }
         clock_offset_s: { type: integer, format: int64, description: 'How many seconds the site''s clock is ahead, or behind if it is negative. It is omitted up to 5 minutes.' }
+        reported: { type: string, format: date-time, description: 'When a member received the site''s figures. A site sends them only after a change.' }
         backlog: { type: integer, description: 'files that wait in the site''s outboxes' }
         oldest: { type: string, format: date-time, description: 'since when the oldest of these files has waited' }
         dead: { type: integer, description: 'dead letters in the site''s outboxes and inboxes' }
@@ -2366,7 +2370,7 @@ components:
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options in `rights`, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
-        spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes.' }
+        spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.' }
     SiteAdoption:
       description: 'The body of POST /v1/sites/adopt.'
       type: object
@@ -2605,6 +2609,10 @@ components:
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
         retained: { $ref: '#/components/schemas/SiteRetained' }
+        path: { type: string, description: 'of the outbox, or of the directory that is copied into it' }
+        copied: { type: boolean, description: 'the files stay in that directory' }
+        account: { $ref: '#/components/schemas/Account' }
+        left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' }, description: 'Has at most 5 reasons. If the site has more, the last has the kind other and counts the rest.' }
     SitesChanged:
       description: 'The response to POST /v1/sites/rights.'
       type: object
@@ -2612,6 +2620,13 @@ components:
       properties:
         dry_run: { type: boolean }
         sites: { type: array, items: { $ref: '#/components/schemas/SiteChanged' }, description: 'all matching sites, sorted by name' }
+    Speed:
+      description: 'The average traffic of the last ten seconds, before compression.'
+      type: object
+      required: [out_bytes_per_s, in_bytes_per_s]
+      properties:
+        out_bytes_per_s: { type: number }
+        in_bytes_per_s: { type: number }
     Spool:
       description: 'The state of one outbox or inbox. The numbers are current values from the spool itself, and count files unless the name says otherwise.'
       type: object

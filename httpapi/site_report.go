@@ -82,6 +82,7 @@ type SiteSpool struct {
 	Name string `json:"name"`
 	Kind Kind   `json:"kind"` // outbox or inbox
 	SiteState
+	SiteAccount
 }
 
 // Bounded returns a copy of the report that is within the limits. Texts are shortened and lose their
@@ -106,7 +107,7 @@ func (r SiteReport) Bounded() SiteReport {
 	}
 	for _, s := range r.Spools {
 		if len(out.Spools) < maxSiteSpools && (s.Kind == KindOutbox || s.Kind == KindInbox) {
-			out.Spools = append(out.Spools, SiteSpool{Name: boundedText(s.Name, maxSiteName), Kind: s.Kind, SiteState: s.bounded()})
+			out.Spools = append(out.Spools, SiteSpool{Name: boundedText(s.Name, maxSiteName), Kind: s.Kind, SiteState: s.SiteState.bounded(), SiteAccount: s.SiteAccount.bounded()})
 		}
 	}
 	for _, q := range r.Sends {

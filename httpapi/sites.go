@@ -48,6 +48,9 @@ type Site struct {
 	// ClockOffsetS is how many seconds the site's clock is ahead, or behind if it is negative. It is omitted up to 5 minutes.
 	ClockOffsetS int64 `json:"clock_offset_s,omitempty"`
 
+	// Reported is when a member received the site's figures. A site sends them only after a change.
+	Reported time.Time `json:"reported,omitzero"`
+
 	Backlog int        `json:"backlog"`          // files that wait in the site's outboxes
 	Oldest  *time.Time `json:"oldest,omitempty"` // since when the oldest of these files has waited
 	Dead    int        `json:"dead"`             // dead letters in the site's outboxes and inboxes
@@ -93,7 +96,7 @@ type Site struct {
 	OwnOptions map[string][]string `json:"own_options,omitempty"`
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`
-	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes.
+	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.
 	Spools []Spool `json:"spools,omitempty"`
 }
 

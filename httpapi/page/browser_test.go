@@ -144,7 +144,7 @@ func TestPageWithAThousandSites(t *testing.T) {
 	press(b, "#sites", "Query the site")
 	b.Want("the site's pool", text("#sites .inner", `any inbox of tracking.*77 files queued`))
 	b.Want("the site's patches", text("#sites .inner", `patches saved 9[.\d]*\sMi?B.*5[.\d]*\sMi?B of previous versions`))
-	b.Want("the site's copied directory", text("#sites .inner", `copy of .data.*85 files done.*to go.*2 files not copied`))
+	b.Want("the site's copied directory", text("#sites .inner", `copy of .data.*77 files queued.*2 files not copied`))
 	b.Shot("fleet-site")
 	click(b, "#view-overview")
 	b.Want("the overview", `document.querySelector('#details').checkVisibility()`)
@@ -168,7 +168,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.Visit(addr, 1280, 800)
 	b.Want("the end of a long path, and an upload without a rate", text(`.lane[data-id="archive"]`, `…\/exports\/out.*sending`))
 	b.Want("the dead letters in the diagram", text(`.lane[data-id="images"]`, `stuck 250 dead`))
-	const awaitsWindow = `.problem[data-id="queue archive@vault"]`
+	const awaitsWindow = `.problem[data-id^="queue archive@vault"]`
 	b.Want("no move for files that wait for a window", text(awaitsWindow, `send window.*Details`)+` && !`+text(awaitsWindow, `Move`))
 	const stuckQueue = `.problem[data-id^="queue"]`
 	b.Want("the stuck queue", text(stuckQueue, `images on n3 are stuck.*243 files queued, oldest 14 min.*set subdirectories: true`))

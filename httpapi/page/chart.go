@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // chartSpan is the period that the chart covers.
@@ -15,7 +17,7 @@ type Chart struct {
 	Points []Point `json:"points"` // oldest first
 }
 
-// Point is the sum of the nodes' samples for one interval. Rates are in files per minute.
+// Point is the sum of the nodes' samples for one interval. Sent and Received are files per minute.
 type Point struct {
 	Start    int64   `json:"t"` // Unix time, by the clock of the reporting node
 	Sent     float32 `json:"sent"`
@@ -24,6 +26,9 @@ type Point struct {
 	// AtSites counts the files that are queued at sites. Several members may know the same site, so
 	// it is the largest of their counts.
 	AtSites int `json:"at_sites"`
+	// Out and In are bytes per second.
+	Out float32 `json:"out,omitempty"`
+	In  float32 `json:"in,omitempty"`
 }
 
 // newChart adds up the samples of all nodes. A node that is down contributes the samples of its
@@ -44,6 +49,11 @@ func (s *survey) newChart() Chart {
 			p.Start = start.Unix()
 			p.Sent += float32(60 * float64(sample.Sent) / sample.Seconds)
 			p.Received += float32(60 * float64(sample.Received) / sample.Seconds)
+			if a.Speed == nil { // an older node counts only whole files
+				sample.OutBytes = sample.SentBytes
+			}
+			p.Out += float32(float64(sample.OutBytes) / sample.Seconds)
+			p.In += float32(float64(sample.InBytes) / sample.Seconds)
 			p.Queued, p.AtSites = p.Queued+sample.Queued, max(p.AtSites, sample.SitesQueued)
 			points[p.Start] = p
 		}
@@ -56,6 +66,21 @@ func (s *survey) newChart() Chart {
 		}
 	}
 	return chart
+}
+
+// speed adds up the current traffic of all nodes.
+func (s *survey) speed() (sum httpapi.Speed) {
+	for _, n := range s.nodes {
+		if speed := n.Activity.Speed; speed != nil {
+			sum.OutBytesPerS += speed.OutBytesPerS
+			sum.InBytesPerS += speed.InBytesPerS
+			continue
+		}
+		for _, r := range n.Activity.Rates { // an older node
+			sum.OutBytesPerS += r.BytesPerS
+		}
+	}
+	return sum
 }
 
 // settleSeconds is the age at which every running node has a sample for an interval.

@@ -75,13 +75,19 @@ func (r *QueueRow) add(n NodeReport, q httpapi.Queue) {
 	}
 	files, oldest := r.Files+q.Files, max(r.OldestS, q.OldestS)
 	retained := r.Retained.Plus(q.Retained)
-	if q.Files > 0 || q.Retained.Files > 0 && (q.Status == httpapi.StatusStuck || q.Code == spool.CodeRetained) {
+	if affectsFiles(q) {
 		if len(r.In) == 0 || worseFirst(q.Condition().Status, r.Condition().Status) < 0 {
 			r.Queue = q
 		}
 		r.In = append(r.In, OutboxQueue{q, n.id(), n.Name})
 	}
 	r.Files, r.OldestS, r.Retained = files, oldest, retained
+}
+
+// affectsFiles reports whether the condition of a queue concerns any file.
+func affectsFiles(q httpapi.Queue) bool {
+	concernsRetained := q.Status == httpapi.StatusStuck || q.Code == spool.CodeRetained
+	return q.Files > 0 || (q.Retained.Files > 0 && concernsRetained)
 }
 
 func (r QueueRow) matches(f filter) bool { return f.matches(r.Cluster, r.Collector, r.Node, r.Name) }

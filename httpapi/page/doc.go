@@ -1,6 +1,6 @@
 // Package page serves a node's web page. The page shows the network's problems with their remedies,
-// a diagram of the flow of files and a chart of the last hour. It also searches for files and
-// offers operator actions.
+// the progress of each directory, a diagram of the flow of files and a chart of the last hour. It also
+// searches for files and offers operator actions.
 //
 // [New] returns the handler, which gets its data from a [Network]. Like the command-line tools, the
 // page makes changes through the HTTP API, with the rights of the viewer. It gets its display data

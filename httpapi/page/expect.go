@@ -34,19 +34,3 @@ func (s *survey) markLateSites() {
 	}
 	slices.SortStableFunc(s.sites, siteOrders["status"])
 }
-
-// expectProblems lists each expectation that has a problem once.
-func (s *survey) expectProblems() (all []Problem) {
-	for _, e := range s.expectations() {
-		if e.Condition().OK() {
-			continue
-		}
-		p := Problem{ID: "expect " + e.Name, Condition: conditionOf(e.Condition()), subject: e.Name}
-		p.Title, p.similar = "Expected files of "+e.Name+" cannot be checked", "expectations cannot be checked"
-		if e.State == httpapi.ExpectMissing {
-			p.Title, p.similar = "Expected files of "+e.Name+" did not arrive", "expectations have missing files"
-		}
-		all = append(all, p)
-	}
-	return all
-}

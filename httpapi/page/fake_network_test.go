@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // fakeNetwork simulates a network. One node serves the requests for all nodes and records the
@@ -41,6 +42,32 @@ func (s *fakeNetwork) Survey(context.Context) []NodeReport {
 	}
 	for i := range all {
 		all[i].Activity.Time = time.Now()
+	}
+	if all[0].Problems == nil {
+		all[0].Problems = append(all[0].inferProblems((&survey{nodes: all}).expectations()), s.networkProblems()...)
+	}
+	return all
+}
+
+// networkProblems returns the problems of sites and clusters, as the node that serves the page lists them.
+func (s *fakeNetwork) networkProblems() (all []httpapi.ListedProblem) {
+	add := func(kind, name string, c spool.Condition) {
+		p := httpapi.ListedProblem{ID: kind + name, Severity: c.Severity(), Kind: kind, Name: name}
+		p.SetCondition(c)
+		all = append(all, p)
+	}
+	rows := &survey{nodes: s.nodes, clusters: s.table, sites: newSiteRows(s.sites, s.table, time.Now())}
+	rows.names = rows.collectorNames()
+	rows.queues = rows.queueRows()
+	for _, c := range rows.newClusterRows() {
+		if c.Reachable < c.Collectors || (c.Mode != "" && isTroubled(c.availability().Status)) {
+			add(httpapi.SourceCluster, c.Name, spool.Waiting(spool.CodeUnavailable, "cluster "+c.Name+" lacks collectors", "check the nodes of the collectors"))
+		}
+	}
+	for _, site := range slices.SortedFunc(slices.Values(s.sites), func(a, b httpapi.Site) int { return httpapi.CompareNames(a.Name, b.Name) }) {
+		if !site.Condition().OK() {
+			add(httpapi.SourceSite, site.Name, site.Condition())
+		}
 	}
 	return all
 }

@@ -117,6 +117,8 @@ func (h *handler) rows(r *http.Request) (any, error) {
 	switch list := r.FormValue("list"); list {
 	case "problems":
 		return paginate(s.problemGroups[of], from), nil
+	case "directories":
+		return paginateBy(directoryRows, matching(s.directories, f), from), nil
 	case "clusters":
 		return paginate(matching(s.clusterRows, f), from), nil
 	case "queues":

@@ -107,7 +107,7 @@ func TestResponsesStaySmallWithManySites(t *testing.T) {
 	t.Parallel()
 	s := newFleetNetwork(3000)
 	h := New(Config{Network: s, CacheTime: time.Hour})
-	for _, path := range []string{"network.json", "network.json?filter=truck", "sites.json?from=99999", "rows.json?list=clusters", "rows.json?list=spools&of=site17"} {
+	for _, path := range []string{"network.json", "network.json?filter=truck", "sites.json?from=99999", "rows.json?list=clusters", "rows.json?list=directories", "rows.json?list=spools&of=site17"} {
 		var body json.RawMessage
 		if get(t, h, "/page/"+path, &body); len(body) > 32<<10 {
 			t.Errorf("%s: %d bytes", path, len(body))
@@ -130,7 +130,9 @@ func TestFailedSiteQueryNamesTheCause(t *testing.T) {
 func BenchmarkSurvey(b *testing.B) {
 	for _, sites := range []int{1000, 10000} {
 		b.Run(fmt.Sprint(sites, "-sites"), func(b *testing.B) {
-			h := New(Config{Network: newFleetNetwork(sites), CacheTime: time.Nanosecond})
+			s := newFleetNetwork(sites)
+			s.nodes[0].Problems = s.networkProblems()
+			h := New(Config{Network: s, CacheTime: time.Nanosecond})
 			for b.Loop() {
 				rec := httptest.NewRecorder()
 				h.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, "/page/network.json", nil))

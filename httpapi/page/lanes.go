@@ -28,12 +28,13 @@ type laneParts struct {
 	senders map[string][]End   // by cluster
 	inboxes map[string]End     // by queue name; only inboxes of surveyed nodes
 	sent    map[string]float64 // files per second that the outboxes deliver, by queue name
+	sending map[string]bool    // the queues with files in flight
 }
 
 // newLanes returns a lane for each cluster, with all of its ends. Outboxes that have a problem and
 // no cluster get a lane without a name.
 func (s *survey) newLanes() []Lane {
-	parts := laneParts{table: s.clusters, senders: map[string][]End{}, inboxes: map[string]End{}, sent: map[string]float64{}}
+	parts := laneParts{table: s.clusters, senders: map[string][]End{}, inboxes: map[string]End{}, sent: map[string]float64{}, sending: map[string]bool{}}
 	for _, n := range s.nodes {
 		if n.isDown() {
 			n.Spools, n.Activity = s.lastSeen[n.id()].Spools, httpapi.Activity{}
@@ -98,6 +99,9 @@ func (p laneParts) addOutbox(blank End, sp httpapi.Spool, rates map[route]httpap
 		e := add(t.Cluster, t.Queued+t.InFlight, t.OldestS, t.Condition())
 		e.FilesPerS, e.BytesPerS = e.FilesPerS+rate.FilesPerS, e.BytesPerS+rate.BytesPerS
 		e.Sending = e.Sending || t.InFlight > 0 && e.Status != statusDown
+		if t.InFlight > 0 && e.Status != statusDown {
+			p.sending[queue] = true
+		}
 		p.sent[queue] += rate.FilesPerS
 	}
 	for _, pool := range sp.Pools {
@@ -131,7 +135,7 @@ func (p laneParts) lane(c ClusterRow) Lane {
 		// only the senders' rates are known.
 		end, surveyed := p.inboxes[q.Queue.Queue]
 		if !surveyed {
-			end = End{Kind: httpapi.KindInbox, Node: q.Node, Count: 1, Status: spool.StatusOK}
+			end = End{Kind: httpapi.KindInbox, Node: q.Node, Count: 1, Status: spool.StatusOK, Sending: p.sending[q.Queue.Queue]}
 		}
 		if !end.Measured {
 			end.FilesPerS, end.Measured = p.sent[q.Queue.Queue], true

@@ -54,9 +54,11 @@ type List[T any] struct {
 
 // paginate returns the page of rows whose first row has the index from. If that index is past the
 // end, it returns the last page.
-func paginate[T any](rows []T, from int) List[T] {
-	from = min(from, max(0, len(rows)-1)/pageRows*pageRows)
-	return List[T]{Rows: append([]T{}, rows[from:min(len(rows), from+pageRows)]...), From: from, Size: pageRows, Total: len(rows)}
+func paginate[T any](rows []T, from int) List[T] { return paginateBy(pageRows, rows, from) }
+
+func paginateBy[T any](size int, rows []T, from int) List[T] {
+	from = min(from, max(0, len(rows)-1)/size*size)
+	return List[T]{Rows: append([]T{}, rows[from:min(len(rows), from+size)]...), From: from, Size: size, Total: len(rows)}
 }
 
 // filter is the lower-case text that the operator has typed to select names. The empty filter

@@ -9,8 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// This file shows the nodes' lists of problems. A problem of a queue, a cluster, a site, an expectation, a pause or
-// dead letters has a row that combines all nodes and offers actions. Every other problem is shown as it is listed.
+// This file collects the nodes' lists, which are the only source of the page's problems. subjects.go adds the actions.
 
 // listedProblem is an entry in the list of one node.
 type listedProblem struct {
@@ -26,17 +25,14 @@ func (s *survey) collectListed() (all []listedProblem) {
 		if n.Error != "" {
 			continue
 		}
-		list := n.Problems
-		if list == nil {
-			list = n.inferProblems()
-		}
-		for _, p := range list {
+		for _, p := range s.listOf(n) {
 			if p.Code == spool.CodeCutOff && p.Kind == httpapi.SourceFleet { // an older member gives it no id
 				p.ID = "cut off"
 			}
 			all = append(all, listedProblem{p, n})
 		}
 	}
+	all = append(all, s.unreadableLists(all)...)
 	slices.SortStableFunc(all, func(a, b listedProblem) int { return b.Severity.Compare(a.Severity) })
 	seen := map[string]bool{}
 	return slices.DeleteFunc(all, func(p listedProblem) bool {
@@ -46,47 +42,22 @@ func (s *survey) collectListed() (all []listedProblem) {
 	})
 }
 
-// listedProblems returns the listed problems that no row shows.
-func (s *survey) listedProblems() (all []Problem) {
-	sites := make(map[string]*SiteRow, len(s.sites))
-	for i := range s.sites {
-		sites[s.sites[i].Name] = &s.sites[i]
-	}
-	queues := map[string]bool{}
-	for _, rows := range s.queues {
-		for _, q := range rows {
-			queues[q.Queue.Queue] = q.Files > 0 && !q.Condition().OK()
+// unreadableLists returns an entry in place of each list that could not be read, unless a member lists that node as down.
+func (s *survey) unreadableLists(listed []listedProblem) (all []listedProblem) {
+	for i, n := range s.nodes {
+		isAbsence := func(p listedProblem) bool { return p.Code == spool.CodeAbsent && p.Name == n.Name }
+		if !n.isDown() || slices.ContainsFunc(listed, isAbsence) {
+			continue
 		}
-	}
-	for _, listed := range s.listed {
-		var site *SiteRow
-		if listed.Kind == httpapi.SourceSite {
-			site = sites[listed.Name]
+		remedy := "start the node, or check the network path to it"
+		if n.Stopped {
+			remedy = "start the node, unless it has left the network"
 		}
-		hasSiteRow := site != nil && isTroubled(site.Status) && site.Code == listed.Code
-		hasQueueRow := listed.Kind == httpapi.SourceQueue && queues[listed.Name]
-		if !hasSiteRow && !hasQueueRow && !s.hasOtherRow(listed) {
-			p := s.describe(listed)
-			p.Site = site
-			all = append(all, p)
-		}
+		p := httpapi.ListedProblem{ID: "node " + n.id(), Severity: spool.SeverityNotice, Kind: httpapi.SourceMember, Name: n.Name}
+		p.SetCondition(spool.Waiting(spool.CodeAbsent, n.Error, remedy+"; the files in its outboxes wait there"))
+		all = append(all, listedProblem{p, &s.nodes[i]})
 	}
 	return all
-}
-
-// hasOtherRow reports whether the row of a cluster, an expectation, a pause or dead letters shows a problem.
-func (s *survey) hasOtherRow(p listedProblem) bool {
-	switch {
-	case p.Kind == httpapi.SourceCluster && p.Code == spool.CodeUnavailable:
-		return slices.ContainsFunc(s.clusterRows, func(c ClusterRow) bool { return c.Name == p.Name && isTroubled(c.Status) })
-	case p.Kind == httpapi.SourceExpect:
-		return slices.ContainsFunc(s.expectations(), func(e httpapi.Expectation) bool { return e.Name == p.Name && e.Status == p.Status })
-	case p.Code == spool.CodePaused:
-		return len(p.node.Status.Pauses) > 0
-	case p.Code == spool.CodeDeadLetters:
-		return slices.ContainsFunc(s.deadRows, func(d DeadRow) bool { return d.Node == p.node.id() && d.Spool == p.Name })
-	}
-	return false
 }
 
 // describe gives a listed problem its title.
@@ -104,8 +75,9 @@ func (s *survey) describe(listed listedProblem) Problem {
 	case httpapi.SourceNode:
 		p.Node = listed.Name
 	case httpapi.SourceMember:
-		p.Node, is, are = listed.Name, "is absent", "are absent"
-		if slices.ContainsFunc(s.nodes, func(n NodeReport) bool { return n.Name == listed.Name && n.isDown() && !n.Stopped }) {
+		p.Node = listed.Name
+		responds := slices.ContainsFunc(s.nodes, func(n NodeReport) bool { return n.Name == listed.Name && n.Error == "" })
+		if listed.Code == spool.CodeAbsent && !responds {
 			p.Status, is, are = statusDown, "is down", "are down"
 		}
 	case string(httpapi.KindOutbox):

@@ -40,16 +40,18 @@ func (d DeadRow) matches(f filter) bool { return f.matches(d.Name, d.Spool, d.La
 
 // SpoolRow is an outbox or inbox of a node.
 type SpoolRow struct {
-	ID       string           `json:"id"`
-	Name     string           `json:"name"`
-	Label    string           `json:"label"` // the name for display
-	Kind     httpapi.Kind     `json:"kind"`
-	Path     string           `json:"path"`
-	Files    int              `json:"files"` // queued files; for an inbox, unread files
-	OldestS  float64          `json:"oldest_s"`
-	Dead     int              `json:"dead"`
-	Retained httpapi.Retained `json:"retained,omitzero"`
-	Copy     *httpapi.Copy    `json:"copy,omitempty"`
+	ID       string            `json:"id"`
+	Name     string            `json:"name"`
+	Label    string            `json:"label"` // the name for display
+	Kind     httpapi.Kind      `json:"kind"`
+	Path     string            `json:"path"`
+	Files    int               `json:"files"` // queued files; for an inbox, unread files
+	OldestS  float64           `json:"oldest_s"`
+	Dead     int               `json:"dead"`
+	Retained httpapi.Retained  `json:"retained,omitzero"`
+	Copy     *httpapi.Copy     `json:"copy,omitempty"`
+	Account  *httpapi.Account  `json:"account,omitempty"`
+	LeftOut  []httpapi.LeftOut `json:"left_out,omitempty"`
 	// SavedBytes and PreviousVersionBytes are as in [httpapi.OutboxCounts].
 	SavedBytes           uint64 `json:"saved_bytes,omitempty"`
 	PreviousVersionBytes int64  `json:"previous_version_bytes,omitempty"`
@@ -124,6 +126,7 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 	for _, sp := range n.Spools {
 		row := SpoolRow{
 			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Label: names.ofCollector(sp.Name), Kind: sp.Kind, Path: sp.Path, Files: sp.Queued + sp.InFlight, OldestS: sp.OldestS,
+			Account: sp.Account, LeftOut: sp.LeftOut,
 			Copy: sp.Copy, Retained: sp.Retained, Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
 		}
 		if sp.Kind == httpapi.KindOutbox {

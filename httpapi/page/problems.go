@@ -45,9 +45,17 @@ type PauseRow struct {
 	Label string   `json:"label"` // the kind and name for display
 }
 
-// findProblems returns the problems of all nodes, worst first. See listed.go.
-func (s *survey) findProblems() []Problem {
-	all := slices.Concat(s.unresponsiveNodes(), s.expectProblems(), s.clusterProblems(), s.listedProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
+// findProblems returns the problems that the nodes list, worst first. See listed.go.
+func (s *survey) findProblems() (all []Problem) {
+	listed := s.collectListed()
+	rows := newSubjects(s, listed)
+	var entries []Problem
+	for _, p := range listed {
+		entries = append(entries, rows.present(p)...)
+	}
+	for _, same := range groupBy(entries, func(p Problem) string { return p.ID }) {
+		all = append(all, same[0])
+	}
 	slices.SortStableFunc(all, func(a, b Problem) int { return worseFirst(a.Status, b.Status) })
 	return all
 }
@@ -67,7 +75,7 @@ func groupProblems(all []Problem) (listed []Problem, members map[string][]Proble
 		var subjects []string
 		for _, p := range similar {
 			subjects = append(subjects, p.subject)
-			group.Files, group.OldestS = group.Files+p.Files, max(group.OldestS, p.OldestS)
+			group.Files, group.OldestS = group.Files+p.Files+p.Deliveries, max(group.OldestS, p.OldestS)
 			if p.Remedy != first.Remedy {
 				group.Remedy = cmp.Or(first.advice, "list them to see the remedy for each")
 			}
@@ -79,145 +87,6 @@ func groupProblems(all []Problem) (listed []Problem, members map[string][]Proble
 		listed, members[group.ID] = append(listed, group), similar
 	}
 	return listed, members
-}
-
-// unresponsiveNodes returns the nodes whose lists cannot be read, unless the members list them as absent.
-func (s *survey) unresponsiveNodes() (all []Problem) {
-	for _, n := range s.nodeRows {
-		isListed := slices.ContainsFunc(s.listed, func(p listedProblem) bool { return p.Kind == httpapi.SourceMember && p.Name == n.Name })
-		p := Problem{ID: "node " + n.ID, Node: n.Name, Condition: n.Condition, subject: n.Name}
-		switch {
-		case isListed:
-			continue
-		case s.node(n.ID).Stopped:
-			p.Title, p.similar = "Node "+n.Name+" is stopped", "nodes are stopped"
-			p.Condition = spool.Condition{Status: spool.StatusWaiting, Remedy: "start the node, unless it has left the network; the files in its outboxes wait there"}
-		case n.Status == statusDown:
-			p.Title, p.similar = "Node "+n.Name+" is down", "nodes are down"
-			p.Remedy = "start the node, or check the network path to it; the files in its outboxes wait there"
-		default:
-			continue
-		}
-		all = append(all, p)
-	}
-	return all
-}
-
-func (s *survey) clusterProblems() (all []Problem) {
-	absent := s.absentSites()
-	for _, c := range s.clusterRows {
-		whole := Problem{ID: "cluster " + c.Name, Cluster: c.Name, Condition: c.availability(), subject: c.Name}
-		var queues []Problem
-		for _, q := range c.queues {
-			switch {
-			case q.Condition().OK(), s.isPaused(q):
-			case whole.Status == statusDown && q.Status == httpapi.StatusWaiting: // the cluster's entry covers it
-				if whole.Files, whole.OldestS = whole.Files+q.Files, max(whole.OldestS, q.OldestS); whole.Queue == nil && q.Files > 0 {
-					whole.Queue = &q
-				}
-			case q.Files > 0 || !absent[q.nodeID] && !s.node(q.nodeID).isDown(): // the entry of its node covers an idle collector
-				queues = append(queues, queueProblem(q))
-			}
-		}
-		whole.Files = min(whole.Files, c.Files-c.AtSites) // queues may share their files
-		switch {
-		case whole.Status == statusDown && whole.Files == 0 && c.Collectors == 1 && absent[c.queues[0].nodeID]: // the site's entry covers it
-		case whole.Status == statusDown:
-			whole.Title, whole.similar = "Cluster "+c.Name+" has no reachable collector", "clusters have no reachable collector"
-			all = append(all, whole)
-		case isTroubled(whole.Status) && len(queues) == 0:
-			whole.Title, whole.similar = "Cluster "+c.Name+" cannot receive files", "clusters cannot receive files"
-			all = append(all, whole)
-		}
-		all = append(all, queues...)
-	}
-	return all
-}
-
-// absentSites returns the ids of the sites that are silent or have no valid token.
-func (s *survey) absentSites() map[string]bool {
-	absent := map[string]bool{}
-	for _, site := range s.sites {
-		absent[site.ID] = site.Silent || site.lockedOut != ""
-	}
-	return absent
-}
-
-// isPaused reports whether a pause explains why all files of a queue wait.
-func (s *survey) isPaused(row QueueRow) bool {
-	return row.Status == httpapi.StatusWaiting && row.Files > 0 && !slices.ContainsFunc(row.In, func(q OutboxQueue) bool {
-		return !q.Condition().OK() && !slices.ContainsFunc(s.node(q.Node).Status.Pauses, func(p httpapi.Pause) bool { return covers(p, q.Queue) })
-	})
-}
-
-// covers reports whether a pause applies to a queue of its node.
-func covers(p httpapi.Pause, q httpapi.Queue) bool {
-	return p.Kind == httpapi.PauseOutbox && p.Name == q.Spool || p.Kind == httpapi.PauseQueue && p.Name == q.Queue ||
-		p.Kind == httpapi.PauseCollector && p.Name == q.Collector
-}
-
-func queueProblem(q QueueRow) Problem {
-	p := Problem{
-		ID: "queue " + q.Queue.Queue, Cluster: q.Cluster, Queue: &q, Files: q.Files, OldestS: q.OldestS, Condition: conditionOf(q.Condition()),
-		Title: fmt.Sprintf("Files for %s are %s", q.Name, q.Status), subject: q.Name, similar: "queues are " + q.Status,
-	}
-	if len(q.In) == 0 {
-		p.Title, p.similar = fmt.Sprintf("Collector %s is unreachable", q.Name), "collectors are unreachable"
-		p.Remedy = "start the collector's node, or check the network path to it"
-	}
-	return p
-}
-
-func (s *survey) deadProblems() (all []Problem) {
-	for _, d := range s.deadRows {
-		subject := d.Label
-		title := number(d.Files) + " dead letters in " + subject
-		if d.Files == 1 {
-			title = "1 dead letter in " + subject
-		}
-		all = append(all, Problem{
-			ID: "dead " + d.Node + " " + d.Spool, Title: title, Dead: &d, subject: subject, similar: "outboxes or inboxes have dead letters",
-			Condition: spool.Condition{Status: spool.StatusStuck, Remedy: "review why the files failed, fix the cause, and then retry or remove them"},
-		})
-	}
-	return all
-}
-
-func (s *survey) pauseProblems() (all []Problem) {
-	type nodePause struct {
-		httpapi.Pause
-		node NodeReport
-	}
-	var pauses []nodePause
-	for _, n := range s.nodes {
-		for _, p := range n.Status.Pauses {
-			pauses = append(pauses, nodePause{p, n})
-		}
-	}
-	for _, same := range groupBy(pauses, func(p nodePause) string { return p.Kind + " " + p.Name }) {
-		row := &PauseRow{Pause: same[0].Pause, Label: s.names.ofPause(same[0].Pause)}
-		p := Problem{ID: "pause " + row.Kind + " " + row.Name, Pause: row, subject: row.Label, similar: "pauses are set"}
-		var names []string
-		for _, one := range same {
-			row.Nodes, names = append(row.Nodes, one.node.id()), append(names, one.node.Name)
-			held := map[string]int{} // by outbox
-			for _, q := range one.node.Queues {
-				if covers(one.Pause, q) {
-					held[q.Spool], p.OldestS = held[q.Spool]+q.Files, max(p.OldestS, q.OldestS)
-				}
-			}
-			for _, sp := range one.node.Spools {
-				if sp.Kind == httpapi.KindOutbox {
-					p.Files += min(held[sp.Name], sp.Queued+sp.InFlight) // queues may share their files
-				}
-			}
-		}
-		slices.SortFunc(names, httpapi.CompareNames)
-		p.Title = fmt.Sprintf("The %s is paused on %s", row.Label, firstFew(names, 3, ", "))
-		p.Condition = spool.Condition{Status: spool.StatusWaiting, Reason: row.Why, Since: row.Since}
-		all = append(all, p)
-	}
-	return all
 }
 
 // number formats a count with thousands separators, as the page's JavaScript does.

@@ -47,7 +47,7 @@ func TestProblems(t *testing.T) {
 		},
 		"a stopped node": {
 			func(s *fakeNetwork) { s.nodes[2].Error, s.nodes[2].Stopped = "the node is stopped", true },
-			[]string{"waiting: Node n3 is stopped"},
+			[]string{"down: Node n3 is down"},
 		},
 		"a node of its own": {
 			func(s *fakeNetwork) {
@@ -194,5 +194,28 @@ func TestProblemsAreRecognizedByCodeNotByText(t *testing.T) {
 		if got := titles(viewOf(t, s, "").Problems.Rows); !slices.Equal(got, c.want) {
 			t.Errorf("source %s, code %q: got %q, want %q", c.source, c.code, got, c.want)
 		}
+	}
+}
+
+func TestPageAddsNoProblemToTheLists(t *testing.T) {
+	t.Parallel()
+	for _, s := range []*fakeNetwork{newStuckNetwork(), newLateShopsNetwork()} {
+		for i := range s.nodes {
+			s.nodes[i].Problems = []httpapi.ListedProblem{}
+		}
+		if got := titles(viewOf(t, s, "").Problems.Rows); len(got) > 0 {
+			t.Errorf("no node lists %q", got)
+		}
+	}
+}
+
+func TestTwoCausesOfOneQueueAreBothShown(t *testing.T) {
+	t.Parallel()
+	s := newHealthyNetwork()
+	s.addQueue(0, "images@images_a", 1, 1, spool.Stuck(spool.CodeDisk, "the disk fails", "replace it"))
+	s.addQueue(1, "images@images_a", 1, 1, spool.Stuck(spool.CodeUnsupported, "rejected", "allow it"))
+	got := names(viewOf(t, s, "").Problems.Rows, func(p Problem) string { return p.Remedy })
+	if !slices.Equal(got, []string{"replace it", "allow it"}) {
+		t.Errorf("got %q", got)
 	}
 }

@@ -8,10 +8,23 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// inferProblems returns the list of a node of version 0.6.0 or older, without the problems that have rows. Such a node
+// listOf returns the list of a node, with the problems that an older version does not list.
+func (s *survey) listOf(n *NodeReport) []httpapi.ListedProblem {
+	list := n.Problems
+	if list == nil {
+		list = n.inferProblems(s.expectations())
+	}
+	if len(n.Status.Pauses) > 0 { // version 0.7.0 omits the pause of an empty queue
+		list = append(slices.Clip(list), httpapi.ListedProblem{ID: n.id() + " pauses", Severity: spool.SeverityNotice, Code: spool.CodePaused})
+	}
+	return list
+}
+
+// inferProblems returns the list of a node of version 0.6.0 or older, without sites, clusters and pauses. Such a node
 // and its spools repeat the worst condition of their parts, so each condition is listed only for the innermost part.
-// Version 0.4.0 and older do not report where a condition comes from, so their repetitions are listed too.
-func (n NodeReport) inferProblems() (all []httpapi.ListedProblem) {
+// Version 0.4.0 and older do not report where a condition comes from, so their repetitions are listed too. expectations
+// has the results that count for the network.
+func (n NodeReport) inferProblems(expectations []httpapi.Expectation) (all []httpapi.ListedProblem) {
 	add := func(kind, name string, c spool.Condition) *httpapi.ListedProblem {
 		p := httpapi.ListedProblem{ID: fmt.Sprint(n.id(), " ", kind, " ", name, " ", len(all)), Severity: c.Severity(), Kind: kind, Name: name}
 		p.SetCondition(c)
@@ -27,7 +40,22 @@ func (n NodeReport) inferProblems() (all []httpapi.ListedProblem) {
 	if n.Status.FailingWebhooks > 0 && n.Status.Code != spool.CodeWebhook { // the problem that it cannot report hides it
 		add(httpapi.SourceNode, n.Name, spool.Waiting(spool.CodeWebhook, "a webhook fails", "see the node's details for the cause, and for the command that tests the webhook on that node"))
 	}
+	for _, e := range n.Status.Expectations {
+		counts := slices.ContainsFunc(expectations, func(other httpapi.Expectation) bool { return other.Name == e.Name && other.State == e.State })
+		if counts && !e.Condition().OK() {
+			add(httpapi.SourceExpect, e.Name, e.Condition())
+		}
+	}
+	for _, q := range n.Queues {
+		isPaused := q.Status == httpapi.StatusWaiting && slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return covers(p, q) })
+		if affectsFiles(q) && !q.Condition().OK() && !isPaused {
+			add(httpapi.SourceQueue, q.Queue, q.Condition())
+		}
+	}
 	for _, sp := range n.Spools {
+		if deadLetters(sp) > 0 {
+			add(string(sp.Kind), sp.Name, spool.Stuck(spool.CodeDeadLetters, "", "review why the files failed, fix the cause, and then retry or remove them"))
+		}
 		for _, c := range ownConditions(sp) {
 			if p := add(string(sp.Kind), sp.Name, c); sp.Kind == httpapi.KindOutbox {
 				p.Files, p.OldestS = sp.Queued+sp.InFlight, sp.OldestS

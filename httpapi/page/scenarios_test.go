@@ -47,7 +47,7 @@ func newStuckNetwork(names ...string) *fakeNetwork {
 	s.addQueue(0, "images@images_b", 231, 840, rejected)
 	s.addQueue(1, "images@images_b", 12, 100, rejected)
 	s.table.Clusters["orders"].Collectors[0].Alive = false
-	s.addQueue(2, "orders@", 38, 95, spool.Waiting("", "no collector of cluster orders is accepting files", "if this persists, check the collectors"))
+	s.addQueue(2, "orders@", 38, 95, spool.Waiting(spool.CodeRetrying, "no collector of cluster orders is accepting files", "if this persists, check the collectors"))
 	for i := range s.nodes {
 		a := &s.nodes[i].Activity
 		a.Rates = slices.DeleteFunc(a.Rates, func(r httpapi.ActivityRate) bool { return r.Collector == "erp" || r.Collector == "images_b" })
@@ -56,6 +56,7 @@ func newStuckNetwork(names ...string) *fakeNetwork {
 			sample.Queued, sample.Sent, sample.Received = 94*j/27, sample.Sent*3/4, sample.Received*3/4
 		}
 	}
+	s.nodes[1].Spools[0].Account.Failed = 250
 	for i := range 250 {
 		s.dead = append(s.dead, httpapi.DeadFile{
 			ID: fmt.Sprintf("d%03d", i), Spool: "camera", Name: fmt.Sprintf("picture-%03d.jpg", i), Size: 1 << 20, Code: "too-large",
@@ -151,6 +152,7 @@ func (s *fakeNetwork) addRoute(node int, outbox, queue string, filesPerS float64
 	i := slices.IndexFunc(n.Spools, func(sp httpapi.Spool) bool { return sp.Name == outbox })
 	if i < 0 {
 		i, n.Spools = len(n.Spools), append(n.Spools, httpapi.Spool{Name: outbox, Kind: httpapi.KindOutbox, Path: "/srv/relay/" + outbox})
+		n.Spools[i].Account = &httpapi.Account{Delivered: 900, DeliveredBytes: 900 * 4e5}
 	}
 	n.Spools[i].Targets = append(n.Spools[i].Targets, httpapi.Target{Cluster: cluster, Collector: collector, State: httpapi.TargetOK})
 	n.Activity.Rates = append(n.Activity.Rates, httpapi.ActivityRate{
@@ -167,6 +169,8 @@ func (s *fakeNetwork) addQueue(node int, queue string, files int, oldestS float6
 	q := httpapi.Queue{Spool: sp.Name, Queue: queue, Cluster: cluster, Collector: collector, Files: files, OldestS: oldestS}
 	q.SetCondition(c)
 	n.Queues, sp.Queued, sp.OldestS = append(n.Queues, q), sp.Queued+files, oldestS
+	sp.Account.ToGo += files
+	sp.Account.ToGoBytes += int64(files) * 4e5
 	if collector == "" {
 		sp.Pools = append(sp.Pools, q)
 	} else {

@@ -2,7 +2,6 @@ package page
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -21,6 +20,7 @@ type SiteRow struct {
 	Name         string              `json:"name"`
 	Version      string              `json:"version"`
 	LastContact  time.Time           `json:"last_contact,omitzero"`
+	Reported     time.Time           `json:"reported,omitzero"` // when the figures arrived
 	Silent       bool                `json:"silent"`
 	Address      string              `json:"address,omitempty"`
 	Server       string              `json:"server,omitempty"`
@@ -95,7 +95,7 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 	rows := make([]SiteRow, 0, len(sites))
 	for _, site := range sites {
 		row := SiteRow{
-			ID: site.NodeID, Name: site.Name, Version: site.Version, LastContact: site.LastContact, Silent: site.Silent,
+			ID: site.NodeID, Name: site.Name, Version: site.Version, LastContact: site.LastContact, Silent: site.Silent, Reported: site.Reported,
 			Address: site.Address, Server: site.Server, Files: site.Backlog, Dead: site.Dead, Collectors: site.Collectors,
 			Retained: site.Retained, TokenExpires: site.TokenExpires, TokenSoon: expiresSoon(site, now),
 			Verified: site.Verified, LastSent: site.LastSent, LastReceived: site.LastReceived, Rights: site.Rights,
@@ -235,30 +235,13 @@ func newSiteList(rows []SiteRow, by, group string, from int) SiteList {
 	return SiteList{Groups: groups, List: paginate(rows, from)}
 }
 
-func (s *survey) siteProblems() (all []Problem) {
-	for _, site := range s.sites {
-		if !isTroubled(site.Status) {
-			continue
-		}
-		p := Problem{ID: "site " + site.ID, Site: &site, Condition: site.Condition, Files: site.Files, OldestS: site.OldestS, subject: site.Name}
-		p.Title, p.similar = fmt.Sprintf("Site %s is %s", site.Name, site.Status), "sites are "+string(site.Status)
-		if site.Revoked {
-			p.Title, p.similar = "Site "+site.Name+" is revoked", "sites are revoked"
-		}
-		if site.Status == statusSilent {
-			p.advice = "check the power and the link of these sites, and remove those that are retired"
-		}
-		all = append(all, p)
-	}
-	return all
-}
-
 // addSite adds the site to each cluster that it sends to.
 func (p laneParts) addSite(site SiteRow, rates arrivals) {
 	for _, q := range site.sends {
 		end := End{Kind: kindSite, Name: site.Name, Count: 1, Status: spool.StatusOK, Files: site.queuedFor(q)}
 		if q.Queued > 0 {
 			end.OldestS = site.OldestS
+			end.Sending = slices.ContainsFunc(site.spools, func(sp httpapi.Spool) bool { return sp.Account != nil && sp.Account.BytesPerS > 0 })
 		}
 		rates.measure(&end, site, q.Cluster)
 		end.worsen(site.Condition)

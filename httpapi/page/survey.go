@@ -92,7 +92,7 @@ type survey struct {
 	clusterRows   []ClusterRow
 	nodeRows      []NodeRow
 	deadRows      []DeadRow
-	listed        []listedProblem
+	directories   []DirectoryRow
 	problems      []Problem
 	problemGroups map[string][]Problem // the members of each group in problems, by the group's id
 	lanes         []Lane               // one for each cluster, without grouping
@@ -133,7 +133,7 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 	s.queues = s.queueRows()
 	s.countFilesForSites()
 	s.clusterRows, s.nodeRows, s.deadRows = s.newClusterRows(), s.newNodeRows(), s.newDeadRows()
-	s.listed = s.collectListed()
+	s.directories = s.newDirectoryRows()
 	s.problems, s.problemGroups = groupProblems(s.findProblems())
 	s.lanes, s.chart = s.newLanes(), s.newChart()
 	return s, nil

@@ -14,6 +14,7 @@ type View struct {
 	Operate  bool          `json:"operate"` // the viewer may make changes
 	Invite   bool          `json:"invite"`  // the viewer may also invite sites
 	Static   bool          `json:"static"`  // the clusters are read from a file
+	Site     bool          `json:"site"`    // the reporting node is a site, and shows only itself
 	Summary  Summary       `json:"summary"`
 	Problems List[Problem] `json:"problems"` // worst first; a filter never hides a problem
 	Flow     Flow          `json:"flow"`
@@ -38,14 +39,17 @@ type Summary struct {
 	// FilesPerS is the rate of deliveries to all clusters.
 	FilesPerS float64  `json:"files_per_s"`
 	Disk      *NodeRow `json:"disk,omitempty"` // the node with the fullest disk
+	httpapi.Speed
 }
 
 func (s *survey) view(f filter) View {
 	return View{
-		Time: s.at.UTC(), Node: s.nodes[0].Name, Static: s.isStatic(),
+		Time: s.at.UTC(), Node: s.nodes[0].Name, Static: s.isStatic(), Site: s.isSite(),
 		Summary: s.summary(), Problems: paginate(s.problems, 0), Flow: newFlow(s.lanes, f), Chart: s.chart,
 	}
 }
+
+func (s *survey) isSite() bool { return s.nodes[0].Status.Role == httpapi.RoleClient }
 
 func (s *survey) isStatic() bool {
 	return slices.ContainsFunc(s.nodes, func(n NodeReport) bool { return n.Status.Role == httpapi.RoleStatic })
@@ -53,7 +57,8 @@ func (s *survey) isStatic() bool {
 
 func (s *survey) summary() Summary {
 	f := Summary{Sites: len(s.sites), Clusters: len(s.clusterRows), Leader: s.leader()}
-	f.NoLeader = f.Leader == "" && !s.isStatic()
+	f.NoLeader = f.Leader == "" && !s.isStatic() && !s.isSite()
+	f.Speed = s.speed()
 	for _, n := range s.nodeRows {
 		if n.Status == statusUnknown {
 			continue

@@ -18,6 +18,8 @@ import (
 type Account struct {
 	httpapi.Account
 	Reasons []httpapi.LeftOut // of the entries that are left out, the most frequent first
+	// TrafficBytes is as in [delivery.Progress].
+	TrafficBytes int64
 }
 
 // account is the only place that computes an Account. It never waits for a disk.
@@ -44,6 +46,7 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 		}
 	}
 	progress := r.uploader.Progress()
+	a.TrafficBytes = progress.TrafficBytes
 	a.SentBytes = min(progress.SentBytes, a.ToGoBytes)
 	moved := st.FinishedBytes + retained.Bytes + a.SentBytes + progress.Correction
 	a.BytesPerS = r.speed.measure(moved, st.Claimed > 0)

@@ -75,11 +75,16 @@ func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) spool.
 func (p *pauses) issues(subject health.Subject) (all []health.Issue) {
 	for _, one := range p.all() {
 		if one.Kind == httpapi.PauseOutbox && one.Name == subject.Name {
-			c := pauseCondition(one)
-			all = append(all, health.Issue{Subject: subject, Condition: c, Cause: c.Cause()})
+			all = append(all, PauseIssue(subject, one))
 		}
 	}
 	return all
+}
+
+// PauseIssue returns the issue of a pause. Its cause does not depend on the subject.
+func PauseIssue(subject health.Subject, p httpapi.Pause) health.Issue {
+	c := pauseCondition(p)
+	return health.Issue{Subject: subject, Condition: c, Cause: c.Cause()}
 }
 
 func pauseCondition(p httpapi.Pause) spool.Condition {

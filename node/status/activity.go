@@ -21,6 +21,7 @@ type Recorder struct {
 	mu       sync.Mutex // guards the fields below
 	last     time.Time  // time of the last reading
 	counters map[route]counter
+	bytes    byteCounters
 	readings []reading // at most rateReadings, oldest first
 	samples  []httpapi.ActivitySample
 	arrived  map[source]amount // since the last reading
@@ -46,6 +47,8 @@ type reading struct {
 	seconds float64
 	traffic map[route]amount // without idle routes
 	arrived map[source]amount
+
+	outBytes, inBytes uint64
 }
 
 // NewRecorder returns a Recorder for a node whose counters are zero.
@@ -59,7 +62,7 @@ func (r *Recorder) Observe(s *Snapshot) {
 	for _, site := range s.Sites {
 		sitesQueued += site.Backlog
 	}
-	r.record(s.Time, s.Spools, sitesQueued)
+	r.record(s.Time, s.Spools, sitesQueued, s.bytes)
 }
 
 // Activity returns the response to GET /v1/activity.
@@ -68,19 +71,24 @@ func (r *Recorder) Activity() httpapi.Activity {
 	defer r.mu.Unlock()
 	return httpapi.Activity{
 		Time: time.Now().UTC(), StepS: int(step.Seconds()),
-		Samples: append([]httpapi.ActivitySample{}, r.samples...), Rates: r.ratesLocked(), Senders: r.senderRatesLocked(),
+		Samples: append([]httpapi.ActivitySample{}, r.samples...), Rates: r.ratesLocked(), Senders: r.senderRatesLocked(), Speed: r.speedLocked(),
 	}
 }
 
-func (r *Recorder) record(now time.Time, spools []httpapi.Spool, sitesQueued int) {
+func (r *Recorder) record(now time.Time, spools []httpapi.Spool, sitesQueued int, bytes byteCounters) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	latest := reading{seconds: now.Sub(r.last).Seconds(), traffic: r.trafficLocked(now, spools), arrived: r.arrived}
+	latest.outBytes = increase(r.bytes.out, bytes.out)
+	latest.inBytes = increase(r.bytes.in, bytes.in)
+	r.bytes = bytes
 	r.last, r.arrived = now, map[source]amount{}
 	r.readings = append(r.readings[max(0, len(r.readings)-rateReadings+1):], latest)
 
 	s := r.sampleLocked(now)
 	s.Seconds += latest.seconds
+	s.OutBytes += latest.outBytes
+	s.InBytes += latest.inBytes
 	for route, a := range latest.traffic {
 		if route.kind == httpapi.KindInbox {
 			s.Received += a.files

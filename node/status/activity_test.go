@@ -76,11 +76,11 @@ func TestFilesAreCountedOnce(t *testing.T) {
 		{"the counter has restarted", spoolsWith(3), 15},
 	} {
 		now = now.Add(Interval)
-		if r.record(now, step.spools, 0); sent(r) != step.want {
+		if r.record(now, step.spools, 0, byteCounters{}); sent(r) != step.want {
 			t.Errorf("%s: %d files, want %d", step.what, sent(r), step.want)
 		}
 	}
-	if r.record(now.Add(2*span), nil, 0); len(r.counters) != 0 {
+	if r.record(now.Add(2*span), nil, 0, byteCounters{}); len(r.counters) != 0 {
 		t.Errorf("counters of removed routes are kept: %v", r.counters)
 	}
 }
@@ -89,7 +89,7 @@ func TestSamplesStaySortedWhenTheClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	r, now := NewRecorder(), time.Now()
 	for _, minutes := range []time.Duration{1, 10, 20, 5} {
-		r.record(now.Add(minutes*time.Minute), nil, 0)
+		r.record(now.Add(minutes*time.Minute), nil, 0, byteCounters{})
 	}
 	if s := r.Activity().Samples; len(s) != 2 || !s[0].Start.Before(s[1].Start) {
 		t.Errorf("samples: %+v", s)

@@ -87,3 +87,26 @@ func outboxNotes(s sending.Status) (notes []string) {
 	}
 	return notes
 }
+
+// pauseIssues lists each pause, even while no file waits for it.
+func (r *Reporter) pauseIssues(pauses []httpapi.Pause) (all []health.Issue) {
+	for _, p := range pauses {
+		all = append(all, sending.PauseIssue(r.node, p))
+	}
+	return all
+}
+
+// setAsideIssues lists the inboxes that keep damaged or unknown files of their own. No sender waits for these files.
+func setAsideIssues(inboxes []receiving.Status) (all []health.Issue) {
+	for _, s := range inboxes {
+		if s.Stats.Dead == 0 {
+			continue
+		}
+		c := spool.Waiting(spool.CodeNote, "the inbox has moved damaged or unknown files to "+filepath.Join(s.Collector.Spool, ".relay", "dead"),
+			"examine and remove these files; the node counts them again when it restarts")
+		issue := health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}.Issue("set aside", c)
+		issue.IsLogged = true
+		all = append(all, issue)
+	}
+	return all
+}

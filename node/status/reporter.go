@@ -172,15 +172,16 @@ func (r *Reporter) snapshot() Snapshot {
 	s := r.read(outboxes, inboxes)
 	s.Spools = r.spools(s.View, outboxes, inboxes)
 	s.View.Spools(s.Spools)
+	s.bytes = readByteCounters(outboxes, inboxes)
 	r.nights.observe(s.Sites, r.cfg.State.Config().AllowedSilence())
 	return s
 }
 
-// read returns a snapshot without its spools. It adds the notices about other nodes that do not affect this one's status.
+// read returns a snapshot without its spools. It adds the notices and the advice that do not affect this node's status.
 func (r *Reporter) read(outboxes []sending.Status, inboxes []receiving.Status) Snapshot {
 	view, sites := r.cfg.Viewer.View(), r.cfg.Network.Sites()
 	st, issues := r.status(view, outboxes, inboxes)
-	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(outboxes, sites))
+	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(outboxes, sites), r.pauseIssues(st.Pauses), setAsideIssues(inboxes))
 	return Snapshot{Status: st, Sites: sites, Issues: issues, View: view}
 }
 

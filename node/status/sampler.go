@@ -23,6 +23,8 @@ type Snapshot struct {
 	// View renders the Issues and Problems. The conditions in the other fields are rendered already.
 	View display.View
 
+	bytes byteCounters
+
 	// The Sampler sets the remaining fields.
 
 	Time time.Time

@@ -153,6 +153,7 @@ func (s *staging) Write(p []byte) (int, error) {
 	}
 	n, err := s.store(p)
 	s.n += int64(n)
+	s.in.counts.stagedBytes.Add(int64(n))
 	if err != nil {
 		s.err = diskError(err)
 		return n, s.err

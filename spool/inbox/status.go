@@ -33,6 +33,8 @@ type Stats struct {
 	Duplicates int64
 	// SyncFailures counts failed syncs. Most of them drop the content of one item or group.
 	SyncFailures int64
+	// StagedBytes counts content as it is written, so it grows during an upload.
+	StagedBytes int64
 }
 
 // counts holds the values behind Stats. It survives a replacement of the directory.
@@ -41,7 +43,7 @@ type counts struct {
 	diskStatus  atomic.Pointer[diskStatus]
 	unread
 
-	dead, published, renamed, duplicates, syncFailures atomic.Int64
+	dead, published, renamed, duplicates, syncFailures, stagedBytes atomic.Int64
 }
 
 // addPublished counts an item that is in the inbox.
@@ -67,7 +69,7 @@ func (in *Inbox) Stats() Stats {
 	c := in.counts
 	s := Stats{
 		Dead: int(c.dead.Load()), Published: c.published.Load(), Renamed: c.renamed.Load(),
-		Duplicates: c.duplicates.Load(), SyncFailures: c.syncFailures.Load(), Unread: c.report(),
+		Duplicates: c.duplicates.Load(), SyncFailures: c.syncFailures.Load(), Unread: c.report(), StagedBytes: c.stagedBytes.Load(),
 	}
 	s.Reason, s.InFlight, s.Partials = in.index.count()
 	if l := c.diskStatus.Load(); l != nil {

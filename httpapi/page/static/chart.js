@@ -9,9 +9,9 @@ const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumFracti
 
 export class Chart {
   // series is a list of { name, area, colour }. format formats a value for the legend. leastTop is the lowest value
-  // at which the vertical axis may end.
-  constructor(parent, { series, format, leastTop = 4, hint = 'The first values appear within a minute.' }) {
-    Object.assign(this, { series, format, leastTop, points: [], selected: null });
+  // at which the vertical axis may end. tick formats a value for that axis, whose labels are left pixels wide.
+  constructor(parent, { series, format, leastTop = 4, tick = compact.format, left = MARGIN.left, hint = 'The first values appear within a minute.' }) {
+    Object.assign(this, { series, format, leastTop, tick, left, points: [], selected: null });
     this.legend = el('p', { className: 'legend' });
     this.drawing = svg('g');
     this.cursor = svg('g');
@@ -64,7 +64,7 @@ export class Chart {
     const end = this.points.at(-1)?.t ?? 0, start = Math.min(this.points[0]?.t ?? 0, end - this.span);
     const peak = Math.max(this.leastTop, ...this.points.flatMap((p) => p.values));
     const step = roundStep(peak / 4), top = step * Math.ceil(peak / step);
-    this.x = (t) => Math.round(10 * (MARGIN.left + ((t - start) / (end - start)) * (width - MARGIN.left - MARGIN.right))) / 10;
+    this.x = (t) => Math.round(10 * (this.left + ((t - start) / (end - start)) * (width - this.left - MARGIN.right))) / 10;
     this.y = (value) => Math.round(10 * (MARGIN.top + (1 - value / top) * (height - MARGIN.top - MARGIN.bottom))) / 10;
     const lines = this.shownSeries().map((s, i) => this.line(s, i)).reverse();
     this.drawing.replaceChildren(...(this.points.length ? [...this.valueAxis(step, top, width), ...this.timeAxis(start, end, width, height), ...lines] : []));
@@ -73,8 +73,8 @@ export class Chart {
 
   valueAxis(step, top, width) {
     return Array.from({ length: Math.round(top / step) + 1 }, (_, i) => i * step).flatMap((value) => [
-      svg('line', { class: value ? 'rule' : 'rule base', x1: MARGIN.left, x2: width - MARGIN.right, y1: this.y(value), y2: this.y(value) }),
-      svg('text', { class: 'tick', 'text-anchor': 'end', x: MARGIN.left - 8, y: this.y(value) + 4 }, compact.format(value)),
+      svg('line', { class: value ? 'rule' : 'rule base', x1: this.left, x2: width - MARGIN.right, y1: this.y(value), y2: this.y(value) }),
+      svg('text', { class: 'tick', 'text-anchor': 'end', x: this.left - 8, y: this.y(value) + 4 }, this.tick(value)),
     ]);
   }
 

@@ -22,9 +22,11 @@ export function duration(seconds) {
 export function size(bytes) {
   const units = ['B', 'KB', 'MB', 'GB', 'TB', 'PB'];
   let i = 0;
-  for (; bytes >= 1000 && i < units.length - 1; i++) bytes /= 1000;
+  for (; bytes >= 999.5 && i < units.length - 1; i++) bytes /= 1000;
   return `${bytes < 10 && i ? bytes.toFixed(1) : Math.round(bytes)} ${units[i]}`;
 }
+
+export const speed = (bytesPerSecond) => `${size(bytesPerSecond)}/s`;
 
 // rate formats files per second as files per minute, the unit of the chart.
 export const rate = (perSecond) => `${number(Math.round(60 * perSecond))}/min`;

@@ -3,9 +3,10 @@
 import { call, hasSession, logOut, poll } from './api.js';
 import { Chart } from './chart.js';
 import { deadList } from './dead.js';
+import { directoryList } from './directories.js';
 import { $, el, setChildren, setText, syncList } from './dom.js';
 import { drawFlow } from './flow.js';
-import { count, duration, join, number, rate, relative, setNodeTime, size, timestamp } from './format.js';
+import { count, duration, join, number, rate, relative, setNodeTime, size, speed, timestamp } from './format.js';
 import { drawProblems } from './problems.js';
 import { clusterList, nodeList } from './rows.js';
 import { storedSession } from './session.js';
@@ -18,10 +19,14 @@ const STALE_MS = 10000; // a banner appears when the data is this old
 
 const tabs = { clusters: clusterList(), nodes: nodeList(), dead: deadList(), recent: recentList() };
 const sites = siteView($('sites'));
+const directories = directoryList($('directories'));
 let tab = 'clusters', loadedAt = 0, failure = '';
+let isUnitChosen = false;
 
 const whole = (value) => number(Math.round(value));
-const traffic = new Chart($('traffic'), { format: whole, series: [{ name: 'received by inboxes', area: true }, { name: 'sent by outboxes' }] });
+const directions = [{ name: 'received by inboxes', area: true }, { name: 'sent by outboxes' }];
+const traffic = new Chart($('traffic'), { format: whole, series: directions });
+const bytes = new Chart($('bytes'), { format: speed, tick: size, left: 58, leastTop: 4000, series: directions });
 const queued = new Chart($('queued'), { format: whole, series: [{ name: 'queued', area: true, colour: 3 }, { name: 'of them at sites', colour: 4 }] });
 
 async function load() {
@@ -36,7 +41,7 @@ async function load() {
   if (failure) return;
   setNodeTime(state.view.time);
   draw(state.view);
-  await (showsSites() ? sites : tabs[tab]).load();
+  await Promise.all((showsSites() ? [sites] : [directories, tabs[tab]]).map((list) => list.load()));
 }
 
 // drawBanner warns about old data. It also runs on a timer, because a request may hang.
@@ -56,8 +61,9 @@ function draw(view) {
   document.title = `${view.problems.total ? `(${view.problems.total}) ` : ''}Bucket-Relay, ${view.node}`;
   $('logout').hidden = !hasSession();
   $('read-only').hidden = view.operate;
+  if (view.site) setText($('read-only'), 'Read-only. This page shows only this site.');
   drawProblems(view);
-  drawSummary(view.summary);
+  drawSummary(view);
   drawFlow($('diagram'), view.flow, { select: show, empty: state.filter ? 'Nothing matches the filter.' : 'No clusters yet. A cluster is created when its first collector registers.' });
   drawCharts(view);
   for (const time of document.querySelectorAll('time')) setText(time, relative(time.dateTime)); // also in lists that do not reload
@@ -68,10 +74,10 @@ function draw(view) {
 
 const showsSites = () => location.hash === '#sites';
 
-// drawViews updates the links to the two views. A static network has no sites.
-function drawViews({ summary, static: isStatic }) {
+// drawViews updates the links to the two views. A static network has no sites, and a site knows no others.
+function drawViews({ summary, site, static: isStatic }) {
   const [total, troubled] = $('view-sites').children;
-  $('views').hidden = isStatic && !showsSites();
+  $('views').hidden = (isStatic || site) && !showsSites();
   setText(total, number(summary.sites));
   setText(troubled, `${number(summary.sites - summary.sites_ok)} not ok`);
   troubled.hidden = summary.sites_ok === summary.sites;
@@ -85,16 +91,23 @@ function selectView() {
   $('view-overview').ariaCurrent = showsSites() ? null : 'page';
 }
 
-function drawSummary(f) {
+// speedOf returns the larger direction, because a file between two members counts in both.
+const speedOf = (summary) => Math.max(summary.in_bytes_per_s, summary.out_bytes_per_s);
+
+// movesOnlyBytes reports whether files are on their way, and none has arrived in the last minute.
+const movesOnlyBytes = (summary) => speedOf(summary) > 0 && !summary.files_per_s;
+
+function drawSummary({ summary: f, site }) {
   const disk = f.disk?.disk;
   const low = disk && (disk.free_bytes < 0.1 * disk.size_bytes || disk.free_bytes < (disk.reserve_bytes || 0));
   const leader = f.no_leader ? 'no leader' : f.leader && `leader: ${f.leader}`;
   const tiles = [
-    ['Delivered', 'clusters', rate(f.files_per_s), 'files in the last minute'],
+    movesOnlyBytes(f) ? ['Transferring', 'clusters', speed(speedOf(f)), 'files are on their way']
+      : ['Delivered', 'clusters', rate(f.files_per_s), speedOf(f) ? `files, now ${speed(speedOf(f))}` : 'files in the last minute'],
     ['Queued', 'clusters', number(f.files), f.files ? join(f.at_sites && `${number(f.at_sites)} of them at sites`, `oldest ${duration(f.oldest_s)}`) : 'no files wait'],
     f.retained && ['Not processed', 'nodes', number(f.retained.files), join(`oldest ${duration(f.retained.oldest_s)}`, f.retained.failed && `${number(f.retained.failed)}\u00a0failed`)],
     ['Dead letters', 'dead', number(f.dead), f.dead ? 'not delivered' : 'nothing to review', f.dead && 'stuck'],
-    ['Nodes up', 'nodes', `${f.up} of ${f.nodes}`, leader, (f.no_leader || f.up < f.nodes) && 'stuck'],
+    !site && ['Nodes up', 'nodes', `${f.up} of ${f.nodes}`, leader, (f.no_leader || f.up < f.nodes) && 'stuck'],
     f.sites && ['Sites ok', 'sites', `${number(f.sites_ok)} of ${number(f.sites)}`, f.sites_ok < f.sites ? `${count(f.sites - f.sites_ok, 'site')} with problems` : 'all in contact', f.sites_ok < f.sites && 'waiting'],
     disk && ['Fullest disk', 'nodes', `${size(disk.free_bytes)} free`, `on ${f.disk.name}`, low && 'waiting'],
   ].filter(Boolean);
@@ -110,8 +123,20 @@ function drawCharts({ chart, summary, time }) {
   const axis = { gap: 2500 * chart.step_s, span: 600000 };
   const points = (values) => chart.points.map((p) => ({ t: 1000 * p.t, values: values(p) }));
   traffic.show(points((p) => [p.received, p.sent]), axis);
+  bytes.show([...points((p) => [p.in || 0, p.out || 0]), { t: Date.parse(time), values: [summary.in_bytes_per_s, summary.out_bytes_per_s] }], axis);
+  if (!isUnitChosen && movesOnlyBytes(summary)) selectUnit('bytes');
   const split = (total, atSites) => (summary.sites ? [total, atSites] : [total]);
   queued.show([...points((p) => split(p.queued + p.at_sites, p.at_sites)), { t: Date.parse(time), values: split(summary.files, summary.at_sites) }], axis);
+}
+
+function selectUnit(unit) {
+  const inBytes = unit === 'bytes';
+  isUnitChosen = true;
+  setText($('traffic-title'), inBytes ? 'Bytes per second' : 'Files per minute');
+  $('traffic').hidden = inBytes;
+  $('bytes').hidden = !inBytes;
+  $('unit-files').ariaPressed = String(!inBytes);
+  $('unit-bytes').ariaPressed = String(inBytes);
 }
 
 function selectTab(name) {
@@ -127,7 +152,7 @@ function setFilter(text) {
   for (const input of document.querySelectorAll('input.names')) {
     if (input.value !== text) input.value = text;
   }
-  for (const list of Object.values(tabs)) list.reset();
+  for (const list of [directories, ...Object.values(tabs)]) list.reset();
   refresh();
 }
 
@@ -145,6 +170,7 @@ const refresh = poll(load, REFRESH_MS);
 addEventListener('storage', () => hasSession() && !storedSession() && location.replace('login')); // another tab has logged out
 setInterval(drawBanner, 2000);
 for (const input of document.querySelectorAll('input.names')) input.addEventListener('input', () => setFilter(input.value));
+for (const unit of ['files', 'bytes']) $(`unit-${unit}`).addEventListener('click', () => selectUnit(unit));
 $('logout').addEventListener('click', logOut);
 document.addEventListener('changed', refresh);
 addEventListener('hashchange', () => {

@@ -1,6 +1,7 @@
 // The lists of clusters and nodes, with their queues, outboxes and inboxes.
 
 import { queueButtons, pause, resume, setMode } from './actions.js';
+import { progress } from './directories.js';
 import { badge, el, message, setButtons, setChildren, syncList, when } from './dom.js';
 import { backlog, count, duration, files, join, number, retained, secondsSince, senders, size } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
@@ -37,7 +38,7 @@ const makeRow = () => el('div', { className: 'row' }, el('div', { className: 'de
 // describe draws a queue, an outbox or an inbox with its status, reason and remedy.
 function describe(row, item, name, ...details) {
   setChildren(row.firstChild, badge(item.status), el('b', {}, name), ...details.filter(Boolean).map((detail) => el('span', { className: 'soft' }, ...[detail].flat())),
-    message('reason', item.reason), item.status !== 'ok' && message('remedy', item.remedy), ...failure(item.retained));
+    progress(item), message('reason', item.reason), item.status !== 'ok' && message('remedy', item.remedy), ...failure(item.retained));
 }
 
 // failure names one of the retained files that have failed at their collector.
@@ -78,15 +79,13 @@ function nodeBody(row) {
   };
 }
 
-const copied = (c) => join(`copy of ${c.path}`, `${files(Math.max(0, c.files - c.backlog - (c.unsent || 0)))} done`,
-  c.backlog && `${size(c.backlog_bytes)} to go`, c.unsent && `${files(c.unsent)} not copied`);
-
 // spoolList lists the outboxes and inboxes of a node or site. nodeID and mayOperate are functions.
 export function spoolList(nodeID, mayOperate) {
   const update = (e, s) => {
     const [row, queues] = e.children;
     const unread = s.files ? `${files(s.files)} unread${s.oldest_s >= 1 ? `, oldest ${duration(s.oldest_s)}` : ''}` : '';
-    describe(row, s, `${s.kind} ${s.label}`, join(s.copy ? copied(s.copy) : s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter'),
+    describe(row, s, `${s.kind} ${s.label}`, join(s.copy ? `copy of ${s.copy.path}` : s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter'),
+      !s.account && s.copy?.unsent && `${files(s.copy.unsent)} not copied`,
       s.saved_bytes && `patches saved ${size(s.saved_bytes)}`, s.previous_version_bytes && `${size(s.previous_version_bytes)} of previous versions`,
       retained(s.retained), s.acknowledge && `acknowledges ${s.acknowledge} files`, unprotected(s.unprotected)),
       s.last_file && ['last file ', when(s.last_file)], s.idle_since && `no file for ${duration(Math.max(0, secondsSince(s.idle_since)))}`);

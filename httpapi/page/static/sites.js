@@ -4,7 +4,7 @@ import { removeSite } from './actions.js';
 import { latestOnly } from './api.js';
 import { DeadLetters } from './dead.js';
 import { badge, el, message, setButtons, setChildren, setText, syncList, when } from './dom.js';
-import { backlog, count, join, number, retained, timestamp } from './format.js';
+import { backlog, count, join, number, relative, retained, timestamp } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { spoolList } from './rows.js';
 import { changeSite, inboxNames, inviteSite, outboxNames, replaceDevice, revokeSite } from './site_actions.js';
@@ -22,12 +22,13 @@ export const siteHeading = () => heading(...COLUMNS.slice(1).map(([title]) => ti
 export function siteCells(s) {
   const clusters = (verb, names, last) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '),
     last && el('span', { className: 'soft' }, ' · last ', when(last)));
+  const figures = join(backlog(s.files, s.oldest_s), retained(s.retained, { brief: true }), s.dead && count(s.dead, 'dead letter'));
   const all = cells(s, [clusters('sends', outboxNames({ send: s.sends || [], send_options: s.rights?.send_options }), s.last_sent),
     clusters('collects', inboxNames({ collect: s.collects || [], options: s.rights?.options }), s.last_received),
     s.late && el('span', { className: 'line warn' }, `expected file missing: ${s.late.join(', ')}`),
     s.rights_note && el('span', { className: 'line warn', title: s.rights_note }, `rights: ${s.rights_state}`)],
     s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
-    join(backlog(s.files, s.oldest_s), retained(s.retained, { brief: true }), s.dead && count(s.dead, 'dead letter')),
+    [figures, figures && s.reported && el('span', { className: 'line soft' }, 'reported ', when(s.reported))],
     tokenCell(s));
   if (s.late && ['ok', 'waiting'].includes(s.status)) all[0].replaceChildren(badge('late'));
   if (s.revoked) all[0].replaceChildren(badge('stuck', 'revoked'));
@@ -152,7 +153,8 @@ function siteBody(row) {
     load() {
       const site = row.item;
       setChildren(notes, site.status === 'silent' && message('reason', site.reason), message('remedy', site.remedy), message('reason', site.rights_note && `Rights: ${site.rights_note}`), message('reason', join(
-        site.last_contact && `Last contact at ${timestamp(site.last_contact)}${site.address ? ` from ${site.address}` : ''}${site.server ? ` to ${site.server}` : ''}`, `node id ${site.id}`)));
+        site.last_contact && `Last contact at ${timestamp(site.last_contact)}${site.address ? ` from ${site.address}` : ''}${site.server ? ` to ${site.server}` : ''}`,
+        !queriedAt && site.reported && `figures reported ${relative(site.reported)}`, `node id ${site.id}`)));
       const { operate } = state.view, hasToken = operate && site.token_expires && !site.revoked;
       setButtons(buttons, [!site.revoked && ['Query the site', query], hasToken && (site.verified || site.rights) && ['Change …', () => changeSite(site)],
         state.view.invite && site.token_expires && site.verified && ['Replace device …', () => replaceDevice(site)],

@@ -4,6 +4,7 @@ import { hasSession, latestOnly, readResponse, request } from './api.js';
 import { el, message, notify, when } from './dom.js';
 import { count, duration, localize, number, secondsSince, shortName, size, timestamp } from './format.js';
 import { siteCells, siteHeading } from './sites.js';
+import { state } from './state.js';
 
 // The number of nodes whose errors are shown. A file may go to thousands of sites.
 const MAX_FAILED_NODES = 10;
@@ -60,7 +61,7 @@ async function find(name) {
   notes.replaceChildren();
   let found;
   try {
-    found = await search('v1/trace', { name });
+    found = await search('v1/trace', { name, local: state.view?.site || undefined });
   } catch (err) {
     title.textContent = `Cannot search for ${name}: ${err.message}`;
     return;
@@ -182,10 +183,11 @@ export function recentList() {
   const download = el('a', { download: 'deliveries.csv', onclick: downloadInSession }, 'Download the deliveries of the last 24 hours (CSV)');
   const get = latestOnly();
   async function refresh() {
+    for (const e of [download, limit]) e.hidden = state.view.site; // a site would ask a member for the history
     download.href = `v1/history?format=csv&since=${new Date(Date.now() - 86400e3).toISOString()}`;
     list.replaceChildren(el('li', {}, 'Loading …'));
     try {
-      const found = await get('v1/trace', { latest: true });
+      const found = await get('v1/trace', { latest: true, local: state.view.site || undefined });
       if (!found) return;
       const { steps } = found;
       list.replaceChildren(...(steps.length ? steps.reverse().map((s) => stepLine(s)) : [el('li', {}, 'No node has recorded any files.')]));

@@ -189,6 +189,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	if r == nil {
 		return s
 	}
+	s.Reported = r.At
 	s.Version, s.Backlog, s.Dead, s.Sends = r.Version, r.Files, r.Dead, slices.Clone(r.Sends)
 	s.Managed, s.Unopened, s.Overridden = r.Managed, slices.Clone(r.Unopened), slices.Clone(r.Overridden)
 	s.AppliesSendOptions, s.Windows = r.AppliesSendOptions, r.Windows
@@ -198,6 +199,10 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	}
 	for _, one := range r.Spools {
 		out := httpapi.Spool{Name: one.Name, Kind: one.Kind, Queued: one.Files, Dead: one.Dead, Targets: []httpapi.Target{}}
+		one.Fill(&out)
+		if s.Silent && out.Account != nil {
+			out.Account.BytesPerS, out.Account.LeftS = 0, 0
+		}
 		out.Retained = one.Retained.After(now.Sub(r.At))
 		if one.Files > 0 {
 			out.OldestS = max(0, now.Sub(r.At).Seconds()) + float64(one.OldestS)

@@ -39,6 +39,8 @@ const (
 	retainedAge = 2 * time.Minute
 	// Retained files alone cause up to retainedBurst reports in quick succession, and then one per retainedInterval.
 	retainedBurst, retainedInterval = 4, 15 * time.Minute
+	// The totals of accounts alone have a similar limit, because each file of a site that keeps up changes them.
+	totalsBurst, totalsInterval = 10, 10 * time.Minute
 )
 
 // Source provides the state of a site. Its methods must not block.
@@ -63,6 +65,7 @@ type Reporter struct {
 	rerouted  *rate.Limiter // for polls that end because the site reaches other addresses
 	bytes     *rate.Limiter // for changed reports
 	retained  *rate.Limiter // for reports in which only the retained files have changed
+	totals    *rate.Limiter // for reports in which only the totals of accounts have changed
 }
 
 // NewReporter returns a Reporter for a site with the given heartbeat interval.
@@ -71,6 +74,7 @@ func NewReporter(interval time.Duration, source Source) *Reporter {
 		interval: interval, source: source, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
 		reshaped: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst), rerouted: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
 		bytes: rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes), retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
+		totals: rate.NewLimiter(rate.Every(totalsInterval), totalsBurst),
 	}
 }
 
@@ -129,13 +133,16 @@ func (r *Reporter) admitReport(next httpapi.SiteReport, now time.Time) bool {
 	if r.serial == "" {
 		return true
 	}
-	switch newsOf(r.last, next, now.Sub(r.lastAt)) {
-	case noNews:
+	change := newsOf(r.last, next, now.Sub(r.lastAt))
+	isDue := change == generalNews
+	if change == retainedNews {
+		isDue = r.retained.AllowN(now, 1)
+	}
+	if !isDue && !slices.EqualFunc(r.last.Spools, next.Spools, sameTotals) {
+		isDue = r.totals.AllowN(now, 1)
+	}
+	if !isDue {
 		return false
-	case retainedNews:
-		if allowed := r.retained.AllowN(now, 1); !allowed {
-			return false
-		}
 	}
 	return r.bytes.AllowN(now, min(sizeOf(next), burstBytes))
 }
@@ -174,7 +181,7 @@ func hasSameSpools(a, b httpapi.SiteReport) bool {
 	})
 }
 
-// news says how a report differs from the last one.
+// news says how a report differs from the last one, apart from the totals of accounts.
 type news uint8
 
 const (
@@ -199,7 +206,7 @@ func newsOf(last, next httpapi.SiteReport, elapsed time.Duration) news {
 }
 
 func sizeOf(report httpapi.SiteReport) int {
-	body, _ := json.Marshal(report) // a report has only strings, integers and booleans
+	body, _ := json.Marshal(report) // a report has only strings, finite numbers and booleans
 	return len(body)
 }
 
@@ -224,9 +231,33 @@ func sameManagement(a, b httpapi.SiteReport) bool {
 // sameActivity compares the states of the site, its queues and its spools.
 func sameActivity(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 	sameSpool := func(x, y httpapi.SiteSpool) bool {
-		return x.Name == y.Name && x.Kind == y.Kind && sameState(x.SiteState, y.SiteState, elapsed)
+		return x.Name == y.Name && x.Kind == y.Kind && sameState(x.SiteState, y.SiteState, elapsed) && sameProgress(x.SiteAccount, y.SiteAccount)
 	}
 	return sameState(a.SiteState, b.SiteState, elapsed) && slices.Equal(a.Sends, b.Sends) && slices.EqualFunc(a.Spools, b.Spools, sameSpool)
+}
+
+// sameProgress compares what remains to be sent. The speed counts only when it becomes or ceases to be zero.
+func sameProgress(a, b httpapi.SiteAccount) bool {
+	remaining := func(c *httpapi.Account) httpapi.Account {
+		if c == nil {
+			return httpapi.Account{Counting: true}
+		}
+		return httpapi.Account{ToGo: c.ToGo, Failed: c.Failed, SentBytes: c.SentBytes, BytesPerS: min(c.BytesPerS, 1), Counting: c.Counting}
+	}
+	return a.Path == b.Path && a.Copied == b.Copied && remaining(a.Account) == remaining(b.Account)
+}
+
+// sameTotals compares the sizes, and the entries that are delivered or left out. It ignores the examples, which may
+// differ between two scans of an idle directory.
+func sameTotals(a, b httpapi.SiteSpool) bool {
+	totals := func(c *httpapi.Account) httpapi.Account {
+		if c == nil {
+			return httpapi.Account{}
+		}
+		return httpapi.Account{Delivered: c.Delivered, DeliveredBytes: c.DeliveredBytes, ToGoBytes: c.ToGoBytes}
+	}
+	sameCount := func(x, y httpapi.LeftOut) bool { return x.Kind == y.Kind && x.Entries == y.Entries }
+	return totals(a.Account) == totals(b.Account) && slices.EqualFunc(a.LeftOut, b.LeftOut, sameCount)
 }
 
 func sameState(a, b httpapi.SiteState, elapsed time.Duration) bool {
@@ -262,6 +293,7 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		}
 		r.Dead += one.Dead
 		if s.Kind == httpapi.KindOutbox {
+			one.SiteAccount = httpapi.SiteAccountOf(s)
 			r.Files, r.OldestS = r.Files+one.Files, max(r.OldestS, one.OldestS)
 		}
 		if kept := s.Retained; retainedFilesLinger(s) {

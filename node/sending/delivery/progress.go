@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Progress describes the large files that are being sent.
@@ -14,11 +15,15 @@ type Progress struct {
 	SentBytes int64
 	// Correction cancels the jumps of SentBytes when an upload fails or resumes. Only its changes are meaningful.
 	Correction int64
+	// TrafficBytes counts the content of all files once for each collector, and never decreases. A large file counts
+	// while it is sent, and a small file when it has its receipt.
+	TrafficBytes int64
 }
 
 // uploads follows the large files that are being sent. It is safe for concurrent use.
 type uploads struct {
 	correction atomic.Int64
+	traffic    atomic.Int64
 	active     sync.Map // of *upload, by *request
 }
 
@@ -42,7 +47,7 @@ func (u *Uploader) Progress() Progress {
 			slowest[up.name] = sent
 		}
 	}
-	p := Progress{Correction: u.uploads.correction.Load()}
+	p := Progress{Correction: u.uploads.correction.Load(), TrafficBytes: u.uploads.traffic.Load()}
 	for _, sent := range slowest {
 		p.SentBytes += sent
 	}
@@ -54,6 +59,15 @@ func (all *uploads) watch(r *request, o link.Offer) io.ReaderAt {
 	up := &upload{ReaderAt: o.Body, all: all, name: o.Name, scale: float64(o.Size) / float64(o.BodySize())}
 	all.active.Store(r, up)
 	return up
+}
+
+// countUnwatched adds the delivered offers to the traffic.
+func (all *uploads) countUnwatched(offers []link.Offer, results []spool.Result) {
+	for i, result := range results {
+		if result.Err == nil {
+			all.traffic.Add(offers[i].Size)
+		}
+	}
 }
 
 // end forgets the upload of a request, if it has one.
@@ -72,6 +86,7 @@ func (up *upload) ReadAt(p []byte, offset int64) (int, error) {
 		up.all.correction.Add(previous - sent)
 	}
 	n, err := up.ReaderAt.ReadAt(p, offset)
+	up.all.traffic.Add(int64(float64(n) * up.scale))
 	up.next = offset + int64(n)
 	return n, err
 }

@@ -142,9 +142,11 @@ func (t *transmission) send(offers []link.Offer) []spool.Result {
 	}
 	if o := offers[0]; len(offers) == 1 && o.BodySize() > schedule.MaxBufferedSize {
 		o.Body = t.r.from.u.uploads.watch(t.r, o)
-		offers = []link.Offer{o}
+		return t.r.link.Send(t.r.sendContext(), []link.Offer{o})
 	}
-	return t.r.link.Send(t.r.sendContext(), offers)
+	results := t.r.link.Send(t.r.sendContext(), offers)
+	t.r.from.u.uploads.countUnwatched(offers, results)
+	return results
 }
 
 // add records the next results. As in [link.Link.Send], the remaining offers are not sent after a failure of the

@@ -10,13 +10,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/internal/display"
 )
 
-// Survey implements page.Network. A client node reports itself and one of its servers.
+// Survey implements page.Network. A site reports only itself: its link may be metered, and its token may lack the
+// scope read.
 func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 	all := []page.NodeReport{{
 		Name: o.cfg.Name, NodeID: o.cfg.NodeID, Status: o.cfg.Reporter.Status(),
 		Spools: o.cfg.Reporter.Spools().Spools, Queues: o.cfg.Reporter.Queues().Queues, Activity: o.cfg.Activity(),
 		Problems: o.cfg.Reporter.Problems().Problems,
 	}}
+	if o.cfg.IsClient {
+		return all
+	}
 	responses, _ := queryOthers(ctx, o.cfg.Network, page.QueryWithActivity)
 	view := o.cfg.Viewer.View()
 	for _, resp := range responses {

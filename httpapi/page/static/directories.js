@@ -1,0 +1,61 @@
+// The progress of outboxes and copied directories. The wording follows `bucket-relay status`.
+
+import { badge, el, setChildren, when } from './dom.js';
+import { backlog, count, duration, files, join, number, size, speed } from './format.js';
+import { PagedList } from './list.js';
+import { state } from './state.js';
+
+const YEAR_S = 365 * 86400;
+
+// The singular and the plural for the kinds of left-out entries whose names do not serve as both.
+const LEFT_OUT = new Map(Object.entries({
+  link: ['link', 'links'], special: ['special file', 'special files'], 'empty-directory': ['empty directory', 'empty directories'],
+  temporary: ['temporary name', 'temporary names'], system: ['system entry', 'system entries'], 'done-file': ['.done file', '.done files'],
+  pattern: ['by a pattern'], rules: ['by the rules'], skipped: ['skipped at set-up'],
+}));
+
+// directoryList hides its card while the network has no outbox.
+export function directoryList(card) {
+  const list = new PagedList({
+    query: () => ({ list: 'directories', filter: state.filter }), id: (d) => d.id, make: () => el('div', { className: 'directory' }), update: drawDirectory,
+    order: ', unfinished first', received({ total }) { card.hidden = !total && !state.filter; },
+  });
+  card.append(list.element);
+  return list;
+}
+
+function drawDirectory(e, d) {
+  const title = el('p', { className: 'description' }, el('b', {}, d.path || d.name), !state.view.site && el('span', { className: 'soft' }, `on ${d.node}`),
+    d.path && handling(d.copied), d.status !== 'ok' && badge(d.status));
+  const age = d.reported && el('p', { className: 'soft age' }, 'reported ', when(d.reported), ...(Date.parse(d.last_contact) > Date.parse(d.reported) ? [', last contact ', when(d.last_contact)] : []));
+  setChildren(e, el('div', {}, title, age), progress(d) || el('p', { className: 'soft' }, join(backlog(d.files) || 'no files queued', 'progress is not reported')));
+}
+
+function handling(isCopied) {
+  const title = isCopied ? 'Delivered files stay in the directory.' : 'Files leave the directory. The count of delivered files begins when the node opens it.';
+  return el('span', { className: 'badge unknown', title }, isCopied ? 'copied' : 'emptied');
+}
+
+// progress returns the bar and the figures of an outbox, or null if it has no account.
+export function progress({ account: a, left_out: leftOut, status }) {
+  if (!a) return null;
+  const all = a.delivered + a.to_go + a.failed, sent = a.delivered_bytes + (a.sent_bytes || 0), total = a.delivered_bytes + a.to_go_bytes;
+  const isComplete = a.delivered === all && !a.counting;
+  const share = a.to_go_bytes ? (sent / total) * (1 - a.failed / all) : a.delivered / Math.max(1, all); // the size of failed files is unknown
+  const percent = isComplete ? 100 : Math.min(99, Math.floor(100 * share));
+  const isMoving = a.bytes_per_s > 0 && status !== 'down';
+  const delivered = isComplete && !all ? 'no files to send' : `${number(a.delivered)} of ${a.counting ? 'at least ' : ''}${files(all)} delivered`;
+  const figures = [delivered, a.failed && `${number(a.failed)} failed`, a.to_go ? `${size(sent)} of ${size(total)}` : total && size(total),
+    isMoving && speed(a.bytes_per_s), isMoving && a.left_s < YEAR_S && `about ${duration(a.left_s)} left`];
+  const colour = a.failed ? 'stuck' : status === 'ok' && !isComplete ? 'running' : status;
+  return el('div', { className: 'progress' }, el('progress', { className: colour, max: 100, value: all ? percent : 0, 'aria-label': 'Progress' }),
+    el('p', {}, join(...figures.map((text) => text && text.replaceAll(' ', '\u00a0')))), a.left_out && leftOutLine(a.left_out, leftOut));
+}
+
+function leftOutLine(total, reasons = []) {
+  const parts = reasons.map(({ kind, entries, sample }) => {
+    const [one, many = one] = LEFT_OUT.get(kind) || [kind];
+    return `${count(entries, one, many)}${sample ? ` (${sample})` : ''}`;
+  });
+  return el('p', { className: 'soft', title: reasons.map((r) => `${r.sample || 'An entry'} ${r.reason}`).join('\n') }, `${number(total)} left out: ${parts.join(', ')}`);
+}
