@@ -2,7 +2,6 @@ package sending
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -37,9 +36,9 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 		a.Failed += copied.Account.Failed.Files
 	} else {
 		a.addEntries(st.Stats)
-		a.Delivered, a.DeliveredBytes = st.Finished+st.Retained, st.FinishedBytes+retained.Bytes
+		a.Delivered, a.DeliveredBytes = st.Finished+st.Confirmed, st.FinishedBytes+retained.Bytes
 		blocked := min(countBlocked(queues), st.Claimed)
-		a.ToGo += st.Claimed - blocked
+		a.ToGo += st.Claimed + st.Retained - st.Confirmed - blocked
 		a.Failed += st.Dead + blocked + int(r.fetchDead.Load())
 		if st.Claimed > 0 {
 			a.ToGoBytes += max(0, st.QueuedBytes-retained.Bytes)
@@ -61,7 +60,12 @@ func (a *Account) addEntries(st intake.Stats) {
 	a.Counting = !st.IsCounted
 	a.ToGo, a.ToGoBytes = st.Unclaimed, st.ToGoBytes
 	leftOut := map[intake.Reason]intake.Count{}
-	maps.Copy(leftOut, st.LeftOut)
+	leaveOut := func(why intake.Reason, count intake.Count) {
+		leftOut[why.AsLeftOut()] = leftOut[why.AsLeftOut()].Plus(count)
+	}
+	for why, count := range st.LeftOut {
+		leaveOut(why, count)
+	}
 	for why, count := range st.Waiting {
 		switch why.Outcome() {
 		case intake.Failed:
@@ -69,7 +73,7 @@ func (a *Account) addEntries(st intake.Stats) {
 			a.Failed += count.N
 		case intake.LeftOut:
 			a.ToGo -= count.N
-			leftOut[why.AsLeftOut()] = leftOut[why.AsLeftOut()].Plus(count)
+			leaveOut(why, count)
 		}
 	}
 	for _, count := range st.Rejected {

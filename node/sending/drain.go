@@ -1,6 +1,9 @@
 package sending
 
 import (
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -14,6 +17,7 @@ type drain struct {
 	found     *intake.Checkpoint  // of the outbox's own directory
 	queued    *outbox.Barrier     // nil until found is reached
 	copied    *copydir.Checkpoint // nil without a copied directory
+	leftOut   []httpapi.LeftOut   // each kind as it was first seen after the scan
 }
 
 // drainState is the progress of a drain.
@@ -46,6 +50,16 @@ func (d *drain) state() drainState {
 	}
 	s.lost += d.role.outbox.Stats().Discarded - d.discarded
 	return s
+}
+
+// keepLeftOut returns the entries that the drain has not awaited. A temporary name stays listed after its rename.
+func (d *drain) keepLeftOut(now []httpapi.LeftOut) []httpapi.LeftOut {
+	for _, l := range now {
+		if !slices.ContainsFunc(d.leftOut, func(kept httpapi.LeftOut) bool { return kept.Reason == l.Reason }) {
+			d.leftOut = append(d.leftOut, l)
+		}
+	}
+	return d.leftOut
 }
 
 func (d *drain) close() {

@@ -216,11 +216,17 @@ func (r *role) backlog() Backlog {
 			b.Reason = cmp.Or(b.Reason, q.Condition.Reason)
 		}
 	}
-	st, _ := r.stats()
+	st, copied := r.stats()
 	b.Unsent, b.Failed, b.Retained = st.Unclaimed+st.Claimed-countIntended(st), st.Dead+int(r.fetchDead.Load()), st.Retained
 	if names := r.unfinished.Load(); names != nil && len(*names) > 0 {
 		b.Unsent += len(*names)
 		b.Reason = cmp.Or(b.Reason, "a program has not finished the hidden file "+(*names)[0])
+	}
+	if isFlushing := r.unfinished.Load() != nil; isFlushing && copied != nil {
+		if temporary := copied.LeftOut[intake.AwaitsRename]; temporary.N > 0 {
+			b.Unsent += temporary.N
+			b.Reason = cmp.Or(b.Reason, temporary.Sample+" "+intake.AwaitsRename.Text)
+		}
 	}
 	for why := range st.Waiting {
 		if why.Kind != intake.Intended {

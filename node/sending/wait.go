@@ -114,43 +114,42 @@ func (w *waiter) poll() httpapi.Waited {
 }
 
 func (w *waiter) describe(v view) httpapi.WaitedDirectory {
-	out := httpapi.WaitedDirectory{Path: v.source(), Copied: v.source() != v.spool, Outcome: httpapi.WaitPending}
-	var s Status
+	out := httpapi.WaitedDirectory{Name: v.cfg.Name, Path: v.source(), Copied: v.source() != v.spool, Outcome: httpapi.WaitPending}
+	out.Account.Counting = true
 	switch {
 	case v.role != nil:
-		if w.drains[v.role] == nil {
-			w.drains[v.role] = v.role.beginDrain()
-		}
-		drained := w.drains[v.role].state()
-		s = w.o.statusOf(v)
-		out.Outcome = outcomeOf(drained, s)
-		if drained.lost > 0 {
-			out.Reason = fmt.Sprintf("%d of its files were deleted, renamed or dropped before they were delivered", drained.lost)
-		}
-	case v.state == statePending:
-		s = v.pendingStatus()
+		w.describeOpen(v, &out)
 	case v.state == stateWaiting:
 		out.Reason = v.waitingCondition().Reason
-	default:
-		s = v.closedStatus(w.o.node)
-		out.Outcome = httpapi.WaitFailed
-	}
-	out.Name = s.Name
-	out.Account.Counting = true
-	if s.Account != nil {
-		out.Account, out.LeftOut = s.Account.Account, s.Account.Reasons
+	case v.state != statePending:
+		out.Name = v.closedStatus(w.o.node).Name
+		out.Outcome, out.Reason = httpapi.WaitFailed, "it has files, but has left the configuration"
 	}
 	return out
 }
 
-// outcomeOf judges a drain by a later status.
-func outcomeOf(drained drainState, s Status) httpapi.WaitOutcome {
-	hasFailed := s.Account.Failed+s.Stats.Dead > 0
-	switch {
-	case drained.lost > 0, drained.isScanned && hasFailed:
-		return httpapi.WaitFailed
-	case drained.isPassed && !s.mayHideFiles:
-		return httpapi.WaitDelivered
+// describeOpen judges a drain by a later status, which shows the dead letters among its files.
+func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
+	if w.drains[v.role] == nil {
+		w.drains[v.role] = v.role.beginDrain()
 	}
-	return httpapi.WaitPending
+	d := w.drains[v.role]
+	drained := d.state()
+	s := w.o.statusOf(v)
+	out.Name, out.Account = s.Name, s.Account.Account
+	if !drained.isScanned || d.state() != drained { // a mount that returns restarts the drain
+		return
+	}
+	out.LeftOut = d.keepLeftOut(s.Account.Reasons)
+	switch {
+	case drained.lost > 0:
+		out.Outcome = httpapi.WaitFailed
+		out.Reason = fmt.Sprintf("files were deleted, renamed or dropped before they were delivered (%d)", drained.lost)
+	case s.Copy != nil && s.Copy.IsEmpty:
+		out.Outcome, out.Reason = httpapi.WaitFailed, "it has become empty"
+	case s.Account.Failed+s.Stats.Dead > 0:
+		out.Outcome = httpapi.WaitFailed
+	case drained.isPassed && !s.mayHideFiles:
+		out.Outcome = httpapi.WaitDelivered
+	}
 }

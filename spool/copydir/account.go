@@ -2,6 +2,7 @@ package copydir
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"sync"
 )
@@ -134,7 +135,7 @@ func (s *recordSet) account(copies *Copies) Account {
 func (c *Copier) recordDiscarded() error {
 	discarded := c.cfg.Copies.listDiscarded()
 	for key, sizes := range discarded {
-		if r := c.ledger.records.get(key); r != nil && slices.Contains(sizes, r.Size) {
+		if r := c.ledger.records.get(key); r != nil && slices.ContainsFunc(sizes, r.mayHaveSize) {
 			c.ledger.setDiscarded(key, true)
 		}
 		if err := c.ledger.commitIfLarge(); err != nil {
@@ -148,4 +149,22 @@ func (c *Copier) recordDiscarded() error {
 		c.cfg.Copies.update(key, func(h *heldCopies) { h.discarded = h.discarded[len(sizes):] })
 	}
 	return nil
+}
+
+// mayHaveSize accepts 0, because the size of a vanished copy is unknown.
+func (r record) mayHaveSize(size int64) bool { return size == r.Size || size == 0 }
+
+// saveDiscarded is recordDiscarded for a copier that stops. It loads the log again, because a step may have been interrupted.
+func (c *Copier) saveDiscarded() {
+	if len(c.cfg.Copies.listDiscarded()) == 0 || checkLog(c.store.Parent) != nil {
+		return
+	}
+	var err error
+	c.ledger, err = openLedger(c.store.Parent)
+	if err == nil {
+		err = errors.Join(c.recordDiscarded(), c.ledger.close())
+	}
+	if err != nil {
+		c.cfg.Logger.Warn("cannot record which copies were dropped, so their files will count as delivered", "err", err, "remedy", "resend them if they are needed")
+	}
 }

@@ -1,7 +1,9 @@
 package copydir
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 
@@ -158,6 +160,40 @@ func TestCheckpointFollowsRenamesAndMoves(t *testing.T) {
 		other.Return(moved...)
 		r.wantPassed(p, false)
 		r.want(second, "b=1")
+		r.wantPassed(p, true)
+	})
+}
+
+func TestVanishedCopyNeverCountsAsDelivered(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a=1")
+		r.start()
+		r.want(first, "a=1")
+		r.write("b=1")
+		r.scan()
+		r.must(os.Rename(r.src, r.src+".away")) // the copier now waits, and records the loss when it stops
+		r.scan()
+		copies, err := filepath.Glob(filepath.Join(r.out, ".relay", "queues", first, "*.b"))
+		r.must(errors.Join(err, os.Remove(copies[0])))
+		r.want(first)
+		r.stop()
+		r.must(os.Rename(r.src+".away", r.src))
+		r.start()
+		r.wantAccount(Account{Delivered: Amount{1, 1}, Discarded: Amount{1, 1}})
+	})
+}
+
+func TestCheckpointAwaitsTheFilesOfAMountThatReturns(t *testing.T) {
+	run(t, func(r *rig) {
+		r.start()
+		p := r.NewCheckpoint()
+		defer p.Close()
+		r.wantPassed(p, true)
+		r.write("disk/a=1")
+		r.submounts.Store("disk")
+		r.scan()
+		r.wantPassed(p, false)
+		r.want(first, "disk/a=1")
 		r.wantPassed(p, true)
 	})
 }

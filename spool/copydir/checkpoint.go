@@ -18,6 +18,7 @@ type Checkpoint struct {
 	found   *intake.Checkpoint // of finder
 	head    uint64             // the versions below this seq are awaited; 0 until found is reached
 	changed map[sum]uint64     // the awaited versions from head on
+	last    sum                // the key of the newest awaited version at the last search
 }
 
 // CheckpointState is the progress of a [Checkpoint].
@@ -61,12 +62,8 @@ func (p *Checkpoint) awaits(r *record) bool {
 // followCheckpoints closes the checkpoints that have ended, and starts the others in the present finder.
 func (c *Copier) followCheckpoints(open []*Checkpoint) {
 	for _, p := range c.checkpoints {
-		if slices.Contains(open, p) {
-			continue
-		}
-		p.found.Close()
-		if p.state.Barrier != nil {
-			p.state.Barrier.Close()
+		if !slices.Contains(open, p) {
+			p.stop()
 		}
 	}
 	c.checkpoints = open
@@ -77,11 +74,49 @@ func (c *Copier) followCheckpoints(open []*Checkpoint) {
 	}
 }
 
-// restart makes a new pass decide which files are awaited.
-func (p *Checkpoint) restart() {
+// stop discards the progress, but not the losses.
+func (p *Checkpoint) stop() {
+	barrier := p.state.Barrier
+	p.setState(CheckpointState{Lost: p.state.Lost})
+	if barrier != nil {
+		barrier.Close()
+	}
 	if p.found != nil {
 		p.found.Close()
 	}
+}
+
+func (p *Checkpoint) setState(next CheckpointState) {
+	p.copier.mu.Lock()
+	defer p.copier.mu.Unlock()
+	p.state = next
+}
+
+// restartCheckpoints is called when recorded files become due again.
+func (c *Copier) restartCheckpoints() {
+	for _, p := range c.checkpoints {
+		p.restart()
+	}
+}
+
+// awaitsAny reports whether a version has yet to be queued. It searches the records only when the last such version is done.
+func (p *Checkpoint) awaitsAny(records *recordSet) bool {
+	if r := records.get(p.last); r != nil && p.awaits(r) {
+		return true
+	}
+	var newest record
+	for r := range records.all {
+		if r.Version > newest.Version && p.awaits(r) {
+			newest = *r
+		}
+	}
+	p.last = newest.Key
+	return newest.Version != 0
+}
+
+// restart makes a new pass decide which files are awaited.
+func (p *Checkpoint) restart() {
+	p.stop()
 	p.finder = p.copier.dir.finder
 	p.found = p.finder.NewCheckpoint()
 	p.head = 0
@@ -97,13 +132,15 @@ func (c *Copier) advanceCheckpoints() {
 		if isFound && p.head == 0 {
 			p.head = c.ledger.head
 		}
-		if isFound && next.Barrier == nil && !c.ledger.records.contains(p.awaits) {
-			next.Barrier = c.cfg.Outbox.NewBarrier()
+		if isFound && next.Barrier == nil {
+			if isWaiting := p.awaitsAny(&c.ledger.records); !isWaiting {
+				next.Barrier = c.cfg.Outbox.NewBarrier()
+			}
 		}
-		c.publish(nil) // the reader of the state needs a status that is at least as new
-		c.mu.Lock()
-		p.state = next
-		c.mu.Unlock()
+		if next != p.state {
+			c.publish(nil) // the reader of the state needs a status that is at least as new
+			p.setState(next)
+		}
 	}
 }
 
@@ -125,9 +162,7 @@ func (c *Copier) followVersion(old *record, next uint64) {
 func (c *Copier) markGone(r *record) {
 	for _, p := range c.checkpoints {
 		if p.state.IsScanned && p.state.Barrier == nil && p.awaits(r) {
-			c.mu.Lock()
-			p.state.Lost++
-			c.mu.Unlock()
+			p.setState(CheckpointState{IsScanned: true, Lost: p.state.Lost + 1})
 		}
 	}
 	c.ledger.records.mark(r, 0, isCurrent|isWithFinder|isListed)

@@ -114,7 +114,9 @@ func (c *Copier) Run(ctx context.Context) {
 		}
 		c.await(ctx, more)
 	}
-	if c.reset(nil); c.store != nil {
+	c.reset(nil)
+	if c.store != nil {
+		c.saveDiscarded()
 		_ = c.store.close() // everything is synced
 	}
 }

@@ -161,6 +161,7 @@ func (c *Copier) refill(f *feed, in Inbox) {
 	if f.Joined > 1 {
 		c.cfg.Logger.Info("sending the current files to an inbox that is new, has a new disk or has returned to a snapshot", "queue", f.Target)
 		l.setFeed(&feed{feedID: feedID{f.Target, laneRefill}, Joined: f.Joined, isUnlisted: f.isUnlisted})
+		c.restartCheckpoints()
 		c.backlog.isStale = true
 	}
 }
@@ -228,9 +229,7 @@ func (c *Copier) retire(ctx context.Context, f *feed) error {
 		c.ledger.storeDropped(dropped)
 		c.ledger.pending.Dropped = append(c.ledger.pending.Dropped, dropped)
 	}
-	for _, p := range c.checkpoints {
-		p.restart() // some files are routed again
-	}
+	c.restartCheckpoints()
 	c.ledger.endFeed(f)
 	c.backlog.isStale = true
 	return nil

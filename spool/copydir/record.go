@@ -194,15 +194,6 @@ func (s *recordSet) countLocked(r *record, sign int) {
 	}
 }
 
-func (s *recordSet) contains(matches func(*record) bool) bool {
-	for r := range s.all {
-		if matches(r) {
-			return true
-		}
-	}
-	return false
-}
-
 // all yields the records. The caller must not add or remove any.
 func (s *recordSet) all(yield func(*record) bool) {
 	for _, bucket := range &s.buckets {

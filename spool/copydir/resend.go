@@ -30,7 +30,8 @@ func (c *Copier) Resend(ctx context.Context, req Resend) error {
 				return nil
 			}
 			c.repeat(e.Name, r, targets)
-			if r.is(isDiscarded) {
+			isOmitted := func(target string) bool { return !slices.Contains(targets, target) }
+			if r.is(isDiscarded) && !slices.ContainsFunc(c.resendTargets("", e, r), isOmitted) { // any of them may lack the file
 				c.ledger.setDiscarded(r.Key, false)
 			}
 			if r.IsSkipped && r.IsRead {

@@ -134,7 +134,7 @@ func (c *Copier) Status() Status {
 var (
 	reasonBacklog   = intake.Reason{Kind: intake.Intended, Text: "is in the backlog of the copied directory, behind the queued files"}
 	reasonSkipped   = intake.Reason{Kind: intake.Intended, Code: "skipped", Text: "existed when the directory was set up, and was skipped"}
-	reasonDiscarded = intake.Reason{Kind: intake.Intended, Code: "discarded", Text: "was removed from a queue or from the dead letters before an inbox had it; a resend sends it"}
+	reasonDiscarded = intake.Reason{Kind: intake.Intended, Code: "discarded", Text: "was removed from a queue or from the dead letters before an inbox had it; a resend to all inboxes sends it"}
 	reasonMissed    = intake.Reason{Code: "missed", Text: "was deleted before it could be copied", Remedy: "restore the file"}
 )
 

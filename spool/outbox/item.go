@@ -256,10 +256,8 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 			if err := q.removeStaleMarker(it); err != nil {
 				return it, false, err
 			}
-		} else if q.kind != deadLetters {
-			q.o.cfg.Observer.Held(name, 1, 0) // its delivery has been counted, and forget counts it again
 		}
-		q.forget(it)
+		q.forgetMissing(it)
 		return it, false, nil
 	case errors.Is(err, errInvalidMarker):
 		return it, true, nil

@@ -51,8 +51,10 @@ type Queue struct {
 	aboveWatermark []diskFile
 	addedSinceScan *diskBacklog // counts files added since the current scan began; nil between scans
 	// scanned reports that the directory has been scanned completely at least once.
-	scanned  bool
-	unsealed unsealedFiles
+	scanned bool
+	// mayHaveStaleNames reports that a file has left during a scan, which may have loaded its name afterwards.
+	mayHaveStaleNames bool
+	unsealed          unsealedFiles
 }
 
 // queueKind identifies what the directory of a Queue contains.
@@ -322,6 +324,7 @@ func (q *Queue) forget(items ...Item) {
 		q.endDequeuedLocked(it)
 		delete(q.unsealed.files, it.key())
 	}
+	q.mayHaveStaleNames = q.addedSinceScan != nil || (q.mayHaveStaleNames && q.lenLocked() > 0)
 	q.retained.remove(items)
 	q.released.remove(items)
 	q.unsealed.countProgress(len(items))

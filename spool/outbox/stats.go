@@ -20,6 +20,8 @@ type Stats struct {
 	// are processed. They are not part of Claimed or Oldest. While only some queues have retained a shared
 	// file, the split between Claimed and Retained is an estimate, but their sum is not.
 	Retained int
+	// Confirmed is a lower bound of Retained.
+	Confirmed int
 	// Full reports that the disk has no space for the reserve, which claims need on a full disk.
 	Full bool
 	// Versions describes the cache of delivered versions.
@@ -61,6 +63,7 @@ func (o *Outbox) Stats() Stats {
 	if known {
 		shared = min(shared, markers+retainedMarkers) // the other bodies belong to dead letters
 	}
+	s.Confirmed = s.Retained + min(retainedMarkers, max(0, shared-markers))
 	waiting := min(shared, max(mostMarkers, shared-retainedMarkers))
 	s.Claimed, s.Retained = s.Claimed+waiting, s.Retained+shared-waiting
 	s.IsCounted = s.IsCounted && known

@@ -43,7 +43,7 @@ type turnover struct {
 	files       int
 	bytes       int64
 	averageSize int64 // stands for each unknown size
-	partial     int   // shared files that are still queued, but were discarded from another queue
+	partial     int   // contents that must not count as finished: further copies of a file, and bodies that a queue has discarded
 }
 
 // add counts a file that enters the queues, or leaves them if sign is -1.
@@ -59,9 +59,19 @@ func (t *turnover) reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.files, t.bytes = 0, 0
+	t.partial = 0
 }
 
-// countRemoval counts an entry that has left. It is unknown which shared files are partial, so the next ones stand for them.
+// addCopies counts the further copies of a file on a file system without markers.
+func (t *turnover) addCopies(size int64, n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.files += n
+	t.bytes += int64(n) * size
+	t.partial += n
+}
+
+// countRemoval counts an entry that has left. It is unknown which contents are partial, so the next ones stand for them.
 func (t *turnover) countRemoval(it Item, hasReceipt, isLast bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -72,7 +82,7 @@ func (t *turnover) countRemoval(it Item, hasReceipt, isLast bool) {
 	case !isLast && !hasReceipt:
 		t.partial++
 	case !isLast:
-	case it.Shared() && t.partial > 0:
+	case t.partial > 0:
 		t.partial--
 	case hasReceipt:
 		t.total.Finished++
@@ -106,6 +116,21 @@ func (q *Queue) countRemoval(it Item, delivered, isLast bool) {
 // forgetVanished forgets a file that another program has removed from the queue.
 func (q *Queue) forgetVanished(it Item) {
 	q.countRemoval(it, false, !it.Shared())
+	q.forget(it)
+}
+
+// forgetMissing forgets an entry whose content was missing when it was loaded.
+func (q *Queue) forgetMissing(it Item) {
+	q.mu.Lock()
+	mayBeStale := q.mayHaveStaleNames
+	q.mu.Unlock()
+	switch {
+	case q.kind != deliveryQueue, it.Shared() && it.FromEarlierRun: // a crash leaves markers without a body
+	case mayBeStale && !it.Shared():
+		q.o.cfg.Observer.Held(it.Name, 1, 0) // its delivery has been counted, and forget counts it again
+	default:
+		q.countRemoval(it, false, !it.Shared())
+	}
 	q.forget(it)
 }
 
@@ -163,10 +188,9 @@ func (cl *claimer) countEntering(c *claimBatch) {
 		cl.turnover.reset()
 	}
 	for _, f := range c.files {
-		for i, it := range f.items {
-			if hasOwnContent := i == 0 || !it.Shared(); hasOwnContent {
-				cl.turnover.add(f.Stat.Size, 1)
-			}
+		cl.turnover.add(f.Stat.Size, 1)
+		if len(f.items) > 1 && !f.items[0].Shared() {
+			cl.turnover.addCopies(f.Stat.Size, len(f.items)-1)
 		}
 	}
 }

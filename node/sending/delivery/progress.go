@@ -34,7 +34,7 @@ type upload struct {
 	name  string
 	scale float64 // the bytes of the file for each byte of the body, which may be a patch
 	sent  atomic.Int64
-	next  int64 // the end of the last read; reads do not overlap
+	next  atomic.Int64 // the end of the last read
 }
 
 // Progress never waits for a disk.
@@ -82,11 +82,11 @@ func (all *uploads) end(r *request) {
 func (up *upload) ReadAt(p []byte, offset int64) (int, error) {
 	sent := int64(float64(offset) * up.scale)
 	previous := up.sent.Swap(sent)
-	if isJump := offset != up.next; isJump {
+	if isJump := offset != up.next.Load(); isJump {
 		up.all.correction.Add(previous - sent)
 	}
 	n, err := up.ReaderAt.ReadAt(p, offset)
 	up.all.traffic.Add(int64(float64(n) * up.scale))
-	up.next = offset + int64(n)
+	up.next.Store(offset + int64(n))
 	return n, err
 }

@@ -77,7 +77,6 @@ func (s *checkpoints) update(change func(*Checkpoint)) {
 		change(c)
 		if c.needsRepeat && c.isIdleLocked() {
 			c.needsRepeat = false
-			c.repeats++
 			c.phase = awaitingPass
 			s.scan()
 		}
@@ -133,7 +132,8 @@ func (s *checkpoints) markVanished(name string) {
 const maxRenames = 2
 
 func (c *Checkpoint) markVanishedLocked(name string) {
-	if _, isAwaited := c.names[name]; isAwaited && c.repeats < maxRenames {
+	if _, isAwaited := c.names[name]; isAwaited && !c.needsRepeat && c.repeats < maxRenames {
+		c.repeats++
 		c.needsRepeat = true
 	}
 	delete(c.names, name)

@@ -425,6 +425,7 @@ func (f *Finder) leaveInPlace(r *findState, name string, st disk.Stat, why Reaso
 
 // record records why a file is not taken. Without change times, the wait counts from the first check that saw this version.
 func (f *Finder) record(name string, st disk.Stat, why Reason, inPass bool) {
+	mayBeRenamed := why.AsLeftOut() == Temporary && time.Since(st.Changed()) < renameTimeout
 	if f.cfg.Kept != nil {
 		why = keptReason(why)
 	}
@@ -433,6 +434,9 @@ func (f *Finder) record(name string, st disk.Stat, why Reason, inPass bool) {
 	}
 	if f.cfg.Kept != nil && slices.Contains([]Reason{Link, Special, Temporary, DoneMarker}, why) {
 		f.records.forget(name)
+		if mayBeRenamed {
+			why = AwaitsRename // a flush waits for it
+		}
 		if inPass {
 			f.records.countLeftOut(name, why)
 		}

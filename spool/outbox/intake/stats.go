@@ -1,6 +1,7 @@
 package intake
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -130,6 +131,7 @@ func (rs *reasonRecords) put(name string, n reasonRecord, inPass bool) {
 	if was.putBacks >= maxPutBacks {
 		n.at = was.at // every claim changes the ctime
 	}
+	n.version = cmp.Or(n.version, was.version)
 	n.pass = rs.pass
 	n.putBacks = was.putBacks
 	if n.IsUnfinished() {
