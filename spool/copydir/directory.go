@@ -27,7 +27,6 @@ type directory struct {
 	handle      *handle
 	identity    disk.Stat
 	mounts      submounts
-	finder      *intake.Finder
 	records     *recordSet
 	isScheduled bool
 
@@ -81,7 +80,7 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) er
 	}
 	cfg := c.cfg.Intake
 	d := &directory{handle: &handle{Dir: opened, path: c.cfg.Dir}, identity: identity, mounts: mounts, records: &c.ledger.records, isScheduled: cfg.Scheduled}
-	d.Source = Source{disk.NewTree(d.handle), cfg.Ready.ChecksWriters()}
+	d.Source = Source{Tree: disk.NewTree(d.handle), ChecksWriters: cfg.Ready.ChecksWriters()}
 	cfg.Kept, cfg.Moved = d, c.Scan
 	cfg.Bounds.Count, cfg.Bounds.Dirs = 0, math.MaxInt // the entries ahead of a pass are no backlog, and nextScan limits its cost
 	d.finder = intake.New(cfg, d.handle, c.cfg.Logger)

@@ -30,6 +30,8 @@ type Source struct {
 	Tree *disk.Tree
 	// ChecksWriters makes Read treat a file that is open for writing as changed.
 	ChecksWriters bool
+
+	finder *intake.Finder // knows which shares grant leases; may be nil
 }
 
 // List implements remote.Reader.
@@ -69,6 +71,13 @@ func (s Source) List(ctx context.Context, enter func(dir string) bool, page func
 
 // Read implements remote.Reader. It compares only the ETag of v.
 func (s Source) Read(ctx context.Context, v remote.Version, have *io.SectionReader, w io.Writer) error {
+	if err := s.read(ctx, v, have, w); err != nil {
+		return err
+	}
+	return s.checkUnchanged(v)
+}
+
+func (s Source) read(ctx context.Context, v remote.Version, have *io.SectionReader, w io.Writer) error {
 	f, err := s.open(v)
 	if err != nil {
 		return err
@@ -94,7 +103,7 @@ func (s Source) Read(ctx context.Context, v remote.Version, have *io.SectionRead
 		}
 		offset += int64(n)
 	}
-	return s.checkUnchanged(v)
+	return nil
 }
 
 // checkUnchanged opens the file again, because only an open makes NFS ask its server. A lease blocks writers, so it is
@@ -104,11 +113,16 @@ func (s Source) checkUnchanged(v remote.Version) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	st, busy := f.Opened(), false
 	if s.ChecksWriters {
-		if busy, _ := f.Writer(); busy { // without a lease, the settle time is the evidence
-			return remote.ErrChanged
-		}
+		busy, err = f.Writer()
+	}
+	_ = f.Close()                      // it was not read
+	if err != nil && s.finder != nil { // without any lease, the settle time is the evidence
+		busy = s.finder.IsOpenOnSMB(v.Name, st)
+	}
+	if busy {
+		return remote.ErrChanged
 	}
 	return nil
 }

@@ -76,10 +76,11 @@ type Finder struct {
 
 	lacksCloseEvents bool // as on Windows
 
-	pass      *pass     // nil between passes
-	recountAt time.Time // of a Scheduled directory; zero when no count is planned
-	observed  observedSet
-	timer     *time.Timer // wakes when the first observed file is due; nil until needed
+	contentBytes int64     // that checkContent has read in the current Find
+	pass         *pass     // nil between passes
+	recountAt    time.Time // of a Scheduled directory; zero when no count is planned
+	observed     observedSet
+	timer        *time.Timer // wakes when the first observed file is due; nil until needed
 	// returned holds the inodes of files that were put back, so that those rename events are
 	// ignored.
 	returned map[string]uint64
@@ -180,14 +181,15 @@ func (f *Finder) isPassPending() bool { return f.pass != nil || f.wantPass.Load(
 
 // findState is the state of one Find call.
 type findState struct {
-	ctx        context.Context
-	admit      func(File) File
-	maxReady   int // maximum number of ready files
-	checksLeft int // entries that may still be examined
-	ready      []*File
-	recipients int                 // of all files in ready
-	names      map[string]struct{} // the names in ready; an event and the pass may find the same file
-	inPass     bool                // the current entry comes from the pass
+	ctx          context.Context
+	admit        func(File) File
+	maxReady     int // maximum number of ready files
+	checksLeft   int // entries that may still be examined
+	ready        []*File
+	contentBytes *int64              // of the Finder
+	recipients   int                 // of all files in ready
+	names        map[string]struct{} // the names in ready; an event and the pass may find the same file
+	inPass       bool                // the current entry comes from the pass
 }
 
 // maxRecipients ends a Find whose files have that many recipients together. A claim needs memory for each
@@ -200,7 +202,8 @@ func (r *findState) add(file *File) {
 
 func (r *findState) done() bool {
 	isBatchFull := len(r.ready) >= r.maxReady || r.recipients >= maxRecipients
-	return isBatchFull || r.checksLeft <= 0 || r.ctx.Err() != nil
+	isExhausted := r.checksLeft <= 0 || *r.contentBytes >= contentStep
+	return isBatchFull || isExhausted || r.ctx.Err() != nil
 }
 
 // Find returns up to max files that are ready. It processes events first and then continues the
@@ -214,7 +217,11 @@ func (r *findState) done() bool {
 // from reading the directory and may be returned together with files. A file that cannot be taken
 // causes no error. It is counted in Stats with its reason.
 func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (ready []*File, more bool, err error) {
-	r := &findState{ctx: ctx, admit: f.cfg.admitMatching(admit), maxReady: max, checksLeft: f.cfg.Bounds.Checks, names: map[string]struct{}{}}
+	f.contentBytes = 0
+	r := &findState{
+		ctx: ctx, admit: f.cfg.admitMatching(admit), maxReady: max, checksLeft: f.cfg.Bounds.Checks,
+		names: map[string]struct{}{}, contentBytes: &f.contentBytes,
+	}
 	if f.watch != nil {
 		f.watch.drain()
 	}

@@ -60,6 +60,9 @@ func (f *Finder) findInOrder(r *findState) (more bool, err error) {
 		file, wait := f.checkHead(r)
 		if wait > 0 {
 			o.due = time.Now().Add(wait)
+			if o.head != nil && o.head.content != nil {
+				return f.readAhead(r), nil
+			}
 			return false, nil
 		}
 		if file != nil {
@@ -144,6 +147,7 @@ func (f *Finder) continueOrderedPass(r *findState) error {
 		f.wantPass.Store(false)
 		scheduled := f.takeScheduled()
 		o.pass = &orderedPass{scheduled: scheduled, surveying: !f.trustsEvents() && (scheduled || !f.cfg.Scheduled)}
+		o.pass.readAhead = map[string]*File{}
 		f.records.beginPass()
 		f.checkpoints.beginPass()
 	}
@@ -232,6 +236,10 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 		o.head = &File{Name: c.name, Stat: st, since: c.since, movedIn: c.kind == renamedIn}
 		if c.kind == listed {
 			o.head.credit = f.ageOf(o.head)
+		}
+		if o.pass != nil {
+			o.head = cmp.Or(o.pass.readAhead[c.name], o.head)
+			delete(o.pass.readAhead, c.name)
 		}
 	}
 	file := o.head

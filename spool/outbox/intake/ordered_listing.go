@@ -41,6 +41,8 @@ type orderedPass struct {
 	after     *listedFile // the last file of the previous listing; nil for the first listing
 	seen      int         // entries in the current listing
 
+	readAhead map[string]*File // see Finder.readAhead
+
 	list    disk.Lister  // nil between listings
 	files   []listedFile // what the listing has kept; sorted once it has ended
 	cutoff  *listedFile  // the last file that was kept when files was last trimmed

@@ -98,6 +98,7 @@ func (v *volume) isOpen(d disk.Dir, name string) (bool, error) {
 // open handle obstructs a PC that shares nothing, and a lease misses the programs on the server itself.
 func (f *Finder) checkOnSMB(file *File, on *volume, now time.Time) (why Reason, after time.Duration) {
 	if left := file.remaining(f.cfg.SettleUnseen, now); left > 0 {
+		file.wasOpen = false // the close has changed the time, so this is the rest that follows it
 		return Resting, left
 	}
 	if f.opens.state(file.Name) == writing {
@@ -123,6 +124,47 @@ func (f *Finder) checkOnSMB(file *File, on *volume, now time.Time) (why Reason, 
 	return Reason{}, 0
 }
 
+// IsOpenOnSMB reports whether a lease shows that a client has a file open. This process must have closed the file. It must
+// not be called during Find.
+func (f *Finder) IsOpenOnSMB(name string, st disk.Stat) bool {
+	on := f.volumeOf(name, st)
+	if !on.grantsLeases {
+		return false
+	}
+	isOpen, err := on.isOpen(f.dir, name)
+	return isOpen || errors.Is(err, spool.ErrInUse)
+}
+
+// readAhead gives the listed files of an ordered directory their first read while the first file awaits its second.
+// Otherwise each file would hold the line for SettleUnseen. It reports whether files remain.
+func (f *Finder) readAhead(r *findState) (more bool) {
+	p := f.order.pass
+	if p == nil || !p.hasFiles() {
+		return false
+	}
+	for _, listed := range p.files[:min(len(p.files), f.cfg.Bounds.Observe)] {
+		file := p.readAhead[listed.name]
+		if file == nil {
+			st, _ := f.dir.Stat(listed.name) // the file's own turn reports any error
+			file = &File{Name: listed.name, Stat: st, since: time.Now()}
+			if routed := r.admit(*file); len(routed.To) > 0 {
+				file.content = &contentCheck{}
+			}
+			p.readAhead[listed.name] = file
+			r.checksLeft--
+		}
+		for file.content != nil && file.content.previous == nil && !r.done() {
+			if _, err := f.checkContent(file); err != nil {
+				file.content = nil
+			}
+		}
+		if r.done() {
+			return true
+		}
+	}
+	return false
+}
+
 // contentCheck compares consecutive reads of a whole file.
 type contentCheck struct {
 	hash     maphash.Hash // of the current read
@@ -145,6 +187,7 @@ func (f *Finder) checkContent(file *File) (after time.Duration, err error) {
 	buffer := make([]byte, min(file.Stat.Size+1, 1<<20)) // without a lease, each read is a round trip
 	n, err := io.CopyBuffer(&c.hash, io.NewSectionReader(opened, c.offset, contentStep), buffer)
 	c.offset += n
+	f.contentBytes += n
 	if err != nil {
 		return 0, err
 	}

@@ -182,3 +182,16 @@ func TestShareBelowALocalDirectoryHasItsOwnRule(t *testing.T) {
 		r.wantTaken(5*time.Second, "nas/a")
 	})
 }
+
+func TestFilesWithoutLeasesShareTheirWaits(t *testing.T) {
+	onShare(t, disktest.NewSMB, func(r *shareRig) {
+		r.share.RefusesLeases = true
+		for i, name := range []string{"a", "b", "c", "d"} {
+			r.writeAt(name, 100, 1980+i)
+		}
+		r.wantTaken(90 * time.Second)
+		r.writeAt("d", 0, 1983)
+		r.wantTaken(45*time.Second, "a", "b", "c")
+		r.wantTaken(time.Minute, "d")
+	})
+}
