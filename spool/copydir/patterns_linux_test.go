@@ -1,6 +1,7 @@
 package copydir
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -25,7 +26,7 @@ func TestOtherPatternsDoNotSendSkippedFiles(t *testing.T) {
 				r.start()
 				r.wantStatus("each file counted once", func(s Status) bool { return s.Account.Skipped.Files == 1 })
 				r.must(r.call(r.t.Context(), func() error {
-					if r.ledger.records.contains(func(r *record) bool { return r.AbsentAt != 0 }) {
+					if slices.ContainsFunc(slices.Collect(r.ledger.records.all), func(r *record) bool { return r.AbsentAt != 0 }) {
 						t.Error("the record of a present file will expire")
 					}
 					return nil
