@@ -92,14 +92,16 @@ func (t trial) copySample(ctx context.Context, stateDir string) error {
 	if err := writeSample(t.dir); err != nil {
 		return err
 	}
-	box, err := outbox.Open(ctx, outbox.Config{Dir: stateDir})
+	copies := copydir.NewCopies()
+	box, err := outbox.Open(ctx, outbox.Config{Dir: stateDir, Observer: copies})
 	if err != nil {
 		return err
 	}
+	unknown := func(string) string { return "" }
 	copier := copydir.New(copydir.Config{
-		Dir: t.dir, Intake: t.readiness(), Outbox: box, Enqueue: box.Enqueue, BufferBytes: 1 << 20,
+		Dir: t.dir, Intake: t.readiness(), Outbox: box, Copies: copies, Enqueue: box.Enqueue, BufferBytes: 1 << 20,
 		OpenSource: t.OpenDir, OpenOutbox: disk.Open, Logger: slog.New(slog.DiscardHandler),
-		MountPoint: func(string) string { return "" }, MountsBelow: func(string) []string { return nil },
+		MountPoint: unknown, Origin: unknown, MountsBelow: func(string) []string { return nil },
 	}, copydir.Routes{Admit: admit, Targets: map[string][]string{samplePool: {samplePool}}})
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
