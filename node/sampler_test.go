@@ -35,6 +35,8 @@ type countedOutbox struct {
 	isStuck atomic.Bool
 }
 
+func (o *countedOutbox) Configuration() []config.Uploader { return nil }
+
 func (o *countedOutbox) Statuses() []sending.Status {
 	o.reads.Add(1)
 	s := sending.Status{Name: "out", Queued: 7}

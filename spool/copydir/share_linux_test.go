@@ -23,6 +23,7 @@ func TestFileOnSMBIsCopiedOnlyAfterItsClose(t *testing.T) {
 		release := smb.Hold(r.t, r.path("sized"), disktest.Writes)
 		r.scan()
 		time.Sleep(RestlessTime + time.Minute)
+		synctest.Wait()
 		r.wantStatus("a restless file", func(s Status) bool { return s.Restless.N == 1 && len(s.Rejected) == 0 })
 		r.write("sized=1234")
 		release()

@@ -71,20 +71,20 @@ func (f *Finder) writerOf(file *File) (writerState, error) {
 // ReportNoLease reports in Stats, and once in the log, that a lease did not show the writers of a
 // file and which rule applies instead. err wraps disk.ErrNoLease.
 func (f *Finder) ReportNoLease(err error) {
-	cause, files := "", "a file"
+	cause, files := disk.ErrNoLease.Error(), "a file"
 	pathErr := (*fs.PathError)(nil)
 	switch {
 	case !f.fs.IsLocal():
-		cause = " (" + f.fs.Name + " does not report all writers on other hosts)"
+		cause = f.fs.Name + " does not report all writers on other hosts"
 	case errors.Is(err, fs.ErrPermission):
-		cause = " (files belong to another user, and the process lacks CAP_LEASE)"
+		cause += " (files belong to another user, and the process lacks CAP_LEASE)"
 	case errors.As(err, &pathErr):
-		cause = fmt.Sprintf(" (%v)", pathErr.Err)
+		cause += fmt.Sprintf(" (%v)", pathErr.Err)
 	}
 	if f.cfg.Watch {
 		files = "a file that was not renamed into the directory on this host"
 	}
-	f.ReportFallback("lease", fmt.Sprintf("%v%s: %s counts as complete after it has been unchanged for %v", disk.ErrNoLease, cause, files, f.cfg.SettleUnseen))
+	f.ReportFallback("lease", fmt.Sprintf("%s: %s counts as complete after it has been unchanged for %v", cause, files, f.cfg.SettleUnseen))
 }
 
 // shortPause is the first pause before a file that is not ready is checked again.
