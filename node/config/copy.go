@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -77,11 +78,17 @@ func (c *Config) completeCopies() {
 	}
 }
 
+// Markers returns the patterns of SendLast.
+func (u Uploader) Markers() spool.Patterns { return parsePatterns(u.SendLast) }
+
 // checkCopy rejects the settings of an uploader that need or contradict `copy`.
 func checkCopy(k checker, u Uploader) {
 	if u.Copy == "" {
 		if u.CopyBuffer != 0 {
 			k.problem("copy_buffer", "remove the setting", "copy_buffer applies only to an entry with copy")
+		}
+		if len(u.SendLast) > 0 {
+			k.problem("send_last", "remove the setting; an outbox keeps the order of its files with `ordered`", "send_last applies only to an entry with copy")
 		}
 		if u.NeedsRecord {
 			k.problem("needs_record", "remove the setting", "needs_record applies only to an entry with copy")

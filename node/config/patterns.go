@@ -15,7 +15,9 @@ import (
 // This file reads the shell patterns match and exclude, and detects their confusion with the regular expressions filter
 // and ignore.
 
-func isPatternSetting(name string) bool { return name == "match" || name == "exclude" }
+func isPatternSetting(name string) bool {
+	return name == "match" || name == "exclude" || name == "send_last"
+}
 
 // shellSettings maps each regular expression to the setting that takes shell patterns for the same purpose.
 var shellSettings = map[string]string{"filter": "match", "ignore": "exclude"}
@@ -49,8 +51,8 @@ func checkPattern(setting, text string) (mistake, remedy string) {
 			return quote(text) + " matches nothing", "give the path below the directory, such as '*.csv' or 'eu/*.csv'"
 		case strings.Contains(glob, "**"):
 			return quote(text) + " has **, which is not supported", "leave it out: '*.csv' and 'cache/' apply at every depth"
-		case setting == "match" && strings.HasSuffix(glob, "/"):
-			return quote(text) + " names a directory, but match selects only files", "write " + quote(glob+"*") + " for the files in it"
+		case setting != "exclude" && strings.HasSuffix(glob, "/"):
+			return quote(text) + " names a directory, but " + setting + " selects only files", "write " + quote(glob+"*") + " for the files in it"
 		}
 	}
 	return "", ""

@@ -26,6 +26,8 @@ type Uploader struct {
 	Copy string `setting:"copy"`
 	// CopyBuffer limits the bytes of the copies that wait for one inbox. With Copy, the default is 1 GiB.
 	CopyBuffer int64 `setting:"copy_buffer"`
+	// SendLast has shell patterns for the markers of Copy, which follow the other files of their directories.
+	SendLast []string `setting:"send_last"`
 	// NeedsRecord makes a copied directory without a record wait for the operator, even at its first start. The set-up
 	// commands write the setting together with the record, so the setting outlives a lost data directory.
 	NeedsRecord bool `setting:"needs_record"`
@@ -147,6 +149,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"name", f.text(&u.Name)},
 			field{"spool", f.path(&u.Spool)},
 			field{"copy", f.path(&u.Copy)},
+			field{"send_last", f.patterns(&u.SendLast, "send_last")},
 			field{"copy_buffer", f.size(&u.CopyBuffer)},
 			field{"needs_record", f.boolean(&u.NeedsRecord)},
 			field{"subdirectories", f.boolean(&u.Subdirectories)},

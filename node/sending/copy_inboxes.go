@@ -89,10 +89,13 @@ func (w *inboxWatch) queryLoop(ctx context.Context, in watchedInbox) {
 	to, queue := link.EndpointOf(in.network, in.Collector), outbox.QueueName(string(in.Cluster), string(in.ID))
 	isOnSite := in.External && in.Node != ""
 	var backoff retry.Backoff
-	var known copydir.Inbox
+	known := copydir.Inbox{Rollbacks: -1} // differs from every response
 	for state := w.firstQuery(ctx, to, queue); ctx.Err() == nil; {
 		current := copydir.Inbox{ID: in.Node + "/" + state.ID, Rollbacks: w.tallies.Confirmed(to.TableID).Rollbacks}
-		if state.Replaces && current != known {
+		if !state.Replaces {
+			current = copydir.Inbox{}
+		}
+		if current != known {
 			known = current
 			w.report(queue, current)
 		}

@@ -185,7 +185,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 	c := &copying{cancel: cancel}
 	c.Copier = copydir.New(copydir.Config{
 		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
-		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log, Copies: copies, Origin: mountOrigin,
+		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log, SendLast: r.cfg.Markers(), Copies: copies, Origin: mountOrigin,
 		MountPoint: o.hostMountPoint, MountsBelow: o.node.Mounts.Host().PointsBelow, IsFormerID: o.node.Mounts.IsInherited,
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r, c.SetInbox)

@@ -39,8 +39,9 @@ func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
 		} else {
 			c.markGone(r)
 		}
+		mayBeRecreated := !r.is(isCurrent) && !r.IsMissed // isRecreated still needs the absence
 		switch {
-		case wasListed && r.AbsentAt != 0:
+		case wasListed && r.AbsentAt != 0 && !mayBeRecreated:
 			returned := *r
 			returned.AbsentAt, returned.IsMissed = 0, false
 			c.ledger.setRecord(returned)

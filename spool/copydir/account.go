@@ -3,8 +3,10 @@ package copydir
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // Amount is a number of files and their size.
@@ -51,7 +53,8 @@ func (a *Account) add(r *record, sign int) {
 
 // Copies follows the copies in an outbox. It implements [outbox.Observer]. The buffers bound its size.
 type Copies struct {
-	changed chan struct{} // capacity 1: a copy was discarded
+	changed  chan struct{} // capacity 1: a copy was discarded, or a withheld copy may be due
+	withheld atomic.Int64  // names with isWithheld
 
 	mu     sync.Mutex // acquired after recordSet.mu
 	byName map[sum]heldCopies
@@ -59,6 +62,7 @@ type Copies struct {
 
 type heldCopies struct {
 	queued, dead int
+	isWithheld   bool
 	discarded    []int64 // the sizes of the discarded copies that the ledger does not show yet
 }
 
@@ -73,11 +77,18 @@ func (c *Copies) Held(name string, queued, dead int) {
 		h.queued = max(0, h.queued+queued)
 		h.dead = max(0, h.dead+dead)
 	})
+	if queued < 0 && c.withheld.Load() > 0 {
+		c.signal()
+	}
 }
 
 // Discarded implements outbox.Observer.
 func (c *Copies) Discarded(name string, size int64) {
 	c.update(sumOf(name), func(h *heldCopies) { h.discarded = append(h.discarded, size) })
+	c.signal()
+}
+
+func (c *Copies) signal() {
 	select {
 	case c.changed <- struct{}{}:
 	default:
@@ -89,11 +100,37 @@ func (c *Copies) update(key sum, change func(*heldCopies)) {
 	defer c.mu.Unlock()
 	h := c.byName[key]
 	change(&h)
-	if h.queued+h.dead+len(h.discarded) == 0 {
+	if h.queued+h.dead+len(h.discarded) == 0 && !h.isWithheld {
 		delete(c.byName, key)
 		return
 	}
 	c.byName[key] = h
+}
+
+func (c *Copies) isQueued(key sum) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byName[key].queued > 0
+}
+
+func (c *Copies) setWithheld(key sum, is bool) {
+	c.update(key, func(h *heldCopies) {
+		if is && !h.isWithheld {
+			c.withheld.Add(1)
+		} else if !is && h.isWithheld {
+			c.withheld.Add(-1)
+		}
+		h.isWithheld = is
+	})
+}
+
+func (c *Copies) clearWithheld() {
+	c.mu.Lock()
+	keys := slices.Collect(maps.Keys(c.byName))
+	c.mu.Unlock()
+	for _, key := range keys {
+		c.setWithheld(key, false)
+	}
 }
 
 func (c *Copies) listDiscarded() map[sum][]int64 {
@@ -122,7 +159,7 @@ func (s *recordSet) account(copies *Copies) Account {
 		case r.is(isWithFinder):
 		case h.dead > 0:
 			a.Failed.add(r.Size, 1)
-		case h.queued > 0:
+		case h.queued > 0, h.isWithheld:
 			a.ToGo.add(r.Size, 1)
 		default:
 			a.Discarded.add(r.Size, 1)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -26,18 +27,24 @@ const (
 	maxScanWait = time.Minute
 )
 
+var errNotQueued = errors.New("cannot move copies into their queues; the node's log has the cause")
+
 // batch performs the steps P2 to P4 for consecutive entries.
 type batch struct {
 	*Copier
-	id         string // distinguishes its staged files from the files of a recorded batch
-	free       disk.Space
-	syncsAll   bool
-	files      []outbox.Staged
-	staged     map[targetSet][]string
-	served     map[*feed]bool // the feeds that have taken an entry
-	taken      []entry        // no feed wants them any more
-	bytes      int64
-	recipients int
+	id          string // distinguishes its staged files from the files of a recorded batch
+	free        disk.Space
+	syncsAll    bool
+	files       []outbox.Staged
+	staged      map[targetSet][]string
+	served      map[*feed]bool // the feeds that have taken an entry
+	waiting     map[*feed]bool // the feeds that have stopped at an entry
+	taken       []entry        // no feed wants them any more
+	hasWithheld bool
+	overtaken   map[string]withheld // by file; they are queued before the staged files
+	obsolete    []string            // withheld files that no target needs
+	bytes       int64
+	recipients  int
 }
 
 // advanceFeeds gives each due feed one batch. Feeds at nearby entries share it, so a broadcast reads a file once.
@@ -48,6 +55,8 @@ func (c *Copier) advanceFeeds(ctx context.Context) error {
 	for due := c.dueFeeds(); len(due) > 0; {
 		c.advanceCheckpoints()
 		b := &batch{Copier: c, id: rand.Text()[:13], free: c.space(), staged: map[targetSet][]string{}, served: map[*feed]bool{}}
+		b.overtaken = map[string]withheld{}
+		b.waiting = map[*feed]bool{}
 		reached, err := b.fill(ctx, due)
 		if err != nil {
 			return err
@@ -56,6 +65,9 @@ func (c *Copier) advanceFeeds(ctx context.Context) error {
 			return err
 		}
 		c.markQueued(b.taken)
+		if b.hasWithheld {
+			c.publish(nil)
+		}
 		c.publishProgress() // the outbox now counts the batch
 		due = due[reached:]
 	}
@@ -93,27 +105,32 @@ func (b *batch) fill(ctx context.Context, due []*feed) (reached int, err error) 
 	return reached, nil
 }
 
-// take moves the feeds past an entry, except for the feeds that want it and are full.
+// take moves the feeds past an entry, except for the feeds that want it and must wait.
 func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 	r := *cmp.Or(b.ledger.recordOf(e), &record{})
 	pools := b.lazyPools(e, r)
 	var targets []string
 	var needsDigest, isFirstCopy bool
 	for _, f := range feeds {
-		switch {
-		case f.isFull:
+		if b.waiting[f] {
 			continue
-		case r.Version == 0 || !f.wants(e, pools):
-		case f.Lane == laneSkipped:
-			b.served[f], needsDigest = true, !r.IsRead
-		case !b.accepts(f, b.free, r.Size):
-			f.isFull, f.nextSize = true, r.Size
-			continue
-		default:
-			b.served[f], targets = true, append(targets, f.Target)
-			isFirstCopy = isFirstCopy || f.Lane != laneRefill
 		}
+		if r.Version == 0 || !f.wants(e, pools) {
+			f.Cursor = e.Seq + 1
+			continue
+		}
+		if canTake := b.prepare(ctx, f, e, r); !canTake {
+			b.waiting[f] = true
+			continue
+		}
+		b.served[f] = true
 		f.Cursor = e.Seq + 1
+		if f.Lane == laneSkipped {
+			needsDigest = !r.IsRead
+			continue
+		}
+		targets = append(targets, f.Target)
+		isFirstCopy = isFirstCopy || f.Lane != laneRefill
 	}
 	switch {
 	case len(targets) > 0:
@@ -121,22 +138,37 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 			b.backlog.remove(r.Size, time.UnixMilli(e.At))
 			b.taken = append(b.taken, e)
 		}
+		defer b.endReadsOf(e)
 		return b.copy(ctx, e, r, targets, isFirstCopy)
 	case needsDigest:
 		b.bytes += r.Size
-		if digest, err := b.digest(ctx, r.versionOf(e)); err == nil { // otherwise the provisional digest stays
-			r.Digest, r.IsRead = digest, true
+		if read, err := b.digestOf(ctx, e, r); err == nil { // otherwise the provisional digest stays
+			r.Digest, r.IsRead = read.digest, true
 			b.ledger.setRecord(r)
 		}
 	}
 	return ctx.Err()
 }
 
+// prepare reports whether a feed can take an entry that it wants. Otherwise the feed waits for space or for a read.
+func (b *batch) prepare(ctx context.Context, f *feed, e entry, r record) bool {
+	switch {
+	case f.Lane == laneSkipped && r.IsRead:
+		return true
+	case f.Lane != laneSkipped && !b.hasReserved(f, e) && !b.accepts(f, b.free, r.Size):
+		f.isFull, f.nextSize = true, r.Size
+		return false
+	case r.Size > batchBytes:
+		return b.requestRead(ctx, f, e, r)
+	}
+	return true
+}
+
 // copy stages a file for its targets, or records that it is owed to them.
 func (b *batch) copy(ctx context.Context, e entry, r record, targets []string, isFirstCopy bool) error {
 	name := stagedName(b.id, e, r)
 	b.publishStaging(e.Name)
-	digest, err := b.stage(ctx, name, e, r)
+	read, err := b.stage(ctx, name, e, r)
 	if err != nil {
 		if !b.postpone(e.Name, time.UnixMilli(e.At), err) {
 			return err
@@ -154,27 +186,47 @@ func (b *batch) copy(ctx context.Context, e entry, r record, targets []string, i
 	}
 	delete(b.torn, e.Name)
 	if !r.IsRead {
-		r.Digest, r.IsRead = digest, true
+		r.Digest, r.IsRead = read.digest, true
 		b.ledger.setRecord(r)
 	}
-	file, set := outbox.Staged{Entry: name, Name: e.Name}, targetSet{}.with(targets)
-	for _, target := range set.list() {
-		file.To = append(file.To, intake.Recipient{Queue: target, Fixed: target != poolOf(target)})
+	targets = targetSet{}.with(targets).list()
+	for _, target := range targets {
 		b.usage[target].add(r.Size)
 	}
-	b.files, b.staged[set] = append(b.files, file), append(b.staged[set], name)
+	now, err := b.withhold(name, e, r, read, targets)
+	if err != nil {
+		return err
+	}
+	if set := (targetSet{}).with(now); !set.isEmpty() {
+		b.files = append(b.files, stagedFor(name, e.Name, set))
+		b.staged[set] = append(b.staged[set], name)
+		b.recordQueued(r.Key)
+	}
 	b.bytes, b.recipients = b.bytes+r.Size, b.recipients+len(targets)
 	b.free.FreeBytes, b.free.FreeInodes = b.free.FreeBytes-max(r.Size, minCost), b.free.FreeInodes-1
 	return nil
 }
 
+func stagedFor(entry, name string, targets targetSet) outbox.Staged {
+	file := outbox.Staged{Entry: entry, Name: name}
+	for _, target := range targets.list() {
+		file.To = append(file.To, intake.Recipient{Queue: target, Fixed: target != poolOf(target)})
+	}
+	return file
+}
+
 // queue completes step P2, and performs P3 and P4.
 func (b *batch) queue(ctx context.Context) error {
-	if len(b.files) == 0 {
+	if len(b.files) == 0 && !b.hasWithheld {
 		return b.ledger.commit()
 	}
 	if b.syncsAll {
 		if err := b.store.Stage.SyncAll(); err != nil {
+			return err
+		}
+	}
+	if b.hasWithheld {
+		if err := b.store.withheld.Sync(); err != nil {
 			return err
 		}
 	}
@@ -187,23 +239,32 @@ func (b *batch) queue(ctx context.Context) error {
 		return err
 	}
 	disk.Crash(disk.PointCopyRecorded)
-	if err := b.enqueue(ctx); err != nil {
+	overtaken := slices.SortedFunc(maps.Values(b.overtaken), func(x, y withheld) int { return cmp.Compare(x.Version, y.Version) })
+	if err := b.queueWithheld(ctx, overtaken); err != nil {
 		return err
+	}
+	if err := b.enqueue(ctx, b.store.Stage, b.files); err != nil {
+		return err
+	}
+	for _, name := range b.obsolete {
+		if err := b.store.withheld.Remove(name); err != nil {
+			return err
+		}
 	}
 	disk.Crash(disk.PointCopyQueued)
 	left, err := b.clearStage()
 	if err == nil && left > 0 {
-		return errors.New("cannot move copies into their queues; the node's log has the cause")
+		return errNotQueued
 	}
 	return err
 }
 
 // enqueue performs step P4. It waits for the files that are in use, because a scanner would hold their next copies as long.
-func (b *batch) enqueue(ctx context.Context) error {
-	stage, files := disk.NewTree(b.store.Stage), b.files
+func (c *Copier) enqueue(ctx context.Context, from disk.Dir, files []outbox.Staged) error {
+	stage := disk.NewTree(from)
 	var backoff retry.Backoff
 	for end := time.Now().Add(maxScanWait); ; sidecar.Sleep(ctx, backoff.Next(retry.Poll)) {
-		if err := b.cfg.Enqueue(disk.WithLongNames(b.store.Stage), files); err != nil {
+		if err := c.cfg.Enqueue(disk.WithLongNames(from), files); err != nil {
 			return err
 		}
 		files = slices.DeleteFunc(files, func(f outbox.Staged) bool { return !stage.IsInUse(f.Entry) })

@@ -28,6 +28,10 @@ type usage struct {
 
 func (u *usage) add(size int64) { u.bytes, u.files = u.bytes+max(size, minCost), u.files+1 }
 
+func (u *usage) remove(size int64) {
+	u.bytes, u.files = max(0, u.bytes-max(size, minCost)), max(0, u.files-1)
+}
+
 // isOutdated reports whether enough files have left to pay for a measurement.
 func (u *usage) isOutdated(held int) bool {
 	left := u.files - held
@@ -38,13 +42,17 @@ func (u *usage) isOutdated(held int) bool {
 // only grows, unless withEmptied is set.
 func (c *Copier) updateUsage(withEmptied bool) error {
 	held, space := c.cfg.Outbox.CountHeld(), c.space()
+	paused := c.pausedSizes()
 	for _, f := range c.ledger.feeds {
 		u := c.usage[f.Target]
 		isEmptied := withEmptied && held[f.Target] == 0
-		if matters := f.isFull || f.isUnlisted || isEmptied; u == nil || (matters && u.isOutdated(held[f.Target])) {
+		if matters := f.isFull || f.isUnlisted || isEmptied; u == nil || (matters && u.isOutdated(held[f.Target]+len(paused[f.Target]))) {
 			u = &usage{measured: time.Now()}
 			if err := c.cfg.Outbox.EachHeld(f.Target, u.add); err != nil {
 				return err
+			}
+			for _, size := range paused[f.Target] {
+				u.add(size)
 			}
 			c.usage[f.Target] = u
 		}
@@ -53,6 +61,20 @@ func (c *Copier) updateUsage(withEmptied bool) error {
 		f.isFull = f.isFull && !c.accepts(f, space, f.nextSize)
 	}
 	return nil
+}
+
+// pausedSizes returns the sizes of the withheld copies by target. Markers do not count, or they could shut out their data.
+func (c *Copier) pausedSizes() map[string][]int64 {
+	sizes := map[string][]int64{}
+	for _, w := range c.ledger.allWithheld() {
+		if c.cfg.isMarker(w.Name) {
+			continue
+		}
+		for _, target := range w.To.list() {
+			sizes[target] = append(sizes[target], w.Size)
+		}
+	}
+	return sizes
 }
 
 // accepts reports whether a feed may take a file. Urgent files have a second buffer. A file that does not fit on the disk waits
@@ -70,8 +92,8 @@ func (c *Copier) accepts(f *feed, space disk.Space, size int64) bool {
 }
 
 func (c *Copier) mayHaveSpace() bool {
-	held := c.cfg.Outbox.CountHeld()
-	return slices.ContainsFunc(c.fullTargets(), func(target string) bool { return c.usage[target].isOutdated(held[target]) })
+	held, paused := c.cfg.Outbox.CountHeld(), c.pausedSizes()
+	return slices.ContainsFunc(c.fullTargets(), func(target string) bool { return c.usage[target].isOutdated(held[target] + len(paused[target])) })
 }
 
 func (c *Copier) fullTargets() (targets []string) {

@@ -59,6 +59,18 @@ func (p *Checkpoint) awaits(r *record) bool {
 	return p.head == 0 || r.Version < p.head || p.changed[r.Key] == r.Version
 }
 
+// awaitsWithheld includes every paused version, because it may have replaced an awaited version.
+func (p *Checkpoint) awaitsWithheld(w withheld) bool {
+	return !p.copier.cfg.isMarker(w.Name) || w.Version < p.head || p.changed[sumOf(w.Name)] == w.Version
+}
+
+// isAwaited reports whether a checkpoint waits only for copies that are withheld. That ends their pauses.
+func (c *Copier) isAwaited() bool {
+	return slices.ContainsFunc(c.checkpoints, func(p *Checkpoint) bool {
+		return p.head != 0 && p.last == sum{} && p.state.Barrier == nil
+	})
+}
+
 // followCheckpoints closes the checkpoints that have ended, and starts the others in the present finder.
 func (c *Copier) followCheckpoints(open []*Checkpoint) {
 	for _, p := range c.checkpoints {
@@ -133,7 +145,8 @@ func (c *Copier) advanceCheckpoints() {
 			p.head = c.ledger.head
 		}
 		if isFound && next.Barrier == nil {
-			if isWaiting := p.awaitsAny(&c.ledger.records); !isWaiting {
+			isWaiting := p.awaitsAny(&c.ledger.records)
+			if !isWaiting && !slices.ContainsFunc(c.ledger.allWithheld(), p.awaitsWithheld) {
 				next.Barrier = c.cfg.Outbox.NewBarrier()
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -24,6 +25,8 @@ type Config struct {
 	IsFormerID func(id string) bool
 	// Enqueue calls Outbox.Enqueue. It may replace a cluster's pool among the recipients with one of its collectors.
 	Enqueue func(from disk.Dir, files []outbox.Staged) error
+	// SendLast matches the markers. It may be empty.
+	SendLast spool.Patterns
 	// BufferBytes limits the copies that wait for one target. The last file may exceed it.
 	BufferBytes int64
 	// OpenSource opens Dir, and OpenOutbox opens the directory of Outbox.

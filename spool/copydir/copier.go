@@ -35,6 +35,10 @@ type Copier struct {
 	usage       map[string]*usage // by target
 	backlog     backlog
 	checkpoints []*Checkpoint
+	reads       map[lane]*largeRead
+	changing    map[sum]changes
+	markers     markerState
+	release     releaseState
 	missed      intake.Count
 	torn        map[string]time.Time // since when each file has changed during every read
 }
@@ -53,6 +57,7 @@ func New(cfg Config, routes Routes) *Copier {
 	return &Copier{
 		cfg: cfg, wake: make(chan struct{}, 1), calls: make(chan func()), stopped: make(chan struct{}),
 		asked: requests{routes: &routes, inboxes: map[string]Inbox{}}, torn: map[string]time.Time{},
+		reads: map[lane]*largeRead{}, changing: map[sum]changes{}, markers: markerState{needsPass: map[string]int{}},
 	}
 }
 
@@ -135,7 +140,7 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 		return false, cmp.Or(ctx.Err(), error(SourceError{err}))
 	}
 	defer c.dir.release()
-	defer c.dir.finder.ScheduleWake(time.Time{})
+	defer func() { c.dir.finder.ScheduleWake(c.release.next) }()
 	asked := c.takeRequests()
 	c.followCheckpoints(asked.checkpoints)
 	c.dir.schedule(asked, asked.routes != c.routes)
@@ -146,6 +151,9 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	if more, err = c.discover(ctx); err != nil {
+		return false, err
+	}
+	if err := c.advanceReads(ctx); err != nil {
 		return false, err
 	}
 	if err := c.advanceFeeds(ctx); err != nil {
@@ -160,7 +168,12 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	c.advanceCheckpoints()
-	return more || len(c.dueFeeds()) > 0, nil
+	if err := c.releaseDue(ctx); err != nil {
+		return false, err
+	}
+	c.advanceCheckpoints() // a checkpoint may have ended a pause
+	isReading := len(c.reads)+len(c.dir.compared) > 0
+	return more || isReading || len(c.dueFeeds()) > 0, nil
 }
 
 // await returns when the next step may have work. It serves at most one call.

@@ -29,6 +29,7 @@ type directory struct {
 	mounts      submounts
 	records     *recordSet
 	isScheduled bool
+	compared    map[string]*intake.File // the large files that wait for a comparison with their records
 
 	pass        passResult  // of the running pass
 	ended       *passResult // until the ledger has it
@@ -41,8 +42,9 @@ type directory struct {
 
 type passResult struct {
 	entries            int
-	hasUnreadDir       bool   // a subdirectory was unreadable, or subdirectories are off
-	skipped, discarded string // examples for the account
+	hasUnreadDir       bool              // a subdirectory was unreadable, or subdirectories are off
+	skipped, discarded string            // examples for the account
+	unfinished         map[string]string // a file with a temporary name in each directory; only with Config.SendLast
 }
 
 // openDirectory opens the directory at the configured path. It starts a new finder if that is another directory than before,
@@ -81,6 +83,7 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) er
 	cfg := c.cfg.Intake
 	d := &directory{handle: &handle{Dir: opened, path: c.cfg.Dir}, identity: identity, mounts: mounts, records: &c.ledger.records, isScheduled: cfg.Scheduled}
 	d.Source = Source{Tree: disk.NewTree(d.handle), ChecksWriters: cfg.Ready.ChecksWriters()}
+	d.compared = map[string]*intake.File{}
 	cfg.Kept, cfg.Moved = d, c.Scan
 	cfg.Bounds.Count, cfg.Bounds.Dirs = 0, math.MaxInt // the entries ahead of a pass are no backlog, and nextScan limits its cost
 	d.finder = intake.New(cfg, d.handle, c.cfg.Logger)
@@ -91,6 +94,9 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) er
 }
 
 func (c *Copier) closeDirectory() {
+	for lane := range c.reads {
+		c.endRead(lane)
+	}
 	if c.dir != nil {
 		_ = c.dir.finder.Close() // it has only read
 		c.dir.release()

@@ -3,7 +3,6 @@ package copydir
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"time"
 
@@ -24,6 +23,9 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 			return intake.File{Reason: reasonUnmounted, Final: true}
 		}
 		routed := c.routes.Route(f)
+		if len(c.cfg.SendLast) > 0 {
+			d.pass.noteUnfinished(f.Name, routed)
+		}
 		isUnrouted := len(routed.To) == 0 && routed.Reason.Kind != intake.Intended
 		d.isEmpty, d.awaitsRoute = false, d.awaitsRoute || isUnrouted
 		if routed.Reason.Kind == intake.Intended {
@@ -41,10 +43,7 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 	}
 	c.publishProgress()
 	for _, f := range ready {
-		if err := c.examine(ctx, f); err == nil {
-			c.publishProgress() // before the finder drops the file, because staging it may take minutes
-			d.finder.Claimed(f)
-		} else if !c.postpone(f.Name, f.Stat.Changed(), err) {
+		if err := c.admitReady(ctx, f); err != nil {
 			return false, err
 		}
 	}
@@ -56,9 +55,29 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 	}
 	if pass := d.ended; pass != nil {
 		d.ended, c.backlog.isStale = nil, c.backlog.isStale || c.backlog.hasSuperseded
+		c.markers.passes++
+		c.forgetQuietFiles()
 		return more, cmp.Or(c.recordAbsences(ctx, *pass), c.checkOrigin(*pass))
 	}
 	return more, nil
+}
+
+// admitReady takes a ready file over from the finder, unless it must be read first or cannot be read.
+func (c *Copier) admitReady(ctx context.Context, f *intake.File) error {
+	err := c.examine(ctx, f)
+	if errors.Is(err, errComparing) {
+		return nil
+	}
+	delete(c.dir.compared, f.Name)
+	if err == nil {
+		c.publishProgress() // before the finder drops the file, so that it stays counted
+		c.dir.finder.Claimed(f)
+		return nil
+	}
+	if isPostponed := c.postpone(f.Name, f.Stat.Changed(), err); isPostponed {
+		return nil
+	}
+	return err
 }
 
 // examine compares a ready file with its record, and adds the entry that it needs.
@@ -77,8 +96,11 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 		e := entry{Name: f.Name, To: queuesOf(f.To)}
 		if c.routes.Urgent != nil && c.routes.Urgent(f.Name) {
 			e.Lane = laneUrgent
+		} else if f.Stat.Size > batchBytes {
+			e.Lane = laneLarge
 		}
 		r := record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: c.ledger.addEntry(e), flags: found | isDue}
+		c.recordChange(old)
 		c.followVersion(&old, r.Version)
 		c.ledger.setRecord(r)
 		c.backlog.add(f.Stat.Size, time.Now())
@@ -89,6 +111,7 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 	next := old
 	next.Stamp = stampOf(f.Stat)
 	next.owed = targetSet{}
+	next.AbsentAt, next.IsMissed = 0, false
 	if next != old {
 		c.repeat(f.Name, old, old.owed.list())
 		c.ledger.setRecord(next)
@@ -100,7 +123,7 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 // hasContent reports whether a file is still the recorded version. It reads an owed file in any case, so that a lasting
 // failure adds no entries.
 func (c *Copier) hasContent(ctx context.Context, f *intake.File, r record) (bool, error) {
-	if r.Version == 0 || r.Size != f.Stat.Size {
+	if r.Version == 0 || r.Size != f.Stat.Size || c.isRecreated(f, r) {
 		return false, nil
 	}
 	v, isOwed := versionOf(f.Name, f.Stat), !r.owed.isEmpty()
@@ -108,20 +131,14 @@ func (c *Copier) hasContent(ctx context.Context, f *intake.File, r record) (bool
 		return false, errNoSpace
 	}
 	if r.IsRead || isOwed {
-		if digest, err := c.digest(ctx, v); err != nil || r.IsRead {
-			return digest == r.Digest, err
+		if read, err := c.compare(ctx, f); err != nil || r.IsRead {
+			return read.digest == r.Digest, err
 		}
 	}
 	if r.IsSkipped {
 		return r.Digest == provisionalDigest(v), nil
 	}
 	return !isOwed && r.Stamp == stampOf(f.Stat), nil // no target has the version, so a new entry duplicates nothing
-}
-
-func (c *Copier) digest(ctx context.Context, v remote.Version) (sum, error) {
-	h := sha256.New()
-	err := c.dir.Read(ctx, v, nil, h)
-	return sum(h.Sum(nil)), cmp.Or(ctx.Err(), err)
 }
 
 // postpone hands a file that could not be read back to the finder. It reports false if the error concerns all files.

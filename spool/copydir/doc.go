@@ -18,6 +18,7 @@
 // # On disk
 //
 //	<outbox>/.copy/
+//	  large.*    the copy of a large file that is being read
 //	  lock
 //	  log        one transaction on each line: <CRC-32C> <JSON>; the first line is {"format":1}
 //	  mount      the copied directory and its mount point, separated by a NUL
@@ -26,6 +27,7 @@
 //	  origin     the copied directory and where it was stored when it last had files, separated by a NUL
 //	  stage/     <batch>.<seq>.<hash of the name>
 //	  tallies    JSON: what each inbox has confirmed; see storedTallies
+//	  withheld/  copies that are not queued yet; see withheld.go
 //
 // The type transaction defines the JSON. A later record or feed replaces the earlier one with its key.
 package copydir

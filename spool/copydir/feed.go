@@ -14,16 +14,18 @@ import (
 type lane string
 
 const (
-	laneNormal  lane = ""
-	laneUrgent  lane = "urgent"  // files of high priority
-	laneRepeat  lane = "repeat"  // owed and resent files
-	laneRefill  lane = "refill"  // all current files, for an inbox that replaces files; no entry has this lane
-	laneSkipped lane = "skipped" // files that are read only for their digest; the feed has no target
-	laneAwaited lane = "awaited" // the start of a site's future inbox; see awaited.go
+	laneNormal   lane = ""
+	laneUrgent   lane = "urgent"   // files of high priority
+	laneLarge    lane = "large"    // files of more than batchBytes
+	laneCompared lane = "compared" // only a key of Copier.reads
+	laneRepeat   lane = "repeat"   // owed and resent files
+	laneRefill   lane = "refill"   // all current files, for an inbox that replaces files; no entry has this lane
+	laneSkipped  lane = "skipped"  // files that are read only for their digest; the feed has no target
+	laneAwaited  lane = "awaited"  // the start of a site's future inbox; see awaited.go
 )
 
 // isPermanent reports whether the lane's feeds remain at the end of the log.
-func (l lane) isPermanent() bool { return l == laneNormal || l == laneUrgent }
+func (l lane) isPermanent() bool { return l == laneNormal || l == laneUrgent || l == laneLarge }
 
 type feedID struct {
 	Target string `json:"target"`
@@ -44,9 +46,11 @@ type feed struct {
 	Rollbacks int64  `json:"rollbacks,omitempty"` // of that inbox
 	IsEnded   bool   `json:"ended,omitempty"`
 
-	isFull     bool  // its next file waits for buffer space
-	nextSize   int64 // of that file
-	isUnlisted bool  // the routes lack its target
+	isFull        bool  // its next file waits for buffer space
+	nextSize      int64 // of that file
+	awaitsRead    bool  // its next file is large; see large.go
+	keepsVersions bool  // the inbox has responded in this run that it does not replace files
+	isUnlisted    bool  // the routes lack its target
 }
 
 // wants reports whether an entry is still due in the feed. pools returns the clusters that the current rules choose.
@@ -75,7 +79,8 @@ type Inbox struct {
 }
 
 // SetInbox states that a target is an inbox that replaces files. The target gets the current files that it lacks: those from
-// before it joined, or all of them if the id has changed or the rollbacks have increased.
+// before it joined, or all of them if the id has changed or the rollbacks have increased. The zero Inbox states
+// that the target does not replace files.
 func (c *Copier) SetInbox(target string, in Inbox) {
 	c.ask(func(r *requests) { r.inboxes[target] = in })
 }
@@ -87,7 +92,12 @@ func (c *Copier) updateFeeds(ctx context.Context, asked requests) error {
 		c.applyRoutes()
 	}
 	for target, in := range asked.inboxes {
-		if f := c.ledger.feeds[feedID{target, laneNormal}]; f != nil && in != (Inbox{f.Inbox, f.Rollbacks}) {
+		f := c.ledger.feeds[feedID{target, laneNormal}]
+		if f == nil {
+			continue
+		}
+		f.keepsVersions = in == Inbox{}
+		if !f.keepsVersions && in != (Inbox{f.Inbox, f.Rollbacks}) {
 			c.refill(f, in)
 		}
 	}
@@ -120,8 +130,8 @@ func (c *Copier) applyRoutes() {
 		for _, target := range targets {
 			isTarget[target] = true
 			start := cmp.Or(starts[target], &now)
-			for _, id := range []feedID{{target, laneNormal}, {target, laneUrgent}} {
-				if isNeeded := id.Lane == laneNormal || c.routes.Urgent != nil; isNeeded && l.feeds[id] == nil {
+			for _, id := range []feedID{{target, laneNormal}, {target, laneLarge}, {target, laneUrgent}} {
+				if isNeeded := id.Lane != laneUrgent || c.routes.Urgent != nil; isNeeded && l.feeds[id] == nil {
 					l.setFeed(&feed{feedID: id, Cursor: start.Cursor, Settled: start.Cursor, Joined: start.Joined})
 				}
 			}
@@ -151,7 +161,7 @@ func (c *Copier) refill(f *feed, in Inbox) {
 		return
 	}
 	if hasLostFiles {
-		for _, lane := range []lane{laneNormal, laneUrgent} { // the refill includes their backlog
+		for _, lane := range []lane{laneNormal, laneLarge, laneUrgent} { // the refill includes their backlog
 			if live := l.feeds[feedID{f.Target, lane}]; live != nil {
 				live.Cursor, live.Joined, live.isFull = l.head, l.head, false
 				l.setFeed(live)
@@ -238,7 +248,8 @@ func (c *Copier) retire(ctx context.Context, f *feed) error {
 // dueFeeds returns the feeds that can advance, sorted by cursor.
 func (c *Copier) dueFeeds() (due []*feed) {
 	for _, f := range c.ledger.feeds {
-		if isHeld := f.isFull || f.isUnlisted || c.dir.isEmpty; f.Cursor < c.ledger.head && !isHeld {
+		isHeld := f.isFull || f.isUnlisted || c.dir.isEmpty
+		if f.Cursor < c.ledger.head && !isHeld && !f.awaitsRead {
 			due = append(due, f)
 		}
 	}

@@ -50,12 +50,13 @@ type transaction struct {
 	Records   map[targetSet][]record `json:"records,omitempty"` // by record.owed
 	Feeds     []*feed                `json:"feeds,omitempty"`
 	Dropped   []Dropped              `json:"dropped,omitempty"`
+	Withheld  []withheld             `json:"withheld,omitempty"`
 	Discarded []sum                  `json:"discarded,omitempty"` // the keys of the Records that have isDiscarded
 	Staged    map[targetSet][]string `json:"staged,omitempty"`    // the names in stage/, by their targets
 }
 
 func (t *transaction) items() int {
-	n := len(t.Entries) + len(t.Feeds)
+	n := len(t.Entries) + len(t.Feeds) + len(t.Withheld)
 	for _, records := range t.Records {
 		n += len(records)
 	}
@@ -75,23 +76,24 @@ func (t *transaction) addRecord(r record) {
 // ledger is the state that the log describes. The entries stay on disk. A change applies to the memory at once, and is
 // durable after commit. After any error, the ledger must be closed and opened again.
 type ledger struct {
-	dir     disk.Dir
-	log     *logFile
-	records recordSet
-	feeds   map[feedID]*feed
-	awaited map[feedID]*feed // the feeds of laneAwaited, which never advance and have no backlog
-	dropped []Dropped
-	outbox  string
-	head    uint64                 // the seq of the next entry
-	staged  map[targetSet][]string // of the last batch
-	pending transaction
-	changed map[sum]struct{} // the keys of the records that the next commit writes
+	dir      disk.Dir
+	log      *logFile
+	records  recordSet
+	feeds    map[feedID]*feed
+	awaited  map[feedID]*feed // the feeds of laneAwaited, which never advance and have no backlog
+	dropped  []Dropped
+	withheld map[string][]withheld // by name
+	outbox   string
+	head     uint64                 // the seq of the next entry
+	staged   map[targetSet][]string // of the last batch
+	pending  transaction
+	changed  map[sum]struct{} // the keys of the records that the next commit writes
 	// compacted is the number of items that the last compaction has left.
 	compacted int
 }
 
 func newLedger(dir disk.Dir) *ledger {
-	return &ledger{dir: dir, feeds: map[feedID]*feed{}, awaited: map[feedID]*feed{}, head: 1, changed: map[sum]struct{}{}}
+	return &ledger{dir: dir, withheld: map[string][]withheld{}, feeds: map[feedID]*feed{}, awaited: map[feedID]*feed{}, head: 1, changed: map[sum]struct{}{}}
 }
 
 // openLedger loads or creates the log. It replaces the file with a copy, because the last line may be torn, or exist only
@@ -146,6 +148,9 @@ func (l *ledger) apply(t *transaction) {
 	}
 	for _, d := range t.Dropped {
 		l.storeDropped(d)
+	}
+	for _, w := range t.Withheld {
+		l.storeWithheld(w)
 	}
 	if len(t.Staged) > 0 {
 		l.staged = t.Staged
@@ -262,7 +267,7 @@ func (l *ledger) isBloated() bool {
 // compact rewrites the log without its obsolete parts. Nothing may be staged or uncommitted.
 func (l *ledger) compact(ctx context.Context) error {
 	next, err := replaceLog(l.dir, func(next *logFile) error {
-		t := transaction{Format: logFormat, Outbox: l.outbox, Head: l.head, Dropped: l.dropped}
+		t := transaction{Format: logFormat, Outbox: l.outbox, Head: l.head, Dropped: l.dropped, Withheld: l.allWithheld()}
 		t.Feeds = slices.AppendSeq(slices.Collect(maps.Values(l.feeds)), maps.Values(l.awaited))
 		err := l.eachCurrent(ctx, 0, func(e entry, r record) error {
 			if e.Lane != laneRepeat {

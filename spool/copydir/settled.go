@@ -2,9 +2,14 @@ package copydir
 
 // recordSettled notes the feeds whose files have all left the outbox.
 func (c *Copier) recordSettled() {
+	limit, held := c.ledger.head, c.cfg.Outbox.CountHeld()
+	if all := c.ledger.allWithheld(); len(all) > 0 {
+		limit = all[0].Version
+	}
 	for _, f := range c.ledger.feeds {
-		if f.Lane.isPermanent() && f.Settled < f.Cursor && c.usage[f.Target].files == 0 {
-			f.Settled = f.Cursor
+		isEmpty := c.usage[f.Target].files+held[f.Target] == 0
+		if f.Lane.isPermanent() && f.Settled < min(f.Cursor, limit) && isEmpty {
+			f.Settled = min(f.Cursor, limit)
 			c.ledger.setFeed(f)
 		}
 	}

@@ -11,10 +11,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
-// stagedWriter receives the content of a staged file from Source.Read.
+// content describes the bytes of a version that has been read.
+type content struct {
+	digest sum
+	prefix sum // the digest of as many bytes as the previous version had; zero if that is unknown
+}
+
+// stagedWriter receives the content of a file from Source.Read.
 type stagedWriter struct {
-	file     disk.File
+	file       disk.File   // nil if only the digest is needed
+	pause      func() bool // nil for a small file; see largeRead
+	prefixSize int64
+
 	digest   hash.Hash
+	prefix   sum
+	written  int64
 	modified time.Time
 	tag      string // has the hops of a file that an inbox has published
 	isClone  bool
@@ -22,14 +33,30 @@ type stagedWriter struct {
 
 // begin is called with the open original before its content is written.
 func (w *stagedWriter) begin(original disk.File) {
+	if w.file == nil {
+		return
+	}
 	st := original.Opened()
 	w.modified, w.tag = st.MTime, original.Tag()
 	w.isClone = st.Size >= minCloneSize && disk.Clone(w.file, original)
 }
 
 func (w *stagedWriter) Write(p []byte) (int, error) {
-	if n, err := w.digest.Write(p); err != nil || w.isClone {
-		return n, err
+	if w.pause != nil && w.written > 0 && w.written%batchBytes < int64(len(p)) {
+		if continues := w.pause(); !continues {
+			return 0, errAbandoned
+		}
+	}
+	rest := p
+	if n := w.prefixSize - w.written; n > 0 && n <= int64(len(p)) {
+		w.digest.Write(p[:n])
+		w.prefix = sum(w.digest.Sum(nil))
+		rest = p[n:]
+	}
+	w.digest.Write(rest)
+	w.written += int64(len(p))
+	if w.file == nil || w.isClone {
+		return len(p), nil
 	}
 	return w.file.Write(p)
 }
@@ -39,34 +66,70 @@ func (r record) versionOf(e entry) remote.Version {
 	return remote.Version{Name: e.Name, ETag: r.Stamp.String()}
 }
 
+func (c *Copier) read(ctx context.Context, v remote.Version, w *stagedWriter) (content, error) {
+	w.digest = sha256.New()
+	err := c.dir.Read(ctx, v, nil, w)
+	return content{sum(w.digest.Sum(nil)), w.prefix}, cmp.Or(ctx.Err(), err)
+}
+
 // stage copies the recorded version of a file into stage/. After an error, the caller removes the copy.
-func (b *batch) stage(ctx context.Context, name string, e entry, r record) (digest sum, err error) {
-	if b.cfg.excludes(e.Name) || b.dir.mounts.isUnmounted(e.Name) {
-		return digest, errExcluded
+func (b *batch) stage(ctx context.Context, name string, e entry, r record) (content, error) {
+	l := b.finishedRead(e, true)
+	switch {
+	case l == nil:
+		return b.writeCopy(ctx, e, r, copyTarget{dir: b.store.Stage, name: name, free: b.free, syncs: !b.syncsAll})
+	case l.err != nil:
+		return content{}, l.err
 	}
-	if !fits(b.free, r.Size) {
-		return digest, errNoSpace
+	return l.content, b.store.Parent.Rename(l.copyName, b.store.Stage, name)
+}
+
+// digestOf reads the recorded version of a file without copying it.
+func (b *batch) digestOf(ctx context.Context, e entry, r record) (content, error) {
+	if l := b.finishedRead(e, false); l != nil {
+		return l.content, l.err
 	}
-	w := &stagedWriter{digest: sha256.New()}
-	if w.file, err = b.store.Stage.Create(name, 0o640); err != nil {
-		return digest, err
+	return b.read(ctx, r.versionOf(e), &stagedWriter{})
+}
+
+// copyTarget says where and how a copy is written.
+type copyTarget struct {
+	dir   disk.Dir
+	name  string
+	free  disk.Space
+	syncs bool
+	pause func() bool
+}
+
+func (c *Copier) writeCopy(ctx context.Context, e entry, r record, to copyTarget) (read content, err error) {
+	if c.cfg.excludes(e.Name) || c.dir.mounts.isUnmounted(e.Name) {
+		return read, errExcluded
 	}
-	defer func() { err = cmp.Or(w.file.Close(), ctx.Err(), err) }()
-	if err := b.dir.Read(ctx, r.versionOf(e), nil, w); err != nil {
-		return digest, err
+	if !fits(to.free, r.Size) {
+		return read, errNoSpace
 	}
-	if digest = sum(w.digest.Sum(nil)); r.IsRead && digest != r.Digest {
-		return digest, remote.ErrChanged
+	w := &stagedWriter{pause: to.pause, prefixSize: c.changing[r.Key].previousSize}
+	w.file, err = to.dir.Create(to.name, 0o640)
+	if err != nil {
+		return read, err
+	}
+	defer func() { err = cmp.Or(w.file.Close(), err) }()
+	read, err = c.read(ctx, r.versionOf(e), w)
+	if err != nil {
+		return read, err
+	}
+	if r.IsRead && read.digest != r.Digest {
+		return read, remote.ErrChanged
 	}
 	if w.tag != "" {
 		if err := w.file.SetTag(w.tag); err != nil {
-			return digest, err
+			return read, err
 		}
 	}
-	if err := w.file.SetTimes(w.modified); err != nil || b.syncsAll {
-		return digest, err
+	if err := w.file.SetTimes(w.modified); err != nil || !to.syncs {
+		return read, err
 	}
-	return digest, w.file.Sync()
+	return read, w.file.Sync()
 }
 
 // canSyncAll reports whether one sync can make all staged files durable.

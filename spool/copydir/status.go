@@ -44,11 +44,12 @@ type Status struct {
 // view is what a step shows to other goroutines. Its maps and slices do not change.
 type view struct {
 	Status
-	finder  *intake.Finder // may be nil
-	records *recordSet     // nil if finder is
-	last    passResult
-	torn    map[string]time.Time
-	staging string // the file that the running step copies; may be ""
+	finder   *intake.Finder // may be nil
+	records  *recordSet     // nil if finder is
+	last     passResult
+	withheld map[intake.Reason]intake.Count
+	torn     map[string]time.Time
+	staging  string // the file that the running step copies; may be ""
 }
 
 func (c *Copier) publish(err error) {
@@ -56,6 +57,7 @@ func (c *Copier) publish(err error) {
 	if c.ledger != nil {
 		v.Recorded, v.Full = c.ledger.records.count, c.fullTargets()
 		v.Dropped, v.Unsent = c.ledger.dropped, c.ledger.records.unsent
+		v.withheld = c.countWithheld()
 		hasTable := c.routes != nil && len(c.routes.Targets) > 0
 		for _, f := range c.ledger.feeds {
 			if hasTable && f.isUnlisted && f.Cursor < c.ledger.head && v.Backlog.Files > 0 {
@@ -108,6 +110,7 @@ func (c *Copier) Status() Status {
 	}
 	v.Stats = v.finder.Stats()
 	v.Backlog = c.currentView().Backlog // read in the order in which files move, to miss none
+	maps.Copy(v.Waiting, v.withheld)
 	v.Account = v.records.account(c.cfg.Copies)
 	for why, count := range map[intake.Reason]intake.Count{
 		reasonSkipped:   {N: v.Account.Skipped.Files, Sample: v.last.skipped},
@@ -148,6 +151,10 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 		return c.ledger.eachCurrent(ctx, 0, func(e entry, r record) error {
 			switch {
 			case len(found) >= limit || !matches(e.Name) || found[e.Name].Text != "":
+			case c.ledger.withheld[e.Name] != nil:
+				found[e.Name] = c.withheldReason(e.Name)
+			case c.isBeingRead(e):
+				found[e.Name] = intake.Reading
 			case r.IsMissed:
 				found[e.Name] = reasonMissed
 			case c.isDue(e, c.lazyPools(e, r)):

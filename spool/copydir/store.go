@@ -13,6 +13,7 @@ import (
 // store is the locked state directory in an outbox.
 type store struct {
 	*sidecar.Outbox
+	withheld   disk.Dir
 	lock       *os.File
 	canSyncAll *bool // nil until it is tested
 }
@@ -26,10 +27,14 @@ func openStore(open func(string) (disk.Dir, error), outboxDir string) (*store, e
 	if err != nil {
 		return nil, errors.Join(err, dirs.Close())
 	}
-	return &store{Outbox: dirs, lock: lock}, nil
+	withheld, err := sidecar.DurableSub(dirs.Parent, withheldName)
+	if err != nil {
+		return nil, errors.Join(err, dirs.Close(), disk.Unlock(lock))
+	}
+	return &store{Outbox: dirs, withheld: withheld, lock: lock}, nil
 }
 
-func (s *store) close() error { return errors.Join(s.Close(), disk.Unlock(s.lock)) }
+func (s *store) close() error { return errors.Join(s.withheld.Close(), s.Close(), disk.Unlock(s.lock)) }
 
 // recover loads the ledger, and clears up after an interrupted batch.
 func (c *Copier) recover() (err error) {
@@ -56,6 +61,9 @@ func (c *Copier) recover() (err error) {
 		return err
 	}
 	if _, err := c.clearStage(); err != nil {
+		return err
+	}
+	if err := errors.Join(removeLargeCopies(c.store.Parent), c.recoverWithheld()); err != nil {
 		return err
 	}
 	return c.bindToOutbox()

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -38,10 +39,7 @@ func (o *Outbox) EachHeld(queue string, visit func(size int64)) error {
 		return err
 	}
 	defer o.calls.leave()
-	for _, q := range slices.Concat(o.queues.all(), o.dead.dirs.all()) {
-		if cluster, _, _ := CutQueueName(q.name); queue != q.name && queue != QueueName(cluster, "") {
-			continue
-		}
+	for _, q := range slices.Concat(o.queues.selectedBy(queue), o.dead.dirs.selectedBy(queue)) {
 		if err := disk.Each(q.dir, func(e disk.Entry) error { return o.visitHeld(q, e, visit) }); err != nil {
 			return err
 		}
@@ -67,4 +65,46 @@ func (o *Outbox) visitHeld(q *Queue, e disk.Entry, visit func(size int64)) error
 		visit(st.Size)
 	}
 	return err
+}
+
+// EachUnconfirmed calls visit for the files of a queue that have no receipt, including its dead letters. The name of a pool
+// stands for all queues of the cluster. It reads the directories, and delays moves meanwhile so that it misses no file.
+func (o *Outbox) EachUnconfirmed(queue string, visit func(name string, isDead bool)) error {
+	if err := o.calls.enter(); err != nil {
+		return err
+	}
+	defer o.calls.leave()
+	o.mover.renaming.Lock()
+	defer o.mover.renaming.Unlock()
+	for _, set := range []*queueSet{o.queues, o.dead.dirs} { // a file can still become a dead letter
+		for _, q := range set.selectedBy(queue) {
+			err := disk.Each(q.dir, func(e disk.Entry) error {
+				if w, name, isFile := parseNamedEntry(e); isFile && !q.retains(w.fileKey) {
+					visit(name, q.kind == deadLetters)
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// selectedBy returns the queue with a name, or all queues of a pool's cluster.
+func (s *queueSet) selectedBy(name string) []*Queue {
+	if _, collector, _ := CutQueueName(name); collector == "" {
+		return slices.DeleteFunc(slices.Clone(s.all()), func(q *Queue) bool { return !strings.HasPrefix(q.name, name) })
+	}
+	if q := s.lookup(name); q != nil {
+		return []*Queue{q}
+	}
+	return nil
+}
+
+func (q *Queue) retains(k fileKey) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.retained.contains(k)
 }

@@ -30,6 +30,8 @@ type mover struct {
 	barriers  *barriers
 	claims    *claimer // a rerouted file is claimed again
 
+	renaming sync.RWMutex // read-locked during each rename; see Outbox.EachUnconfirmed
+
 	mu       sync.Mutex
 	unsynced []*move // guarded by mu: the moves whose sync failed
 }
@@ -115,7 +117,10 @@ func (mv *mover) renameTo(m *move, it Item) (Item, error) {
 		mv.positions.carry(it, is.digestID())
 		m.positioned = true
 	}
-	if err := m.source.dir.Rename(it.fileName(), m.target.dir.Dir, is.fileName()); err != nil {
+	mv.renaming.RLock()
+	err = m.source.dir.Rename(it.fileName(), m.target.dir.Dir, is.fileName())
+	mv.renaming.RUnlock()
+	if err != nil {
 		if carried { // the file keeps its old id
 			_, _ = mv.digests.carry(is.digestID(), it.digestID())
 			mv.digests.remove(is.digestID())

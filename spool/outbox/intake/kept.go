@@ -1,6 +1,7 @@
 package intake
 
 import (
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -110,4 +111,28 @@ func (f *Finder) hasOutdatedDoneFile(file *File) bool {
 	}
 	done, err := f.dir.Stat(file.Name + DoneSuffix)
 	return err != nil || done.MTime.Before(file.Stat.MTime)
+}
+
+// EachPending calls visit for the entries that have failed, are to go or have an event. It reports whether it knows all
+// of them. visit must not call the Finder.
+func (f *Finder) EachPending(visit func(name string)) (isComplete bool) {
+	f.events.mu.Lock()
+	names, isLost := slices.Clone(f.events.order), f.events.lost
+	f.events.mu.Unlock()
+	for _, name := range names {
+		if !f.cfg.Excludes(name, false) {
+			visit(name)
+		}
+	}
+	f.records.mu.Lock()
+	defer f.records.mu.Unlock()
+	for name, n := range f.records.files {
+		if n.Outcome() != LeftOut {
+			visit(name)
+		}
+	}
+	for why := range f.records.extra {
+		isLost = isLost || why.Outcome() != LeftOut
+	}
+	return f.records.isCounted && !isLost
 }
