@@ -89,13 +89,15 @@ func (w *inboxWatch) queryLoop(ctx context.Context, in watchedInbox) {
 	to, queue := link.EndpointOf(in.network, in.Collector), outbox.QueueName(string(in.Cluster), string(in.ID))
 	isOnSite := in.External && in.Node != ""
 	var backoff retry.Backoff
-	known := copydir.Inbox{Rollbacks: -1} // differs from every response
+	var known copydir.Inbox
+	var hasReported bool
 	for state := w.firstQuery(ctx, to, queue); ctx.Err() == nil; {
 		current := copydir.Inbox{ID: in.Node + "/" + state.ID, Rollbacks: w.tallies.Confirmed(to.TableID).Rollbacks}
 		if !state.Replaces {
 			current = copydir.Inbox{}
 		}
-		if current != known {
+		if current != known || !hasReported {
+			hasReported = true
 			known = current
 			w.report(queue, current)
 		}

@@ -66,12 +66,14 @@ func (c *Copier) updateUsage(withEmptied bool) error {
 // pausedSizes returns the sizes of the withheld copies by target. Markers do not count, or they could shut out their data.
 func (c *Copier) pausedSizes() map[string][]int64 {
 	sizes := map[string][]int64{}
-	for _, w := range c.ledger.allWithheld() {
-		if c.cfg.isMarker(w.Name) {
+	for name, copies := range c.ledger.withheld {
+		if c.cfg.isMarker(name) {
 			continue
 		}
-		for _, target := range w.To.list() {
-			sizes[target] = append(sizes[target], w.Size)
+		for _, w := range copies {
+			for _, target := range w.To.list() {
+				sizes[target] = append(sizes[target], w.Size)
+			}
 		}
 	}
 	return sizes
@@ -96,6 +98,14 @@ func (c *Copier) mayHaveSpace() bool {
 	return slices.ContainsFunc(c.fullTargets(), func(target string) bool { return c.usage[target].isOutdated(held[target] + len(paused[target])) })
 }
 
+// isFull reports whether new files wait for the buffer of a target.
+func (c *Copier) isFull(target string) bool {
+	return slices.ContainsFunc([]lane{laneNormal, laneLarge}, func(l lane) bool {
+		f := c.ledger.feeds[feedID{target, l}]
+		return f != nil && f.isFull
+	})
+}
+
 func (c *Copier) fullTargets() (targets []string) {
 	for _, f := range c.ledger.feeds {
 		if f.isFull {
@@ -107,6 +117,9 @@ func (c *Copier) fullTargets() (targets []string) {
 
 func (c *Copier) space() disk.Space {
 	space, _ := c.store.Stage.Space() // if it is unknown, only the buffers limit the copies
+	for _, l := range c.reads {
+		space.FreeBytes -= l.unwritten
+	}
 	return space
 }
 

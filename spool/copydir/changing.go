@@ -82,13 +82,16 @@ func (c *Copier) forgetQuietFiles() {
 // replaces reports whether a target is an inbox that replaces files. Until it responds, the log decides.
 func (c *Copier) replaces(target string) bool {
 	f := c.ledger.feeds[feedID{target, laneNormal}]
-	return f != nil && f.Inbox != "" && !f.keepsVersions
+	return f != nil && f.Inbox != "" && !f.KeepsVersions
 }
 
 // pausedTargets returns the targets from which a version is withheld, because the next version may replace it.
 func (b *batch) pausedTargets(e entry, r record, read content, targets []string) []string {
+	if len(b.ledger.withheld[e.Name]) > 0 { // recovery would discard a staged file that has replaced a withheld copy
+		return targets
+	}
 	h, hasChanged := b.changing[r.Key]
-	if !hasChanged || e.Lane == laneRepeat || e.Lane == laneUrgent {
+	if !hasChanged || e.Lane == laneRepeat {
 		return nil
 	}
 	if mustWait := time.Now().Before(h.pauseEnd()) || b.cfg.Copies.isQueued(r.Key); !mustWait {

@@ -2,6 +2,7 @@ package copydir
 
 import (
 	"slices"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -14,11 +15,13 @@ type Checkpoint struct {
 	state  CheckpointState // guarded by Copier.mu
 
 	// Run owns the remaining fields.
-	finder  *intake.Finder
-	found   *intake.Checkpoint // of finder
-	head    uint64             // the versions below this seq are awaited; 0 until found is reached
-	changed map[sum]uint64     // the awaited versions from head on
-	last    sum                // the key of the newest awaited version at the last search
+	finder   *intake.Finder
+	found    *intake.Checkpoint // of finder
+	head     uint64             // the versions below this seq are awaited; 0 until found is reached
+	changed  map[sum]uint64     // the awaited versions from head on
+	last     sum                // the key of the newest awaited version at the last search
+	isCopied bool               // all awaited versions are queued or withheld
+	unpaused uint64             // the versions below this seq have no pause
 }
 
 // CheckpointState is the progress of a [Checkpoint].
@@ -59,16 +62,23 @@ func (p *Checkpoint) awaits(r *record) bool {
 	return p.head == 0 || r.Version < p.head || p.changed[r.Key] == r.Version
 }
 
-// awaitsWithheld includes every paused version, because it may have replaced an awaited version.
+// awaitsWithheld is awaits for a copy that is not queued yet.
 func (p *Checkpoint) awaitsWithheld(w withheld) bool {
-	return !p.copier.cfg.isMarker(w.Name) || w.Version < p.head || p.changed[sumOf(w.Name)] == w.Version
+	if !p.copier.cfg.isMarker(w.Name) {
+		return w.Version < p.unpaused
+	}
+	return w.Version < p.head || p.changed[sumOf(w.Name)] == w.Version
 }
 
-// isAwaited reports whether a checkpoint waits only for copies that are withheld. That ends their pauses.
-func (c *Copier) isAwaited() bool {
-	return slices.ContainsFunc(c.checkpoints, func(p *Checkpoint) bool {
-		return p.head != 0 && p.last == sum{} && p.state.Barrier == nil
-	})
+// endPauses lets the present step queue the versions that are known so far.
+func (p *Checkpoint) endPauses() {
+	p.unpaused = p.copier.ledger.head
+	p.copier.release.notBefore = time.Time{}
+}
+
+// isAwaited reports whether a checkpoint has ended the pause of a version.
+func (c *Copier) isAwaited(w withheld) bool {
+	return slices.ContainsFunc(c.checkpoints, func(p *Checkpoint) bool { return w.Version < p.unpaused })
 }
 
 // followCheckpoints closes the checkpoints that have ended, and starts the others in the present finder.
@@ -132,6 +142,7 @@ func (p *Checkpoint) restart() {
 	p.finder = p.copier.dir.finder
 	p.found = p.finder.NewCheckpoint()
 	p.head = 0
+	p.isCopied = false
 	p.changed = map[sum]uint64{}
 }
 
@@ -144,11 +155,15 @@ func (c *Copier) advanceCheckpoints() {
 		if isFound && p.head == 0 {
 			p.head = c.ledger.head
 		}
-		if isFound && next.Barrier == nil {
-			isWaiting := p.awaitsAny(&c.ledger.records)
-			if !isWaiting && !slices.ContainsFunc(c.ledger.allWithheld(), p.awaitsWithheld) {
-				next.Barrier = c.cfg.Outbox.NewBarrier()
-			}
+		wasCopied := p.isCopied
+		if isFound && !wasCopied {
+			p.isCopied = !p.awaitsAny(&c.ledger.records)
+		}
+		if isScanned != p.state.IsScanned || p.isCopied != wasCopied { // a flush does not wait for the second case
+			p.endPauses()
+		}
+		if p.isCopied && next.Barrier == nil && !slices.ContainsFunc(c.ledger.allWithheld(), p.awaitsWithheld) {
+			next.Barrier = c.cfg.Outbox.NewBarrier()
 		}
 		if next != p.state {
 			c.publish(nil) // the reader of the state needs a status that is at least as new

@@ -103,6 +103,9 @@ func (c *Copier) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
+		if _, isSource := errors.AsType[SourceError](err); isSource {
+			err = cmp.Or(c.queuePaused(ctx), err)
+		}
 		if err != nil {
 			c.reset(err)
 			c.publish(err)
@@ -118,6 +121,9 @@ func (c *Copier) Run(ctx context.Context) {
 			backoff.Reset() // no earlier, because the steps after a recovery may lead to the same error
 		}
 		c.await(ctx, more)
+		if ctx.Err() != nil {
+			_ = c.queuePaused(ctx) // so that a closed outbox reports them; after an error they stay withheld
+		}
 	}
 	c.reset(nil)
 	if c.store != nil {

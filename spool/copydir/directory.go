@@ -29,6 +29,7 @@ type directory struct {
 	mounts      submounts
 	records     *recordSet
 	isScheduled bool
+	unfinished  map[string]bool         // the files with temporary names; only with Config.SendLast
 	compared    map[string]*intake.File // the large files that wait for a comparison with their records
 
 	pass        passResult  // of the running pass
@@ -42,9 +43,8 @@ type directory struct {
 
 type passResult struct {
 	entries            int
-	hasUnreadDir       bool              // a subdirectory was unreadable, or subdirectories are off
-	skipped, discarded string            // examples for the account
-	unfinished         map[string]string // a file with a temporary name in each directory; only with Config.SendLast
+	hasUnreadDir       bool   // a subdirectory was unreadable, or subdirectories are off
+	skipped, discarded string // examples for the account
 }
 
 // openDirectory opens the directory at the configured path. It starts a new finder if that is another directory than before,
@@ -84,6 +84,7 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) er
 	d := &directory{handle: &handle{Dir: opened, path: c.cfg.Dir}, identity: identity, mounts: mounts, records: &c.ledger.records, isScheduled: cfg.Scheduled}
 	d.Source = Source{Tree: disk.NewTree(d.handle), ChecksWriters: cfg.Ready.ChecksWriters()}
 	d.compared = map[string]*intake.File{}
+	d.unfinished = map[string]bool{}
 	cfg.Kept, cfg.Moved = d, c.Scan
 	cfg.Bounds.Count, cfg.Bounds.Dirs = 0, math.MaxInt // the entries ahead of a pass are no backlog, and nextScan limits its cost
 	d.finder = intake.New(cfg, d.handle, c.cfg.Logger)
@@ -132,6 +133,9 @@ func (d *directory) schedule(asked requests, hasNewRoutes bool) {
 func (d *directory) Has(name string, st disk.Stat) bool {
 	r := d.records.get(sumOf(name))
 	if r == nil || r.Stamp != stampOf(st) || !r.owed.isEmpty() {
+		return false
+	}
+	if d.compared[name] != nil {
 		return false
 	}
 	d.records.mark(r, isCurrent, isWithFinder)

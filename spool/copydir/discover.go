@@ -24,7 +24,7 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 		}
 		routed := c.routes.Route(f)
 		if len(c.cfg.SendLast) > 0 {
-			d.pass.noteUnfinished(f.Name, routed)
+			d.noteUnfinished(f.Name, routed)
 		}
 		isUnrouted := len(routed.To) == 0 && routed.Reason.Kind != intake.Intended
 		d.isEmpty, d.awaitsRoute = false, d.awaitsRoute || isUnrouted
@@ -57,6 +57,7 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 		d.ended, c.backlog.isStale = nil, c.backlog.isStale || c.backlog.hasSuperseded
 		c.markers.passes++
 		c.forgetQuietFiles()
+		d.forgetFinished()
 		return more, cmp.Or(c.recordAbsences(ctx, *pass), c.checkOrigin(*pass))
 	}
 	return more, nil

@@ -41,16 +41,16 @@ type feed struct {
 	// Joined is the seq from which the inbox has received all entries, so a refill ends there.
 	Joined uint64 `json:"joined,omitempty"`
 	// Left is the seq from which the routes lack the target, or 0. The target does not miss the later entries.
-	Left      uint64 `json:"left,omitempty"`
-	Inbox     string `json:"inbox,omitempty"`     // in laneNormal, the last id from SetInbox
-	Rollbacks int64  `json:"rollbacks,omitempty"` // of that inbox
-	IsEnded   bool   `json:"ended,omitempty"`
+	Left          uint64 `json:"left,omitempty"`
+	Inbox         string `json:"inbox,omitempty"`          // in laneNormal, the last id from SetInbox
+	Rollbacks     int64  `json:"rollbacks,omitempty"`      // of that inbox
+	KeepsVersions bool   `json:"keeps_versions,omitempty"` // that inbox has stopped replacing files
+	IsEnded       bool   `json:"ended,omitempty"`
 
-	isFull        bool  // its next file waits for buffer space
-	nextSize      int64 // of that file
-	awaitsRead    bool  // its next file is large; see large.go
-	keepsVersions bool  // the inbox has responded in this run that it does not replace files
-	isUnlisted    bool  // the routes lack its target
+	isFull     bool  // its next file waits for buffer space
+	nextSize   int64 // of that file
+	awaitsRead bool  // its next file is large; see large.go
+	isUnlisted bool  // the routes lack its target
 }
 
 // wants reports whether an entry is still due in the feed. pools returns the clusters that the current rules choose.
@@ -96,8 +96,12 @@ func (c *Copier) updateFeeds(ctx context.Context, asked requests) error {
 		if f == nil {
 			continue
 		}
-		f.keepsVersions = in == Inbox{}
-		if !f.keepsVersions && in != (Inbox{f.Inbox, f.Rollbacks}) {
+		replaces := in != Inbox{}
+		if hasStopped := f.Inbox != "" && !replaces; hasStopped != f.KeepsVersions {
+			f.KeepsVersions = hasStopped
+			c.ledger.setFeed(f)
+		}
+		if replaces && in != (Inbox{f.Inbox, f.Rollbacks}) {
 			c.refill(f, in)
 		}
 	}
@@ -239,6 +243,7 @@ func (c *Copier) retire(ctx context.Context, f *feed) error {
 		c.ledger.storeDropped(dropped)
 		c.ledger.pending.Dropped = append(c.ledger.pending.Dropped, dropped)
 	}
+	c.bequeathWithheld(f.Target, heirs, joined)
 	c.restartCheckpoints()
 	c.ledger.endFeed(f)
 	c.backlog.isStale = true

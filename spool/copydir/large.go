@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // A file of more than batchBytes is read in slices, one in each step, so that other files are noticed and pass it. Each
@@ -30,11 +31,12 @@ type largeRead struct {
 	file     *intake.File // replaces entry and feeds in laneCompared
 	copyName string       // "" if only the digest is needed
 
-	resume  func() (struct{}, bool)
-	stop    func()
-	isDone  bool
-	content content // valid if isDone, like err
-	err     error
+	unwritten int64 // the space that the copy will still take
+	resume    func() (struct{}, bool)
+	stop      func()
+	isDone    bool
+	content   content // valid if isDone, like err
+	err       error
 }
 
 // start prepares a read. read calls pause after each slice, and ends if that returns false.
@@ -42,6 +44,7 @@ func (l *largeRead) start(read func(pause func() bool) (content, error)) {
 	l.resume, l.stop = iter.Pull(func(yield func(struct{}) bool) {
 		l.content, l.err = read(func() bool { return yield(struct{}{}) })
 		l.isDone = true
+		l.unwritten = 0
 	})
 }
 
@@ -58,7 +61,9 @@ func (b *batch) requestRead(ctx context.Context, f *feed, e entry, r record) (is
 			if l.copyName == "" {
 				return c.read(ctx, r.versionOf(e), &stagedWriter{pause: pause})
 			}
-			return c.writeCopy(ctx, e, r, copyTarget{dir: c.store.Parent, name: l.copyName, free: c.space(), syncs: true, pause: pause})
+			to := copyTarget{dir: c.store.Parent, name: l.copyName, free: c.space(), syncs: true, pause: pause}
+			l.unwritten = r.Size
+			return c.writeCopy(ctx, e, r, to)
 		})
 		b.reads[f.Lane] = l
 	}
@@ -110,10 +115,15 @@ func (c *Copier) advanceReads(ctx context.Context) error {
 			continue
 		}
 		l.resume()
+		l.unwritten = max(0, l.unwritten-batchBytes)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case l.isDone && lane == laneCompared:
+			l.file.To = c.routes.Route(*l.file).To // the rules may have changed meanwhile
+			if len(l.file.To) == 0 {
+				l.err = remote.ErrChanged
+			}
 			if err := cmp.Or(c.admitReady(ctx, l.file), c.ledger.commit()); err != nil {
 				return err
 			}

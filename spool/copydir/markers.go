@@ -3,9 +3,10 @@ package copydir
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"maps"
 	"path"
-	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -38,16 +39,23 @@ func (m *markerState) awaitPass(file string, d *directory) {
 }
 
 // noteUnfinished remembers a file that is expected to be renamed. The finder keeps no record of it.
-func (p *passResult) noteUnfinished(name string, routed intake.File) {
+func (d *directory) noteUnfinished(name string, routed intake.File) {
 	ending := spool.IncompleteSuffix(name)
 	isTemporary := ending != "" && ending != "~" // an editor's backup keeps its name
 	isAllowed := routed.Final && routed.Reason != reasonScratch
-	if routed.InTempDir || (isTemporary && !isAllowed) {
-		if p.unfinished == nil {
-			p.unfinished = map[string]string{}
-		}
-		p.unfinished[path.Dir(name)] = name
+	awaitsRename := routed.InTempDir || (isTemporary && !isAllowed)
+	if awaitsRename && len(d.unfinished) < intake.DefaultBounds.Reasons {
+		d.unfinished[name] = true
 	}
+}
+
+// forgetFinished drops the temporary names that have vanished, or have been taken after all.
+func (d *directory) forgetFinished() {
+	maps.DeleteFunc(d.unfinished, func(name string, _ bool) bool {
+		_, err := d.Tree.Stat(name)
+		r := d.records.get(sumOf(name))
+		return errors.Is(err, fs.ErrNotExist) || (r != nil && r.is(isCurrent))
+	})
 }
 
 // targetPath is a path as one target sees it. The target "" stands for all.
@@ -57,6 +65,7 @@ type targetPath struct{ target, path string }
 type holds struct {
 	cfg        *Config
 	markerDirs map[string]bool
+	pending    map[string]bool       // the files and directories that are unfinished, have failed or are not mounted
 	isComplete bool                  // all files that are not recorded yet are known
 	lacking    map[targetPath]string // a file that the target lacks, by the directory of a marker
 	queued     map[targetPath]bool   // the withheld names of which the target's queue has a version
@@ -103,8 +112,13 @@ func (c *Copier) findHolds(ctx context.Context, all []withheld) (holds, error) {
 	if len(h.markerDirs) == 0 {
 		return h, nil
 	}
-	h.isComplete = c.dir.finder.EachPending(func(name string) { h.addLacking("", name) })
-	for _, name := range slices.AppendSeq(slices.Clone(c.dir.mounts.missing), maps.Values(c.dir.last.unfinished)) {
+	c.dir.forgetFinished()
+	h.pending = maps.Clone(c.dir.unfinished)
+	h.isComplete = c.dir.finder.EachPending(func(name string) { h.pending[name] = true })
+	for _, point := range c.dir.mounts.missing {
+		h.pending[point] = true
+	}
+	for name := range h.pending {
 		h.addLacking("", name)
 	}
 	return h, c.addBacklog(ctx, h, isTarget)
@@ -134,8 +148,14 @@ func (c *Copier) addBacklog(ctx context.Context, h holds, isTarget map[string]bo
 // markerReason is holdReason for a marker.
 func (c *Copier) markerReason(w withheld, target string, h holds) intake.Reason {
 	dir := path.Dir(w.Name)
-	if name := h.lacking[targetPath{"", dir}]; name != "" {
-		return intake.Reason{Code: codeMarkerBlocked, Text: "is sent last, and waits for " + name + ", which is unfinished or has failed"}
+	blocker := h.lacking[targetPath{"", dir}]
+	for parent := dir; parent != "."; parent = path.Dir(parent) {
+		if h.pending[parent] {
+			blocker = parent
+		}
+	}
+	if blocker != "" {
+		return intake.Reason{Code: codeMarkerBlocked, Text: "is sent last, and waits for " + blocker + ", which is unfinished or has failed; `exclude` can leave that out"}
 	}
 	if name := h.lacking[targetPath{target, dir}]; name != "" {
 		return intake.Reason{Code: "marker", Text: "is sent last, and waits until an inbox has " + name}

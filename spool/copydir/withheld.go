@@ -94,6 +94,10 @@ func (b *batch) withhold(staged string, e entry, r record, read content, targets
 	later := targets
 	if b.cfg.isMarker(e.Name) {
 		b.markers.awaitPass(staged, b.dir)
+		isSameVersion := func(w withheld) bool { return w.Version == r.Version } // as after a refill
+		if earlier := b.ledger.withheld[e.Name]; slices.ContainsFunc(earlier, isSameVersion) {
+			defer b.supersede(earlier[slices.IndexFunc(earlier, isSameVersion):], read, targets)
+		}
 	} else {
 		later = b.pausedTargets(e, r, read, targets)
 		defer b.supersede(b.ledger.withheld[e.Name], read, targets) // afterwards, so that the account always has a copy
@@ -132,7 +136,7 @@ func (c *Copier) releaseDue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.release = releaseState{notBefore: time.Now().Add(releaseShare * time.Since(began)), reasons: map[string]intake.Reason{}}
+	c.release = releaseState{notBefore: time.Now().Add(min(releaseShare*time.Since(began), measurePause)), reasons: map[string]intake.Reason{}}
 	var due []withheld
 	for _, w := range all {
 		free := slices.DeleteFunc(w.To.list(), func(target string) bool {
@@ -172,9 +176,10 @@ func (c *Copier) holdReason(w withheld, target string, holds holds) intake.Reaso
 	}
 	end := c.changing[sumOf(w.Name)].pauseEnd()
 	switch {
-	case c.isAwaited():
+	case c.isAwaited(w):
 	case holds.queued[targetPath{target, w.Name}]:
 		return reasonBehindVersion
+	case c.isFull(target), c.routes.Urgent != nil && c.routes.Urgent(w.Name): // a pause would delay what must not wait
 	case time.Now().Before(end):
 		if c.release.next.IsZero() || end.Before(c.release.next) {
 			c.release.next = end
@@ -221,6 +226,35 @@ func (c *Copier) queueWithheld(ctx context.Context, due []withheld) error {
 		delete(c.markers.needsPass, w.File)
 	}
 	return c.ledger.commit()
+}
+
+// queuePaused queues all withheld copies except the markers. It is for a copier that will not see their next versions soon.
+func (c *Copier) queuePaused(ctx context.Context) error {
+	if c.ledger == nil {
+		return nil
+	}
+	return c.queueWithheld(ctx, slices.DeleteFunc(c.ledger.allWithheld(), func(w withheld) bool { return c.cfg.isMarker(w.Name) }))
+}
+
+// bequeathWithheld is the part of retire for the withheld copies. The heirs have joined at the given seq. A marker that
+// they do not inherit is dropped with the target's backlog.
+func (c *Copier) bequeathWithheld(target string, heirs []string, joined uint64) {
+	for _, w := range c.ledger.allWithheld() {
+		others, isMarker := without(w.To.list(), []string{target}), c.cfg.isMarker(w.Name)
+		switch {
+		case len(others) == len(w.To.list()):
+		case len(heirs) > 0 && w.Version < joined:
+			c.setWithheld(w, slices.Concat(others, heirs))
+		case isMarker:
+			if len(heirs) == 0 {
+				c.cfg.Copies.Discarded(w.Name, w.Size)
+			}
+			c.setWithheld(w, others) // the next recovery removes a file without targets
+		}
+		if isMarker {
+			c.markers.awaitPass(w.File, c.dir) // only a pass finds the files that are routed again
+		}
+	}
 }
 
 func without(all, omitted []string) []string {

@@ -132,16 +132,18 @@ func TestVersionIsSkippedOnlyWhereNothingIsLost(t *testing.T) {
 		r.targets = []string{first, second}
 		r.write("stays=1")
 		r.start()
+		r.SetInbox(first, Inbox{ID: "used to replace"})
 		r.SetInbox(second, Inbox{ID: "replaces"})
-		for i, version := range []string{"f=a", "f=ab", "f=abc", "f=x", "f=yy", "f=yyy", "f=yyyy"} {
+		r.settle()
+		r.SetInbox(first, Inbox{})
+		r.settle()
+		r.start()
+		for _, version := range []string{"f=a", "f=ab", "f=abc", "f=x", "f=yy", "f=yyy", "f=yyyy"} {
 			r.change(version)
-			if i%2 == 0 {
-				r.start()
-			}
 		}
 		r.must(os.Remove(r.path("f")))
 		r.scan()
-		r.want(first, "stays=1", "f=a", "f=abc", "f=x", "f=yy", "f=yyyy")
+		r.want(first, "stays=1", "f=a", "f=abc", "f=x", "f=yyyy")
 		r.want(second, "stays=1", "f=a", "f=yyyy")
 		if left, err := os.ReadDir(filepath.Join(r.out, stateName, withheldName)); len(left) > 0 || err != nil {
 			r.t.Errorf("withheld: %v, %v", left, err)
@@ -168,8 +170,8 @@ func TestWithheldCopiesSurviveAPowerCutAtEveryStep(t *testing.T) {
 			r.stop()
 			r.faults.Restore(nil, r.out)
 			r.start()
-			r.wantNext(first, "log=a", "log=ab", "log=x", "run/a=1")
-			r.want(first, "run/DONE=")
+			r.wantReason("run/DONE", "run/a")
+			r.want(first, "log=a", "log=ab", "log=x", "run/a=1", "run/DONE=")
 			r.want(second, "log=ab", "log=x", "run/DONE=")
 		})
 		return steps
@@ -205,5 +207,50 @@ func TestSmallFilesPassALargeFileThatIsRead(t *testing.T) {
 			r.must(os.Chtimes(r.path("large"), time.Now(), time.Now()))
 			r.scan()
 		}
+	})
+}
+
+func TestMarkerStaysBehindABacklogThatIsUnmountedOrInherited(t *testing.T) {
+	run(t, func(r *rig) {
+		r.submounts.Store("disk")
+		r.write("stays=", "disk/run/DONE=", "disk/run/a=1")
+		r.startWithMarkers(3)
+		r.write("disk/run/b=2", "disk/run/c=3")
+		r.scan()
+		r.submounts.Store("")
+		r.scan()
+		got := r.take(first)
+		r.scan()
+		r.wantNext(first)
+		r.wantReason("disk/run/DONE", "waits for disk,")
+		r.submounts.Store("disk")
+		r.scan()
+		got = append(got, r.take(first)...)
+		r.scan()
+		if len(got) != 4 {
+			r.t.Fatalf("got %q", got)
+		}
+		r.wantNext(first, "disk/run/DONE=")
+
+		r.write("next/DONE=", "next/a.part=1")
+		r.scan()
+		r.setTargets(second)
+		r.scan()
+		r.must(os.Rename(r.path("next/a.part"), r.path("next/a")))
+		r.scan()
+		r.wantNext(first)
+		r.wantNext(second, "next/a=1")
+		r.wantNext(second, "next/DONE=")
+	})
+}
+
+func TestLastVersionArrivesAfterItsDirectoryHasVanished(t *testing.T) {
+	run(t, func(r *rig) {
+		r.start()
+		r.change("log=a")
+		r.change("log=ab")
+		r.must(os.RemoveAll(r.src))
+		r.scan()
+		r.want(first, "log=a", "log=ab")
 	})
 }
