@@ -36,6 +36,8 @@ type Delivery struct {
 	RecordedBy  string   `json:"recorded_by"` // the node whose history has this record: the collector's or the sender
 	// Superseded reports that the inbox has kept a newer version instead of this file.
 	Superseded bool `json:"superseded,omitempty"`
+	// TakenOver reports that the inbox already had the file from another program, so it was not sent.
+	TakenOver bool `json:"taken_over,omitempty"`
 	// PossibleDuplicate reports that another collector may have published the file too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 	// Receiver is the name of the collector's node. It is omitted if the name is unknown.

@@ -99,6 +99,9 @@ func (h *HistoryCSV) Add(d Delivery) error {
 		if d.Superseded {
 			d.Outcome = "superseded"
 		}
+		if d.TakenOver {
+			d.Outcome = "taken over"
+		}
 		learned := ""
 		if d.OutcomeTime != nil {
 			learned = d.OutcomeTime.UTC().Format(time.DateTime)

@@ -1600,6 +1600,7 @@ components:
         id: { type: string }
         recorded_by: { type: string, description: 'the node whose history has this record: the collector''s or the sender' }
         superseded: { type: boolean, description: 'Reports that the inbox has kept a newer version instead of this file.' }
+        taken_over: { type: boolean, description: 'Reports that the inbox already had the file from another program, so it was not sent.' }
         possible_duplicate: { type: boolean, description: 'Reports that another collector may have published the file too.' }
         receiver: { type: string, description: 'The name of the collector''s node. It is omitted if the name is unknown.' }
         receiver_id: { type: string, description: 'the id of that node, if it is known' }
@@ -2736,6 +2737,7 @@ components:
         peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
         claimed_hops: { type: array, items: { type: string } }
         superseded: { type: boolean, description: 'Reports that the inbox has kept a newer version instead of the delivered or received file.' }
+        taken_over: { type: boolean, description: 'Reports that the inbox already had the file from another program, so it was not sent.' }
         saved_bytes: { type: integer, format: int64, description: 'The size of a delivered file minus the size of its patch, before compression. It is omitted if the file was sent whole.' }
         repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }
         retained: { type: boolean, description: 'Reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports an earlier delivery that the collector has yet to confirm again, as after a restart of the sender.' }

@@ -67,6 +67,8 @@ type Step struct {
 	ClaimedHops  []string `json:"claimed_hops,omitempty"`
 	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
 	Superseded bool `json:"superseded,omitempty"`
+	// TakenOver reports that the inbox already had the file from another program, so it was not sent.
+	TakenOver bool `json:"taken_over,omitempty"`
 	// SavedBytes is the size of a delivered file minus the size of its patch, before compression. It is omitted if
 	// the file was sent whole.
 	SavedBytes int64 `json:"saved_bytes,omitempty"`

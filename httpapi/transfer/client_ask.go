@@ -37,7 +37,7 @@ func (c *Client) Ask(ctx context.Context, to link.Endpoint, cluster string, keys
 		return nil, badOffer(err)
 	}
 	query := encodeQuery(sorted)
-	resp, body, err := c.sendQuery(ctx, to, cluster, query, firstByteTimeout+time.Duration(len(keys))*perPart)
+	resp, body, err := c.sendQuery(ctx, c.newRequest(methodAsk, to, ""), to, cluster, query, firstByteTimeout+time.Duration(len(keys))*perPart)
 	if err != nil {
 		return nil, err
 	}
@@ -59,8 +59,7 @@ func (c *Client) Ask(ctx context.Context, to link.Endpoint, cluster string, keys
 }
 
 // sendQuery sends a query on the connections of the files and reads the response.
-func (c *Client) sendQuery(ctx context.Context, to link.Endpoint, cluster string, query []byte, timeout time.Duration) (*http.Response, []byte, error) {
-	req := c.newRequest(methodAsk, to, "")
+func (c *Client) sendQuery(ctx context.Context, req *http.Request, to link.Endpoint, cluster string, query []byte, timeout time.Duration) (*http.Response, []byte, error) {
 	if cluster != "" {
 		req.Header.Set(headerCluster, cluster)
 	}

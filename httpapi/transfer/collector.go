@@ -71,6 +71,8 @@ type CollectorConfig struct {
 	// OpenBase opens the file that an arrival would replace, if its sender may use that file as the base of a
 	// patch. If it is nil, the collector accepts no patches.
 	OpenBase func(spool.Arrival) (spool.Base, error)
+	// TakeOver is inbox.Inbox.TakeOver. If it is nil, the collector rejects such queries as earlier versions do.
+	TakeOver func(spool.Takeover) (spool.Matches, error)
 	// MaxOpenFiles is the process's limit on open files, or 0 for no limit. Batches use at most a
 	// quarter of it.
 	MaxOpenFiles int
@@ -101,6 +103,7 @@ type CollectorConfig struct {
 //	GET   /                 get a one-line description
 //	RELAY-PATCH /<name>     send a patch      201 or 200 with the receipt
 //	RELAY-ASK /             query processing  200 with a state for each file
+//	RELAY-ASK /existing     take over files   200 with a match for each file
 //
 // A body is not read until the inbox has accepted the file, so a peer that sends "Expect:
 // 100-continue" does not transmit a rejected body. A complete file is published even if its sender
@@ -216,6 +219,8 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 		return c.batch(r, body)
 	case r.Method == methodAsk && root:
 		return c.ask(r, body)
+	case r.Method == methodAsk && r.URL.Path == "/"+takeoverPath && c.cfg.TakeOver != nil:
+		return c.takeOver(r, body)
 	case (r.Method == http.MethodGet || r.Method == http.MethodHead) && root:
 		return c.describe, nil
 	}

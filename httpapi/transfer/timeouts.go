@@ -14,6 +14,8 @@ const (
 	stallTimeout = 5 * time.Second
 	// firstByteTimeout is the response timeout of an empty file, and of most requests without a file.
 	firstByteTimeout = 5 * time.Second
+	// takeoverTimeout is the response timeout of TakeOver. It covers spool.TakeoverTime and the syncs that follow.
+	takeoverTimeout = time.Minute
 	// pingTimeout is the response timeout of Ping. It also applies to the TLS handshake.
 	pingTimeout = time.Second
 	// perPart is added to a batch's response timeout for each file, in addition to the time for its

@@ -70,6 +70,8 @@ type Event struct {
 	MTime int64 `json:"mtime,omitempty"`
 	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
 	Superseded bool `json:"superseded,omitempty"`
+	// TakenOver reports that the inbox already had the file from another program, so it was not sent.
+	TakenOver bool `json:"taken_over,omitempty"`
 	// Saved is Size minus the size of the patch, if a delivered file was sent as one.
 	Saved int64 `json:"saved,omitempty"`
 	// Until is the end of a gap. Version 0.4.0 omits it, and sets At to a time after the gap.
@@ -156,6 +158,9 @@ func (e *Event) appendTo(b []byte) []byte {
 	}
 	if e.Superseded {
 		b = append(b, `,"superseded":true`...)
+	}
+	if e.TakenOver {
+		b = append(b, `,"taken_over":true`...)
 	}
 	if e.Repeated {
 		b = append(b, `,"repeated":true`...)

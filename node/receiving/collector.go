@@ -68,7 +68,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	cfg := inbox.Config{
 		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, BySender: c.BySender, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
-		Published: in.publishedFunc(r, record), Recovered: record.recovered,
+		Published: in.publishedFunc(r, record), Recovered: record.recovered, TakenOver: record.takenOver,
 		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,
 		OpenDir: in.cfg.Mounts.Host().Open, // the inbox opens its path again before it publishes a file
 		CheckPath: func(hasUnread bool) error {

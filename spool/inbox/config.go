@@ -65,6 +65,8 @@ type Config struct {
 	// not have been reported before. last is the file that was reported last before those. Its time is
 	// zero if that file is unknown.
 	Recovered func(last Publication, unconfirmed []Publication)
+	// TakenOver, if not nil, is called with the files that [Inbox.TakeOver] confirms. Calls may be concurrent.
+	TakenOver func([]Publication)
 	// Monitor observes the disk operations of the inbox. It may be nil.
 	Monitor *disk.Monitor
 	// Logger is nil for no logging.

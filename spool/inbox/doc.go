@@ -11,6 +11,7 @@
 //	inbox.go       opens and closes the inbox
 //	arrival.go     decides whether an upload is new, and starts or resumes it
 //	base.go        opens a published file as the base of a patch
+//	takeover.go    compares copied files with the files that another program has left
 //	processed.go   reports whether files are processed, and forgets lost files
 //	status.go      reports counters, errors and warnings
 //	recover.go     recovers after a crash or a disk error

@@ -33,6 +33,7 @@ type Inbox struct {
 	tallies   tallies
 	parts     partStore
 	tags      tagStore
+	hashes    partialHashes
 	numbers   numbering // guarded by publisher.workMu
 	syncer    syncer
 	publisher *publisher

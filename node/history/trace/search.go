@@ -128,6 +128,7 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 	}
 	step.Retained = e.Retained && e.Kind == history.Delivered
 	step.SavedBytes, step.Superseded = e.Saved, e.Superseded
+	step.TakenOver = e.TakenOver
 	if step.Repeated = e.Repeated; e.Kind == history.Received {
 		step.Peer, step.PeerVerified, step.ClaimedHops = e.SenderName(s.names), e.Verified, e.UnverifiedHops(s.names)
 	}

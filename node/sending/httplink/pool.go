@@ -5,6 +5,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Config configures a [Pool]. The zero value is usable.
@@ -22,6 +23,11 @@ func (p *Pool) Open(to link.Endpoint) link.Link { return &relayLink{client: p.cl
 // InboxState asks a collector whether its inbox replaces files, and for its id.
 func (p *Pool) InboxState(ctx context.Context, to link.Endpoint) (transfer.InboxState, error) {
 	return p.client.InboxState(ctx, to)
+}
+
+// TakeOver is [transfer.Client.TakeOver].
+func (p *Pool) TakeOver(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover) (spool.Matches, error) {
+	return p.client.TakeOver(ctx, to, cluster, q)
 }
 
 // HasShownReplace is [transfer.Client.HasShownReplace].

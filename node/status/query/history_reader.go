@@ -118,6 +118,7 @@ func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) http
 	d := httpapi.Delivery{
 		Time: e.At.UTC(), Name: e.Name, PublishedAs: e.As, Size: e.Size, Sender: r.Name, SenderVerified: true, ID: e.ID, RecordedBy: r.Name,
 		PossibleDuplicate: e.PossibleDuplicate, Retained: e.Retained, Repeated: e.Retained && e.Repeated, Superseded: e.Superseded,
+		TakenOver: e.TakenOver,
 	}
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
 	if d.ReceiverID = e.Peer; names[e.Peer] != e.Peer {

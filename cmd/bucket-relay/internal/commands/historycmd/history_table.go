@@ -77,6 +77,9 @@ func annotatedName(d httpapi.Delivery) string {
 	if d.Outcome != "" {
 		name += " (" + console.Printable(describeOutcome(d)) + ")"
 	}
+	if d.TakenOver {
+		name += " (taken over)"
+	}
 	if d.Superseded {
 		name += " (superseded)"
 	}

@@ -262,6 +262,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 	case httpapi.StepTaken:
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
+		if s.TakenOver {
+			return "was taken over by " + recipient + peer + ", whose inbox already had it"
+		}
 		if s.Superseded {
 			return "was delivered to " + recipient + peer + ", which kept a newer version" + attemptsText(s)
 		}
@@ -270,6 +273,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 		}
 		return "was delivered to " + recipient + peer + publishedAs(s) + savedText(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
+		if s.TakenOver {
+			return "was already in the inbox of " + recipient + publishedAs(s) + ", and counts as a delivery" + fromSender(s)
+		}
 		if s.Superseded {
 			return "reached " + recipient + fromSender(s) + ", but the inbox kept a newer version"
 		}

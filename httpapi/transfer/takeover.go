@@ -1,0 +1,141 @@
+package transfer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	// takeoverPath is the path of methodAsk for a takeover, without its slash.
+	takeoverPath = "existing"
+	matchesType  = "application/vnd.bucket-relay.matches+json"
+	// maxTakeoverBytes allows for names in which JSON escapes every byte.
+	maxTakeoverBytes = spool.MaxCandidates * (6*spool.MaxPathBytes + 256)
+)
+
+// ErrNoTakeover is returned when a collector cannot be asked for its existing files.
+var ErrNoTakeover = errors.New("the collector is of an earlier version, or a proxy rejects the method " + methodAsk)
+
+// takeoverQuery is the body of a request.
+type takeoverQuery struct {
+	Outbox string            `json:"outbox"`
+	Files  []spool.Candidate `json:"files,omitempty"`
+}
+
+// TakeOver asks a collector which files its inbox had before. Unless the inbox is fresh, the result has a valid match for
+// each file. The request is safe for every kind of collector.
+func (c *Client) TakeOver(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover) (spool.Matches, error) {
+	query, err := json.Marshal(takeoverQuery{q.Outbox.String(), q.Files})
+	if err != nil {
+		return spool.Matches{}, err
+	}
+	req := c.newRequest(methodAsk, to, takeoverPath)
+	if c.name != "" {
+		req.Header.Set(headerSender, c.name)
+	}
+	if c.nodeID != "" {
+		req.Header.Set(headerHops, c.nodeID)
+	}
+	resp, body, err := c.sendQuery(ctx, req, to, cluster, query, takeoverTimeout)
+	if err != nil {
+		return spool.Matches{}, err
+	}
+	if resp.StatusCode/100 != 2 {
+		rejection := queryRejection(to, resp, body)
+		if rejection.Code == link.CodeNotAcknowledged || rejection.Code == link.CodeQueryBlocked {
+			return spool.Matches{}, ErrNoTakeover
+		}
+		return spool.Matches{}, rejection
+	}
+	if resp.Header.Get("Content-Type") != matchesType {
+		return spool.Matches{}, ErrNoTakeover
+	}
+	return decodeMatches(body, q.Files)
+}
+
+func decodeMatches(body []byte, files []spool.Candidate) (spool.Matches, error) {
+	var m spool.Matches
+	if err := json.Unmarshal(body, &m); err != nil || m.IsFresh {
+		return spool.Matches{IsFresh: err == nil}, err
+	}
+	if len(m.Files) != len(files) {
+		return spool.Matches{}, fmt.Errorf("the collector returned %d results for %d files", len(m.Files), len(files))
+	}
+	for i, match := range m.Files {
+		positive := spool.MatchSame
+		if files[i].SHA256 == (spool.Digest{}) {
+			positive = spool.MatchSize
+		}
+		if match != positive && match != spool.MatchNone && match != spool.MatchPending {
+			return spool.Matches{}, fmt.Errorf("the collector returned the invalid result %.20q", match)
+		}
+	}
+	return m, nil
+}
+
+// takeOver responds with the inbox's result for each file.
+func (c *Collector) takeOver(r *http.Request, body io.Reader) (responseFunc, error) {
+	o, err := parseOffer(r.Header)
+	if err != nil {
+		return nil, err
+	}
+	space := c.keySpaceOf(r).forQuery()
+	if _, err := c.check(link.Offer{Cluster: o.Cluster}, space); err != nil {
+		return nil, err
+	}
+	sender, err := senderOf(r, space.sender)
+	if err != nil {
+		return nil, err
+	}
+	q, err := readTakeover(body)
+	if err != nil {
+		return nil, httpapi.Problemf(httpapi.ErrInvalid, "invalid list of files: %v", err)
+	}
+	q.Origin.Hops = o.Hops
+	c.attribute(&q.Origin, sender)
+	q.Outbox, err = space.outbox(q.Outbox)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	matches, err := c.cfg.TakeOver(q)
+	if err != nil {
+		return nil, httpapi.Problemf(httpapi.ErrUnavailable, "%v", err)
+	}
+	return func(w http.ResponseWriter) {
+		w.Header().Set("Content-Type", matchesType)
+		_ = json.NewEncoder(w).Encode(matches) // the peer may have disconnected
+	}, nil
+}
+
+func readTakeover(body io.Reader) (spool.Takeover, error) {
+	text, err := io.ReadAll(io.LimitReader(body, maxTakeoverBytes))
+	if err != nil {
+		return spool.Takeover{}, err
+	}
+	var query struct {
+		Outbox string                                    `json:"outbox"`
+		Files  [spool.MaxCandidates + 1]*spool.Candidate `json:"files"` // an array bounds the memory
+	}
+	if err := json.Unmarshal(text, &query); err != nil {
+		return spool.Takeover{}, err
+	}
+	if query.Files[spool.MaxCandidates] != nil {
+		return spool.Takeover{}, fmt.Errorf("more than %d files", spool.MaxCandidates)
+	}
+	var q spool.Takeover
+	for _, file := range query.Files {
+		if file != nil {
+			q.Files = append(q.Files, *file)
+		}
+	}
+	q.Outbox, err = spool.ParseSpoolID(query.Outbox)
+	return q, err
+}

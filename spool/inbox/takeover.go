@@ -1,0 +1,275 @@
+package inbox
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+const (
+	// maxSurveyed is the number of entries after which an inbox is assumed to have files from another program.
+	maxSurveyed = 1000
+	// hashStep is the number of bytes between two checks of the time.
+	hashStep = 1 << 20
+	// maxPartialHashes bounds partialHashes.
+	maxPartialHashes = 4096
+)
+
+var errNotFresh = errors.New("the inbox may have files from another program")
+
+// TakeOver compares copied files with the files that another program has put into the inbox. It syncs the equal files,
+// and changes nothing. It returns after about [spool.TakeoverTime].
+//
+// An unreadable file is an error, because a delivery would double or replace it. Every error can be retried.
+func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
+	if err := in.enterAvailable(); err != nil {
+		return spool.Matches{}, err
+	}
+	defer in.index.leave()
+	if !in.cfg.allowsTakeover() || q.Origin.Sender.Proof == spool.ProofNone {
+		return spool.Matches{IsFresh: true}, nil
+	}
+	t, err := in.newTakeover(q)
+	if err != nil {
+		return spool.Matches{}, err
+	}
+	if len(q.Files) == 0 {
+		return spool.Matches{IsFresh: t.isFresh()}, nil
+	}
+	matches := make([]spool.Match, len(q.Files))
+	for i, c := range q.Files {
+		if i > 0 && t.isOverdue() {
+			matches[i] = spool.MatchPending
+			continue
+		}
+		matches[i], err = t.compare(c)
+		if err != nil {
+			return spool.Matches{}, fmt.Errorf("the inbox cannot check its file %q: %s", c.Name, disk.RootCauseText(err))
+		}
+	}
+	return spool.Matches{Files: matches}, t.confirm()
+}
+
+// allowsTakeover reports whether a file at its path is all that a delivery would achieve.
+func (c Config) allowsTakeover() bool {
+	return c.OnConflict != ConflictReject && !c.Numbered && !c.AcknowledgeProcessed
+}
+
+// takeover is one call of TakeOver.
+type takeover struct {
+	spool.Takeover
+	in       *Inbox
+	tree     *disk.Tree // the inbox, with its own list of directories to sync
+	deadline time.Time
+	created  time.Time // of the ledger, if published files have no tags; otherwise zero
+	taken    []Publication
+}
+
+func (in *Inbox) newTakeover(q spool.Takeover) (*takeover, error) {
+	t := &takeover{Takeover: q, in: in, tree: disk.NewTree(in.dirs.root.Dir), deadline: in.cfg.seams.now().Add(spool.TakeoverTime)}
+	hasTags := in.tags.inLedger || (!in.dirs.hasWindowsNames && !lacksTags(in.cfg.Dir))
+	if !hasTags {
+		st, err := in.dirs.relay.Stat(ledgerIDFile)
+		if err != nil {
+			return nil, diskError(err)
+		}
+		t.created = st.MTime
+	}
+	return t, in.dirs.checkInPlace()
+}
+
+func (t *takeover) isOverdue() bool { return t.in.cfg.seams.now().After(t.deadline) }
+
+// isFresh reports whether the sender's part of the inbox is known to have only published files.
+func (t *takeover) isFresh() bool {
+	part, prefix := t.tree, ""
+	if t.in.cfg.BySender {
+		name := t.in.layout.senderDir(t.Origin.From)
+		dir, err := t.tree.OpenDir(name)
+		if err != nil {
+			return errors.Is(err, fs.ErrNotExist)
+		}
+		defer func() { _ = dir.Close() }() // it was only read
+		part, prefix = disk.NewTree(dir), name+"/"
+	}
+	walk, err := part.Walk(nil)
+	if err != nil {
+		return false
+	}
+	var surveyed int
+	var hasOmitted bool
+	walk.Omitted = func(path string) { hasOmitted = hasOmitted || path != relayDir }
+	walk.Skip = func(path string) bool { return hasOmitted || path == "lost+found" }
+	err = disk.EachOf(walk, func(e disk.Entry) error {
+		surveyed++
+		if surveyed > maxSurveyed || t.isOverdue() {
+			return errNotFresh
+		}
+		if isPublished, err := t.isPublished(prefix + e.Name); err != nil || !isPublished {
+			return errNotFresh
+		}
+		return nil
+	})
+	return err == nil && !hasOmitted
+}
+
+// isPublished reports whether the file at a path is a delivery.
+func (t *takeover) isPublished(path string) (bool, error) {
+	if !t.created.IsZero() {
+		st, err := t.tree.Stat(path)
+		return st.Changed().After(t.created), err
+	}
+	tag, err := t.in.tags.tagAt(t.tree, path, path)
+	return tag != "", err
+}
+
+func (t *takeover) compare(c spool.Candidate) (spool.Match, error) {
+	a := t.Origin
+	a.Name = c.Name
+	path := t.in.layout.pathOf(a)
+	if t.in.layout.checkName(a) != nil || t.in.layout.checkWindowsPath(path) != nil {
+		return spool.MatchNone, nil // the delivery reports the name
+	}
+	st, err := t.tree.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, spool.ErrUnsafe):
+		return spool.MatchNone, nil
+	case err != nil && errors.Is(t.in.dirs.nameError(err), spool.ErrName):
+		return spool.MatchNone, nil
+	case err != nil, !st.Mode.IsRegular(), st.Size != c.Size:
+		return spool.MatchNone, err
+	}
+	f, err := t.tree.Open(path)
+	if err != nil {
+		return spool.MatchNone, err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	if isPublished, err := t.isPublished(path); err != nil || isPublished {
+		return spool.MatchNone, err
+	}
+	if c.SHA256 == (spool.Digest{}) {
+		return spool.MatchSize, nil
+	}
+	return t.compareContent(c, path, f)
+}
+
+// compareContent continues to hash a file, and syncs it if it is equal.
+func (t *takeover) compareContent(c spool.Candidate, path string, f disk.File) (spool.Match, error) {
+	disk.KeepAccessTime(f)
+	key := partialKey{t.Outbox, path}
+	h := t.in.hashes.resume(key, f.Opened())
+	for h.offset < h.file.Size {
+		step := min(hashStep, h.file.Size-h.offset)
+		if _, err := io.CopyN(h, io.NewSectionReader(f, h.offset, step), step); err != nil {
+			return spool.MatchNone, err
+		}
+		h.offset += step
+		if h.offset < h.file.Size && t.isOverdue() {
+			t.in.hashes.suspend(key, h)
+			return spool.MatchPending, nil
+		}
+	}
+	if spool.Digest(h.Sum(nil)) != c.SHA256 {
+		return spool.MatchNone, nil
+	}
+	switch err := t.sync(path, f); {
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, spool.ErrInUse):
+		return spool.MatchNone, err
+	case err != nil: // a second sync would succeed without the lost pages
+		t.in.log.Warn("cannot sync an existing file, so it is delivered again", "name", path, "err", err, "remedy", "check the disk of the inbox")
+		return spool.MatchNone, nil
+	}
+	if st, err := t.tree.Stat(path); err != nil || !st.Same(h.file) {
+		return spool.MatchNone, errors.New("it has changed during the comparison")
+	}
+	t.tree.MarkUnsynced(path)
+	t.taken = append(t.taken, Publication{
+		spool.Receipt{ID: c.ID(t.Outbox).String(), Name: c.Name, PublishedAs: path, Size: c.Size, SHA256: c.SHA256},
+		Provenance{At: t.in.cfg.seams.now(), Sender: t.Origin.Sender, Hops: t.Origin.Hops, MTime: h.file.MTime},
+	})
+	return spool.MatchSame, nil
+}
+
+// sync opens the file again on Windows, which syncs only files that are open for writing.
+func (t *takeover) sync(path string, f disk.File) error {
+	if err := f.Sync(); !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	parent, slash := t.tree.Dir, strings.LastIndexByte(path, '/')
+	if slash >= 0 {
+		sub, err := t.tree.OpenDir(path[:slash])
+		if err != nil {
+			return err
+		}
+		defer func() { _ = sub.Close() }() // it was only read
+		parent = sub
+	}
+	w, err := parent.Append(path[slash+1:])
+	if err != nil {
+		return err
+	}
+	return errors.Join(w.Sync(), w.Close())
+}
+
+// confirm makes the names of the equal files durable, and reports them.
+func (t *takeover) confirm() error {
+	if len(t.taken) == 0 {
+		return nil
+	}
+	if err := t.tree.Sync(); err != nil {
+		t.in.publisher.fail(err) // the error may concern its renames too
+		return diskError(err)
+	}
+	if t.in.cfg.TakenOver != nil {
+		t.in.cfg.TakenOver(t.taken)
+	}
+	return nil
+}
+
+// partialHashes keeps the hashes of large files between two requests. Safe for concurrent use.
+type partialHashes struct {
+	mu    sync.Mutex
+	byKey map[partialKey]partialHash
+}
+
+type partialKey struct {
+	outbox spool.SpoolID
+	path   string
+}
+
+type partialHash struct {
+	hash.Hash
+	file   disk.Stat
+	offset int64
+}
+
+// resume removes and returns the hash of an unchanged file, or starts a new hash.
+func (p *partialHashes) resume(key partialKey, file disk.Stat) partialHash {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	h, isKnown := p.byKey[key]
+	delete(p.byKey, key)
+	if !isKnown || !h.file.Same(file) {
+		return partialHash{Hash: sha256.New(), file: file}
+	}
+	return h
+}
+
+// suspend keeps a hash. Only abandoned hashes can fill the map, so all of them are then discarded.
+func (p *partialHashes) suspend(key partialKey, h partialHash) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.byKey == nil || len(p.byKey) >= maxPartialHashes {
+		p.byKey = map[partialKey]partialHash{}
+	}
+	p.byKey[key] = h
+}
