@@ -72,8 +72,9 @@ func (c *Config) completeCopies() {
 			u.Settle = defaultCopySettle
 		}
 		u.CopyBuffer = cmp.Or(u.CopyBuffer, defaultCopyBuffer)
+		u.DefaultSpool = c.DefaultSpoolOf(u.Copy)
 		if u.Spool == "" {
-			u.Spool, u.HasDefaultSpool = c.DefaultSpoolOf(u.Copy), true
+			u.Spool, u.HasDefaultSpool = u.DefaultSpool, true
 		}
 	}
 }

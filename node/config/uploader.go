@@ -33,6 +33,8 @@ type Uploader struct {
 	NeedsRecord bool `setting:"needs_record"`
 	// HasDefaultSpool is set if the entry has Copy and no spool. The node then creates Spool in data_dir.
 	HasDefaultSpool bool `setting:"-"`
+	// DefaultSpool is the outbox that an entry with Copy has without spool.
+	DefaultSpool string `setting:"-"`
 	// Subdirectories also sends the files in subdirectories. Their names are relative paths.
 	Subdirectories bool `setting:"subdirectories"`
 	// Ordered delivers the files in the order in which they were completed. It excludes priorities,

@@ -106,7 +106,12 @@ func (o *Outboxes) openPending(timeout time.Duration) error {
 func (o *Outboxes) beginAttempt(d *directory, timeout time.Duration) {
 	monitor := d.opening
 	a := &attempt{cfg: d.cfg, deadline: time.Now().Add(timeout)}
+	former := o.dirs.formerStaging(d.cfg)
 	a.done = diskguard.Background(func() {
+		a.err = o.opener.moveStaging(o.life, a.cfg, former, monitor) // it may take longer than one operation may
+		if a.err != nil {
+			return
+		}
 		a.err = monitor.Run(func() (err error) {
 			a.role, err = o.opener.openMounted(o.life, a.cfg)
 			return err

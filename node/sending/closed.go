@@ -39,9 +39,10 @@ const (
 // leftovers is one count of a closed or orphaned directory.
 type leftovers struct {
 	outbox.Leftovers
-	err     error // why the count has failed
-	reuse   reuse
-	isEnded bool // the directory was removed, or is in use again
+	err      error // why the count has failed
+	reuse    reuse
+	isMoving bool // its copied directory has another outbox, which is not open yet
+	isEnded  bool // the directory was removed, or is in use again
 }
 
 // countLeftovers counts the files of the closed and orphaned directories, and forgets ended directories. An orphaned
@@ -66,6 +67,7 @@ func (ds *directories) count(d *directory) view {
 		return v
 	}
 	v.left = leftovers{reuse: ds.reuseOf(&v)}
+	v.left.isMoving = slices.ContainsFunc(ds.in(statePending), func(next *directory) bool { return next.cfg.Copy != "" && next.cfg.Copy == v.record.Copy })
 	counted := v // a task that hangs keeps this copy
 	open := ds.roles()
 	if !d.counting.Run(diskguard.CheckWait, func() { counted.count(ds.mounts.Host(), open) }) {
@@ -221,6 +223,9 @@ func (v *view) closedCondition(node *Config) spool.Condition {
 		return spool.Stuck(spool.CodeUnclaimed, "it is not an outbox any more, so the files that are still queued in its .relay directory are not sent",
 			message.Format("to send them, move %s into a new directory on the same disk, and open that directory with %s; to abandon them, remove .relay",
 				filepath.Join(v.path, ".relay"), add))
+	}
+	if v.left.isMoving {
+		return spool.Waiting(spool.CodeUnclaimed, "its queued copies wait until they have moved to the new staging area of "+v.record.Copy, "")
 	}
 	if v.record.Copy != "" {
 		add = message.Run("add").With("--copy", message.Choice("CLUSTER=DIRECTORY")).Mention()

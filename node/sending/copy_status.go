@@ -121,6 +121,7 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 	for _, d := range st.Dropped {
 		all = append(all, subject.Issue("dropped "+d.Target, droppedCondition(s.Name, d)).Affecting(d.Files, time.Time{}))
 	}
+	all = append(all, takeoverIssues(s)...)
 	isDelivering := s.Stats.Claimed > 0 // the queues then explain any wait
 	if len(st.Full) > 0 && !isDelivering && s.Stats.Dead+s.Stats.Retained > 0 {
 		warn("buffer", "dead letters or files that are not processed yet fill copy_buffer, so further files wait",

@@ -33,24 +33,32 @@ type opener struct {
 
 // openMounted opens an outbox unless its file system or its archive's is not mounted, or either directory has a fault.
 func (o *opener) openMounted(ctx context.Context, c config.Uploader) (*role, error) {
-	if c.HasDefaultSpool {
-		if err := createDefaultSpool(c.Spool); err != nil {
-			return nil, err
-		}
-	}
-	if err := o.checkMounts(c); err != nil {
+	if err := o.prepareDirs(c); err != nil {
 		return nil, err
-	}
-	if o.node.CheckDirectory != nil {
-		if err := cmp.Or(o.node.CheckDirectory(c.Spool), o.node.CheckDirectory(c.Archive)); err != nil {
-			return nil, err
-		}
 	}
 	renew := func(string) (spool.SpoolID, error) { return outbox.RenewID(ctx, o.outboxConfig(c)) }
 	if err := o.node.Mounts.RenewInherited(c.Spool, outbox.ReadSpoolID, renew); err != nil {
 		return nil, err
 	}
 	return o.open(ctx, c)
+}
+
+// prepareDirs creates a default outbox, and checks the mounts and faults of the directories.
+func (o *opener) prepareDirs(c config.Uploader) error {
+	if c.HasDefaultSpool {
+		if err := createDefaultSpool(c.Spool); err != nil {
+			return err
+		}
+	}
+	if err := o.checkMounts(c); err != nil {
+		return err
+	}
+	if o.node.CheckDirectory != nil {
+		if err := cmp.Or(o.node.CheckDirectory(c.Spool), o.node.CheckDirectory(c.Archive)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // open opens an outbox and starts to empty it.
@@ -187,6 +195,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
 		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log, SendLast: r.cfg.Markers(), Copies: copies, Origin: mountOrigin,
 		MountPoint: o.hostMountPoint, MountsBelow: o.node.Mounts.Host().PointsBelow, IsFormerID: o.node.Mounts.IsInherited,
+		TakeOver: takeover{node: o.node, links: r.links, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r, c.SetInbox)
 	c.done = diskguard.Background(func() { c.Run(ctx) })

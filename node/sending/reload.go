@@ -39,7 +39,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	o.Router.mu.Unlock()
 	for _, d := range o.dirs.in() {
 		if indexOf(next, d.spool) < 0 {
-			done.Left = append(done.Left, o.drop(d)...)
+			done.Left = append(done.Left, o.drop(d, isMoving(d.cfg, next))...)
 		}
 	}
 	changed := slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool {
@@ -87,7 +87,7 @@ func newNames(was, next []config.Uploader) map[string]string {
 }
 
 // drop closes an outbox that was removed from the configuration, and describes any files left in it.
-func (o *Outboxes) drop(d *directory) []message.Text {
+func (o *Outboxes) drop(d *directory, filesFollow bool) []message.Text {
 	o.rescans.Remove(d.rescans)
 	r := d.role
 	if r == nil {
@@ -108,6 +108,9 @@ func (o *Outboxes) drop(d *directory) []message.Text {
 		o.dirs.locked(func() { d.record.HadFiles = files+st.Retained > 0 }) // the first count may fail
 		o.dirs.enter(d, stateClosed, nil, nil)
 		r.closeWithin(o.life, replacedCloseTime)
+	}
+	if filesFollow {
+		return nil
 	}
 	var warnings []message.Text
 	if files > 0 {

@@ -99,6 +99,12 @@ func (s unclaimedSteps) copiedRemedy(why intake.Reason) message.Text {
 		return message.Format("%s; to leave the files out, match them with `exclude`", readAccessRemedy())
 	case intake.CodeNameEncoding:
 		return message.Of("to send the files, set the character set of their writer or mount to UTF-8; " + exclude + ", where ? matches an invalid byte")
+	case intake.CodeNoSpace:
+		if s.cluster == "" {
+			return message.Format("set `spool` to an empty directory on another disk, which moves the staging area; or %s", why.Remedy)
+		}
+		add := message.Run("add").With("--copy", s.flagValue()).With("--staging", message.Choice("DIRECTORY"))
+		return message.Format("move the staging area to another disk with %s; or %s", add, why.Remedy)
 	case intake.CodeNotRegular, intake.CodeInvalidName: // a .done file may be a link
 		return message.Of("these entries cannot be copied; " + exclude)
 	}

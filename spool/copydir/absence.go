@@ -52,7 +52,7 @@ func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
 			absent := *r
 			absent.AbsentAt = uint32(now.Unix())
 			c.ledger.setRecord(absent)
-		case absence >= keepAbsent:
+		case absence >= keepAbsent && !r.IsSkipped: // a skipped file may be in a part of the tree that is not copied yet
 			expired = append(expired, r.Key)
 		}
 		if err := c.ledger.commitIfLarge(); err != nil {

@@ -110,7 +110,7 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 	r := *cmp.Or(b.ledger.recordOf(e), &record{})
 	pools := b.lazyPools(e, r)
 	var targets []string
-	var needsDigest, isFirstCopy bool
+	var needsDigest, isFirstCopy, isSettled bool
 	for _, f := range feeds {
 		if b.waiting[f] {
 			continue
@@ -119,7 +119,12 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 			f.Cursor = e.Seq + 1
 			continue
 		}
-		if canTake := b.prepare(ctx, f, e, r); !canTake {
+		v, canTake := b.verdictOn(f, e, r)
+		needsCopy := !v.isSame && v.err == nil
+		if canTake && needsCopy {
+			canTake = b.prepare(ctx, f, e, r)
+		}
+		if !canTake {
 			b.waiting[f] = true
 			continue
 		}
@@ -129,15 +134,20 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 			needsDigest = !r.IsRead
 			continue
 		}
+		if !needsCopy {
+			r = b.settle(f, e, r, v)
+			isSettled = true
+			continue
+		}
 		targets = append(targets, f.Target)
 		isFirstCopy = isFirstCopy || f.Lane != laneRefill
 	}
+	if isTaken := len(targets) > 0 || isSettled; isTaken && !b.isDue(e, pools) {
+		b.backlog.remove(r.Size, time.UnixMilli(e.At))
+		b.taken = append(b.taken, e)
+	}
 	switch {
 	case len(targets) > 0:
-		if !b.isDue(e, pools) {
-			b.backlog.remove(r.Size, time.UnixMilli(e.At))
-			b.taken = append(b.taken, e)
-		}
 		defer b.endReadsOf(e)
 		return b.copy(ctx, e, r, targets, isFirstCopy)
 	case needsDigest:
@@ -173,15 +183,7 @@ func (b *batch) copy(ctx context.Context, e entry, r record, targets []string, i
 		if !b.postpone(e.Name, time.UnixMilli(e.At), err) {
 			return err
 		}
-		if errors.Is(err, remote.ErrGone) {
-			r.AbsentAt = cmp.Or(r.AbsentAt, uint32(time.Now().Unix()))
-			b.markGone(b.ledger.recordOf(e))
-			if isFirstCopy && !r.IsMissed {
-				b.markMissed(e.Name, &r)
-			}
-		}
-		r.owed = r.owed.with(targets)
-		b.ledger.setRecord(r)
+		b.owe(e, r, targets, isFirstCopy, err)
 		return disk.RemoveIfExists(b.store.Stage, name)
 	}
 	delete(b.torn, e.Name)
@@ -205,6 +207,20 @@ func (b *batch) copy(ctx context.Context, e entry, r record, targets []string, i
 	b.bytes, b.recipients = b.bytes+r.Size, b.recipients+len(targets)
 	b.free.FreeBytes, b.free.FreeInodes = b.free.FreeBytes-max(r.Size, minCost), b.free.FreeInodes-1
 	return nil
+}
+
+// owe records that some targets have passed a file that could not be read, and returns the changed record.
+func (b *batch) owe(e entry, r record, targets []string, isFirstCopy bool, err error) record {
+	if errors.Is(err, remote.ErrGone) {
+		r.AbsentAt = cmp.Or(r.AbsentAt, uint32(time.Now().Unix()))
+		b.markGone(b.ledger.recordOf(e))
+		if isFirstCopy && !r.IsMissed {
+			b.markMissed(e.Name, &r)
+		}
+	}
+	r.owed = r.owed.with(targets)
+	b.ledger.setRecord(r)
+	return r
 }
 
 func stagedFor(entry, name string, targets targetSet) outbox.Staged {

@@ -86,7 +86,7 @@ func (c *Copier) accepts(f *feed, space disk.Space, size int64) bool {
 	if space.FreeBytes < space.TotalBytes/scarceShare {
 		limit /= scarceShare
 	}
-	if f.Lane == laneUrgent {
+	if f.Lane.base() == laneUrgent {
 		used /= 2
 	}
 	mayFitLater := !fits(space, size) && size < space.FreeBytes+used
@@ -100,7 +100,7 @@ func (c *Copier) mayHaveSpace() bool {
 
 // isFull reports whether new files wait for the buffer of a target.
 func (c *Copier) isFull(target string) bool {
-	return slices.ContainsFunc([]lane{laneNormal, laneLarge}, func(l lane) bool {
+	return slices.ContainsFunc(permanentLanes(), func(l lane) bool {
 		f := c.ledger.feeds[feedID{target, l}]
 		return f != nil && f.isFull
 	})

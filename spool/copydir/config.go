@@ -1,6 +1,7 @@
 package copydir
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
@@ -25,6 +26,8 @@ type Config struct {
 	IsFormerID func(id string) bool
 	// Enqueue calls Outbox.Enqueue. It may replace a cluster's pool among the recipients with one of its collectors.
 	Enqueue func(from disk.Dir, files []outbox.Staged) error
+	// TakeOver asks a target which of the files it had before. No match is pending. Calls may be concurrent.
+	TakeOver func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)
 	// SendLast matches the markers. It may be empty.
 	SendLast spool.Patterns
 	// BufferBytes limits the copies that wait for one target. The last file may exceed it.

@@ -23,6 +23,9 @@ type Copier struct {
 	calls   chan func() // run between two steps
 	stopped chan struct{}
 
+	inquirers sync.WaitGroup
+	hashing   chan struct{} // semaphore
+
 	mu    sync.Mutex // guards the next two fields
 	asked requests
 	view  view
@@ -36,6 +39,7 @@ type Copier struct {
 	backlog     backlog
 	checkpoints []*Checkpoint
 	reads       map[lane]*largeRead
+	inquiries   map[*feed]*inquiry
 	changing    map[sum]changes
 	markers     markerState
 	release     releaseState
@@ -57,6 +61,7 @@ func New(cfg Config, routes Routes) *Copier {
 	return &Copier{
 		cfg: cfg, wake: make(chan struct{}, 1), calls: make(chan func()), stopped: make(chan struct{}),
 		asked: requests{routes: &routes, inboxes: map[string]Inbox{}}, torn: map[string]time.Time{},
+		inquiries: map[*feed]*inquiry{}, hashing: make(chan struct{}, maxHashing),
 		reads: map[lane]*largeRead{}, changing: map[sum]changes{}, markers: markerState{needsPass: map[string]int{}},
 	}
 }
@@ -77,6 +82,11 @@ func (c *Copier) ask(change func(*requests)) {
 	c.mu.Lock()
 	change(&c.asked)
 	c.mu.Unlock()
+	c.signal()
+}
+
+// signal causes another step.
+func (c *Copier) signal() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -97,6 +107,7 @@ func (c *Copier) takeRequests() requests {
 // only when it responds again, and changes nothing then. Run may be called once.
 func (c *Copier) Run(ctx context.Context) {
 	defer close(c.stopped)
+	defer c.inquirers.Wait()
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		more, err := c.step(ctx)
@@ -162,7 +173,11 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 	if err := c.advanceReads(ctx); err != nil {
 		return false, err
 	}
+	c.collectInquiries()
 	if err := c.advanceFeeds(ctx); err != nil {
+		return false, err
+	}
+	if err := c.startInquiries(ctx); err != nil {
 		return false, err
 	}
 	if c.ledger.isBloated() {

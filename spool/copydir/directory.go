@@ -43,8 +43,9 @@ type directory struct {
 
 type passResult struct {
 	entries            int
-	hasUnreadDir       bool   // a subdirectory was unreadable, or subdirectories are off
-	skipped, discarded string // examples for the account
+	newest             time.Time // the latest change of a file
+	hasUnreadDir       bool      // a subdirectory was unreadable, or subdirectories are off
+	skipped, discarded string    // examples for the account
 }
 
 // openDirectory opens the directory at the configured path. It starts a new finder if that is another directory than before,
@@ -95,6 +96,9 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) er
 }
 
 func (c *Copier) closeDirectory() {
+	for f := range c.inquiries {
+		c.endInquiry(f)
+	}
 	for lane := range c.reads {
 		c.endRead(lane)
 	}
@@ -132,6 +136,7 @@ func (d *directory) schedule(asked requests, hasNewRoutes bool) {
 // Has implements intake.Kept.
 func (d *directory) Has(name string, st disk.Stat) bool {
 	r := d.records.get(sumOf(name))
+	d.pass.newest = latest(d.pass.newest, st.Changed())
 	if r == nil || r.Stamp != stampOf(st) || !r.owed.isEmpty() {
 		return false
 	}

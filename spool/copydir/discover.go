@@ -57,6 +57,7 @@ func (c *Copier) discover(ctx context.Context) (more bool, err error) {
 		d.ended, c.backlog.isStale = nil, c.backlog.isStale || c.backlog.hasSuperseded
 		c.markers.passes++
 		c.forgetQuietFiles()
+		c.recordSetUp(*pass)
 		d.forgetFinished()
 		return more, cmp.Or(c.recordAbsences(ctx, *pass), c.checkOrigin(*pass))
 	}
@@ -99,6 +100,9 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 			e.Lane = laneUrgent
 		} else if f.Stat.Size > batchBytes {
 			e.Lane = laneLarge
+		}
+		if c.existedAtSetUp(f, old) {
+			e.Lane = e.Lane.forExisting()
 		}
 		r := record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: c.ledger.addEntry(e), flags: found | isDue}
 		c.recordChange(old)

@@ -54,7 +54,7 @@ func writeLine(w io.Writer, t *transaction) error {
 }
 
 // SkipExisting writes a log in which the present files are skipped. The caller stores it at LogPath, unless a log exists.
-// The log includes the files that Filter, Match and Exclude leave out, so other patterns do not send them later.
+// The log covers the whole tree, with the files that Filter, Match and Exclude leave out, so other settings do not send them later.
 // It lacks the content of excluded directories, which are never read.
 func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 	t := transaction{Format: logFormat, Head: 1, Feeds: []*feed{{feedID: feedID{Lane: laneSkipped}}}}
@@ -63,6 +63,8 @@ func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 		t = transaction{Head: t.Head}
 		return err
 	}
+	needsAll := in.Subdirectories
+	in.Subdirectories = true
 	err := in.each(ctx, func(v remote.Version) error {
 		etag, err := strconv.ParseUint(v.ETag, 16, 64)
 		t.Entries = append(t.Entries, entry{Seq: t.Head, Name: v.Name, At: time.Now().UnixMilli(), Lane: laneSkipped})
@@ -72,7 +74,7 @@ func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 		}
 		return flush()
 	})
-	if err != nil {
+	if isTolerated := !needsAll && errors.Is(err, ErrUnreadableDir); err != nil && !isTolerated {
 		return err
 	}
 	return flush()

@@ -25,7 +25,10 @@ const (
 )
 
 // isPermanent reports whether the lane's feeds remain at the end of the log.
-func (l lane) isPermanent() bool { return l == laneNormal || l == laneUrgent || l == laneLarge }
+func (l lane) isPermanent() bool {
+	base := l.base()
+	return base == laneNormal || base == laneUrgent || base == laneLarge
+}
 
 type feedID struct {
 	Target string `json:"target"`
@@ -46,11 +49,15 @@ type feed struct {
 	Rollbacks     int64  `json:"rollbacks,omitempty"`      // of that inbox
 	KeepsVersions bool   `json:"keeps_versions,omitempty"` // that inbox has stopped replacing files
 	IsEnded       bool   `json:"ended,omitempty"`
+	// IsFresh reports that the target had no files to take over; see probedFeed.
+	IsFresh bool `json:"fresh,omitempty"`
 
-	isFull     bool  // its next file waits for buffer space
-	nextSize   int64 // of that file
-	awaitsRead bool  // its next file is large; see large.go
-	isUnlisted bool  // the routes lack its target
+	isFull      bool  // its next file waits for buffer space
+	nextSize    int64 // of that file
+	awaitsRead  bool  // its next file is large; see large.go
+	awaitsInbox bool  // its next file needs an inquiry; see takeover.go
+	isProbed    bool  // the target has stated IsFresh in this run
+	isUnlisted  bool  // the routes lack its target
 }
 
 // wants reports whether an entry is still due in the feed. pools returns the clusters that the current rules choose.
@@ -134,8 +141,9 @@ func (c *Copier) applyRoutes() {
 		for _, target := range targets {
 			isTarget[target] = true
 			start := cmp.Or(starts[target], &now)
-			for _, id := range []feedID{{target, laneNormal}, {target, laneLarge}, {target, laneUrgent}} {
-				if isNeeded := id.Lane != laneUrgent || c.routes.Urgent != nil; isNeeded && l.feeds[id] == nil {
+			for _, lane := range permanentLanes() {
+				id := feedID{target, lane}
+				if isNeeded := lane.base() != laneUrgent || c.routes.Urgent != nil; isNeeded && l.feeds[id] == nil {
 					l.setFeed(&feed{feedID: id, Cursor: start.Cursor, Settled: start.Cursor, Joined: start.Joined})
 				}
 			}
@@ -165,7 +173,7 @@ func (c *Copier) refill(f *feed, in Inbox) {
 		return
 	}
 	if hasLostFiles {
-		for _, lane := range []lane{laneNormal, laneLarge, laneUrgent} { // the refill includes their backlog
+		for _, lane := range permanentLanes() { // the refill includes their backlog
 			if live := l.feeds[feedID{f.Target, lane}]; live != nil {
 				live.Cursor, live.Joined, live.isFull = l.head, l.head, false
 				l.setFeed(live)
@@ -254,7 +262,8 @@ func (c *Copier) retire(ctx context.Context, f *feed) error {
 func (c *Copier) dueFeeds() (due []*feed) {
 	for _, f := range c.ledger.feeds {
 		isHeld := f.isFull || f.isUnlisted || c.dir.isEmpty
-		if f.Cursor < c.ledger.head && !isHeld && !f.awaitsRead {
+		isWaiting := f.awaitsRead || f.awaitsInbox
+		if f.Cursor < c.ledger.head && !isHeld && !isWaiting {
 			due = append(due, f)
 		}
 	}

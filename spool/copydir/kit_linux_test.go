@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -101,6 +102,9 @@ func (r *rig) start() {
 		OpenOutbox: r.openOutbox, Logger: slog.New(slog.DiscardHandler), MountPoint: func(string) string { return fmt.Sprint(r.mountPoint.Load()) },
 		MountsBelow: func(string) []string { return strings.Fields(fmt.Sprint(r.submounts.Load())) },
 		Copies:      copies, Origin: func(string) string { return r.origin },
+		TakeOver: func(context.Context, string, []spool.Candidate) (spool.Matches, error) {
+			return spool.Matches{IsFresh: true}, nil
+		},
 		OpenSource: func(path string) (disk.Dir, error) {
 			d, err := r.openSource(path)
 			return observedDir{d, r}, err

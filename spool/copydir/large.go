@@ -54,7 +54,7 @@ func (b *batch) requestRead(ctx context.Context, f *feed, e entry, r record) (is
 	if l == nil {
 		l = &largeRead{entry: e}
 		if f.Lane != laneSkipped {
-			l.copyName = largePrefix + string(f.Lane)
+			l.copyName = largePrefix + string(f.Lane) + ".copy" // Windows drops a final dot
 		}
 		c := b.Copier
 		l.start(func(pause func() bool) (content, error) {

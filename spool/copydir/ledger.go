@@ -46,6 +46,7 @@ type transaction struct {
 	Format    int                    `json:"format,omitempty"`
 	Outbox    string                 `json:"outbox,omitempty"` // the id of the outbox that has the queued files
 	Head      uint64                 `json:"head,omitempty"`
+	SetUp     setUp                  `json:"set_up,omitzero"`
 	Entries   []entry                `json:"entries,omitempty"`
 	Records   map[targetSet][]record `json:"records,omitempty"` // by record.owed
 	Feeds     []*feed                `json:"feeds,omitempty"`
@@ -76,6 +77,7 @@ func (t *transaction) addRecord(r record) {
 // ledger is the state that the log describes. The entries stay on disk. A change applies to the memory at once, and is
 // durable after commit. After any error, the ledger must be closed and opened again.
 type ledger struct {
+	setUp    setUp
 	dir      disk.Dir
 	log      *logFile
 	records  recordSet
@@ -133,6 +135,7 @@ func (l *ledger) load(old io.Reader, next *logFile) error {
 
 func (l *ledger) apply(t *transaction) {
 	l.head, l.outbox = max(l.head, t.Head), cmp.Or(t.Outbox, l.outbox)
+	l.setUp = cmp.Or(t.SetUp, l.setUp)
 	for owed, records := range t.Records {
 		for _, r := range records {
 			r.owed = owed
@@ -240,7 +243,8 @@ func (l *ledger) commit() error {
 	for key := range l.changed {
 		t.addRecord(*cmp.Or(l.records.get(key), &record{Key: key}))
 	}
-	if t.Head = l.head; t.items() == 0 && t.Outbox == "" {
+	t.Head = l.head
+	if t.items() == 0 && t.Outbox == "" && t.SetUp == (setUp{}) {
 		return nil
 	}
 	l.pending = transaction{}
@@ -267,7 +271,7 @@ func (l *ledger) isBloated() bool {
 // compact rewrites the log without its obsolete parts. Nothing may be staged or uncommitted.
 func (l *ledger) compact(ctx context.Context) error {
 	next, err := replaceLog(l.dir, func(next *logFile) error {
-		t := transaction{Format: logFormat, Outbox: l.outbox, Head: l.head, Dropped: l.dropped, Withheld: l.allWithheld()}
+		t := transaction{Format: logFormat, Outbox: l.outbox, Head: l.head, SetUp: l.setUp, Dropped: l.dropped, Withheld: l.allWithheld()}
 		t.Feeds = slices.AppendSeq(slices.Collect(maps.Values(l.feeds)), maps.Values(l.awaited))
 		err := l.eachCurrent(ctx, 0, func(e entry, r record) error {
 			if e.Lane != laneRepeat {

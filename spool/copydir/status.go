@@ -26,6 +26,8 @@ type Status struct {
 	Unsent int
 	// Full has the targets whose buffer is full, and Unlisted the targets with a backlog that the routes lack.
 	Full, Unlisted []string
+	// Uncompared has the targets that cannot be asked which files they had before. The files wait in the backlog.
+	Uncompared map[string]Failure
 	// Restless counts the files that have been open or changing for RestlessTime.
 	Restless intake.Count
 	// Missed counts the files that were deleted before they could be copied, within the last day.
@@ -58,6 +60,7 @@ func (c *Copier) publish(err error) {
 		v.Recorded, v.Full = c.ledger.records.count, c.fullTargets()
 		v.Dropped, v.Unsent = c.ledger.dropped, c.ledger.records.unsent
 		v.withheld = c.countWithheld()
+		v.Uncompared = c.failedInquiries()
 		hasTable := c.routes != nil && len(c.routes.Targets) > 0
 		for _, f := range c.ledger.feeds {
 			if hasTable && f.isUnlisted && f.Cursor < c.ledger.head && v.Backlog.Files > 0 {

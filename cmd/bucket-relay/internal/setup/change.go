@@ -41,6 +41,7 @@ type Change struct {
 	repairs        bool                   // the change also gives access to configured directories that the node cannot use
 	closed         []sharing              // see findClosed
 	unavailable    []string
+	formerStaging  []string // the node empties these outboxes, so it keeps its access
 	isUserChosen   bool
 	usesServiceDir bool // a new node has the default base directory
 	applied        installer

@@ -24,7 +24,7 @@ func (c *Change) closedOutboxes() []string {
 	}
 	slices.Sort(known)
 	return slices.DeleteFunc(slices.Compact(known), func(dir string) bool {
-		if isBelow(dir, c.Next.WritableDirs()...) || slices.Contains(c.Next.CopiedDirs(), dir) {
+		if isBelow(dir, c.Next.WritableDirs()...) || slices.Contains(c.Next.CopiedDirs(), dir) || slices.Contains(c.formerStaging, dir) {
 			return true
 		}
 		return !isBelow(dir, attached...) && !isRealSpool(dir)

@@ -76,6 +76,9 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := c.setStaging(index, old, a.Staging); err != nil {
+		return err
+	}
 	return c.validate()
 }
 

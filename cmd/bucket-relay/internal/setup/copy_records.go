@@ -18,7 +18,7 @@ import (
 
 // HasRecord reports whether the node has copied or skipped the files of a directory before.
 func (c *Change) HasRecord(copied string) bool {
-	return slices.ContainsFunc(c.Next.Uploaders, func(u config.Uploader) bool { return u.Copy == copied && exists(c.recordOf(u)) })
+	return slices.ContainsFunc(c.Next.Uploaders, func(u config.Uploader) bool { return u.Copy == copied && c.hasRecord(u) })
 }
 
 // recordOf returns the path of the record of a copied directory, as the node will see it.
@@ -34,7 +34,7 @@ func (c *Change) writeRecords(ctx context.Context, in *installer) error {
 	for _, u := range c.Next.Uploaders {
 		write := copydir.SendExisting
 		switch {
-		case u.Copy == "" || exists(c.recordOf(u)):
+		case u.Copy == "" || c.hasRecord(u):
 			continue
 		case slices.Contains(c.Skipped, u.Copy):
 			write = func(w io.Writer) error { return copydir.SkipExisting(ctx, ExistingOf(u), w) }

@@ -44,6 +44,9 @@ func (c *Change) settings() service.Settings {
 	for _, dir := range c.Next.CopiedDirs() {
 		s.Copied = append(s.Copied, c.pathsToOpen(s, dir)...)
 	}
+	for _, dir := range c.formerStaging {
+		s.Dirs = append(s.Dirs, c.pathsToOpen(s, dir)...)
+	}
 	for _, moved := range c.Moved { // the inbox reads its ledger at the previous path
 		if !isBelow(moved.Path, s.Dirs...) {
 			s.Dirs = append(s.Dirs, moved.Path)

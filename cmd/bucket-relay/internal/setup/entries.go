@@ -30,6 +30,7 @@ type Addition struct {
 	On, Off             config.OptionsByCluster // the inbox options to turn on and off
 	Subdirectories      *bool
 	Archive             *string // a resolved path, or "" to delete delivered files
+	Staging             string  // the resolved outbox of the one directory in Copy, or "" to keep it
 	Dir                 string  // the parent of default directories
 	Local               LocalOptions
 	Alarms              Alarms
@@ -76,6 +77,9 @@ func (c *Change) addCopies(s Spool, a Addition) error {
 	}
 	if len(paths) == 0 {
 		return fmt.Errorf("no directory is copied to the cluster %s yet; use --copy %[1]s=DIRECTORY", s.Cluster)
+	}
+	if len(paths) > 1 && a.Staging != "" {
+		return fmt.Errorf("each copied directory needs its own staging area; use --copy %s=DIRECTORY", s.Cluster)
 	}
 	for _, path := range paths {
 		if err := c.addCopy(Spool{s.Cluster, path}, a.narrowed(a.Local.Copy, s)); err != nil {

@@ -79,7 +79,7 @@ func (c *Change) formerWithdrawals() (all []withdrawal, needed []string) {
 // closedWithdrawals returns what the node loses in the directories that the change closes, and the paths that the node,
 // each and fetch still use. The node keeps counting the files in a closed outbox, and its queues must stay usable.
 func (c *Change) closedWithdrawals() (all []withdrawal, needed []string) {
-	used := slices.Concat(c.Next.WritableDirs(), spoolPaths(c.Next), c.Next.Files())
+	used := slices.Concat(c.Next.WritableDirs(), spoolPaths(c.Next), c.Next.Files(), c.formerStaging)
 	for _, moved := range c.Moved { // the inbox has yet to read its ledger there
 		used = append(used, moved.Path)
 	}

@@ -46,6 +46,7 @@ type addFlags struct {
 	*spoolFlags
 	*changeFlags
 	dir, archive, user string
+	staging            string
 	noArchive          bool
 	sites              []string
 	alarms             alarmFlags
@@ -69,6 +70,7 @@ func NewAdd() *cobra.Command {
 	flags.StringVar(&f.dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: as for init or join)")
 	flags.StringVar(&f.archive, "archive", "", "move delivered files from the outboxes of --send to this `directory` instead of deleting them")
 	flags.BoolVar(&f.noArchive, "no-archive", false, "delete delivered files again; the archive keeps its files")
+	flags.StringVar(&f.staging, "staging", "", "move the queued copies and the record of --copy to this empty `directory`, such as one on a larger disk")
 	flags.StringVar(&f.user, "user", "", "run the service as this user, who can then read its token or network key")
 	flags.StringArrayVar(&f.sites, "site", nil, "on a member, let the sites with this `name` or pattern collect from the clusters of --send and --copy, and send to those of --collect; can be repeated")
 	flags.StringArrayVar(&f.alarms.notify, "notify", nil, "test a webhook and report problems to it, as `url[,option]...`; can be repeated")
@@ -76,6 +78,7 @@ func NewAdd() *cobra.Command {
 	cli.CompleteFlag(cmd, "expect", cli.CompleteFromNode(lookup.CompleteClusters))
 	cli.CompleteFlag(cmd, "dir", cli.Directories)
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
+	cli.CompleteFlag(cmd, "staging", cli.Directories)
 	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
 	cli.NoCompletion(cmd, "user", "notify")
 	return setupCommand(cmd, f.run)
@@ -201,6 +204,8 @@ func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error
 		return a, errors.New("--archive and --no-archive need an outbox; add --send CLUSTER")
 	case (hasSubdirectories || len(f.sites) > 0 || f.dir != "") && len(f.send)+len(f.copy)+len(f.collect) == 0:
 		return a, errors.New("name the outbox or inbox with --send CLUSTER or --collect CLUSTER")
+	case f.staging != "" && len(f.copy) != 1:
+		return a, errors.New("--staging needs one copied directory; name it with --copy CLUSTER=DIRECTORY")
 	case f.noArchive:
 		a.Archive = new("")
 	case f.archive != "":
@@ -208,6 +213,12 @@ func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error
 			return a, fmt.Errorf("--archive: %w", err)
 		}
 		a.Archive = &f.archive
+	}
+	if f.staging != "" {
+		a.Staging, err = setup.LocalDir(f.staging)
+		if err != nil {
+			return a, fmt.Errorf("--staging: %w", err)
+		}
 	}
 	if hasSubdirectories {
 		a.Subdirectories = &f.subdirectories
