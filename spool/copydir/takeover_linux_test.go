@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // seeded plays the inboxes in a takeover. Only the first target has files, and can be offline.
@@ -36,10 +37,10 @@ func (r *rig) seed(files ...string) *seeded {
 	return s
 }
 
-func (s *seeded) takeOver(_ context.Context, target string, files []spool.Candidate) (spool.Matches, error) {
+func (s *seeded) takeOver(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error) {
 	s.requests.Add(1)
 	if target != first {
-		time.Sleep(time.Second)
+		sidecar.Sleep(ctx, time.Second) // a distant inbox, in simulated time
 		return spool.Matches{IsFresh: true}, nil
 	}
 	if s.isOffline.Load() {
