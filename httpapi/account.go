@@ -32,8 +32,8 @@ func (a Account) Bytes() (sent, total int64) {
 // LeftOut counts the entries of a directory that are not sent for the same reason, as of the last scan. An excluded
 // directory counts once.
 type LeftOut struct {
-	// Kind is hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded or
-	// unmounted. Later versions may add kinds.
+	// Kind is hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded,
+	// reserved, needs-tree or unmounted. Later versions may add kinds.
 	Kind    string `json:"kind"`
 	Reason  string `json:"reason"` // human-readable; it continues a sentence that begins with one entry
 	Entries int    `json:"entries"`

@@ -1127,6 +1127,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Sender' }
         - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-Possible-Duplicate' }
+        - { $ref: '#/components/parameters/Relay-Executable' }
         - { $ref: '#/components/parameters/Relay-In-Order' }
         - { $ref: '#/components/parameters/Relay-After' }
         - { $ref: '#/components/parameters/Relay-To' }
@@ -1163,6 +1164,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Sender' }
         - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-Possible-Duplicate' }
+        - { $ref: '#/components/parameters/Relay-Executable' }
         - { $ref: '#/components/parameters/Relay-In-Order' }
         - { $ref: '#/components/parameters/Relay-After' }
         - { $ref: '#/components/parameters/Relay-To' }
@@ -1232,6 +1234,7 @@ components:
     Relay-Hops: { name: Relay-Hops, in: header, schema: { type: string }, description: 'The ids of the nodes that the file has passed through, separated by commas' }
     Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'The watermark up to which all files of an outbox are settled. Only uploaders send it' }
     Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'Another collector may have published the file too. The collector records the flag with the file' }
+    Relay-Executable: { name: Relay-Executable, in: header, schema: { type: string, example: '?1' }, description: 'The readers of the file may execute it. Only a collector with `tree: true` accepts such a file' }
     Relay-In-Order: { name: Relay-In-Order, in: header, schema: { type: string, example: '?1' }, description: 'The first part of a batch that fails ends the batch, and the later parts get the code `behind`. A collector that supports this repeats the header in its response, also for a single file' }
     Relay-After: { name: Relay-After, in: header, schema: { type: string, example: '"order-4710"' }, description: 'The idempotency key of an earlier file. A collector that has no record of that file rejects the request with 409 `after-unknown`' }
     Relay-To: { name: Relay-To, in: header, schema: { type: string }, description: '`<network id>/<collector id>`. Any other collector rejects the request' }
@@ -1865,7 +1868,7 @@ components:
       type: object
       required: [kind, reason, entries]
       properties:
-        kind: { type: string, description: 'Hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded or unmounted. Later versions may add kinds.' }
+        kind: { type: string, description: 'Hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded, reserved, needs-tree or unmounted. Later versions may add kinds.' }
         reason: { type: string, description: 'human-readable; it continues a sentence that begins with one entry' }
         entries: { type: integer }
         sample: { type: string, description: 'the path of one of the entries' }

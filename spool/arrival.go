@@ -19,8 +19,10 @@ type Arrival struct {
 	// otherwise zero. It is never transmitted.
 	StatedOutbox SpoolID
 	// Name is the name to publish under. It must pass CheckName, or CheckPath if the inbox accepts
-	// subdirectories.
+	// subdirectories, or CheckTreePath if it accepts a tree.
 	Name string
+	// Executable lets the users who may read the published file execute it too. It needs [AcceptsTree].
+	Executable bool
 	// Size is in bytes; -1 when it is not known.
 	Size int64
 	// Digest is the expected digest of the content, or nil if it is unknown.

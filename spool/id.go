@@ -111,11 +111,20 @@ var (
 	// component begins with a dot, so an encoded slash is never followed by one.
 	slashToPercent = strings.NewReplacer("%", "%.", "/", "%")
 	percentToSlash = strings.NewReplacer("%.", "%", "%", "/")
+
+	// In a path that only CheckTreePath accepts, a dot may follow a slash.
+	escapeTreePath   = strings.NewReplacer("%", "%25", "/", "%2F")
+	unescapeTreePath = strings.NewReplacer("%25", "%", "%2F", "/")
 )
 
 // FlatName encodes a path as a single file name: sub/a.json becomes .sub%a.json, and "%" in a path
 // becomes "%.". A name without a slash is returned unchanged.
+//
+// A hidden path or a directory gets two dots and percent-escapes instead: .git/refs/ becomes ...git%2Frefs%2F.
 func FlatName(path string) string {
+	if AcceptanceFor(path) == AcceptsTree {
+		return ".." + escapeTreePath.Replace(path)
+	}
 	if !strings.Contains(path, "/") {
 		return path
 	}
@@ -125,6 +134,10 @@ func FlatName(path string) string {
 // CutFlatName is the inverse of FlatName. It reports false for a name that FlatName does not
 // produce from a valid path.
 func CutFlatName(name string) (path string, ok bool) {
+	if escaped, isOfTree := strings.CutPrefix(name, ".."); isOfTree {
+		path = unescapeTreePath.Replace(escaped)
+		return path, FlatName(path) == name && CheckTreePath(path) == nil
+	}
 	flat, isPath := strings.CutPrefix(name, ".")
 	if !isPath {
 		return name, CheckName(name) == nil

@@ -50,7 +50,7 @@ func TestIDRoundTrip(t *testing.T) {
 		}
 		name := rapid.StringMatching(`[a-z.]{1,20}`).Draw(t, "name")
 		epoch, seq, rest, ok := cutClaimID(claimName(id.Epoch, id.Seq, name))
-		if !ok || epoch != id.Epoch || seq != id.Seq || rest != name {
+		if !ok || epoch != id.Epoch || seq != id.Seq || rest != FlatName(name) {
 			t.Fatalf("claim of %q reads back as %x %x %q %v", name, epoch, seq, rest, ok)
 		}
 	})

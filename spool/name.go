@@ -30,6 +30,17 @@ const (
 //
 // The error wraps ErrName and states the reason. It does not contain the name.
 func CheckName(name string) error {
+	if err := checkComponent(name); err != nil {
+		return err
+	}
+	if name[0] == '.' {
+		return fmt.Errorf("%w: begins with a dot", ErrName)
+	}
+	return nil
+}
+
+// checkComponent is CheckName for a name that may be hidden.
+func checkComponent(name string) error {
 	switch {
 	case name == "":
 		return fmt.Errorf("%w: empty", ErrName)
@@ -37,8 +48,6 @@ func CheckName(name string) error {
 		return ErrNameEncoding
 	case len(name) > MaxNameBytes:
 		return fmt.Errorf("%w: longer than %d bytes", ErrName, MaxNameBytes)
-	case name[0] == '.':
-		return fmt.Errorf("%w: begins with a dot", ErrName)
 	}
 	for _, r := range name {
 		if why := badRune(r); why != "" {
@@ -56,6 +65,10 @@ func CheckPath(path string) error {
 			return err
 		}
 	}
+	return checkPathLimits(path)
+}
+
+func checkPathLimits(path string) error {
 	if len(path) > MaxPathBytes {
 		return fmt.Errorf("%w: the path is longer than %d bytes", ErrName, MaxPathBytes)
 	}

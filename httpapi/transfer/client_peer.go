@@ -43,6 +43,7 @@ type peer struct {
 	keepsOrder       atomic.Bool   // the last response repeated headerInOrder
 	replaces         atomic.Bool   // see Client.HasShownReplace
 	ignoresPositions atomic.Bool   // see ignoresPositions
+	accepts          atomic.Uint32 // see Client.LastAcceptance
 	used             time.Time
 }
 

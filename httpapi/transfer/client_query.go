@@ -23,9 +23,9 @@ const methodWho = "RELAY-WHO"
 
 // Identity is what a collector reveals about itself without receiving a file.
 type Identity struct {
-	Legacy         bool // it is bucket-relay for Node.js
-	Subdirectories bool // it accepts names with slashes
-	ExtendedNames  bool // it accepts names that fail [spool.IsBasicName]
+	Legacy        bool // it is bucket-relay for Node.js
+	Accepts       spool.Acceptance
+	ExtendedNames bool // it accepts names that fail [spool.IsBasicName]
 }
 
 // Identify asks a collector what it is. The request is safe for every kind of collector.
@@ -35,9 +35,9 @@ func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, erro
 		return Identity{}, err
 	}
 	return Identity{
-		Legacy:         isNodeRejection(resp, body),
-		Subdirectories: resp.Header.Get(headerSubdirectories) == formatBool(true),
-		ExtendedNames:  resp.Header.Get(headerExtendedNames) == formatBool(true),
+		Legacy:        isNodeRejection(resp, body),
+		Accepts:       c.recordAcceptance(resp, to),
+		ExtendedNames: resp.Header.Get(headerExtendedNames) == formatBool(true),
 	}, nil
 }
 

@@ -68,6 +68,8 @@ type CollectorConfig struct {
 	Inbox func() Inbox
 	// Subdirectories reports whether the inbox accepts names with slashes.
 	Subdirectories bool
+	// Tree reports whether the inbox accepts hidden names, directories and executable files.
+	Tree bool
 	// OpenBase opens the file that an arrival would replace, if its sender may use that file as the base of a
 	// patch. If it is nil, the collector accepts no patches.
 	OpenBase func(spool.Arrival) (spool.Base, error)
@@ -151,6 +153,9 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Method == methodWho {
 		w.Header().Set(headerExtendedNames, formatBool(true))
+	}
+	if r.Method == methodWho && c.cfg.Tree {
+		w.Header().Set(headerTree, formatBool(true))
 	}
 	meter := &compress.Meter{Body: body}
 	respond, err := c.dispatch(r.WithContext(ctx), meter)

@@ -32,6 +32,7 @@ const (
 	flagMTime
 	flagPossibleDuplicate
 	flagPosition
+	flagExecutable
 	knownFlags = 1<<iota - 1
 )
 
@@ -150,6 +151,9 @@ func (w *compactWriter) appendRecord(o link.Offer) {
 	if isValidMTime(o.MTime) {
 		b[flagsAt] |= flagMTime
 		b = binary.AppendUvarint(binary.AppendVarint(b, o.MTime.Unix()), uint64(o.MTime.Nanosecond()))
+	}
+	if o.Executable {
+		b[flagsAt] |= flagExecutable
 	}
 	if o.PossibleDuplicate {
 		b[flagsAt] |= flagPossibleDuplicate

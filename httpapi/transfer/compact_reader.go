@@ -147,6 +147,7 @@ func (r *compactReader) record(maxSize uint64) (file record) {
 	}
 	o.Key, o.Name, o.Cluster, o.Hops = r.last.key, r.last.name, r.last.cluster, r.last.hops
 	o.PossibleDuplicate = flags&flagPossibleDuplicate != 0
+	o.Executable = flags&flagExecutable != 0
 	file.err = validateRecord(o, settled)
 	return file
 }

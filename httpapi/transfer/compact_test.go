@@ -168,7 +168,7 @@ func TestCompactLimits(t *testing.T) {
 		"long string":               "\x01" + digest + "\x00\x00\x81\x80\x01",
 		"endless number":            "\x01" + digest + "\x00\x00" + strings.Repeat("\xff", 11),
 		"prefix of nothing":         "\x01" + digest + "\x00\x01",
-		"unknown flag":              "\x01" + digest + "\x40",
+		"unknown flag":              "\x01" + digest + "\x80",
 	} {
 		if files, err := readCompact([]byte(body)); len(files) > 0 || !errors.Is(err, errCompact) {
 			t.Errorf("%s: got %d files and %v", name, len(files), err)

@@ -112,6 +112,12 @@
 // The type of a compact batch with positions ends in "; positions=1". If the inbox keeps a newer version, the receipt
 // has "superseded":true.
 //
+// # Trees
+//
+// A collector whose response to RELAY-WHO has "Relay-Tree: ?1" accepts the names of [spool.CheckTreePath]. An empty
+// file whose name ends with a slash creates a directory. "Relay-Executable: ?1", or the flag 64 in a compact batch,
+// makes a file executable. A sender offers such entries to no other collector.
+//
 // # Tallies
 //
 // The sender of a copied directory adds "Relay-Tally: <outbox id>=<rollbacks>.<files>" to its deliveries and to

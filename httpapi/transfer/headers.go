@@ -76,6 +76,9 @@ func (o offerHeaders) each(add func(name, value string)) {
 	if o.digestFollows {
 		add(headerDigestFollows, formatBool(true))
 	}
+	if o.Executable {
+		add(headerExecutable, formatBool(true))
+	}
 	if o.Hops != "" {
 		add(headerHops, o.Hops)
 	}
@@ -112,6 +115,7 @@ func parseOffer(h http.Header) (offerHeaders, error) {
 	p.read(headerPosition, func(s string) (err error) { o.Position, err = parsePosition(s); return })
 	p.read(headerCluster, func(s string) error { o.Cluster = s; return fsm.CheckIdent(s) })
 	p.read(headerDigestFollows, func(s string) (err error) { o.digestFollows, err = parseBool(s); return })
+	p.read(headerExecutable, func(s string) (err error) { o.Executable, err = parseBool(s); return })
 	p.read(headerHops, func(s string) (err error) { o.Hops, err = parseHops(s); return })
 	p.read(headerPossibleDuplicate, func(s string) (err error) { o.PossibleDuplicate, err = parseBool(s); return })
 	p.read(headerSettled, func(s string) (err error) { o.Settled, err = parseMarks(s); return })
@@ -149,7 +153,7 @@ var headerFormats = map[string]string{
 	headerBase:   "the format of " + headerDigest, headerBaseProof: "the format of " + headerDigest,
 	headerMTime: "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
 	headerPosition:      "two hexadecimal numbers with a dot between them",
-	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0",
+	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0", headerExecutable: "?1 or ?0",
 	headerOffset: "a number of bytes", headerLength: "a number of bytes", "Content-Length": "a number of bytes",
 }
 

@@ -22,6 +22,7 @@ const (
 
 // InboxState is what the sender of a copied directory needs to know about an inbox.
 type InboxState struct {
+	Accepts  spool.Acceptance
 	Replaces bool
 	ID       string // empty unless Replaces is set, and for version 0.6.0 or earlier
 }
@@ -51,8 +52,11 @@ func (c *Client) InboxState(ctx context.Context, to link.Endpoint) (InboxState, 
 	req := c.newRequest(methodWho, to, "")
 	c.stateTally(req, to)
 	resp, body, err := fetch(ctx, c.oneShot, req, to, firstByteTimeout)
-	if err != nil || isNodeRejection(resp, body) {
+	if err != nil {
 		return InboxState{}, err
+	}
+	if isNodeRejection(resp, body) {
+		return InboxState{Accepts: spool.AcceptsFiles}, nil
 	}
 	if resp.StatusCode != http.StatusMethodNotAllowed {
 		return InboxState{}, errorFromProblem(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
@@ -65,7 +69,7 @@ func (c *Client) InboxState(ctx context.Context, to link.Endpoint) (InboxState, 
 	if usesPositions(resp) { // the inbox may have begun to replace files since the last delivery
 		c.peers.get(to.Address).ignoresPositions.Store(false)
 	}
-	return InboxState{Replaces: resp.Header.Get(headerPatches) == formatBool(true), ID: id}, nil
+	return InboxState{Accepts: c.recordAcceptance(resp, to), Replaces: resp.Header.Get(headerPatches) == formatBool(true), ID: id}, nil
 }
 
 // HasShownReplace reports whether a delivery since the last call of InboxState has shown that the inbox replaces

@@ -18,8 +18,8 @@ var plainInPath = strings.NewReplacer(
 	"%2F", "/", "%21", "!", "%27", "'", "%28", "(", "%29", ")", "%2A", "*", "%2C", ",", "%3B", ";", "%5B", "[", "%5D", "]")
 
 // unescapeName returns the file name for an escaped path. It decodes exactly once, so "/%252e" is
-// the file "%2e". It rejects escaped slashes and empty segments, and leaves all other validation to
-// the inbox.
+// the file "%2e". It rejects escaped slashes and empty segments, except after the final slash of a
+// directory. It leaves all other validation to the inbox.
 //
 // Errors wrap [spool.ErrName] and do not quote the path.
 func unescapeName(path string) (string, error) {
@@ -30,10 +30,11 @@ func unescapeName(path string) (string, error) {
 	names := strings.Split(rest, "/")
 	for i, segment := range names {
 		name, err := url.PathUnescape(segment)
+		endsDirectory := i > 0 && i == len(names)-1
 		switch {
 		case err != nil:
 			return "", fmt.Errorf("%w: invalid percent-escape", spool.ErrName)
-		case name == "":
+		case name == "" && !endsDirectory:
 			return "", fmt.Errorf("%w: the name or one of its segments is empty", spool.ErrName)
 		case strings.Contains(name, "/"):
 			return "", fmt.Errorf("%w: contains an escaped slash", spool.ErrName)

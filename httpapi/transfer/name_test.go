@@ -34,7 +34,7 @@ func TestUnescapeName(t *testing.T) {
 			t.Errorf("%q: %q, %v", path, got, err)
 		}
 	}
-	for _, path := range []string{"", "/", "a", "//", "//a", "/a/", "/a//b", "/%2f", "/%2e%2e%2fa", "/a%2Fb", "/%", "/%4", "/%zz", "/100%"} {
+	for _, path := range []string{"", "/", "a", "//", "//a", "/a//", "/a//b", "/%2f", "/%2e%2e%2fa", "/a%2Fb", "/%", "/%4", "/%zz", "/100%"} {
 		if got, err := unescapeName(path); !errors.Is(err, spool.ErrName) {
 			t.Errorf("%q: %q, %v", path, got, err)
 		}

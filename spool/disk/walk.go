@@ -18,8 +18,11 @@ type Walk struct {
 	Skip func(path string) bool
 	// Omitted, if not nil, is called for each hidden entry and each empty subdirectory.
 	Omitted func(path string)
-	enter   func(path string) // called before a subdirectory is read
-	levels  []level           // from the top down
+	// Fills, if not nil, makes the walk return the entries of a whole tree. Only reserved names then count as hidden. A
+	// subdirectory for whose entries Fills is never true is returned like a file, with a slash at the end of its name.
+	Fills  func(Entry) bool
+	enter  func(path string) // called before a subdirectory is read
+	levels []level           // from the top down
 }
 
 // level is a directory that is being read.
@@ -54,15 +57,12 @@ func (w *Walk) Next(n int) ([]Entry, error) {
 	}
 	es, err := l.list.Next(n)
 	if errors.Is(err, io.EOF) {
-		if !l.hasEntries && l.path != "" {
-			w.omit(strings.TrimSuffix(l.path, "/"))
-		}
-		return nil, w.ascend()
+		return w.endLevel(l)
 	}
-	l.hasEntries = l.hasEntries || len(es) > 0
 	out := es[:0]
 	for _, e := range es {
-		if strings.HasPrefix(e.Name, ".") {
+		l.hasEntries = l.hasEntries || w.Fills == nil || w.Fills(Entry{Name: l.path + e.Name, Type: e.Type})
+		if w.isHidden(e.Name) {
 			w.omit(l.path + e.Name)
 			continue
 		}
@@ -74,6 +74,25 @@ func (w *Walk) Next(n int) ([]Entry, error) {
 		out = append(out, e)
 	}
 	return out, err
+}
+
+func (w *Walk) isHidden(name string) bool {
+	if w.Fills != nil {
+		return spool.IsReserved(name)
+	}
+	return spool.IsHidden(name)
+}
+
+// endLevel leaves a directory that has been read completely.
+func (w *Walk) endLevel(l *level) (empty []Entry, _ error) {
+	switch {
+	case l.hasEntries || l.path == "":
+	case w.Fills != nil:
+		empty = []Entry{{Name: l.path}}
+	default:
+		w.omit(strings.TrimSuffix(l.path, "/"))
+	}
+	return empty, w.ascend()
 }
 
 func (w *Walk) omit(path string) {

@@ -149,6 +149,9 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 	if err := in.layout.checkWindowsPath(name); err != nil || in.cfg.OnConflict == ConflictSuffix {
 		return err
 	}
+	if spool.IsDirectory(name) { // S6 detects a conflict, and there is no content to save
+		return nil
+	}
 	st, err := in.dirs.root.Stat(name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

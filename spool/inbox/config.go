@@ -35,6 +35,9 @@ type Config struct {
 	// Subdirectories accepts names that are paths (see spool.CheckPath) and creates their
 	// directories.
 	Subdirectories bool
+	// Tree accepts hidden names, directories and executable files; see spool.CheckTreePath. It implies Subdirectories
+	// and ConflictReplace.
+	Tree bool
 	// BySender publishes each file in the directory that spool.Arrival.From names.
 	BySender bool
 	// Numbered publishes each file under a rising number; see spool.NumberedName. It excludes
@@ -95,6 +98,10 @@ type seams struct {
 
 // withDefaults fills in the unset fields.
 func (c Config) withDefaults() Config {
+	if c.Tree {
+		c.Subdirectories = true
+		c.OnConflict = ConflictReplace
+	}
 	if c.OnConflict == "" {
 		c.OnConflict = ConflictSuffix
 	}

@@ -20,7 +20,7 @@
 //
 // They use these types:
 //
-//	layout         layout.go               checks names and maps them to paths
+//	layout         layout.go, tree.go      checks names and maps them to paths
 //	owners         owners.go               binds outbox ids to senders
 //	tallies        tallies.go              counts the files of each copied directory
 //	staging        stage.go, order.go      stores the content of one upload
@@ -63,6 +63,7 @@
 //	    ledger-id                  "bucket-relay ledger 1 <uuid>\n"
 //	    numbered                   empty; exists if Config.Numbered is set
 //	    by-sender                  empty; exists if Config.BySender is set
+//	    tree                       empty; exists if Config.Tree is set
 //	    acknowledge-processed      empty; exists if Config.AcknowledgeProcessed is set
 //	    in-network                 empty; belongs to package node
 //	    node-name                  the node that last opened the inbox; belongs to package node
@@ -87,6 +88,9 @@
 //	S3 sync the file               S7 sync <inbox>
 //	S4 sync stage/                 S8 return the receipt
 //	                               S9 mark the row DELIVERED, in a later commit
+//
+// An item whose name ends with a slash is a directory. Its S6 creates and syncs the directory, and then
+// removes the empty stage file.
 //
 // Recovery needs only ledger.db and stage/. If a PREPARED item has a stage file, recovery repeats
 // S6 and S7. Otherwise the item was published, because only S6 removes a prepared file. Recovery

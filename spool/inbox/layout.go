@@ -42,9 +42,9 @@ func (l layout) senderDir(from string) string {
 func (l layout) checkName(a spool.Arrival) error {
 	check := spool.CheckName
 	if l.cfg.Subdirectories {
-		check = spool.CheckPath
+		check = l.checkPath
 	}
-	if err := check(a.Name); err != nil {
+	if err := cmp.Or(check(a.Name), l.checkKind(a)); err != nil {
 		return err
 	}
 	if err := l.checkSenderPath(a); err != nil {
@@ -63,7 +63,7 @@ func (l layout) checkSenderPath(a spool.Arrival) error {
 	}
 	err := spool.CheckName(l.senderDir(a.From))
 	if err == nil {
-		err = spool.CheckPath(l.pathOf(a))
+		err = l.checkPath(l.pathOf(a))
 	}
 	if err != nil {
 		return fmt.Errorf("%w, including the directory that `by_sender` adds", err)
@@ -81,6 +81,7 @@ func (l layout) checkWindowsPath(wanted string) error {
 	if !l.dirs.hasWindowsNames {
 		return nil
 	}
+	wanted = strings.TrimSuffix(wanted, "/")
 	system, relation := "Windows", ""
 	if on := l.dirs.fileSystem; on.Kind == disk.FAT {
 		system, relation = on.Name, "; that rule applies because the inbox is on "+on.Name
@@ -116,6 +117,7 @@ func (l layout) writeMarkers() error {
 	return errors.Join(
 		setMarker(l.dirs.relay, spool.NumberedMarker, l.cfg.Numbered),
 		setMarker(l.dirs.relay, spool.BySenderMarker, l.cfg.BySender),
+		setMarker(l.dirs.relay, TreeMarker, l.cfg.Tree),
 		setMarker(l.dirs.relay, trackingMarker, l.cfg.AcknowledgeProcessed),
 	)
 }

@@ -215,7 +215,7 @@ func (n *renamer) rename(group []*staging, between func()) (done, failed []*stag
 		}
 		failed = append(failed, rejected...)
 	}
-	return done, failed, nil
+	return done, failed, n.finishDirectories(done)
 }
 
 // renumber chooses other names for items whose names are taken, and commits them.
@@ -240,6 +240,9 @@ func (n *renamer) renumber(taken []*staging) (again, rejected []*staging, err er
 // renameOne moves one item into the inbox. After an error, unpublished reports that the item is
 // definitely not in the inbox: the stage file still exists, or another process removed it.
 func (n *renamer) renameOne(r row) (unpublished bool, err error) {
+	if spool.IsDirectory(r.name) {
+		return true, n.createDirectory(r.publishedAs)
+	}
 	from := r.key.stageName()
 	stage, root := n.in.dirs.stage, n.in.dirs.root
 	replace := n.in.cfg.OnConflict == ConflictReplace

@@ -287,8 +287,8 @@ func (s *staging) setAttributes() error {
 	if err := s.writeTag(); err != nil {
 		return err
 	}
-	if s.in.chmod || s.in.gid >= 0 {
-		if err := s.f.SetOwner(s.in.cfg.FileMode, s.in.gid); err != nil {
+	if mode := s.in.layout.modeOf(s.arrival); s.in.chmod || s.in.gid >= 0 || mode != s.in.cfg.FileMode {
+		if err := s.f.SetOwner(mode, s.in.gid); err != nil {
 			return err
 		}
 	}

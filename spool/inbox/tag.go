@@ -81,7 +81,9 @@ func (t *tagStore) changesFor(group []*staging) (w tagWrite, err error) {
 	}
 	w.put = make(map[tagKey]string, len(group))
 	for _, s := range group {
-		w.put[tagKey{s.row.publishedAs, s.inode}] = s.tag
+		if !spool.IsDirectory(s.row.name) {
+			w.put[tagKey{s.row.publishedAs, s.inode}] = s.tag
+		}
 	}
 	// Two tags are examined for each new one, so the obsolete tags cannot outgrow the others.
 	keys, err := t.ledger.Load().tagKeysAfter(t.lastKey, 2*len(group))

@@ -139,6 +139,9 @@ func (t *takeover) compare(c spool.Candidate) (spool.Match, error) {
 	if t.in.layout.checkName(a) != nil || t.in.layout.checkWindowsPath(path) != nil {
 		return spool.MatchNone, nil // the delivery reports the name
 	}
+	if spool.IsDirectory(path) {
+		return spool.MatchNone, nil // its delivery changes no existing directory
+	}
 	st, err := t.tree.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, spool.ErrUnsafe):

@@ -80,6 +80,9 @@ func (it Item) FromVersion1() bool { return it.ID.Seq < firstSeq }
 // Shared reports whether other queues have or had the same file.
 func (it Item) Shared() bool { return it.body != "" }
 
+// IsExecutable reports whether the queued file has the executable bit.
+func (it Item) IsExecutable() bool { return spool.IsExecutable(it.stat.Mode) }
+
 // withStat returns the item updated with the metadata in st.
 func (it Item) withStat(st disk.Stat) Item {
 	it.stat, it.Size, it.MTime = st, st.Size, st.MTime

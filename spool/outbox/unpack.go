@@ -106,6 +106,9 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 	if !st.Mode.IsRegular() {
 		return spool.ErrNotRegular
 	}
+	if spool.AcceptanceFor(it.Name) == spool.AcceptsTree {
+		return errors.New("it stays in its queue, because an outbox would not send a hidden file or a directory again; the copied directory has the original")
+	}
 	own := it.Name
 	for n := 1; ; n++ {
 		name := numbered(own, n)

@@ -74,6 +74,7 @@ const (
 const (
 	CodeNoSubdirectories = "no-subdirectories" // the name has a slash
 	CodeNoExtendedNames  = "no-extended-names" // the collector's release is too old for the name
+	CodeNoTree           = "no-tree"           // the entry is hidden, executable or a directory
 	CodeLegacyName       = "legacy-name"       // the Node.js collector would lose the file
 )
 
@@ -227,7 +228,11 @@ func (e *Error) FileSpecific() bool {
 
 // NameUnsupported reports whether the collector cannot store the file's name until an operator acts.
 func (e *Error) NameUnsupported() bool {
-	return e.Code == CodeNoSubdirectories || e.Code == CodeNoExtendedNames || e.Code == CodeLegacyName
+	switch e.Code {
+	case CodeNoSubdirectories, CodeNoExtendedNames, CodeNoTree, CodeLegacyName:
+		return true
+	}
+	return false
 }
 
 // Untrusted reports whether the sender may give the collector no files until an operator acts.

@@ -196,6 +196,9 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 				remedy, message.ThisNode(), message.Run("queue unpack", message.Path(q.u.outbox.Dir())), userdb.OwnName())
 		}
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
+	case link.CodeNoTree:
+		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s, because %s lacks the option `tree`", f.item.Name, d.collector()),
+			message.Format("run %s; an older version must be upgraded first", message.AddAtCollector(q.id, string(q.cluster)+",tree")))
 	case link.CodeNoSubdirectories:
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s, because %s does not accept files in subdirectories", f.item.Name, d.collector()),
 			message.Format("run %s; an older version must be upgraded first, and a Node.js collector does not support subdirectories",

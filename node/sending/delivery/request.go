@@ -104,6 +104,7 @@ func (r *request) send() {
 		if isForwarded := o.Hops != ""; isForwarded && !r.InOrder {
 			o.Position.Run = 0 // an earlier hop may have reordered the versions
 		}
+		o.Executable = r.from.u.cfg.SendsExecutableBit && f.item.IsExecutable()
 		o.Resume = f.resume && r.isResumable(o.Size)
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = r.keyOf(f), true

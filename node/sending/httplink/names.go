@@ -17,14 +17,16 @@ import (
 const maxLegacyNameBytes = spool.MaxNameBytes - len(".tmp")
 
 // needsSupport reports whether a collector that has announced nothing might not store the name.
-func needsSupport(name string, mayBeLegacy bool) bool {
-	return checkName(link.Capabilities{Legacy: mayBeLegacy}, name) != nil
+func needsSupport(o link.Offer, mayBeLegacy bool) bool {
+	return checkName(link.Capabilities{Legacy: mayBeLegacy}, o) != nil
 }
 
 // checkName returns a *link.Error if a collector with these capabilities cannot store the name.
-func checkName(caps link.Capabilities, name string) error {
-	switch {
-	case !caps.Subdirectories && strings.Contains(name, "/"):
+func checkName(caps link.Capabilities, o link.Offer) error {
+	switch name := o.Name; {
+	case caps.Accepts < spool.AcceptsTree && needsTree(o):
+		return &link.Error{Outcome: link.Refused, Code: link.CodeNoTree, Detail: "the collector does not accept hidden files, executable files or directories"}
+	case caps.Accepts < spool.AcceptsSubdirectories && strings.Contains(name, "/"):
 		return &link.Error{Outcome: link.Refused, Code: link.CodeNoSubdirectories, Detail: "the collector does not accept files in subdirectories"}
 	case caps.Legacy && (isExtended(name) || len(transfer.LegacyName(name)) > maxLegacyNameBytes):
 		return &link.Error{Outcome: link.Refused, Code: link.CodeLegacyName, Detail: "the Node.js collector cannot store a file under this name"}
@@ -37,3 +39,8 @@ func checkName(caps link.Capabilities, name string) error {
 
 // isExtended reports whether a name is legal but not accepted by every release.
 func isExtended(name string) bool { return !spool.IsBasicName(name) && spool.CheckPath(name) == nil }
+
+// needsTree reports whether an offer is legal, but only in an inbox with `tree`.
+func needsTree(o link.Offer) bool {
+	return o.Executable || (spool.AcceptanceFor(o.Name) == spool.AcceptsTree && spool.CheckTreePath(o.Name) == nil)
+}

@@ -14,7 +14,7 @@ import (
 func (l *relayLink) sendInOrder(ctx context.Context, offers []link.Offer) []spool.Result {
 	defer l.learnOrderSupport()
 	caps := l.Capabilities()
-	unsupported := func(o link.Offer) bool { return checkName(caps, o.Name) != nil }
+	unsupported := func(o link.Offer) bool { return checkName(caps, o) != nil }
 	if len(offers) > 1 && caps.Batches && l.client.KeepsOrder(l.to) && !slices.ContainsFunc(offers, unsupported) {
 		return l.putBatch(ctx, offers)
 	}

@@ -81,7 +81,7 @@ func (l *relayLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) 
 	switch mayBeLegacy := l.to.Collector == "" || caps.Legacy; {
 	case mayBeLegacy && transfer.EscapingDiffers(o.Name):
 		caps, r.Err = l.identify(ctx) // not cached: the wrong protocol would change the file's name
-	case needsSupport(o.Name, mayBeLegacy):
+	case needsSupport(o, mayBeLegacy):
 		caps, r.Err = l.identifyCached(ctx)
 	}
 	switch {
@@ -89,7 +89,7 @@ func (l *relayLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) 
 	case caps.Legacy:
 		r = l.legacy().sendOne(ctx, o)
 	default:
-		if r.Err = checkName(caps, o.Name); r.Err == nil {
+		if r.Err = checkName(caps, o); r.Err == nil {
 			r.Receipt, r.Err = l.client.Put(ctx, l.to, o)
 		}
 	}
@@ -102,7 +102,7 @@ func (l *relayLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) 
 // sendBatch sends the files whose names the collector supports in one request.
 func (l *relayLink) sendBatch(ctx context.Context, offers []link.Offer) []spool.Result {
 	var caps link.Capabilities // at first, assume a collector that has announced nothing
-	unsupported := func(o link.Offer) bool { return checkName(caps, o.Name) != nil }
+	unsupported := func(o link.Offer) bool { return checkName(caps, o) != nil }
 	if !slices.ContainsFunc(offers, unsupported) {
 		return l.putBatch(ctx, offers)
 	}
@@ -116,7 +116,7 @@ func (l *relayLink) sendBatch(ctx context.Context, offers []link.Offer) []spool.
 	results := make([]spool.Result, len(offers))
 	var supported []link.Offer
 	for i, o := range offers {
-		if nameErr := checkName(caps, o.Name); nameErr != nil {
+		if nameErr := checkName(caps, o); nameErr != nil {
 			results[i].Err = cmp.Or(err, nameErr)
 		} else {
 			supported = append(supported, o)
@@ -165,7 +165,7 @@ func (l *relayLink) identifyCached(ctx context.Context) (link.Capabilities, erro
 	l.mu.Lock()
 	caps, fresh := l.caps, time.Since(l.identifiedAt) < identityTTL
 	l.mu.Unlock()
-	if fresh {
+	if fresh && caps.Accepts == l.client.LastAcceptance(l.to) { // a copied directory may have asked since
 		return caps, nil
 	}
 	return l.identify(ctx)
@@ -184,7 +184,8 @@ func (l *relayLink) identify(ctx context.Context) (link.Capabilities, error) {
 	if id.Legacy != l.caps.Legacy {
 		l.caps = link.Capabilities{Known: id.Legacy, Legacy: id.Legacy}
 	}
-	l.caps.Subdirectories, l.caps.ExtendedNames, l.identifiedAt = id.Subdirectories, id.ExtendedNames, time.Now()
+	l.caps.Accepts, l.caps.ExtendedNames = id.Accepts, id.ExtendedNames
+	l.identifiedAt = time.Now()
 	return l.caps, nil
 }
 

@@ -128,7 +128,7 @@ func TestFilesAreDeliveredIntoSubdirectories(t *testing.T) {
 		wantCodes(t, l, names[:1], "")
 		wantCodes(t, l, names[1:], "", "", "")
 		c.wantRequests(t, "RELAY-WHO /", "PUT /2026/12/a%20%25b.json", "POST /")
-		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Subdirectories: true, ExtendedNames: true})
+		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsSubdirectories, ExtendedNames: true})
 		for _, name := range names {
 			if content, err := os.ReadFile(filepath.Join(dir, name)); err != nil || sha256.Sum256(content) != *linktest.NewOffer(name, 3).Digest {
 				t.Errorf("%s: got %q, %v", name, content, err)
@@ -159,8 +159,8 @@ func TestUnsupportedNamesAreNotSent(t *testing.T) {
 		handler func(*testing.T) http.HandlerFunc
 		codes   map[string]string // by name
 	}{
-		"without subdirectories": {current, map[string]string{"sub/a": link.CodeNoSubdirectories}},
-		"older release":          {olderRelease, map[string]string{long: link.CodeNoExtendedNames, marked: link.CodeNoExtendedNames}},
+		"without subdirectories": {current, map[string]string{"sub/a": link.CodeNoSubdirectories, ".a": link.CodeNoTree}},
+		"older release":          {olderRelease, map[string]string{long: link.CodeNoExtendedNames, marked: link.CodeNoExtendedNames, "empty/": link.CodeNoTree}},
 		"Node.js": {legacy, map[string]string{
 			"sub/a": link.CodeNoSubdirectories, long: link.CodeLegacyName, marked: link.CodeLegacyName,
 			strings.Repeat("注", 30): link.CodeLegacyName, // 90 bytes, but 270 with escapes
@@ -183,6 +183,22 @@ func TestUnsupportedNamesAreNotSent(t *testing.T) {
 			c.wantRequests(t, "RELAY-WHO /", "PUT /plain")
 		})
 	}
+}
+
+// An older release would ignore the bit, and return a receipt.
+func TestExecutableFileNeedsATreeInbox(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		relay, _ := relayHandler(t, true)
+		c := newSwitchable(t, relay)
+		o := linktest.NewOffer("run", 3)
+		o.Executable = true
+		err := newTestPool(t).Open(c.Endpoint).Send(t.Context(), []link.Offer{o})[0].Err
+		if err == nil || link.ErrorOf(err).Code != link.CodeNoTree {
+			t.Errorf("got %v", err)
+		}
+		c.wantRequests(t, "RELAY-WHO /")
+	})
 }
 
 func TestSupportedNamesAreQueriedAgainAfterTheTTL(t *testing.T) {
@@ -224,10 +240,10 @@ func TestNameSurvivesAReplacedCollector(t *testing.T) {
 		for range 2 {
 			c.set(legacyHandler)
 			wantCodes(t, l, []string{"a%41"}, "")
-			wantCapabilities(t, l, link.Capabilities{Known: true, Legacy: true})
+			wantCapabilities(t, l, link.Capabilities{Known: true, Legacy: true, Accepts: spool.AcceptsFiles})
 			c.set(relay)
 			wantCodes(t, l, []string{"a%41"}, "")
-			wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, ExtendedNames: true})
+			wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsFiles, ExtendedNames: true})
 			c.wantRequests(t, "RELAY-WHO /", "PUT /a%41", "RELAY-WHO /", "PUT /a%2541")
 		}
 	})

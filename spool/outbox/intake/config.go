@@ -62,6 +62,8 @@ type Config struct {
 	Moved func()
 	// Kept is set for a directory that keeps its files after they are taken. It excludes Ordered.
 	Kept Kept
+	// Route is like the function "admit" of Find, but has no side effects. Only Exclusions.Tree needs it.
+	Route func(File) File
 	// Bounds limits memory use and the work of one Find. The zero value selects DefaultBounds.
 	Bounds Bounds
 }

@@ -12,6 +12,8 @@ import (
 // Exclusions selects the entries that are left out because of their paths. A nil regular expression matches nothing.
 // The path of a directory is matched both with and without a trailing slash.
 type Exclusions struct {
+	// Tree includes hidden entries and empty directories. A Finder ignores it without Config.Kept.
+	Tree bool
 	// Match selects the files that are sent, or all files if it is empty. It does not apply to directories.
 	Match spool.Patterns
 	// Exclude matches files and directories that are left out.
@@ -47,8 +49,8 @@ func (x Exclusions) ReasonFor(name string, isDir bool) Reason {
 
 // pathReason is like ReasonFor, and includes hidden entries.
 func (x Exclusions) pathReason(name string, isDir bool) Reason {
-	if isHidden(name) {
-		return Hidden
+	if x.Hides(name) {
+		return x.hiddenReason()
 	}
 	return x.ReasonFor(name, isDir)
 }
@@ -68,6 +70,8 @@ func (x Exclusions) checkLast(entry string) Reason {
 	case isDir && base == "lost+found": // only root can read it, so Final does not apply
 		return SystemEntry
 	case isSystemEntry(base) && !matches(x.Final):
+		return SystemEntry
+	case x.Tree && hiddenSystemEntry.MatchString(base) && !matches(x.Final):
 		return SystemEntry
 	case !isDir:
 		return x.checkPatterns(name)
@@ -92,7 +96,7 @@ func (x Exclusions) checkPatterns(name string) Reason {
 	switch {
 	case x.Exclude.Matches(name, ending):
 		return Excluded
-	case !isHidden(name) && !x.Match.Selects(name, ending):
+	case !x.Hides(name) && !x.Match.Selects(name, ending):
 		return Unmatched
 	}
 	return Reason{}

@@ -96,13 +96,14 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 	if !on.IsLocal() { // every file of a backlog is observed for SettleUnseen
 		cfg.Bounds.Observe = max(cfg.Bounds.Observe, cfg.Bounds.Reasons)
 	}
+	cfg.Tree = cfg.Tree && cfg.Kept != nil
 	var order *ordering
 	if cfg.Ordered {
 		order = &ordering{events: orderedEvents{max: cfg.Bounds.Sorted}, mustList: true}
 	}
 	f := &Finder{
 		order: order, cfg: cfg, fs: on, dir: disk.NewTree(dir), log: log, wake: make(chan struct{}, 1),
-		events: eventQueue{max: cfg.Bounds.Events, moved: map[string]bool{}}, records: newReasonRecords(cfg.Bounds.Reasons),
+		events: eventQueue{max: cfg.Bounds.Events, exclusions: cfg.Exclusions, moved: map[string]bool{}}, records: newReasonRecords(cfg.Bounds.Reasons),
 		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}}, returned: map[string]uint64{},
 		lacksCloseEvents: disk.HasWindowsRules(dir), volumes: map[uint64]*volume{},
 	}
@@ -324,7 +325,11 @@ func (f *Finder) fileFor(name string) (subject string, isDone bool) {
 // checkName checks one name. The file becomes ready, is observed for another check, or is left with a
 // reason.
 func (f *Finder) checkName(r *findState, name string, movedIn bool) {
-	if _, twice := r.names[name]; twice || isHidden(name) || f.cfg.Excludes(name, false) {
+	if _, twice := r.names[name]; twice || f.cfg.Hides(name) || f.cfg.Excludes(name, false) {
+		return
+	}
+	if f.cfg.Tree && spool.IsDirectory(name) {
+		f.checkDirectory(r, name)
 		return
 	}
 	st, err := f.dir.Stat(name)
@@ -398,7 +403,9 @@ func isTemporaryName(name string, final bool) bool {
 // before the error of Stat, because Stat fails below a directory whose name is not UTF-8.
 func (f *Finder) rejectReason(name string, st disk.Stat, err error) Reason {
 	check := spool.CheckName
-	if f.cfg.Subdirectories {
+	if f.cfg.Tree {
+		check = spool.CheckTreePath
+	} else if f.cfg.Subdirectories {
 		check = spool.CheckPath
 	}
 	if err := check(name); err != nil {

@@ -80,7 +80,7 @@ func (f *Finder) Busy(atLeast time.Duration) map[string]time.Time {
 // keepRecord reports a file that Match or Exclude leaves out as present. Its record would otherwise expire, and a later
 // change of the patterns would send a file that was skipped or delivered.
 func (f *Finder) keepRecord(e disk.Entry) {
-	if f.cfg.Kept == nil || !countedEntry(e) {
+	if f.cfg.Kept == nil || !e.Type.IsRegular() || f.cfg.Hides(e.Name) {
 		return
 	}
 	if why := f.cfg.checkLast(e.Name); why == Excluded || why == Unmatched {

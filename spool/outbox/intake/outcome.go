@@ -59,7 +59,7 @@ func keptReason(why Reason) Reason {
 
 // leaveOut counts an entry of the current pass if its path excludes it, and reports whether it does.
 func (f *Finder) leaveOut(name string, isDir bool) bool {
-	if isHidden(name) {
+	if f.cfg.Hides(name) {
 		f.countOmitted(name)
 		return true
 	}
@@ -74,8 +74,8 @@ func (f *Finder) leaveOut(name string, isDir bool) bool {
 func (f *Finder) countOmitted(name string) {
 	switch {
 	case name == "", isOwnState(name), name+"/" == bucketDir:
-	case isHidden(name):
-		f.records.countLeftOut(name, Hidden)
+	case f.cfg.Hides(name):
+		f.records.countLeftOut(name, f.cfg.hiddenReason())
 	default:
 		f.records.countLeftOut(name, EmptyDir)
 	}

@@ -106,6 +106,9 @@ func (f *Finder) list(enter func(dir string), skip func(name string, isDir bool)
 		return nil, nil, err
 	}
 	w.Skip = func(dir string) bool { return skip(dir, true) }
+	if f.cfg.Tree {
+		w.Fills = f.cfg.Fills
+	}
 	return w, w, nil
 }
 

@@ -69,7 +69,7 @@ func (c Config) LeftOutReason(e Entry, isKept bool) Reason {
 	switch why := c.pathReason(e.Name, e.Stat.Mode.IsDir()); {
 	case why.Text != "":
 		return why
-	case e.IsEmptyDir && c.Subdirectories:
+	case e.IsEmptyDir && c.Subdirectories && !c.Tree:
 		return EmptyDir
 	case !isKept, e.Stat.Mode.IsDir():
 		return Reason{}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -35,7 +34,7 @@ const (
 // isHidden reports whether a name is skipped without being reported. That applies if any
 // component of its path begins with a dot.
 func isHidden(name string) bool {
-	return name == "" || name[0] == '.' || strings.Contains(name, "/.")
+	return name == "" || spool.IsHidden(name)
 }
 
 // observedSet holds at most max files, by name. When it is full, the pass waits and names

@@ -14,6 +14,7 @@ func (f *Finder) addNewDir(r *findState, dir string) {
 		return
 	}
 	f.watchSubdir(dir)
+	f.observeNewDir(r, dir+"/")
 	r.checksLeft--
 	d, err := f.dir.OpenDir(dir)
 	if err != nil {

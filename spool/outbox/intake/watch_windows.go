@@ -141,7 +141,7 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 
 // addEvent reports whether an event requires a check.
 func (w *watcher) addEvent(name string, action uint32) bool {
-	if isHidden(name) || action == windows.FILE_ACTION_REMOVED || action == windows.FILE_ACTION_RENAMED_OLD_NAME || w.f.events.has(name) {
+	if w.f.cfg.Hides(name) || action == windows.FILE_ACTION_REMOVED || action == windows.FILE_ACTION_RENAMED_OLD_NAME || w.f.events.has(name) {
 		return false
 	}
 	name, err := w.tree.ListedPath(name) // the event has the name that the producer used, which may be a short name
