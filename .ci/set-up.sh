@@ -17,6 +17,7 @@ install_missing() {
     [[ -n $(PATH=$PATH:/usr/sbin:/sbin type -P "${need%%:*}") ]] || missing+=("${need##*:}")
   done
   [[ -e /usr/include/stdlib.h ]] || missing+=(libc6-dev)
+  compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
   [[ -e /usr/lib/wine/wine64 ]] || missing+=(wine64)
   [[ -e /usr/lib/proftpd/mod_sftp.so ]] || missing+=(proftpd-mod-crypto)
   if ((${#missing[@]} == 0)); then

@@ -38,6 +38,7 @@ type LeftOut struct {
 	Reason  string `json:"reason"` // human-readable; it continues a sentence that begins with one entry
 	Entries int    `json:"entries"`
 	Sample  string `json:"sample,omitempty"` // the path of one of the entries
+	Remedy  string `json:"remedy,omitempty"` // how to have the entries sent, if another node must change
 }
 
 // Wait is a request to scan directories, and to wait for the files that they have now.

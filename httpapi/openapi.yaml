@@ -1872,6 +1872,7 @@ components:
         reason: { type: string, description: 'human-readable; it continues a sentence that begins with one entry' }
         entries: { type: integer }
         sample: { type: string, description: 'the path of one of the entries' }
+        remedy: { type: string, description: 'how to have the entries sent, if another node must change' }
     ListedProblem:
       description: 'One cause in a node''s list of problems.'
       type: object

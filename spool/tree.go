@@ -9,6 +9,9 @@ import (
 	"unicode/utf8"
 )
 
+// TreeMarker exists in the .relay directory of an inbox that accepts a tree.
+const TreeMarker = "tree"
+
 // Acceptance says which entries an inbox accepts. Each level includes the lower levels. The log of a copied directory
 // stores the numbers.
 type Acceptance uint8

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -11,6 +12,7 @@ import (
 func (u Uploader) ChosenOptions() []string {
 	defaults := defaultUploader()
 	defaults.Name = u.Dir()
+	defaults.Subdirectories = u.Tree
 	if u.Copy != "" {
 		defaults.CopyBuffer = defaultCopyBuffer
 	}
@@ -28,6 +30,10 @@ func (u Uploader) ChosenOptions() []string {
 func (c Collector) ChosenOptions() []string {
 	short := c.options()
 	defaults := defaultCollector().withOptions(short)
+	if c.Tree { // it implies two settings
+		defaults.Subdirectories = true
+		short = slices.DeleteFunc(short, func(name string) bool { return name == OptionReplace })
+	}
 	o := InboxSchema().without("an inbox", "id", "address", "port").differences(reflect.ValueOf(c), reflect.ValueOf(defaults))
 	return append(short, o.Words()...)
 }

@@ -37,6 +37,9 @@ type Collector struct {
 	OnConflict string `setting:"on_conflict"`
 	// Subdirectories accepts files for subdirectories of the inbox, and creates them as needed.
 	Subdirectories bool `setting:"subdirectories"`
+	// Tree also accepts hidden files, empty directories and the executable bit. It implies Subdirectories and the
+	// OnConflict "replace".
+	Tree bool `setting:"tree"`
 	// BySender publishes each file in a directory that has the name of its sender.
 	BySender bool `setting:"by_sender"`
 	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories, BySender and
@@ -94,6 +97,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 			field{"spool", f.path(&c.Spool)},
 			field{"on_conflict", f.text(&c.OnConflict)},
 			field{"subdirectories", f.boolean(&c.Subdirectories)},
+			field{"tree", f.boolean(&c.Tree)},
 			field{"by_sender", f.boolean(&c.BySender)},
 			field{"numbered", f.boolean(&c.Numbered)},
 			field{"acknowledge", f.text((*string)(&c.Acknowledge))},
@@ -103,7 +107,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 			field{"reserve", f.size(&c.ReserveBytes)},
 		)
 		if isMapping {
-			f.c.Collectors = append(f.c.Collectors, c)
+			f.c.Collectors = append(f.c.Collectors, c.withTree(func(setting string) bool { return f.positions.given(join(path, setting)) }))
 		}
 	})
 }
@@ -180,7 +184,11 @@ func (c Config) checkCollector(ps *Problems, i int) {
 	}
 	c.checkListing(k, col)
 	k.oneOf("on_conflict", col.OnConflict, "suffix", "reject", "replace")
-	checkNumbered(k, col)
+	if col.Tree {
+		checkTreeInbox(k, col)
+	} else {
+		checkNumbered(k, col)
+	}
 	checkAcknowledge(k, col)
 	if col.FileMode&0o400 == 0 {
 		k.problem("file_mode", `include read permission for the owner, as in "0640"`, "file_mode %#o does not let the owner read the files", col.FileMode)
@@ -198,7 +206,7 @@ func checkAcknowledge(k checker, col Collector) {
 	if col.Acknowledge != AcknowledgeProcessed {
 		return
 	}
-	if col.OnConflict == "replace" {
+	if col.OnConflict == "replace" && !col.Tree {
 		k.contradiction("acknowledge", "on_conflict", "remove one of the two settings",
 			"acknowledge: processed contradicts on_conflict: replace: a file that is replaced before it is read would count as processed")
 	}

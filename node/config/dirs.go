@@ -271,6 +271,11 @@ func (c Config) checkConfigFiles(ps *Problems, dirs []Directory) {
 				ps.add(u.At, "move the file out of that directory", "%s is in the copied directory and would be sent like any other file", file)
 				markIfLinked(u, file)
 			}
+			isTreeInbox := slices.ContainsFunc(c.Collectors, func(col Collector) bool { return col.Tree && col.Spool == u.Path })
+			if isTreeInbox && u.contains(dir) {
+				ps.add(u.At, "move the file out of that directory", "%s is in an inbox with tree, so a sender could replace it", file)
+				markIfLinked(u, file)
+			}
 			if u.keep != 0 && u.contains(dir) {
 				ps.add(u.At, "use a dedicated directory for the archive", "%s is in the archive, and keep would delete it", file)
 				markIfLinked(u, file)

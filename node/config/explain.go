@@ -97,6 +97,9 @@ func skipReason(u Uploader, name string) string {
 
 // checkName rejects a name that is invalid in the outbox.
 func checkName(u Uploader, name string) error {
+	if u.Tree {
+		return spool.CheckTreePath(name)
+	}
 	if u.Subdirectories {
 		return spool.CheckPath(name)
 	}

@@ -33,7 +33,9 @@ func OutboxSchema() Schema {
 }
 
 // SendSchema is [OutboxSchema] without the settings that need a copied directory.
-func SendSchema() Schema { return OutboxSchema().without("an outbox", "copy_buffer", "send_last") }
+func SendSchema() Schema {
+	return OutboxSchema().without("an outbox", "copy_buffer", OptionTree, "send_last")
+}
 
 // CopySchema is [OutboxSchema] without the settings that contradict a copied directory.
 func CopySchema() Schema { return OutboxSchema().without("a copied directory", "ordered", "keep") }

@@ -37,6 +37,8 @@ type Uploader struct {
 	DefaultSpool string `setting:"-"`
 	// Subdirectories also sends the files in subdirectories. Their names are relative paths.
 	Subdirectories bool `setting:"subdirectories"`
+	// Tree also sends hidden files, empty directories and the executable bit. It needs Copy, and implies Subdirectories.
+	Tree bool `setting:"tree"`
 	// Ordered delivers the files in the order in which they were completed. It excludes priorities,
 	// MaxAge, Subdirectories and the Ready mode "done-file".
 	Ordered bool `setting:"ordered"`
@@ -111,7 +113,7 @@ const minRate = 1000
 func (u Uploader) Exclusions() intake.Exclusions {
 	return intake.Exclusions{
 		Match: parsePatterns(u.Match), Exclude: parsePatterns(u.Exclude), HasDoneFiles: u.Ready == string(intake.DoneFile),
-		Ignore: u.Ignore, Final: u.FinalNames,
+		Ignore: u.Ignore, Final: u.FinalNames, Tree: u.Tree,
 	}
 }
 
@@ -155,6 +157,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"copy_buffer", f.size(&u.CopyBuffer)},
 			field{"needs_record", f.boolean(&u.NeedsRecord)},
 			field{"subdirectories", f.boolean(&u.Subdirectories)},
+			field{"tree", f.boolean(&u.Tree)},
 			field{"ordered", f.boolean(&u.Ordered)},
 			field{"cron_time", f.text(&u.CronTime)},
 			field{"watch", f.boolean(&u.Watch)},
@@ -175,6 +178,9 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"send_window", f.sendWindow(&u.SendWindow)},
 			field{"compress", f.choice(&u.Compress, "auto, never or always")},
 		)
+		if u.Tree && !f.positions.given(join(path, "subdirectories")) {
+			u.Subdirectories = true
+		}
 		if u.Name == "" {
 			u.Name = u.Dir()
 		}
@@ -212,6 +218,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 	k.oneOf("ready", u.Ready, "auto", "done-file", "quiet", "rename")
 	checkOrdered(k, u)
 	checkCopy(k, u)
+	checkCopiedTree(k, u)
 	k.oneOf("compress", u.Compress, "auto", "never", "always")
 	k.inRange("max_conn", u.MaxConn, 1, 1000)
 	k.inRange("window", u.Window, 1, 1_000_000)

@@ -66,7 +66,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	}
 	record := recorder{in.cfg.History, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID)), c.Acknowledge == config.AcknowledgeProcessed}
 	cfg := inbox.Config{
-		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, BySender: c.BySender, Numbered: c.Numbered,
+		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, Tree: c.Tree, BySender: c.BySender, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
 		Published: in.publishedFunc(r, record), Recovered: record.recovered, TakenOver: record.takenOver,
 		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,

@@ -126,7 +126,7 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 	}
 	var handler http.Handler = transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
-		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: r.recordingContact(in.cfg.Authorize),
+		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Tree: c.Tree, Authorize: r.recordingContact(in.cfg.Authorize),
 		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
 		OnOtherNetwork: in.cfg.OnOtherNetwork, OpenBase: r.baseOpener(), OutboxID: r.outboxID, TakeOver: r.takeOver,
 	})

@@ -25,3 +25,15 @@ func TestUnreadInboxIsWaiting(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestTreeInboxNeedsNoReader(t *testing.T) {
+	now := time.Now()
+	overdue := inbox.Unread{Files: 1, Oldest: now.Add(-inbox.ReaderTime), KeptUp: now.Add(-inbox.ReaderTime)}
+	for _, isTree := range []bool{false, true} {
+		var r role
+		r.cfg.Tree = isTree
+		if r.lacksReader(overdue, now) == isTree {
+			t.Errorf("wrong result with tree: %t", isTree)
+		}
+	}
+}

@@ -19,6 +19,8 @@ type Account struct {
 	Reasons []httpapi.LeftOut // of the entries that are left out, the most frequent first
 	// TrafficBytes is as in [delivery.Progress].
 	TrafficBytes int64
+
+	unaccepting []string // see copydir.Status
 }
 
 // account is the only place that computes an Account. It never waits for a disk.
@@ -30,6 +32,7 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 	st := r.outbox.Stats()
 	if r.copying != nil {
 		a.addEntries(copied.Stats)
+		a.unaccepting = copied.Unaccepting
 		a.Delivered, a.DeliveredBytes = copied.Account.Delivered.Files, copied.Account.Delivered.Bytes
 		a.ToGo += copied.Account.ToGo.Files
 		a.ToGoBytes += copied.Account.ToGo.Bytes

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -110,8 +109,7 @@ func copiesSubdirectory(c config.Uploader, path string) bool {
 		return false
 	}
 	name = filepath.ToSlash(name)
-	isHidden := strings.Contains("/"+name, "/.")
-	return !isHidden && !c.Exclusions().Excludes(name, true)
+	return !c.Exclusions().Hides(name) && !c.Exclusions().Excludes(name, true)
 }
 
 // count reads the directory, and updates v.left and v.record.

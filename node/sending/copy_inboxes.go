@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/node/sending/httplink"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -39,6 +39,8 @@ type inboxWatch struct {
 	wg      sync.WaitGroup
 	log     *slog.Logger
 
+	setAcceptance func(queue string, accepts spool.Acceptance) // nil unless the directory is a tree
+
 	unanswered atomic.Int64 // the inboxes that have never responded
 
 	mu      sync.Mutex
@@ -58,14 +60,14 @@ func newInboxWatch(ctx context.Context, r *role, report func(queue string, in co
 	}
 }
 
-// follow watches the inboxes that get every file of their cluster.
+// follow watches the inboxes that get every file of their cluster. For a tree, it watches all inboxes.
 func (w *inboxWatch) follow(network string, routes delivery.Routes) {
 	wanted := map[watchedInbox]bool{}
 	for _, name := range routes.Selectable() {
 		cl := routes.Table.Clusters[name]
 		for _, c := range cl.Collectors {
 			grant, _ := routes.Table.Grant(c.Token)
-			wanted[watchedInbox{c, network, slices.Contains(grant.Options[string(name)], config.OptionReplace)}] = routing.IsAll(cl.Mode)
+			wanted[watchedInbox{c, network, slices.Contains(grant.Options[string(name)], config.OptionReplace)}] = routing.IsAll(cl.Mode) || w.setAcceptance != nil
 		}
 	}
 	w.mu.Lock()
@@ -86,7 +88,7 @@ func (w *inboxWatch) follow(network string, routes delivery.Routes) {
 }
 
 func (w *inboxWatch) queryLoop(ctx context.Context, in watchedInbox) {
-	to, queue := link.EndpointOf(in.network, in.Collector), outbox.QueueName(string(in.Cluster), string(in.ID))
+	to, queue := link.EndpointOf(in.network, in.Collector), in.queue()
 	isOnSite := in.External && in.Node != ""
 	var backoff retry.Backoff
 	var known copydir.Inbox
@@ -104,12 +106,14 @@ func (w *inboxWatch) queryLoop(ctx context.Context, in watchedInbox) {
 		switch {
 		case state.Replaces:
 			w.awaitRollback(ctx, to, known, backoff.Next(retry.AwaitMetered))
+		case w.setAcceptance != nil:
+			w.awaitReplace(ctx, to, backoff.Next(retry.AwaitMetered))
 		case isOnSite:
 			w.awaitReplace(ctx, to, backoff.Next(retry.Unsupported))
 		default:
 			w.awaitReplace(ctx, to, retry.Unsupported.Limit())
 		}
-		if next, err := w.query(ctx, to); err == nil { // otherwise the last response stands
+		if next, err := w.query(ctx, to, queue); err == nil { // otherwise the last response stands
 			state = next
 		}
 	}
@@ -117,7 +121,7 @@ func (w *inboxWatch) queryLoop(ctx context.Context, in watchedInbox) {
 
 // firstQuery retries until the inbox responds or ctx ends.
 func (w *inboxWatch) firstQuery(ctx context.Context, to link.Endpoint, queue string) transfer.InboxState {
-	state, err := w.query(ctx, to)
+	state, err := w.query(ctx, to, queue)
 	if err == nil {
 		return state
 	}
@@ -130,16 +134,20 @@ func (w *inboxWatch) firstQuery(ctx context.Context, to link.Endpoint, queue str
 			w.log.Warn("cannot ask an inbox whether it needs the current files, will retry", "queue", queue, "err", err, "remedy", "check its node and its link")
 		}
 		sidecar.Sleep(ctx, backoff.Next(retry.Rejected))
-		state, err = w.query(ctx, to)
+		state, err = w.query(ctx, to, queue)
 	}
 	return state
 }
 
-func (w *inboxWatch) query(ctx context.Context, to link.Endpoint) (transfer.InboxState, error) {
+func (w *inboxWatch) query(ctx context.Context, to link.Endpoint, queue string) (transfer.InboxState, error) {
 	select {
 	case w.slots <- struct{}{}:
 		defer func() { <-w.slots }()
-		return w.links.InboxState(ctx, to)
+		state, err := w.links.InboxState(ctx, to)
+		if err == nil && w.setAcceptance != nil {
+			w.setAcceptance(queue, state.Accepts)
+		}
+		return state, err
 	case <-ctx.Done():
 		return transfer.InboxState{}, ctx.Err()
 	}

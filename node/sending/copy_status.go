@@ -118,6 +118,10 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 				"if the cluster already has other inboxes, the files are dropped from the backlog when that queue is empty",
 				message.Queue(slices.Min(st.Unlisted)), message.Run("queue ls")), intake.Count{N: st.Backlog.Files})
 	}
+	if len(st.Unasked) > 0 && st.Unanswered > 0 && time.Since(st.Backlog.Oldest) >= uncomparedTime {
+		warn("unasked", "files wait in the copied directory, because an inbox has not yet responded whether it accepts a tree",
+			message.Format("check the node and the link of %s; the node's log has the error", message.Queue(slices.Min(st.Unasked))), intake.Count{N: st.Backlog.Files})
+	}
 	for _, d := range st.Dropped {
 		all = append(all, subject.Issue("dropped "+d.Target, droppedCondition(s.Name, d)).Affecting(d.Files, time.Time{}))
 	}

@@ -106,6 +106,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	own.MaxConn = maxConn
 	own.MaxLoaded = c.Window
 	own.MaxAge = c.MaxAge
+	own.SendsExecutableBit = c.Tree
 	own.Spool = c.Name
 	own.Logger = log
 	own.Rate = c.Rate
@@ -198,6 +199,9 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 		TakeOver: takeover{node: o.node, links: r.links, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r, c.SetInbox)
+	if r.cfg.Tree {
+		c.inboxes.setAcceptance = c.SetAcceptance
+	}
 	c.done = diskguard.Background(func() { c.Run(ctx) })
 	return c
 }

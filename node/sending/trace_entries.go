@@ -127,7 +127,7 @@ func (t entryTrace) locateCopied(ctx context.Context, entries []intake.Entry) er
 	ctx, cancel := context.WithTimeout(ctx, diskguard.ReloadWait)
 	defer cancel()
 	found, err := t.copying.Waiting(ctx, func(name string) bool {
-		isOnPath := len(entries) > 0 && isAtOrBelow(entries[0].Name, name)
+		isOnPath := len(entries) > 0 && isAtOrBelow(entries[0].Name, strings.TrimSuffix(name, "/"))
 		return isOnPath || t.search.Wanted.Matches(spool.ID{}, name)
 	}, maxLocated)
 	for _, e := range entries {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // waitHeartbeat is the longest time between two states of a wait, so that the client can notice a node that hangs.
@@ -26,7 +27,11 @@ func (o *Outboxes) serveWait(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return err
 	}
-	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}}
+	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}, rechecks: map[*role]<-chan struct{}{}}
+	wait.render = func(t message.Text) string {
+		text, _ := r.Renderer().Sentence(t.String(), message.Detail{Reason: t})
+		return text
+	}
 	defer wait.close()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	var written time.Time
@@ -84,9 +89,11 @@ func (v *view) source() string { return cmp.Or(v.cfg.Copy, v.record.Copy, v.spoo
 
 // waiter is the state of one wait. An outbox that is opened again gets a new drain.
 type waiter struct {
-	o      *Outboxes
-	spools []string
-	drains map[*role]*drain
+	o        *Outboxes
+	spools   []string
+	drains   map[*role]*drain
+	rechecks map[*role]<-chan struct{} // precede the drains
+	render   func(message.Text) string
 }
 
 func (w *waiter) close() {
@@ -130,6 +137,14 @@ func (w *waiter) describe(v view) httpapi.WaitedDirectory {
 
 // describeOpen judges a drain by a later status, which shows the dead letters among its files.
 func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
+	if w.rechecks[v.role] == nil {
+		w.rechecks[v.role] = v.role.copying.recheck()
+	}
+	select {
+	case <-w.rechecks[v.role]:
+	default:
+		return
+	}
 	if w.drains[v.role] == nil {
 		w.drains[v.role] = v.role.beginDrain()
 	}
@@ -140,7 +155,7 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
 	if !drained.isScanned || d.state() != drained { // a mount that returns restarts the drain
 		return
 	}
-	out.LeftOut = d.keepLeftOut(s.Account.Reasons)
+	out.LeftOut = d.keepLeftOut(s.Account.RenderedReasons(w.render))
 	switch {
 	case drained.lost > 0:
 		out.Outcome = httpapi.WaitFailed

@@ -28,7 +28,7 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
 	}
 	if a := s.Account; a != nil {
-		out.Account, out.LeftOut = &a.Account, a.Reasons
+		out.Account, out.LeftOut = &a.Account, a.RenderedReasons(view.Text)
 	}
 	setIssue(&out, worst)
 	out.Closed = s.Closed

@@ -4,6 +4,8 @@ import (
 	"context"
 	"maps"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const (
@@ -78,7 +80,8 @@ func (c *Copier) findMissed(ctx context.Context) error {
 		}
 	}
 	return c.ledger.eachCurrent(ctx, from, func(e entry, r record) error {
-		if !hasVanished(&r) || c.cfg.excludes(e.Name) || !c.awaitsFirstCopy(e, r) {
+		isWantedFile := !c.cfg.excludes(e.Name) && !spool.IsDirectory(e.Name) // a directory is no longer listed once it has files
+		if !hasVanished(&r) || !isWantedFile || !c.awaitsFirstCopy(e, r) {
 			return nil
 		}
 		st, err := c.dir.Tree.Stat(e.Name)

@@ -23,11 +23,12 @@ func (a *Amount) add(size int64, sign int) {
 // Account counts each recorded file of the directory once. It omits the files that [Status.Stats] counts, because they
 // have changed or cannot be read. A deleted file counts for as long as the outbox holds its copy.
 type Account struct {
-	Delivered Amount // every target that was due to get the present version has confirmed it
-	ToGo      Amount
-	Failed    Amount // a copy is a dead letter
-	Skipped   Amount // at set-up
-	Discarded Amount // a copy has left the outbox without a receipt
+	Delivered  Amount // every target that was due to get the present version has confirmed it
+	ToGo       Amount
+	Failed     Amount // a copy is a dead letter
+	Skipped    Amount // at set-up
+	Unaccepted Amount // by a target that does not accept a tree
+	Discarded  Amount // a copy has left the outbox without a receipt
 }
 
 // columnOf returns where a record counts while the outbox has no copy of it, or nil.
@@ -39,6 +40,8 @@ func (a *Account) columnOf(r *record) *Amount {
 		return &a.ToGo
 	case r.is(isDiscarded):
 		return &a.Discarded
+	case !r.Unaccepted.isEmpty():
+		return &a.Unaccepted
 	case r.IsSkipped:
 		return &a.Skipped
 	}

@@ -109,7 +109,7 @@ func (b *batch) fill(ctx context.Context, due []*feed) (reached int, err error) 
 func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 	r := *cmp.Or(b.ledger.recordOf(e), &record{})
 	pools := b.lazyPools(e, r)
-	var targets []string
+	var passed, targets []string // only the targets get a copy
 	var needsDigest, isFirstCopy, isSettled bool
 	for _, f := range feeds {
 		if b.waiting[f] {
@@ -118,6 +118,9 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 		if r.Version == 0 || !f.wants(e, pools) {
 			f.Cursor = e.Seq + 1
 			continue
+		}
+		if len(targets) == 0 {
+			e.sendsBit = b.sendsBit(f.Target, r)
 		}
 		v, canTake := b.verdictOn(f, e, r)
 		needsCopy := !v.isSame && v.err == nil
@@ -139,10 +142,14 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 			isSettled = true
 			continue
 		}
-		targets = append(targets, f.Target)
-		isFirstCopy = isFirstCopy || f.Lane != laneRefill
+		passed = append(passed, f.Target)
+		if b.acceptsName(f.Target, e.Name) {
+			targets = append(targets, f.Target)
+			isFirstCopy = isFirstCopy || f.Lane != laneRefill
+		}
 	}
-	if isTaken := len(targets) > 0 || isSettled; isTaken && !b.isDue(e, pools) {
+	b.recordUnaccepted(e.Name, &r, passed)
+	if isTaken := len(passed) > 0 || isSettled; isTaken && !b.isDue(e, pools) {
 		b.backlog.remove(r.Size, time.UnixMilli(e.At))
 		b.taken = append(b.taken, e)
 	}
@@ -163,8 +170,10 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 // prepare reports whether a feed can take an entry that it wants. Otherwise the feed waits for space or for a read.
 func (b *batch) prepare(ctx context.Context, f *feed, e entry, r record) bool {
 	switch {
-	case f.Lane == laneSkipped && r.IsRead:
+	case f.Lane == laneSkipped && r.IsRead, !b.acceptsName(f.Target, e.Name):
 		return true
+	case e.sendsBit != b.sendsBit(f.Target, r): // the next batch makes a copy with the other mode
+		return false
 	case f.Lane != laneSkipped && !b.hasReserved(f, e) && !b.accepts(f, b.free, r.Size):
 		f.isFull, f.nextSize = true, r.Size
 		return false
@@ -214,7 +223,7 @@ func (b *batch) owe(e entry, r record, targets []string, isFirstCopy bool, err e
 	if errors.Is(err, remote.ErrGone) {
 		r.AbsentAt = cmp.Or(r.AbsentAt, uint32(time.Now().Unix()))
 		b.markGone(b.ledger.recordOf(e))
-		if isFirstCopy && !r.IsMissed {
+		if isFirstCopy && !r.IsMissed && !r.isDirectory() {
 			b.markMissed(e.Name, &r)
 		}
 	}

@@ -189,7 +189,8 @@ func (c *Copier) followVersion(old *record, next uint64) {
 // markGone records that a file is no longer in the directory.
 func (c *Copier) markGone(r *record) {
 	for _, p := range c.checkpoints {
-		if p.state.IsScanned && p.state.Barrier == nil && p.awaits(r) {
+		isFollowing := p.state.IsScanned && p.state.Barrier == nil
+		if isFollowing && p.awaits(r) && !r.isDirectory() {
 			p.setState(CheckpointState{IsScanned: true, Lost: p.state.Lost + 1})
 		}
 	}

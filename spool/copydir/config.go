@@ -48,5 +48,6 @@ var errExcluded = errors.New("is excluded by the settings, or not mounted")
 // excludes reports whether the finder skips a file, which may have been recorded under earlier settings.
 func (c *Config) excludes(name string) bool {
 	isTooDeep := !c.Intake.Subdirectories && strings.Contains(name, "/")
-	return isTooDeep || c.Intake.Excludes(name, false)
+	needsTree := !c.Intake.Tree && spool.AcceptanceFor(name) == spool.AcceptsTree
+	return isTooDeep || needsTree || c.Intake.Excludes(name, false)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"maps"
 	"sync"
 	"time"
@@ -31,26 +32,28 @@ type Copier struct {
 	view  view
 
 	// Run owns the remaining fields.
-	store       *store            // nil until it is locked
-	ledger      *ledger           // nil until recovery, and after an error
-	dir         *directory        // nil while the copied directory cannot be used
-	routes      *Routes           // as applied to the feeds
-	usage       map[string]*usage // by target
-	backlog     backlog
-	checkpoints []*Checkpoint
-	reads       map[lane]*largeRead
-	inquiries   map[*feed]*inquiry
-	changing    map[sum]changes
-	markers     markerState
-	release     releaseState
-	missed      intake.Count
-	torn        map[string]time.Time // since when each file has changed during every read
+	store        *store            // nil until it is locked
+	ledger       *ledger           // nil until recovery, and after an error
+	dir          *directory        // nil while the copied directory cannot be used
+	routes       *Routes           // as applied to the feeds
+	usage        map[string]*usage // by target
+	backlog      backlog
+	checkpoints  []*Checkpoint
+	reads        map[lane]*largeRead
+	inquiries    map[*feed]*inquiry
+	changing     map[sum]changes
+	markers      markerState
+	release      releaseState
+	missed       intake.Count
+	torn         map[string]time.Time // since when each file has changed during every read
+	checkedModes map[fs.FileMode]bool // see checkStagedMode
 }
 
 // requests holds the input of the next step.
 type requests struct {
 	routes          *Routes
-	inboxes         map[string]Inbox // see SetInbox
+	inboxes         map[string]Inbox            // see SetInbox
+	accepts         map[string]spool.Acceptance // see SetAcceptance
 	scan, forceScan bool
 	checkpoints     []*Checkpoint // the open ones; replaced at each change
 }
@@ -59,8 +62,9 @@ type requests struct {
 func New(cfg Config, routes Routes) *Copier {
 	cfg.Intake = cfg.Intake.Defaults()
 	return &Copier{
-		cfg: cfg, wake: make(chan struct{}, 1), calls: make(chan func()), stopped: make(chan struct{}),
-		asked: requests{routes: &routes, inboxes: map[string]Inbox{}}, torn: map[string]time.Time{},
+		checkedModes: map[fs.FileMode]bool{},
+		cfg:          cfg, wake: make(chan struct{}, 1), calls: make(chan func()), stopped: make(chan struct{}),
+		asked: requests{routes: &routes, inboxes: map[string]Inbox{}, accepts: map[string]spool.Acceptance{}}, torn: map[string]time.Time{},
 		inquiries: map[*feed]*inquiry{}, hashing: make(chan struct{}, maxHashing),
 		reads: map[lane]*largeRead{}, changing: map[sum]changes{}, markers: markerState{needsPass: map[string]int{}},
 	}
@@ -97,6 +101,7 @@ func (c *Copier) takeRequests() requests {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	taken := c.asked
+	taken.accepts = maps.Clone(taken.accepts)
 	taken.inboxes = maps.Clone(taken.inboxes)
 	c.view.IsUpToDate = c.view.IsUpToDate && !taken.forceScan
 	c.asked.scan, c.asked.forceScan = false, false

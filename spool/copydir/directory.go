@@ -46,6 +46,7 @@ type passResult struct {
 	newest             time.Time // the latest change of a file
 	hasUnreadDir       bool      // a subdirectory was unreadable, or subdirectories are off
 	skipped, discarded string    // examples for the account
+	unaccepted         string    // likewise
 }
 
 // openDirectory opens the directory at the configured path. It starts a new finder if that is another directory than before,
@@ -83,10 +84,11 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) er
 	}
 	cfg := c.cfg.Intake
 	d := &directory{handle: &handle{Dir: opened, path: c.cfg.Dir}, identity: identity, mounts: mounts, records: &c.ledger.records, isScheduled: cfg.Scheduled}
-	d.Source = Source{Tree: disk.NewTree(d.handle), ChecksWriters: cfg.Ready.ChecksWriters()}
+	d.Source = Source{Tree: disk.NewTree(d.handle), ChecksWriters: cfg.Ready.ChecksWriters(), IsTree: cfg.Tree}
 	d.compared = map[string]*intake.File{}
 	d.unfinished = map[string]bool{}
 	cfg.Kept, cfg.Moved = d, c.Scan
+	cfg.Route = func(f intake.File) intake.File { return c.routes.Route(f) }
 	cfg.Bounds.Count, cfg.Bounds.Dirs = 0, math.MaxInt // the entries ahead of a pass are no backlog, and nextScan limits its cost
 	d.finder = intake.New(cfg, d.handle, c.cfg.Logger)
 	d.finder.Watch()
@@ -143,10 +145,15 @@ func (d *directory) Has(name string, st disk.Stat) bool {
 	if d.compared[name] != nil {
 		return false
 	}
+	if r.IsExecutable != d.isExecutable(st) && !r.IsSkipped { // the setting tree may have changed
+		return false
+	}
 	d.records.mark(r, isCurrent, isWithFinder)
 	switch {
 	case r.is(isDiscarded):
 		d.pass.discarded = min(name, cmp.Or(d.pass.discarded, name))
+	case !r.Unaccepted.isEmpty():
+		d.pass.unaccepted = min(name, cmp.Or(d.pass.unaccepted, name))
 	case r.IsSkipped:
 		d.pass.skipped = min(name, cmp.Or(d.pass.skipped, name))
 	}

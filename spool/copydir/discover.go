@@ -105,6 +105,7 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 			e.Lane = e.Lane.forExisting()
 		}
 		r := record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: c.ledger.addEntry(e), flags: found | isDue}
+		r.IsExecutable = c.dir.isExecutable(f.Stat)
 		c.recordChange(old)
 		c.followVersion(&old, r.Version)
 		c.ledger.setRecord(r)
@@ -117,8 +118,9 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 	next.Stamp = stampOf(f.Stat)
 	next.owed = targetSet{}
 	next.AbsentAt, next.IsMissed = 0, false
+	due := old.owed.with(c.followMode(f, &next))
 	if next != old {
-		c.repeat(f.Name, old, old.owed.list())
+		c.repeat(f.Name, old, due.list())
 		c.ledger.setRecord(next)
 	}
 	c.ledger.records.markKey(key, found, isWithFinder)

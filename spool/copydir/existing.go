@@ -29,6 +29,8 @@ type Existing struct {
 	Filter *regexp.Regexp
 	// Before, unless zero, selects only the files with an earlier modification time.
 	Before time.Time
+
+	isHiddenOptional bool // an unreadable hidden directory is no error
 }
 
 // Survey returns the number and the total size of the files that would be sent.
@@ -65,6 +67,8 @@ func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 	}
 	needsAll := in.Subdirectories
 	in.Subdirectories = true
+	in.isHiddenOptional = !in.Tree
+	in.Tree = true
 	err := in.each(ctx, func(v remote.Version) error {
 		etag, err := strconv.ParseUint(v.ETag, 16, 64)
 		t.Entries = append(t.Entries, entry{Seq: t.Head, Name: v.Name, At: time.Now().UnixMilli(), Lane: laneSkipped})
@@ -95,12 +99,12 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 	defer func() { _ = dir.Close() }() // it was only read
 	enter := func(name string) bool { return in.Subdirectories && !in.Excludes(name, true) }
 	var unreadable string
-	err = Source{Tree: disk.NewTree(dir)}.List(ctx, enter, func(page []remote.Entry) error {
+	err = Source{Tree: disk.NewTree(dir), IsTree: in.Tree}.List(ctx, enter, func(page []remote.Entry) error {
 		for _, e := range page {
-			if e.Kind == remote.Unlisted {
+			if isOptional := in.isHiddenOptional && spool.IsHidden(e.Name); e.Kind == remote.Unlisted && !isOptional {
 				unreadable = e.Name
 			}
-			isSendable := e.Kind == remote.Regular && spool.CheckPath(e.Name) == nil
+			isSendable := e.Kind == remote.Regular && spool.CheckTreePath(e.Name) == nil
 			isTooNew := !in.Before.IsZero() && !e.ModTime.Before(in.Before.Truncate(time.Second))
 			why := in.ReasonFor(e.Name, false)
 			isLeftOut := in.isUnfinished(e.Name) || why == intake.Ignored || why == intake.SystemEntry
@@ -112,6 +116,9 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 		}
 		return nil
 	})
+	if errors.Is(err, remote.ErrPartial) && unreadable == "" {
+		return nil
+	}
 	if errors.Is(err, remote.ErrPartial) {
 		return fmt.Errorf("%q %w", unreadable, ErrUnreadableDir)
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // lane separates the entries of a target that must not wait behind each other.
@@ -48,7 +50,9 @@ type feed struct {
 	Inbox         string `json:"inbox,omitempty"`          // in laneNormal, the last id from SetInbox
 	Rollbacks     int64  `json:"rollbacks,omitempty"`      // of that inbox
 	KeepsVersions bool   `json:"keeps_versions,omitempty"` // that inbox has stopped replacing files
-	IsEnded       bool   `json:"ended,omitempty"`
+	// Accepts is the last value from SetAcceptance. Only laneNormal of a tree has it.
+	Accepts spool.Acceptance `json:"accepts,omitempty"`
+	IsEnded bool             `json:"ended,omitempty"`
 	// IsFresh reports that the target had no files to take over; see probedFeed.
 	IsFresh bool `json:"fresh,omitempty"`
 
@@ -111,6 +115,9 @@ func (c *Copier) updateFeeds(ctx context.Context, asked requests) error {
 		if replaces && in != (Inbox{f.Inbox, f.Rollbacks}) {
 			c.refill(f, in)
 		}
+	}
+	if err := c.updateAcceptance(ctx, asked.accepts); err != nil {
+		return err
 	}
 	if err := c.updateUsage(asked.scan); err != nil {
 		return err
@@ -247,6 +254,9 @@ func (c *Copier) retire(ctx context.Context, f *feed) error {
 	if err != nil {
 		return err
 	}
+	if err := c.bequeathUnaccepted(ctx, f, heirs, joined); err != nil {
+		return err
+	}
 	if dropped.Files > 0 {
 		c.ledger.storeDropped(dropped)
 		c.ledger.pending.Dropped = append(c.ledger.pending.Dropped, dropped)
@@ -261,6 +271,9 @@ func (c *Copier) retire(ctx context.Context, f *feed) error {
 // dueFeeds returns the feeds that can advance, sorted by cursor.
 func (c *Copier) dueFeeds() (due []*feed) {
 	for _, f := range c.ledger.feeds {
+		if c.acceptanceOf(f.Target) == spool.AcceptsUnknown {
+			continue
+		}
 		isHeld := f.isFull || f.isUnlisted || c.dir.isEmpty
 		isWaiting := f.awaitsRead || f.awaitsInbox
 		if f.Cursor < c.ledger.head && !isHeld && !isWaiting {

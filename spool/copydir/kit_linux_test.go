@@ -157,7 +157,7 @@ func (r *rig) write(files ...string) {
 	}
 }
 
-// take delivers the files that are queued now.
+// take delivers the files that are queued now. A star follows the name of an executable file.
 func (r *rig) take(target string) (files []string) {
 	q, err := r.box.Queue(target)
 	r.must(err)
@@ -168,7 +168,11 @@ func (r *rig) take(target string) (files []string) {
 		r.must(err)
 		content, err := io.ReadAll(io.NewSectionReader(f, 0, it.Size))
 		r.must(errors.Join(err, f.Close()))
-		files = append(files, it.Name+"="+string(content))
+		name := it.Name
+		if it.IsExecutable() {
+			name += "*"
+		}
+		files = append(files, name+"="+string(content))
 	}
 	errs, err := q.Finish(r.t.Context(), items)
 	r.must(errors.Join(append(errs, err)...))

@@ -67,7 +67,7 @@ func (b *batch) requestRead(ctx context.Context, f *feed, e entry, r record) (is
 		})
 		b.reads[f.Lane] = l
 	}
-	isThisEntry := l.entry.Seq == e.Seq
+	isThisEntry := l.entry.Seq == e.Seq && l.entry.sendsBit == e.sendsBit
 	if isThisEntry && !slices.Contains(l.feeds, f) {
 		l.feeds = append(l.feeds, f)
 	}
@@ -85,7 +85,8 @@ func (c *Copier) hasReserved(f *feed, e entry) bool {
 // finishedRead returns the complete read of an entry, with or without a copy. It returns nil for a small file.
 func (c *Copier) finishedRead(e entry, hasCopy bool) *largeRead {
 	for _, l := range c.reads {
-		if l.isDone && l.entry.Seq == e.Seq && hasCopy == (l.copyName != "") {
+		isSuitable := hasCopy == (l.copyName != "") && (!hasCopy || l.entry.sendsBit == e.sendsBit)
+		if l.isDone && l.entry.Seq == e.Seq && isSuitable {
 			return l
 		}
 	}
@@ -152,8 +153,12 @@ func (c *Copier) needs(l *largeRead) bool {
 	if l.file != nil {
 		return c.dir.compared[l.file.Name] == l.file
 	}
-	isWaiting := func(f *feed) bool { return c.ledger.feeds[f.feedID] == f && f.Cursor <= l.entry.Seq && !f.isUnlisted }
-	return c.ledger.recordOf(l.entry) != nil && !c.dir.isEmpty && slices.ContainsFunc(l.feeds, isWaiting)
+	r := c.ledger.recordOf(l.entry)
+	isWaiting := func(f *feed) bool {
+		isActive := c.ledger.feeds[f.feedID] == f && !f.isUnlisted
+		return isActive && f.Cursor <= l.entry.Seq && c.sendsBit(f.Target, *r) == l.entry.sendsBit
+	}
+	return r != nil && !c.dir.isEmpty && slices.ContainsFunc(l.feeds, isWaiting)
 }
 
 func (c *Copier) endRead(lane lane) {

@@ -39,6 +39,8 @@ type entry struct {
 	// To has the pools of the file's clusters. In laneRepeat, it has the targets themselves.
 	To      []string `json:"to,omitempty"`
 	Repeats uint64   `json:"repeats,omitempty"` // in laneRepeat, the version
+
+	sendsBit bool // the copy that a batch makes is executable
 }
 
 // transaction is one line of the log, so it applies completely or not at all.

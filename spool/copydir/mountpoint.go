@@ -88,8 +88,7 @@ func (c *Copier) checkSubmounts(top disk.Dir) (s submounts, _ error) {
 	}
 	mounted := c.cfg.MountsBelow(c.cfg.Dir)
 	expected := slices.DeleteFunc(slices.Concat(stored, mounted), func(point string) bool {
-		isHidden := strings.Contains("/"+point, "/.")
-		return isHidden || c.cfg.Intake.Excludes(point, true)
+		return c.cfg.Intake.Hides(point) || c.cfg.Intake.Excludes(point, true)
 	})
 	slices.Sort(expected)
 	expected = slices.Compact(expected)

@@ -81,16 +81,19 @@ func (s *targetSet) UnmarshalText(text []byte) error {
 type record struct {
 	Key sum `json:"key"` // of the name
 	// Digest is the sum of the content if IsRead. Until then, a skipped version has the result of provisionalDigest.
-	Digest    sum       `json:"digest,omitzero"`
-	Stamp     stamp     `json:"stamp,omitempty"`
-	Size      int64     `json:"size,omitempty"`
-	Version   uint64    `json:"version,omitempty"` // the seq of the version's first entry; 0 removes the record
-	owed      targetSet // the targets whose feeds have passed the version without sending it
-	AbsentAt  uint32    `json:"absent_at,omitempty"` // the Unix time since which the name is missing, or 0
-	IsRead    bool      `json:"read,omitempty"`
-	IsSkipped bool      `json:"skipped,omitempty"`
-	IsMissed  bool      `json:"missed,omitempty"` // the file was deleted before an inbox got its copy
-	flags     recordFlags
+	Digest  sum       `json:"digest,omitzero"`
+	Stamp   stamp     `json:"stamp,omitempty"`
+	Size    int64     `json:"size,omitempty"`
+	Version uint64    `json:"version,omitempty"` // the seq of the version's first entry; 0 removes the record
+	owed    targetSet // the targets whose feeds have passed the version without sending it
+	// Unaccepted has the targets that lack the version or its executable bit, because they do not accept a tree.
+	Unaccepted   targetSet `json:"unaccepted,omitzero"`
+	AbsentAt     uint32    `json:"absent_at,omitempty"` // the Unix time since which the name is missing, or 0
+	IsRead       bool      `json:"read,omitempty"`
+	IsSkipped    bool      `json:"skipped,omitempty"`
+	IsMissed     bool      `json:"missed,omitempty"`     // the file was deleted before an inbox got its copy
+	IsExecutable bool      `json:"executable,omitempty"` // only in a tree
+	flags        recordFlags
 }
 
 // recordFlags is the state of a version. Only isDiscarded is stored.
@@ -108,6 +111,9 @@ const (
 // is reports whether one of the flags is set.
 func (r record) is(flags recordFlags) bool { return r.flags&flags != 0 }
 
+// isDirectory reports whether the record belongs to a directory of a tree, which has neither a size nor times.
+func (r record) isDirectory() bool { return r.Stamp == stampOf(disk.Stat{}) }
+
 // isUnqueued reports whether some target has yet to get a copy of the version.
 func (r record) isUnqueued() bool { return r.is(isDue) || !r.owed.isEmpty() }
 
@@ -121,12 +127,13 @@ func provisionalDigest(v remote.Version) sum { return sumOf(fmt.Sprint(v.Size, v
 //
 // One goroutine changes the set, and reads it without the mutex.
 type recordSet struct {
-	mu      sync.Mutex
-	totals  Account
-	due     int // the records with isDue
-	buckets [1 << 12][]record
-	count   int
-	unsent  int // the records for which isUnsent holds
+	mu         sync.Mutex
+	totals     Account
+	due        int // the records with isDue
+	buckets    [1 << 12][]record
+	count      int
+	unsent     int               // the records for which isUnsent holds
+	unaccepted map[targetSet]int // counts the records by Unaccepted
 }
 
 func (s *recordSet) locate(key sum) (bucket *[]record, index int, found bool) {
@@ -186,6 +193,12 @@ func (s *recordSet) markKey(key sum, set, clear recordFlags) { s.mark(s.get(key)
 
 func (s *recordSet) countLocked(r *record, sign int) {
 	s.totals.add(r, sign)
+	if !r.Unaccepted.isEmpty() {
+		if s.unaccepted == nil {
+			s.unaccepted = map[targetSet]int{}
+		}
+		s.unaccepted[r.Unaccepted] += sign
+	}
 	if r.isUnsent() {
 		s.unsent += sign
 	}

@@ -24,12 +24,14 @@ const (
 
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
-// Source reads a directory tree. It implements [remote.Reader], and leaves out hidden names. The ETag of a version
+// Source reads a directory tree. It implements [remote.Reader], and usually leaves out hidden names. The ETag of a version
 // covers its size and its exact times.
 type Source struct {
 	Tree *disk.Tree
 	// ChecksWriters makes Read treat a file that is open for writing as changed.
 	ChecksWriters bool
+	// IsTree includes hidden names, and the directories that have no file or subdirectory.
+	IsTree bool
 
 	finder *intake.Finder // knows which shares grant leases; may be nil
 }
@@ -41,11 +43,16 @@ func (s Source) List(ctx context.Context, enter func(dir string) bool, page func
 		return err
 	}
 	walk.Skip = func(dir string) bool { return enter == nil || !enter(dir) }
+	if s.IsTree {
+		walk.Fills = func(e disk.Entry) bool { return e.Type.IsDir() || e.Type.IsRegular() }
+	}
 	var entries []remote.Entry
 	var partial error
 	err = disk.EachOf(walk, func(e disk.Entry) error {
 		listed := remote.Entry{Version: remote.Version{Name: e.Name}}
 		switch st, err := s.Tree.Stat(e.Name); {
+		case spool.IsDirectory(e.Name):
+			listed.Version = versionOf(e.Name, disk.Stat{})
 		case errors.Is(err, fs.ErrNotExist):
 			return nil
 		case e.Type.IsDir():
@@ -71,6 +78,9 @@ func (s Source) List(ctx context.Context, enter func(dir string) bool, page func
 
 // Read implements remote.Reader. It compares only the ETag of v.
 func (s Source) Read(ctx context.Context, v remote.Version, have *io.SectionReader, w io.Writer) error {
+	if s.IsTree && spool.IsDirectory(v.Name) {
+		return s.checkDirectory(v.Name)
+	}
 	if err := s.read(ctx, v, have, w); err != nil {
 		return err
 	}

@@ -109,11 +109,15 @@ func (c *Copier) writeCopy(ctx context.Context, e entry, r record, to copyTarget
 		return read, errNoSpace
 	}
 	w := &stagedWriter{pause: to.pause, prefixSize: c.changing[r.Key].previousSize}
-	w.file, err = to.dir.Create(to.name, 0o640)
+	w.modified = time.UnixMilli(e.At) // for a directory
+	w.file, err = to.dir.Create(to.name, e.stagedMode())
 	if err != nil {
 		return read, err
 	}
 	defer func() { err = cmp.Or(w.file.Close(), err) }()
+	if err := c.checkStagedMode(w.file, e); err != nil {
+		return read, err
+	}
 	read, err = c.read(ctx, r.versionOf(e), w)
 	if err != nil {
 		return read, err

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -26,6 +27,8 @@ type Status struct {
 	Unsent int
 	// Full has the targets whose buffer is full, and Unlisted the targets with a backlog that the routes lack.
 	Full, Unlisted []string
+	// Unaccepting has the targets that cause the reason Unaccepted. Unasked has the targets whose files wait for SetAcceptance.
+	Unaccepting, Unasked []string
 	// Uncompared has the targets that cannot be asked which files they had before. The files wait in the backlog.
 	Uncompared map[string]Failure
 	// Restless counts the files that have been open or changing for RestlessTime.
@@ -63,6 +66,9 @@ func (c *Copier) publish(err error) {
 		v.Uncompared = c.failedInquiries()
 		hasTable := c.routes != nil && len(c.routes.Targets) > 0
 		for _, f := range c.ledger.feeds {
+			if !f.isUnlisted && f.Cursor < c.ledger.head && c.acceptanceOf(f.Target) == spool.AcceptsUnknown {
+				v.Unasked = append(v.Unasked, f.Target)
+			}
 			if hasTable && f.isUnlisted && f.Cursor < c.ledger.head && v.Backlog.Files > 0 {
 				v.Unlisted = append(v.Unlisted, f.Target)
 			}
@@ -115,7 +121,9 @@ func (c *Copier) Status() Status {
 	v.Backlog = c.currentView().Backlog // read in the order in which files move, to miss none
 	maps.Copy(v.Waiting, v.withheld)
 	v.Account = v.records.account(c.cfg.Copies)
+	v.Unaccepting = v.records.unacceptingTargets()
 	for why, count := range map[intake.Reason]intake.Count{
+		Unaccepted:      {N: v.Account.Unaccepted.Files, Sample: v.last.unaccepted},
 		reasonSkipped:   {N: v.Account.Skipped.Files, Sample: v.last.skipped},
 		reasonDiscarded: {N: v.Account.Discarded.Files, Sample: v.last.discarded},
 	} {
@@ -164,6 +172,8 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 				found[e.Name] = reasonBacklog
 			case r.is(isDiscarded):
 				found[e.Name] = reasonDiscarded
+			case !r.Unaccepted.isEmpty():
+				found[e.Name] = Unaccepted
 			case r.IsSkipped:
 				found[e.Name] = reasonSkipped
 			}

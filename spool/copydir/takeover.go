@@ -38,6 +38,9 @@ type setUp struct {
 
 // scope names the settings that make a pass cover more of the tree.
 func (c *Config) scope() string {
+	if c.Intake.Tree {
+		return "tree"
+	}
 	if c.Intake.Subdirectories {
 		return "subdirectories"
 	}
@@ -65,7 +68,7 @@ func latest(a, b time.Time) time.Time {
 func (c *Copier) existedAtSetUp(f *intake.File, old record) bool {
 	at := c.ledger.setUp.At
 	switch {
-	case old.IsRead, old.IsSkipped:
+	case old.IsRead, old.IsSkipped, spool.IsDirectory(f.Name):
 		return false
 	case c.ledger.setUp.Scope != c.cfg.scope(), !f.Stat.Changed().After(at):
 		return true
@@ -177,7 +180,7 @@ func (c *Copier) addCandidates(q *inquiry, f *feed) error {
 		}
 		q.end = e.Seq + 1
 		r := c.ledger.recordOf(e)
-		if r == nil || !f.wants(e, c.lazyPools(e, *r)) {
+		if r == nil || !f.wants(e, c.lazyPools(e, *r)) || !c.acceptsName(f.Target, e.Name) {
 			continue
 		}
 		hasCopies := c.cfg.Copies.isQueued(r.Key) || c.ledger.withheld[e.Name] != nil

@@ -117,7 +117,7 @@ func (l layout) writeMarkers() error {
 	return errors.Join(
 		setMarker(l.dirs.relay, spool.NumberedMarker, l.cfg.Numbered),
 		setMarker(l.dirs.relay, spool.BySenderMarker, l.cfg.BySender),
-		setMarker(l.dirs.relay, TreeMarker, l.cfg.Tree),
+		setMarker(l.dirs.relay, spool.TreeMarker, l.cfg.Tree),
 		setMarker(l.dirs.relay, trackingMarker, l.cfg.AcknowledgeProcessed),
 	)
 }

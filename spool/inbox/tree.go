@@ -10,9 +10,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// TreeMarker exists in .relay if the inbox has [Config.Tree].
-const TreeMarker = "tree"
-
 // checkPath applies the inbox's rule for paths.
 func (l layout) checkPath(path string) error {
 	if l.cfg.Tree {

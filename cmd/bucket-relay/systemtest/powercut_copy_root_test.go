@@ -47,6 +47,47 @@ func TestPowerCutWhileCopying(t *testing.T) {
 	}
 }
 
+// The second power cut shows that the receipts were true.
+func TestPowerCutWhileCopyingATree(t *testing.T) {
+	tier.Gate(t)
+	needRoot(t)
+	t.Parallel()
+	for _, point := range []string{"P3.recorded", "P4.queued", "S5.prepared", "S6.published", "S8.answered"} {
+		t.Run(point, func(t *testing.T) {
+			busySlots.parallel(t)
+			r := newPowerCutRun(t, "up", "down", "tree: true")
+			r.owner = r.up
+			if strings.HasPrefix(point, "S") {
+				r.owner = r.down
+			}
+			d, copied := r.disk(r.owner.name), r.mkdir("copied")
+			r.out.options = append(r.out.options, fmt.Sprintf("copy: %q", copied))
+			r.in.options = append(r.in.options, "tree: true")
+			r.owner.bin = crashBinary(t)
+			r.crashEnv = "BUCKET_RELAY_CRASH=" + point + ":2"
+			r.begin()
+			for wave := 0; wave < maxWaves && r.owner.running(); wave++ {
+				mustRunScript(t, copied, fmt.Sprintf("for d in $(seq -f .%d-%%g 10); do mkdir -p $d/empty; echo $d > $d/run; chmod +x $d/run; done", wave))
+				nodetest.Within(t, waitLimit, "the end of the wave", func() (bool, string) {
+					return !r.owner.running() || len(inboxNames(t, r.in)) > 10*wave, r.up.tail()
+				})
+			}
+			if !strings.Contains(r.owner.output(), "crash point "+point+" reached") {
+				t.Fatalf("the node did not reach %s\n%s", point, r.owner.tail())
+			}
+			d.cut()
+			d.repower()
+			r.owner.restart()
+			r.owner.awaitReady()
+			r.up.command("wait", "--strict")
+			r.owner.kill()
+			d.cut()
+			d.repower()
+			checkSameTree(t, copied, r.in.dir)
+		})
+	}
+}
+
 func TestCopyUsesReflinks(t *testing.T) {
 	needRoot(t)
 	t.Parallel()

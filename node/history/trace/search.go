@@ -204,7 +204,7 @@ func SortSteps(steps []httpapi.Step) {
 
 // FileExists reports whether name is a valid name and a regular file in dir. It follows no symbolic link below dir.
 func FileExists(dir, name string) bool {
-	if spool.CheckPath(name) != nil {
+	if spool.CheckTreePath(name) != nil {
 		return false
 	}
 	top, err := disk.Open(dir)

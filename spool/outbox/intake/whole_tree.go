@@ -85,9 +85,11 @@ func (f *Finder) checkDirectory(r *findState, name string) {
 
 // observeNewDir checks a new directory after a pause, in which most directories get their first file.
 func (f *Finder) observeNewDir(r *findState, name string) {
-	if f.cfg.Tree && f.isUnfilled(name) {
-		f.observe(r, &File{Name: name, since: time.Now()}, disk.Stat{}, Settling, f.cfg.Grace)
+	if !f.cfg.Tree || !f.isUnfilled(name) {
+		f.checkpoints.markDone(name) // a pass may have left it to this event
+		return
 	}
+	f.observe(r, &File{Name: name, since: time.Now()}, disk.Stat{}, Settling, f.cfg.Grace)
 }
 
 // isUnfilled reports false for an unreadable directory, which the pass reports.

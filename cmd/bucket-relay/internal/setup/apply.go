@@ -130,7 +130,7 @@ func (p Plan) change() (c *Change, err error) {
 		c.shared = append(c.shared, sharing{dir: s.Path, files: true, subdirectories: p.Local.Send.Subdirectories(s, p.Subdirectories)})
 	}
 	for _, s := range p.CollectDirs {
-		c.shared = append(c.shared, sharing{dir: s.Path, isInbox: true, subdirectories: p.Local.Collect.Subdirectories(s, p.Subdirectories)})
+		c.shared = append(c.shared, sharing{dir: s.Path, isInbox: true, isTree: p.Local.Collect.HasTree(s), subdirectories: p.Local.Collect.Subdirectories(s, p.Subdirectories)})
 	}
 	if p.Archive != "" {
 		c.dirs = append(c.dirs, namedArchive(p.Archive))

@@ -62,10 +62,13 @@ type Opened struct {
 	HadSubdirectories bool   `json:"-"`
 	Archive           string `json:"archive,omitempty"`
 	IsCopied          bool   `json:"copy,omitempty"` // Path is a copied directory
+	GainsTree         bool   `json:"-"`
 }
 
 // GainsFiles reports whether the node finds files in the directory that it did not look for before.
-func (o Opened) GainsFiles() bool { return o.IsNew || (o.Subdirectories && !o.HadSubdirectories) }
+func (o Opened) GainsFiles() bool {
+	return o.IsNew || o.GainsTree || (o.Subdirectories && !o.HadSubdirectories)
+}
 
 func (n Installed) newChange() (*Change, error) {
 	draft, err := edit.Parse(n.text)

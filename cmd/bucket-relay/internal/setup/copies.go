@@ -63,6 +63,7 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 	}
 	o := Opened{Spool: Spool{s.Cluster, old.Copy}, IsNew: index < 0, IsCopied: true, HadSubdirectories: old.Subdirectories}
 	o.Subdirectories = *cmp.Or(a.Subdirectories, &old.Subdirectories)
+	o.GainsTree = !old.Tree && a.options[config.OptionTree] == "true"
 	c.Outboxes = append(c.Outboxes, o)
 	if o.IsNew {
 		entry := withOptions(copyEntry(s, o.Subdirectories), config.OutboxSchema(), a.options)

@@ -157,7 +157,7 @@ func (c *Change) changeOutbox(s Spool, old config.Uploader, a Addition) error {
 	}
 	u := old
 	u.Subdirectories, u.Archive = *cmp.Or(a.Subdirectories, &old.Subdirectories), *cmp.Or(a.Archive, &old.Archive)
-	c.Outboxes = append(c.Outboxes, Opened{Spool{s.Cluster, u.Spool}, old.Name == "", u.Subdirectories, old.Subdirectories, u.Archive, false})
+	c.Outboxes = append(c.Outboxes, Opened{Spool{s.Cluster, u.Spool}, old.Name == "", u.Subdirectories, old.Subdirectories, u.Archive, false, false})
 	c.use(sharing{dir: cmp.Or(s.Path, u.Spool), files: true, subdirectories: u.Subdirectories}, s.Path != "")
 	var changes []edit.Setting
 	if u.Subdirectories != old.Subdirectories {
@@ -261,9 +261,10 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 		choose(name, on, o.Off, had, slices.Contains(a.On[s.Cluster], o.Name) || had && !slices.Contains(a.Off[s.Cluster], o.Name))
 	}
 	choose("subdirectories", "true", "false", old.Subdirectories, subdirectories)
-	c.Inboxes = append(c.Inboxes, Opened{Spool{s.Cluster, path}, isNew, subdirectories, old.Subdirectories, "", false})
+	gainsTree := !old.Tree && a.options[config.OptionTree] == "true"
+	c.Inboxes = append(c.Inboxes, Opened{Spool{s.Cluster, path}, isNew, subdirectories, old.Subdirectories, "", false, gainsTree})
 	hasDirectories := subdirectories || old.BySender || slices.Contains(a.On[s.Cluster], config.OptionBySender)
-	c.use(sharing{dir: path, isInbox: true, subdirectories: hasDirectories}, s.Path != "")
+	c.use(sharing{dir: path, isInbox: true, subdirectories: hasDirectories, isTree: old.Tree || gainsTree}, s.Path != "")
 	if old.Managed && len(changes) == 0 && !a.options.HasValues() {
 		return nil
 	}

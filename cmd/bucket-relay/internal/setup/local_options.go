@@ -31,8 +31,11 @@ func (o SpoolOptions) Subdirectories(s Spool, flag bool) bool {
 	if value, isNamed := o.of(s)[optionSubdirectories]; isNamed {
 		return value == "true"
 	}
-	return flag
+	return flag || o.HasTree(s)
 }
+
+// HasTree reports whether the options give a directory the setting tree.
+func (o SpoolOptions) HasTree(s Spool) bool { return o.of(s)[config.OptionTree] == "true" }
 
 // Uploader returns the settings that the options give a new directory. flag is the value of --subdirectories.
 func (o SpoolOptions) Uploader(s Spool, flag bool) config.Uploader {
@@ -49,7 +52,7 @@ func (o SpoolOptions) needsEntry(s Spool, subdirectories bool) bool {
 // narrowed returns the addition for one directory.
 func (a Addition) narrowed(all SpoolOptions, s Spool) Addition {
 	a.options = all.of(s)
-	if _, isNamed := a.options[optionSubdirectories]; isNamed {
+	if _, isNamed := a.options[optionSubdirectories]; isNamed || all.HasTree(s) {
 		a.Subdirectories = new(all.Subdirectories(s, false))
 		delete(a.options, optionSubdirectories)
 	}

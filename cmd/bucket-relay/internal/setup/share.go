@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/preflight"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
@@ -47,6 +48,7 @@ type sharing struct {
 	isInbox        bool
 	files          bool // include the existing files
 	subdirectories bool // include the existing subdirectories
+	isTree         bool // include hidden entries
 	isUnused       bool // the node has files in the directory, but needs no access
 
 	isConfigured, wasOpened bool // by the node, before the change
@@ -147,7 +149,7 @@ func sharingsOf(c config.Config, user *userdb.User) (all []sharing) {
 		}
 	}
 	for _, col := range inboxes(c) {
-		all = append(all, sharing{dir: col.Spool, user: user, isInbox: true, subdirectories: col.HasDirectories()})
+		all = append(all, sharing{dir: col.Spool, user: user, isInbox: true, isTree: col.Tree, subdirectories: col.HasDirectories()})
 	}
 	return all
 }
@@ -168,13 +170,18 @@ func (in *installer) shareOrExplain(s sharing) error {
 // walkVisible calls visit for the regular files and directories in dir, with their relative paths.
 // Like an outbox, it skips symbolic links and names that begin with a dot.
 func walkVisible(dir string, subdirectories bool, visit func(name string, isDir bool) error) error {
+	return walkExcept(dir, subdirectories, spool.IsHidden, visit)
+}
+
+// walkExcept is walkVisible with another rule for the names that it skips.
+func walkExcept(dir string, subdirectories bool, isHidden func(name string) bool, visit func(name string, isDir bool) error) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		} else if err != nil || path == dir {
 			return err
 		}
-		hidden := d.Name()[0] == '.'
+		hidden := isHidden(d.Name())
 		if !hidden && (d.IsDir() || d.Type().IsRegular()) {
 			name, _ := filepath.Rel(dir, path) // the path is below dir
 			err = visit(name, d.IsDir())

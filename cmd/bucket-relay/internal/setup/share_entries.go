@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
@@ -54,7 +55,11 @@ func (in *installer) shareOpen(dir *os.File, s sharing) error {
 // shareContent lets users use the existing entries of a directory. With inherits, that extends to the later entries of
 // its subdirectories.
 func (in *installer) shareContent(dir *os.File, s sharing, users []*userdb.User, inherits bool) error {
-	return walkVisible(s.dir, s.subdirectories, func(name string, isDir bool) error {
+	isHidden := spool.IsHidden
+	if s.isTree || exists(filepath.Join(s.dir, ".relay", spool.TreeMarker)) {
+		isHidden = spool.IsReserved
+	}
+	return walkExcept(s.dir, s.subdirectories, isHidden, func(name string, isDir bool) error {
 		switch {
 		case isDir && s.subdirectories:
 			if err := in.permit(dir, name, users, perm.All, "may list, add and remove files"); err != nil || !inherits {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
@@ -70,6 +71,21 @@ func TestShareGivesAccessToOneUser(t *testing.T) {
 	}
 	if grants, err := Share(guest, dir); err != nil || len(grants) > 0 {
 		t.Errorf("a second run changed %v, %v", grants, err)
+	}
+}
+
+func TestShareIncludesTheHiddenFilesOfATree(t *testing.T) {
+	dir, _ := privateTree(t)
+	nodetest.MustWrite(t, filepath.Join(dir, ".relay", spool.TreeMarker), "")
+	if _, err := Share(guest, dir); errors.Is(err, errors.ErrUnsupported) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]perm.Rights{".hidden": perm.Read, ".relay": 0} {
+		if a := mustReadACL(t, filepath.Join(dir, name), perm.Access); a.RightsOf(guest, 0) != want {
+			t.Errorf("%s has the ACL %v; want %o for the guest", name, a, want)
+		}
 	}
 }
 

@@ -92,6 +92,8 @@ var leftOutWords = map[string][2]string{
 	"rules":           {"by the rules", "by the rules"},
 	"system":          {"system entry", "system entries"},
 	"done-file":       {".done file", ".done files"},
+	"reserved":        {"reserved name", "reserved names"},
+	"needs-tree":      {"for an inbox without tree", "for an inbox without tree"},
 	"skipped":         {"skipped at set-up", "skipped at set-up"},
 }
 
@@ -99,8 +101,12 @@ var leftOutWords = map[string][2]string{
 // if there are none. The result is printable.
 func LeftOut(all []httpapi.LeftOut) string {
 	var total int
+	var remedies string
 	var parts []string
 	for _, l := range all {
+		if l.Remedy != "" {
+			remedies += "; " + console.Printable(l.Remedy)
+		}
 		words := cmp.Or(leftOutWords[l.Kind], [2]string{l.Kind, l.Kind})
 		part := console.Count(l.Entries, words[0], words[1])
 		if l.Sample != "" {
@@ -112,5 +118,5 @@ func LeftOut(all []httpapi.LeftOut) string {
 	if total == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d left out: %s", total, strings.Join(parts, ", "))
+	return fmt.Sprintf("%d left out: %s%s", total, strings.Join(parts, ", "), remedies)
 }

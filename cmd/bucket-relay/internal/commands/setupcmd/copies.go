@@ -23,7 +23,8 @@ import (
 // copyHelp is the part of the help that init, join and add share.
 const copyHelp = `With --copy, the node only reads the directory, and sends each new or changed
 file once. The command changes no permissions there. It asks whether to send the
-existing files: --yes sends them, and --skip-existing does not.`
+existing files: --yes sends them, and --skip-existing does not.
+` + treeHelp
 
 // addCopyFlags adds the flags that an invitation cannot carry, because only a machine's operator may publish its files.
 func (f *spoolFlags) addCopyFlags(cmd *cobra.Command) *spoolFlags {
@@ -110,6 +111,7 @@ func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, exis
 	case err != nil:
 		return false, fmt.Errorf("count the files in %s: %w; nothing was changed", s.Path, err)
 	}
+	noteCopyLimits(c.Stderr, s, existing.Tree, existing.Subdirectories)
 	if !existing.Subdirectories {
 		content, _ := setup.SurveyOutbox(s.Path, false, existing.Excludes) // it has just been read
 		noteSkippedDirs(c.Stderr, s.Path, content)

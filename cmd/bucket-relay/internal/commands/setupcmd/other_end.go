@@ -127,6 +127,16 @@ func (e otherEnd) senders(cluster string) (names []string) {
 // steps returns the commands for one directory. own is its flag, other is the flag of the other end, and peers has
 // the nodes that already are the other end.
 func (e otherEnd) steps(o setup.Opened, own, other string, peers []string) []nextStep {
+	if !o.GainsTree {
+		return e.basicSteps(o, own, other, peers)
+	}
+	o.Subdirectories = false        // tree includes them
+	o.IsNew = o.IsNew && o.IsCopied // the other end of an inbox needs no outbox
+	return append(e.basicSteps(o, own, other, peers), e.treeStep(o, slices.Concat(peers, e.chosenSites())))
+}
+
+// basicSteps is steps without the option tree.
+func (e otherEnd) basicSteps(o setup.Opened, own, other string, peers []string) []nextStep {
 	add, kind := []string{"add", other, o.Cluster}, map[string]string{"--send": "an outbox", "--collect": "an inbox"}[other]
 	if o.Subdirectories {
 		add = append(add, "--subdirectories")

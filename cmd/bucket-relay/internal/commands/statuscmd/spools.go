@@ -267,6 +267,9 @@ func leftOutText(l httpapi.LeftOut) string {
 	if l.Sample != "" {
 		text += " (example: " + l.Sample + ")"
 	}
+	if l.Remedy != "" {
+		text += "; " + l.Remedy
+	}
 	return text
 }
 
