@@ -3,17 +3,19 @@ package sending
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/history"
-	"github.com/bucket-relay/bucket-relay/node/sending/httplink"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -23,57 +25,90 @@ import (
 // uncomparedTime is how long a takeover may fail before that is reported. The inbox may be starting too.
 const uncomparedTime = 5 * time.Second
 
+const duplicatesRemedy = "if the inbox had some of the files, remove the duplicates"
+
 // takeover asks inboxes for the files of a copied directory that they had before. Safe for concurrent use.
 type takeover struct {
 	node   *Config
-	links  *httplink.Pool
+	query  func(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover) (spool.Matches, error)
 	name   string // of the outbox
 	outbox spool.SpoolID
 	log    *slog.Logger
 }
 
-// ask implements copydir.Config.TakeOver. Inboxes that share the files of their cluster need a file only once, and the
-// reachable inboxes answer for all of them.
+// ask implements copydir.Config.TakeOver.
 func (t takeover) ask(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error) {
 	cluster, collector, _ := outbox.CutQueueName(target)
 	table, _ := t.node.Network.Table()
+	cl := table.Clusters[fsm.ClusterName(cluster)]
+	cl.Collectors = slices.DeleteFunc(slices.Clone(cl.Collectors), func(c fsm.Collector) bool {
+		isInPool := collector == "" && c.State != fsm.StateDraining
+		return !isInPool && string(c.ID) != collector
+	})
+	return t.askAll(ctx, cl, files)
+}
+
+// askAll asks inboxes that need each file only once. An unreachable inbox does not stop the others.
+func (t takeover) askAll(ctx context.Context, cl fsm.Cluster, files []spool.Candidate) (spool.Matches, error) {
 	all := spool.Matches{IsFresh: true, Files: slices.Repeat([]spool.Match{spool.MatchNone}, len(files))}
 	failure := errors.New("the inbox is not in the table")
-	var hasResponse bool
-	for _, c := range table.Clusters[fsm.ClusterName(cluster)].Collectors {
-		isTarget := string(c.ID) == collector || (collector == "" && c.State != fsm.StateDraining)
-		if !isTarget {
+	unreachable := map[fsm.CollectorID]error{}
+	for _, c := range cl.Collectors {
+		var open []int
+		for i, f := range files {
+			if all.Files[i] == spool.MatchNone && mayHold(cl, c.ID, f.Name) {
+				open = append(open, i)
+			}
+		}
+		isFresh, err := t.askInbox(ctx, c, files, open, all.Files)
+		all.IsFresh = all.IsFresh && isFresh
+		if err == nil {
 			continue
 		}
-		var isFresh bool
-		isFresh, failure = t.askInbox(ctx, c, files, all.Files)
-		all.IsFresh = all.IsFresh && isFresh
-		hasResponse = hasResponse || failure == nil
+		failure = fmt.Errorf("collector %s: %w", c.ID, err)
+		if ctx.Err() != nil || isFromInbox(err) {
+			return spool.Matches{}, failure
+		}
+		unreachable[c.ID] = err
 	}
-	if !hasResponse {
+	if len(unreachable) == len(cl.Collectors) {
 		return spool.Matches{}, failure
+	}
+	if slices.Contains(all.Files, spool.MatchNone) {
+		for id, err := range unreachable {
+			t.log.Warn("cannot ask an inbox for its existing files, so its cluster may get them again",
+				"queue", outbox.QueueName(string(cl.Name), string(id)), "err", err, "remedy", duplicatesRemedy)
+		}
 	}
 	return all, nil
 }
 
-// askInbox asks about the files that have no match yet, until none is pending, and stores their matches.
-func (t takeover) askInbox(ctx context.Context, c fsm.Collector, files []spool.Candidate, matches []spool.Match) (isFresh bool, _ error) {
-	queue := outbox.QueueName(string(c.Cluster), string(c.ID))
-	var open []int
-	for i, match := range matches {
-		if match == spool.MatchNone {
-			open = append(open, i)
-		}
+// mayHold reports whether a file belongs into an inbox. In mode key, it belongs only to the owner of its routing key.
+func mayHold(cl fsm.Cluster, id fsm.CollectorID, name string) bool {
+	if cl.Mode != fsm.ModeKey {
+		return true
 	}
+	order := routing.Prefer(routing.KeyOf(cl, name))
+	return !slices.ContainsFunc(cl.Collectors, func(other fsm.Collector) bool { return order(other.ID, id) < 0 })
+}
+
+// isFromInbox reports whether an error is a collector's own response, and not a failure of the network or a proxy.
+func isFromInbox(err error) bool {
+	e := link.ErrorOf(err)
+	return e.Status != 0 && e.Code != httpapi.CodeNoProblem && e.Code != link.CodeUnreachable
+}
+
+// askInbox asks about the files with the indexes in open, until none is pending, and stores their matches.
+func (t takeover) askInbox(ctx context.Context, c fsm.Collector, files []spool.Candidate, open []int, matches []spool.Match) (isFresh bool, _ error) {
+	queue := outbox.QueueName(string(c.Cluster), string(c.ID))
 	for {
 		q := spool.Takeover{Outbox: t.outbox}
 		for _, i := range open {
 			q.Files = append(q.Files, files[i])
 		}
-		response, err := t.links.TakeOver(ctx, link.EndpointOf(t.node.Network.ID(), c), string(c.Cluster), q)
+		response, err := t.query(ctx, link.EndpointOf(t.node.Network.ID(), c), string(c.Cluster), q)
 		if errors.Is(err, transfer.ErrNoTakeover) {
-			t.log.Warn("cannot ask an inbox for its existing files, so it gets all files", "queue", queue, "err", err,
-				"remedy", "if the inbox had some of the files, remove the duplicates")
+			t.log.Warn("cannot ask an inbox for its existing files, so it gets all files", "queue", queue, "err", err, "remedy", duplicatesRemedy)
 			return true, nil
 		}
 		t.record(queue, c.Node, q.Files, response.Files)
@@ -120,6 +155,7 @@ func takeoverIssues(s Status) []health.Issue {
 	target := slices.Min(slices.Collect(maps.Keys(failed)))
 	c := spool.Waiting(spool.CodeCopy,
 		message.Format("existing files wait in the copied directory until %s reports which of them it has (%v)", message.Queue(target), failed[target].Err),
-		message.Of("check that the inbox is reachable, and that the user of its node has access to the files in it; copying then continues"))
+		message.Of("check that the inbox is reachable, and that it has the option `subdirectories` if the files need it; "+
+			"if permission is denied, give all files in the inbox to the user of its node (on Linux with `chown -R USER INBOX`); copying then continues"))
 	return []health.Issue{s.subject().Issue("takeover", c).Affecting(s.Copy.Backlog.Files, s.Copy.Backlog.Oldest)}
 }

@@ -196,7 +196,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
 		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log, SendLast: r.cfg.Markers(), Copies: copies, Origin: mountOrigin,
 		MountPoint: o.hostMountPoint, MountsBelow: o.node.Mounts.Host().PointsBelow, IsFormerID: o.node.Mounts.IsInherited,
-		TakeOver: takeover{node: o.node, links: r.links, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
+		TakeOver: takeover{node: o.node, query: r.links.TakeOver, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r, c.SetInbox)
 	if r.cfg.Tree {

@@ -134,7 +134,7 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 		b.served[f] = true
 		f.Cursor = e.Seq + 1
 		if f.Lane == laneSkipped {
-			needsDigest = !r.IsRead
+			needsDigest = b.needsDigest(e, r)
 			continue
 		}
 		if !needsCopy {
@@ -167,10 +167,13 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 	return ctx.Err()
 }
 
+// needsDigest reports whether a skipped file must be read. An excluded file keeps its provisional digest.
+func (b *batch) needsDigest(e entry, r record) bool { return !r.IsRead && !b.cfg.excludes(e.Name) }
+
 // prepare reports whether a feed can take an entry that it wants. Otherwise the feed waits for space or for a read.
 func (b *batch) prepare(ctx context.Context, f *feed, e entry, r record) bool {
 	switch {
-	case f.Lane == laneSkipped && r.IsRead, !b.acceptsName(f.Target, e.Name):
+	case f.Lane == laneSkipped && !b.needsDigest(e, r), !b.acceptsName(f.Target, e.Name):
 		return true
 	case e.sendsBit != b.sendsBit(f.Target, r): // the next batch makes a copy with the other mode
 		return false

@@ -94,6 +94,8 @@ type ledger struct {
 	changed  map[sum]struct{} // the keys of the records that the next commit writes
 	// compacted is the number of items that the last compaction has left.
 	compacted int
+	// loadedUntil is the latest entry.At that the log had when it was opened.
+	loadedUntil int64
 }
 
 func newLedger(dir disk.Dir) *ledger {
@@ -138,6 +140,9 @@ func (l *ledger) load(old io.Reader, next *logFile) error {
 func (l *ledger) apply(t *transaction) {
 	l.head, l.outbox = max(l.head, t.Head), cmp.Or(t.Outbox, l.outbox)
 	l.setUp = cmp.Or(t.SetUp, l.setUp)
+	for _, e := range t.Entries {
+		l.loadedUntil = max(l.loadedUntil, e.At)
+	}
 	for owed, records := range t.Records {
 		for _, r := range records {
 			r.owed = owed

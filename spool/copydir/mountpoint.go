@@ -59,7 +59,8 @@ func (c *Copier) checkMount() error {
 }
 
 // checkOrigin records where a directory with files is stored. An empty directory in the same place was emptied by its
-// owner. Elsewhere it may be a bare mount point that checkMount cannot recognize, as in a container.
+// owner. Elsewhere it may be a bare mount point that checkMount cannot recognize, as in a container. The first pass
+// has no earlier place to compare with.
 func (c *Copier) checkOrigin(pass passResult) error {
 	if c.dir.isAtOrigin {
 		return nil
@@ -70,7 +71,8 @@ func (c *Copier) checkOrigin(pass passResult) error {
 	}
 	now := c.cfg.Origin(c.cfg.Dir)
 	c.dir.isAtOrigin = slices.Contains(stored, now)
-	if c.dir.isAtOrigin || pass.entries == 0 {
+	mayBeBare := pass.entries == 0 && len(stored) > 0
+	if c.dir.isAtOrigin || mayBeBare {
 		return nil
 	}
 	c.dir.isAtOrigin = true

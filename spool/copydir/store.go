@@ -66,6 +66,7 @@ func (c *Copier) recover() (err error) {
 	if err := errors.Join(removeLargeCopies(c.store.Parent), c.recoverWithheld()); err != nil {
 		return err
 	}
+	c.recoverSetUp()
 	return c.bindToOutbox()
 }
 

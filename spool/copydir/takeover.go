@@ -56,6 +56,37 @@ func (c *Copier) recordSetUp(pass passResult) {
 	c.ledger.pending.SetUp = c.ledger.setUp
 }
 
+// recoverSetUp prepares a loaded log for the present settings. The next commit stores the changes.
+func (c *Copier) recoverSetUp() {
+	l := c.ledger
+	if l.setUp == (setUp{}) && l.predatesTakeover() { // its set-up has ended by its last entry
+		l.setUp = setUp{At: time.UnixMilli(l.loadedUntil).UTC(), Scope: c.cfg.scope()}
+		l.pending.SetUp = l.setUp
+	}
+	for _, f := range l.feeds {
+		if f.IsFresh && l.setUp.Scope != c.cfg.scope() {
+			f.forgetProbe()
+			l.setFeed(f)
+		}
+	}
+}
+
+// predatesTakeover reports whether a release without the lanes for existing files has used the log.
+func (l *ledger) predatesTakeover() bool {
+	for id := range l.feeds {
+		if id.Lane == laneNormal && l.feeds[feedID{id.Target, laneNormal.forExisting()}] == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// forgetProbe is called when a target gets more of the tree. It may have been upgraded or filled since it was asked.
+func (f *feed) forgetProbe() {
+	f.IsFresh = false
+	f.isProbed = false
+}
+
 func latest(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -178,5 +179,50 @@ func TestSkippingCoversSubdirectoriesThatAreCopiedLater(t *testing.T) {
 		r.adjust = func(*Config) {}
 		r.start()
 		r.want(first, "new/a=1")
+	})
+}
+
+func TestSkippedEntriesOutsideTheSettingsAreNeitherReadNorMissed(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write(".hidden=1")
+		r.must(os.Mkdir(r.path("empty"), 0o750))
+		r.skip(Existing{Dir: r.src})
+		s := r.seed()
+		r.start()
+		p := r.NewCheckpoint()
+		r.scan()
+		r.wantStatus("no alarm", func(s Status) bool { return !s.IsEmpty && p.State().Barrier != nil })
+		r.write("d/a=1")
+		r.scan()
+		r.want(first, "d/a=1")
+		if s.reads.Load() != 0 {
+			t.Error("the hidden file was read")
+		}
+	})
+}
+
+func TestWiderScopeAsksAFreshInboxAgain(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a=1", "d/b=1")
+		r.adjust = func(c *Config) { c.Intake.Subdirectories = false }
+		r.start()
+		r.want(first, "a=1")
+		r.seed("d/b=1")
+		r.start()
+		r.want(first)
+	})
+}
+
+func TestUpgradeStagesNewFilesWhileTheInboxIsOffline(t *testing.T) {
+	run(t, func(r *rig) {
+		r.skip(Existing{Dir: r.src})
+		log, err := os.Create(filepath.Join(r.out, LogPath))
+		r.must(err)
+		released := transaction{Format: logFormat, Head: 1, Feeds: []*feed{{feedID: feedID{Target: first}, Cursor: 1}}}
+		r.must(errors.Join(writeLine(log, &released), log.Close()))
+		r.write("new=1")
+		r.seed().isOffline.Store(true)
+		r.start()
+		r.want(first, "new=1")
 	})
 }

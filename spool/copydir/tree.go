@@ -103,6 +103,7 @@ func (c *Copier) updateAcceptance(ctx context.Context, announced map[string]spoo
 		if err := c.oweAccepted(ctx, f, gets); err != nil {
 			return err
 		}
+		f.forgetProbe()
 		f.Accepts = next // last, so that a restart repeats the search
 		c.ledger.setFeed(f)
 	}

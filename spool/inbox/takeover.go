@@ -24,12 +24,15 @@ const (
 	maxPartialHashes = 4096
 )
 
-var errNotFresh = errors.New("the inbox may have files from another program")
+var (
+	errNotFresh         = errors.New("the inbox may have files from another program")
+	errNoSubdirectories = errors.New("it does not accept subdirectories")
+)
 
 // TakeOver compares copied files with the files that another program has put into the inbox. It syncs the equal files,
 // and changes nothing. It returns after about [spool.TakeoverTime].
 //
-// An unreadable file is an error, because a delivery would double or replace it. Every error can be retried.
+// An unreadable file is an error if a delivery would double it. Every error can be retried.
 func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
 	if err := in.enterAvailable(); err != nil {
 		return spool.Matches{}, err
@@ -52,7 +55,8 @@ func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
 			continue
 		}
 		matches[i], err = t.compare(c)
-		if err != nil {
+		isReplaceable := in.cfg.OnConflict == ConflictReplace && errors.Is(err, fs.ErrPermission)
+		if err != nil && !isReplaceable {
 			return spool.Matches{}, fmt.Errorf("the inbox cannot check its file %q: %s", c.Name, disk.RootCauseText(err))
 		}
 	}
@@ -132,9 +136,24 @@ func (t *takeover) isPublished(path string) (bool, error) {
 	return tag != "", err
 }
 
+// needsSubdirectories reports whether a file belongs into an existing directory that senders may not use yet. A copy
+// would wait in its queue, and later double the file. The content of that directory is not revealed.
+func (t *takeover) needsSubdirectories(a spool.Arrival) bool {
+	top, _, isNested := strings.Cut(a.Name, "/")
+	a.Name = top
+	if t.in.cfg.Subdirectories || !isNested || t.in.layout.checkName(a) != nil {
+		return false
+	}
+	st, err := t.tree.Stat(t.in.layout.pathOf(a))
+	return err == nil && st.Mode.IsDir()
+}
+
 func (t *takeover) compare(c spool.Candidate) (spool.Match, error) {
 	a := t.Origin
 	a.Name = c.Name
+	if t.needsSubdirectories(a) {
+		return spool.MatchNone, errNoSubdirectories
+	}
 	path := t.in.layout.pathOf(a)
 	if t.in.layout.checkName(a) != nil || t.in.layout.checkWindowsPath(path) != nil {
 		return spool.MatchNone, nil // the delivery reports the name
