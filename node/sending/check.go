@@ -75,6 +75,7 @@ func (o *Outboxes) run(d *directory, next state, r *role) {
 type attempt struct {
 	cfg      config.Uploader
 	deadline time.Time // when the node stops waiting for it
+	isMove   bool      // it begins with the move of a staging area
 	done     chan struct{}
 	role     *role
 	err      error
@@ -107,6 +108,7 @@ func (o *Outboxes) beginAttempt(d *directory, timeout time.Duration) {
 	monitor := d.opening
 	a := &attempt{cfg: d.cfg, deadline: time.Now().Add(timeout)}
 	former := o.dirs.formerStaging(d.cfg)
+	a.isMove = len(former) > 0
 	a.done = diskguard.Background(func() {
 		a.err = o.opener.moveStaging(o.life, a.cfg, former, monitor) // it may take longer than one operation may
 		if a.err != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -48,4 +49,10 @@ func (o *opener) moveStaging(ctx context.Context, c config.Uploader, former []vi
 // isMoving reports whether the copied directory of a removed outbox continues with another outbox.
 func isMoving(removed config.Uploader, next []config.Uploader) bool {
 	return removed.Copy != "" && slices.ContainsFunc(next, func(c config.Uploader) bool { return c.Copy == removed.Copy })
+}
+
+// isMovingIn reports whether a pending outbox waits only for a move that has neither failed nor stalled.
+func (d *directory) isMovingIn() bool {
+	isRunning := d.attempt != nil && d.attempt.isMove
+	return isRunning && errors.Is(d.cause, diskguard.ErrOpening) && !diskguard.IsStalled(d.opening)
 }

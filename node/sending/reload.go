@@ -14,7 +14,7 @@ import (
 
 // Reloaded describes what a reload could not do.
 type Reloaded struct {
-	Left    []message.Text   // files that stay in removed outboxes
+	Left    []message.Text   // files that stay in removed outboxes, or are still moving
 	Failed  []health.Failure // failures that need an operator
 	Retried []message.Text   // outboxes that are not open, which Check retries
 }
@@ -68,6 +68,10 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	o.Router.route()
 	o.dirs.survey()
 	for _, d := range o.dirs.in(statePending) {
+		if d.isMovingIn() {
+			done.Left = append(done.Left, message.Format("the staging area of %s is still moving to %s; copying continues afterwards", d.cfg.Copy, d.spool))
+			continue
+		}
 		s := d.pendingStatus()
 		done.Retried = append(done.Retried, message.Format("cannot open outbox %s: %s; %s",
 			message.OutboxDir(s.Path), s.Issues[0].ReasonText().Within(s.Path), s.Issues[0].RemedyText()))

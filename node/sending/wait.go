@@ -76,10 +76,10 @@ func (o *Outboxes) selectSpools(wanted []string) (spools []string, _ error) {
 	return spools, nil
 }
 
-// isFinished reports whether a directory is no longer in use, and has no files.
+// isFinished reports whether a directory is no longer in use, and has no files that stay in it.
 func (v *view) isFinished() bool {
 	if v.state == stateClosed || v.state == stateOrphaned {
-		return !v.hasLeftovers()
+		return !v.hasLeftovers() || v.left.isMoving
 	}
 	return v.state == stateWaiting && v.isDrained
 }
