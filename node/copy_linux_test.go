@@ -156,7 +156,7 @@ func TestCopiedDirectoryShowsItsBacklogAndProblems(t *testing.T) {
 		hub.awaitOutbox("a missing directory", func(s httpapi.Spool) bool {
 			return s.Status == httpapi.StatusStuck && strings.Contains(s.Remedy, "mount")
 		})
-		w.must(os.Mkdir(out, 0o750))
+		w.must(os.Symlink(t.TempDir(), out)) // in the same place, its owner would have emptied it
 		hub.awaitOutbox("an empty directory", func(s httpapi.Spool) bool { return strings.Contains(s.Reason, "has become empty") })
 		w.must(errors.Join(os.Remove(out), os.Rename(out+".away", out)))
 		w.awaitOK(hub)
