@@ -6,17 +6,14 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // A version may be skipped only where nothing is lost: the inbox replaces files, or the next version extends it. There, a
 // version is withheld while an earlier version is queued, and during a pause that grows while the file keeps changing.
 
-const (
-	firstPause = 10 * time.Second
-	maxPause   = 5 * time.Minute
-	// maxChanging bounds Copier.changing. Further files have no pause.
-	maxChanging = 16384
-)
+// maxChanging bounds Copier.changing. Further files have no pause.
+const maxChanging = 16384
 
 var (
 	reasonPaused        = intake.Reason{Code: "changing", Text: "keeps changing, so its latest version follows after a pause"}
@@ -31,6 +28,7 @@ type changes struct {
 	interval       time.Duration // between the last two changes
 	queuedAt       time.Time
 	pause          time.Duration
+	pauses         int // since the file began to change
 }
 
 // pauseEnd also ends the pause when the file has missed its next change.
@@ -51,7 +49,7 @@ func (c *Copier) recordChange(old record) {
 	if old.IsRead {
 		h.previousSize, h.previousDigest = old.Size, old.Digest
 	}
-	h.interval = min(time.Since(h.changedAt), maxPause)
+	h.interval = min(time.Since(h.changedAt), retry.Changing.Limit())
 	h.changedAt = time.Now()
 	c.changing[old.Key] = h
 }
@@ -63,9 +61,10 @@ func (c *Copier) recordQueued(key sum) {
 		return
 	}
 	if hasStopped := time.Since(h.changedAt) >= 2*h.interval; hasStopped {
-		h.pause = 0
+		h.pauses, h.pause = 0, 0
 	} else {
-		h.pause = min(max(firstPause, 2*h.pause), maxPause)
+		h.pauses++
+		h.pause = retry.Changing.Delay(h.pauses, nil)
 	}
 	h.queuedAt = time.Now()
 	c.changing[key] = h
@@ -75,7 +74,7 @@ func (c *Copier) recordQueued(key sum) {
 func (c *Copier) forgetQuietFiles() {
 	maps.DeleteFunc(c.changing, func(key sum, h changes) bool {
 		r := c.ledger.records.get(key)
-		return r == nil || (time.Since(h.changedAt) > maxPause && !r.isUnqueued())
+		return r == nil || (time.Since(h.changedAt) > retry.Changing.Limit() && !r.isUnqueued())
 	})
 }
 
