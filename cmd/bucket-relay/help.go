@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -46,45 +47,84 @@ const rootExample = `  # Move every file from /srv/A on machine a to /srv/B on m
 // commandGroup is a section of the help.
 type commandGroup struct {
 	title    string
+	isBrief  bool // the help lists only the names
 	commands []*cobra.Command
 }
+
+// programGroup is the title of the group that also has the commands that cobra adds.
+const programGroup = "This program:"
 
 // commandGroups returns the commands in the order of the help, which is the order in which a new user needs them.
 func commandGroups(version string) []commandGroup {
 	return []commandGroup{
-		{"Set up machines:", []*cobra.Command{
-			setupcmd.NewInit(), setupcmd.NewInvite(), setupcmd.NewJoin(), setupcmd.NewAdd(), setupcmd.NewClose(),
-			setupcmd.NewGrant(),
-			nodecmd.NewConfirm(),
+		{title: "Set up machines:", commands: []*cobra.Command{
+			setupcmd.NewInit(), setupcmd.NewInvite(), setupcmd.NewJoin(), setupcmd.NewAdd(), setupcmd.NewClose(), setupcmd.NewService(),
 		}},
-		{"See what is happening:", []*cobra.Command{
+		{title: "See what is happening:", commands: []*cobra.Command{
 			statuscmd.NewStatus(), membercmd.NewHealth(), historycmd.NewTrace(),
 		}},
-		{"See more detail:", []*cobra.Command{
-			statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(), statuscmd.NewPage(),
+		{title: "Work with files:", commands: []*cobra.Command{
+			statuscmd.NewWait(), sendcmd.NewSend(), sidecarcmd.NewEach(), sidecarcmd.NewFetch(),
 		}},
-		{"Work with files:", []*cobra.Command{
-			statuscmd.NewWait(), sendcmd.NewSend(), sidecarcmd.NewEach(), sidecarcmd.NewFetch(), queuecmd.NewDead(),
-			queuecmd.NewQueue(), queuecmd.NewResend(), queuecmd.NewPause(), queuecmd.NewResume(),
+		{title: "See more detail:", isBrief: true, commands: []*cobra.Command{
+			statuscmd.NewPage(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(),
 		}},
-		{"Configure and run a node:", []*cobra.Command{
-			nodecmd.NewCheck(), nodecmd.NewReload(), nodecmd.NewStart(version), nodecmd.NewRoute(),
-			nodecmd.NewNotify(), selftestcmd.NewSelftest(version),
+		{title: "Control deliveries:", isBrief: true, commands: []*cobra.Command{
+			queuecmd.NewDead(), queuecmd.NewQueue(), queuecmd.NewResend(), queuecmd.NewPause(), queuecmd.NewResume(),
 		}},
-		{"Manage the network:", []*cobra.Command{
-			clustercmd.NewClusters(), clustercmd.NewCollectors(), membercmd.NewMembers(),
-			accesscmd.NewToken(), accesscmd.NewKey(), clustercmd.NewDrain(), membercmd.NewLeave(),
-			membercmd.NewRemove(), backupcmd.NewBackup(), membercmd.NewSnapshot(),
+		{title: "Configure and run a node:", isBrief: true, commands: []*cobra.Command{
+			nodecmd.NewCheck(), nodecmd.NewReload(), nodecmd.NewStart(version), setupcmd.NewGrant(), nodecmd.NewConfirm(),
+			nodecmd.NewRoute(), nodecmd.NewNotify(), selftestcmd.NewSelftest(version),
 		}},
-		{"Rarely needed:", []*cobra.Command{
-			sidecarcmd.NewBucket(), membercmd.NewLeader(), membercmd.NewRecover(), membercmd.NewRejoin(), nodecmd.NewImport(),
-			nodecmd.NewBench(version),
+		{title: "Manage the network:", isBrief: true, commands: []*cobra.Command{
+			clustercmd.NewClusters(), clustercmd.NewCollectors(), membercmd.NewMembers(), accesscmd.NewToken(), accesscmd.NewKey(),
+			clustercmd.NewDrain(), membercmd.NewLeave(), membercmd.NewRemove(), backupcmd.NewBackup(),
 		}},
+		{title: "Rarely needed:", isBrief: true, commands: []*cobra.Command{
+			sidecarcmd.NewBucket(), membercmd.NewSnapshot(), membercmd.NewLeader(), membercmd.NewRecover(), membercmd.NewRejoin(),
+			nodecmd.NewImport(), nodecmd.NewBench(version),
+		}},
+		{title: programGroup, isBrief: true, commands: []*cobra.Command{newVersion()}},
 	}
+}
+
+// addGroups adds the commands of the groups to root.
+func addGroups(root *cobra.Command, groups []commandGroup) {
+	for _, group := range groups {
+		id := group.title
+		if group.isBrief {
+			id = briefPrefix + id
+		}
+		root.AddGroup(&cobra.Group{ID: id, Title: group.title})
+		for _, cmd := range group.commands {
+			cmd.GroupID = id
+			root.AddCommand(cmd)
+		}
+	}
+	root.SetHelpCommandGroupID(briefPrefix + programGroup)
+	root.SetCompletionCommandGroupID(briefPrefix + programGroup)
+}
+
+// briefPrefix begins the id of a brief group, because cobra's groups have no annotations.
+const briefPrefix = "brief "
+
+// briefList returns the names of a brief group's commands, or "" for any other group.
+func briefList(group *cobra.Group, commands []*cobra.Command) string {
+	if !strings.HasPrefix(group.ID, briefPrefix) {
+		return ""
+	}
+	var names []string
+	for _, cmd := range commands {
+		if cmd.GroupID == group.ID && !cmd.Hidden {
+			names = append(names, cmd.Name())
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 // configureHelp changes the settings that cobra keeps for the whole process.
 var configureHelp = sync.OnceFunc(func() {
 	cobra.EnableCommandSorting = false
 	cobra.AddTemplateFunc("flagUsages", cli.FlagUsages)
+	cobra.AddTemplateFunc("briefList", briefList)
 })

@@ -57,17 +57,8 @@ func newRoot() *cobra.Command {
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs, // so that helpOrUnknown sees them
 	})
-	for _, group := range commandGroups(thisBuild().Version) {
-		root.AddGroup(&cobra.Group{ID: group.title, Title: group.title})
-		for _, cmd := range group.commands {
-			cmd.GroupID = group.title
-			root.AddCommand(cmd)
-		}
-	}
-	root.AddCommand(newVersion(), newMan(), setupcmd.NewPrepare(), clustercmd.NewCluster())
-	service := setupcmd.NewService()
-	service.GroupID = root.Groups()[0].ID
-	root.AddCommand(service)
+	addGroups(root, commandGroups(thisBuild().Version))
+	root.AddCommand(newMan(), setupcmd.NewPrepare(), clustercmd.NewCluster())
 	checkArgs(root)
 	if build := windowsBuild(); build != 0 {
 		adaptToWindows(root, build)
@@ -79,6 +70,8 @@ func newRoot() *cobra.Command {
 		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}",
 		"\n  {{if .HasAvailableSubCommands}}{{if .Annotations."+cli.HasOwnAction+"}}{{.UseLine}}\n  {{end}}"+
 			"{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}",
+		"{{.Title}}{{range $cmds}}", "{{.Title}}{{with briefList $group $cmds}}\n  {{.}}{{else}}{{range $cmds}}",
+		"{{if not .AllChildCommandsHaveGroup}}", "{{end}}{{if not .AllChildCommandsHaveGroup}}",
 		".LocalFlags.FlagUsages", "flagUsages .",
 		"[command] --help", "COMMAND --help").Replace(root.UsageTemplate()))
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cli.Usage(err) })
