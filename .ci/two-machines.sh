@@ -47,6 +47,10 @@ quick_start() {
   run_section README.md 'Quick start'
   on a 'echo renamed >renamed; mv renamed /srv/A/; umask 077; echo private >/srv/A/private'
   retry on b 'grep renamed /srv/B/renamed; grep private /srv/B/private'
+  on a 'echo direct >direct; sudo bucket-relay send --to files direct' || fail "send does not find the site's token"
+  on b 'grep direct /srv/B/direct'
+  on_both 'sudo bucket-relay check | grep "is valid"' || fail "check does not accept the configuration"
+  says a 'sudo bucket-relay route hello.txt' files
   denied a 'touch /srv/A/intruder'
   denied b 'cat /srv/B/hello.txt'
   on b 'rm /srv/B/*; [[ $(stat -c %a a.invite) == 600 ]]' || fail "bob cannot remove the files, or the invitation is not private"

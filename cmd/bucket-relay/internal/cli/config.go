@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -26,19 +27,19 @@ func ConfigFlag(cmd *cobra.Command) *string {
 	return path
 }
 
-// LoadConfigFile is config.Load for a command that requires a configuration file.
+// LoadConfigFile is config.Load for a command that requires a configuration file. The default is the file that the
+// set-up commands write.
 func LoadConfigFile(path string) (config.Config, error) {
-	if path == "" && os.Getenv("BUCKET_RELAY_CONFIG") == "" && service.IsBuiltIn {
+	if path == "" && os.Getenv("BUCKET_RELAY_CONFIG") == "" {
 		path = setup.DefaultConfig(false)
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return config.Config{}, Usage(fmt.Errorf("--config FILE is required, because %s does not exist", path))
+		}
 	}
 	if err := setup.CheckServiceAccess(path); err != nil {
 		return config.Config{}, err
 	}
-	c, err := config.Load(path, os.Getenv, config.Overrides{})
-	if err == nil && c.File == "" {
-		return c, Usage(errors.New("--config FILE is required"))
-	}
-	return c, err
+	return config.Load(path, os.Getenv, config.Overrides{})
 }
 
 // Finding is the JSON form of one error or warning.

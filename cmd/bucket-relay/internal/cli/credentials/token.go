@@ -51,9 +51,13 @@ func FindIn(dirs ...string) (httpapi.Access, error) {
 // ForCollectors is like Find, for sending files. The command does not show its token to a
 // collector on a client node, because that node could then impersonate the token's holder. It
 // presents a certificate instead, which a member issues for the token.
-// If alwaysTunnel is set, all connections pass through a gateway.
-func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster string, alwaysTunnel bool) (httpapi.Access, error) {
+// It uses siteToken if it finds no other token. If alwaysTunnel is set, all connections pass through a gateway.
+func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster, siteToken string, alwaysTunnel bool) (httpapi.Access, error) {
 	text, identity, err := findIdentity(dataDirs())
+	if err == nil && text == "" && siteToken != "" {
+		text = siteToken
+		identity, _, err = keyring.FromToken(text)
+	}
 	if err != nil {
 		return httpapi.Access{}, err
 	}
@@ -68,7 +72,8 @@ func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route
 	toMembers.Route = proxy
 	route := (&tunnel.Dialer{Servers: via.servers, Access: toMembers, Always: via.always}).Dial
 	if text == "" && via.always {
-		return httpapi.Access{}, fmt.Errorf("the node sends through a tunnel, which needs a token; set %s to its network.token_file and add --addr %s", TokenVar, member.Addr())
+		return httpapi.Access{}, fmt.Errorf("the node sends through a tunnel, which needs a token; run the command %s, "+
+			"or set %s to its network.token_file and add --addr %s", service.AsAdmin, TokenVar, member.Addr())
 	} else if text == "" {
 		return httpapi.Access{Route: route}, nil
 	}

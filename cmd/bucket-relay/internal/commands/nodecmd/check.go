@@ -18,7 +18,7 @@ import (
 // NewCheck returns the command check.
 func NewCheck() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "check --config FILE",
+		Use:   "check [--config FILE]",
 		Short: "Validate a configuration",
 		Long: `Validate a configuration and run the routing tests that it contains. Every error
 is reported with its position and a suggested fix. The exit code is 2 if there
@@ -36,7 +36,7 @@ another user. If the service runs this configuration, the check also reports
 the directories that its sandbox hides or makes read-only, and the disks and
 shares without which systemd could not start it.
 
-On Windows, the default for --config is the service's file, or else your own.
+The default for --config is the file that 'init' or 'join' has written.
 
 On a site with the setting managed, the check also lists the outboxes and
 inboxes that the site derives from its token.
@@ -44,7 +44,8 @@ inboxes that the site derives from its token.
 Environment variables override the file, as they do for 'start', so run both
 commands in the same environment. The check changes nothing, except that it
 tests an archive directory on NFS or FUSE with a temporary file.`,
-		Example: `  bucket-relay check --config relay.yaml
+		Example: `  sudo bucket-relay check
+  bucket-relay check --config relay.yaml
   sudo bucket-relay check --config relay.yaml --user bucket-relay`,
 	}
 	path := cli.ConfigFlag(cmd)

@@ -16,7 +16,7 @@ import (
 // NewRoute returns the command route.
 func NewRoute() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "route --config FILE NAME…",
+		Use:   "route [--config FILE] NAME…",
 		Short: "Show how file names would be routed",
 		Long: `Show how files with the given names would be routed: the rule that matches, the
 cluster that it selects, and the collectors that would receive the file. The

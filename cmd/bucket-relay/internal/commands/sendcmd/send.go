@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/send"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/compress"
@@ -45,8 +46,8 @@ A collector behind a tunnel is reached through the member in --addr. With
 that member's port. On a node with network.tunnel, the command uses the node's
 servers in the same way.
 
-On a site that has a token, set BUCKET_RELAY_TOKEN_FILE to the node's
-token file, and give --addr with http://, as in the last example.`
+On a site, the command uses the site's token, so it needs the right to read that
+file. If the configuration is not in its default place, set BUCKET_RELAY_CONFIG.`
 
 // sendFlags is the command line of send.
 type sendFlags struct {
@@ -66,9 +67,7 @@ func NewSend() *cobra.Command {
 		Example: `  bucket-relay send --to images photo.jpg
   bucket-relay send --to logs --timeout 10m /var/log/app/*.gz
   bucket-relay send --to orders --wait --wait-timeout 5m order-17.json
-  bucket-relay send --addr https://hub:10088 --proxy env --tunnel --to logs a.gz
-  BUCKET_RELAY_TOKEN_FILE=/etc/bucket-relay/token \
-    bucket-relay send --addr http://127.0.0.1:10088 --to images photo.jpg`,
+  bucket-relay send --addr https://hub:10088 --proxy env --tunnel --to logs a.gz`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	cmd.Flags().StringVar(&o.to, "to", "", "destination cluster (required)")
@@ -105,7 +104,7 @@ func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return err
 	}
-	access, err := credentials.ForCollectors(ctx, c.Node, route, o.to, o.alwaysTunnel)
+	access, err := credentials.ForCollectors(ctx, c.Node, route, o.to, localSiteToken(c.Node.Addr()), o.alwaysTunnel)
 	if errors.Is(err, credentials.ErrNoGateway) {
 		return cli.Usage(err)
 	}
@@ -138,6 +137,15 @@ func sendFiles(ctx context.Context, sender *send.Sender, s *sendProgress) error 
 			console.Bytes(s.moved), console.Took(time.Since(s.started)), console.Bytes(int64(s.rate())))
 	}
 	return cli.FailUnless(arrived, s.err)
+}
+
+// localSiteToken returns the token of this machine's site if addr is that site's address, and otherwise "".
+func localSiteToken(addr string) string {
+	cfg, err := cli.LoadConfigFile("") // the command also works without a node on this machine
+	if err != nil || plainURL(addr) != plainURL(setup.LocalAddress(cfg.HTTP)) {
+		return ""
+	}
+	return string(cfg.Security.Token)
 }
 
 // plainURL returns a node's address with the scheme http, which a command that has a token does not
