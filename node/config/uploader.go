@@ -139,9 +139,12 @@ const (
 // shorter time could not be honored.
 const minKeep = time.Hour
 
+// DefaultCronTime is the default of [Uploader.CronTime].
+const DefaultCronTime = "*/10 * * * * *"
+
 func defaultUploader() Uploader {
 	return Uploader{
-		CronTime: "*/10 * * * * *", Watch: true, MaxConn: 30, Ready: "auto", Settle: defaultSettle, Window: 4096, Compress: "auto",
+		CronTime: DefaultCronTime, Watch: true, MaxConn: 30, Ready: "auto", Settle: defaultSettle, Window: 4096, Compress: "auto",
 		PreviousVersions: 4 << 30,
 	}
 }

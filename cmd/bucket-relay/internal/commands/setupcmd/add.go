@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -106,6 +107,7 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return explainChange(err, nil)
 	}
+	f.noteResolvedLinks(c.Stderr)
 	ofCopies, err := f.chooseForChange(ctx, c, change, f.yes || f.dryRun)
 	if err != nil {
 		return err
@@ -118,6 +120,7 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 	next = append(next, f.alarms.stepsForMembers(ctx, update.Node, change, "add")...)
 	noteUnknownClusters(ctx, c.Stderr, update.Node, change.Next, alarms.Expect)
 	noteSwitchesLeftOn(c.Stderr, f.options, change.Next)
+	noteTimes(c.Stderr, change.Config, change.Next, time.Now())
 	noteDefaultArchives(c.Stderr, change.Config, change.Next)
 	printNewWarnings(c.Stderr, change.Config.OptionWarnings(), change.Next.OptionWarnings())
 	var tested []testedWebhook

@@ -69,6 +69,7 @@ func (f *spoolFlags) chooseForPlan(ctx context.Context, c *cli.Call, p *setup.Pl
 	if p.IsConfigured() {
 		return nil
 	}
+	f.noteResolvedLinks(c.Stderr)
 	for _, s := range p.CopyDirs {
 		if skips, err := f.skips(ctx, c, s, p.ExistingFiles(s), yes); err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -232,6 +233,7 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 		fmt.Fprintf(c.Stderr, "warning: %s\n", w)
 	}
 	noteSwitchesLeftOn(c.Stderr, p.Local, result.Config)
+	noteTimes(c.Stderr, config.Config{}, result.Config, time.Now())
 	noteDefaultArchives(c.Stderr, config.Config{}, result.Config)
 	if message.ThisSystem.IsWindows() {
 		fmt.Fprintf(c.Stderr, "note: Windows support is a preview, tested under Wine; test this machine with %s\n", cli.Suggest("selftest"))
