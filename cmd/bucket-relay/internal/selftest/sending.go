@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
@@ -101,6 +102,9 @@ func (t trial) copySample(ctx context.Context, stateDir string) error {
 	copier := copydir.New(copydir.Config{
 		Dir: t.dir, Intake: t.readiness(), Outbox: box, Copies: copies, Enqueue: box.Enqueue, BufferBytes: 1 << 20,
 		OpenSource: t.OpenDir, OpenOutbox: disk.Open, Logger: slog.New(slog.DiscardHandler),
+		TakeOver: func(context.Context, string, []spool.Candidate) (spool.Matches, error) {
+			return spool.Matches{IsFresh: true}, nil
+		},
 		MountPoint: unknown, Origin: unknown, MountsBelow: func(string) []string { return nil },
 	}, copydir.Routes{Admit: admit, Targets: map[string][]string{samplePool: {samplePool}}})
 	ctx, stop := context.WithCancel(ctx)
