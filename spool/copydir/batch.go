@@ -110,6 +110,7 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 	r := *cmp.Or(b.ledger.recordOf(e), &record{})
 	pools := b.lazyPools(e, r)
 	var passed, targets []string // only the targets get a copy
+	var renaming []string        // the targets that may publish it as NAME~2
 	var needsDigest, isFirstCopy, isSettled bool
 	for _, f := range feeds {
 		if b.waiting[f] {
@@ -143,12 +144,15 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 			continue
 		}
 		passed = append(passed, f.Target)
+		if b.mayRename(f, e) {
+			renaming = append(renaming, f.Target)
+		}
 		if b.acceptsName(f.Target, e.Name) {
 			targets = append(targets, f.Target)
 			isFirstCopy = isFirstCopy || f.Lane != laneRefill
 		}
 	}
-	b.recordUnaccepted(e.Name, &r, passed)
+	b.recordUnaccepted(e.Name, &r, passed, renaming)
 	if isTaken := len(passed) > 0 || isSettled; isTaken && !b.isDue(e, pools) {
 		b.backlog.remove(r.Size, time.UnixMilli(e.At))
 		b.taken = append(b.taken, e)

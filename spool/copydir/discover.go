@@ -95,7 +95,7 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 		found |= isListed
 	}
 	if !isSame {
-		e := entry{Name: f.Name, To: queuesOf(f.To)}
+		e := entry{Name: f.Name, To: queuesOf(f.To), IsLater: c.cfg.Intake.Tree && old.IsRead}
 		if c.routes.Urgent != nil && c.routes.Urgent(f.Name) {
 			e.Lane = laneUrgent
 		} else if f.Stat.Size > batchBytes {

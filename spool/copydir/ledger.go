@@ -39,6 +39,7 @@ type entry struct {
 	// To has the pools of the file's clusters. In laneRepeat, it has the targets themselves.
 	To      []string `json:"to,omitempty"`
 	Repeats uint64   `json:"repeats,omitempty"` // in laneRepeat, the version
+	IsLater bool     `json:"later,omitempty"`   // in a tree, the name has had an earlier version
 
 	sendsBit bool // the copy that a batch makes is executable
 }

@@ -18,8 +18,9 @@ import (
 
 // A target gets only the entries of a tree that it accepts; see "Trees" in DESIGN.md.
 
-// Unaccepted is the reason of an entry that some target does not accept, or accepts only without its executable bit.
-var Unaccepted = intake.Reason{Kind: intake.Intended, Code: "needs-tree", Text: "is missing or not executable in an inbox that lacks the option `tree`"}
+// Unaccepted is the reason of an entry that some target does not accept, or accepts only without its executable bit or
+// under another name.
+var Unaccepted = intake.Reason{Kind: intake.Intended, Code: "needs-tree", Text: "may be missing, outdated or not executable in an inbox that lacks the option `tree`"}
 
 // SetAcceptance states what the inbox of a queue accepts. In a tree, a new target waits for the first call.
 func (c *Copier) SetAcceptance(queue string, accepts spool.Acceptance) {
@@ -49,13 +50,25 @@ func (c *Copier) sendsBit(target string, r record) bool {
 // isExecutable returns the value of record.IsExecutable for a file.
 func (d *directory) isExecutable(st disk.Stat) bool { return d.IsTree && spool.IsExecutable(st.Mode) }
 
+// mayRename reports whether the target of a feed may keep an older version under the name of a tree's entry. That version
+// would stay in place when the target gets the option tree, unless the entry is sent again.
+func (c *Copier) mayRename(f *feed, e entry) bool {
+	if c.acceptanceOf(f.Target) == spool.AcceptsTree || c.replaces(f.Target) {
+		return false
+	}
+	probed := c.probedFeed(f)
+	return e.IsLater || (probed != nil && !probed.IsFresh)
+}
+
 // recordUnaccepted records which of the targets that have passed an entry do not get it completely.
-func (c *Copier) recordUnaccepted(name string, r *record, passed []string) {
+func (c *Copier) recordUnaccepted(name string, r *record, passed, renaming []string) {
 	needed := spool.AcceptanceFor(name)
 	if r.IsExecutable {
 		needed = spool.AcceptsTree
 	}
-	isAccepting := func(target string) bool { return c.acceptanceOf(target) >= needed }
+	isAccepting := func(target string) bool {
+		return c.acceptanceOf(target) >= needed && !slices.Contains(renaming, target)
+	}
 	lacking := slices.DeleteFunc(slices.Clone(passed), isAccepting)
 	if len(passed) == 0 || (len(lacking) == 0 && r.Unaccepted.isEmpty()) {
 		return
@@ -81,7 +94,7 @@ func (c *Copier) followMode(f *intake.File, r *record) (targets []string) {
 	for _, pool := range queuesOf(f.To) {
 		targets = append(targets, c.routes.Targets[pool]...)
 	}
-	c.recordUnaccepted(f.Name, r, targets)
+	c.recordUnaccepted(f.Name, r, targets, nil)
 	return slices.DeleteFunc(targets, func(target string) bool { return !c.cfg.Intake.Tree || c.acceptanceOf(target) < spool.AcceptsTree })
 }
 
