@@ -84,7 +84,7 @@ func (s Source) Read(ctx context.Context, v remote.Version, have *io.SectionRead
 	if err := s.read(ctx, v, have, w); err != nil {
 		return err
 	}
-	return s.checkUnchanged(v)
+	return s.checkUnchanged(v, w)
 }
 
 func (s Source) read(ctx context.Context, v remote.Version, have *io.SectionReader, w io.Writer) error {
@@ -118,7 +118,7 @@ func (s Source) read(ctx context.Context, v remote.Version, have *io.SectionRead
 
 // checkUnchanged opens the file again, because only an open makes NFS ask its server. A lease blocks writers, so it is
 // not held during the read.
-func (s Source) checkUnchanged(v remote.Version) error {
+func (s Source) checkUnchanged(v remote.Version, w io.Writer) error {
 	f, err := s.open(v)
 	if err != nil {
 		return err
@@ -127,12 +127,19 @@ func (s Source) checkUnchanged(v remote.Version) error {
 	if s.ChecksWriters {
 		busy, err = f.Writer()
 	}
-	_ = f.Close()                      // it was not read
 	if err != nil && s.finder != nil { // without any lease, the settle time is the evidence
+		_ = f.Close() // it was not read
 		busy = s.finder.IsOpenOnSMB(v.Name, st)
+		if f, err = s.open(v); err != nil {
+			return err
+		}
 	}
+	defer func() { _ = f.Close() }() // it was not read
 	if busy {
 		return remote.ErrChanged
+	}
+	if staged, ok := w.(*stagedWriter); ok {
+		staged.end(f)
 	}
 	return nil
 }

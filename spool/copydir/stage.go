@@ -37,8 +37,16 @@ func (w *stagedWriter) begin(original disk.File) {
 		return
 	}
 	st := original.Opened()
-	w.modified, w.tag = st.MTime, original.Tag()
+	w.modified = st.MTime
 	w.isClone = st.Size >= minCloneSize && disk.Clone(w.file, original)
+}
+
+// end is called with the open original after the last check for writers. On SMB, reading the tag breaks the lease that
+// this check needs.
+func (w *stagedWriter) end(original disk.File) {
+	if w.file != nil {
+		w.tag = original.Tag()
+	}
 }
 
 func (w *stagedWriter) Write(p []byte) (int, error) {

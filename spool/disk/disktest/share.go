@@ -24,10 +24,11 @@ type Share struct {
 	on   disk.FileSystem
 	open func(path string) (disk.Dir, error)
 
-	mu      sync.Mutex
-	holds   map[uint64]shareHold // by inode, like handles
-	handles map[uint64]int       // the open files of the code under test
-	opens   int
+	mu       sync.Mutex
+	holds    map[uint64]shareHold // by inode, like handles
+	tagReads map[uint64]time.Time
+	handles  map[uint64]int // the open files of the code under test
+	opens    int
 }
 
 type shareHold struct {
@@ -46,7 +47,7 @@ func NewNFS(open func(path string) (disk.Dir, error)) *Share {
 }
 
 func newShare(on disk.FileSystem, open func(path string) (disk.Dir, error)) *Share {
-	return &Share{on: on, open: open, holds: map[uint64]shareHold{}, handles: map[uint64]int{}}
+	return &Share{on: on, open: open, holds: map[uint64]shareHold{}, tagReads: map[uint64]time.Time{}, handles: map[uint64]int{}}
 }
 
 // Open is like disk.Open on the mount.
@@ -187,7 +188,19 @@ func (f shareFile) LeaseForWriting() (bool, error) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	_, isHeld := f.s.holds[inode]
-	return !isHeld && f.s.handles[inode] == 1, nil
+	isBroken := time.Since(f.s.tagReads[inode]) < handleCacheTime
+	return !isHeld && !isBroken && f.s.handles[inode] == 1, nil
+}
+
+// handleCacheTime is how long Linux reuses a closed SMB handle, with whatever remains of its lease.
+const handleCacheTime = 5 * time.Second
+
+// Tag breaks the write lease, because Linux reads extended attributes through a second handle.
+func (f shareFile) Tag() string {
+	f.s.mu.Lock()
+	defer f.s.mu.Unlock()
+	f.s.tagReads[f.File.Opened().Ino] = time.Now()
+	return f.File.Tag()
 }
 
 func (f shareFile) Close() error {
