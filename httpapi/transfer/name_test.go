@@ -59,18 +59,23 @@ func TestNameThroughTheServer(t *testing.T) {
 	}
 }
 
+// hasEmptySegment ignores the final slash of a directory.
+func hasEmptySegment(name string) bool {
+	return slices.Contains(strings.Split(strings.TrimSuffix(name, "/"), "/"), "")
+}
+
 // FuzzName checks that escaping round-trips and that no decoded name has an empty segment.
 func FuzzName(f *testing.F) {
-	for _, s := range []string{"a", "ü b", "..", "%2e", "a%", "\x00", "\xff", "a/b", "", `"<>|`, "?x#y", "\u202e", strings.Repeat("x", 300)} {
+	for _, s := range []string{"a", "ü b", "..", "%2e", "a%", "\x00", "\xff", "a/b", "a/", "a//", "", `"<>|`, "?x#y", "\u202e", strings.Repeat("x", 300)} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		got, err := unescapeName(escapeName(s))
-		legal := !slices.Contains(strings.Split(s, "/"), "")
+		legal := !hasEmptySegment(s)
 		if legal != (err == nil) || legal && got != s {
 			t.Errorf("%q became %q, %v", s, got, err)
 		}
-		if got, err := unescapeName("/" + s); err == nil && slices.Contains(strings.Split(got, "/"), "") || err != nil && !errors.Is(err, spool.ErrName) {
+		if got, err := unescapeName("/" + s); err == nil && hasEmptySegment(got) || err != nil && !errors.Is(err, spool.ErrName) {
 			t.Errorf("/%s: %q, %v", s, got, err)
 		}
 		if u, err := url.ParseRequestURI(escapeName(s)); err != nil {
