@@ -40,7 +40,8 @@ func (legacyLink) Ask(context.Context, string, []string) ([]spool.Processing, er
 }
 
 func (l legacyLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) {
-	if r.Err = checkName(l.Capabilities(), o); r.Err == nil {
+	r.Err = checkName(l.Capabilities(), o)
+	if r.Err == nil {
 		r.Receipt, r.Err = l.client.PutLegacy(ctx, l.to, o)
 	}
 	return r

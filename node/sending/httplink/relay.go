@@ -89,7 +89,8 @@ func (l *relayLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) 
 	case caps.Legacy:
 		r = l.legacy().sendOne(ctx, o)
 	default:
-		if r.Err = checkName(caps, o); r.Err == nil {
+		r.Err = checkName(caps, o)
+		if r.Err == nil {
 			r.Receipt, r.Err = l.client.Put(ctx, l.to, o)
 		}
 	}

@@ -46,7 +46,7 @@ var (
 )
 
 // keptReason returns the reason that an entry has in a directory that keeps its files. Links and temporary files are
-// normal there, and nobody is expected to move them away.
+// normal there, and the operator need not move them away.
 func keptReason(why Reason) Reason {
 	switch why {
 	case checkType(fs.ModeSymlink):
