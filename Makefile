@@ -59,7 +59,7 @@ bench: build ## measure a relay against the disk's own speed (BENCHFLAGS: see bi
 	bin/bucket-relay bench $(BENCHFLAGS)
 
 .PHONY: benchmarks
-benchmarks: build ## compare with NSQ, NATS, rsync and Syncthing, and update deploy/manual/benchmarks.md (see that page)
+benchmarks: build ## compare with NSQ, NATS, rsync and Syncthing, and update deploy/manual/reference/benchmarks.md (see that page)
 	.ci/benchmarks
 
 .PHONY: microbench

@@ -17,7 +17,7 @@ tests:
           - exp_labels: { job: relay, site: gone, severity: warning }
             exp_annotations:
               summary: The site gone has no contact with the network.
-              manual: deploy/manual/metrics.md#relaysitesilent
+              manual: deploy/manual/reference/metrics.md#relaysitesilent
 
   - name: a site and its files cause no alert until silent_after has passed
     interval: 1m
@@ -35,14 +35,14 @@ tests:
           - exp_labels: { job: relay, site: shop, severity: warning }
             exp_annotations:
               summary: The site shop has no contact with the network.
-              manual: deploy/manual/metrics.md#relaysitesilent
+              manual: deploy/manual/reference/metrics.md#relaysitesilent
       - eval_time: 80m
         alertname: RelayFilesLate
         exp_alerts:
           - exp_labels: { job: relay, instance: n1, outbox: out, queue: c@k1, severity: critical }
             exp_annotations:
               summary: A file of outbox out at n1 has waited for 1h 20m 0s in queue c@k1.
-              manual: deploy/manual/metrics.md#relayfileslate
+              manual: deploy/manual/reference/metrics.md#relayfileslate
 
   - name: a stuck site causes one alert, and a waiting site none
     interval: 1m
@@ -58,7 +58,7 @@ tests:
           - exp_labels: { job: relay, site: full, severity: critical }
             exp_annotations:
               summary: The site full is stuck and needs an operator.
-              manual: deploy/manual/metrics.md#relaysitestuck
+              manual: deploy/manual/reference/metrics.md#relaysitestuck
 
   # The test's clock starts at 0. The tokens expire after 13 days (1123200) or a year (31536000).
   - name: a token expires soon unless a member has seen its renewal
@@ -75,7 +75,7 @@ tests:
           - exp_labels: { job: relay, site: old, severity: warning }
             exp_annotations:
               summary: The token of site old has expired or expires within 14 days.
-              manual: deploy/manual/metrics.md#relaysitetokenexpires
+              manual: deploy/manual/reference/metrics.md#relaysitetokenexpires
 
   - name: late senders cause one alert, and one member that cannot tell causes none
     interval: 1m
@@ -93,14 +93,14 @@ tests:
           - exp_labels: { job: relay, expect: sales, severity: critical }
             exp_annotations:
               summary: The expected file of sales is overdue from 2 of its senders.
-              manual: deploy/manual/metrics.md#relayfilemissing
+              manual: deploy/manual/reference/metrics.md#relayfilemissing
       - eval_time: 16m
         alertname: RelayExpectUnknown
         exp_alerts:
           - exp_labels: { job: relay, expect: stock, severity: warning }
             exp_annotations:
               summary: No member can tell whether the expected files of stock have arrived.
-              manual: deploy/manual/metrics.md#relayexpectunknown
+              manual: deploy/manual/reference/metrics.md#relayexpectunknown
 
   - name: a stopped consumer causes an alert, and a dead letter no second one
     interval: 1m
@@ -118,4 +118,4 @@ tests:
           - exp_labels: { job: relay, site: stopped, severity: warning }
             exp_annotations:
               summary: A delivered file of stopped has not been processed for 2h 0m 0s.
-              manual: deploy/manual/metrics.md#relayfilesnotprocessed
+              manual: deploy/manual/reference/metrics.md#relayfilesnotprocessed

@@ -3,7 +3,7 @@
 
 # hub_command PATTERN prints the first command of nodes.md that matches.
 hub_command() {
-  grep -m1 -o "sudo bucket-relay $1.*" deploy/manual/nodes.md || fail "nodes.md has no command $1"
+  grep -m1 -o "sudo bucket-relay $1.*" deploy/manual/tasks/nodes.md || fail "nodes.md has no command $1"
 }
 
 lost_hub() {

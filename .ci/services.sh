@@ -42,7 +42,7 @@ write_importer() { printf '%s\n' "$@" | install /dev/stdin /usr/local/bin/import
 serves_a_command() {
   local pid start=(bucket-relay each /srv/orders/in --start)
   write_importer '#!/bin/sh' 'echo "no database" >&2; exit 1'
-  "${as_tester[@]}" "$(sed -n '/^## Running as a service/,/^## /s/^\$ //p' deploy/manual/each.md)"
+  "${as_tester[@]}" "$(sed -n '/^## Running as a service/,/^## /s/^\$ //p' deploy/manual/tasks/each.md)"
   systemctl is-enabled bucket-relay-each@orders
   pid=$(systemctl show -p MainPID --value bucket-relay-each@orders)
   install -m 0700 /bin/true /usr/local/bin/only-root

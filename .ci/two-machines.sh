@@ -178,7 +178,7 @@ moved_inbox() {
 }
 
 two_machines() {
-  local page=deploy/manual/two-machines.md
+  local page=deploy/manual/tutorials/two-machines.md
   quick_start
   diff <(commands_of README.md 'Quick start') <(commands_of $page 'Connect the directories') || fail "$page differs from the README"
   lost_hub

@@ -1,4 +1,4 @@
-# Alerting rules for Prometheus. List this file under rule_files. deploy/manual/metrics.md explains how to
+# Alerting rules for Prometheus. List this file under rule_files. deploy/manual/reference/metrics.md explains how to
 # handle each alert. The thresholds assume that files must arrive within an hour; adjust them as needed.
 groups:
   - name: bucket-relay
@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The node at {{ $labels.instance }} is unreachable.
-          manual: deploy/manual/metrics.md#relaynodedown
+          manual: deploy/manual/reference/metrics.md#relaynodedown
 
       - alert: RelayStuck
         expr: relay_status{kind=~"outbox|inbox", status="stuck"} == 1
@@ -17,7 +17,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} is stuck and needs an operator.
-          manual: deploy/manual/metrics.md#relaystuck
+          manual: deploy/manual/reference/metrics.md#relaystuck
 
       # These two cover the rest of the list of problems. Every member lists those of the network, and the aggregation
       # gives one alert for each.
@@ -27,7 +27,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The {{ $labels.kind }} {{ $labels.instance }} has the problem {{ $labels.code }} and needs an operator.
-          manual: deploy/manual/metrics.md#relaycritical
+          manual: deploy/manual/reference/metrics.md#relaycritical
 
       - alert: RelayWarning
         expr: relay_problems{severity="warning", kind=~"node|outbox|inbox"} or max by (job, kind, code) (relay_problems{severity="warning", kind=~"member|network|cluster|fleet"})
@@ -35,7 +35,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The {{ $labels.kind }} {{ $labels.instance }} has the warning {{ $labels.code }}.
-          manual: deploy/manual/metrics.md#relaywarning
+          manual: deploy/manual/reference/metrics.md#relaywarning
 
       # Nodes of version 0.3.0 and older have only relay_queue_oldest_seconds.
       - alert: RelayFilesLate
@@ -44,14 +44,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A file of outbox {{ $labels.outbox }} at {{ $labels.instance }} has waited for {{ $value | humanizeDuration }} in queue {{ $labels.queue }}.
-          manual: deploy/manual/metrics.md#relayfileslate
+          manual: deploy/manual/reference/metrics.md#relayfileslate
 
       - alert: RelayNewDeadLetters
         expr: increase(relay_outbox_set_aside_files_total[15m]) > 0 or delta(relay_inbox_dead_files[15m]) > 0
         labels: { severity: warning }
         annotations:
           summary: Files of {{ $labels.outbox }}{{ $labels.inbox }} at {{ $labels.instance }} became dead letters.
-          manual: deploy/manual/metrics.md#relaynewdeadletters
+          manual: deploy/manual/reference/metrics.md#relaynewdeadletters
 
       # This alert does not cover an inbox that is read only once a day. Add a rule like this for such an inbox:
       # time() - relay_inbox_oldest_timestamp_seconds{inbox="NAME"} > 90000
@@ -61,7 +61,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Inbox {{ $labels.name }} at {{ $labels.instance }} is waiting, usually for its consumer. Run `bucket-relay spools` there.
-          manual: deploy/manual/metrics.md#relayinboxnotread
+          manual: deploy/manual/reference/metrics.md#relayinboxnotread
 
       # A failed file is a dead letter of an inbox, which has its own alerts.
       - alert: RelayFilesNotProcessed
@@ -70,7 +70,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A delivered file of {{ $labels.outbox }}{{ $labels.site }} has not been processed for {{ $value | humanizeDuration }}.
-          manual: deploy/manual/metrics.md#relayfilesnotprocessed
+          manual: deploy/manual/reference/metrics.md#relayfilesnotprocessed
 
       - alert: RelayNothingArrived
         expr: time() - relay_inbox_last_file_timestamp_seconds > 86400
@@ -78,7 +78,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: No file has arrived in inbox {{ $labels.inbox }} at {{ $labels.instance }} for {{ $value | humanizeDuration }}.
-          manual: deploy/manual/metrics.md#relaynothingarrived
+          manual: deploy/manual/reference/metrics.md#relaynothingarrived
 
       - alert: RelayDiskLow
         expr: relay_disk_free_bytes / relay_disk_size_bytes < 0.05
@@ -86,7 +86,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The disk of {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} has {{ $value | humanizePercentage }} free space.
-          manual: deploy/manual/metrics.md#relaydisklow
+          manual: deploy/manual/reference/metrics.md#relaydisklow
 
       - alert: RelayNoLeader
         expr: relay_network_has_leader == 0
@@ -94,7 +94,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The node at {{ $labels.instance }} has no leader.
-          manual: deploy/manual/metrics.md#relaynoleader
+          manual: deploy/manual/reference/metrics.md#relaynoleader
 
       - alert: RelayReloadFailed
         expr: relay_config_last_reload_successful == 0
@@ -102,7 +102,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The node at {{ $labels.instance }} failed to reload and still uses its previous configuration.
-          manual: deploy/manual/metrics.md#relayreloadfailed
+          manual: deploy/manual/reference/metrics.md#relayreloadfailed
 
       - alert: RelayCertificateEnds
         expr: relay_https_certificate_expiry_timestamp_seconds - time() < 7 * 86400
@@ -110,7 +110,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The HTTPS certificate at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          manual: deploy/manual/metrics.md#relaycertificateends
+          manual: deploy/manual/reference/metrics.md#relaycertificateends
 
       # Every member exports all sites. The aggregation gives one alert for each site.
       # For sites that are off at night, set silent_after on the members. It also applies to RelayFilesLate.
@@ -120,7 +120,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The site {{ $labels.site }} has no contact with the network.
-          manual: deploy/manual/metrics.md#relaysitesilent
+          manual: deploy/manual/reference/metrics.md#relaysitesilent
 
       - alert: RelaySiteStuck
         expr: max by (job, site) (relay_site_status{status="stuck"}) == 1
@@ -128,7 +128,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The site {{ $labels.site }} is stuck and needs an operator.
-          manual: deploy/manual/metrics.md#relaysitestuck
+          manual: deploy/manual/reference/metrics.md#relaysitestuck
 
       - alert: RelaySiteTokenExpires
         expr: max by (job, site) (relay_site_token_expiry_timestamp_seconds) - time() < 14 * 86400
@@ -136,7 +136,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The token of site {{ $labels.site }} has expired or expires within 14 days.
-          manual: deploy/manual/metrics.md#relaysitetokenexpires
+          manual: deploy/manual/reference/metrics.md#relaysitetokenexpires
 
       # Every member with the setting expect exports these. The aggregation gives one alert for each entry.
       - alert: RelayFileMissing
@@ -145,7 +145,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The expected file of {{ $labels.expect }} is overdue from {{ $value }} of its senders.
-          manual: deploy/manual/metrics.md#relayfilemissing
+          manual: deploy/manual/reference/metrics.md#relayfilemissing
 
       - alert: RelayExpectUnknown
         expr: min by (job, expect) (relay_expect_unknown) == 1
@@ -153,4 +153,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: No member can tell whether the expected files of {{ $labels.expect }} have arrived.
-          manual: deploy/manual/metrics.md#relayexpectunknown
+          manual: deploy/manual/reference/metrics.md#relayexpectunknown

@@ -26,7 +26,7 @@ advertise: 10.0.0.1               # the IP address or DNS name that other nodes 
 # The admin API accepts requests for IP addresses, localhost and advertise. List any
 # other host names here, such as a load balancer's name or a Prometheus target.
 #http_names: [relay.example.com]
-# Your own certificate for browsers and curl. See manual/security.md.
+# Your own certificate for browsers and curl. See manual/tasks/security.md.
 #https: { cert: /etc/bucket-relay/fullchain.pem, key: /etc/bucket-relay/privkey.pem }
 
 # This section is the same on all three nodes. A node skips its own address in join,
@@ -38,7 +38,7 @@ network:
   key_file: /etc/bucket-relay/network.key
 
 # To run without a network key, remove key_file and uncomment this line. Anyone who
-# can reach the ports then has full access. See manual/security.md.
+# can reach the ports then has full access. See manual/tasks/security.md.
 #insecure: true
 
 uploaders:

@@ -13,7 +13,7 @@ import (
 )
 
 func TestTheManualHasTheLimits(t *testing.T) {
-	page, err := os.ReadFile("../deploy/manual/limits.md")
+	page, err := os.ReadFile("../deploy/manual/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}

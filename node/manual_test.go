@@ -63,7 +63,7 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 			t.Skip(err)
 		}
 	}
-	page, err := os.ReadFile("../deploy/manual/http.md")
+	page, err := os.ReadFile("../deploy/manual/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,5 +1,5 @@
 // Command bucket-compare measures bucket-relay against other tools on Linux, and prints Markdown tables.
-// `make benchmarks` builds and runs it, and deploy/manual/benchmarks.md describes the methods.
+// `make benchmarks` builds and runs it, and deploy/manual/reference/benchmarks.md describes the methods.
 //
 // The packages internal/local and internal/links implement the two subcommands, and internal/harness has their
 // common parts.

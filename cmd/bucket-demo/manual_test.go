@@ -23,7 +23,7 @@ func TestTheManualsServiceWorks(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the service is tested on linux")
 	}
-	text := mustRead(t, "../../deploy/manual/demo.md")
+	text := mustRead(t, "../../deploy/manual/tutorials/demo.md")
 	_, text, _ = strings.Cut(text, "## Your own service in the chain")
 	d := startDemo(t, false)
 	mine := t.TempDir()

@@ -144,7 +144,7 @@ func TestReceivingBySFTP(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(jail) })
-	manual, err := os.ReadFile("../../deploy/manual/sftp.md")
+	manual, err := os.ReadFile("../../deploy/manual/tasks/sftp.md")
 	if err != nil {
 		t.Fatal(err)
 	}

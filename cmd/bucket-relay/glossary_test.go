@@ -27,12 +27,12 @@ type vocabulary struct {
 }
 
 var (
-	stateSections = []string{"glossary.md#States"}
-	codeSections  = []string{"glossary.md#Codes", "operating.md#Dead letters", "partners.md#Failures"}
+	stateSections = []string{"reference/glossary.md#States"}
+	codeSections  = []string{"reference/glossary.md#Codes", "tasks/operating.md#Dead letters", "tasks/partners.md#Failures"}
 )
 
 var vocabularies = []vocabulary{
-	{dir: "httpapi", declarations: `^Role[A-Z]`, sections: []string{"glossary.md#Roles"}},
+	{dir: "httpapi", declarations: `^Role[A-Z]`, sections: []string{"reference/glossary.md#Roles"}},
 	{dir: "httpapi", declarations: `^(Status|Target)[A-Z]`, sections: stateSections},
 	{dir: "membership", declarations: `^State[A-Z]`, sections: stateSections},
 	{dir: "fsm", declarations: `^State[A-Z]`, sections: stateSections},
@@ -40,8 +40,8 @@ var vocabularies = []vocabulary{
 	{dir: "cmd/bucket-relay/internal/cli/view", declarations: `^(TokenState|tokenLeft)$`, word: `^([a-z ]+)$`, sections: stateSections},
 	{dir: "cmd/bucket-relay/internal/commands/clustercmd", declarations: `^printCollectors$`, word: `^, ([a-z ]+?)(?: for )?$`, sections: stateSections},
 	{dir: "cmd/bucket-relay/internal/cli/view", declarations: `^Host$`, word: `^, (.+)$`, sections: stateSections},
-	{dir: "fsm", declarations: `^Mode[A-Z]`, sections: []string{"glossary.md#Modes and scopes"}},
-	{dir: "node/keyring", declarations: `^Scope[A-Z]`, word: `^([a-z]+):?$`, sections: []string{"glossary.md#Modes and scopes"}},
+	{dir: "fsm", declarations: `^Mode[A-Z]`, sections: []string{"reference/glossary.md#Modes and scopes"}},
+	{dir: "node/keyring", declarations: `^Scope[A-Z]`, word: `^([a-z]+):?$`, sections: []string{"reference/glossary.md#Modes and scopes"}},
 	columnsIn("cmd/bucket-relay/internal/commands/*"),
 	columnsIn("cmd/bucket-relay/internal/cli/view"),
 	columnsIn("cmd/bucket-relay/internal/bench"),
@@ -56,7 +56,7 @@ var vocabularies = []vocabulary{
 
 // columnsIn returns the vocabulary of the table headings in some packages.
 func columnsIn(dir string) vocabulary {
-	return vocabulary{dir, `^([Pp]rint.*|.*Table|Add)$`, `^>?([A-Z][A-Z0-9 ()/-]+)$`, []string{"glossary.md#Columns"}}
+	return vocabulary{dir, `^([Pp]rint.*|.*Table|Add)$`, `^>?([A-Z][A-Z0-9 ()/-]+)$`, []string{"reference/glossary.md#Columns"}}
 }
 
 // The manual must define every state, role, column and code that the source code declares.
@@ -90,7 +90,7 @@ func TestGlossaryDefinesTheLinesOfStatus(t *testing.T) {
 		t.Fatalf("got %+v", printed)
 	}
 	const labelWidth = 8
-	defined := definedWords(t, "glossary.md#Lines of `status`")
+	defined := definedWords(t, "reference/glossary.md#Lines of `status`")
 	for line := range strings.Lines(printed.out) {
 		if label := strings.TrimSpace(line[:labelWidth]); !defined[label] {
 			t.Errorf("status prints the line %q, which the glossary does not define", label)

@@ -33,12 +33,12 @@ var notCommands = []string{
 }
 
 func TestManualQuotesOnlyExistingCommandsAndFlags(t *testing.T) {
-	pages, err := filepath.Glob("../../deploy/manual/*.md")
+	pages, err := filepath.Glob("../../deploy/manual/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	root, count := completeRoot(), 0
-	for _, page := range append(pages, "../../README.md") {
+	for _, page := range append(pages, "../../README.md", "../../deploy/manual/README.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

@@ -7,7 +7,7 @@
 #   bucket-relay check --config /etc/bucket-relay/relay.yaml
 #   systemctl enable --now bucket-relay
 #
-# All settings: /usr/share/doc/bucket-relay/manual/configuration.md
+# All settings: /usr/share/doc/bucket-relay/manual/reference/configuration.md
 # More samples: /usr/share/doc/bucket-relay/
 
 # The node's name. The default is the host name.

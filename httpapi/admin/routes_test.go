@@ -61,7 +61,7 @@ func TestProxiedRoutesUseGetOrPost(t *testing.T) {
 // The manual lists exactly the routes that a node serves, each with its right.
 func TestTheManualHasEveryRequest(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../deploy/manual/http.md")
+	page, err := os.ReadFile("../../deploy/manual/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}

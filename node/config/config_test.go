@@ -206,7 +206,7 @@ func TestSampleConfigurationsAreValid(t *testing.T) {
 		}
 		mustWrite(t, filepath.Join(dir, filepath.Base(s)), relocate.Replace(string(text)))
 	}
-	page, err := os.ReadFile(filepath.Join("..", "..", "deploy", "manual", "nodejs.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "deploy", "manual", "tasks", "nodejs.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

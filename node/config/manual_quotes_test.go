@@ -61,12 +61,12 @@ func unknownInSample(t *testing.T, static bool, sample string) (unknown []string
 }
 
 func TestManualQuotesOnlyExistingSettings(t *testing.T) {
-	pages, err := filepath.Glob("../../deploy/manual/*.md")
+	pages, err := filepath.Glob("../../deploy/manual/*/*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatal(pages, err)
 	}
 	known := slices.Concat(settingsUnder(t, false, ""), settingsUnder(t, true, ""))
-	for _, page := range append(pages, "../../README.md") {
+	for _, page := range append(pages, "../../README.md", "../../deploy/manual/README.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

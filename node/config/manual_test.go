@@ -75,7 +75,7 @@ func settingsUnder(t *testing.T, static bool, path string) (settings []string) {
 
 func manualPage(t *testing.T) (page string, rows []manualRow) {
 	t.Helper()
-	text, err := os.ReadFile("../../deploy/manual/configuration.md")
+	text, err := os.ReadFile("../../deploy/manual/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}

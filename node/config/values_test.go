@@ -101,7 +101,7 @@ func TestQuoteTruncatesAndEscapes(t *testing.T) {
 }
 
 func TestManualListsTheLimits(t *testing.T) {
-	page, err := os.ReadFile("../../deploy/manual/limits.md")
+	page, err := os.ReadFile("../../deploy/manual/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestManualListsTheLimits(t *testing.T) {
 		fmt.Sprintf("| Nesting | %d levels |", maxNesting),
 		fmt.Sprintf("| Expression in `nexthop` | %d KiB |", routing.MaxExpressionBytes>>10),
 		fmt.Sprintf("| Name | %d bytes |", spool.MaxNameBytes),
-		fmt.Sprintf("(services.md#directories) | %d bytes |", spool.MaxPathBytes),
+		fmt.Sprintf("(../tasks/services.md#directories) | %d bytes |", spool.MaxPathBytes),
 		fmt.Sprintf("| Directories in a path | %d |", spool.MaxDepth),
 	} {
 		if !strings.Contains(string(page), row) {

@@ -288,7 +288,7 @@ func TestForeignKeyExpiresAfterADay(t *testing.T) {
 	r := mustPut(t, in, key, "a", "text")
 	want(t, "id", r.ID, key)
 	mustPut(t, in, testID(1), "b", "writes S9")
-	if page, err := os.ReadFile("../../deploy/manual/http.md"); err != nil || !strings.Contains(string(page), fmt.Sprintf("for %v hours", foreignKeyAge.Hours())) {
+	if page, err := os.ReadFile("../../deploy/manual/reference/http.md"); err != nil || !strings.Contains(string(page), fmt.Sprintf("for %v hours", foreignKeyAge.Hours())) {
 		t.Errorf("the manual does not state how long an idempotency key is remembered: %v", err)
 	}
 	now = now.Add(foreignKeyAge - time.Second)

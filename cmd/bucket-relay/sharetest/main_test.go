@@ -65,7 +65,7 @@ func fillJob(job string) error {
 		return err
 	}
 	needed = append(needed, os.Args[0], "testdata/prepare.sh", "testdata/pc.py",
-		repository+"/deploy/packages/sysusers.conf", repository+"/deploy/manual/shares.md")
+		repository+"/deploy/packages/sysusers.conf", repository+"/deploy/manual/tasks/shares.md")
 	if err := execute("cp", append(needed, job)...); err != nil {
 		return err
 	}

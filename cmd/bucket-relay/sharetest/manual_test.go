@@ -18,7 +18,7 @@ var (
 	commandLine = regexp.MustCompile(`(?m)^\$ (.*)`)
 )
 
-// TestManual follows deploy/manual/shares.md, with the systemd services and the default waits.
+// TestManual follows deploy/manual/tasks/shares.md, with the systemd services and the default waits.
 func TestManual(t *testing.T) {
 	t.Cleanup(func() {
 		if t.Failed() {

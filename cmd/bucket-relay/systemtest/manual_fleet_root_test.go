@@ -27,7 +27,7 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 	shops := []string{"shop-1", "shop-2", "shop-3"}
 	w, hosts := startFleetHosts(t, append(shops, "new-device")...)
 	page := strings.NewReplacer("hub.example.com", w.hosts.ip(0), "hub-2.example.com", w.hosts.ip(1), "hub-3.example.com", w.hosts.ip(2),
-		" --member ", " --member --config /etc/bucket-relay/relay.yaml ", "15m", "3s").Replace(manualPage(t, "fleet.md"))
+		" --member ", " --member --config /etc/bucket-relay/relay.yaml ", "15m", "3s").Replace(manualPage(t, "tutorials/fleet.md"))
 	checkSitesOnlyJoin(t, page)
 
 	var tills sync.WaitGroup
@@ -85,7 +85,7 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 			prepare()
 			delete(before, heading)
 		}
-		hosts.followText(t, "fleet.md", section)
+		hosts.followText(t, "tutorials/fleet.md", section)
 		if check := after[heading]; check != nil {
 			check()
 			delete(after, heading)

@@ -43,7 +43,7 @@ func TestManualQuotesRealMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, table, _ := strings.Cut(manualPage(t, "troubleshooting.md"), "| It says | Then |")
+	_, table, _ := strings.Cut(manualPage(t, "tasks/troubleshooting.md"), "| It says | Then |")
 	table, _, _ = strings.Cut(table, "\n## ")
 	messages := regexp.MustCompile("(?m)^\\| `([^`]+)` \\|").FindAllStringSubmatch(table, -1)
 	if len(messages) < 10 {
@@ -99,7 +99,7 @@ func (n *node) runProcedure(page, heading string, paths ...string) {
 func TestManualProceduresWork(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	w, page := newWorld(t), manualPage(t, "nodes.md")
+	w, page := newWorld(t), manualPage(t, "tasks/nodes.md")
 	out, in := w.outbox("out", "c"), w.netInbox("k2", "c")
 	n1, n2, n3 := w.member("n1", out), w.member("n2", in), w.member("n3")
 	bootstrapTogether(n1, n2, n3)
@@ -114,7 +114,7 @@ func TestManualProceduresWork(t *testing.T) {
 		})
 	}
 
-	n2.runProcedure(manualPage(t, "upgrading.md"), "Upgrade")
+	n2.runProcedure(manualPage(t, "tasks/upgrading.md"), "Upgrade")
 	relays("upgraded")
 
 	was, disk := n2.status().NodeID, w.mkdir("new-disk")
@@ -202,13 +202,14 @@ func TestManualLinksResolve(t *testing.T) {
 // The index must link to every page of the manual, so that each is two clicks from the README.
 func TestManualIndexListsEveryPage(t *testing.T) {
 	t.Parallel()
-	pages, err := filepath.Glob(repoRoot + "/deploy/manual/*.md")
+	pages, err := filepath.Glob(repoRoot + "/deploy/manual/*/*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatal(pages, err)
 	}
 	index := manualPage(t, "README.md")
 	for _, page := range pages {
-		if name := filepath.Base(page); name != "README.md" && !strings.Contains(index, "]("+name) {
+		name := filepath.Base(filepath.Dir(page)) + "/" + filepath.Base(page)
+		if !strings.Contains(index, "]("+name) {
 			t.Errorf("the index has no link to %s", name)
 		}
 	}

@@ -194,7 +194,7 @@ func TestManualSendsToSites(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	hosts := startTaskHosts(t, "shop-1", "shop-2")
-	hosts.follow(t, "send-to-sites.md")
+	hosts.follow(t, "tasks/send-to-sites.md")
 	hosts["shop-1"].checkFiles("/srv/own")
 	hosts["shop-1"].checkFiles("/srv/common", "notice.txt", "prices.txt")
 
@@ -209,7 +209,7 @@ func TestManualReplacesAFile(t *testing.T) {
 	t.Parallel()
 	hosts := startTaskHosts(t, "shop")
 	hosts.addSite("shop", "prices", "/srv/current")
-	hosts.follow(t, "replace-a-file.md")
+	hosts.follow(t, "tasks/replace-a-file.md")
 
 	// Of the versions that have waited for the site, the last stays, and none becomes a dead letter.
 	hub, shop := hosts["hub"], hosts["shop"]
@@ -244,7 +244,7 @@ func TestManualEncryptsWithPGP(t *testing.T) {
 		})
 	}
 	hosts.addSite("bank", "bank", "/srv/relay/in/bank")
-	hosts.follow(t, "pgp.md")
+	hosts.follow(t, "tasks/pgp.md")
 
 	// gpg prints most of a truncated file before it fails. None of that may be published.
 	hub.run("head -c 200000 /dev/urandom | gpg --homedir /srv/gnupg --batch --recipient-file bank.asc --encrypt | head -c 150000 > damaged")

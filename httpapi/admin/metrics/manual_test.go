@@ -19,7 +19,7 @@ import (
 
 // The files in deploy/ that refer to metrics.
 const (
-	manualPage = "../../../deploy/manual/metrics.md"
+	manualPage = "../../../deploy/manual/reference/metrics.md"
 	alertsFile = "../../../deploy/alerts.yaml"
 	dashboard  = "../../../deploy/dashboard.json"
 )

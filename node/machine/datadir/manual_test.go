@@ -41,7 +41,7 @@ func namesInCode(t *testing.T, path, pattern string) (names []string) {
 // namesInManual returns the entries that the manual lists below DATA_DIR/.
 func namesInManual(t *testing.T) (names []string) {
 	t.Helper()
-	page, err := os.ReadFile("../../../deploy/manual/on-disk.md")
+	page, err := os.ReadFile("../../../deploy/manual/reference/on-disk.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,6 +63,6 @@ func TestManualListsTheDataDirectory(t *testing.T) {
 	slices.Sort(want)
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
-		t.Errorf("deploy/manual/on-disk.md lists\n%q\nand the code has\n%q", got, want)
+		t.Errorf("deploy/manual/reference/on-disk.md lists\n%q\nand the code has\n%q", got, want)
 	}
 }

@@ -122,7 +122,7 @@ func TestScanOfManyDirectoriesIsBounded(t *testing.T) {
 }
 
 func TestManualStatesSubdirectoryLimits(t *testing.T) {
-	page, err := os.ReadFile("../../../deploy/manual/services.md")
+	page, err := os.ReadFile("../../../deploy/manual/tasks/services.md")
 	if err != nil {
 		t.Fatal(err)
 	}

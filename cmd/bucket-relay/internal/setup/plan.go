@@ -117,7 +117,7 @@ func (p Plan) secret() (path, text string) {
 // configuration returns the text of the configuration file.
 func (p Plan) configuration() string {
 	var y document
-	y.line("# All settings: " + message.BySystem("/usr/share/doc/bucket-relay/manual/configuration.md", "configuration.md in the manual"))
+	y.line("# All settings: " + message.BySystem("/usr/share/doc/bucket-relay/manual/reference/configuration.md", "configuration.md in the manual"))
 	y.setting("name", p.Name)
 	y.setting("data_dir", p.DataDir)
 	if p.IsDirChosen && p.Management != Managed {
