@@ -144,7 +144,7 @@ func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 			continue
 		}
 		passed = append(passed, f.Target)
-		if b.mayRename(f, e) {
+		if b.mayRename(f, e, r) {
 			renaming = append(renaming, f.Target)
 		}
 		if b.acceptsName(f.Target, e.Name) {

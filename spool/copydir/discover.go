@@ -120,7 +120,7 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 	next.AbsentAt, next.IsMissed = 0, false
 	due := old.owed.with(c.followMode(f, &next))
 	if next != old {
-		c.repeat(f.Name, old, due.list())
+		c.repeat(entry{Name: f.Name, To: due.list()}, old)
 		c.ledger.setRecord(next)
 	}
 	c.ledger.records.markKey(key, found, isWithFinder)

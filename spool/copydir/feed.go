@@ -195,15 +195,17 @@ func (c *Copier) refill(f *feed, in Inbox) {
 	}
 }
 
-// repeat makes a recorded version due for some targets again.
-func (c *Copier) repeat(name string, r record, targets []string) {
-	if len(targets) == 0 {
+// repeat makes a recorded version due again for the targets in e.To.
+func (c *Copier) repeat(e entry, r record) {
+	if len(e.To) == 0 {
 		return
 	}
-	seq := c.ledger.addEntry(entry{Name: name, Lane: laneRepeat, To: targets, Repeats: r.Version})
+	e.Lane = laneRepeat
+	e.Repeats = r.Version
+	seq := c.ledger.addEntry(e)
 	c.backlog.add(r.Size, time.Now())
 	c.ledger.records.markKey(r.Key, isDue, 0)
-	for _, target := range targets {
+	for _, target := range e.To {
 		if id := (feedID{target, laneRepeat}); c.ledger.feeds[id] == nil {
 			c.ledger.setFeed(&feed{feedID: id, Cursor: seq, Settled: seq, isUnlisted: !c.routes.Listed[target]})
 		}

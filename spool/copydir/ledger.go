@@ -40,6 +40,7 @@ type entry struct {
 	To      []string `json:"to,omitempty"`
 	Repeats uint64   `json:"repeats,omitempty"` // in laneRepeat, the version
 	IsLater bool     `json:"later,omitempty"`   // in a tree, the name has had an earlier version
+	Follows bool     `json:"follows,omitempty"` // in laneRepeat, the target has not accepted the name before
 
 	sendsBit bool // the copy that a batch makes is executable
 }

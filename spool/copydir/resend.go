@@ -29,7 +29,7 @@ func (c *Copier) Resend(ctx context.Context, req Resend) error {
 			if len(targets) == 0 || !req.Selects(file) || req.DryRun {
 				return nil
 			}
-			c.repeat(e.Name, r, targets)
+			c.repeat(entry{Name: e.Name, To: targets}, r)
 			isOmitted := func(target string) bool { return !slices.Contains(targets, target) }
 			if r.is(isDiscarded) && !slices.ContainsFunc(c.resendTargets("", e, r), isOmitted) { // any of them may lack the file
 				c.ledger.setDiscarded(r.Key, false)

@@ -112,15 +112,24 @@ func (c *Copier) probedFeed(f *feed) *feed {
 	switch {
 	case f.Lane == laneRefill: // the inbox may have a new disk
 		return f
-	case f.Lane != f.Lane.base():
+	case f.Lane != f.Lane.base(), f.Lane == laneRepeat:
 		return c.ledger.feeds[feedID{f.Target, laneNormal}]
 	}
 	return nil
 }
 
+// mayExist reports whether another program may have copied an entry to the target of a feed.
+func (c *Copier) mayExist(f *feed, e entry) bool {
+	if f.Lane == laneRepeat && !e.Follows {
+		return false
+	}
+	probed := c.probedFeed(f)
+	return probed != nil && !probed.IsFresh
+}
+
 // verdictOn returns what the target of a feed has said about an entry. If that is not known yet, the feed waits.
 func (c *Copier) verdictOn(f *feed, e entry, r record) (_ verdict, isKnown bool) {
-	if probed := c.probedFeed(f); probed == nil || probed.IsFresh {
+	if !c.mayExist(f, e) {
 		return verdict{}, true
 	}
 	if q := c.inquiries[f]; q != nil && e.Seq < q.end {
@@ -212,6 +221,9 @@ func (c *Copier) addCandidates(q *inquiry, f *feed) error {
 		q.end = e.Seq + 1
 		r := c.ledger.recordOf(e)
 		if r == nil || !f.wants(e, c.lazyPools(e, *r)) || !c.acceptsName(f.Target, e.Name) {
+			continue
+		}
+		if !c.mayExist(f, e) {
 			continue
 		}
 		hasCopies := c.cfg.Copies.isQueued(r.Key) || c.ledger.withheld[e.Name] != nil

@@ -226,3 +226,30 @@ func TestUpgradeStagesNewFilesWhileTheInboxIsOffline(t *testing.T) {
 		r.want(first, "new=1")
 	})
 }
+
+func TestEntriesThatFollowAreTakenOver(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("sub/same=1", "sub/stale=2", ".same=3")
+		inboxes := r.seed("sub/same=1", "sub/stale=0", ".same=3")
+		r.targets = []string{first, second}
+		r.adjust = func(c *Config) {
+			withTree(c)
+			c.TakeOver = inboxes.takeOver
+		}
+		r.start()
+		r.SetAcceptance(first, spool.AcceptsFiles)
+		r.accept(second, spool.AcceptsTree)
+		r.want(second, "sub/same=1", "sub/stale=2", ".same=3")
+		r.accept(first, spool.AcceptsSubdirectories)
+		r.want(first, "sub/stale=2") // as sub/stale~2
+		r.wantUnaccepted(2, 1)
+		r.must(r.Resend(r.t.Context(), Resend{Selects: func(f outbox.Archived) bool { return f.Name == "sub/stale" }}))
+		r.settle()
+		r.want(first, "sub/stale=2")
+		r.want(second, "sub/stale=2")
+		r.wantUnaccepted(2, 1)
+		r.accept(first, spool.AcceptsTree)
+		r.want(first, "sub/stale=2")
+		r.wantUnaccepted(0, 3)
+	})
+}

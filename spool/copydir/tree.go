@@ -52,12 +52,11 @@ func (d *directory) isExecutable(st disk.Stat) bool { return d.IsTree && spool.I
 
 // mayRename reports whether the target of a feed may keep an older version under the name of a tree's entry. That version
 // would stay in place when the target gets the option tree, unless the entry is sent again.
-func (c *Copier) mayRename(f *feed, e entry) bool {
+func (c *Copier) mayRename(f *feed, e entry, r record) bool {
 	if c.acceptanceOf(f.Target) == spool.AcceptsTree || c.replaces(f.Target) {
 		return false
 	}
-	probed := c.probedFeed(f)
-	return e.IsLater || (probed != nil && !probed.IsFresh)
+	return e.IsLater || c.mayExist(f, e) || slices.Contains(r.Unaccepted.list(), f.Target)
 }
 
 // recordUnaccepted records which of the targets that have passed an entry do not get it completely.
@@ -142,8 +141,13 @@ func (c *Copier) oweAccepted(ctx context.Context, f *feed, accepts spool.Accepta
 	return c.reviseUnaccepted(ctx, f.Target, func(name string, r *record) bool {
 		needed := spool.AcceptanceFor(name)
 		lacksContent := f.Accepts != spool.AcceptsUnknown && f.Accepts < needed
-		r.owed = r.owed.with([]string{f.Target})
-		return accepts == spool.AcceptsTree || (lacksContent && accepts >= needed)
+		follows := lacksContent && accepts >= needed
+		if follows && r.IsRead && r.AbsentAt == 0 {
+			c.repeat(entry{Name: name, To: []string{f.Target}, Follows: true}, *r)
+			return true
+		}
+		r.owed = r.owed.with([]string{f.Target}) // an unread file is then found like a new file
+		return follows || accepts == spool.AcceptsTree
 	})
 }
 
