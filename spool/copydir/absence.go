@@ -75,7 +75,7 @@ func (c *Copier) findMissed(ctx context.Context) error {
 	from, firstDue := c.ledger.head, c.ledger.firstCursor()
 	hasVanished := func(r *record) bool { return !r.is(isListed) && r.AbsentAt == 0 }
 	for r := range c.ledger.records.all {
-		if mayBeDue := r.Version >= firstDue || !r.owed.isEmpty(); mayBeDue && hasVanished(r) {
+		if mayBeDue := r.Version >= firstDue || !r.owed().isEmpty(); mayBeDue && hasVanished(r) {
 			from = min(from, r.Version)
 		}
 	}
@@ -101,7 +101,7 @@ func (c *Copier) awaitsFirstCopy(e entry, r record) bool {
 			return true
 		}
 	}
-	return !r.owed.isEmpty()
+	return !r.owed().isEmpty()
 }
 
 // markMissed reports a file that was deleted too early. The caller stores the record.

@@ -40,7 +40,7 @@ func (a *Account) columnOf(r *record) *Amount {
 		return &a.ToGo
 	case r.is(isDiscarded):
 		return &a.Discarded
-	case !r.Unaccepted.isEmpty():
+	case !r.unaccepted().isEmpty():
 		return &a.Unaccepted
 	case r.IsSkipped:
 		return &a.Skipped

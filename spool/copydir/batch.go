@@ -234,7 +234,7 @@ func (b *batch) owe(e entry, r record, targets []string, isFirstCopy bool, err e
 			b.markMissed(e.Name, &r)
 		}
 	}
-	r.owed = r.owed.with(targets)
+	r.owe(targets)
 	b.ledger.setRecord(r)
 	return r
 }

@@ -139,20 +139,20 @@ func (d *directory) schedule(asked requests, hasNewRoutes bool) {
 func (d *directory) Has(name string, st disk.Stat) bool {
 	r := d.records.get(sumOf(name))
 	d.pass.newest = latest(d.pass.newest, st.Changed())
-	if r == nil || r.Stamp != stampOf(st) || !r.owed.isEmpty() {
+	if r == nil || r.Stamp != stampOf(st) || !r.owed().isEmpty() {
 		return false
 	}
 	if d.compared[name] != nil {
 		return false
 	}
-	if r.IsExecutable != d.isExecutable(st) && !r.IsSkipped { // the setting tree may have changed
+	if r.isExecutable() != d.isExecutable(st) && !r.IsSkipped { // the setting tree may have changed
 		return false
 	}
 	d.records.mark(r, isCurrent, isWithFinder)
 	switch {
 	case r.is(isDiscarded):
 		d.pass.discarded = min(name, cmp.Or(d.pass.discarded, name))
-	case !r.Unaccepted.isEmpty():
+	case !r.unaccepted().isEmpty():
 		d.pass.unaccepted = min(name, cmp.Or(d.pass.unaccepted, name))
 	case r.IsSkipped:
 		d.pass.skipped = min(name, cmp.Or(d.pass.skipped, name))

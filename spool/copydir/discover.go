@@ -105,7 +105,7 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 			e.Lane = e.Lane.forExisting()
 		}
 		r := record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: c.ledger.addEntry(e), flags: found | isDue}
-		r.IsExecutable = c.dir.isExecutable(f.Stat)
+		r.setExecutable(c.dir.isExecutable(f.Stat))
 		c.recordChange(old)
 		c.followVersion(&old, r.Version)
 		c.ledger.setRecord(r)
@@ -116,9 +116,9 @@ func (c *Copier) examine(ctx context.Context, f *intake.File) error {
 	delete(c.torn, f.Name)
 	next := old
 	next.Stamp = stampOf(f.Stat)
-	next.owed = targetSet{}
+	next.clearOwed()
 	next.AbsentAt, next.IsMissed = 0, false
-	due := old.owed.with(c.followMode(f, &next))
+	due := old.owed().with(c.followMode(f, &next))
 	if next != old {
 		c.repeat(entry{Name: f.Name, To: due.list()}, old)
 		c.ledger.setRecord(next)
@@ -133,7 +133,7 @@ func (c *Copier) hasContent(ctx context.Context, f *intake.File, r record) (bool
 	if r.Version == 0 || r.Size != f.Stat.Size || c.isRecreated(f, r) {
 		return false, nil
 	}
-	v, isOwed := versionOf(f.Name, f.Stat), !r.owed.isEmpty()
+	v, isOwed := versionOf(f.Name, f.Stat), !r.owed().isEmpty()
 	if isOwed && !fits(c.space(), r.Size) {
 		return false, errNoSpace
 	}

@@ -247,7 +247,7 @@ func (c *Copier) retire(ctx context.Context, f *feed) error {
 			c.ledger.setRecord(record{Key: r.Key})
 			c.dir.finder.Rescan()
 		case isInherited:
-			r.owed = r.owed.with(heirs)
+			r.owe(heirs)
 			c.ledger.setRecord(r)
 			c.dir.finder.Rescan()
 		}

@@ -47,17 +47,17 @@ type entry struct {
 
 // transaction is one line of the log, so it applies completely or not at all.
 type transaction struct {
-	Format    int                    `json:"format,omitempty"`
-	Outbox    string                 `json:"outbox,omitempty"` // the id of the outbox that has the queued files
-	Head      uint64                 `json:"head,omitempty"`
-	SetUp     setUp                  `json:"set_up,omitzero"`
-	Entries   []entry                `json:"entries,omitempty"`
-	Records   map[targetSet][]record `json:"records,omitempty"` // by record.owed
-	Feeds     []*feed                `json:"feeds,omitempty"`
-	Dropped   []Dropped              `json:"dropped,omitempty"`
-	Withheld  []withheld             `json:"withheld,omitempty"`
-	Discarded []sum                  `json:"discarded,omitempty"` // the keys of the Records that have isDiscarded
-	Staged    map[targetSet][]string `json:"staged,omitempty"`    // the names in stage/, by their targets
+	Format    int                          `json:"format,omitempty"`
+	Outbox    string                       `json:"outbox,omitempty"` // the id of the outbox that has the queued files
+	Head      uint64                       `json:"head,omitempty"`
+	SetUp     setUp                        `json:"set_up,omitzero"`
+	Entries   []entry                      `json:"entries,omitempty"`
+	Records   map[targetSet][]storedRecord `json:"records,omitempty"` // by record.owed
+	Feeds     []*feed                      `json:"feeds,omitempty"`
+	Dropped   []Dropped                    `json:"dropped,omitempty"`
+	Withheld  []withheld                   `json:"withheld,omitempty"`
+	Discarded []sum                        `json:"discarded,omitempty"` // the keys of the Records that have isDiscarded
+	Staged    map[targetSet][]string       `json:"staged,omitempty"`    // the names in stage/, by their targets
 }
 
 func (t *transaction) items() int {
@@ -70,9 +70,9 @@ func (t *transaction) items() int {
 
 func (t *transaction) addRecord(r record) {
 	if t.Records == nil {
-		t.Records = map[targetSet][]record{}
+		t.Records = map[targetSet][]storedRecord{}
 	}
-	t.Records[r.owed] = append(t.Records[r.owed], r)
+	t.Records[r.owed()] = append(t.Records[r.owed()], storedRecord{r, r.exceptions()})
 	if r.is(isDiscarded) {
 		t.Discarded = append(t.Discarded, r.Key)
 	}
@@ -146,8 +146,9 @@ func (l *ledger) apply(t *transaction) {
 		l.loadedUntil = max(l.loadedUntil, e.At)
 	}
 	for owed, records := range t.Records {
-		for _, r := range records {
-			r.owed = owed
+		for _, stored := range records {
+			r := stored.record
+			r.setExceptions(exceptions{owed, stored.Unaccepted, stored.IsExecutable})
 			l.records.put(r)
 			l.records.markKey(r.Key, 0, isDiscarded)
 		}

@@ -81,19 +81,16 @@ func (s *targetSet) UnmarshalText(text []byte) error {
 type record struct {
 	Key sum `json:"key"` // of the name
 	// Digest is the sum of the content if IsRead. Until then, a skipped version has the result of provisionalDigest.
-	Digest  sum       `json:"digest,omitzero"`
-	Stamp   stamp     `json:"stamp,omitempty"`
-	Size    int64     `json:"size,omitempty"`
-	Version uint64    `json:"version,omitempty"` // the seq of the version's first entry; 0 removes the record
-	owed    targetSet // the targets whose feeds have passed the version without sending it
-	// Unaccepted has the targets that lack the version or its executable bit, because they do not accept a tree.
-	Unaccepted   targetSet `json:"unaccepted,omitzero"`
-	AbsentAt     uint32    `json:"absent_at,omitempty"` // the Unix time since which the name is missing, or 0
-	IsRead       bool      `json:"read,omitempty"`
-	IsSkipped    bool      `json:"skipped,omitempty"`
-	IsMissed     bool      `json:"missed,omitempty"`     // the file was deleted before an inbox got its copy
-	IsExecutable bool      `json:"executable,omitempty"` // only in a tree
-	flags        recordFlags
+	Digest    sum                       `json:"digest,omitzero"`
+	Stamp     stamp                     `json:"stamp,omitempty"`
+	Size      int64                     `json:"size,omitempty"`
+	Version   uint64                    `json:"version,omitempty"` // the seq of the version's first entry; 0 removes the record
+	shared    unique.Handle[exceptions] // zero without exceptions
+	AbsentAt  uint32                    `json:"absent_at,omitempty"` // the Unix time since which the name is missing, or 0
+	IsRead    bool                      `json:"read,omitempty"`
+	IsSkipped bool                      `json:"skipped,omitempty"`
+	IsMissed  bool                      `json:"missed,omitempty"` // the file was deleted before an inbox got its copy
+	flags     recordFlags
 }
 
 // recordFlags is the state of a version. Only isDiscarded is stored.
@@ -115,10 +112,10 @@ func (r record) is(flags recordFlags) bool { return r.flags&flags != 0 }
 func (r record) isDirectory() bool { return r.Stamp == stampOf(disk.Stat{}) }
 
 // isUnqueued reports whether some target has yet to get a copy of the version.
-func (r record) isUnqueued() bool { return r.is(isDue) || !r.owed.isEmpty() }
+func (r record) isUnqueued() bool { return r.is(isDue) || !r.owed().isEmpty() }
 
 // isUnsent reports whether a version has left the backlog without a copy. A refill does not need deleted files.
-func (r record) isUnsent() bool { return !r.owed.isEmpty() && (r.AbsentAt == 0 || r.IsMissed) }
+func (r record) isUnsent() bool { return !r.owed().isEmpty() && (r.AbsentAt == 0 || r.IsMissed) }
 
 // provisionalDigest recognizes a skipped file after a chmod or a restore, until its content has been read.
 func provisionalDigest(v remote.Version) sum { return sumOf(fmt.Sprint(v.Size, v.ModTime.Unix())) }
@@ -193,11 +190,11 @@ func (s *recordSet) markKey(key sum, set, clear recordFlags) { s.mark(s.get(key)
 
 func (s *recordSet) countLocked(r *record, sign int) {
 	s.totals.add(r, sign)
-	if !r.Unaccepted.isEmpty() {
+	if !r.unaccepted().isEmpty() {
 		if s.unaccepted == nil {
 			s.unaccepted = map[targetSet]int{}
 		}
-		s.unaccepted[r.Unaccepted] += sign
+		s.unaccepted[r.unaccepted()] += sign
 	}
 	if r.isUnsent() {
 		s.unsent += sign

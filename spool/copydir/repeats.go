@@ -31,7 +31,7 @@ func Repeats(ctx context.Context, in Existing, log []byte, saved time.Time) (nam
 	}
 	err = in.each(ctx, func(v remote.Version) error {
 		r := l.records.get(sumOf(v.Name))
-		isDelivered := r != nil && r.owed.isEmpty() && !unsettled[v.Name]
+		isDelivered := r != nil && r.owed().isEmpty() && !unsettled[v.Name]
 		isDue := !isDelivered || r.looksChanged(v, saved)
 		if isDue && in.sends(v.Name) {
 			names = append(names, v.Name)

@@ -172,7 +172,7 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 				found[e.Name] = reasonBacklog
 			case r.is(isDiscarded):
 				found[e.Name] = reasonDiscarded
-			case !r.Unaccepted.isEmpty():
+			case !r.unaccepted().isEmpty():
 				found[e.Name] = Unaccepted
 			case r.IsSkipped:
 				found[e.Name] = reasonSkipped

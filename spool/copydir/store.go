@@ -80,7 +80,7 @@ func (c *Copier) clearStage() (int, error) {
 		for _, name := range names {
 			if r := c.ledger.records.get(keyOfStaged(name)); r != nil && left[name] {
 				next := *r
-				next.owed = r.owed.with(targets.list())
+				next.owe(targets.list())
 				c.ledger.setRecord(next)
 			}
 		}

@@ -44,10 +44,10 @@ func (c *Copier) acceptsName(target, name string) bool {
 
 // sendsBit reports whether a target's copy of a version is executable.
 func (c *Copier) sendsBit(target string, r record) bool {
-	return r.IsExecutable && c.cfg.Intake.Tree && c.acceptanceOf(target) == spool.AcceptsTree
+	return r.isExecutable() && c.cfg.Intake.Tree && c.acceptanceOf(target) == spool.AcceptsTree
 }
 
-// isExecutable returns the value of record.IsExecutable for a file.
+// isExecutable returns the value of record.isExecutable for a file.
 func (d *directory) isExecutable(st disk.Stat) bool { return d.IsTree && spool.IsExecutable(st.Mode) }
 
 // mayRename reports whether the target of a feed may keep an older version under the name of a tree's entry. That version
@@ -56,23 +56,23 @@ func (c *Copier) mayRename(f *feed, e entry, r record) bool {
 	if c.acceptanceOf(f.Target) == spool.AcceptsTree || c.replaces(f.Target) {
 		return false
 	}
-	return e.IsLater || c.mayExist(f, e) || slices.Contains(r.Unaccepted.list(), f.Target)
+	return e.IsLater || c.mayExist(f, e) || slices.Contains(r.unaccepted().list(), f.Target)
 }
 
 // recordUnaccepted records which of the targets that have passed an entry do not get it completely.
 func (c *Copier) recordUnaccepted(name string, r *record, passed, renaming []string) {
 	needed := spool.AcceptanceFor(name)
-	if r.IsExecutable {
+	if r.isExecutable() {
 		needed = spool.AcceptsTree
 	}
 	isAccepting := func(target string) bool {
 		return c.acceptanceOf(target) >= needed && !slices.Contains(renaming, target)
 	}
 	lacking := slices.DeleteFunc(slices.Clone(passed), isAccepting)
-	if len(passed) == 0 || (len(lacking) == 0 && r.Unaccepted.isEmpty()) {
+	if len(passed) == 0 || (len(lacking) == 0 && r.unaccepted().isEmpty()) {
 		return
 	}
-	r.Unaccepted = targetSet{}.with(without(r.Unaccepted.list(), passed)).with(lacking)
+	r.setUnaccepted(targetSet{}.with(without(r.unaccepted().list(), passed)).with(lacking))
 	c.ledger.setRecord(*r)
 	if len(lacking) > 0 {
 		c.dir.pass.unaccepted = cmp.Or(c.dir.pass.unaccepted, name)
@@ -83,10 +83,10 @@ func (c *Copier) recordUnaccepted(name string, r *record, passed, renaming []str
 // followMode applies a change of only the executable bit to a record, and returns the targets that need the file again.
 // The version stays the same, because the other targets would get a duplicate.
 func (c *Copier) followMode(f *intake.File, r *record) (targets []string) {
-	if r.IsExecutable == c.dir.isExecutable(f.Stat) {
+	if r.isExecutable() == c.dir.isExecutable(f.Stat) {
 		return nil
 	}
-	r.IsExecutable = !r.IsExecutable
+	r.setExecutable(!r.isExecutable())
 	if r.IsSkipped {
 		return nil
 	}
@@ -146,7 +146,7 @@ func (c *Copier) oweAccepted(ctx context.Context, f *feed, accepts spool.Accepta
 			c.repeat(entry{Name: name, To: []string{f.Target}, Follows: true}, *r)
 			return true
 		}
-		r.owed = r.owed.with([]string{f.Target}) // an unread file is then found like a new file
+		r.owe([]string{f.Target}) // an unread file is then found like a new file
 		return follows || accepts == spool.AcceptsTree
 	})
 }
@@ -157,7 +157,7 @@ func (c *Copier) bequeathUnaccepted(ctx context.Context, f *feed, heirs []string
 		if isUnsent := !r.IsRead && !r.IsSkipped; isUnsent {
 			*r = record{Key: r.Key}
 		} else if r.Version < joined {
-			r.owed = r.owed.with(heirs)
+			r.owe(heirs)
 		}
 		return true
 	})
@@ -172,10 +172,10 @@ func (c *Copier) reviseUnaccepted(ctx context.Context, target string, revise fun
 	c.dir.finder.Rescan()
 	c.restartCheckpoints()
 	return c.ledger.eachCurrent(ctx, 0, func(e entry, r record) error {
-		if !slices.Contains(r.Unaccepted.list(), target) {
+		if !slices.Contains(r.unaccepted().list(), target) {
 			return nil
 		}
-		r.Unaccepted = targetSet{}.with(without(r.Unaccepted.list(), []string{target}))
+		r.setUnaccepted(targetSet{}.with(without(r.unaccepted().list(), []string{target})))
 		if isRevised := revise(e.Name, &r); isRevised {
 			c.ledger.setRecord(r)
 		}
@@ -183,7 +183,7 @@ func (c *Copier) reviseUnaccepted(ctx context.Context, target string, revise fun
 	})
 }
 
-// unacceptingTargets returns the union of record.Unaccepted, sorted. It is safe for concurrent use.
+// unacceptingTargets returns the union of record.unaccepted, sorted. It is safe for concurrent use.
 func (s *recordSet) unacceptingTargets() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
