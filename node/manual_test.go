@@ -67,10 +67,10 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	once := regexp.MustCompile("^# HTTP API\n\n```console\n\\$ ((?s:.*?))```\n").FindSubmatch(page)
+	once := regexp.MustCompile("```console\n\\$ ((?s:.*?))```\n").FindSubmatch(page)
 	rest := regexp.MustCompile("\n```sh\n((?s:.*?))```\n").FindSubmatch(page)
 	if once == nil || rest == nil {
-		t.Fatal("the page does not begin with a command, or has no script")
+		t.Fatal("the page has no command or no script")
 	}
 	dir, home := t.TempDir(), t.TempDir()
 	cfg := relayConfig(t, dir, "nil")
