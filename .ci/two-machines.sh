@@ -77,14 +77,15 @@ next_wishes() {
   on a 'echo secret >$(mktemp -p .); mv tmp.* /srv/A/secret'
   retry on b 'grep secret /srv/B/secret'
 
-  run_section "$page" 'Add a directory'
+  run_section deploy/manual/tasks/directories.md 'Add a directory'
+  run_section deploy/manual/tasks/directories.md 'Change an option'
   on b 'echo secret >$(mktemp -p to-a)'
   retry on a 'grep secret from-b/tmp.*; rm from-b/*'
 
   says a 'sudo bucket-relay add --send files --subdirectories --dry-run' \
     $'On b, unless it has subdirectories already:\n  sudo bucket-relay add --collect files --subdirectories'
   pid=$(main_pid b)
-  run_section "$page" 'Keep copies, and send subdirectories'
+  run_section deploy/manual/tasks/directories.md 'Keep copies, and send subdirectories'
   [[ $(main_pid b) == "$pid" ]] || fail "b was restarted although a reload is enough"
   on a 'umask 022; mkdir -p tree/deep; echo 1 >tree/deep/one; cp -r tree /srv/A/copied; chmod -R go= tree; mv tree /srv/A/moved'
   retry on b 'cat /srv/B/{copied,moved}/deep/one'
@@ -191,7 +192,7 @@ two_machines() {
   moved_inbox
   edited_by_hand
   on a 'echo unread >from-b/unread'
-  run_section $page 'Close a directory'
+  run_section deploy/manual/tasks/directories.md 'Close a directory'
   on a 'cat from-b/unread; ! grep Paths=.*from-b /etc/systemd/system/bucket-relay*.d/*'
   says b "echo [\$(sudo ls -A /proc/$(main_pid b)/root/home/bob)]" '[edited to-a]'
   on b 'echo forgotten >to-a/forgotten'
