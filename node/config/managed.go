@@ -86,7 +86,7 @@ func (c Config) checkManaged(ps *Problems) {
 		return
 	}
 	hasRun := len(c.OpenedDirs()) > 0 // then the node waits for a file system that is not mounted yet
-	checkExists(ps, Directory{Role: "managed.base_dir", Path: c.Managed.BaseDir, At: c.At("managed.base_dir")}, hasRun)
+	checkExists(ps, Directory{Role: "managed.base_dir", Path: c.Managed.BaseDir, At: c.At("managed.base_dir")}, hasRun || c.source.draft.creates(c.Managed.BaseDir))
 }
 
 // rights returns the content of the node's token, or the zero Token if it has none.

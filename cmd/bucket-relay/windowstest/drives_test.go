@@ -27,7 +27,7 @@ func TestOnlyACopiedDirectoryMayBeOnAShare(t *testing.T) {
 	wantOutput(t, pc, join("--send", `up=N:\Data`), 2, "is on SMB", "local NTFS")
 	wantOutput(t, pc, join("--collect", `down=N:\Data`), 2, "is on SMB", "local NTFS")
 	wantOutput(t, pc, []string{"selftest", `N:\Data`}, 1, "pass     writer-detection", "outbox    no", "copy      yes", "inbox     no")
-	wantOutput(t, pc, join("--copy", `up=N:\Data,settle=1500ms`, "--http", s.addr, "--data-dir", s.dataDir()), 0, "configured as the site")
+	wantOutput(t, pc, join("--copy", `up=N:\Data,settle=1500ms`, "--http", s.addr, "--data-dir", s.dataDir()), 0, "configured with the name")
 
 	// Share modes show a writer there too.
 	s.out = filepath.Join(share, "Data")

@@ -68,7 +68,7 @@ func TestServiceFromJoinToRemoval(t *testing.T) {
 	wantOutput(t, pc, []string{
 		"join", pc.Path(s.invitation), "--http", s.addr, "--start",
 		"--copy", "up=" + strings.ToLower(pc.Path(s.out)) + `\,settle=1s`, "--collect", "down=" + pc.Path(s.in) + `\,replace`,
-	}, 0, "preview, tested under Wine", "bucket-relay selftest", "The node is ready", pc.Path(installed), pc.Path(s.out)+": new and changed")
+	}, 0, "preview, tested under Wine", "bucket-relay selftest", "Bucket-Relay is ready", pc.Path(installed), pc.Path(s.out)+": new and changed")
 	s.exchange("first.csv")
 	if info, err := os.Stat(state); err != nil || info.Mode()&0o007 != 0 { // Wine stores an ACL as a mode
 		t.Errorf("other users can open %s: %v, %v", state, info, err)

@@ -43,7 +43,7 @@ func (c *Call) ProtectOutput(spools ...string) error {
 	if changed, err := perm.MakePrivate(f); err != nil {
 		fmt.Fprintf(c.Stderr, "warning: other users can read the output file: %v\n", err)
 	} else if changed {
-		fmt.Fprintln(c.Stderr, "note: the output file is now readable only by its owner")
+		fmt.Fprintln(c.Details(), "note: the output file is now readable only by its owner")
 	}
 	return nil
 }

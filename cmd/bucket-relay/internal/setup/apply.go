@@ -1,11 +1,13 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -101,6 +103,28 @@ func (p Plan) Apply(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	return c.Apply(ctx)
+}
+
+// Preview returns the result that Apply would have, without Grants and Backups. It changes nothing.
+func (p Plan) Preview() (Result, error) {
+	c, err := p.change()
+	if err != nil {
+		return Result{}, err
+	}
+	for _, dir := range c.dirs {
+		for path := dir.path; !exists(path) && path != filepath.Dir(path); path = filepath.Dir(path) {
+			c.NewDirs = append(c.NewDirs, path)
+		}
+	}
+	slices.Sort(c.NewDirs)
+	c.NewDirs = slices.Compact(c.NewDirs)
+	if err := c.loadDraft(c.NewDirs); err != nil {
+		return Result{}, err
+	}
+	previous := p.findPrevious()
+	r := Result{Config: c.Next, Created: c.NewDirs, Succession: p.describe(previous, p.planReset(previous), c.Next)}
+	r.Written, _, err = c.Files()
+	return r, cmp.Or(err, c.CheckAccess())
 }
 
 // change translates the plan.

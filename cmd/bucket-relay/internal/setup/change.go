@@ -54,6 +54,9 @@ type Edit struct {
 	Removed []string `json:"removed,omitempty"` // the lines of a removed entry
 }
 
+// NewEntry is the effect of an [Edit] that adds an entry without options.
+const NewEntry = "new entry"
+
 // Opened is an outbox or inbox that a change names.
 type Opened struct {
 	Spool
@@ -209,8 +212,15 @@ func (c *Change) makeDirs(in *installer) error {
 }
 
 // loadNext loads the resulting configuration. The loader can test the file system of a new directory only now.
-func (c *Change) loadNext(in *installer) (err error) {
-	draft := config.Draft{Text: c.text, NewFiles: map[string]config.NewFile{}}
+func (c *Change) loadNext(in *installer) error {
+	err := c.loadDraft(nil)
+	in.result.Config = c.Next
+	return err
+}
+
+// loadDraft sets Next from the files that the change writes. The directories in missing need not exist.
+func (c *Change) loadDraft(missing []string) (err error) {
+	draft := config.Draft{Text: c.text, NewDirs: missing, NewFiles: map[string]config.NewFile{}}
 	for _, f := range c.files {
 		if f.isSecret {
 			draft.NewFiles[f.path] = config.NewFile{Content: f.content(), Mode: 0o600}
@@ -221,7 +231,6 @@ func (c *Change) loadNext(in *installer) (err error) {
 	if len(c.files) > 0 || c.isPlanned {
 		c.Next, err = c.load(c.Config.File, draft)
 	}
-	in.result.Config = c.Next
 	return err
 }
 

@@ -307,7 +307,7 @@ func (c *Change) set(schema config.Schema, index int, path string, changes []edi
 }
 
 func (c *Change) recordEntry(path string, options []edit.Setting) {
-	effect := "new entry"
+	effect := NewEntry
 	for _, s := range options {
 		effect += ", " + s.String()
 	}

@@ -116,8 +116,8 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 	if len(rights) > 1 {
 		consequences = append(consequences, "The rights of these sites will change: "+strings.Join(rights, ", ")+".")
 	}
-	next := otherEndSteps(ctx, update.Node, change, f.sites) // a restarted node may not know the network yet
-	next = append(next, f.alarms.stepsForMembers(ctx, update.Node, change, "add")...)
+	others := findOtherEnd(ctx, update.Node, change, f.sites) // a restarted node may not know the network yet
+	next := append(others.allSteps(), f.alarms.stepsForMembers(ctx, update.Node, change, "add")...)
 	noteUnknownClusters(ctx, c.Stderr, update.Node, change.Next, alarms.Expect)
 	noteSwitchesLeftOn(c.Stderr, f.options, change.Next)
 	noteTimes(c.Stderr, change.Config, change.Next, time.Now())
@@ -153,6 +153,7 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 			rightsErr = fmt.Errorf("the rights of the sites were not changed: %w; repeat the command", err)
 		}
 	}
+	out.flows.clusters = others.clusters
 	out.Sites, out.Next, out.Tested = append(out.Sites, rights...), append(out.Next, next...), tested
 	for _, o := range change.Outboxes {
 		if !f.dryRun && !o.IsCopied && (o.IsNew || o.Subdirectories != o.HadSubdirectories) {

@@ -38,6 +38,7 @@ func addChangeFlags(cmd *cobra.Command) *changeFlags {
 	f := &changeFlags{config: cli.ConfigPathFlag(cmd, "configuration file to change", false)}
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	cli.VerboseFlag(cmd, verboseUsage)
 	return f
 }
 
@@ -139,6 +140,8 @@ type changed struct {
 	Tested []testedWebhook `json:"tested,omitempty"`
 
 	address, secret string
+	flows           flows
+	isVerbose       bool
 }
 
 // apply asks about the consequences, if there are any, and makes the change. It calls prepare, which may be nil, between
@@ -150,6 +153,7 @@ func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Chan
 		Moved: append([]setup.Spool{}, change.Moved...), Edits: append([]setup.Edit{}, change.Edits...),
 		Created: append([]string{}, change.NewDirs...), Written: append([]string{}, update.Files...),
 		Grants: []setup.Grant{}, Sites: []string{}, Failed: []string{}, Waiting: []string{}, Next: []nextStep{},
+		flows: flows{config: change.Next}, isVerbose: c.IsVerbose(),
 	}
 	if change.NewOwner != nil {
 		out.User = change.NewOwner.Name
@@ -221,18 +225,14 @@ func showChanged(c *cli.Call, out changed) error {
 }
 
 func printChanged(w io.Writer, c changed) {
-	created, wrote := "created", "wrote"
-	if c.DryRun {
-		created, wrote = "create", "write"
+	if c.isVerbose || c.DryRun {
+		c.printDetails(w)
 	}
-	line := func(label, text string) { fmt.Fprintf(w, "%-8s %s\n", label, text) }
-	for _, path := range c.Created {
-		line(created, path)
-	}
-	for _, path := range c.Written {
-		line(wrote, path)
-	}
+	line := func(label, text string) { printLine(w, label, text) }
 	for _, e := range c.Edits {
+		if e.Effect == setup.NewEntry && !c.isVerbose {
+			continue
+		}
 		line("config", e.Path+": "+e.Effect)
 		for _, text := range e.Removed {
 			line("", text)
@@ -241,7 +241,6 @@ func printChanged(w io.Writer, c changed) {
 	for _, t := range c.Tested {
 		line("tested", t.Webhook+" accepted a test message"+t.describeResponse())
 	}
-	printGrants(w, c.Grants)
 	if c.User != "" {
 		line("user", "the service runs as "+c.User+", who can read "+c.secret+"; --user names another user")
 	}
@@ -253,14 +252,10 @@ func printChanged(w io.Writer, c changed) {
 			line("moved", s.Path+": is no longer an inbox, and keeps its unread files")
 		}
 		for _, o := range c.Outboxes {
-			if o.IsCopied {
-				line("copy", describeCopy(o.Spool))
-				continue
-			}
-			line("outbox", o.Path+": files that you put here are moved to the cluster "+o.Cluster)
+			c.flows.printSource(w, o.Spool)
 		}
 		for _, o := range c.Inboxes {
-			line("inbox", o.Path+": files for the cluster "+o.Cluster+" arrive here")
+			c.flows.printInbox(w, o.Spool)
 		}
 	}
 	for _, path := range c.Waiting {
@@ -273,6 +268,20 @@ func printChanged(w io.Writer, c changed) {
 	for _, step := range c.Next {
 		fmt.Fprintf(w, "%s:\n  %s\n", step.Purpose, step.Command)
 	}
+}
+
+func (c changed) printDetails(w io.Writer) {
+	created, wrote := "created", "wrote"
+	if c.DryRun {
+		created, wrote = "create", "write"
+	}
+	for _, path := range c.Created {
+		printLine(w, created, path)
+	}
+	for _, path := range c.Written {
+		printLine(w, wrote, path)
+	}
+	printGrants(w, c.Grants)
 }
 
 // siteRights describes the rights that permitSites gives.

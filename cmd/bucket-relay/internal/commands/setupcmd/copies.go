@@ -17,7 +17,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config/preflight"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // copyHelp is the part of the help that init, join and add share.
@@ -112,13 +111,22 @@ func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, exis
 	case err != nil:
 		return false, fmt.Errorf("count the files in %s: %w; nothing was changed", s.Path, err)
 	}
-	noteCopyLimits(c.Stderr, s, existing.Tree, existing.Subdirectories)
+	noteOtherSenders(c, s, existing.Tree)
 	if !existing.Subdirectories {
 		content, _ := setup.SurveyOutbox(s.Path, false, existing.Excludes) // it has just been read
 		noteSkippedDirs(c.Stderr, s.Path, content)
 	}
-	fmt.Fprintf(c.Stderr, "%s contains %s (%s).\n", s.Path, console.Count(files, "file", "files"), console.Bytes(size))
-	if isEmpty := files == 0 && !isPartial; isEmpty || f.skipExisting || yes {
+	if files == 0 && !isPartial {
+		return f.skipExisting, nil
+	}
+	fate := ""
+	if f.skipExisting {
+		fate = ", which will be left out"
+	} else if yes {
+		fate = ", which will be sent"
+	}
+	fmt.Fprintf(c.Stderr, "%s contains %s (%s)%s.\n", s.Path, console.Count(files, "file", "files"), console.Bytes(size), fate)
+	if f.skipExisting || yes {
 		return f.skipExisting, nil
 	}
 	answer, err := askOnTerminal(ctx, *c, "Send them to the cluster "+s.Cluster+" too? [y/n] ")
@@ -151,10 +159,6 @@ func holdUnrecordedCopies(ctx context.Context, c *cli.Call, p setup.Plan) {
 	if err != nil {
 		fmt.Fprintf(c.Stderr, "warning: a copied directory has no record, and may send all its files again: %v; add `needs_record: true` to its entry before you start the node\n", err)
 	}
-}
-
-func describeCopy(s setup.Spool) string {
-	return s.Path + ": new and changed files are copied to the cluster " + s.Cluster + message.BySystem("", ", by default after a minute")
 }
 
 // warnOfUnreadableCopies prints why the node cannot read a copied directory.

@@ -167,7 +167,7 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 		return nil
 	}
 	fmt.Fprintln(c.Stderr, strings.Join(consequences, "\n"))
-	if m.yes {
+	if m.yes || m.dryRun {
 		return nil
 	}
 	return confirmSetup(ctx, *c)

@@ -80,7 +80,7 @@ of the previous network to previous/ in the data directory, and deletes nothing.
 		if err := machine.confirmDirectories(ctx, c, plan, nil); err != nil {
 			return err
 		}
-		if err := spools.chooseForPlan(ctx, c, &plan, machine.yes); err != nil {
+		if err := spools.chooseForPlan(ctx, c, &plan, machine.yes || machine.dryRun); err != nil {
 			return err
 		}
 		return machine.apply(ctx, c, plan)

@@ -1,6 +1,7 @@
 package setupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,6 +91,7 @@ func NewInvite() *cobra.Command {
 	flags.BoolVar(&o.replace, "replace", false, "invite a new device for an existing site, and revoke the site's other tokens")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "with --replace, show what would change, and change nothing")
 	o.path = cli.ConfigPathFlag(cmd, "with --member, the configuration that names the key file", false)
+	cli.VerboseFlag(cmd, "also describe the invitation's token, and how to cancel it")
 	cli.NoCompletion(cmd, "server", "expires")
 	return cli.NodeCommand(cmd, o.run)
 }
@@ -204,7 +206,7 @@ func describeNetwork(ctx context.Context, c *cli.Call, inv *setup.Invitation) ([
 	}
 	for _, cluster := range inv.Send {
 		if _, known := table.Clusters[cluster]; !known && !slices.Contains(inv.Collect, cluster) {
-			fmt.Fprintf(c.Stderr, "note: the cluster %s does not exist yet; files for it wait until it has a collector\n", cluster)
+			fmt.Fprintf(c.Stderr, "note: the cluster %s does not exist yet; files for it wait until it has an inbox\n", cluster)
 		}
 	}
 	return alive, nil
@@ -225,9 +227,9 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 		return err
 	}
 	inv.Token = token.Text
-	describeInvitation(c, c.Stderr, inv, req, token)
-	fmt.Fprintf(c.Stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run %s\n",
-		c.Suggest("token", "revoke", token.ID))
+	describeInvitation(c, inv, req, token)
+	fmt.Fprintf(c.Details(), "note: to cancel the invitation, run %s\n", c.Suggest("token", "revoke", token.ID))
+	fmt.Fprintf(c.Stderr, "Keep it as secret as a password. Copy it to %s as %[1]s.invite, and run there:\n  %s\n", inv.Name, joinCommand(inv))
 	return cli.Show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires, nil}, nil, printInvited)
 }
 
@@ -240,15 +242,39 @@ func chooseSiteServers(c *cli.Call, inv *setup.Invitation, members []httpapi.Mem
 	}
 }
 
-func describeInvitation(c *cli.Call, w io.Writer, inv setup.Invitation, req httpapi.TokenRequest, token httpapi.Token) {
-	validity := "until " + token.Expires.Local().Format(view.ExpiryLayout)
-	if token.Renews {
-		validity = "with a token that renews itself"
-	} else if req.Renew {
-		fmt.Fprintf(w, "note: a member is too old to renew tokens; after its upgrade, run %s\n",
-			c.Suggest("sites", "set", inv.Name, "--renew"))
+// joinCommand returns the command for the invited machine, with a placeholder for each directory that it may choose.
+func joinCommand(inv setup.Invitation) string {
+	command := "sudo bucket-relay join " + inv.Name + ".invite"
+	choose := func(flag string, clusters []string, named []setup.Spool) {
+		for _, s := range withDirectories(clusters, named) {
+			if s.Path == "" {
+				command += " " + flag + " " + s.Cluster + "=DIRECTORY"
+			}
+		}
 	}
-	fmt.Fprintf(w, "invitation for the site %s: %s, through %s, %s\n", inv.Name, describeScopes(token.Scopes, inv.Options, req.SendOptions), strings.Join(inv.Servers, " and "), validity)
+	choose("--send", inv.Send, inv.SendDirs)
+	choose("--collect", inv.Collect, inv.CollectDirs)
+	return command + " --start"
+}
+
+func describeInvitation(c *cli.Call, inv setup.Invitation, req httpapi.TokenRequest, token httpapi.Token) {
+	var rights []string
+	for _, cluster := range setup.ClustersIn(token.Scopes, keyring.ScopeSend) {
+		rights = append(rights, "send to the cluster "+config.Options(req.SendOptions[cluster]).After(cluster))
+	}
+	for _, cluster := range setup.ClustersIn(token.Scopes, keyring.ScopeCollect) {
+		rights = append(rights, "receive from the cluster "+strings.Join(append([]string{cluster}, inv.Options[cluster]...), ","))
+	}
+	fmt.Fprintf(c.Stderr, "The invitation lets the machine %s %s, through %s.\n", inv.Name, cmp.Or(strings.Join(rights, " and "), "connect"), strings.Join(inv.Servers, " and "))
+	fmt.Fprintf(c.Details(), "note: the site's token has the scopes %s\n", strings.Join(token.Scopes, " "))
+	if token.Renews {
+		fmt.Fprintln(c.Details(), "note: the token renews itself")
+		return
+	}
+	fmt.Fprintf(c.Stderr, "That permission ends at %s.\n", token.Expires.Local().Format(view.ExpiryLayout))
+	if req.Renew {
+		fmt.Fprintf(c.Stderr, "note: a member is too old to renew tokens; after its upgrade, run %s\n", c.Suggest("sites", "set", inv.Name, "--renew"))
+	}
 }
 
 // noteUsedName points to --replace if a site or a valid invitation already has the name. It prints nothing if

@@ -75,7 +75,7 @@ func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, m
 	inv.Options = result.Request.Options
 	inv.Send, inv.Collect = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeSend)), setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeCollect))
 	chooseSiteServers(c, &inv, members)
-	describeInvitation(c, c.Stderr, inv, result.Request, *result.Token)
+	describeInvitation(c, inv, result.Request, *result.Token)
 	if len(result.Old.Tokens) > 0 {
 		fmt.Fprintf(c.Stderr, "the old device is locked out: the network rejects its %s, and closes its tunnels\n", view.DescribeTokens(result.Old.Tokens))
 	}

@@ -39,7 +39,8 @@ it uses a directory outside --dir that only the invitation names.
 
 Nothing is changed if no server can be verified, or if a file exists with other
 content. A configuration that has only comments, as the package installs it, is
-kept below the new settings. Running the command twice does no harm.
+kept below the new settings. Running the command twice does no harm. --dry-run
+verifies the servers too, and the invitation stays usable.
 
 If the machine has a node with another name, as a copy of a disk does, --force
 gives the node, its outboxes and its inboxes new identities at the next start.
@@ -114,10 +115,12 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 		if err := machine.confirmDirectories(ctx, c, plan, invitedRisks(plan, spools)); err != nil {
 			return err
 		}
-		if err := spools.chooseForPlan(ctx, c, &plan, machine.yes); err != nil {
+		if err := spools.chooseForPlan(ctx, c, &plan, machine.yes || machine.dryRun); err != nil {
 			return err
 		}
-		holdUnrecordedCopies(ctx, c, plan)
+		if !machine.dryRun {
+			holdUnrecordedCopies(ctx, c, plan)
+		}
 		return machine.apply(ctx, c, plan)
 	})
 }
@@ -129,7 +132,7 @@ func (m *machine) management(c *cli.Call, p setup.Plan, optOut bool) setup.Manag
 	}
 	management, needsDir := p.DefaultManagement(m.choices.Dir != "")
 	if needsDir {
-		fmt.Fprintln(c.Stderr, "note: without --dir, this site will not open directories for the clusters that it gets later")
+		fmt.Fprintln(c.Details(), "note: without --dir, this site will not open directories for the clusters that it gets later")
 	}
 	return management
 }
@@ -148,7 +151,7 @@ func (m *machine) verify(ctx context.Context, c *cli.Call, p *setup.Plan) (err e
 	if p.Servers, p.Proxy, err = p.Route(); err != nil || m.offline {
 		return err
 	}
-	if p.Servers, err = verifyServers(ctx, c, *p, hint); err != nil {
+	if p.Servers, err = m.verifyServers(ctx, c, *p, hint); err != nil {
 		return cmp.Or(conflict, err)
 	}
 	return checkMachine(*p)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/preflight"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
@@ -42,7 +42,7 @@ node is ready. Without an elevated prompt, it starts a background process.`
 
 const directoriesOnLinux = `With CLUSTER=DIRECTORY, the outbox or inbox is a directory of your choice. The
 command gives the node's user and the directory's owner access to each other's
-files, opens the directory for the systemd service, and prints each change.
+files, and opens the directory for the service. --verbose prints each change.
 An outbox MOVES its files. If it already has some, the command asks first.
 
 ` + copyHelp + `
@@ -58,6 +58,9 @@ type machine struct {
 	force, yes, start bool
 	offline           bool // only for join
 	useService        bool // --start uses the unit; set by plan
+	dryRun            bool
+
+	clusters map[string]httpapi.Cluster // set by verifyServers
 }
 
 func machineFlags(cmd *cobra.Command) *machine {
@@ -67,6 +70,8 @@ func machineFlags(cmd *cobra.Command) *machine {
 	flags.StringVar(&m.choices.Archive, "archive", "", "move delivered files from the outboxes to this `directory` instead of deleting them")
 	flags.BoolVar(&m.yes, "yes", false, "do not ask about a directory's existing files or an invitation's directories")
 	flags.BoolVar(&m.start, "start", false, "start the node and wait until it is ready")
+	flags.BoolVar(&m.dryRun, "dry-run", false, "show what would be sent and received, and change nothing")
+	cli.VerboseFlag(cmd, verboseUsage)
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
 	flags.StringVar(&m.choices.DataDir, "data-dir", "", "directory for the node's identity and state")
 	flags.StringVar(&m.user, "user", "", "user that runs the node (default: you; with sudo, "+service.User+", or the person who owns all directories of a site that sends)")
@@ -175,29 +180,13 @@ func explainSetup(err error, p setup.Plan) error {
 	return err
 }
 
-// configured is the JSON output of init and join.
-type configured struct {
-	Name     string          `json:"name"`
-	Role     string          `json:"role"` // member or site
-	Config   string          `json:"config"`
-	Written  []string        `json:"written"`
-	Backups  []string        `json:"backups"`
-	Outboxes []setup.Spool   `json:"outboxes"`
-	Inboxes  []setup.Spool   `json:"inboxes"`
-	Copies   []setup.Spool   `json:"copies,omitempty"`
-	Warnings []cli.Finding   `json:"warnings"`
-	Next     []nextStep      `json:"next"`
-	Grants   []setup.Grant   `json:"grants"`
-	Opened   []string        `json:"opened"` // directories that the drop-in lets the service write to
-	Started  *launch.Started `json:"started,omitempty"`
-
-	Previous setup.Succession `json:"previous,omitzero"`
-}
-
 // apply writes the files, starts the node on request, and reports the result.
 func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	if paths := p.ForeignPaths(); m.start && len(paths) > 0 {
 		return m.explainOtherUser(p, paths)
+	}
+	if m.dryRun {
+		return m.preview(c, p)
 	}
 	result, err := p.Apply(ctx)
 	if err != nil {
@@ -213,11 +202,34 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 		}
 		result.Config.DataDir = how.DataDir(p, result)
 	}
-	warnings := warningsFor(ctx, p, result.Config)
+	out := m.report(c, p, result, warningsFor(ctx, p, result.Config))
+	out.Started = running
+	out.Next, out.optional = nextSteps(p, result, running)
+	if p.Existing != setup.Renew {
+		for _, s := range p.SendDirs {
+			noteUnreadable(c.Stderr, s.Path, p.Owner, p.Local.Send.Subdirectories(s, p.Subdirectories), p.DropIn != "")
+		}
+	}
+	return cmp.Or(cli.Show(c, out, nil, printConfigured), startErr)
+}
+
+// preview is apply for a dry run.
+func (m *machine) preview(c *cli.Call, p setup.Plan) error {
+	result, err := p.Preview()
+	if err != nil {
+		return explainSetup(err, p)
+	}
+	noteSuccession(c.Stderr, p.Name, result.Succession)
+	return cli.Show(c, m.report(c, p, result, loaderWarnings(p, result.Config)), nil, printConfigured)
+}
+
+// report prints the warnings and notes of a result, and returns the output without the next steps.
+func (m *machine) report(c *cli.Call, p setup.Plan, result setup.Result, warnings config.Problems) configured {
 	out := configured{
 		Name: p.Name, Role: "site", Config: p.ConfigFile, Written: append([]string{}, result.Written...), Backups: append([]string{}, result.Backups...),
 		Copies: p.CopyDirs, Warnings: cli.Findings(warnings), Previous: result.Succession,
-		Grants: append([]setup.Grant{}, result.Grants...), Opened: []string{}, Started: running, Next: nextSteps(p, result, running),
+		Grants: append([]setup.Grant{}, result.Grants...), Opened: []string{}, Next: []nextStep{},
+		DryRun: m.dryRun, flows: flows{result.Config, m.clusters}, isVerbose: c.IsVerbose(),
 	}
 	out.Outboxes, out.Inboxes = p.InUse()
 	if p.IsMember() {
@@ -242,14 +254,9 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 		fmt.Fprintf(c.Stderr, "note: the node has the alarms of the inviting member: %s\n", describeAlarms(p.Alarms))
 	}
 	if m.user == "" && p.Owner != nil && p.Owner.Name != service.User {
-		fmt.Fprintf(c.Stderr, "note: the node runs as %s, who owns its directories and can read %s; --user names another user\n", p.Owner.Name, secretName(p.IsMember()))
+		fmt.Fprintf(c.Details(), "note: the node runs as %s, who owns its directories and can read %s; --user names another user\n", p.Owner.Name, secretName(p.IsMember()))
 	}
-	if p.Existing != setup.Renew {
-		for _, s := range p.SendDirs {
-			noteUnreadable(c.Stderr, s.Path, p.Owner, p.Local.Send.Subdirectories(s, p.Subdirectories), p.DropIn != "")
-		}
-	}
-	return cmp.Or(cli.Show(c, out, nil, printConfigured), startErr)
+	return out
 }
 
 // explainOtherUser returns the error for a node that has run as another user.
@@ -265,9 +272,13 @@ func (m *machine) explainOtherUser(p setup.Plan, paths []string) error {
 		perm.OwnerOf(paths[0]).Name, first, p.Owner.Name, command)
 }
 
-// warningsFor returns what 'check' would report, except that a new member may have no spools yet.
+// loaderWarnings returns the warnings of a configuration, except that a new member may have no spools yet.
+func loaderWarnings(p setup.Plan, cfg config.Config) config.Problems {
+	return slices.DeleteFunc(slices.Clone(cfg.Warnings), func(w config.Problem) bool { return p.IsMember() && w.Line == 0 })
+}
+
+// warningsFor returns what 'check' would report.
 func warningsFor(ctx context.Context, p setup.Plan, cfg config.Config) config.Problems {
-	warnings := slices.DeleteFunc(slices.Clone(cfg.Warnings), func(w config.Problem) bool { return p.IsMember() && w.Line == 0 })
 	check := preflight.Check{Config: cfg}
 	if p.Owner != nil {
 		check.User, _ = preflight.Account(ctx, cfg, p.Owner.Name) // on failure, test the caller's permissions
@@ -279,51 +290,5 @@ func warningsFor(ctx context.Context, p setup.Plan, cfg config.Config) config.Pr
 	if p.DropIn != "" && p.DataDir == "" { // systemd gives the default data directory to the unit's user
 		obstacles = slices.DeleteFunc(obstacles, func(o config.Problem) bool { return o.Inaccessible == cfg.DataDir })
 	}
-	return slices.Concat(warnings, check.Risks(), obstacles)
-}
-
-func printConfigured(w io.Writer, c configured) {
-	for _, path := range c.Backups {
-		fmt.Fprintf(w, "backup   %s\n", path)
-	}
-	for _, path := range c.Written {
-		fmt.Fprintf(w, "wrote    %s\n", path)
-	}
-	printGrants(w, c.Grants)
-	for _, path := range c.Opened {
-		fmt.Fprintf(w, "opened   %s: the service may write here\n", path)
-	}
-	for _, s := range c.Outboxes {
-		fmt.Fprintf(w, "outbox   %s: files that you put here are moved to the cluster %s\n", s.Path, s.Cluster)
-	}
-	for _, s := range c.Copies {
-		fmt.Fprintf(w, "copy     %s\n", describeCopy(s))
-	}
-	for _, s := range c.Inboxes {
-		fmt.Fprintf(w, "inbox    %s: files for the cluster %s arrive here\n", s.Path, s.Cluster)
-	}
-	already := ""
-	if len(c.Written) == 0 {
-		already = "already "
-	}
-	fmt.Fprintf(w, "\nThis machine is %sconfigured as the %s %s.\n", already, c.Role, c.Name)
-	if c.Started != nil {
-		printStarted(w, c.Started)
-	}
-	for _, step := range c.Next {
-		fmt.Fprintf(w, "%s:\n  %s\n", step.Purpose, step.Command)
-	}
-}
-
-func printStarted(w io.Writer, s *launch.Started) {
-	state := "ready"
-	if !s.Ready {
-		state = "running, but not ready yet"
-	}
-	fmt.Fprintf(w, "The node is %s. Its page is at %s\n", state, s.Page)
-	if s.Program != "" {
-		fmt.Fprintf(w, "The service %s runs %s as LocalSystem, starts at boot, and logs to %s\n", service.Name, s.Program, s.Log)
-	} else if s.Log != "" {
-		fmt.Fprintf(w, "It runs in the background and logs to %s\n", s.Log)
-	}
+	return slices.Concat(loaderWarnings(p, cfg), check.Risks(), obstacles)
 }

@@ -42,8 +42,8 @@ type nextStep struct {
 	Command string `json:"command"`
 }
 
-// nextSteps returns the commands that remain. s is nil unless the node has been started.
-func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
+// nextSteps returns the commands that remain, and the optional commands among them. s is nil unless the node has been started.
+func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional []nextStep) {
 	sudo, kill, address := "", message.BySystem("kill ", "taskkill /f /pid "), ""
 	if p.Owner != nil || userdb.StartedBySudo() {
 		sudo, kill = "sudo ", "sudo kill "
@@ -55,9 +55,9 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
 		address = " --addr " + config.ShellWord(local)
 	}
 	if p.Existing == setup.Renew {
-		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}
+		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}, nil
 	}
-	steps := accessSteps(p, r.Grants)
+	steps = accessSteps(p, r.Grants)
 	switch {
 	case s == nil:
 		steps = append(steps, nextStep{"Start the node", startCommand(p, r)}, nextStep{"Check that it is ready", sudo + "bucket-relay status" + address})
@@ -69,19 +69,38 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
 		}
 	}
 	if s != nil && p.IsMember() {
-		steps = append(steps, nextStep{"Get a link that opens the page logged in", sudo + "bucket-relay page" + address})
+		optional = append(optional, nextStep{"Get a link that opens the page logged in", sudo + "bucket-relay page" + address})
+		steps = append(steps, optional...)
 	}
 	if !p.IsMember() || len(p.Seeds) > 0 {
-		return steps
-	}
-	if len(p.Collect) > 0 {
-		invite := sudo + "bucket-relay invite NAME --send " + config.ShellWord(p.Collect[0])
-		if p.Local.Collect.Subdirectories(p.Inboxes()[0], p.Subdirectories) {
-			invite += " --subdirectories"
+		if s != nil {
+			steps = append(steps, nextStep{"See what has arrived, and what has not", sudo + "bucket-relay status" + address})
 		}
-		steps = append(steps, nextStep{"Invite a machine that sends files here", invite + address + " > NAME.invite"})
+		return steps, optional
 	}
-	return append(steps, nextStep{"Invite each further member", sudo + "bucket-relay invite NAME --member" + address + configArgument(p)})
+	member := nextStep{"Invite each further member", sudo + "bucket-relay invite NAME --member" + address + configArgument(p)}
+	if purpose, flags := firstInvitation(p, r.Config); flags != "" {
+		steps = append(steps, nextStep{purpose, sudo + "bucket-relay invite NAME " + flags + address + " > NAME.invite"})
+		optional = append(optional, member)
+	}
+	return append(steps, member), optional
+}
+
+// firstInvitation returns the flags that invite the other end of a plan's first directory, or "" if it has no directory.
+func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
+	var hasSubdirectories bool
+	switch sources := slices.Concat(p.Outboxes(), p.CopyDirs); {
+	case len(p.Collect) > 0:
+		purpose, flags = "Invite a machine that sends files here", "--send "+config.ShellWord(p.Collect[0])
+		hasSubdirectories = p.Local.Collect.Subdirectories(p.Inboxes()[0], p.Subdirectories)
+	case len(sources) > 0:
+		purpose, flags = "Invite a machine that receives these files", "--collect "+config.ShellWord(sources[0].Cluster)
+		hasSubdirectories = uploaderAt(cfg, sources[0].Path).Subdirectories
+	}
+	if hasSubdirectories {
+		flags += " --subdirectories"
+	}
+	return purpose, flags
 }
 
 // startCommand returns the command that starts the node, as the service if it can.

@@ -65,16 +65,21 @@ type otherEnd struct {
 	chosen   []string          // the values of --site
 }
 
-// otherEndSteps returns the commands that other machines need before files pass through the change's directories.
-func otherEndSteps(ctx context.Context, node *httpapi.Client, change *setup.Change, chosen []string) (steps []nextStep) {
+// findOtherEnd queries the node, which may be nil.
+func findOtherEnd(ctx context.Context, node *httpapi.Client, change *setup.Change, chosen []string) otherEnd {
 	e := otherEnd{change: change, chosen: chosen, names: map[string]string{}}
 	if node != nil {
 		e.query(ctx, node)
 	}
-	for _, o := range change.Outboxes {
+	return e
+}
+
+// allSteps returns the commands that other machines need before files pass through the change's directories.
+func (e otherEnd) allSteps() (steps []nextStep) {
+	for _, o := range e.change.Outboxes {
 		steps = append(steps, e.steps(o, "--send", "--collect", e.receivers(o.Cluster))...)
 	}
-	for _, o := range change.Inboxes {
+	for _, o := range e.change.Inboxes {
 		steps = append(steps, e.steps(o, "--collect", "--send", e.senders(o.Cluster))...)
 	}
 	return slices.Compact(steps)
@@ -98,12 +103,15 @@ func (e *otherEnd) query(ctx context.Context, node *httpapi.Client) {
 			e.sites = append(e.sites, site)
 		}
 	}
+	for name, cluster := range e.clusters {
+		e.clusters[name] = cluster.WithNodeNames(e.names)
+	}
 }
 
 // receivers returns the nodes that have an inbox for a cluster.
 func (e otherEnd) receivers(cluster string) (names []string) {
 	for _, c := range e.clusters[cluster].Collectors {
-		names = append(names, cmp.Or(c.NodeName, e.names[c.Node], c.Address))
+		names = append(names, cmp.Or(c.NodeName, c.Address))
 	}
 	if slices.ContainsFunc(e.change.Inboxes, func(o setup.Opened) bool { return o.Cluster == cluster }) {
 		names = append(names, e.change.Config.Name)
@@ -205,16 +213,23 @@ func (e otherEnd) chosenSites() (names []string) {
 }
 
 func listNodes(names []string) string {
-	const shown = 3
 	switch names = slices.Compact(slices.Sorted(slices.Values(names))); {
 	case len(names) == 0:
 		return "the other machine"
 	case len(names) == 1:
 		return names[0]
-	case len(names) > shown:
-		return fmt.Sprintf("each of %s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 	}
-	return "each of " + strings.Join(names, ", ")
+	return "each of " + joinNodes(names)
+}
+
+// joinNodes lists the first few of some names in order, and counts the others.
+func joinNodes(names []string) string {
+	const shown = 3
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	if len(names) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return strings.Join(names, ", ")
 }
 
 // closingSteps returns the commands that end the rights and the queues of closed directories.

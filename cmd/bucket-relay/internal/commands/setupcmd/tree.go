@@ -2,8 +2,8 @@ package setupcmd
 
 import (
 	"fmt"
-	"io"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 )
 
@@ -12,17 +12,11 @@ const treeHelp = `With the option tree on both --copy and --collect, subdirector
 empty directories and the executable bit arrive too, and new versions replace
 older ones. Give it to an inbox only if you trust its senders.`
 
-// noteCopyLimits says how the files of a new copied directory will arrive. This machine cannot see the inboxes' options.
-func noteCopyLimits(w io.Writer, s setup.Spool, isTree, hasSubdirectories bool) {
-	clash := "overwrite each other"
-	if !isTree {
-		omitted := "hidden files, empty directories and the executable bit"
-		if !hasSubdirectories {
-			omitted = "subdirectories, " + omitted
-		}
-		clash = "get mixed up"
-		fmt.Fprintf(w, "note: %s are not copied; for a complete copy, append ,tree to --copy here and to --collect at the inbox\n", omitted)
-		fmt.Fprintln(w, "note: a changed file arrives beside its earlier version as NAME~2, unless the inbox has the option tree or replace")
+// noteOtherSenders explains a clash with the files of other machines. This machine cannot see the inboxes' options.
+func noteOtherSenders(c *cli.Call, s setup.Spool, isTree bool) {
+	w, clash := c.Details(), "get mixed up"
+	if isTree {
+		w, clash = c.Stderr, "overwrite each other"
 	}
 	fmt.Fprintf(w, "note: if several machines copy to the cluster %s, its inbox needs the option by-sender, or files with the same path %s\n", s.Cluster, clash)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
@@ -19,7 +20,7 @@ import (
 // authenticates the server, so a server of another network never sees it. One working server is enough,
 // because the node tolerates the failure of the others. It returns the servers to configure, with a
 // fallback address in place of each host name that does not work. hint is the remedy if no server works.
-func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, hint string) ([]string, error) {
+func (m *machine) verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, hint string) ([]string, error) {
 	access, err := launch.InvitedAccess(p)
 	if err != nil {
 		return nil, err
@@ -27,13 +28,13 @@ func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, hint string) 
 	if access.Route, err = proxy.Route(p.Proxy); err != nil {
 		return nil, cli.Usage(fmt.Errorf("--proxy: %w", err))
 	}
-	fmt.Fprintf(c.Stderr, "verifying %s\n", strings.Join(p.Servers, ", "))
+	fmt.Fprintf(c.Details(), "verifying %s\n", strings.Join(p.Servers, ", "))
 	servers, errs := launch.FindServers(ctx, access, p)
 	var failures []string
 	rejected := false
 	for i, err := range errs {
 		if servers[i] != p.Servers[i] {
-			fmt.Fprintf(c.Stderr, "note: %s does not work from here, so the node will use %s; if that address changes, edit network.servers in %s\n", p.Servers[i], servers[i], p.ConfigFile)
+			fmt.Fprintf(c.Details(), "note: %s does not work from here, so the node will use %s; if that address changes, edit network.servers in %s\n", p.Servers[i], servers[i], p.ConfigFile)
 		}
 		if err != nil {
 			failures = append(failures, p.Servers[i]+": "+verifyFailure(err))
@@ -55,6 +56,8 @@ func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, hint string) 
 	for _, failure := range failures {
 		fmt.Fprintf(c.Stderr, "warning: %s; the node will use the other servers and keep trying this one\n", failure)
 	}
+	table, _ := launch.ReadTable(ctx, access, servers[slices.Index(errs, nil)]) // an error only makes the output less specific
+	m.clusters = table.Clusters
 	return servers, nil
 }
 

@@ -79,11 +79,16 @@ func InvitedAccess(p setup.Plan) (httpapi.Access, error) {
 }
 
 func verifyServer(ctx context.Context, access httpapi.Access, server string) error {
+	_, err := ReadTable(ctx, access, server)
+	return err
+}
+
+// ReadTable returns the clusters that the credentials may use. Every token may read its part of the table.
+func ReadTable(ctx context.Context, access httpapi.Access, server string) (httpapi.Clusters, error) {
 	client, err := httpapi.NewClientWith(access, server)
 	if err != nil {
-		return err
+		return httpapi.Clusters{}, err
 	}
 	defer client.Close()
-	_, err = client.Clusters(ctx, 0, 0) // every token may read its part of the table
-	return err
+	return client.Clusters(ctx, 0, 0)
 }
