@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +47,9 @@ func (d *osDir) fail(op, name string, err error) error {
 }
 
 func (d *osDir) openat(op, name string, flags int, mode uint32) (*os.File, error) {
+	if !isEntry(name) {
+		return nil, d.fail(op, name, fs.ErrInvalid)
+	}
 	var fd int
 	err := retry(func() (e error) {
 		fd, e = unix.Openat(d.fd(), name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, mode)
@@ -56,6 +60,10 @@ func (d *osDir) openat(op, name string, flags int, mode uint32) (*os.File, error
 	}
 	return os.NewFile(uintptr(fd), filepath.Join(d.path, name)), nil
 }
+
+// isEntry reports whether a name stays in its directory. O_NOFOLLOW covers only the last component of a path, and a name
+// may come from a record in .relay that a user has forged.
+func isEntry(name string) bool { return name != ".." && !strings.Contains(name, "/") }
 
 // retry repeats a system call that a signal interrupted.
 func retry(call func() error) error {

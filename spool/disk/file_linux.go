@@ -48,6 +48,9 @@ func (d *osDir) Create(name string, mode fs.FileMode) (File, error) {
 
 // openFile opens a regular file. It rejects a FIFO without blocking on it.
 func (d *osDir) openFile(op, name string, flags int, mode fs.FileMode) (File, error) {
+	if !isEntry(name) {
+		return nil, d.fail(op, name, fs.ErrInvalid)
+	}
 	var fd int
 	err := retry(func() (e error) {
 		fd, e = unix.Openat(d.fd(), name, flags|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, uint32(mode.Perm()))

@@ -18,10 +18,28 @@ const openEntry = unix.O_PATH | unix.O_NOFOLLOW
 
 // As calls fn on a thread that has a user's ids and no capabilities.
 func As(a *userdb.User, fn func()) error {
+	return onThread(func() error { return assume(a) }, fn)
+}
+
+// AsReader is like As, but the thread keeps CAP_DAC_READ_SEARCH.
+func AsReader(a *userdb.User, fn func()) error {
+	return onThread(func() error {
+		if err := unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0); err != nil {
+			return os.NewSyscallError("prctl", err)
+		}
+		if err := assume(a); err != nil {
+			return err
+		}
+		sets := [2]unix.CapUserData{{Effective: 1 << unix.CAP_DAC_READ_SEARCH, Permitted: 1 << unix.CAP_DAC_READ_SEARCH}}
+		return os.NewSyscallError("capset", unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]))
+	}, fn)
+}
+
+func onThread(setCredentials func() error, fn func()) error {
 	result := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so no other goroutine runs with these ids
-		err := assume(a)
+		err := setCredentials()
 		if err == nil {
 			fn()
 		}

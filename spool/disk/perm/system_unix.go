@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // IDs returns the user and group of a file, or -1 if they are unknown. info may be nil.
@@ -45,5 +47,12 @@ func CheckWritable(path string) error {
 
 // CheckReadable returns an error if the calling thread may not read a file.
 func CheckReadable(path string) error {
+	if safepath.ReadsAll() { // before Linux 5.8, no variant of access(2) considers the capability
+		f, err := safepath.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+		if err != nil {
+			return err
+		}
+		return f.Close()
+	}
 	return unix.Faccessat(unix.AT_FDCWD, path, unix.R_OK, unix.AT_EACCESS)
 }

@@ -12,6 +12,6 @@
 //
 // [Replace] is the atomic writer for all files outside the spools.
 //
-// The rule applies only to root, and only on Linux. For other users the kernel's permission checks
-// are sufficient. Hard links are left to the kernel's fs.protected_hardlinks.
+// The rule applies only on Linux: to root, and to a process that [ReadsAll]. For other users the kernel's
+// permission checks are sufficient. Hard links are left to the kernel's fs.protected_hardlinks.
 package safepath

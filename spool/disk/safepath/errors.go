@@ -17,6 +17,10 @@ type LinkError struct {
 
 // Error names the link, the reason and the remedy.
 func (e *LinkError) Error() string {
-	return fmt.Sprintf("root does not follow the symbolic link %q, because its owner (uid %d) does not own its target %q; remove the link, or name the target if you trust it",
-		e.Link, e.UID, e.Target)
+	subject := "root"
+	if ReadsAll() {
+		subject = "a node with --read-all"
+	}
+	return fmt.Sprintf("%s does not follow the symbolic link %q, because its owner (uid %d) does not own its target %q; remove the link, or name the target if you trust it",
+		subject, e.Link, e.UID, e.Target)
 }

@@ -29,6 +29,12 @@ func OpenBelow(dir *os.File, name string, flag int, perm fs.FileMode) (*os.File,
 	return root.OpenFile(name, flag, perm)
 }
 
+// ReadsAll reports false, because only Linux has capabilities.
+func ReadsAll() bool { return false }
+
+// WithholdReadAll does nothing on these systems.
+func WithholdReadAll() error { return nil }
+
 // Chmod is os.Chmod.
 func Chmod(path string, mode fs.FileMode) error { return os.Chmod(path, mode) }
 

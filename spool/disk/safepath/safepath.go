@@ -10,7 +10,7 @@ import (
 )
 
 // applies reports whether this process is subject to the rule.
-func applies() bool { return runtime.GOOS == "linux" && os.Geteuid() == 0 }
+func applies() bool { return runtime.GOOS == "linux" && (os.Geteuid() == 0 || ReadsAll()) }
 
 // OpenFile is os.OpenFile under the rule. It neither creates nor truncates a rejected link's target.
 func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
