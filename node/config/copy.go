@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 const (
@@ -162,6 +163,5 @@ func ReadAccessRemedy(user string) message.Text {
 	if message.ThisSystem.IsWindows() {
 		return message.Format("let %s read the files, with icacls or in the permissions of the share", user)
 	}
-	return message.Format("let user %s read the files and enter their directories, for example through their group or the options of the mount; "+
-		"or run the service as their owner with %s", user, message.Run("add").With("--user", message.Choice("OWNER")).AsRoot())
+	return intake.ReadAllRemedy(message.Format("let user %s read the files and enter their directories", user))
 }

@@ -65,6 +65,8 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 		return message.Format("to send the files in these directories, run %s; otherwise match the directories with `exclude`, or move them elsewhere", add)
 	case why.Code == intake.CodeUnclaimable && why.Rejected:
 		return message.Format("%s; %s gives the permission; %s", why.Remedy, message.Grant(userdb.OwnName(), s.path), lastingAccess())
+	case why.Code == intake.CodeDenied && why != intake.UnreadableDir && !message.ThisSystem.IsWindows(): // a directory must be writable too
+		return intake.AccessRemedy(userdb.OwnName(), s.path)
 	case why.Code == intake.CodeDenied:
 		return message.Format("%s, for example with %s; %s", why.Remedy, message.Grant(userdb.OwnName(), s.path), lastingAccess())
 	case why.Code == intake.CodeNameEncoding && message.ThisSystem.IsWindows():

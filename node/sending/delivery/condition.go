@@ -184,6 +184,8 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 		remedy := message.Format("give user %s read access to the file, which is in the .relay directory of %s", userdb.OwnName(), q.u.outbox.Text())
 		if errors.Is(f.readErr, syscall.EMFILE) {
 			remedy = message.Of(intake.RemedyOpenFiles)
+		} else if errors.Is(f.readErr, syscall.EACCES) && !message.ThisSystem.IsWindows() {
+			remedy = intake.AccessRemedy(userdb.OwnName(), q.u.outbox.Dir())
 		}
 		return spool.Stuck(spool.CodeUnreadable, message.Format("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
 	case link.CodeNoExtendedNames:

@@ -55,6 +55,9 @@ func (in *installer) shareOpen(dir *os.File, s sharing) error {
 // shareContent lets users use the existing entries of a directory. With inherits, that extends to the later entries of
 // its subdirectories.
 func (in *installer) shareContent(dir *os.File, s sharing, users []*userdb.User, inherits bool) error {
+	if err := in.shareQueuedFiles(dir, s, users); err != nil {
+		return err
+	}
 	isHidden := spool.IsHidden
 	if s.isTree || exists(filepath.Join(s.dir, ".relay", spool.TreeMarker)) {
 		isHidden = spool.IsReserved
@@ -71,6 +74,31 @@ func (in *installer) shareContent(dir *os.File, s sharing, users []*userdb.User,
 		}
 		return nil
 	})
+}
+
+// shareQueuedFiles lets the node's user read the files that it has claimed. An ordered outbox claims an unreadable file
+// too, to keep its position.
+func (in *installer) shareQueuedFiles(dir *os.File, s sharing, users []*userdb.User) error {
+	const relay = ".relay"
+	if !s.files || perm.OwnerOf(filepath.Join(s.dir, relay, "queues")).UID != s.user.UID {
+		return nil
+	}
+	defer in.summarize(len(in.result.Grants), filepath.Join(s.dir, relay), "may read the queued files")
+	var errs []error
+	for _, name := range []string{relay + "/queues", relay + "/dead", relay + "/shared"} {
+		errs = append(errs, walkVisible(filepath.Join(s.dir, name), true, func(entry string, isDir bool) error {
+			entry = filepath.Join(name, entry)
+			info, _ := os.Lstat(filepath.Join(s.dir, entry)) // permit skips a file that has been delivered meanwhile
+			uid, _ := perm.IDs(info)
+			if isDir || uid == s.user.UID {
+				return nil
+			}
+			// The directory's owner gains nothing. It is listed so that its own hard links are accepted.
+			readers := slices.DeleteFunc(slices.Clone(users), func(u *userdb.User) bool { return u != s.user && u.UID != uid })
+			return in.permit(dir, entry, readers, perm.Read, "")
+		}))
+	}
+	return errors.Join(errs...)
 }
 
 // shareQueues lets the user list an outbox's queues and dead letters, as it could if the node had started after the

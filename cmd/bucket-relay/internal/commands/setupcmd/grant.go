@@ -37,6 +37,8 @@ Root follows a symbolic link only if root or the target's owner owns the link.
 The command adds entries to POSIX access control lists (ACLs) and prints each
 change. It takes effect at once, without a restart or a new login. The node
 sends a file that was unreadable after its next scan, by default within 10 s.
+A private file that appears later is not covered. To let the service read all
+such files, use 'bucket-relay add --read-all'.
 
 With --remove, the command removes the entries of USER from DIRECTORY and from
 everything in it. USER keeps the rights of an owner, a group or all users, and
