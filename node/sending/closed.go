@@ -197,8 +197,16 @@ func (v *view) closedStatus(node *Config) Status {
 	return s
 }
 
+// addCommand returns the command that makes a directory send to the cluster of a closed outbox.
+func (r outboxRecord) addCommand(flag, dir string) message.Command {
+	if r.Cluster == "" {
+		return message.Run("add").With(flag, message.Choice("CLUSTER=DIRECTORY"))
+	}
+	return message.Run("add").With(flag, message.Word(r.Cluster+"="+dir))
+}
+
 func (v *view) closedCondition(node *Config) spool.Condition {
-	add := message.Run("add").With("--send", message.Choice("CLUSTER=DIRECTORY")).Mention()
+	add := v.record.addCommand("--send", v.path)
 	if v.left.err != nil && v.left.Files == 0 {
 		reach := message.Format("make it readable, or open it again with %s", add)
 		if errors.Is(v.left.err, errCovered) {
@@ -218,15 +226,16 @@ func (v *view) closedCondition(node *Config) spool.Condition {
 				"to abandon them, remove only queues, shared and the subdirectories of dead from %s", add, filepath.Join(v.path, ".relay")))
 	}
 	if v.left.reuse == reusedByOutbox { // an outbox at this path would remove the files that are meant to stay
+		other := v.path + "-queued"
 		return spool.Stuck(spool.CodeUnclaimed, "it is not an outbox any more, so the files that are still queued in its .relay directory are not sent",
-			message.Format("to send them, move %s into a new directory on the same disk, and open that directory with %s; to abandon them, remove .relay",
-				filepath.Join(v.path, ".relay"), add))
+			message.Format("to send them, move %s into a new directory on the same disk, such as %s, and open that directory with %s; to abandon them, remove .relay",
+				filepath.Join(v.path, ".relay"), other, v.record.addCommand("--send", other)))
 	}
 	if v.left.isMoving {
 		return spool.Waiting(spool.CodeUnclaimed, "its queued copies wait until they have moved to the new staging area of "+v.record.Copy, "")
 	}
 	if v.record.Copy != "" {
-		add = message.Run("add").With("--copy", message.Choice("CLUSTER=DIRECTORY")).Mention()
+		add = v.record.addCommand("--copy", v.record.Copy)
 		return spool.Stuck(spool.CodeUnclaimed, v.record.Copy+" is not copied any more, so its queued copies are not sent",
 			message.Format("to send them, add that directory again with %s; otherwise remove %s", add, filepath.Join(v.path, ".relay")))
 	}

@@ -41,7 +41,8 @@ type outboxRecord struct {
 // outboxSettings has the settings with which the files of an outbox are counted after it has left the configuration.
 type outboxSettings struct {
 	Name           string `json:"name"`
-	Copy           string `json:"copy,omitempty"` // the directory that was copied into it
+	Copy           string `json:"copy,omitempty"`    // the directory that was copied into it
+	Cluster        string `json:"cluster,omitempty"` // empty unless the rules name exactly one cluster
 	Subdirectories bool   `json:"subdirectories,omitempty"`
 	Ignore         string `json:"ignore,omitempty"`
 	Filter         string `json:"filter,omitempty"`
@@ -54,6 +55,9 @@ type outboxSettings struct {
 
 func settingsOf(c config.Uploader) outboxSettings {
 	s := outboxSettings{Name: c.Name, Copy: c.Copy, Subdirectories: c.Subdirectories}
+	if clusters := c.Nexthop.Clusters(); len(clusters) == 1 {
+		s.Cluster = string(clusters[0])
+	}
 	s.Match = strings.Join(c.Match, "\n")
 	s.Exclude = strings.Join(c.Exclude, "\n")
 	s.HasDoneFiles = c.Ready == string(intake.DoneFile)

@@ -27,6 +27,7 @@ type Change struct {
 	Edits             []Edit
 	Outboxes, Inboxes []Opened // the directories that the change names
 	Moved             []Spool  // the previous paths of the inboxes that move
+	Converted         []Edit   // the removed entries of the outboxes that become copied directories
 	NewDirs           []string // the directories to create
 	Skipped           []string // the copied directories whose existing files are not sent
 

@@ -55,8 +55,24 @@ func mustAdd(t *testing.T, n Installed, a Addition) *Change {
 	return c
 }
 
+func TestAddClosesAnUnusedManagedOutbox(t *testing.T) {
+	p, _ := installedSite(t)
+	own := []Spool{{"tracking", t.TempDir()}}
+	for _, test := range []struct {
+		addition Addition
+		want     int
+	}{{Addition{Send: own}, 1}, {Addition{Copy: own}, 1}, {Addition{Send: []Spool{{Cluster: "tracking"}}, Copy: own}, 2}} {
+		c, err := mustInspect(t, p).Add(test.addition)
+		mustSucceed(t, err)
+		if len(c.Next.Uploaders) != test.want {
+			t.Errorf("%+v: got %v", test.addition, spoolPaths(c.Next))
+		}
+	}
+}
+
 func TestAddKeepsTheManagedOutboxOpen(t *testing.T) {
 	p, top := installedSite(t)
+	mustSucceed(t, os.WriteFile(p.Outboxes()[0].Path+"/waiting", nil, 0o600))
 	c := mustAdd(t, mustInspect(t, p), Addition{Send: []Spool{{"tracking", top + "/own"}}})
 	if got := spoolPaths(c.Next); !slices.Contains(got, top+"/own") || !slices.Contains(got, p.Outboxes()[0].Path) {
 		t.Errorf("got %v", got)

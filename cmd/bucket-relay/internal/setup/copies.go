@@ -66,6 +66,9 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 	o.GainsTree = !old.Tree && a.options[config.OptionTree] == "true"
 	c.Outboxes = append(c.Outboxes, o)
 	if o.IsNew {
+		if err := c.convertOutbox(s); err != nil {
+			return err
+		}
 		entry := withOptions(copyEntry(s, o.Subdirectories), config.OutboxSchema(), a.options)
 		err = errors.Join(c.keepManagedOutbox(s.Cluster), c.draft.Append(uploaders, append(entry, needsRecord())...))
 		c.recordEntry(s.Path, entry[2:])

@@ -108,6 +108,9 @@ func isPath(configured, resolved string) bool {
 func setting(name, value string) edit.Setting { return edit.Setting{Name: name, Value: value} }
 
 func (c *Change) addOutbox(s Spool, a Addition) error {
+	if err := c.checkNotCopied(s.Path); err != nil {
+		return err
+	}
 	serves := func(u config.Uploader) bool { return slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(s.Cluster)) }
 	found := slices.DeleteFunc(slices.Clone(c.Next.Uploaders), func(u config.Uploader) bool {
 		isOfCluster := s.Path == "" && serves(u) && u.Copy == ""
@@ -135,18 +138,6 @@ func (c *Change) addOutbox(s Spool, a Addition) error {
 		}
 	}
 	return c.validate()
-}
-
-// keepManagedOutbox lists a cluster's managed outbox, which may have queued files and writers. Another entry would end it.
-func (c *Change) keepManagedOutbox(cluster string) error {
-	for _, u := range c.Next.Uploaders {
-		if u.Managed && slices.Contains(u.Nexthop.Clusters(), fsm.ClusterName(cluster)) && exists(u.Spool) {
-			err := c.appendOutbox(cluster, u)
-			c.Edits[len(c.Edits)-1].Effect += "; it keeps the cluster's present outbox open"
-			return err
-		}
-	}
-	return nil
 }
 
 // changeOutbox applies an addition to one outbox. A new outbox has no name yet.

@@ -63,6 +63,15 @@ func (p Plan) OtherNode() string {
 	return ""
 }
 
+// LeavesNetwork reports whether the machine has the state of another network than the plan's.
+func (p Plan) LeavesNetwork() bool { return p.leavesNetwork(p.findPrevious()) }
+
+// LacksSettings reports whether the machine's configuration is missing or empty, as after a purge of the package.
+func (p Plan) LacksSettings() bool {
+	text, err := readRegular(p.ConfigFile)
+	return err == nil && HasOnlyComments(text)
+}
+
 // isInit reports whether the plan is for the first member of a network.
 func (p Plan) isInit() bool { return p.IsMember() && len(p.Seeds) == 0 }
 

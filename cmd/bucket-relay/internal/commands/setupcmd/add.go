@@ -31,6 +31,9 @@ outbox or inbox under --dir. With another directory, --send adds a second
 outbox, and --collect moves the inbox. An outbox MOVES its files. If the
 directory already has some, the command asks first.
 
+--copy with the directory of an outbox replaces that outbox. A site's default
+outbox closes when its cluster gets another directory, unless it has been used.
+
 ` + copyHelp + `
 
 ` + optionsHelp() + `

@@ -81,7 +81,13 @@ func (f *spoolFlags) chooseForPlan(ctx context.Context, c *cli.Call, p *setup.Pl
 
 // chooseForChange is chooseForPlan for add. It returns the consequences for directories that have a record.
 func (f *addFlags) chooseForChange(ctx context.Context, c *cli.Call, change *setup.Change, yes bool) (consequences []string, _ error) {
+	for _, e := range change.Converted {
+		consequences = append(consequences, e.Path+" will no longer be an outbox, and its files will stay there. These settings will be removed:\n"+strings.Join(e.Removed, "\n"))
+	}
 	for _, o := range change.Outboxes {
+		if o.IsCopied && o.IsNew {
+			consequences = append(consequences, describeStranded(o.Spool)...)
+		}
 		switch {
 		case !o.IsCopied || !o.GainsFiles():
 		case change.HasRecord(o.Path) && f.skipExisting:
@@ -97,6 +103,16 @@ func (f *addFlags) chooseForChange(ctx context.Context, c *cli.Call, change *set
 		}
 	}
 	return consequences, nil
+}
+
+// describeStranded describes the queued files of a former outbox that is about to be copied.
+func describeStranded(s setup.Spool) []string {
+	queued := setup.QueuedIn(s.Path)
+	if queued == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s was an outbox, and still has %s in its .relay directory, which --copy does not send. "+
+		"To send them, use --send first, and change to --copy after %s.", s.Path, console.Count(queued, "queued file", "queued files"), cli.Suggest("wait"))}
 }
 
 // skips describes the existing files of a directory, and reports whether the operator wants them skipped.

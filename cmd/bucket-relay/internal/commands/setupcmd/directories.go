@@ -162,6 +162,9 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 			consequences = append(consequences, describeMove(s, content.Files, p.Archive))
 		}
 	}
+	for _, s := range p.CopyDirs {
+		consequences = append(consequences, describeStranded(s)...)
+	}
 	consequences = append(consequences, risks...)
 	if len(consequences) == 0 {
 		return nil

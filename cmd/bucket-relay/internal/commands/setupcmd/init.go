@@ -70,7 +70,10 @@ of the previous network to previous/ in the data directory, and deletes nothing.
 		if machine.start && !machine.force { // without --start, scripts may rely on a second run failing
 			plan = plan.WithExistingKey()
 		}
-		if err := plan.Check(); errors.Is(err, setup.ErrExists) {
+		if err := plan.Check(); errors.Is(err, setup.ErrExists) && plan.LacksSettings() {
+			return fmt.Errorf("%w; nothing was changed\nAn earlier installation has left that file. To start again, repeat the command with --force, which deletes nothing.\n"+
+				"Each other machine then needs a new invitation. To keep those machines connected instead, restore %s", err, plan.ConfigFile)
+		} else if errors.Is(err, setup.ErrExists) {
 			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To add or change a directory, use %s.\n"+
 				"--force creates a new network key, which existing members and sites do not accept; it keeps backups, and sets the state of this network aside", err, c.Suggest("add"))
 		}

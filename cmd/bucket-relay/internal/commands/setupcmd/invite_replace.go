@@ -99,5 +99,6 @@ func explainReplacement(ctx context.Context, c *cli.Call, name string, err error
 	if _, err := c.Node.RevokeSites(ctx, httpapi.SiteRevocation{Sites: []string{name}, DryRun: true}); errors.Is(err, httpapi.ErrMethod) {
 		return fmt.Errorf("the member at %s runs an older version that cannot replace sites; upgrade the members first", c.Node.Addr())
 	}
-	return fmt.Errorf("the network has no site %q; %s lists the sites; to invite a new site, omit --replace", name, c.Suggest("sites"))
+	return fmt.Errorf("the network has no site %q; to invite a new site, omit --replace, as in %s; %s lists the sites",
+		name, c.Suggest("invite", name, "--send", "CLUSTER"), c.Suggest("sites"))
 }

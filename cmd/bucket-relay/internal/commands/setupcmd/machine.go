@@ -168,10 +168,15 @@ func explainSetup(err error, p setup.Plan) error {
 		return fmt.Errorf("%w; nothing was changed\nRun 'sudo chown %s %s', and repeat the command", err, config.ShellWord(p.Owner.Name), config.ShellWord(sharing.Dir))
 	case errors.Is(err, setup.ErrOtherNode), errors.Is(err, setup.ErrExists) && p.OtherNode() != "":
 		return explainOtherNode(err, p)
+	case errors.Is(err, setup.ErrExists) && p.LacksSettings():
+		return fmt.Errorf("%w; nothing was changed\nAn earlier installation has left that file. To start again, repeat the command with --force, which deletes nothing", err)
+	case errors.Is(err, setup.ErrExists) && p.LeavesNetwork():
+		return fmt.Errorf("%w; nothing was changed\nThis machine belongs to another network. To leave that network, repeat the command with --force, which replaces the configuration and keeps a backup", err)
 	case errors.Is(err, setup.ErrExists) && p.IsMember():
 		return fmt.Errorf("%w; nothing was changed\nUse --force to replace the configuration and the network key, and keep backups", err)
 	case errors.Is(err, setup.ErrExists):
-		return fmt.Errorf("%w; nothing was changed\nAdd a directory with 'bucket-relay add'. Use --renew to replace only the token, or --force to replace the configuration too and keep backups", err)
+		return fmt.Errorf("%w; nothing was changed\nTo add or change a directory, give the same --send, --copy or --collect to %s.\n"+
+			"Use --renew to replace only the token, or --force to replace the configuration too and keep backups", err, cli.Suggest("add"))
 	case errors.Is(err, fs.ErrPermission) && service.IsAdmin():
 		return fmt.Errorf("%w; nothing was changed\nCheck the permissions and the mount of that path, or choose other directories", err)
 	case errors.Is(err, fs.ErrPermission):

@@ -15,11 +15,11 @@ import (
 )
 
 // accessSteps returns the command that gives a user access to the directories that belong to the node or to root.
-func accessSteps(p setup.Plan, grants []setup.Grant) []nextStep {
+func accessSteps(p setup.Plan) []nextStep {
 	var dirs []string
 	user := userdb.Operator()
 	for _, s := range slices.Concat(p.InUse()) {
-		if user != nil && slices.ContainsFunc(grants, func(g setup.Grant) bool { return g.Path == s.Path && g.User == user.Name }) {
+		if user != nil && mayWrite(user, s.Path) {
 			continue
 		}
 		if uid := perm.OwnerOf(s.Path).UID; p.Owner != nil && (uid == 0 || uid == p.Owner.UID && p.Owner.Name == service.User) {
@@ -34,6 +34,12 @@ func accessSteps(p setup.Plan, grants []setup.Grant) []nextStep {
 		return []nextStep{{"Only root and the node can add or remove files. To let in another user, see", "bucket-relay grant --help"}}
 	}
 	return []nextStep{{"Let a user add, read and remove files", grantCommand(user.Name, dirs...)}}
+}
+
+func mayWrite(user *userdb.User, dir string) bool {
+	var denied error
+	err := perm.As(user, func() { denied = perm.CheckWritable(dir) })
+	return err == nil && denied == nil
 }
 
 // nextStep is a command that the operator should run next.
@@ -57,7 +63,7 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 	if p.Existing == setup.Renew {
 		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}, nil
 	}
-	steps = accessSteps(p, r.Grants)
+	steps = accessSteps(p)
 	switch {
 	case s == nil:
 		steps = append(steps, nextStep{"Start the node", startCommand(p, r)}, nextStep{"Check that it is ready", sudo + "bucket-relay status" + address})

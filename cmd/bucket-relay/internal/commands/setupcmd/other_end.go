@@ -235,12 +235,24 @@ func joinNodes(names []string) string {
 // closingSteps returns the commands that end the rights and the queues of closed directories.
 func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextStep) {
 	token := change.Token()
-	withdraw := func(flag, cluster string) nextStep {
-		purpose := "On a member, withdraw the site's right"
+	rightsLeft := len(token.Scopes)
+	withdraw := func(verb, cluster string) {
+		meanwhile := ""
 		if base := change.Next.Managed.BaseDir; base != "" {
-			purpose += "; until then, the site has a directory for " + cluster + " in " + base
+			meanwhile = "; until then, the site has a directory for " + cluster + " in " + base
 		}
-		return nextStep{purpose, remoteCommand(change, "sites", "set", token.Holder, flag, cluster)}
+		step := nextStep{"On a member, withdraw the site's right" + meanwhile, remoteCommand(change, "sites", "set", token.Holder, "--no-"+verb, cluster)}
+		if slices.Contains(steps, step) { // the cluster had several directories
+			return
+		}
+		rightsLeft--
+		if rightsLeft > 0 {
+			steps = append(steps, step)
+		} else if rightsLeft == 0 { // a member does not withdraw a site's last right
+			add := cli.CommandLine("add", "--"+verb, cluster+"=DIRECTORY") + configArgument(setup.Plan{ConfigFile: change.Config.File})
+			steps = append(steps, nextStep{"Choose another directory" + meanwhile, add},
+				nextStep{"Or, if this machine is no longer needed, lock it out on a member", remoteCommand(change, "sites", "revoke", token.Holder)})
+		}
 	}
 	isUsed := map[string]bool{}
 	for _, u := range change.Next.ListedUploaders() {
@@ -256,7 +268,7 @@ func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextSt
 	}
 	for _, o := range change.Outboxes {
 		if isSpare(keyring.ScopeSend + o.Cluster) {
-			steps = append(steps, withdraw("--no-send", o.Cluster))
+			withdraw("send", o.Cluster)
 		}
 	}
 	const queued = "Senders queue files for the closed inbox until you run"
@@ -267,7 +279,7 @@ func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextSt
 		}
 		switch {
 		case isSpare(keyring.ScopeCollect + o.Cluster):
-			steps = append(steps, withdraw("--no-collect", o.Cluster))
+			withdraw("collect", o.Cluster)
 		case change.Config.Kind() == config.KindMember:
 			steps = append(steps, nextStep{queued, localCommand(change, "collectors", "rm", collector)})
 		case change.IsSite() && (token.ID == "" || token.MayCollect(o.Cluster)):
