@@ -23,6 +23,9 @@ type Tree struct {
 	// Group is the group of directories that the Tree creates. If negative, the parent's group is
 	// used.
 	Group int
+	// Writer distinguishes the processes that create directories in one tree. It ends the temporary name of a new
+	// directory, so the same Writer reuses the leftover of a crash.
+	Writer string
 
 	mkdirMu sync.Mutex // held while a directory is created
 
@@ -160,7 +163,7 @@ func (t *Tree) open(path string, create bool) (Dir, error) {
 // mkdir creates a directory with the permissions of its parent, so that a reader of the parent can
 // also remove files from it. The directory gets its final name only after the permissions are set.
 func (t *Tree) mkdir(parent Dir, name string) (Dir, error) {
-	const fresh = NewPrefix + "dir"
+	fresh := NewPrefix + "dir" + t.Writer
 	t.mkdirMu.Lock()
 	defer t.mkdirMu.Unlock()
 	st, err := parent.Self()

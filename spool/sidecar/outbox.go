@@ -32,6 +32,7 @@ func OpenOutbox(open func(string) (disk.Dir, error), path, parent, stage string)
 		return nil, err
 	}
 	o := &Outbox{Root: disk.NewTree(dir)}
+	o.Root.Writer = parent + "-" + stage
 	if o.Parent, err = DurableSub(dir, parent); err == nil {
 		o.Stage, err = DurableSub(o.Parent, stage)
 	}

@@ -65,7 +65,9 @@ func (s share) create(path string) (disk.Dir, error) {
 		return nil, err
 	}
 	defer func() { _ = parent.Close() }() // Sync reports its errors
-	d, err := disk.NewTree(parent).EnsureDir(filepath.Base(path))
+	tree := disk.NewTree(parent)
+	tree.Writer = rand.Text() // other machines may use the share
+	d, err := tree.EnsureDir(filepath.Base(path))
 	if err != nil {
 		return nil, err
 	}
