@@ -5,6 +5,7 @@ starts_services() {
   local began=$SECONDS
   serves_a_command
   retries_a_repaired_command
+  gives_a_command_a_home
   passes_arguments_and_paths
   adopts_a_handmade_instance
   starts_two_at_once
@@ -69,8 +70,28 @@ retries_a_repaired_command() {
   prints '5min 20s' systemctl show -p TimeoutStopUSec bucket-relay-each@orders
   eventually "the repaired command runs" test -s /var/lib/orders/order-1
   prints '"action": "removed"' bucket-relay each /srv/orders/in --stop --json
-  [[ -z $(find /etc/systemd /etc/bucket-relay -name '*orders*') ]] || fail "--stop has left files"
+  [[ -z $(find /etc/systemd /etc/bucket-relay /var/lib/bucket-relay-each -name '*orders*') ]] || fail "--stop has left files"
   rejects 'no service matches' bucket-relay each /srv/orders/in --stop
+}
+
+# gives_a_command_a_home also follows the remedy for a directory that the sandbox keeps read-only.
+gives_a_command_a_home() {
+  local home=/var/lib/bucket-relay-each/scans start=(bucket-relay each /srv/scans --start)
+  bucket-relay add --collect scans=/srv/scans
+  install -d -o bucket-relay /opt/converted
+  install -D -m 0644 /dev/stdin /etc/bucket-relay/each/scans/.aws/config <<<profile
+  write_importer '#!/bin/sh -e' 'mkdir -p ~/.cache' \
+    '{ cat ~/.aws/config; nice -n 19 nice; ionice -c 3 ionice; } >~/.cache/result' 'cp ~/.cache/result /opt/converted'
+  "${start[@]}" -- import-order
+  arrives /srv/scans a
+  eventually "spools suggests --allow" spools_show '--allow DIRECTORY'
+  "${start[@]}" --allow /opt/converted -- import-order
+  eventually "the command writes its result" test -s /opt/converted/result
+  prints $'profile\n19\nidle' cat /opt/converted/result
+  prints "$home remains" bucket-relay each /srv/scans --stop
+  [[ $(ls -A $home) == .cache ]] || fail "--stop has left $(ls -A $home)"
+  rm -r /etc/bucket-relay/each/scans
+  bucket-relay close /srv/scans --yes
 }
 
 # passes_arguments_and_paths starts a command that root has tried in a directory which the sandbox hides.

@@ -36,6 +36,11 @@ func (i Instance) Unit() string { return "bucket-relay-" + i.Command + "@" + i.N
 // Dir returns the directory with the instance's options and credentials.
 func (i Instance) Dir() string { return filepath.Join(ConfigDir, i.Command, i.Name) }
 
+// Home returns the home directory of an instance that runs a command. systemd creates it for the service's user.
+func (i Instance) Home() string { return "/var/lib/" + i.stateDirectory() }
+
+func (i Instance) stateDirectory() string { return "bucket-relay-" + i.Command + "/" + i.Name }
+
 // DropInFile returns the path for the instance's [InstanceSettings].
 func (i Instance) DropInFile() string {
 	return filepath.Join(UnitDir, i.fullName()+".d", instanceDropIn)

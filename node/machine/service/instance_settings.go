@@ -56,6 +56,8 @@ func (s InstanceSettings) DropIn(command string) string {
 	lines := []string{"# Written by --start, which replaces this file.", "[Service]", "EnvironmentFile=-" + ConfigDir + "/" + command + "/%i/" + EnvironmentFile}
 	if s.RunsCommand {
 		lines = append(lines, "MemoryDenyWriteExecute=no") // Java, Node.js and .NET compile at run time
+		own := Instance{command, "%i"}
+		lines = append(lines, "StateDirectory="+own.stateDirectory(), "StateDirectoryMode=0700", "Environment=HOME="+own.Home())
 	}
 	if s.Grace > 0 {
 		lines = append(lines, fmt.Sprintf("TimeoutStopSec=%.0fs", (s.Grace+stopMargin).Seconds()))

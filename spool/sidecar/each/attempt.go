@@ -102,7 +102,7 @@ func (r *runner) attempt(t *input) Result {
 	var settled bool
 	if r.cfg.To == nil {
 		v, e = r.runFor(t, log, &res)
-		res.failure = r.commandFailure(e)
+		res.failure = r.commandFailure(e, log)
 	} else {
 		var fingerprint string
 		v, e, fingerprint = r.send(t, &res)
@@ -118,6 +118,9 @@ func (r *runner) attempt(t *input) Result {
 		res.Why = e.err.Error()
 		if res.lastLine = log.lastLine(); res.lastLine != "" {
 			res.Why += ": " + res.lastLine
+		}
+		if r.hasHitSandbox(log) { // a dead letter has no remedy
+			res.Why += "; " + sandboxRemedy
 		}
 	}
 	// A supervisor that stops the service signals the command and the runner at the same time. If a

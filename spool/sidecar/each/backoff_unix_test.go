@@ -45,3 +45,15 @@ func TestRetryStatusSeparatesTheLastLine(t *testing.T) {
 		return r.LastLine == "secret" && r.Reason == "exit code 75" && hasCommands, fmt.Sprint(r, err)
 	})
 }
+
+func TestReadOnlyFileSystemSuggestsAllowOnlyForAService(t *testing.T) {
+	w := newFixture(t, "echo 'mkdir: Read-only file system' >&2; echo failed >&2; exit 65")
+	w.put("a")
+	w.runUntil("a set-aside")
+	w.cfg.Service.LogCommand = "show log"
+	w.put("b")
+	w.runUntil("a set-aside", "b set-aside")
+	if strings.Contains(w.results[0].Why, "--allow") || !strings.Contains(w.results[1].Why, "--allow") {
+		t.Errorf("got %+v", w.results)
+	}
+}

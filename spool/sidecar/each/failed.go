@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -45,11 +46,21 @@ type RetryStatus struct {
 }
 
 // commandFailure describes a failed command without its output. It returns nil after a success.
-func (r *runner) commandFailure(e commandResult) *remote.Failure {
+func (r *runner) commandFailure(e commandResult, log *outputLog) *remote.Failure {
 	if e.err == nil {
 		return nil
 	}
+	if r.hasHitSandbox(log) {
+		return &remote.Failure{Reason: e.err.Error(), Remedy: sandboxRemedy}
+	}
 	return &remote.Failure{Reason: e.err.Error(), Remedy: fmt.Sprintf("fix the cause, which %s shows; to retry at once, %s", r.cfg.Service.log(), r.cfg.Service.restart())}
+}
+
+const sandboxRemedy = "to let the service write there, repeat `each --start` with `--allow DIRECTORY`"
+
+// hasHitSandbox reports whether the command of a service has printed the error that the service's sandbox causes.
+func (r *runner) hasHitSandbox(log *outputLog) bool {
+	return r.cfg.Service != Service{} && strings.Contains(strings.ToLower(log.text()), "read-only file system")
 }
 
 // failedUploads tracks the files that wait for another attempt. For uploads, it collects the evidence on whether a

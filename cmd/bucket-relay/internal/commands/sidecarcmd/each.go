@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
@@ -180,6 +181,9 @@ func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destin
 		return asService.finishCheck(c, each.Check(ctx, *cfg))
 	}
 	cfg.Service = ownService()
+	if err := instance.FillHome(); err != nil { // most commands need none of these files
+		errorPrinter(c.Stderr, "each")(err)
+	}
 	return runEach(ctx, c, *cfg)
 }
 

@@ -10,6 +10,7 @@
 //	  <name>/start-*                copies of credentials, which belong to the service's user
 //	  <name>/.check/                the same files during the trial
 //	/etc/systemd/system/bucket-relay-<command>@<name>.service.d/60-start.conf
+//	/var/lib/bucket-relay-each/<name>/   the command's HOME, with links to the files in the instance's directory
 //
 // All other files and lines belong to the operator, and survive a change and a removal.
 package instance

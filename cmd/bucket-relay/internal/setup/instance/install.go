@@ -81,6 +81,7 @@ func (p *Plan) try(ctx context.Context, options string) (err error) {
 		err = errors.Join(err, safepath.RemoveAll(dir))
 		if options, _ := readOptions(p.Instance); options == "" {
 			_ = safepath.Remove(p.Dir()) // it stays if the operator has files in it
+			_ = safepath.Remove(p.Home())
 		}
 	}()
 	if err := p.write(dir, options); err != nil {
@@ -134,7 +135,7 @@ func (p *Plan) write(dir, options string) error {
 }
 
 // Remove stops an instance, and deletes what [Plan.Install] writes. It returns the directories that remain because they
-// hold files of the operator. It is safe to repeat after an error.
+// hold files of the operator or the command. It is safe to repeat after an error.
 func Remove(ctx context.Context, i service.Instance) (kept []string, _ error) {
 	options, err := readOptions(i)
 	if err == nil {
@@ -142,6 +143,9 @@ func Remove(ctx context.Context, i service.Instance) (kept []string, _ error) {
 	}
 	if err == nil {
 		err = errors.Join(safepath.RemoveAll(i.DropInFile()), safepath.RemoveAll(filepath.Join(i.Dir(), trialDir)), removeOwnFiles(i.Dir(), nil))
+	}
+	if err == nil {
+		err = removeLinks(i.Dir(), i.Home())
 	}
 	if err != nil {
 		return nil, err
@@ -151,7 +155,7 @@ func Remove(ctx context.Context, i service.Instance) (kept []string, _ error) {
 	} else {
 		err = safepath.Remove(filepath.Join(i.Dir(), service.OptionsFile))
 	}
-	for _, dir := range []string{i.Dir(), filepath.Dir(i.DropInFile())} {
+	for _, dir := range []string{i.Dir(), filepath.Dir(i.DropInFile()), i.Home()} {
 		if err := safepath.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			kept = append(kept, dir)
 		}
