@@ -20,6 +20,7 @@ contents:
   - { src: bucket-relay-each@.service, dst: /usr/lib/systemd/system/bucket-relay-each@.service }
   - { src: bucket-relay-fetch@.service, dst: /usr/lib/systemd/system/bucket-relay-fetch@.service }
   - { src: bucket-relay-prepare.service, dst: /usr/lib/systemd/system/bucket-relay-prepare.service }
+  - { src: bucket-relay-rebind.service, dst: /usr/lib/systemd/system/bucket-relay-rebind.service }
   - { src: sysusers.conf, dst: /usr/lib/sysusers.d/bucket-relay.conf }
   - { dst: /etc/bucket-relay, type: dir }
   - { dst: /etc/bucket-relay/each, type: dir, file_info: { mode: 0700 } }

@@ -21,6 +21,7 @@ type Unit struct {
 	command                    []string
 	writable, bound, covered   []string // ReadWritePaths, BindPaths and TemporaryFileSystem
 	boundReadOnly              []string
+	inaccessible               []string
 	mountPoints                []string // that the drop-in has recorded
 	protectHome, protectSystem string
 	isPrepared                 bool     // the unit wants prepareUnit
@@ -52,6 +53,8 @@ func (u *Unit) Apply(file, text string) {
 			u.bound = withPaths(u.bound, value)
 		case "BindReadOnlyPaths":
 			u.boundReadOnly = withPaths(u.boundReadOnly, value)
+		case "InaccessiblePaths", "InaccessibleDirectories":
+			u.inaccessible = withPaths(u.inaccessible, value)
 		case "TemporaryFileSystem":
 			u.covered = withPaths(u.covered, strings.ReplaceAll(value, ":ro", ""))
 		case closedSetting:

@@ -11,5 +11,6 @@
 //	StandardInput=file:/proc/1/mountinfo
 //
 // A [View] compares that table with the process's own. Without such a standard input, [Inherited] returns a nil
-// View, which accepts every directory. node/DESIGN.md has the alternatives.
+// View, which accepts every directory. [Rebind] renews the mount of a directory that the service only reads.
+// node/DESIGN.md has the alternatives.
 package mount

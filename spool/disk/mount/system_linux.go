@@ -26,7 +26,8 @@ var inherited = sync.OnceValue(func() *View {
 	if name, err := os.Readlink("/proc/self/fd/0"); err != nil || !strings.HasSuffix(name, "/mountinfo") {
 		return nil
 	}
-	return New(stdin{}, ownUnit())
+	own, _ := unix.Open(ownTable, unix.O_RDONLY|unix.O_CLOEXEC, 0) // poll ignores the -1 of a failure
+	return New(stdin{own}, ownUnit())
 })
 
 // IsMissing reports whether this process runs in the sandbox of a systemd unit that does not pass the host's
@@ -45,7 +46,9 @@ func ownUnit() string {
 }
 
 // stdin is the Source of a process whose standard input is the host's mount table.
-type stdin struct{}
+type stdin struct {
+	own int // the open table of this process, which signals a Rebind
+}
 
 // Read implements Source.
 func (stdin) Read() (host, own string, _ error) {
@@ -55,8 +58,8 @@ func (stdin) Read() (host, own string, _ error) {
 }
 
 // Changed implements Source. The kernel reports a change as a priority event; see proc_pid_mounts(5).
-func (stdin) Changed() bool {
-	n, err := unix.Poll([]unix.PollFd{{Fd: 0, Events: unix.POLLPRI}}, 0)
+func (s stdin) Changed() bool {
+	n, err := unix.Poll([]unix.PollFd{{Fd: 0, Events: unix.POLLPRI}, {Fd: int32(s.own), Events: unix.POLLPRI}}, 0)
 	return n > 0 || err != nil
 }
 

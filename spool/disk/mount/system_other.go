@@ -4,6 +4,7 @@ package mount
 
 import (
 	"errors"
+	"os"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -18,6 +19,9 @@ func IsMissing() bool { return false }
 func IsReadOnly(string) bool { return false }
 
 func fileSystemID(string) (string, error) { return "", errors.ErrUnsupported }
+
+// Rebind fails, because only Linux has mount namespaces.
+func Rebind(*os.File, string) (bool, error) { return false, errors.ErrUnsupported }
 
 // OpenUncovered fails, because only Linux can look underneath a mount.
 func OpenUncovered(string) (disk.Dir, error) { return nil, errors.ErrUnsupported }

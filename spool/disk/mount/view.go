@@ -34,7 +34,7 @@ const maxReads = 5
 type Source interface {
 	// Read returns the tables of the host and of this process.
 	Read() (host, own string, err error)
-	// Changed reports whether the host's table has changed since the previous call.
+	// Changed reports whether a table has changed since the previous call.
 	Changed() bool
 }
 
@@ -88,7 +88,7 @@ func (v *View) load() (first, now tables, _ error) {
 	return v.first, now, nil
 }
 
-// readSettled reads the tables again if the host's has changed meanwhile. A table takes several system calls to
+// readSettled reads the tables again if they have changed meanwhile. A table takes several system calls to
 // read, so a change can make it inconsistent. A change during the last read stays signaled for the next call.
 func (v *View) readSettled() (host, own string, err error) {
 	for reads := 1; ; reads++ {

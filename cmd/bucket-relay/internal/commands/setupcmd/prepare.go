@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -14,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending"
 )
 
-// NewPrepare returns the command that bucket-relay-prepare.service runs.
+// NewPrepare returns the command that bucket-relay-prepare.service and bucket-relay-rebind.service run.
 func NewPrepare() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prepare",
@@ -24,13 +25,25 @@ that mounts hide in outboxes. systemd runs this command before each start.`,
 		Example: `  sudo bucket-relay prepare`,
 		Hidden:  true,
 	}
+	rebind := cmd.Flags().Bool("rebind", false, "keep running, and open the copied directories again when they are replaced")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		if *rebind {
+			return rebindCopied(ctx)
+		}
 		unreachable, err := service.Local().OmitUnreachable(ctx)
 		for path, cause := range unreachable {
 			fmt.Fprintf(c.Stderr, "warning: the service starts without %s: %v\n", path, cause)
 		}
 		return errors.Join(err, reportStrays(ctx))
 	})
+}
+
+func rebindCopied(ctx context.Context) error {
+	unit := service.Local().Unit(ctx, setup.ServiceConfig)
+	if unit == nil {
+		return nil
+	}
+	return unit.RebindCopied(ctx, os.Stderr)
 }
 
 // reportStrays searches underneath the mounts of the service's open and closed outboxes.
