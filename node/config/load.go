@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -188,6 +189,25 @@ func loadFrom(from origin, path string, env func(string) string, flags Overrides
 	return c, nil
 }
 
+// ReadLocation returns the settings http and data_dir, by which commands find a running node. The environment
+// overrides the file. A result is empty if neither sets it. ReadLocation inspects no directory and ignores all errors,
+// because commands must reach a node whose file is unreadable or is being edited.
+func ReadLocation(file string, env func(string) string) (http, dataDir string) {
+	r := newReader(file)
+	c := Config{File: file, source: source{home: homeDir(env), positions: r.positions}}
+	c.readFile(r)
+	_ = c.override(env, Overrides{})
+	return c.HTTP, c.DataDir
+}
+
+// HasNodeSettings reports whether the flags or the environment set anything but the log's format and level.
+func (o Overrides) HasNodeSettings(env func(string) string) bool {
+	return slices.ContainsFunc(new(Config).settings(o), func(s setting) bool {
+		isSet := s.given != nil || env(s.variable()) != ""
+		return isSet && !strings.HasPrefix(s.path, "log_")
+	})
+}
+
 // readFile reads the configuration file.
 func (c *Config) readFile(r *reader) {
 	data, err := os.ReadFile(c.File)
@@ -195,7 +215,11 @@ func (c *Config) readFile(r *reader) {
 		data, err = []byte(c.source.draft.Text), nil
 	}
 	if err != nil {
-		r.problems.add(Position{file: c.File}, "pass the path of a readable file to --config", "cannot be read: %v", Cause(err))
+		remedy := "pass the path of a readable file to --config"
+		if errors.Is(err, fs.ErrPermission) {
+			remedy = "run the command " + service.AsAdmin + ", or let this user read the file"
+		}
+		r.problems.add(Position{file: c.File}, remedy, "cannot be read: %v", Cause(err))
 		return
 	}
 	if isJavaScript(c.File) {

@@ -12,5 +12,6 @@ func (c Config) Place() message.Place {
 	if c.File != "" {
 		p.ConfigFile = absolute("", c.File)
 	}
+	p.IsDefaultConfig = p.Service && SamePath(p.ConfigFile, service.Paths().ConfigFile)
 	return p
 }

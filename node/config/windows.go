@@ -89,16 +89,6 @@ func IsWindowsService(file string) bool {
 	return service.IsBuiltIn && SamePath(absolute("", file), service.Paths().ConfigFile)
 }
 
-// ReadWindowsService returns the settings http and data_dir of the service on Windows, without inspecting any directory.
-// It returns the service's defaults on other systems, and if the caller cannot read the file.
-func ReadWindowsService() (http, dataDir string) {
-	c := Config{File: service.Paths().ConfigFile, HTTP: DefaultHTTP, DataDir: service.Paths().DataDir}
-	if service.IsBuiltIn {
-		c.readFile(newReader(c.File))
-	}
-	return c.HTTP, c.DataDir
-}
-
 // SamePath reports whether two clean paths are equal. Windows ignores their case.
 func SamePath(a, b string) bool {
 	return a == b || message.ThisSystem.IsWindows() && strings.EqualFold(a, b)

@@ -52,6 +52,8 @@ type Place struct {
 	Service    bool
 	System     System
 	ConfigFile string // completes the commands that read the configuration; may be empty
+	// IsDefaultConfig reports that commands find ConfigFile without --config.
+	IsDefaultConfig bool
 	// Names is called only for a text that names a collector. It may be nil.
 	Names func() Names
 	// Accepts reports whether a site runs a command that a member forwards to it. nil accepts none.
@@ -87,7 +89,9 @@ func (p Place) adopt(d Detail) Detail {
 	d.Node, d.Site, d.Sudo, d.Windows = p.Node, !p.Member, p.Service, p.System.IsWindows()
 	return d.MapSteps(func(c Command) Command {
 		if c.readsConfig() && p.ConfigFile != "" {
-			c.Args = slices.Concat([]Subject{Word("--config"), Word(p.ConfigFile)}, c.Args)
+			if !p.IsDefaultConfig {
+				c.Args = slices.Concat([]Subject{Word("--config"), Word(p.ConfigFile)}, c.Args)
+			}
 			c.Root = c.Root || p.Service // the file names secrets
 		}
 		c.Forwardable = c.isLocal() && c.hasNodeFlag() && (p.Member || p.Accepts != nil && p.Accepts(c))

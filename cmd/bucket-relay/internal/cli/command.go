@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -13,9 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // The address of the node that commands query.
@@ -52,13 +49,8 @@ func LocalCommand(cmd *cobra.Command, run func(context.Context, *Call) error) *c
 
 // NodeCommand sets up a command that queries a running node, and adds --addr, --proxy and --json.
 func NodeCommand(cmd *cobra.Command, run func(context.Context, *Call) error) *cobra.Command {
-	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(AddrVar), DefaultAddr), "address of the node: host, host:port or URL ($"+AddrVar+")")
-	NoCompletion(cmd, "addr")
-	addProxyFlag(cmd)
+	addr := addNodeFlags(cmd)
 	return LocalCommand(cmd, func(ctx context.Context, c *Call) (err error) {
-		if http, _ := config.ReadWindowsService(); !cmd.Flags().Changed("addr") && os.Getenv(AddrVar) == "" {
-			*addr = setup.LocalAddress(http)
-		}
 		if c.Node, err = connect(cmd, *addr); err != nil {
 			return Usage(err)
 		}

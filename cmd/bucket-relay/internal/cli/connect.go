@@ -17,8 +17,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// connect returns a client for the node at addr.
+// connect returns a client for the node at addr, or by default for the node of this machine.
 func connect(cmd *cobra.Command, addr string) (*httpapi.Client, error) {
+	if addr == "" && !cmd.Flags().Changed("addr") {
+		addr = credentials.FindLocalNode().Address
+	}
 	return connectWith(credentials.Find, cmd, addr)
 }
 
@@ -26,9 +29,7 @@ func connect(cmd *cobra.Command, addr string) (*httpapi.Client, error) {
 // command takes the node's address from the configuration, and its token from the configured data directory. --addr and
 // the variables for the address and the token take precedence.
 func ConfiguredNodeCommand(cmd *cobra.Command, load func() (config.Config, error), run func(context.Context, *Call, config.Config) error) *cobra.Command {
-	addr := cmd.Flags().String("addr", os.Getenv(AddrVar), "address of the node: host, host:port or URL ($"+AddrVar+"; default: http in the configuration)")
-	NoCompletion(cmd, "addr")
-	addProxyFlag(cmd)
+	addr := addNodeFlags(cmd)
 	return LocalCommand(cmd, func(ctx context.Context, c *Call) error {
 		cfg, err := load()
 		if err != nil {
@@ -59,11 +60,13 @@ func connectWith(find func() (httpapi.Access, error), cmd *cobra.Command, addr s
 
 const proxyVar = "BUCKET_RELAY_PROXY"
 
-// addProxyFlag adds --proxy. The variable is not the flag's default, because the help would show its
+// addNodeFlags adds --addr and --proxy. The proxy's variable is not the flag's default, because the help would show its
 // password.
-func addProxyFlag(cmd *cobra.Command) {
+func addNodeFlags(cmd *cobra.Command) (addr *string) {
+	addr = cmd.Flags().String("addr", os.Getenv(AddrVar), "address of the node: host, host:port or URL ($"+AddrVar+"; default: http in the configuration, or "+DefaultAddr+")")
 	cmd.Flags().String("proxy", "", "`URL` of an HTTP proxy, or env for HTTPS_PROXY ($"+proxyVar+")")
-	NoCompletion(cmd, "proxy")
+	NoCompletion(cmd, "addr", "proxy")
+	return addr
 }
 
 // ProxyRoute returns the route of a command's connections, which is nil without a proxy.

@@ -76,6 +76,9 @@ func Report(w io.Writer, cmd *cobra.Command, err error) int {
 	return code
 }
 
+// memberHint follows the error of a command that works only on a member.
+const memberHint = "This node is a site. The command works only on a member, such as the machine that invited the site."
+
 // Explain formats an error for the user. For a rejection by a node, it shows the node's message
 // followed by the stable error code in parentheses.
 func Explain(err error) string {
@@ -91,6 +94,9 @@ func Explain(err error) string {
 		}
 		if errors.Is(err, httpapi.ErrNoToken) {
 			text += "\n" + credentials.TokenHint
+		}
+		if errors.Is(err, httpapi.ErrClientOnly) {
+			text += "\n" + memberHint
 		}
 		if p.Code == "internal" && p.RequestID != "" {
 			text += "\nThe node's log has the cause under request_id=" + console.Printable(p.RequestID) + "."

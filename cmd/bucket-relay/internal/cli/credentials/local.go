@@ -1,17 +1,44 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
+
+// LocalNode says where commands find the node of this machine.
+type LocalNode struct {
+	ConfigFile string // may not exist
+	Address    string
+	DataDir    string
+}
+
+// FindLocalNode reads $BUCKET_RELAY_CONFIG, or else the configuration that the set-up commands have written. It returns
+// the defaults if the file is missing or unreadable.
+func FindLocalNode() LocalNode {
+	file := cmp.Or(os.Getenv("BUCKET_RELAY_CONFIG"), setup.DefaultConfig(false))
+	http, dataDir := config.ReadLocation(file, os.Getenv)
+	if strings.HasSuffix(http, ":0") { // the node chooses its port
+		http = ""
+	}
+	defaultDir := service.Paths().DataDir
+	if file != setup.ServiceConfig {
+		defaultDir = config.DefaultDataDirOf(file, os.Getenv)
+	}
+	return LocalNode{ConfigFile: file, Address: setup.LocalAddress(http), DataDir: cmp.Or(dataDir, defaultDir)}
+}
 
 // LocalToken returns the function for [httpapi.Access.LocalToken], for a site that has one of the given data
 // directories. It reads the token for each request, because every start of the site replaces the token. Without access

@@ -189,8 +189,8 @@ func findToken(dirs []string) (text, path string, err error) {
 
 // dataDirs returns the places where a local node may have its data directory.
 func dataDirs() []string {
-	_, system := config.ReadWindowsService()
-	return []string{cmp.Or(os.Getenv("BUCKET_RELAY_DATA_DIR"), system), cmp.Or(config.DefaultDataDir(os.Getenv, os.Geteuid()), system), system}
+	system := service.Paths().DataDir
+	return []string{FindLocalNode().DataDir, cmp.Or(config.DefaultDataDir(os.Getenv, os.Geteuid()), system), system}
 }
 
 // withRenewal returns the renewal of a token if a local site has one. The token in a site's token file stops working

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
@@ -22,7 +23,7 @@ const dataDirVar = "BUCKET_RELAY_DATA_DIR"
 // NewRecover returns the command recover.
 func NewRecover() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "recover --data-dir DIR [--yes]",
+		Use:   "recover [--data-dir DIR] [--yes]",
 		Short: "Recover a network that has permanently lost its quorum",
 		Long: `Make a stopped node the only voter of its network. Use this command only if a
 majority of the voters is permanently lost. If they may return, wait for them:
@@ -48,13 +49,17 @@ the token in the data directory. That token lasts about a month.`,
   bucket-relay recover --data-dir ~/.local/state/bucket-relay   # without root`,
 	}
 	var cfg node.RecoverConfig
-	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", os.Getenv(dataDirVar), "the node's data directory ($"+dataDirVar+")")
+	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", os.Getenv(dataDirVar), "the node's data directory ($"+dataDirVar+"; default: data_dir in the configuration)")
 	cmd.Flags().BoolVar(&cfg.Force, "force", false, "recover even if other members respond")
 	yes := cmd.Flags().Bool("yes", false, "perform the recovery instead of a dry run")
 	cli.CompleteFlag(cmd, "data-dir", cli.Directories)
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		if cfg.DataDir == "" {
-			return cli.Usage(errors.New("--data-dir DIR is required"))
+			local := credentials.FindLocalNode()
+			if !config.Exists(local.ConfigFile) {
+				return cli.Usage(fmt.Errorf("--data-dir DIR is required, because %s does not exist", local.ConfigFile))
+			}
+			cfg.DataDir = local.DataDir
 		}
 		var err error
 		if cfg.DataDir, err = config.ExpandPath(cfg.DataDir, os.Getenv); err != nil {

@@ -1,6 +1,7 @@
 package nodecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,10 +17,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/heap"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 )
 
 // exitUndelivered is the exit code of a node with --flush-timeout that leaves files in an outbox.
@@ -33,9 +37,13 @@ func NewStart(version string) *cobra.Command {
 		Long: `Run a node in the foreground. The node sends the files in its outboxes and
 publishes the files that it receives in its inboxes. It logs to standard error.
 
-By default, the node forms a network by itself. To form a network of three
-hosts, create a network key with 'bucket-relay key new', copy it to all three,
-and start them with the same flags:
+On Linux, the default for --config is the file that you have written with 'init'
+or 'join'. That default does not apply if a flag or a variable describes the
+node, as --data-dir and --join do.
+
+Without a configuration, the node forms a network by itself. To form a network
+of three hosts, create a network key with 'bucket-relay key new', copy it to all
+three, and start them with the same flags:
 
   --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key
 
@@ -90,8 +98,12 @@ file name.`,
 	asService := cmd.Flags().Bool("service", false, "run under the service manager of Windows")
 	cmd.Flag("service").Hidden = true
 	run := func(ctx context.Context, log io.Writer) error {
-		cfg, err := config.LoadForStart(*path, os.Getenv, overrides())
-		if hasNoFile := *path == "" && os.Getenv("BUCKET_RELAY_CONFIG") == ""; err != nil && hasNoFile && service.IsBuiltIn {
+		file, err := configToStart(*path, overrides())
+		if err != nil {
+			return err
+		}
+		cfg, err := config.LoadForStart(file, os.Getenv, overrides())
+		if err != nil && file == "" && service.IsBuiltIn {
 			return cli.Usage(fmt.Errorf("give --config, or start the service with '%s'", service.StartCommand))
 		}
 		if err != nil {
@@ -115,6 +127,26 @@ file name.`,
 		})
 	}
 	return cmd
+}
+
+// configToStart returns the node's configuration file, or "" for a node without one. The default is the file of the
+// node that has this user's default data directory. It is never the file of another user's node: with an ordinary
+// user's data directory, that node would be a clone, and root would leave files that the service cannot read.
+func configToStart(flag string, overrides config.Overrides) (string, error) {
+	given := cmp.Or(flag, os.Getenv("BUCKET_RELAY_CONFIG"))
+	isDescribed := overrides.HasNodeSettings(os.Getenv) || os.Getenv("STATE_DIRECTORY") != ""
+	if given != "" || isDescribed || service.IsBuiltIn {
+		return given, nil
+	}
+	local := credentials.FindLocalNode()
+	isOfService := local.ConfigFile == setup.ServiceConfig
+	switch {
+	case !config.Exists(local.ConfigFile), isOfService && !service.IsAdmin():
+		return "", nil
+	case isOfService && perm.OwnerOf(local.DataDir).UID > 0:
+		return "", fmt.Errorf("the node in %s does not run as root; start its service with '%s'", local.DataDir, service.StartCommand)
+	}
+	return local.ConfigFile, nil
 }
 
 // overrideFlags adds the flags that override the configuration. The returned function yields the
