@@ -30,6 +30,8 @@ var windowsExamples = map[string]string{
 	"each":         `  bucket-relay each D:\Orders -- D:\Tools\import.bat "{}"`,
 	"bucket":       `  sensor | bucket-relay bucket --unit 1m --spool D:\Outbox --suffix .jsonl`,
 	"check":        "  bucket-relay check",
+	"selftest":     "  bucket-relay selftest D:/",
+	"wait":         `  bucket-relay wait D:\Data --timeout 2h`,
 	"start":        `  bucket-relay start --config D:\Relay\relay.yaml`,
 }
 

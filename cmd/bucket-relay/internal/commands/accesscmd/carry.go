@@ -33,9 +33,9 @@ Use your oldest member, because a member records no device before it joins.
 The command lists the other devices, and the exit code is then 1. Repeating it
 with an earlier time withdraws approvals, unless a device has used its approval.
 Use 'bucket-relay sites revoke' for such a device.`,
-		Example: `  bucket-relay key carry --before now
-  bucket-relay key carry --before '2026-07-01 14:30' --dry-run
-  bucket-relay key carry 'shop-*' --before 7d`,
+		Example: `  sudo bucket-relay key carry --before now
+  sudo bucket-relay key carry --before now --dry-run
+  sudo bucket-relay key carry 'shop-*' --before '2026-07-01 14:30'`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: cli.CompleteFromNode(lookup.CompleteSites),
 	}

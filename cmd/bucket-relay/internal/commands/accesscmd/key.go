@@ -57,7 +57,7 @@ func newKeyStatus() *cobra.Command {
 lack them. Then list the sites and tokens that still depend on an old network
 key. The last line shows the next step. The exit code is 1 until all members
 have the same single key.`,
-		Example: `  bucket-relay key status`,
+		Example: `  sudo bucket-relay key status`,
 	}, func(ctx context.Context, c *cli.Call) error {
 		members, err := c.Node.Members(ctx)
 		if err != nil {
@@ -125,8 +125,8 @@ only with the network key, so there are two certificates during a key rotation.
 
 Run the command on a node's machine or with a token. Otherwise it cannot verify
 that the certificate belongs to your network.`,
-		Example: `  bucket-relay key ca > ca.pem
-  curl --cacert ca.pem -u ":$TOKEN" https://n1:10088/v1/status`,
+		Example: `  sudo bucket-relay key ca > ca.pem
+  curl --cacert ca.pem -u ":$(sudo bucket-relay token new --read)" https://b:10088/v1/status`,
 	}, func(ctx context.Context, c *cli.Call) error {
 		ca, err := c.Node.CA(ctx)
 		if err != nil {

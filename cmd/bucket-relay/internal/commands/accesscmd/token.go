@@ -59,10 +59,10 @@ name '*' matches all clusters.
 
 All members must run a version that supports tokens. After the first token is
 created, no member can be downgraded to a version without that support.`,
-		Example: `  TOKEN=$(bucket-relay token new --send orders --expires 365d)
-  (umask 077; bucket-relay token new --collect invoices > client.token)
-  bucket-relay token new --send '*' --collect invoices
-  bucket-relay token new --read --expires 12h`,
+		Example: `  TOKEN=$(sudo bucket-relay token new --send files --expires 365d)
+  (umask 077; sudo bucket-relay token new --collect files > client.token)
+  sudo bucket-relay token new --send '*' --collect files
+  sudo bucket-relay token new --read --expires 12h`,
 	}
 	flags := cmd.Flags()
 	send := flags.StringArray("send", nil, "allow sending files to this `cluster`; '*' matches all clusters")
@@ -189,8 +189,8 @@ the token with "(no device)".
 
 The list omits tokens that expired more than 30 days ago, and the tokens that
 nodes keep in their data directories for local commands.`,
-		Example: `  bucket-relay token ls
-  bucket-relay token ls --json | jq -r '.tokens[] | select(.by == "token 5f3c9a1d20b7e466") | .id'`,
+		Example: `  sudo bucket-relay token ls
+  sudo bucket-relay token ls --json | jq -r '.tokens[] | select(.by == "token 5f3c9a1d20b7e466") | .id'`,
 	}, func(ctx context.Context, c *cli.Call) error {
 		all, err := c.Node.Tokens(ctx)
 		if err != nil {
@@ -265,7 +265,7 @@ To lock out a site, use 'bucket-relay sites revoke', which finds all its tokens.
 Tokens that were created with the revoked token stay valid. 'bucket-relay token
 ls' shows the creator of each token. To lock out a holder of the network key,
 rotate the network key.`,
-		Example:           `  bucket-relay token revoke 5f3c9a1d20b7e466`,
+		Example:           `  sudo bucket-relay token revoke 5f3c9a1d20b7e466`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(tokenIDs)),
 	}, func(ctx context.Context, c *cli.Call) error {

@@ -50,7 +50,7 @@ On a network's only member, 'bucket-relay health' reports later changes.
 The archive is a secret, and is not encrypted. Anyone who can read it controls
 the network. The command therefore makes the file private, even if it is
 standard output, and rejects a file in an outbox or inbox.`,
-		Example: `  sudo bucket-relay backup save /backup/hub.tar.gz
+		Example: `  sudo bucket-relay backup save hub.tar.gz
   sudo bucket-relay backup save - | gpg --encrypt --recipient ops > hub.gpg`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.AnyFiles,

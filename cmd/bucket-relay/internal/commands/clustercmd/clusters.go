@@ -35,9 +35,9 @@ cluster's collectors:
 
 If any cluster has failover_after: never, a FAILOVER column shows that setting
 for every cluster of mode one or key. The JSON output always includes it.`,
-		Example: `  bucket-relay clusters
-  bucket-relay clusters --json | jq '.clusters | keys'
-  bucket-relay clusters set images --mode one`,
+		Example: `  sudo bucket-relay clusters
+  sudo bucket-relay clusters --json | jq '.clusters | keys'
+  sudo bucket-relay clusters set images --mode one`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{cli.HasOwnAction: "yes"},
 	}
@@ -106,8 +106,8 @@ inbox. Nodes of older versions treat never as 7 days.
 Settings that you omit keep their values. Run the command on any member, not on
 a site. The change applies to the whole network. Files that are already queued
 for an inbox stay with that inbox.`,
-		Example: `  bucket-relay clusters set images --mode one --failover-after 1m
-  bucket-relay clusters set orders --mode key --key '^customer-(\d+)'`,
+		Example: `  sudo bucket-relay clusters set images --mode one --failover-after 1m
+  sudo bucket-relay clusters set orders --mode key --key '^customer-(\d+)'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),
 	}
@@ -208,7 +208,7 @@ machine with 'bucket-relay close'. If 'bucket-relay collectors' still lists an
 inbox, remove it with 'bucket-relay collectors rm'.
 
 Files that rules still route to the cluster wait in their outboxes.`,
-		Example:           `  bucket-relay clusters rm images`,
+		Example:           `  sudo bucket-relay clusters rm images`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),
 	}, func(ctx context.Context, c *cli.Call) error {

@@ -42,9 +42,8 @@ on standard error, worst first.
 
 With --json, each collector has the name of its node in node_name, and the field
 sites has the last reports of all sites.`,
-		Example: `  bucket-relay collectors
-  bucket-relay collectors --wide
-  bucket-relay collectors rm prices@shop-4`,
+		Example: `  sudo bucket-relay collectors
+  sudo bucket-relay collectors --wide`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{cli.HasOwnAction: "yes"},
 	}
@@ -174,8 +173,7 @@ data directory was wiped, that node gets the collector and its queued files. The
 output reports this, and the JSON output has the field handed_over_to.
 
 ` + cli.CollectorHelp,
-		Example: `  bucket-relay collectors rm prices@shop-4
-  bucket-relay collectors rm json_consumer_1`,
+		Example:           `  sudo bucket-relay collectors rm replies@a`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteCollectors)),
 	}, func(ctx context.Context, c *cli.Call) error {
@@ -248,8 +246,8 @@ The collector stays in the state draining, even if its node restarts, until you
 run the command with --undo.
 
 ` + cli.CollectorHelp,
-		Example: `  bucket-relay drain shop-4
-  bucket-relay drain json_consumer_1 --undo`,
+		Example: `  sudo bucket-relay drain files@b
+  sudo bucket-relay drain files@b --undo`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteCollectors)),
 	}

@@ -63,11 +63,11 @@ func NewHistory() *cobra.Command {
 		Use:   "history",
 		Short: "List the files that were delivered",
 		Long:  historyHelp,
-		Example: `  bucket-relay history --since 24h --match 'invoice-*.pdf'
-  bucket-relay history --since 2026-07-01 --until 2026-08-01 --excel > july.csv
-  bucket-relay history --to shop-4 --since 7d
-  bucket-relay history --outcome failed --since 24h
-  bucket-relay history --cluster orders --json | jq '.deliveries | length'`,
+		Example: `  sudo bucket-relay history --since 24h --match '*.txt'
+  sudo bucket-relay history --since 2026-07-01 --until 2026-08-01 --excel > july.csv
+  sudo bucket-relay history --to b --since 7d
+  sudo bucket-relay history --outcome failed --since 24h
+  sudo bucket-relay history --cluster files --json | jq '.deliveries | length'`,
 	}
 	o.period = cli.PeriodFlags(cmd, "delivered")
 	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")

@@ -36,8 +36,8 @@ deliver files with their last copy of it.
 The exit code is 1 if the network is not healthy: it has no leader, a member is
 down, or a warning or critical problem is about the members. To check for all
 problems, use "bucket-relay status --check".`,
-		Example: `  bucket-relay health
-  bucket-relay health --json | jq .failure_tolerance`,
+		Example: `  sudo bucket-relay health
+  sudo bucket-relay health --json | jq .failure_tolerance`,
 	}, func(ctx context.Context, c *cli.Call) error {
 		health, err := c.Node.Health(ctx)
 		return cli.FailUnless(health.Healthy, cli.Show(c, health, err, printHealth))

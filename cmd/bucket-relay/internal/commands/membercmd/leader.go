@@ -38,8 +38,8 @@ are delayed briefly during the transfer. File delivery is not affected.
 
 Use this command to move the leadership away from a busy machine. You do not
 need it before you stop the leader, which transfers the leadership by itself.`,
-		Example: `  bucket-relay leader transfer
-  bucket-relay leader transfer --to n2`,
+		Example: `  sudo bucket-relay leader transfer
+  sudo bucket-relay leader transfer --to n2`,
 	}
 	to := cmd.Flags().String("to", "", "name or id of the new leader (default: any other voter)")
 	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(lookup.CompleteMembers))

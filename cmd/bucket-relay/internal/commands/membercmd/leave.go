@@ -40,8 +40,8 @@ includes the files that an outbox retains until they are processed.
 If a collector of the node has 'acknowledge: processed', let its consumer empty
 the inbox first. Senders treat unprocessed files as undelivered when their
 collector leaves, so these files may be processed twice.`,
-		Example: `  bucket-relay leave --addr http://10.0.0.7:10088
-  bucket-relay leave --force`,
+		Example: `  sudo bucket-relay leave
+  sudo bucket-relay leave --addr n3 --force`,
 	}
 	force := cmd.Flags().Bool("force", false, "leave even if outboxes hold undelivered or retained files")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {

@@ -39,8 +39,8 @@ The sites follow in a second table.
 
 If the queried node has not joined a network or is not ready, the reason appears
 below the list. So do the nodes that were refused membership, with the reasons.`,
-		Example: `  bucket-relay members
-  bucket-relay members --json | jq -r '.members[] | select(.state != "alive") | .name'`,
+		Example: `  sudo bucket-relay members
+  sudo bucket-relay members --json | jq -r '.members[] | select(.state != "alive") | .name'`,
 	}, func(ctx context.Context, c *cli.Call) error {
 		seen, err := fetchMembers(ctx, c.Node)
 		return cli.Show(c, seen, err, printMembers)
@@ -141,7 +141,7 @@ To keep its inboxes, start a new node with its name instead.
 The removal is rejected if the remaining voters would have no quorum. After
 network.dead_after (72 hours), the network removes an unreachable member by
 itself only if it has no inbox and adds no failure tolerance.`,
-		Example:           `  bucket-relay remove n3`,
+		Example:           `  sudo bucket-relay remove n3`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteMembers)),
 	}, func(ctx context.Context, c *cli.Call) error {

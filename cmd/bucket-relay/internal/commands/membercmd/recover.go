@@ -44,9 +44,8 @@ them and changes nothing. Outboxes and inboxes are not affected.
 The command fails if the node is running. Unless you give --force, it also fails
 if another voter or standby voter responds, or if a node at its address rejects
 the token in the data directory. That token lasts about a month.`,
-		Example: `  bucket-relay recover --data-dir /var/lib/bucket-relay
-  bucket-relay recover --data-dir /var/lib/bucket-relay --yes
-  bucket-relay recover --data-dir ~/.local/state/bucket-relay   # without root`,
+		Example: `  sudo bucket-relay recover
+  sudo bucket-relay recover --yes`,
 	}
 	var cfg node.RecoverConfig
 	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", os.Getenv(dataDirVar), "the node's data directory ($"+dataDirVar+"; default: data_dir in the configuration)")

@@ -42,8 +42,8 @@ acknowledged before the command started.
 
 The snapshot is verified before it is written. FILE is replaced atomically and
 synced to disk, so it never holds a partial snapshot.`,
-		Example: `  bucket-relay snapshot save /backup/network.snap
-  bucket-relay snapshot save - | gzip > network.snap.gz`,
+		Example: `  sudo bucket-relay snapshot save network.snap
+  sudo bucket-relay snapshot save - | gzip > network.snap.gz`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.AnyFiles,
 	}, func(ctx context.Context, c *cli.Call) error {
@@ -88,8 +88,8 @@ the other network still reject it. To replace the only member of a network, use
 'bucket-relay sites adopt --snapshot FILE' instead.
 
 The command waits up to 10 seconds for a leader, for example after a restart.`,
-		Example: `  bucket-relay snapshot inspect /backup/network.snap
-  bucket-relay snapshot restore /backup/network.snap`,
+		Example: `  sudo bucket-relay snapshot inspect network.snap
+  sudo bucket-relay snapshot restore network.snap`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.AnyFiles,
 	}
@@ -113,7 +113,7 @@ func newSnapshotInspect() *cobra.Command {
 		Long: `Verify a snapshot's checksum and show its contents: the network id, the revision
 of the table, and the clusters, collectors, nodes and tokens. If FILE is -,
 the snapshot is read from standard input. No running node is required.`,
-		Example: `  bucket-relay snapshot inspect network.snap
+		Example: `  sudo bucket-relay snapshot inspect network.snap
   gunzip -c network.snap.gz | bucket-relay snapshot inspect - --json`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.AnyFiles,

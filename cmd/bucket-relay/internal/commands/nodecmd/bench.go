@@ -77,10 +77,8 @@ func NewBench(version string) *cobra.Command {
 		Short: "Benchmark a relay against a local copy on the same disk",
 		Long:  benchHelp,
 		Example: `  bucket-relay bench --quick
-  bucket-relay bench --dir /srv/gateway --workload small,latency
+  bucket-relay bench --dir /var/tmp --workload small --scale 0.01 --runs 1
   bucket-relay bench --workload small,large --key
-  bucket-relay bench --workload backlog --runs 1
-  bucket-relay bench --workload ordered --runs 5
   sudo bucket-relay bench --dir /var/tmp --ext4 8GiB --markdown`,
 	}
 	self, _ := os.Executable() // on failure, the benchmark reports the missing binary

@@ -45,8 +45,8 @@ Environment variables override the file, as they do for 'start', so run both
 commands in the same environment. The check changes nothing, except that it
 tests an archive directory on NFS or FUSE with a temporary file.`,
 		Example: `  sudo bucket-relay check
-  bucket-relay check --config relay.yaml
-  sudo bucket-relay check --config relay.yaml --user bucket-relay`,
+  sudo bucket-relay check --user bucket-relay
+  bucket-relay check --config relay.yaml`,
 	}
 	path := cli.ConfigFlag(cmd)
 	userName := cmd.Flags().String("user", "", "test the permissions of this user; needs root (default: the owner of data_dir)")

@@ -38,8 +38,8 @@ mount hides. It neither sends nor removes those files.
 A copied directory waits if it has lost the record of its sent and skipped
 files, as with the data directory. Answer with --skip-existing, --since or
 --yes. Files that are sent again have no duplicate flag.`,
-		Example: `  sudo bucket-relay confirm /srv/relay/in/orders
-  sudo bucket-relay confirm /data/instrument --since 2d`,
+		Example: `  sudo bucket-relay confirm /srv/B
+  sudo bucket-relay confirm /srv/exports --since 2d`,
 		Args: cobra.ExactArgs(1),
 	}
 	configPath := cli.ConfigPathFlag(cmd, "the node's configuration file", false)

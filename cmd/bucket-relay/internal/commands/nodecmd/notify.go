@@ -42,8 +42,7 @@ message. Webhooks are named by position, because their URLs are secrets.
 
 The start of each response is shown. Read it, because some services reject a
 message with status 200 and an error in the body.`,
-		Example: `  sudo bucket-relay notify test
-  bucket-relay notify test --config relay.yaml`,
+		Example: `  sudo bucket-relay notify test`,
 	}
 	path := cli.ConfigPathFlag(cmd, "configuration file", false)
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {

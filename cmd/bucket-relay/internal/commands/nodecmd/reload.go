@@ -45,8 +45,8 @@ lock out a member or a site, and only warns about tokens.
 SIGHUP also reloads the configuration, and reports the result in the log. It
 never asks: the node keeps a network key that is in use, applies the other
 changes, and is stuck until you resolve that.`,
-		Example: `  bucket-relay reload
-  bucket-relay reload --json | jq .restart`,
+		Example: `  sudo bucket-relay reload
+  sudo bucket-relay reload --json | jq .restart`,
 	}
 	yes := cmd.Flags().Bool("yes", false, "do not ask before removing a network key that is still in use")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {

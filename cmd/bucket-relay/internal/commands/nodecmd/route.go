@@ -24,8 +24,8 @@ files do not have to exist, and no running node is required.
 
 The exit code is 1 if any file would stay in its outbox. To find out what
 happened to a real file, use 'bucket-relay trace'.`,
-		Example: `  bucket-relay route --config relay.yaml order-17.json access.log
-  bucket-relay route --config relay.yaml --size 5000000 --outbox gateway video.mp4`,
+		Example: `  sudo bucket-relay route hello.txt access.log
+  sudo bucket-relay route --size 5000000 --outbox /srv/A video.mp4`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: cli.AnyFiles,
 	}

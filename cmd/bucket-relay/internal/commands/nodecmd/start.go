@@ -86,9 +86,9 @@ does not end that flush, but SIGINT does.
 
 To write a CPU profile for 'go tool pprof', set $BUCKET_RELAY_CPUPROFILE to a
 file name.`,
-		Example: `  bucket-relay start --config relay.yaml
-  bucket-relay start --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key
-  BUCKET_RELAY_HTTP=127.0.0.1:0 bucket-relay start --config relay.yaml --log-format json`,
+		Example: `  bucket-relay start
+  bucket-relay start --config relay.yaml --log-format json
+  bucket-relay start --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key`,
 		Args: cobra.NoArgs,
 	}
 	path := cli.ConfigFlag(cmd)

@@ -49,9 +49,9 @@ the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.
 
 A file that failed at several collectors has one row for each collector. These
 rows have the same id.`,
-		Example: `  bucket-relay dead ls
-  bucket-relay dead ls --site shop-3
-  bucket-relay dead ls --cluster images --name '*.png'`,
+		Example: `  sudo bucket-relay dead ls
+  sudo bucket-relay dead ls --site a
+  sudo bucket-relay dead ls --cluster files --name '*.txt'`,
 	}
 	filter, wide, node := deadFlags(cmd), cli.WideFlag(cmd), nodeFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
@@ -140,8 +140,8 @@ to their inbox. Downloads of 'bucket-relay fetch' may be incomplete and are sent
 they are, so they are retried only by id or with --code.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.`,
-		Example: `  bucket-relay dead retry 6f1c….1
-  bucket-relay dead retry --all --collector shop-4`,
+		Example: `  sudo bucket-relay dead retry 6f1c….1
+  sudo bucket-relay dead retry --all --collector b`,
 	})
 }
 
@@ -157,8 +157,8 @@ deletes the original on the server too.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.
 Without --yes, the command only reports how many files it would delete.`,
-		Example: `  bucket-relay dead rm 6f1c….1 --yes
-  bucket-relay dead rm --all --code too-large --yes`,
+		Example: `  sudo bucket-relay dead rm 6f1c….1 --yes
+  sudo bucket-relay dead rm --all --code too-large --yes`,
 	}
 	d := deadChange{past: "removed permanently", key: "removed", act: (*httpapi.Client).RemoveDeadAll}
 	cmd.Flags().BoolVar(&d.confirmed, "yes", false, "confirm the deletion")

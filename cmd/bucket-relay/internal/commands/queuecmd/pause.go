@@ -40,9 +40,9 @@ outbox that has a queue of that name. The collector or cluster alone is enough
 if it matches only one queue.
 
 ` + cli.CollectorHelp,
-		Example: `  bucket-relay pause collector shop-4 --for 2h --why "new disk"
-  bucket-relay pause outbox gateway
-  bucket-relay pause queue cluster1@json_consumer_1 --for 30m`,
+		Example: `  sudo bucket-relay pause collector b --for 2h --why "new disk"
+  sudo bucket-relay pause outbox /srv/A
+  sudo bucket-relay pause queue files@b --for 30m`,
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: cli.FirstArgOnly(cli.OneOf(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
 	}
@@ -183,7 +183,9 @@ resumes sending the queued files. 'bucket-relay status' lists the active pauses.
 
 After 'bucket-relay backup restore', 'resume outbox' also ends the wait for
 sites. An inbox that is not listed yet then misses the outbox's files.`,
-		Example:           `  bucket-relay resume collector shop-4`,
+		Example: `  sudo bucket-relay resume collector b
+  sudo bucket-relay resume outbox /srv/A
+  sudo bucket-relay resume queue files@b`,
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: cli.FirstArgOnly(cli.OneOf(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
 	}

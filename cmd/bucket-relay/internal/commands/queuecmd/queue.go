@@ -53,9 +53,9 @@ itself.
 
 FILES and OLDEST cover the undelivered files. A line below a queue counts the
 files that it has delivered and retains until they are processed.`,
-		Example: `  bucket-relay queue ls
-  bucket-relay queue ls --site shop-3
-  bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
+		Example: `  sudo bucket-relay queue ls
+  sudo bucket-relay queue ls --site a
+  sudo bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
 	}
 	outbox := outboxFlag(cmd, "list only the queues of this outbox")
 	wide, node := cli.WideFlag(cmd), nodeFlag(cmd)
@@ -157,7 +157,7 @@ The files of an ordered outbox lose their order.
 If a newer file has the same name, the older file is renamed: a.json becomes
 a~2.json. Dead letters remain dead letters, in the format of the older version.
 In an outbox with 'ready: done-file', each file needs a new .done file.`,
-		Example:           `  bucket-relay queue unpack /srv/camera/out`,
+		Example:           `  sudo bucket-relay queue unpack /srv/A`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
 	}, func(ctx context.Context, c *cli.Call) error {

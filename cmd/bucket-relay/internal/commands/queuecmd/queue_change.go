@@ -53,10 +53,9 @@ They also stay in the old inbox, so they are flagged as possible duplicates.
 Files that have already failed over to a working collector are not moved.
 
 ` + siteQueueHelp,
-		Example: `  bucket-relay queue move prices@shop-4 --dry-run
-  bucket-relay queue move sales@hub-2 --site shop-3 --to hub-1
-  bucket-relay queue move json_consumer_1 --to json_consumer_2
-  bucket-relay queue move cluster1@json_consumer_1 --to archive@`,
+		Example: `  sudo bucket-relay queue move files@b --dry-run
+  sudo bucket-relay queue move files@b --site a --to c
+  sudo bucket-relay queue move files@b --to archive@`,
 	}
 	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, confirmed: true,
 		ifDelivered: "the destination gets such files too, flagged as possible duplicates"}
@@ -87,8 +86,8 @@ The command shows the number and age of the files and asks you to confirm by
 typing that number. Without a terminal, it requires --yes.
 
 ` + siteQueueHelp,
-		Example: `  bucket-relay queue drop json_consumer_1 --dry-run
-  bucket-relay queue drop cluster1@json_consumer_1 --yes`,
+		Example: `  sudo bucket-relay queue drop files@b --dry-run
+  sudo bucket-relay queue drop files@b --yes`,
 	}
 	q := queueChange{verb: "drop", past: "dropped permanently", act: (*httpapi.Client).DropQueue,
 		ifDelivered: "if its inbox is lost, this outbox has the last copy of such files, and `queue move` saves them"}

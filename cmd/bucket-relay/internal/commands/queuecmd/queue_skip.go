@@ -27,8 +27,8 @@ skips the first file for any reason, but only if the file has that name.
 
 QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
 collector's id or the cluster alone is enough if it matches only one queue.`,
-		Example: `  bucket-relay queue skip orders_1 --dry-run
-  bucket-relay queue skip orders@orders_1 order-17.json`,
+		Example: `  sudo bucket-relay queue skip files@b --dry-run
+  sudo bucket-relay queue skip files@b hello.txt`,
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(queueNames)),
 	}

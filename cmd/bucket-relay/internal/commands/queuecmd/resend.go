@@ -53,9 +53,9 @@ func NewResend() *cobra.Command {
 		Use:   "resend --since TIME [--match PATTERN] [--to COLLECTOR]",
 		Short: "Send archived files again",
 		Long:  resendHelp,
-		Example: `  bucket-relay resend --since 7d --match stock.csv --dry-run
-  bucket-relay resend --since 2026-07-01 --match '*.csv'
-  bucket-relay resend --since 30d --to shop-4 --yes`,
+		Example: `  sudo bucket-relay resend --since 7d --match hello.txt --dry-run
+  sudo bucket-relay resend --since 2026-07-01 --match '*.txt' --yes
+  sudo bucket-relay resend --since 30d --to b --yes`,
 	}
 	o.period = cli.PeriodFlags(cmd, "archived")
 	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'")

@@ -34,7 +34,7 @@ check the token.`
 func NewSelftest(version string) *cobra.Command {
 	return cli.LocalCommand(&cobra.Command{
 		Use: "selftest [DIR]", Short: "Check whether this machine behaves as a node needs", Long: help,
-		Example: `  bucket-relay selftest D:/
+		Example: `  bucket-relay selftest
   sudo bucket-relay selftest /srv --json`,
 		Args: cobra.MaximumNArgs(1), ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
 	}, func(ctx context.Context, c *cli.Call) error {

@@ -64,10 +64,11 @@ func NewSend() *cobra.Command {
 		Use:   "send --to CLUSTER FILE…",
 		Short: "Send files directly to a cluster",
 		Long:  sendHelp,
-		Example: `  bucket-relay send --to images photo.jpg
-  bucket-relay send --to logs --timeout 10m /var/log/app/*.gz
-  bucket-relay send --to orders --wait --wait-timeout 5m order-17.json
-  bucket-relay send --addr https://hub:10088 --proxy env --tunnel --to logs a.gz`,
+		Example: `  echo hello > hello.txt
+  sudo bucket-relay send --to files hello.txt
+  sudo bucket-relay send --to files --timeout 10m *.txt
+  sudo bucket-relay send --to files --wait --wait-timeout 5m hello.txt
+  sudo bucket-relay send --addr https://b:10088 --proxy env --tunnel --to files hello.txt`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	cmd.Flags().StringVar(&o.to, "to", "", "destination cluster (required)")

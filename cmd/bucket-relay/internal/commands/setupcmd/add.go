@@ -64,11 +64,11 @@ func NewAdd() *cobra.Command {
 		Long:  addHelp(),
 		Example: `  sudo bucket-relay add --send replies=~/to-a --site a
   sudo bucket-relay add --send files=/srv/A --subdirectories --archive ~/sent
-  sudo bucket-relay add --copy prices=/srv/exports --site 'shop-*'
+  sudo bucket-relay add --copy prices=/srv/exports --site '*'
   sudo bucket-relay add --collect files,by-sender --dry-run
-  sudo bucket-relay add --send sales,ordered,rate=1MB/s
+  sudo bucket-relay add --send files,ordered,rate=1MB/s
   sudo bucket-relay add --notify https://chat.example.com/hooks/KEY
-  sudo bucket-relay add --expect 'sales,from=shop-*,every=1h'`,
+  sudo bucket-relay add --expect files,from=a,every=1h`,
 	}
 	f, flags := &addFlags{spoolFlags: addSpoolFlags(cmd).addCopyFlags(cmd), changeFlags: addChangeFlags(cmd)}, cmd.Flags()
 	flags.StringVar(&f.dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: as for init or join)")

@@ -36,7 +36,8 @@ Senders keep queueing files for a closed inbox. The command prints how to end
 that.`,
 		Example: `  sudo bucket-relay close /srv/A
   sudo bucket-relay close ~/to-a --dry-run
-  sudo bucket-relay close --notify 0 --expect sales`,
+  sudo bucket-relay close --expect files
+  sudo bucket-relay close --notify 0`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: cli.Directories,
 	}

@@ -43,9 +43,9 @@ such files, use 'bucket-relay add --read-all'.
 With --remove, the command removes the entries of USER from DIRECTORY and from
 everything in it. USER keeps the rights of an owner, a group or all users, and
 can still pass through the parent directories.`,
-		Example: `  sudo bucket-relay grant alice /srv/relay/in/orders
-  sudo bucket-relay grant bucket-relay /srv/scans
-  sudo bucket-relay grant --remove alice /srv/relay/in/orders`,
+		Example: `  sudo bucket-relay grant www-data /srv/B
+  sudo bucket-relay grant bucket-relay /srv/A
+  sudo bucket-relay grant --remove www-data /srv/B`,
 		Args: cobra.MinimumNArgs(2),
 	}
 	remove := cmd.Flags().Bool("remove", false, "withdraw the access instead")

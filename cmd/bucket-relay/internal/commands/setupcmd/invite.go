@@ -76,10 +76,10 @@ func NewInvite() *cobra.Command {
 		Short: "Create an invitation for a new site or member, or for a site's new device",
 		Long:  inviteHelp,
 		Example: `  sudo bucket-relay invite a --send files > a.invite
-  bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
-  bucket-relay invite shop-4 --send sales --collect prices,replace --server hub1.example.com --server hub2.example.com
-  bucket-relay invite shop-2 --replace > shop-2.invite
-  bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
+  sudo bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
+  sudo bucket-relay invite shop-4 --send sales --collect prices,replace --server hub1.example.com --server hub2.example.com
+  sudo bucket-relay invite a --replace > a.invite
+  sudo bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}

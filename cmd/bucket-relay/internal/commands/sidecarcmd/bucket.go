@@ -46,9 +46,8 @@ buffers up to 64 MiB and then stops reading, which blocks the writing program
 instead of dropping lines. Only lines longer than 16 MiB are skipped, and their
 numbers are printed. The exit code is 1 if a line was skipped or could not be
 written.`,
-		Example: `  tail -F app.log | bucket-relay bucket --spool /srv/outbox --prefix app- --journal
-  sensor | bucket-relay bucket --unit 1m --spool /srv/outbox --suffix .jsonl
-  journalctl -f -o json | bucket-relay bucket --spool /srv/outbox --journal`,
+		Example: `  date | bucket-relay bucket --unit 1m --spool /srv/A --suffix .txt
+  tail -F app.log | bucket-relay bucket --spool /srv/A --unit 1s --prefix app- --journal`,
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().StringVar(&cfg.Dir, "spool", "", "existing directory to write the files to (required)")

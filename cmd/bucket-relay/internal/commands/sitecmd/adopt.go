@@ -41,9 +41,9 @@ If other nodes may return, the command pauses the outboxes until you resume them
 --snapshot also restores the clusters, collectors, rights and revocations.
 Without it, a revoked site has access again unless you name it in --revoke, and
 a collector misses the files that are sent before it has registered again.`,
-		Example: `  bucket-relay sites adopt --snapshot /backup/network.snap --yes
-  bucket-relay sites adopt
-  bucket-relay sites adopt --revoke shop-4 --yes`,
+		Example: `  sudo bucket-relay sites adopt
+  sudo bucket-relay sites adopt --snapshot network.snap --yes
+  sudo bucket-relay sites adopt --revoke a --yes`,
 	}
 	var req httpapi.SiteAdoption
 	file := cmd.Flags().String("snapshot", "", "restore this snapshot `FILE` of the lost network")

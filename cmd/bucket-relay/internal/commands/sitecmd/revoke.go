@@ -36,8 +36,8 @@ the outboxes of their senders, except that the other collectors of a cluster of
 mode one or key take them over. A revocation cannot be undone. To put the site
 back in service, run 'bucket-relay invite SITE --replace'. To retire it, run
 'bucket-relay sites rm SITE'.`,
-		Example: `  bucket-relay sites revoke shop-4
-  bucket-relay sites revoke 'kiosk-*' --dry-run`,
+		Example: `  sudo bucket-relay sites revoke '*' --dry-run
+  sudo bucket-relay sites revoke a`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: cli.CompleteFromNode(lookup.CompleteSites),
 	}

@@ -44,11 +44,11 @@ offline. The site closes the outbox or inbox, and its files stay on its disk.
 If you add the right again, the inbox returns with its options.
 
 The exit code is 1 if a matching site had to be skipped.`,
-		Example: `  bucket-relay sites set 'shop-*' --send alarms --collect prices,replace
-  bucket-relay sites set 'shop-*' --send sales,rate=200KB/s
-  bucket-relay sites set depot --collect orders,processed
-  bucket-relay sites set shop-4 --no-collect prices --dry-run
-  bucket-relay sites set '*' --renew --yes`,
+		Example: `  sudo bucket-relay sites set a --send alarms --collect prices,replace
+  sudo bucket-relay sites set '*' --send alarms,rate=200KB/s
+  sudo bucket-relay sites set a --collect orders,processed
+  sudo bucket-relay sites set a --no-collect prices --dry-run
+  sudo bucket-relay sites set '*' --renew --yes`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: cli.CompleteFromNode(lookup.CompleteSites),
 	}

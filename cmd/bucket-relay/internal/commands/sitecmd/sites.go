@@ -58,10 +58,9 @@ of an older version sends no reports, and is listed under its node id.
 Every site that has a collector is listed. If several machines use a
 token that was issued for one site, they are stuck until an operator removes
 them or gives each its own token. They still send and receive files.`,
-		Example: `  bucket-relay sites
-  bucket-relay sites --problems
-  bucket-relay sites --json | jq -r '.sites[] | select(.silent) | .name'
-  bucket-relay sites rm truck-17`,
+		Example: `  sudo bucket-relay sites
+  sudo bucket-relay sites --problems
+  sudo bucket-relay sites --json | jq -r '.sites[] | select(.silent) | .name'`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{cli.HasOwnAction: "yes"},
 	}
@@ -108,7 +107,7 @@ heartbeat, and files bypass its collectors until then.
 The command does not revoke the site's token, so run 'bucket-relay sites revoke'
 first. The files that are queued for the site's collectors are not lost; see
 'bucket-relay collectors rm --help'.`,
-		Example:           `  bucket-relay sites rm truck-17`,
+		Example:           `  sudo bucket-relay sites rm a`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteSites)),
 	}

@@ -41,10 +41,10 @@ of that collector's machine.
 
 With --all, the spools of a site come from its last report. --wide adds the ids
 and the addresses of inboxes.`,
-		Example: `  bucket-relay spools
-  bucket-relay spools --all
-  bucket-relay spools --watch
-  bucket-relay spools --json | jq '.spools[] | select(.status == "stuck") | .name'`,
+		Example: `  sudo bucket-relay spools
+  sudo bucket-relay spools --all
+  sudo bucket-relay spools --watch
+  sudo bucket-relay spools --json | jq '.spools[] | select(.status == "stuck") | .name'`,
 	}
 	watch := cmd.Flags().BoolP("watch", "w", false, "refresh the output until interrupted")
 	all := cmd.Flags().BoolP("all", "a", false, "show the outboxes and inboxes of all members and sites")
