@@ -106,15 +106,16 @@ func NewEach() *cobra.Command {
 		Use:   "each INBOX [flags] {-- COMMAND [ARG…] | --to URL}",
 		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
 		Long:  eachHelp,
-		Example: `  bucket-relay each /srv/orders/in -- import-order "{}"
-  sudo bucket-relay each /srv/orders/in --start -- /usr/local/bin/import-order "{}"
-  bucket-relay each /srv/in --out /srv/out -- jq -c .items
-  bucket-relay each /srv/in --out /mnt/nas/in --share --subdirectories --keep-empty -- cat
-  bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order "{}"
-  bucket-relay each /srv/in --ordered --by-sender --parallel 8 -- import-sales "{}"
-  bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh "{}"
-  bucket-relay each /srv/in --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
-  bucket-relay each /srv/in --to sftp://acme@partner.example.com/drop --identity id_ed25519 --known-hosts hosts`,
+		Example: `  sudo -u bucket-relay bucket-relay each /srv/B -- wc -c "{}"
+  sudo bucket-relay each /srv/B --start -- /usr/bin/wc -c "{}"
+  sudo bucket-relay each /srv/B --stop
+  sudo -u bucket-relay bucket-relay each /srv/B --out /srv/out -- tr a-z A-Z
+  sudo -u bucket-relay bucket-relay each /srv/B --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /srv/out/"$RELAY_NAME".gz' sh "{}"
+  sudo -u bucket-relay bucket-relay each /srv/B --ordered --key '^order-(\d+)' --parallel 8 -- cat
+  sudo -u bucket-relay bucket-relay each /srv/B --ordered --by-sender --parallel 8 -- cat
+  sudo bucket-relay each /srv/B --out /mnt/nas/in --share --subdirectories --keep-empty --start -- cat
+  sudo -u bucket-relay bucket-relay each /srv/B --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
+  sudo bucket-relay each /srv/B --to sftp://acme@partner.example.com/drop --identity id_ed25519 --start`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if (to.url != "" || asService.stop) && len(args) == 1 {
 				return nil
