@@ -43,7 +43,7 @@ func TestManualQuotesRealMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, table, _ := strings.Cut(manualPage(t, "tasks/troubleshooting.md"), "| It says | Then |")
+	_, table, _ := strings.Cut(manualPage(t, "reference/failures.md"), "| It says | Then |")
 	table, _, _ = strings.Cut(table, "\n## ")
 	messages := regexp.MustCompile("(?m)^\\| `([^`]+)` \\|").FindAllStringSubmatch(table, -1)
 	if len(messages) < 10 {
