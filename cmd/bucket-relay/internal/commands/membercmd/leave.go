@@ -22,8 +22,9 @@ func NewLeave() *cobra.Command {
 		Use:   "leave",
 		Short: "Make a node leave its network permanently",
 		Long: `Make the queried node leave its network permanently, and wait until it has
-stopped. If it is started again, it is a new node with a new id. To stop a node
-temporarily, stop its process instead; it then remains a member.
+stopped. If it is started again, it joins as a new node with a new id, so disable
+its service too. To stop a node temporarily, stop its process instead; it then
+remains a member.
 
 The node's collectors are removed from the table. In clusters of mode one or
 key, the files that other nodes have queued for them go to other collectors. In
