@@ -6,7 +6,7 @@ FROM scratch
 COPY --chown=65532:65532 root/ /
 ENV BUCKET_RELAY_DATA_DIR=/data
 # This user has no CAP_LEASE, so a file that another user writes in place must be unchanged for a minute.
-# See "When a file is ready" in deploy/manual/tasks/services.md.
+# See "When a file is ready" in deploy/manual/reference/outboxes.md.
 USER 65532:65532
 ENTRYPOINT ["/bucket-relay"]
 CMD ["start", "--config", "/etc/bucket-relay/node.yaml"]

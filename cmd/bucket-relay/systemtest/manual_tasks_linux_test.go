@@ -196,31 +196,23 @@ func TestManualSendsToSites(t *testing.T) {
 	hosts := startTaskHosts(t, "shop-1", "shop-2")
 	hosts.follow(t, "tasks/send-to-sites.md")
 	hosts["shop-1"].checkFiles("/srv/own")
-	hosts["shop-1"].checkFiles("/srv/common", "notice.txt", "prices.txt")
+	hosts["shop-1"].checkFiles("/srv/common", "notice.txt", "offer.txt")
 
 	hub := hosts["hub"]
 	hub.run("echo typo > /srv/to-one/.new && mv /srv/to-one/.new /srv/to-one/shop2_rota.txt")
 	hub.await("bucket-relay spools", "… shop2_rota.txt …")
 	hub.checkFiles("/srv/to-one", "shop2_rota.txt")
-}
-
-func TestManualReplacesAFile(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	hosts := startTaskHosts(t, "shop")
-	hosts.addSite("shop", "prices", "/srv/current")
-	hosts.follow(t, "tasks/replace-a-file.md")
 
 	// Of the versions that have waited for the site, the last stays, and none becomes a dead letter.
-	hub, shop := hosts["hub"], hosts["shop"]
+	shop := hosts["shop-1"]
 	shop.stop()
 	for _, version := range []string{"one", "two", "three"} {
 		hub.run("echo " + version + " > /srv/prices/.new && mv /srv/prices/.new /srv/prices/prices.txt")
 		hub.await("test ! -e /srv/prices/prices.txt", "")
 	}
 	shop.run("systemctl start bucket-relay")
-	shop.await("cat /srv/current/prices.txt", "three")
-	shop.checkFiles("/srv/current", "prices.txt")
+	shop.await("cat /srv/relay/in/prices/prices.txt", "three")
+	shop.checkFiles("/srv/relay/in/prices", "prices.txt")
 	out := &outbox{t: t, name: "prices", dir: hub.localize("/srv/prices")}
 	out.awaitEmpty(waitLimit)
 	if dead := out.dead(); len(dead) > 0 {

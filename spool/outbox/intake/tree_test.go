@@ -122,7 +122,7 @@ func TestScanOfManyDirectoriesIsBounded(t *testing.T) {
 }
 
 func TestManualStatesSubdirectoryLimits(t *testing.T) {
-	page, err := os.ReadFile("../../../deploy/manual/tasks/services.md")
+	page, err := os.ReadFile("../../../deploy/manual/reference/outboxes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
