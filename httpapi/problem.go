@@ -181,6 +181,11 @@ func newProblem(k problemKind, err error) *Problem {
 	} else if errors.Is(k.err, spool.ErrIO) {
 		p.Detail = systemCause(err)
 	}
+	for _, obstacle := range []error{spool.ErrFileInTheWay, spool.ErrDirectoryInTheWay} {
+		if errors.Is(err, obstacle) { // the rest of err may have a path of the inbox
+			p.Detail = p.add(trimSentinel(obstacle, k.err))
+		}
+	}
 	return p
 }
 

@@ -58,6 +58,10 @@ var (
 	// ErrNewer is returned under ConflictReplace when the existing file is a newer version from the
 	// same outbox, and the sender has stated no Position. It is final and wraps ErrNameTaken.
 	ErrNewer = fmt.Errorf("%w by a newer file from the same outbox", ErrNameTaken)
+	// ErrFileInTheWay and ErrDirectoryInTheWay are returned when a name is a file at one end and a directory at the other.
+	// They are final and wrap ErrNameTaken.
+	ErrFileInTheWay      = fmt.Errorf("%w: the path needs a directory where the inbox has a file or link; move that entry out of the inbox, then retry", ErrNameTaken)
+	ErrDirectoryInTheWay = fmt.Errorf("%w: the inbox has a directory of this name; move that directory out of the inbox, then retry", ErrNameTaken)
 	// ErrShort is returned when fewer bytes arrived than were announced. They are kept as by Keep.
 	ErrShort = errors.New("body is shorter than announced")
 	// ErrDigest is returned when the bytes do not have the announced digest. It is final.

@@ -160,7 +160,9 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 		return notADirectory(path.Dir(name))
 	case err != nil:
 		return in.dirs.nameError(err)
-	case in.cfg.OnConflict == ConflictReject || st.Mode.IsDir():
+	case st.Mode.IsDir():
+		return fmt.Errorf("%q: %w", name, spool.ErrDirectoryInTheWay)
+	case in.cfg.OnConflict == ConflictReject:
 		return fmt.Errorf("%w: %q", spool.ErrNameTaken, name)
 	}
 	return nil

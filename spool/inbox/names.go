@@ -131,7 +131,7 @@ func (n *renamer) mayBeDir(path string) (bool, error) {
 }
 
 func notADirectory(dir string) error {
-	return fmt.Errorf("%w: %q exists and is not a directory", spool.ErrNameTaken, dir)
+	return fmt.Errorf("%q: %w", dir, spool.ErrFileInTheWay)
 }
 
 // numberedName returns a free alternative for a name in use, with the first number after those in
@@ -274,7 +274,7 @@ func (n *renamer) renameOne(r row) (unpublished bool, err error) {
 		return true, err
 	}
 	if st, statErr := root.Stat(r.publishedAs); replace && statErr == nil && st.Mode.IsDir() {
-		return true, fmt.Errorf("%w: %q is a directory", spool.ErrNameTaken, r.publishedAs)
+		return true, fmt.Errorf("%q: %w", r.publishedAs, spool.ErrDirectoryInTheWay)
 	}
 	return true, n.in.dirs.nameError(err)
 }
