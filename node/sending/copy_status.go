@@ -110,7 +110,8 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 	}
 	if st.Missed.N > 0 {
 		warn("missed", "files were deleted or renamed before they could be copied",
-			message.Of("the node's log has their names; restore them if they are needed; keep files for longer, or raise copy_buffer; this warning ends after a day"), st.Missed)
+			message.Of("the node's log has their names; if they were temporary files, match them with `exclude`, which ends this warning; "+
+				"otherwise restore them, and keep files for longer or raise copy_buffer; this warning ends after a day"), st.Missed)
 	}
 	if len(st.Unlisted) > 0 {
 		warn("unlisted", "files wait in the copied directory for an inbox that is draining, or has left the table or the rules",

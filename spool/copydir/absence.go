@@ -28,6 +28,9 @@ func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
 			return err
 		}
 	}
+	if err := c.reviewMissed(ctx); err != nil {
+		return err
+	}
 	var expired []sum
 	c.missed.N = 0
 	maps.DeleteFunc(c.torn, func(name string, _ time.Time) bool {
@@ -94,6 +97,33 @@ func (c *Copier) findMissed(ctx context.Context) error {
 	})
 }
 
+// reviewMissed examines the missed files of an earlier run. It finds an example, and ends the report of the files that
+// the configuration now excludes.
+func (c *Copier) reviewMissed(ctx context.Context) error {
+	if c.hasReviewedMissed {
+		return nil
+	}
+	from := c.ledger.head
+	for r := range c.ledger.records.all {
+		if r.IsMissed {
+			from = min(from, r.Version)
+		}
+	}
+	err := c.ledger.eachCurrent(ctx, from, func(e entry, r record) error {
+		switch {
+		case !r.IsMissed:
+		case c.cfg.excludes(e.Name):
+			r.IsMissed = false
+			c.ledger.setRecord(r)
+		case time.Since(time.Unix(int64(r.AbsentAt), 0)) < missedTime:
+			c.missed.Sample = e.Name
+		}
+		return c.ledger.commitIfLarge()
+	})
+	c.hasReviewedMissed = err == nil
+	return err
+}
+
 // awaitsFirstCopy reports whether a version is owed, or due for another reason than a refill or a resend.
 func (c *Copier) awaitsFirstCopy(e entry, r record) bool {
 	for _, f := range c.ledger.feeds {
@@ -109,6 +139,6 @@ func (c *Copier) markMissed(name string, r *record) {
 	r.IsMissed, r.AbsentAt = true, uint32(time.Now().Unix())
 	if c.missed.N, c.missed.Sample = c.missed.N+1, name; c.missed.N <= maxLoggedMissed {
 		c.cfg.Logger.Warn("a file was deleted or renamed before it could be copied", "name", name,
-			"remedy", "restore it if it is needed; keep files for longer, or raise copy_buffer")
+			"remedy", "if it was a temporary file, match it with `exclude`; otherwise restore it, and keep files for longer, or raise copy_buffer")
 	}
 }

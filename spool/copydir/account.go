@@ -29,6 +29,8 @@ type Account struct {
 	Skipped    Amount // at set-up
 	Unaccepted Amount // by a target that does not accept a tree
 	Discarded  Amount // a copy has left the outbox without a receipt
+	// Directories counts the directories of a tree among Delivered, ToGo and Failed.
+	Directories int
 }
 
 // columnOf returns where a record counts while the outbox has no copy of it, or nil.
@@ -50,7 +52,15 @@ func (a *Account) columnOf(r *record) *Amount {
 
 func (a *Account) add(r *record, sign int) {
 	if column := a.columnOf(r); column != nil {
-		column.add(r.Size, sign)
+		a.addTo(column, r, sign)
+	}
+}
+
+func (a *Account) addTo(column *Amount, r *record, sign int) {
+	column.add(r.Size, sign)
+	isSent := column == &a.Delivered || column == &a.ToGo || column == &a.Failed
+	if isSent && r.Size == 0 && r.isDirectory() {
+		a.Directories += sign
 	}
 }
 
@@ -161,9 +171,9 @@ func (s *recordSet) account(copies *Copies) Account {
 		switch {
 		case r.is(isWithFinder):
 		case h.dead > 0:
-			a.Failed.add(r.Size, 1)
+			a.addTo(&a.Failed, r, 1)
 		case h.queued > 0, h.isWithheld:
-			a.ToGo.add(r.Size, 1)
+			a.addTo(&a.ToGo, r, 1)
 		default:
 			a.Discarded.add(r.Size, 1)
 		}
@@ -172,8 +182,7 @@ func (s *recordSet) account(copies *Copies) Account {
 }
 
 // recordDiscarded durably flags the versions whose copies were discarded. A copy of another size was an earlier version.
-func (c *Copier) recordDiscarded() error {
-	discarded := c.cfg.Copies.listDiscarded()
+func (c *Copier) recordDiscarded(discarded map[sum][]int64) error {
 	for key, sizes := range discarded {
 		if r := c.ledger.records.get(key); r != nil && slices.ContainsFunc(sizes, r.mayHaveSize) {
 			c.ledger.setDiscarded(key, true)
@@ -194,7 +203,7 @@ func (c *Copier) recordDiscarded() error {
 // mayHaveSize accepts 0, because the size of a vanished copy is unknown.
 func (r record) mayHaveSize(size int64) bool { return size == r.Size || size == 0 }
 
-// saveDiscarded is recordDiscarded for a copier that stops. It loads the log again, because a step may have been interrupted.
+// saveDiscarded is finishDiscards for a copier that stops. It loads the log again, because a step may have been interrupted.
 func (c *Copier) saveDiscarded() {
 	if len(c.cfg.Copies.listDiscarded()) == 0 || checkLog(c.store.Parent) != nil {
 		return
@@ -202,9 +211,9 @@ func (c *Copier) saveDiscarded() {
 	var err error
 	c.ledger, err = openLedger(c.store.Parent)
 	if err == nil {
-		err = errors.Join(c.recordDiscarded(), c.ledger.close())
+		err = errors.Join(c.finishDiscards(), c.ledger.close())
 	}
 	if err != nil {
-		c.cfg.Logger.Warn("cannot record which copies were dropped, so their files will count as delivered", "err", err, "remedy", "resend them if they are needed")
+		c.cfg.Logger.Warn("cannot record which copies were dropped, so their files may count as delivered", "err", err, "remedy", "resend them if they are needed")
 	}
 }

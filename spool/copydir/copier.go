@@ -47,6 +47,8 @@ type Copier struct {
 	missed       intake.Count
 	torn         map[string]time.Time // since when each file has changed during every read
 	checkedModes map[fs.FileMode]bool // see checkStagedMode
+
+	hasReviewedMissed bool
 }
 
 // requests holds the input of the next step.
@@ -155,7 +157,7 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
-	if err := c.recordDiscarded(); err != nil {
+	if err := c.finishDiscards(); err != nil {
 		return false, err
 	}
 	if err := c.openDirectory(); err != nil || ctx.Err() != nil {

@@ -18,6 +18,7 @@
 // # On disk
 //
 //	<outbox>/.copy/
+//	  discards/  <size>.<hash of the name>, empty: a dropped copy that the log may not show yet
 //	  large.*    the copy of a large file that is being read
 //	  lock
 //	  log        one transaction on each line: <CRC-32C> <JSON>; the first line is {"format":1}

@@ -1,6 +1,7 @@
 package copydir
 
 import (
+	"os"
 	"slices"
 	"testing"
 
@@ -37,4 +38,22 @@ func TestOtherPatternsDoNotSendSkippedFiles(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestExcludeEndsTheReportOfOnlyTheMatchingMissedFiles(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("queued=1")
+		r.startWithBuffer(1)
+		r.write("lost=2", "pack/tmp_1=3")
+		r.scan()
+		r.must(os.Remove(r.path("lost")))
+		r.must(os.Remove(r.path("pack/tmp_1")))
+		r.scan()
+		r.wantStatus("two missed files", func(s Status) bool { return s.Missed.N == 2 })
+		temporary, err := spool.ParsePattern("tmp_*")
+		r.must(err)
+		r.adjust = func(c *Config) { c.Intake.Exclude = spool.Patterns{temporary} }
+		r.start()
+		r.wantStatus("the real loss", func(s Status) bool { return s.Missed.N == 1 && s.Missed.Sample == "lost" })
+	})
 }

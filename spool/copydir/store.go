@@ -63,7 +63,7 @@ func (c *Copier) recover() (err error) {
 	if _, err := c.clearStage(); err != nil {
 		return err
 	}
-	if err := errors.Join(removeLargeCopies(c.store.Parent), c.recoverWithheld()); err != nil {
+	if err := errors.Join(removeLargeCopies(c.store.Parent), c.recoverWithheld(), c.loadDiscards()); err != nil {
 		return err
 	}
 	c.recoverSetUp()

@@ -40,6 +40,11 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 		return errs, err
 	}
 	defer o.calls.leave()
+	if !delivered && ctx.Err() == nil {
+		if err := o.prepareDiscard(items); err != nil {
+			return errs, fmt.Errorf("record the dropped files: %w", err)
+		}
+	}
 	disk.Crash(disk.PointBeforeRemove)
 	disposals := make([]disposal, len(items))
 	for i := range items {

@@ -9,8 +9,11 @@ import (
 )
 
 // Observer follows the files of an outbox by name. A file for several queues counts once for each. The methods are called
-// concurrently and under locks of the outbox, so they must neither block nor call the outbox.
+// concurrently and under locks of the outbox, so they must not call the outbox. Only PrepareDiscard may block.
 type Observer interface {
+	// PrepareDiscard precedes the removal of files without a receipt, so that a record of it can survive a crash. dir is
+	// the outbox. After an error, the files stay, unless the disk is full.
+	PrepareDiscard(dir disk.Dir, items []Item) error
 	// Held changes the number of queued files without a receipt, and of dead letters. A moving file enters its new
 	// place before it leaves the previous place.
 	Held(name string, queued, dead int)
@@ -20,8 +23,9 @@ type Observer interface {
 
 type noObserver struct{}
 
-func (noObserver) Held(string, int, int)   {}
-func (noObserver) Discarded(string, int64) {}
+func (noObserver) PrepareDiscard(disk.Dir, []Item) error { return nil }
+func (noObserver) Held(string, int, int)                 {}
+func (noObserver) Discarded(string, int64)               {}
 
 // Turnover counts the files that have passed through an outbox since it was opened.
 type Turnover struct {
@@ -101,9 +105,22 @@ func (t *turnover) snapshot(files int) Turnover {
 	return total
 }
 
+func (it Item) hasReceipt() bool { return it.retained || it.Released }
+
+// prepareDiscard shows the Observer the files that are about to leave without a receipt.
+func (o *Outbox) prepareDiscard(items []Item) error {
+	err := o.cfg.Observer.PrepareDiscard(o.dirs.root.Dir, slices.DeleteFunc(slices.Clone(items), Item.hasReceipt))
+	if disk.IsFull(err) { // the removal may be the only way to free space
+		o.cfg.Logger.Warn("dropping files before their record is written, because the disk is full",
+			"remedy", "if the node crashes now, they count as delivered; resend them if they are needed")
+		return nil
+	}
+	return err
+}
+
 // countRemoval records that an entry has left the outbox. It must precede forget, so that no account misses a loss.
 func (q *Queue) countRemoval(it Item, delivered, isLast bool) {
-	hasReceipt := delivered || it.retained || it.Released
+	hasReceipt := delivered || it.hasReceipt()
 	if !hasReceipt {
 		q.o.cfg.Observer.Discarded(it.Name, it.Size)
 	}
