@@ -11,6 +11,8 @@ type Account struct {
 	ToGo      int `json:"to_go"`    // files that are being written, wait or are being sent
 	Failed    int `json:"failed"`   // dead letters, and entries that cannot be sent as they are
 	LeftOut   int `json:"left_out"` // entries that are not meant to be sent
+	// Directories counts the empty directories of a tree among the delivered, to-go and failed files.
+	Directories int `json:"directories,omitempty"`
 
 	DeliveredBytes int64   `json:"delivered_bytes"`
 	ToGoBytes      int64   `json:"to_go_bytes"`           // an estimate for an outbox that was opened with a large backlog

@@ -1316,6 +1316,7 @@ components:
         to_go: { type: integer, description: 'files that are being written, wait or are being sent' }
         failed: { type: integer, description: 'dead letters, and entries that cannot be sent as they are' }
         left_out: { type: integer, description: 'entries that are not meant to be sent' }
+        directories: { type: integer, description: 'Counts the empty directories of a tree among the delivered, to-go and failed files.' }
         delivered_bytes: { type: integer, format: int64 }
         to_go_bytes: { type: integer, format: int64, description: 'an estimate for an outbox that was opened with a large backlog' }
         sent_bytes: { type: integer, format: int64, description: 'the part of `to_go_bytes` that has left in running uploads' }
@@ -2740,6 +2741,7 @@ components:
         to_name: { type: string }
         peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
         claimed_hops: { type: array, items: { type: string } }
+        copied: { type: boolean, description: 'Reports that `spool` is a copied directory, in which the file stays.' }
         superseded: { type: boolean, description: 'Reports that the inbox has kept a newer version instead of the delivered or received file.' }
         taken_over: { type: boolean, description: 'Reports that the inbox already had the file from another program, so it was not sent.' }
         saved_bytes: { type: integer, format: int64, description: 'The size of a delivered file minus the size of its patch, before compression. It is omitted if the file was sent whole.' }

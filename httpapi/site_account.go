@@ -49,6 +49,7 @@ func (a SiteAccount) bounded() SiteAccount {
 			Delivered: boundedEntries(c.Delivered), ToGo: boundedEntries(c.ToGo), Failed: boundedEntries(c.Failed), LeftOut: boundedEntries(c.LeftOut),
 			DeliveredBytes: boundedBytes(c.DeliveredBytes), ToGoBytes: boundedBytes(c.ToGoBytes), SentBytes: boundedBytes(min(c.SentBytes, c.ToGoBytes)),
 			BytesPerS: boundedBytes(c.BytesPerS), LeftS: min(max(c.LeftS, 0), maxSiteAgeS), Counting: c.Counting,
+			Directories: boundedEntries(c.Directories),
 		}
 	}
 	for _, l := range a.LeftOut {

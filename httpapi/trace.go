@@ -65,6 +65,8 @@ type Step struct {
 	// other nodes that the file has passed according to that source.
 	PeerVerified bool     `json:"peer_verified,omitempty"`
 	ClaimedHops  []string `json:"claimed_hops,omitempty"`
+	// Copied reports that Spool is a copied directory, in which the file stays.
+	Copied bool `json:"copied,omitempty"`
 	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
 	Superseded bool `json:"superseded,omitempty"`
 	// TakenOver reports that the inbox already had the file from another program, so it was not sent.

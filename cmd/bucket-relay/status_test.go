@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -108,4 +109,55 @@ func TestWaitFailsWithoutAFinalState(t *testing.T) {
 			t.Errorf("got %+v", got)
 		}
 	}
+}
+
+func TestEachRemedyIsPrintedOnce(t *testing.T) {
+	outbox := func(name, argument string) string {
+		return fmt.Sprintf(`{"kind":"outbox","name":%[1]q,"path":%[1]q,"status":"stuck","outcome":"failed","reason":"dead letters",
+			"remedy":"retry %[2]s","detail":{"remedy":[{"step":{"command":"retry","args":[{"id":%[2]q}]}}]},
+			"left_out":[{"kind":"needs-tree","entries":1,"remedy":"add tree"}]}`, name, argument)
+	}
+	all := "[" + strings.Join([]string{outbox("/a", "/a"), outbox("/b", "/b"), outbox("/c", "other"), outbox("/d", "other")}, ",") + "]"
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/status":   {`{"source":"outbox","status":"stuck","remedy":"retry /a"}`},
+		"GET /v1/spools":   {`{"spools":` + all + `}`},
+		"GET /v1/problems": {`{"problems":` + all + `}`},
+		"GET /v1/health":   {`{"problems":` + all + `}`},
+		"POST /v1/wait":    {`{"done":true,"directories":` + strings.ReplaceAll(all, "\n", "") + `}`},
+	})
+	for command, leftOut := range map[string]int{"status": 1, "wait": 1, "health": 0} {
+		got := f.runAt(t, command)
+		for text, want := range map[string]int{"retry /a": 1, "retry /b": 0, "with /b in place of /a": 1, "retry other": 1, "add tree": leftOut} {
+			if strings.Count(got.out+got.err, text) != want {
+				t.Errorf("%s: want %q %d times, got %+v", command, text, want, got)
+			}
+		}
+	}
+}
+
+func TestStatusOfAHubPointsToItsSites(t *testing.T) {
+	newFakeNode(t, map[string][]string{
+		"GET /v1/status":   {`{"ready":true,"status":"ok"}`},
+		"GET /v1/problems": {`{"problems":[{"severity":"critical","kind":"site","name":"a","reason":"disk full"}]}`},
+	}).runAt(t, "status").check(t, 0,
+		"ready    yes",
+		"status   ok",
+		"sites    1 site has a problem (see below); the status above does not cover sites",
+		"up for   0s",
+		"critical site a: disk full")
+}
+
+func TestStatusExplainsEachWaitOnce(t *testing.T) {
+	newFakeNode(t, map[string][]string{
+		"GET /v1/status": {`{"ready":true}`},
+		"GET /v1/spools": {`{"spools":[{"kind":"outbox","copy":{"path":"/lab"},"account":{"to_go":2},"waiting":[
+			{"status":"ok","files":1,"reason":"is sent last","sample":"DONE"},
+			{"status":"ok","files":1,"reason":"is excluded","left_out":true},
+			{"status":"waiting","files":1,"reason":"is a listed problem"}]}]}`},
+	}).runAt(t, "status").check(t, 0,
+		"ready    yes",
+		"up for   0s",
+		"copy     /lab",
+		"         0 of 2 files delivered, 0 of 0 B",
+		"         1 not queued yet: is sent last (example file: DONE)")
 }

@@ -37,6 +37,7 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 		a.ToGo += copied.Account.ToGo.Files
 		a.ToGoBytes += copied.Account.ToGo.Bytes
 		a.Failed += copied.Account.Failed.Files
+		a.Directories = copied.Account.Directories
 	} else {
 		a.addEntries(st.Stats)
 		a.Delivered, a.DeliveredBytes = st.Finished+st.Confirmed, st.FinishedBytes+retained.Bytes

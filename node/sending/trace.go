@@ -20,6 +20,9 @@ import (
 func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 	var errs []error
 	for _, r := range o.dirs.roles() {
+		if r.copying != nil {
+			search.MarkCopied(r.name)
+		}
 		err := o.locateEntries(ctx, r, search)
 		if errors.Is(err, diskguard.ErrStalled) && r.copying == nil { // the queues are on the same disk
 			errs = append(errs, err)

@@ -152,10 +152,11 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
 	drained := d.state()
 	s := w.o.statusOf(v)
 	out.Name, out.Account = s.Name, s.Account.Account
-	if !drained.isScanned || d.state() != drained { // a mount that returns restarts the drain
+	out.LeftOut = s.Account.RenderedReasons(w.render) // another directory may end the wait before this scan
+	if !drained.isScanned || d.state() != drained {   // a mount that returns restarts the drain
 		return
 	}
-	out.LeftOut = d.keepLeftOut(s.Account.RenderedReasons(w.render))
+	out.LeftOut = d.keepLeftOut(out.LeftOut)
 	switch {
 	case drained.lost > 0:
 		out.Outcome = httpapi.WaitFailed

@@ -45,8 +45,10 @@ export function progress({ account: a, left_out: leftOut, status }) {
   const share = a.to_go_bytes ? (sent / total) * (1 - a.failed / all) : a.delivered / Math.max(1, all); // the size of failed files is unknown
   const percent = isComplete ? 100 : Math.min(99, Math.floor(100 * share));
   const isMoving = a.bytes_per_s > 0 && status !== 'down';
-  const delivered = isComplete && !all ? 'no files to send' : `${number(a.delivered)} of ${a.counting ? 'at least ' : ''}${files(all)} delivered`;
-  const figures = [delivered, a.failed && `${number(a.failed)} failed`, a.to_go ? `${size(sent)} of ${size(total)}` : total && size(total),
+  const entries = a.directories ? count(all, 'entry', 'entries') : files(all);
+  const delivered = isComplete && !all ? 'no files to send' : `${number(a.delivered)} of ${a.counting ? 'at least ' : ''}${entries} delivered`;
+  const kinds = a.directories && `${files(all - a.directories)}, ${count(a.directories, 'empty directory', 'empty directories')}`;
+  const figures = [delivered, kinds, a.failed && `${number(a.failed)} failed`, a.to_go ? `${size(sent)} of ${size(total)}` : total && size(total),
     isMoving && speed(a.bytes_per_s), isMoving && a.left_s < YEAR_S && `about ${duration(a.left_s)} left`];
   const colour = a.failed ? 'stuck' : status === 'ok' && !isComplete ? 'running' : status;
   return el('div', { className: 'progress' }, el('progress', { className: colour, max: 100, value: all ? percent : 0, 'aria-label': 'Progress' }),

@@ -15,7 +15,7 @@ const box = document.querySelector('#trace');
 
 const stepTexts = {
   fetched: (s) => `was fetched into outbox ${s.spool} from ${s.from}`,
-  taken: (s) => `was picked up from outbox ${s.spool}`,
+  taken: (s) => (s.copied ? `was copied from ${s.spool}` : `was picked up from outbox ${s.spool}`),
   delivered: (s) => (s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}${saved(s)}${superseded(s)}`),
   received: (s) => (s.superseded ? `reached ${recipient(s)}${superseded(s)}` : `was published in the inbox of ${recipient(s)}`),
   moved: (s) => `was moved from ${shortName(s.collector_name) || `queue ${s.queue}`} to ${shortName(s.to_name) || s.to}`,
@@ -32,7 +32,7 @@ const stepTexts = {
   processed: (s) => `was processed at ${recipient(s)}`,
   failed: (s) => `failed at ${recipient(s)}`,
   discarded: (s) => `was discarded at ${recipient(s)} by an operator`,
-  'not-taken': (s) => `is in outbox ${s.spool} and has not been picked up`,
+  'not-taken': (s) => (s.copied ? `is in ${s.spool} and is not queued` : `is in outbox ${s.spool} and has not been picked up`),
   unread: (s) => `is in the inbox of ${recipient(s)} and has not been consumed yet`,
   tried: (s) => `was taken from the inbox of ${recipient(s)} by bucket-relay each`,
 };
@@ -69,6 +69,7 @@ async function find(name) {
   if (!found) return;
   title.textContent = found.steps.length ? name : `No node has a record of ${name}`;
   if (found.summary) answer.textContent = summaryText(found.summary);
+  if (!found.steps.length && !/[/*?[{]/.test(name)) answer.textContent = `To include subdirectories, search for *${name}`;
   steps.replaceChildren(...versionLines(found.steps, name));
   if (found.sites) sites.replaceChildren(siteHeading(), ...found.sites.map(siteLine));
   notes.replaceChildren(...traceNotes(found).map((text) => el('li', {}, text)));

@@ -25,6 +25,7 @@ type Search struct {
 	limit int // of steps; 0 means maxSteps
 
 	claimed map[claimKey]bool // the files whose claims have a step
+	copied  []string          // the names of the copied directories
 }
 
 // claimKey identifies a file of an outbox. The id has no epoch, because a stand-in knows the file under another one.
@@ -36,8 +37,12 @@ type claimKey struct {
 // Add adds a step on this node.
 func (s *Search) Add(step httpapi.Step) {
 	step.Node = s.node
+	step.Copied = slices.Contains(s.copied, step.Spool)
 	s.steps = append(s.steps, step)
 }
+
+// MarkCopied records that an outbox is a copied directory. It must precede the steps of that outbox.
+func (s *Search) MarkCopied(outbox string) { s.copied = append(s.copied, outbox) }
 
 // has reports whether a matching step has been added.
 func (s *Search) has(is func(httpapi.Step) bool) bool { return slices.ContainsFunc(s.steps, is) }

@@ -254,7 +254,7 @@ func sameTotals(a, b httpapi.SiteSpool) bool {
 		if c == nil {
 			return httpapi.Account{}
 		}
-		return httpapi.Account{Delivered: c.Delivered, DeliveredBytes: c.DeliveredBytes, ToGoBytes: c.ToGoBytes}
+		return httpapi.Account{Delivered: c.Delivered, Directories: c.Directories, DeliveredBytes: c.DeliveredBytes, ToGoBytes: c.ToGoBytes}
 	}
 	sameCount := func(x, y httpapi.LeftOut) bool { return x.Kind == y.Kind && x.Entries == y.Entries }
 	return totals(a.Account) == totals(b.Account) && slices.EqualFunc(a.LeftOut, b.LeftOut, sameCount)

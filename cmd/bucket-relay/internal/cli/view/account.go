@@ -21,7 +21,11 @@ func Progress(a httpapi.Account, isCopied bool) string {
 }
 
 func copyProgress(a httpapi.Account) string {
-	text := fmt.Sprintf("%d of %s delivered", a.Delivered, countFiles(a.Files(), a.Counting)) + failures(a)
+	text := fmt.Sprintf("%d of %s delivered", a.Delivered, countEntries(a.Files(), a))
+	if a.Directories > 0 {
+		text += fmt.Sprintf(" (%s, %s)", console.Count(a.Files()-a.Directories, "file", "files"), console.Count(a.Directories, "empty directory", "empty directories"))
+	}
+	text += failures(a)
 	if sent, total := a.Bytes(); a.ToGo > 0 {
 		text += ", " + partOf(sent, total)
 	} else if total > 0 {
@@ -31,7 +35,7 @@ func copyProgress(a httpapi.Account) string {
 }
 
 func outboxProgress(a httpapi.Account) string {
-	text := countFiles(a.ToGo, a.Counting) + " to go" + failures(a)
+	text := countEntries(a.ToGo, a) + " to go" + failures(a)
 	if a.ToGoBytes > 0 {
 		text += ", " + partOf(a.SentBytes, a.ToGoBytes)
 	}
@@ -44,14 +48,24 @@ func BriefProgress(a httpapi.Account) string {
 	if a.Counting {
 		more = "+"
 	}
-	return fmt.Sprintf("%d/%d%s files, %s%s", a.Delivered, a.Files(), more, partOf(a.Bytes()), strings.Replace(pace(a), "about ", "", 1))
+	_, plural := nouns(a)
+	return fmt.Sprintf("%d/%d%s %s, %s%s", a.Delivered, a.Files(), more, plural, partOf(a.Bytes()), strings.Replace(pace(a), "about ", "", 1))
 }
 
-func countFiles(n int, isCounting bool) string {
-	if isCounting {
-		return "at least " + console.Count(n, "file", "files")
+// nouns returns the words for the entries of an account.
+func nouns(a httpapi.Account) (singular, plural string) {
+	if a.Directories > 0 {
+		return "entry", "entries"
 	}
-	return console.Count(n, "file", "files")
+	return "file", "files"
+}
+
+func countEntries(n int, a httpapi.Account) string {
+	singular, plural := nouns(a)
+	if a.Counting {
+		return "at least " + console.Count(n, singular, plural)
+	}
+	return console.Count(n, singular, plural)
 }
 
 func failures(a httpapi.Account) string {
@@ -99,14 +113,12 @@ var leftOutWords = map[string][2]string{
 
 // LeftOut describes the entries that are left out, as in "4 left out: 3 hidden (.env), 1 link (latest)". It returns ""
 // if there are none. The result is printable.
-func LeftOut(all []httpapi.LeftOut) string {
+func LeftOut(all []httpapi.LeftOut, printed *Remedies) string {
 	var total int
 	var remedies string
 	var parts []string
 	for _, l := range all {
-		if l.Remedy != "" {
-			remedies += "; " + console.Printable(l.Remedy)
-		}
+		remedies += printed.Clause(httpapi.ListedProblem{Remedy: l.Remedy})
 		words := cmp.Or(leftOutWords[l.Kind], [2]string{l.Kind, l.Kind})
 		part := console.Count(l.Entries, words[0], words[1])
 		if l.Sample != "" {
@@ -118,5 +130,5 @@ func LeftOut(all []httpapi.LeftOut) string {
 	if total == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d left out: %s%s", total, strings.Join(parts, ", "), remedies)
+	return fmt.Sprintf("%d left out: %s%s", total, strings.Join(parts, ", "), console.Printable(remedies))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // exitSearchFailed is the exit code of a trace that could not search, as in grep.
@@ -32,9 +33,10 @@ func NewTrace() *cobra.Command {
 received it and under which names, what it is waiting for, or why it became a
 dead letter.
 
-NAME is the full file name, or a file id from a log or 'bucket-relay dead ls'.
-If a collector renamed the file because its name was in use, trace the new name
-to follow the file further. NAME may also be a pattern, such as 'order-*.json'.
+NAME is the file's name with its subdirectories, such as 2026/order-17.json, or a
+file id from a log or 'bucket-relay dead ls'. A pattern such as '*order-17.json'
+searches all subdirectories. If a collector renamed the file because its name
+was in use, trace the new name to follow the file further.
 
 An absolute path, or a path that begins with ./, names one entry of an outbox or
 a copied directory. If an entry is left out, for example because it is hidden or
@@ -191,6 +193,10 @@ func printTraceGaps(c *cli.Call, found httpapi.Trace) {
 		if filepath.IsAbs(c.Args[0]) {
 			fmt.Fprintln(c.Stderr, "a path must name a file in an outbox or a copied directory; for any other file, give its name below the outbox or inbox")
 		}
+		if isBaseName(c.Args[0]) {
+			pattern := console.Printable(message.ShellWord("*" + c.Args[0]))
+			fmt.Fprintln(c.Stderr, "if the file is in a subdirectory, give its path, or search all subdirectories with the pattern "+pattern)
+		}
 		if _, err := spool.ParsePattern(c.Args[0]); err != nil && spool.HasWildcards(c.Args[0]) {
 			fmt.Fprintf(c.Stderr, "only this exact name was searched for, because %v\n", err)
 		}
@@ -217,6 +223,12 @@ func printTraceGaps(c *cli.Call, found httpapi.Trace) {
 			printf("has older events that are not shown")
 		}
 	}
+}
+
+// isBaseName reports whether an argument is neither a path, a pattern nor an id.
+func isBaseName(arg string) bool {
+	_, err := spool.ParseID(arg)
+	return err != nil && !strings.ContainsAny(arg, `/\`) && !spool.HasWildcards(arg)
 }
 
 // onlyOwnEvents is the note on a node that may not query the other nodes.
@@ -260,6 +272,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 	case httpapi.StepFetched:
 		return "was fetched into outbox " + s.Spool + " from " + s.From
 	case httpapi.StepTaken:
+		if s.Copied {
+			return "was copied from " + s.Spool
+		}
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
 		if s.TakenOver {
@@ -310,15 +325,22 @@ func describeStep(s httpapi.Step, wide bool) string {
 		if s.Retained {
 			return fmt.Sprintf("is retained in outbox %s, and will be sent again to check that %s still has it%s%s%s", s.Spool, queue, because(s.Reason), attemptsText(s), nextRetryText(s))
 		}
-		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s), nextRetryText(s))
+		return fmt.Sprintf("is waiting in %s for %s%s%s%s%s", sourceText(s), recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s), nextRetryText(s))
 	case httpapi.StepNotTaken:
-		return fmt.Sprintf("is in outbox %s%s but is not queued%s", s.Spool, sinceText(s), because(s.Reason))
+		return fmt.Sprintf("is in %s%s but is not queued%s", sourceText(s), sinceText(s), because(s.Reason))
 	case httpapi.StepUnread:
 		return "is in the inbox of " + recipient + sinceText(s) + ": " + cmp.Or(s.Reason, "no consumer has taken it yet")
 	case httpapi.StepTried:
 		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s), nextRetryText(s))
 	}
 	return s.Step + because(s.Reason) // a step from a newer version
+}
+
+func sourceText(s httpapi.Step) string {
+	if s.Copied {
+		return "copied directory " + s.Spool
+	}
+	return "outbox " + s.Spool
 }
 
 // describeOutcomeStep describes what a sender knows about the processing of a file at a collector.

@@ -67,7 +67,20 @@ func (d directory) print(out lines) {
 	}
 	out.add(string(d.Kind), text)
 	out.add("", d.progress()+view.AndRetained(d.spool.Retained))
-	out.add("", view.LeftOut(d.LeftOut))
+	d.printWaiting(out)
+	out.add("", view.LeftOut(d.LeftOut, out.remedies))
+}
+
+// printWaiting explains the files to go that are not queued yet. If their wait is a problem, the list of problems has it.
+func (d directory) printWaiting(out lines) {
+	if d.Account == nil { // an older node does not say which of these files are left out
+		return
+	}
+	for _, w := range d.spool.Waiting {
+		if w.Condition().OK() && !w.LeftOut {
+			out.add("", fmt.Sprintf("%d not queued yet: %s", w.Files, withSample(w)))
+		}
+	}
 }
 
 // maxNamed limits the clusters of a directory, and the inboxes of a cluster, that status names.

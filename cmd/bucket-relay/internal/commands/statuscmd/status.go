@@ -45,7 +45,8 @@ network and the files that its setting expect describes:
   stuck     An operator must act. The line "remedy" says how.
 
 The other problems follow the directories. On a member, they include the
-problems of its sites, which do not change the member's own status.
+problems of its sites. Those do not change the member's own status, so the line
+"sites" points to them.
 
 With --check, the command is a Nagios plugin. It prints one line with
 performance data, any remedy, and the node's other problems. On a member, the
@@ -111,7 +112,10 @@ func completeStatus(ctx context.Context, c *cli.Call, status httpapi.Status) sta
 }
 
 // lines prints the labelled lines of status.
-type lines struct{ w io.Writer }
+type lines struct {
+	w        io.Writer
+	remedies *view.Remedies
+}
 
 // add prints a line, unless its text is empty.
 func (l lines) add(label, text string) {
@@ -121,7 +125,7 @@ func (l lines) add(label, text string) {
 }
 
 func printStatus(w io.Writer, r statusReport) {
-	out := lines{w}
+	out := lines{w, new(view.Remedies)}
 	r.printNode(out)
 	r.printConnections(out)
 	for _, d := range r.Directories {
@@ -155,6 +159,8 @@ func (r statusReport) printNode(out lines) {
 	out.add("ready", ready)
 	out.add("status", view.ConditionText(condition))
 	out.add("remedy", r.Remedy)
+	out.remedies.Refer(r.worstProblem())
+	out.add("sites", r.troubledSites())
 	out.add("role", roleText(r.Role))
 	out.add("leader", r.Leader)
 	out.add("node id", r.NodeID)

@@ -3,6 +3,7 @@ package statuscmd
 import (
 	"slices"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -10,7 +11,6 @@ import (
 
 // printProblems prints the problems that the other lines of status do not describe.
 func (r statusReport) printProblems(out lines) {
-	remedies := view.Remedies{r.Remedy}
 	few, rest := view.FewProblems(r.otherProblems())
 	for _, p := range few {
 		label := p.Severity
@@ -20,9 +20,31 @@ func (r statusReport) printProblems(out lines) {
 		if p.Summary() == r.Reason { // the line "ready" has the reason
 			p.Reason = "the node is not ready"
 		}
-		out.add(string(label), remedies.Sentence(p))
+		out.add(string(label), out.remedies.Sentence(p))
 	}
 	out.add("", rest)
+}
+
+// worstProblem returns the problem of the lines "status" and "remedy".
+func (r statusReport) worstProblem() httpapi.ListedProblem {
+	if i := slices.IndexFunc(r.Problems, r.mayBeStatus); i >= 0 && r.Problems[i].Remedy == r.Remedy {
+		return r.Problems[i]
+	}
+	return httpapi.ListedProblem{Remedy: r.Remedy}
+}
+
+// troubledSites returns the line "sites", or "". Scripts compare the whole line "status", so that line cannot have the note.
+func (r statusReport) troubledSites() string {
+	names := map[string]bool{}
+	for _, p := range r.Problems {
+		if p.Kind == httpapi.SourceSite {
+			names[p.Name] = true
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return console.Count(len(names), "site has a problem", "sites have problems") + " (see below); the status above does not cover sites"
 }
 
 func (r statusReport) otherProblems() []httpapi.ListedProblem {

@@ -80,9 +80,10 @@ type waitResult struct {
 // waiting is one run of wait.
 type waiting struct {
 	*cli.Call
-	line   *console.Line
-	states int             // received so far
-	shown  map[string]bool // the problems that have been printed
+	line     *console.Line
+	states   int             // received so far
+	shown    map[string]bool // the problems that have been printed
+	remedies view.Remedies
 	// earlier has the first account of each outbox, by path. The bar omits the files that were delivered by then.
 	earlier map[string]httpapi.Account
 }
@@ -154,6 +155,7 @@ func (w *waiting) showProgress(ctx context.Context, state httpapi.Waited) {
 		a := w.sinceStart(d)
 		sum.Delivered += a.Delivered
 		sum.DeliveredBytes += a.DeliveredBytes
+		sum.Directories += a.Directories
 		sum.ToGo += a.ToGo
 		sum.ToGoBytes += a.ToGoBytes
 		sum.SentBytes += a.SentBytes
@@ -199,10 +201,12 @@ func (w *waiting) showProblems(ctx context.Context, state httpapi.Waited) {
 			continue
 		}
 		s := spools.Spools[i]
-		w.showOnce(d.Path, s.Reason, s.Remedy)
+		problem := httpapi.ListedProblem{Kind: string(s.Kind), Name: s.Name}
+		problem.SetCondition(s.Condition())
+		w.showOnce(d.Path, problem)
 		for _, files := range s.Waiting {
 			if s.Reason == "" && !files.LeftOut && !w.shown[d.Path+files.Reason] {
-				w.showOnce(d.Path, withSample(files), "")
+				w.showOnce(d.Path, httpapi.ListedProblem{Reason: withSample(files)})
 				w.shown[d.Path+files.Reason] = true
 			}
 		}
@@ -210,15 +214,16 @@ func (w *waiting) showProblems(ctx context.Context, state httpapi.Waited) {
 }
 
 // showOnce identifies a problem by its remedy, because a reason may contain a time.
-func (w *waiting) showOnce(dir, reason, remedy string) {
-	problem := dir + cmp.Or(remedy, reason)
-	if reason == "" || w.shown[problem] {
+func (w *waiting) showOnce(dir string, p httpapi.ListedProblem) {
+	problem := dir + cmp.Or(p.Remedy, p.Reason)
+	if p.Reason == "" || w.shown[problem] {
 		return
 	}
 	w.shown[problem] = true
-	w.line.Above(w.Stderr, console.Printable(dir+": "+reason))
-	if remedy != "" {
-		w.line.Above(w.Stderr, console.Wrap(w.Stderr, "  remedy: ", console.Printable(remedy)))
+	reference := w.remedies.Refer(p)
+	w.line.Above(w.Stderr, console.Printable(dir+": "+p.Reason+reference))
+	if p.Remedy != "" && reference == "" {
+		w.line.Above(w.Stderr, console.Wrap(w.Stderr, "  remedy: ", console.Printable(p.Remedy)))
 	}
 }
 
@@ -242,6 +247,7 @@ func judgeWait(state httpapi.Waited, isStrict bool) error {
 }
 
 func printWaited(w io.Writer, result waitResult) {
+	var remedies view.Remedies
 	for _, d := range result.Directories {
 		a := d.Account
 		a.BytesPerS, a.LeftS = 0, 0
@@ -249,7 +255,7 @@ func printWaited(w io.Writer, result waitResult) {
 		if d.Outcome == httpapi.WaitDelivered && a.ToGo > 0 {
 			fmt.Fprintf(w, "  %s appeared or changed during the wait\n", console.Count(a.ToGo, "file has", "files have"))
 		}
-		if text := view.LeftOut(d.LeftOut); text != "" {
+		if text := view.LeftOut(d.LeftOut, &remedies); text != "" {
 			fmt.Fprintf(w, "  %s\n", text)
 		}
 	}
