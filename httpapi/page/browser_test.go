@@ -58,7 +58,7 @@ func TestPageLayouts(t *testing.T) {
 		network *fakeNetwork
 		verdict string
 	}{
-		{"healthy", newHealthyNetwork(), "Everything is working"},
+		{"healthy", newBusyNetwork(), "Everything is working"},
 		{"stuck", newStuckNetwork(), "3 problems need attention"},
 		{"fleet", newFleetNetwork(1000), "2 problems need attention"},
 	} {

@@ -36,6 +36,25 @@ func newHealthyNetwork(names ...string) *fakeNetwork {
 	return s
 }
 
+// newBusyNetwork returns a healthy network in which two directories are being copied. The README has its picture.
+func newBusyNetwork() *fakeNetwork {
+	s := newHealthyNetwork()
+	for i, a := range []httpapi.Account{{Delivered: 28412, ToGo: 6300, BytesPerS: 28e5}, {Delivered: 9140, ToGo: 11700, BytesPerS: 2e6}} {
+		a.DeliveredBytes, a.ToGoBytes = int64(a.Delivered)*4e5, int64(a.ToGo)*4e5
+		a.LeftS = float64(a.ToGoBytes / a.BytesPerS)
+		camera := &s.nodes[i].Spools[0]
+		camera.Copy = &httpapi.Copy{Path: "/data/camera"}
+		camera.Account = &a
+		camera.Queued, camera.OldestS = a.ToGo, 3600
+		samples := s.nodes[i].Activity.Samples
+		for j := range samples {
+			samples[j].Queued = a.ToGo + a.Delivered*(len(samples)-1-j)/len(samples)
+		}
+	}
+	s.nodes[2].Spools[0].Account = &httpapi.Account{Delivered: 1438, DeliveredBytes: 1438 * 4e5}
+	return s
+}
+
 // newStuckNetwork returns a network with a stuck queue, dead letters, and a pool whose cluster has
 // no reachable collector.
 func newStuckNetwork(names ...string) *fakeNetwork {
