@@ -1,12 +1,17 @@
 package preflight
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -16,21 +21,66 @@ func (c Check) UnreadableCopies() config.Problems {
 	return slices.DeleteFunc(c.accessProblems(), func(p config.Problem) bool { return !slices.Contains(copied, p.Inaccessible) })
 }
 
-// checkCopied tests whether the node can list and enter a copied directory.
+// checkCopied tests whether the node can read a copied directory and its files.
 func (a *access) checkCopied(u config.Directory) {
 	unit := a.unit.ForReading()
 	if unit.Hides(u.Path) || unit.Hides(u.Resolved) {
 		a.problems.AddSandboxed(u, "hidden by")
 		return
 	}
-	dir, err := os.Open(a.throughMount(unit, u.Path) + string(filepath.Separator) + ".")
+	top, path := a.throughMount(unit, u.Path), u.Path
+	dir, err := os.Open(top + string(filepath.Separator) + ".")
+	if err == nil {
+		_ = dir.Close() // it was not read
+		var name string
+		name, err = a.findDenied(top, u.Path)
+		path = filepath.Join(path, name)
+	}
 	switch {
 	case err == nil:
-		_ = dir.Close() // it was not read
 	case mount.IsUnreachable(err):
 		a.problems.Add(u.At, message.Of("repair its disk or share, and mount it again"), "%s %s is unreachable: %v", u.Role, u.Path, config.Cause(err))
+	case a.unit.ReadsAll() && !safepath.ReadsAll() && errors.Is(err, fs.ErrPermission): // only root can test with the service's capability
 	default:
-		a.problems.Add(u.At, config.ReadAccessRemedy(a.user), "%s: %s cannot read %s: %v", u.Role, a.subject, u.Path, config.Cause(err))
+		a.problems.Add(u.At, config.ReadAccessRemedy(a.user), "%s: %s cannot read %q: %v", u.Role, a.subject, path, config.Cause(err))
 		a.problems[len(a.problems)-1].Inaccessible = u.Path
 	}
+}
+
+// maxSampled limits the entries that findDenied visits. The running node reports all others.
+const maxSampled = 10000
+
+// findDenied returns the first entry of a copied directory that the node would send but may not read, and the error.
+// The path top leads to that directory.
+func (a *access) findDenied(top, copied string) (denied string, _ error) {
+	i := slices.IndexFunc(a.Uploaders, func(u config.Uploader) bool { return u.Copy == copied })
+	if i < 0 {
+		return "", nil
+	}
+	u := a.Uploaders[i]
+	exclusions := u.Exclusions()
+	visited := 0
+	err := fs.WalkDir(os.DirFS(top), ".", func(name string, entry fs.DirEntry, err error) error {
+		visited++
+		if name == "." || err != nil { // a directory is tested before it is listed
+			return nil
+		}
+		isLeftOut := exclusions.Hides(name) || exclusions.Excludes(name, entry.IsDir())
+		passesFilter := u.Filter == nil || u.Filter.MatchString(name)
+		isSent := entry.Type().IsRegular() && passesFilter && spool.IncompleteSuffix(name) == ""
+		switch {
+		case visited > maxSampled:
+			return fs.SkipAll
+		case entry.IsDir() && (isLeftOut || !u.Subdirectories):
+			return fs.SkipDir
+		case isLeftOut || (!entry.IsDir() && !isSent):
+			return nil
+		}
+		if err := perm.CheckReadable(filepath.Join(top, name)); errors.Is(err, fs.ErrPermission) {
+			denied = name
+			return err
+		}
+		return nil
+	})
+	return denied, err
 }

@@ -64,6 +64,11 @@ func (c Check) Obstacles(ctx context.Context) config.Problems {
 	if lost := FindLostUser(c.Config, c.Unit); lost != nil {
 		ps.Add(c.Config.At(), lost.Remedy(), "%s", lost.Reason())
 	}
+	if c.Unit.ReadsAll() {
+		if err := service.CheckHardLinks(); err != nil && !errors.Is(err, os.ErrPermission) {
+			ps.Add(c.Config.At(), message.Of("the service does not start until then"), "%v", err)
+		}
+	}
 	if busy := checkBindable(ctx, c.Config); len(busy) > 0 && !inUse(filepath.Join(c.Config.DataDir, datadir.LockFile)) {
 		ps = append(ps, busy...)
 	}
@@ -96,7 +101,11 @@ func (c Check) accessProblems() config.Problems {
 		return a.problems
 	}
 	a.user, a.subject = c.User.Name, "user "+c.User.Name
-	if err := perm.As(c.User, func() {
+	as := perm.As
+	if c.Unit.ReadsAll() {
+		as = perm.AsReader
+	}
+	if err := as(c.User, func() {
 		a.checkDirs("under systemd, you can instead add the user to a group with SupplementaryGroups")
 		a.checkFiles()
 	}); err != nil {

@@ -39,6 +39,8 @@ type Settings struct {
 	Former  []string // other directories that the node has used, for a later change of its user
 	// MountPoints lists where the attached disks and shares are mounted. See [MountPoints].
 	MountPoints []string
+	// ReadsAll lets the service read files whatever their owner and mode.
+	ReadsAll bool
 }
 
 // DropIn returns the text of the drop-in, or "" if none is needed.
@@ -46,6 +48,9 @@ func (s Settings) DropIn() string {
 	var lines []string
 	if s.User != nil {
 		lines = append(lines, userSettings(s.User)...)
+	}
+	if s.ReadsAll {
+		lines = append(lines, readAllSettings()...)
 	}
 	if s.Address != "" {
 		lines = append(lines, "Environment="+unitWord("BUCKET_RELAY_ADDR="+s.Address))

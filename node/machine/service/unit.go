@@ -26,6 +26,7 @@ type Unit struct {
 	protectHome, protectSystem string
 	isPrepared                 bool     // the unit wants prepareUnit
 	optional                   []string // the paths that prepareUnit can omit
+	readsAll                   bool
 	privateTmp                 bool
 }
 
@@ -39,6 +40,8 @@ func (u *Unit) Apply(file, text string) {
 		switch value = strings.TrimSpace(value); strings.TrimSpace(name) {
 		case "User":
 			u.User, u.UserFile = value, file
+		case "AmbientCapabilities":
+			u.applyCapabilities(value)
 		case "Wants":
 			u.isPrepared = u.isPrepared || slices.Contains(words(value), prepareUnit)
 		case "ExecStart":

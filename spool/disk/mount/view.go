@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -112,6 +113,11 @@ func (v *View) Check(path string) error {
 	first, now, err := v.load()
 	if err != nil {
 		return err
+	}
+	if safepath.ReadsAll() {
+		if err := checkNotRedirected(first, now, dir); err != nil {
+			return err
+		}
 	}
 	at := now.locate(dir)
 	if at[0] == at[1] {

@@ -44,6 +44,7 @@ type Change struct {
 	unavailable    []string
 	formerStaging  []string // the node empties these outboxes, so it keeps its access
 	isUserChosen   bool
+	readsAll       bool
 	usesServiceDir bool // a new node has the default base directory
 	applied        installer
 }
@@ -76,7 +77,7 @@ func (o Opened) GainsFiles() bool {
 
 func (n Installed) newChange() (*Change, error) {
 	draft, err := edit.Parse(n.text)
-	return &Change{Installed: n, Next: n.Config, draft: draft, dataDir: n.dataDirSetting()}, err
+	return &Change{Installed: n, Next: n.Config, draft: draft, dataDir: n.dataDirSetting(), readsAll: dropInReadsAll(n.dropIn)}, err
 }
 
 func (c *Change) validate() (err error) {

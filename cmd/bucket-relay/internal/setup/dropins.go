@@ -29,6 +29,7 @@ func hasSidecars(configFile string) bool {
 // settings returns what the service needs after the change.
 func (c *Change) settings() service.Settings {
 	s := service.Settings{DataDir: c.dataDir, Closed: c.closedOutboxes(), Former: c.formerDirs(), MountPoints: service.MountPoints(c.Unit)}
+	s.ReadsAll = c.readsAll
 	isChosen := c.isUserChosen || c.Unit != nil && c.Unit.UserFile == c.dropIn
 	if user := c.User(); user != nil && !c.isUserOverridden() && (user.Name != service.User || isChosen) {
 		s.User = user

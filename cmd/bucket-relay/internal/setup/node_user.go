@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
@@ -62,7 +61,7 @@ func (p Plan) DefaultOwner(hasUnit bool) *userdb.User {
 		return cmp.Or(previous, p.Owner)
 	}
 	owner := p.treeOwner()
-	if hasUnit {
+	if hasUnit && !p.ReadsAll() {
 		owner = cmp.Or(owner, p.outboxOwner())
 	}
 	if owner == nil || owner.UID == 0 || !owner.IsPerson() {
@@ -106,12 +105,14 @@ func (c *Change) RunAs(user *userdb.User) error {
 	switch {
 	case isSame && c.Lost == nil:
 		return nil
+	case c.Unit != nil && user == nil && os.Geteuid() == 0:
+		return errors.New("the service does not run as root; to let it read root's files, run: sudo bucket-relay add --read-all")
 	case c.Unit == nil || user == nil || c.Owner == nil:
 		return errors.New("the user can be changed only for the systemd service, and not from or to root")
 	case c.isUserOverridden():
 		return fmt.Errorf("%s sets the service's user; remove that setting first", c.Unit.UserFile)
 	case !c.isTrusted():
-		return fmt.Errorf("another user can edit the configuration; review it, and run: sudo chown root %s && sudo chmod 640 %[1]s", config.ShellWord(c.file))
+		return untrustedError(c.file)
 	case c.missingDir() != "":
 		return fmt.Errorf("%s is not available, so its files cannot be given to %s; mount or close it first", c.missingDir(), user.Name)
 	}
@@ -207,7 +208,7 @@ func (in *installer) shareLinked(h perm.Handover) (linked map[perm.FileID]bool, 
 	for id, isLinked := range linked {
 		if isLinked && err == nil {
 			err = perm.WithDir(filepath.Dir(h.Path), func(dir *os.File) error {
-				return in.permit(dir, names[id][0], []*userdb.User{h.From, h.To}, perm.Read, "may read this file")
+				return in.permit(dir, names[id][0], []*userdb.User{h.From, h.To}, perm.Read, mayReadFile)
 			})
 		}
 	}

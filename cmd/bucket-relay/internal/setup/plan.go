@@ -52,6 +52,8 @@ type Plan struct {
 	NewIdentity bool
 	// IsUserChosen makes the drop-in name even the default user.
 	IsUserChosen bool
+	// ReadAll is the option --read-all, or nil if it is not given. No invitation has it.
+	ReadAll *bool
 }
 
 // Policy says what Apply does with a file that exists and has other content.

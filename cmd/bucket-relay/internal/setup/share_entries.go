@@ -70,7 +70,7 @@ func (in *installer) shareContent(dir *os.File, s sharing, users []*userdb.User,
 			}
 			return in.inherit(dir, name, users, s.isInbox)
 		case !isDir && s.files:
-			return in.permit(dir, name, users, perm.Read, "may read this file")
+			return in.permit(dir, name, users, perm.Read, mayReadFile)
 		}
 		return nil
 	})

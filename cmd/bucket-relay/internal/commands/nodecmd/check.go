@@ -59,6 +59,7 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 			}
 		}
 		var obstacles config.Problems
+		var readsAll bool
 		if err == nil {
 			account, err := preflight.Account(ctx, cfg, *userName)
 			if err != nil {
@@ -66,10 +67,11 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 			}
 			check := preflight.Check{Config: cfg, User: account, Unit: service.Local().Unit(ctx, cfg.File)}
 			obstacles = check.Obstacles(ctx)
+			readsAll = check.Unit.ReadsAll()
 			cfg.Warnings = slices.Concat(cfg.Warnings, check.Risks(), obstacles)
 		}
 		if c.JSON {
-			return printCheck(c, cfg, len(obstacles), err)
+			return printCheck(c, cfg, len(obstacles), readsAll, err)
 		}
 		if err != nil {
 			return err
@@ -79,6 +81,9 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 		}
 		for _, d := range managedDirectories(cfg) {
 			fmt.Fprintf(c.Stdout, "managed %s %s, for the cluster %s\n", d.Kind, d.Path, d.Cluster)
+		}
+		if readsAll {
+			fmt.Fprintln(c.Stdout, "the service may read files whatever their owner and mode; to withdraw that, run: sudo bucket-relay add --read-all=false")
 		}
 		if len(obstacles) > 0 {
 			fmt.Fprintf(c.Stdout, "%s is not ready to run on this machine: correct %s above\n", cfg.File, console.Count(len(obstacles), "problem", "problems"))
@@ -126,14 +131,14 @@ func managedDirectories(c config.Config) []managedDirectory {
 
 // printCheck prints the result as JSON. The result includes the errors, so they are not printed
 // separately. The exit code is the same as without --json.
-func printCheck(c *cli.Call, cfg config.Config, obstacles int, err error) error {
+func printCheck(c *cli.Call, cfg config.Config, obstacles int, readsAll bool, err error) error {
 	problems, ok := errors.AsType[config.Problems](err)
 	if err != nil && !ok {
 		return err
 	}
 	shown := c.PrintJSON(map[string]any{
 		"ok": err == nil, "problems": cli.Findings(problems), "warnings": cli.Findings(cfg.Warnings), "obstacles": obstacles, "tests": len(cfg.Tests),
-		"managed": managedDirectories(cfg),
+		"managed": managedDirectories(cfg), "read_all": readsAll,
 	})
 	if shown == nil && err != nil {
 		return cli.Usage(cli.ErrShown)

@@ -24,6 +24,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // exitUndelivered is the exit code of a node with --flush-timeout that leaves files in an outbox.
@@ -100,6 +101,9 @@ file name.`,
 	run := func(ctx context.Context, log io.Writer) error {
 		file, err := configToStart(*path, overrides())
 		if err != nil {
+			return err
+		}
+		if err := safepath.WithholdReadAll(); err != nil { // the loader may run getent
 			return err
 		}
 		cfg, err := config.LoadForStart(file, os.Getenv, overrides())

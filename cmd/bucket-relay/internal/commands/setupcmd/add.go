@@ -52,6 +52,7 @@ type addFlags struct {
 	dir, archive, user string
 	staging            string
 	noArchive          bool
+	readAll            func() *bool
 	sites              []string
 	alarms             alarmFlags
 }
@@ -76,6 +77,7 @@ func NewAdd() *cobra.Command {
 	flags.BoolVar(&f.noArchive, "no-archive", false, "delete delivered files again; the archive keeps its files")
 	flags.StringVar(&f.staging, "staging", "", "move the queued copies and the record of --copy to this empty `directory`, such as one on a larger disk")
 	flags.StringVar(&f.user, "user", "", "run the service as this user, who can then read its token or network key")
+	f.readAll = readAllFlag(cmd)
 	flags.StringArrayVar(&f.sites, "site", nil, "on a member, let the sites with this `name` or pattern collect from the clusters of --send and --copy, and send to those of --collect; can be repeated")
 	flags.StringArrayVar(&f.alarms.notify, "notify", nil, "test a webhook and report problems to it, as `url[,option]...`; can be repeated")
 	flags.StringArrayVar(&f.alarms.expect, "expect", nil, "on a member, report files that do not arrive, as `cluster,option...`; can be repeated")
@@ -160,10 +162,10 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 	out.Sites, out.Next, out.Tested = append(out.Sites, rights...), append(out.Next, next...), tested
 	for _, o := range change.Outboxes {
 		if !f.dryRun && !o.IsCopied && (o.IsNew || o.Subdirectories != o.HadSubdirectories) {
-			noteUnreadable(c.Stderr, o.Path, change.User(), o.Subdirectories, change.Unit != nil)
+			noteUnreadable(c.Stderr, o.Path, o.Subdirectories, reader{change.User(), change.Unit != nil, change.ReadsAll(), out.Grants})
 		}
 	}
-	if len(f.copy) > 0 && !f.dryRun {
+	if (len(f.copy) > 0 || f.readAll() != nil) && !f.dryRun {
 		warnOfUnreadableCopies(ctx, c.Stderr, change)
 	}
 	return cmp.Or(rightsErr, showChanged(c, out))
@@ -189,6 +191,11 @@ func (f *addFlags) plan(ctx context.Context, c *cli.Call, alarms setup.Alarms) (
 	change, err := node.Add(a)
 	if err != nil {
 		return nil, explainRejected(err)
+	}
+	if on := f.readAll(); on != nil {
+		if err := change.SetReadAll(*on); err != nil {
+			return nil, explainReadAll(err)
+		}
 	}
 	if f.user == "" {
 		return change, nil
@@ -270,6 +277,9 @@ func withDirectories(clusters []string, named []setup.Spool) []setup.Spool {
 
 // consequencesOfAdd describes the existing files that a change would send or leave behind.
 func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error) {
+	if change.GainsReadAll() {
+		all = describeExposure(change.User())
+	}
 	if lost := change.Lost; lost != nil && lost.User.IsUnlisted {
 		all = append(all, fmt.Sprintf("The user %s was not found, so %s gets its outboxes, inboxes and archives. Do not continue if the name service is down.",
 			lost.User.Name, change.User().Name))

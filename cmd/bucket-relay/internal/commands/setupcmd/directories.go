@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,8 +19,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
-	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
-	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -146,8 +143,12 @@ func resolveInvited(inv *setup.Invitation) (err error) {
 
 // confirmDirectories asks before the node gets outboxes with files, or if an invitation has risks.
 func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.Plan, risks []string) error {
+	exposure, err := exposureOfPlan(p)
+	if err != nil {
+		return err
+	}
 	if p.Existing == setup.Renew || p.IsConfigured() {
-		return nil
+		return m.confirm(ctx, c, exposure)
 	}
 	consequences := expiryOfPlan(p)
 	for _, s := range p.SendDirs {
@@ -165,7 +166,11 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 	for _, s := range p.CopyDirs {
 		consequences = append(consequences, describeStranded(s)...)
 	}
-	consequences = append(consequences, risks...)
+	return m.confirm(ctx, c, slices.Concat(consequences, risks, exposure))
+}
+
+// confirm prints the consequences, if there are any, and asks whether to continue.
+func (m *machine) confirm(ctx context.Context, c *cli.Call, consequences []string) error {
 	if len(consequences) == 0 {
 		return nil
 	}
@@ -208,25 +213,5 @@ func noteSkippedDirs(w io.Writer, dir string, content setup.Content) {
 	if content.SkippedDirs > 0 {
 		fmt.Fprintf(w, "note: %s contains %s, whose files are sent only with --subdirectories on both machines\n",
 			dir, console.Count(content.SkippedDirs, "subdirectory", "subdirectories"))
-	}
-}
-
-// noteUnreadable explains the cases in which an ACL cannot help a node whose user does not own an outbox.
-func noteUnreadable(w io.Writer, dir string, user *userdb.User, subdirectories, isService bool) {
-	owner := perm.OwnerOf(dir)
-	if user == nil || owner.UID == user.UID {
-		return
-	}
-	if info, err := os.Stat(dir); err == nil && info.Mode()&fs.ModeSticky != 0 {
-		fmt.Fprintf(w, "warning: the sticky bit keeps the node from taking files out of %s; run: sudo chmod -t %s\n", dir, config.ShellWord(dir))
-	}
-	what := "a private file (mode 0600)"
-	if subdirectories {
-		what += ", or a directory that is copied or moved in,"
-	}
-	fmt.Fprintf(w, "note: %s would wait in %s until you run: %s\n", what, dir, grantCommand(user.Name, dir))
-	if owner.UID != 0 && isService && user.Name == service.User { // otherwise the present user's files would wait instead
-		fmt.Fprintf(w, "note: to avoid that, run the service as the directory's owner, who can then read its token or network key and use all its directories: "+
-			"sudo bucket-relay add --user %s\n", config.ShellWord(owner.Name))
 	}
 }

@@ -55,6 +55,7 @@ type machine struct {
 	choices           setup.Plan
 	config            func() string
 	user              string
+	readAll           func() *bool
 	force, yes, start bool
 	offline           bool // only for join
 	useService        bool // --start uses the unit; set by plan
@@ -75,6 +76,7 @@ func machineFlags(cmd *cobra.Command) *machine {
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
 	flags.StringVar(&m.choices.DataDir, "data-dir", "", "directory for the node's identity and state")
 	flags.StringVar(&m.user, "user", "", "user that runs the node (default: you; with sudo, "+service.User+", or the person who owns all directories of a site that sends)")
+	m.readAll = readAllFlag(cmd)
 	flags.StringVar(&m.choices.Advertise, "advertise", "", "IP address or DNS name at which other nodes reach this node (default: the host name)")
 	flags.StringVar(&m.choices.HTTP, "http", "", "host:port of the admin API (default: :10088 for a member, "+config.DefaultHTTP+" for a site)")
 	flags.StringVar(&m.choices.Raft, "raft", "", "a member's host:port for raft (default: :10089)")
@@ -91,6 +93,7 @@ func machineFlags(cmd *cobra.Command) *machine {
 // plan combines the flags with an invitation.
 func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (p setup.Plan, err error) {
 	p = m.choices
+	p.ReadAll = m.readAll()
 	p.Invitation, p.ConfigFile, p.Tunnel, p.Starts = inv, m.config(), tunnel, m.start
 	p.IsDirChosen, p.Dir = p.Dir != "", cmp.Or(p.Dir, setup.DefaultDir(p.ConfigFile))
 	if m.force || p.NewIdentity {
@@ -212,7 +215,7 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	out.Next, out.optional = nextSteps(p, result, running)
 	if p.Existing != setup.Renew {
 		for _, s := range p.SendDirs {
-			noteUnreadable(c.Stderr, s.Path, p.Owner, p.Local.Send.Subdirectories(s, p.Subdirectories), p.DropIn != "")
+			noteUnreadable(c.Stderr, s.Path, p.Local.Send.Subdirectories(s, p.Subdirectories), reader{p.Owner, p.DropIn != "", p.ReadsAll(), result.Grants})
 		}
 	}
 	return cmp.Or(cli.Show(c, out, nil, printConfigured), startErr)

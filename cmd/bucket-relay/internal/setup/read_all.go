@@ -1,0 +1,85 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+)
+
+// mayReadFile is the effect of a Grant for one existing file.
+const mayReadFile = "may read this file"
+
+// FirstPrivateFile returns a file in dir that a user could not read before the grants, or "".
+func FirstPrivateFile(grants []Grant, user, dir string) string {
+	for _, g := range grants {
+		if g.Effect == mayReadFile && g.User == user && isBelow(g.Path, dir) {
+			return g.Path
+		}
+	}
+	return ""
+}
+
+// dropInReadsAll reports whether a drop-in has the option --read-all. The drop-in is the option's only record.
+func dropInReadsAll(path string) bool {
+	text, _ := readRegular(path) // changedDropIns reports the error
+	var unit service.Unit
+	unit.Apply(path, text)
+	return unit.ReadsAll()
+}
+
+// checkReadAll returns an error if a node must not get the option.
+func checkReadAll(dropIn, configFile string) error {
+	if dropIn == "" {
+		return errors.New("the option applies only to the systemd service, and needs sudo; run any other node as a user who can read the files")
+	}
+	if exists(configFile) && !IsTrustedFile(configFile) {
+		return untrustedError(configFile)
+	}
+	return service.CheckHardLinks()
+}
+
+func untrustedError(configFile string) error {
+	return fmt.Errorf("another user can edit the configuration; review it, and run: sudo chown root %s && sudo chmod 640 %[1]s", config.ShellWord(configFile))
+}
+
+// SetReadAll makes the change give or withdraw the right to read files whatever their owner and mode.
+func (c *Change) SetReadAll(on bool) error {
+	c.readsAll = on
+	if !on {
+		return nil
+	}
+	return checkReadAll(c.dropIn, c.file)
+}
+
+// ReadsAll reports whether the service has the option --read-all after the change.
+func (c *Change) ReadsAll() bool { return c.readsAll }
+
+// GainsReadAll reports whether the change gives the option to a user who does not have it yet.
+func (c *Change) GainsReadAll() bool {
+	return c.readsAll && (c.NewOwner != nil || !dropInReadsAll(c.dropIn))
+}
+
+// keepsReadAll reports whether an earlier run of the same plan has the option. A node with another configuration may
+// belong to another network, so it does not inherit the option.
+func (p Plan) keepsReadAll() bool { return p.IsConfigured() && dropInReadsAll(p.DropIn) }
+
+// ReadsAll reports whether the planned service has the option --read-all.
+func (p Plan) ReadsAll() bool {
+	if p.ReadAll == nil {
+		return p.keepsReadAll()
+	}
+	return *p.ReadAll
+}
+
+// GainsReadAll reports whether the plan turns the option on. It returns an error if the plan cannot set the option.
+func (p Plan) GainsReadAll() (bool, error) {
+	switch {
+	case p.ReadAll != nil && p.Existing == Renew:
+		return false, errors.New("--renew replaces only the token; set the option with 'sudo bucket-relay add'")
+	case !p.ReadsAll() || p.keepsReadAll():
+		return false, nil
+	}
+	return true, checkReadAll(p.DropIn, p.ConfigFile)
+}
