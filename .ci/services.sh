@@ -91,7 +91,6 @@ gives_a_command_a_home() {
   prints "$home remains" bucket-relay each /srv/scans --stop
   [[ $(ls -A $home) == .cache ]] || fail "--stop has left $(ls -A $home)"
   rm -r /etc/bucket-relay/each/scans
-  bucket-relay close /srv/scans --yes
 }
 
 # passes_arguments_and_paths starts a command that root has tried in a directory which the sandbox hides.

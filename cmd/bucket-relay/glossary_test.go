@@ -28,7 +28,7 @@ type vocabulary struct {
 
 var (
 	stateSections = []string{"reference/glossary.md#States"}
-	codeSections  = []string{"reference/glossary.md#Codes", "reference/failures.md#Dead letters", "tasks/partners.md#Failures"}
+	codeSections  = []string{"reference/glossary.md#Codes", "reference/failures.md#Dead letters", "reference/each-and-fetch.md#Server failures"}
 )
 
 var vocabularies = []vocabulary{

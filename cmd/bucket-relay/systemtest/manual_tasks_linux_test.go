@@ -156,6 +156,7 @@ func (h *taskHost) run(line string) {
 		if h.each != nil {
 			h.each.stop()
 		}
+		line = regexp.MustCompile(` --start| --allow \S+`).ReplaceAllString(line, "")
 		h.each = startProcess(h.w.t, filepath.Join(h.root, "each.log"), "sh", nil, "-c", "exec "+h.localize("sudo "+line))
 	default:
 		h.mustRun("sudo " + line)
