@@ -116,12 +116,17 @@ func (d diagnosis) failing() spool.Condition {
 		c.SetRemedy("follow the remedy from %s; the queued files are kept", message.RunOnMember("sites").With("--problems"))
 	case codeWrongCollector:
 		c.SetRemedy("%s", wrongCollectorRemedy(q.id))
+	case codeFull:
+		c.SetRemedy("if this persists, free space on the disk of the inbox; %s shows its directory", message.RunAtCollector(q.id, "status"))
 	}
 	if c.Code == spool.CodeToken && d.files > 0 {
 		c.Status = spool.StatusStuck
 	}
 	return c
 }
+
+// codeFull is the response of a collector without space for a file.
+const codeFull = "full"
 
 // Another collector responds at the address in the table. That is brief unless the node cannot update its table.
 const codeWrongCollector = "wrong-collector"

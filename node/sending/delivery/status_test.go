@@ -180,3 +180,16 @@ func TestFileStatusReportsAPausedCollector(t *testing.T) {
 		}
 	})
 }
+
+func TestRemedyForAFullInboxIsToFreeSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.failing(map[string]error{"a": failWith(link.Refused, codeFull)})
+		b.start()
+		b.drop("f")
+		b.advance(time.Second)
+		if got := b.status("a").Condition.Remedy; !strings.Contains(got, "free space") {
+			t.Errorf("got %q", got)
+		}
+	})
+}
