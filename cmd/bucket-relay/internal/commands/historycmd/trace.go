@@ -67,10 +67,10 @@ involves, worst first. 'bucket-relay sites --help' explains its columns.
 As with grep, the exit code is 0 if the file was found, 1 if it was not found,
 and 2 if the search failed. A file that has failed counts as found. To see where
 a file would be sent, use 'bucket-relay route'.`,
-		Example: `  bucket-relay trace order-17.json
-  bucket-relay trace 'order-17*'
-  bucket-relay trace /data/instrument/.env
-  bucket-relay trace order-17.json --json | jq -r '.steps[-1].node'`,
+		Example: `  sudo bucket-relay trace hello.txt
+  sudo bucket-relay trace 'hello*'
+  sudo bucket-relay trace /srv/A/hello.txt
+  sudo bucket-relay trace hello.txt --json | jq -r '.steps[-1].node'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}

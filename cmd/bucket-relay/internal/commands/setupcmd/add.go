@@ -65,9 +65,9 @@ func NewAdd() *cobra.Command {
 		Long:  addHelp(),
 		Example: `  sudo bucket-relay add --send replies=~/to-a --site a
   sudo bucket-relay add --send files=/srv/A --subdirectories --archive ~/sent
-  sudo bucket-relay add --copy prices=/srv/exports --site '*'
+  sudo bucket-relay add --copy prices=/srv/exports --site a
   sudo bucket-relay add --collect files,by-sender --dry-run
-  sudo bucket-relay add --send files,ordered,rate=1MB/s
+  sudo bucket-relay add --send files=/srv/A,rate=1MB/s
   sudo bucket-relay add --notify https://chat.example.com/hooks/KEY
   sudo bucket-relay add --expect files,from=a,every=1h`,
 	}

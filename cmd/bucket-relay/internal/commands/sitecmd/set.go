@@ -45,7 +45,7 @@ If you add the right again, the inbox returns with its options.
 
 The exit code is 1 if a matching site had to be skipped.`,
 		Example: `  sudo bucket-relay sites set a --send alarms --collect prices,replace
-  sudo bucket-relay sites set '*' --send alarms,rate=200KB/s
+  sudo bucket-relay sites set a --send alarms,rate=200KB/s
   sudo bucket-relay sites set a --collect orders,processed
   sudo bucket-relay sites set a --no-collect prices --dry-run
   sudo bucket-relay sites set '*' --renew --yes`,

@@ -58,9 +58,9 @@ problems include those of the network and its sites. The exit codes are:
                do not count, nor does a site that is off within silent_after.
   2  CRITICAL  Something is stuck, or the node does not respond.
   3  UNKNOWN   The check itself failed, for example for lack of a token.`,
-		Example: `  bucket-relay status
-  bucket-relay status --addr http://10.0.0.5:10088 --json
-  bucket-relay status --check --warn-after 1h`,
+		Example: `  sudo bucket-relay status
+  sudo bucket-relay status --json | jq .status
+  sudo bucket-relay status --check --warn-after 1h`,
 	}
 	check := cmd.Flags().Bool("check", false, "print and exit like a Nagios plugin")
 	warnAfter := cmd.Flags().String("warn-after", "15m", "with --check, the age at which a waiting file causes a warning")

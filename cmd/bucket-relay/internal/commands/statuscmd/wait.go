@@ -44,8 +44,8 @@ The exit code is 0 if everything has arrived or is left out. It is 1 if a file
 has failed, the timeout has passed, or the node stops or cannot be reached. An
 unreachable inbox, a pause and a closed send window only prolong the wait.`,
 		Example: `  sudo bucket-relay wait
-  sudo bucket-relay wait /data/instrument --timeout 2h && poweroff
-  sudo bucket-relay wait /data/instrument --strict --json`,
+  sudo bucket-relay wait /srv/A --timeout 2h && echo arrived
+  sudo bucket-relay wait /srv/A --strict --json`,
 		Args: cobra.ArbitraryArgs,
 	}
 	timeout := cli.DurationFlag(cmd, "timeout", 0, "how long to wait; 0 means no limit")
