@@ -122,7 +122,7 @@ own_user() {
   says a "$check" 'is valid'
   on a 'echo secret >$(mktemp -p .); mv tmp.* /srv/A/waits'
   retry says a 'sudo bucket-relay spools' 'sudo bucket-relay grant bucket-relay /srv/A'
-  run_section "$page" Permissions
+  on a 'sudo bucket-relay grant bucket-relay /srv/A; sudo bucket-relay add --user alice' >/dev/null
   on a 'echo own >$(mktemp -p .); mv tmp.* /srv/A/own'
   retry on b 'grep secret /srv/B/waits; grep own /srv/B/own'
 }
@@ -207,6 +207,9 @@ two_machines() {
 
   reset_both
   options
+
+  reset_both
+  permissions
 
   reset_both
   run_section $page 'Without root or systemd'
