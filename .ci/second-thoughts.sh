@@ -118,6 +118,18 @@ purge_and_start_again() {
   sends_from /srv/A
 }
 
+# Without its state, host a is a second machine with the same invitation.
+discard_the_state() {
+  local output
+  on a 'sudo systemctl stop bucket-relay; sudo sh -c "rm -r /etc/bucket-relay/* /var/lib/bucket-relay/*"
+    sudo bucket-relay join a.invite --send files=/srv/A --start --yes'
+  output=$(retry on b 'sudo bucket-relay status --check | grep " invite "')
+  on a "echo $(follow b "$output") >a.invite"
+  output=$(on a 'sudo bucket-relay join a.invite --renew')
+  on a "$(grep '^  sudo ' <<<"$output")"
+  ends_well discarded /srv/A
+}
+
 # few_concepts repeats the set-up of the quick start, whose output must need no further terms.
 few_concepts() {
   local output
@@ -133,5 +145,6 @@ second_thoughts() {
   other_directories
   copy_to_a_later_cluster
   purge_and_start_again
+  discard_the_state
   echo "tutorial: each change of mind ended with the status OK, in $((SECONDS - start))s"
 }

@@ -61,7 +61,14 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 		address = " --addr " + config.ShellWord(local)
 	}
 	if p.Existing == setup.Renew {
-		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}, nil
+		step := nextStep{"Make the running node use the new token", sudo + "bucket-relay reload" + address}
+		if r.Succession.IsRenamed {
+			step.Purpose += "; the new name needs a restart"
+			if p.DropIn != "" {
+				step.Command = "sudo systemctl restart bucket-relay"
+			}
+		}
+		return []nextStep{step}, nil
 	}
 	steps = accessSteps(p)
 	switch {

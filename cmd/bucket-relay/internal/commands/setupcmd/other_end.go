@@ -236,7 +236,8 @@ func joinNodes(names []string) string {
 func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextStep) {
 	token := change.Token()
 	rightsLeft := len(token.Scopes)
-	withdraw := func(verb, cluster string) {
+	withdraw := func(verb string, o setup.Opened) {
+		cluster := o.Cluster
 		meanwhile := ""
 		if base := change.Next.Managed.BaseDir; base != "" {
 			meanwhile = "; until then, the site has a directory for " + cluster + " in " + base
@@ -249,6 +250,9 @@ func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextSt
 		if rightsLeft > 0 {
 			steps = append(steps, step)
 		} else if rightsLeft == 0 { // a member does not withdraw a site's last right
+			if o.IsCopied {
+				verb = "copy"
+			}
 			add := cli.CommandLine("add", "--"+verb, cluster+"=DIRECTORY") + configArgument(setup.Plan{ConfigFile: change.Config.File})
 			steps = append(steps, nextStep{"Choose another directory" + meanwhile, add},
 				nextStep{"Or, if this machine is no longer needed, lock it out on a member", remoteCommand(change, "sites", "revoke", token.Holder)})
@@ -268,7 +272,7 @@ func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextSt
 	}
 	for _, o := range change.Outboxes {
 		if isSpare(keyring.ScopeSend + o.Cluster) {
-			withdraw("send", o.Cluster)
+			withdraw("send", o)
 		}
 	}
 	const queued = "Senders queue files for the closed inbox until you run"
@@ -279,7 +283,7 @@ func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextSt
 		}
 		switch {
 		case isSpare(keyring.ScopeCollect + o.Cluster):
-			withdraw("collect", o.Cluster)
+			withdraw("collect", o)
 		case change.Config.Kind() == config.KindMember:
 			steps = append(steps, nextStep{queued, localCommand(change, "collectors", "rm", collector)})
 		case change.IsSite() && (token.ID == "" || token.MayCollect(o.Cluster)):
