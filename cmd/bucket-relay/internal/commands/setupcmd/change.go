@@ -234,6 +234,9 @@ func printChanged(w io.Writer, c changed) {
 			continue
 		}
 		line("config", e.Path+": "+e.Effect)
+		if !c.Closed { // add has shown the removed lines before its question
+			continue
+		}
 		for _, text := range e.Removed {
 			line("", text)
 		}

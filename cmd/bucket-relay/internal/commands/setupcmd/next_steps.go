@@ -106,6 +106,9 @@ func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 	case len(p.Collect) > 0:
 		purpose, flags = "Invite a machine that sends files here", "--send "+config.ShellWord(p.Collect[0])
 		hasSubdirectories = p.Local.Collect.Subdirectories(p.Inboxes()[0], p.Subdirectories)
+		if p.Local.Collect.HasTree(p.Inboxes()[0]) {
+			purpose += "; it then joins with --copy " + p.Collect[0] + "=DIRECTORY,tree"
+		}
 	case len(sources) > 0:
 		purpose, flags = "Invite a machine that receives these files", "--collect "+config.ShellWord(sources[0].Cluster)
 		hasSubdirectories = uploaderAt(cfg, sources[0].Path).Subdirectories
