@@ -38,13 +38,17 @@ denied() {
   [[ $(on "$1" "sudo -u nobody sh -c '$2' 2>&1 || true") == *'Permission denied'* ]] || fail "another user on $1 may run: $2"
 }
 
-quick_start() {
-  local listening
+set_up_quick_start() {
   on_both 'mkdir dist; mv bucket-relay_*.deb dist/'
   on_both "$(commands_of README.md Install | sed -n 's/^\$ \(sudo .*\)/\1/p')" >/dev/null
   on a 'sudo install -d -o alice -g alice /srv/A'
   on b 'sudo install -d -o bob -g bob /srv/B'
   run_section README.md 'Quick start'
+}
+
+quick_start() {
+  local listening
+  set_up_quick_start
   on a 'echo renamed >renamed; mv renamed /srv/A/; umask 077; echo private >/srv/A/private'
   retry on b 'grep renamed /srv/B/renamed; grep private /srv/B/private'
   on a 'echo direct >direct; sudo bucket-relay send --to files direct' || fail "send does not find the site's token"
