@@ -127,6 +127,7 @@ examples() {
   each_step assign_examples
 
   page_is_fine a "$(grep -o -m1 'http://127[0-9.:]*/' "$work/set-up.log")"
+  grep -q 'sudo bucket-relay page' "$work/set-up.log" || fail "init does not say how to log in to the page"
   for name in a b; do
     page_is_fine "$name" "$(on "$name" 'sudo bucket-relay page 2>/dev/null')"
   done

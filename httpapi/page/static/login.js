@@ -10,7 +10,7 @@ function fail(text) {
 async function logIn() {
   const code = location.hash.slice(1);
   if (!code) {
-    fail('You are not logged in. Run "bucket-relay page" on the node, and open the link that it prints.');
+    fail('You are not logged in. Run "sudo bucket-relay page" on the node, and open the link that it prints.');
     return;
   }
   history.replaceState(null, '', location.pathname);

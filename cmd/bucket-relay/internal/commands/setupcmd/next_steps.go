@@ -82,8 +82,7 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 		}
 	}
 	if s != nil && p.IsMember() {
-		optional = append(optional, nextStep{"Get a link that opens the page logged in", sudo + "bucket-relay page" + address})
-		steps = append(steps, optional...)
+		steps = append(steps, nextStep{"Get a link that opens the page logged in", sudo + "bucket-relay page" + address})
 	}
 	if !p.IsMember() || len(p.Seeds) > 0 {
 		if s != nil {
