@@ -16,6 +16,7 @@ import (
 
 const (
 	deviceName      = "wan0"
+	subnet          = "10.77.0.0/24"
 	threadNamespace = "/proc/thread-self/ns/net"
 )
 
@@ -25,7 +26,7 @@ const (
 const hostSetup = `link set lo up
 address add %[1]s/32 dev %[2]s
 link set %[2]s up txqueuelen 10000
-route add 10.77.0.0/24 dev %[2]s congctl cubic
+route add ` + subnet + ` dev %[2]s congctl cubic
 `
 
 // Host is one end of a link: a network namespace with a loopback interface and the link's device.
@@ -56,6 +57,15 @@ func openHost(address string) (*Host, error) {
 		return nil, errors.Join(fmt.Errorf("configure %s: %w: %s", deviceName, err, out), h.close())
 	}
 	return h, nil
+}
+
+// UseBBR makes the host's new connections use BBR instead of CUBIC.
+func (h *Host) UseBBR(ctx context.Context) error {
+	out, err := h.Command(ctx, "ip", "route", "change", subnet, "dev", deviceName, "congctl", "bbr").CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("select BBR, which needs the module tcp_bbr: %w: %s", err, out)
+	}
+	return nil
 }
 
 // Prefix returns the words that make a command line run on the host. The program replaces the

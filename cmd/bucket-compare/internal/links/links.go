@@ -34,6 +34,7 @@ Tools:
   processed, processed-tunnel   the same with "acknowledge: processed"
   baseline, baseline-tunnel     the binary of --baseline, if it is set
   rsync, rsync-open             rsync -z over a new or an open ssh connection
+  rsync-bbr                     rsync-open with BBR, which the relay also uses
   syncthing                     a send-only and a receive-only folder
 
 Workloads:
@@ -64,7 +65,7 @@ func (c *Comparison) Parse(flags *flag.FlagSet, args []string) error {
 	flags.StringVar(&c.baseline, "baseline", "", "`path` of another version of bucket-relay, to measure in the same run")
 	listFlag(flags, &c.profiles, "profiles", []string{"wan", "lte", "sat", "2g"})
 	listFlag(flags, &c.tools, "tools",
-		[]string{"relay", "relay-tunnel", "baseline", "baseline-tunnel", "rsync", "rsync-open", "syncthing"},
+		[]string{"relay", "relay-tunnel", "baseline", "baseline-tunnel", "rsync", "rsync-open", "rsync-bbr", "syncthing"},
 		"processed", "processed-tunnel")
 	listFlag(flags, &c.workloads, "workloads", []string{"readings", "logs", "large", "second", "minute", "idle"},
 		"stopped", "versions", "tree", "tree-new", "tree-large")

@@ -27,6 +27,14 @@ func startRsync(b *testbed, moreSSHConfig string) error {
 	return nil
 }
 
+// startRsyncWithBBR gives rsync the same conditions as the relay: an open connection and BBR.
+func startRsyncWithBBR(b *testbed) error {
+	if err := errors.Join(b.link.Site.UseBBR(b.Context), b.link.Centre.UseBBR(b.Context)); err != nil {
+		return err
+	}
+	return startRsync(b, keepSSHOpen)
+}
+
 func rsyncLoop(b *testbed) error {
 	for {
 		select {

@@ -35,6 +35,7 @@ func selectTools(c *Comparison) []*tool {
 		{"baseline-tunnel", "the baseline, with a tunnel", relayPair{program: c.baseline, tunnel: true}.start, baseline},
 		{"rsync", "`rsync -z` over ssh", func(b *testbed) error { return startRsync(b, "") }, harness.Rsync},
 		{"rsync-open", "the same, ssh kept open", func(b *testbed) error { return startRsync(b, keepSSHOpen) }, harness.Rsync},
+		{"rsync-bbr", "the same, with BBR", startRsyncWithBBR, harness.Rsync},
 		{"syncthing", "Syncthing", startSyncthing, syncthing},
 	}
 	return slices.DeleteFunc(all, func(t *tool) bool {
