@@ -74,6 +74,8 @@ func TestStoredRowKeepsTheDirectoryOfItsSender(t *testing.T) {
 	k := mustKey(t, testID(2))
 	r, err := decodeRow(k, row{key: k, name: "x", publishedAs: "a/x"}.encode())
 	wantErr(t, "decode", err, nil)
-	wantErr(t, "choose", newRenamer(in).choose(&r), nil)
+	names := newRenamer(in)
+	names.checkFirst = true // as in renumber
+	wantErr(t, "choose", names.choose(&r), nil)
 	want(t, "the new name", r.publishedAs, "a/x~2")
 }

@@ -38,8 +38,8 @@ func hasDuplicateNames(group []*staging) bool {
 }
 
 // choose sets the name under which a row is published. Most names are free, so it normally does not
-// look at the inbox, and the rename detects a conflict. It does look if n.checkFirst is set or the
-// name has directories. Errors: ErrName, ErrNameTaken, ErrInUse, ErrIO.
+// look at the inbox, and the rename detects a conflict. It does look if n.checkFirst is set.
+// Errors: ErrName, ErrNameTaken, ErrInUse, ErrIO.
 func (n *renamer) choose(r *row) error {
 	if n.in.cfg.Numbered {
 		return n.in.numbers.assign(r)
@@ -52,7 +52,7 @@ func (n *renamer) choose(r *row) error {
 		}
 		return nil
 	}
-	if !n.checkFirst && !strings.Contains(wanted, "/") {
+	if !n.checkFirst {
 		r.publishedAs = wanted
 		n.chosen[wanted] = true
 		return nil
