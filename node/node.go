@@ -128,7 +128,7 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 		}
 		n.reloading.Unlock()
 		if err != nil {
-			err = errors.Join(err, n.Close())
+			err = errors.Join(explainOtherOwner(err, cfg), n.Close())
 		}
 	}()
 	if err := n.openParts(); err != nil {
