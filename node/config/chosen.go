@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 )
 
 // ChosenOptions returns the settings of an outbox that differ from their defaults, as a command line spells them.
@@ -51,6 +52,10 @@ func (s Schema) differences(entry, defaults reflect.Value) Options {
 			o[f.name] = fmt.Sprint(v)
 		case int64:
 			o[f.name] = exactSize(v)
+		case time.Duration:
+			if day := 24 * time.Hour; v > day && v%day == 0 {
+				o[f.name] = fmt.Sprintf("%dd", v/day)
+			}
 		case fs.FileMode:
 			o[f.name] = fmt.Sprintf("%04o", uint32(v))
 		}

@@ -6,7 +6,7 @@ import (
 )
 
 func TestChosenOptionsReadAsTheyWereTyped(t *testing.T) {
-	for _, typed := range []string{"", "rate=2MB/s subdirectories", "ignore=^a max_age=2h name=lab previous_versions=0B rate=128KB/s watch=false"} {
+	for _, typed := range []string{"", "max_age=30d", "max_age=36h", "rate=2MB/s subdirectories", "ignore=^a max_age=2h name=lab previous_versions=0B rate=128KB/s watch=false"} {
 		o, err := OutboxSchema().Parse(strings.Fields(typed))
 		if err != nil {
 			t.Fatal(err)

@@ -67,6 +67,14 @@ func (o Options) After(subject string) string {
 	return strings.Join(append([]string{subject}, o.Words()...), ",")
 }
 
+// List returns the values of an option that can be repeated.
+func (o Options) List(name string) []string {
+	if o[name] == "" {
+		return nil
+	}
+	return strings.Split(o[name], listSeparator)
+}
+
 // SplitOptions splits a text at its commas. A value in quotes, as in NAME="a,b", keeps its commas and loses the quotes.
 // A shell pattern keeps the commas between its braces.
 func SplitOptions(text string) (words []string, _ error) {

@@ -107,7 +107,8 @@ func availability(name string, cluster httpapi.Cluster, failing map[string]bool,
 	remedy = message.First(remedy, message.Of("check the nodes of the collectors, and the network path to them; files wait in their outboxes until then"))
 	switch {
 	case total == 0:
-		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no collectors", "start a collector in this cluster; files for it wait until then")
+		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no collectors",
+			message.Format("start a collector in this cluster; files for it wait until then; if the cluster is no longer used, run %s", message.RunOnMember("clusters rm", message.Cluster(name))))
 	case reachable == 0:
 		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no reachable collector", remedy)
 	case active == 0:

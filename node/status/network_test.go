@@ -5,11 +5,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
+
+func TestEmptyClusterNamesItsRemoval(t *testing.T) {
+	if c := availability("replies", httpapi.Cluster{}, nil, nil); !strings.Contains(c.Remedy, "clusters rm replies") {
+		t.Errorf("the remedy is %q", c.Remedy)
+	}
+}
 
 func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
 	t.Parallel()

@@ -89,11 +89,15 @@ func (ws Windows) LongestGap(t time.Time) (longest time.Duration) {
 	return longest
 }
 
+// UsesDefaultZone reports whether a window is in UTC because it names no time zone.
+func (ws Windows) UsesDefaultZone() bool {
+	return slices.ContainsFunc(ws.windows, func(w window) bool { return !w.namesZone })
+}
+
 // LacksZone reports whether a window is in UTC by default although another window names a different
 // time zone.
 func (ws Windows) LacksZone() bool {
-	return slices.ContainsFunc(ws.windows, func(w window) bool { return !w.namesZone }) &&
-		slices.ContainsFunc(ws.windows, func(w window) bool { return w.zone != time.UTC })
+	return ws.UsesDefaultZone() && slices.ContainsFunc(ws.windows, func(w window) bool { return w.zone != time.UTC })
 }
 
 // nextBoundary returns the first time after t at which any window may open or close.

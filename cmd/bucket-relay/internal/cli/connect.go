@@ -53,9 +53,19 @@ func connectWith(find func() (httpapi.Access, error), cmd *cobra.Command, addr s
 		return nil, err
 	}
 	if a.Secure == nil && strings.HasPrefix(addr, "https://") {
-		return nil, fmt.Errorf("%s requires a token, but none was found\n%s", addr, credentials.TokenHint)
+		return nil, fmt.Errorf("%s requires a token, but none was found\n%s", addr, missingTokenHint())
 	}
 	return httpapi.NewClientWith(a, addr)
+}
+
+// missingTokenHint returns the remedy for a command that has no token for a member.
+func missingTokenHint() string {
+	cfg, err := LoadConfigFile("")
+	if err != nil || cfg.Security.TokenFile == "" {
+		return credentials.TokenHint
+	}
+	return fmt.Sprintf("This machine is a site. Omit --addr to use its node, or set %s=%s to use the site's token, which has only the site's rights.",
+		credentials.TokenVar, cfg.Security.TokenFile)
 }
 
 const proxyVar = "BUCKET_RELAY_PROXY"

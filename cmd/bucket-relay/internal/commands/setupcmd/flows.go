@@ -37,6 +37,11 @@ func (f flows) printSource(w io.Writer, s setup.Spool) {
 	for _, names := range leftOutNames(u) {
 		printLine(w, "", "left out: names that "+names)
 	}
+	if u.Ordered { // it cannot have subdirectories
+		printLine(w, "", "a subdirectory with files is reported as stuck")
+	} else if !u.Subdirectories {
+		printLine(w, "", "a subdirectory with files is reported as stuck, unless both ends have --subdirectories")
+	}
 	if u.Copy != "" && !u.Tree {
 		printLine(w, "", "a changed file arrives as NAME~2, unless the inbox has the option replace or tree")
 		printLine(w, "", "to copy the whole tree, append ,tree to --copy here and to --collect at the inbox")
@@ -75,9 +80,6 @@ func (f flows) destination(cluster string) string {
 }
 
 func leftOutKinds(u config.Uploader) (kinds []string) {
-	if !u.Subdirectories {
-		kinds = append(kinds, "subdirectories")
-	}
 	if !u.Tree {
 		kinds = append(kinds, "hidden files")
 	}

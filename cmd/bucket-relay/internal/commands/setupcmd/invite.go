@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -229,7 +230,7 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 	inv.Token = token.Text
 	describeInvitation(c, inv, req, token)
 	fmt.Fprintf(c.Details(), "note: to cancel the invitation, run %s\n", c.Suggest("token", "revoke", token.ID))
-	fmt.Fprintf(c.Stderr, "Keep it as secret as a password. Copy it to %s as %[1]s.invite, and run there:\n  %s\n", inv.Name, joinCommand(inv))
+	printJoinCommands(ctx, c, inv)
 	return cli.Show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires, nil}, nil, printInvited)
 }
 
@@ -242,19 +243,32 @@ func chooseSiteServers(c *cli.Call, inv *setup.Invitation, members []httpapi.Mem
 	}
 }
 
-// joinCommand returns the command for the invited machine, with a placeholder for each directory that it may choose.
-func joinCommand(inv setup.Invitation) string {
-	command := "sudo bucket-relay join " + inv.Name + ".invite"
-	choose := func(flag string, clusters []string, named []setup.Spool) {
-		for _, s := range withDirectories(clusters, named) {
-			if s.Path == "" {
-				command += " " + flag + " " + s.Cluster + "=DIRECTORY"
-			}
+// printJoinCommands prints the commands for the invited machine, with a placeholder for each directory that it may choose.
+func printJoinCommands(ctx context.Context, c *cli.Call, inv setup.Invitation) {
+	var moved, copied, collected string
+	inboxes := sync.OnceValue(func() []httpapi.Spool { return queryInboxes(ctx, c.Node) })
+	for _, s := range withDirectories(inv.Send, inv.SendDirs) {
+		if s.Path != "" {
+			continue
+		}
+		moved += " --send " + s.Cluster + "=DIRECTORY"
+		copied += " --copy " + s.Cluster + "=DIRECTORY"
+		if countTrees(inboxes(), s.Cluster) > 0 {
+			copied += ",tree"
 		}
 	}
-	choose("--send", inv.Send, inv.SendDirs)
-	choose("--collect", inv.Collect, inv.CollectDirs)
-	return command + " --start"
+	for _, s := range withDirectories(inv.Collect, inv.CollectDirs) {
+		if s.Path == "" {
+			collected += " --collect " + s.Cluster + "=DIRECTORY"
+		}
+	}
+	const command = "  sudo bucket-relay join %s.invite%s --start\n"
+	fmt.Fprintf(c.Stderr, "Keep it as secret as a password. Copy it to %s as %[1]s.invite, and run there:\n", inv.Name)
+	fmt.Fprintf(c.Stderr, command, inv.Name, moved+collected)
+	if moved != "" {
+		fmt.Fprintln(c.Stderr, "--send moves the files out of DIRECTORY. To keep the originals, run this instead:")
+		fmt.Fprintf(c.Stderr, command, inv.Name, copied+collected)
+	}
 }
 
 func describeInvitation(c *cli.Call, inv setup.Invitation, req httpapi.TokenRequest, token httpapi.Token) {

@@ -61,14 +61,10 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 		address = " --addr " + config.ShellWord(local)
 	}
 	if p.Existing == setup.Renew {
-		step := nextStep{"Make the running node use the new token", sudo + "bucket-relay reload" + address}
 		if r.Succession.IsRenamed {
-			step.Purpose += "; the new name needs a restart"
-			if p.DropIn != "" {
-				step.Command = "sudo systemctl restart bucket-relay"
-			}
+			return []nextStep{renameStep(p, r)}, nil
 		}
-		return []nextStep{step}, nil
+		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}, nil
 	}
 	steps = accessSteps(p)
 	switch {
@@ -116,6 +112,18 @@ func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 		flags += " --subdirectories"
 	}
 	return purpose, flags
+}
+
+// renameStep returns the restart that gives a node its new name.
+func renameStep(p setup.Plan, r setup.Result) nextStep {
+	const purpose = "The new name needs a restart"
+	switch {
+	case config.IsWindowsService(p.ConfigFile):
+		return nextStep{purpose + ". Stop the service, and then run", service.StartCommand}
+	case p.DropIn == "":
+		return nextStep{purpose + ". Stop the node, and then run", processCommand(p, r)}
+	}
+	return nextStep{purpose, "sudo systemctl restart bucket-relay"}
 }
 
 // startCommand returns the command that starts the node, as the service if it can.

@@ -63,6 +63,7 @@ type otherEnd struct {
 	names    map[string]string // of the members and sites, by node id
 	sites    []httpapi.Site    // that have rights
 	chosen   []string          // the values of --site
+	inboxes  []httpapi.Spool   // queried only if a copied directory gains the option tree
 }
 
 // findOtherEnd queries the node, which may be nil.
@@ -106,6 +107,9 @@ func (e *otherEnd) query(ctx context.Context, node *httpapi.Client) {
 	for name, cluster := range e.clusters {
 		e.clusters[name] = cluster.WithNodeNames(e.names)
 	}
+	if slices.ContainsFunc(e.change.Outboxes, func(o setup.Opened) bool { return o.GainsTree }) {
+		e.inboxes = queryInboxes(ctx, node)
+	}
 }
 
 // receivers returns the nodes that have an inbox for a cluster.
@@ -140,7 +144,11 @@ func (e otherEnd) steps(o setup.Opened, own, other string, peers []string) []nex
 	}
 	o.Subdirectories = false        // tree includes them
 	o.IsNew = o.IsNew && o.IsCopied // the other end of an inbox needs no outbox
-	return append(e.basicSteps(o, own, other, peers), e.treeStep(o, slices.Concat(peers, e.chosenSites())))
+	steps := e.basicSteps(o, own, other, peers)
+	if o.IsCopied && e.isTreeAccepted(o.Cluster) {
+		return steps
+	}
+	return append(steps, e.treeStep(o, slices.Concat(peers, e.chosenSites())))
 }
 
 // basicSteps is steps without the option tree.

@@ -42,7 +42,10 @@ func noteSendWindow(w io.Writer, u config.Uploader, now time.Time) {
 		format = "is open until %s, and opens again on %s"
 	}
 	when := fmt.Sprintf(format, first.In(now.Location()).Format(localTimeLayout), second.In(now.Location()).Format(localTimeLayout))
-	fmt.Fprintf(w, "note: the send window of %s %s; a window without a time zone is in UTC\n", u.Dir(), when)
+	if windows.UsesDefaultZone() {
+		when += "; a window without a time zone is in UTC"
+	}
+	fmt.Fprintf(w, "note: the send window of %s %s\n", u.Dir(), when)
 }
 
 func noteSchedule(w io.Writer, u config.Uploader, now time.Time) {

@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 )
 
 func newSitesSet() *cobra.Command {
@@ -69,6 +70,7 @@ The exit code is 1 if a matching site had to be skipped.`,
 		}
 		noteNewClusters(ctx, c, change)
 		noteAbsentRights(c.Stderr, change, result)
+		noteDefaultZones(c.Stderr, change.SendOptions)
 		if !asking.dryRun {
 			if result, err = applySiteChange(ctx, c, asking, change, result); err != nil {
 				return err
@@ -239,6 +241,16 @@ func noteAbsentRights(w io.Writer, change httpapi.SiteChange, r httpapi.SitesCha
 	}
 	for _, cluster := range added(collect, change.StopCollect) {
 		fmt.Fprintf(w, "warning: --no-collect %s: no matching site had that right; check the name\n", cluster)
+	}
+}
+
+// noteDefaultZones points out each send window that names no time zone.
+func noteDefaultZones(w io.Writer, options config.SendOptions) {
+	for _, cluster := range options.Clusters() {
+		windows, err := sendwindow.Parse(config.Options(options[cluster]).List("send_window")...)
+		if err == nil && windows.UsesDefaultZone() {
+			fmt.Fprintf(w, "note: the send window of %s is in UTC; for the site's own time zone, append Local, as in 'send_window=22:00-06:00 Local'\n", cluster)
+		}
 	}
 }
 

@@ -112,6 +112,7 @@ first. The files that are queued for the site's collectors are not lost; see
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteSites)),
 	}
 	force := cmd.Flags().Bool("force", false, "remove the site although it is not silent yet")
+	cmd.Flags().Bool("yes", false, "has no effect, because the command does not ask for confirmation")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		name := c.Args[0]
 		lost := lookup.CollectorsOfNode(ctx, c.Node, name)
