@@ -17,7 +17,7 @@ import (
 const (
 	// ConfigDir is the directory that the templates hide, except for the instance's own directory in it.
 	ConfigDir = "/etc/bucket-relay"
-	// UnitVariable holds the name of the unit in the environment of an instance of each.
+	// UnitVariable holds the name of the unit in the environment of the node and of an instance of each.
 	UnitVariable = "BUCKET_RELAY_UNIT"
 	// instanceDropIn sorts after the template's drop-in, and before the operator's override.conf.
 	instanceDropIn = "60-start.conf"

@@ -30,6 +30,9 @@ import (
 // exitUndelivered is the exit code of a node with --flush-timeout that leaves files in an outbox.
 const exitUndelivered = 3
 
+// exitLeft tells the packaged unit not to restart a node that has left its network.
+const exitLeft = 4
+
 // NewStart returns the command start.
 func NewStart(version string) *cobra.Command {
 	cmd := &cobra.Command{
@@ -240,6 +243,7 @@ func start(ctx context.Context, cfg config.Config, version string, flush time.Du
 	if flush > 0 {
 		n.WarnIfFlushIsShort(flush)
 	}
+	defer func() { err = preventRestartIfGone(n, err) }()
 	err = serve(ctx, n, reload, log)
 	signaled := ctx.Err() != nil
 	restore()
@@ -250,6 +254,20 @@ func start(ctx context.Context, cfg config.Config, version string, flush time.Du
 		log.Info("stopping: waiting for the transfers in flight; a second signal stops the node immediately")
 	}
 	return errors.Join(err, n.Close())
+}
+
+// preventRestartIfGone adds exitLeft to the result of a node that has left its network. Other supervisors than the
+// packaged unit would take that code for a failure, so they get the result unchanged.
+func preventRestartIfGone(n *node.Node, result error) error {
+	if os.Getenv(service.UnitVariable) == "" {
+		return result
+	}
+	select {
+	case <-n.Gone():
+		return cli.WithExitCode(cmp.Or(result, cli.ErrShown), exitLeft)
+	default:
+		return result
+	}
 }
 
 // flushAndClose sends the node's backlog until the deadline, and sets the exit code.
