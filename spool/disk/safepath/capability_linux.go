@@ -23,7 +23,7 @@ func WithholdReadAll() error {
 	}
 	_, _, errno := syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_LOWER, unix.CAP_DAC_READ_SEARCH, 0, 0, 0)
 	if errno != 0 {
-		return fmt.Errorf("cannot withhold CAP_DAC_READ_SEARCH from other programs: %w; install the package, or build with CGO_ENABLED=0", errno)
+		return fmt.Errorf("lower the ambient capability: %w", errno)
 	}
 	return nil
 }

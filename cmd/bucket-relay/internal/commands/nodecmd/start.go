@@ -106,15 +106,17 @@ file name.`,
 		if err != nil {
 			return err
 		}
-		if err := safepath.WithholdReadAll(); err != nil { // the loader may run getent
-			return err
-		}
+		withholdErr := safepath.WithholdReadAll() // the loader may run getent
 		cfg, err := config.LoadForStart(file, os.Getenv, overrides())
 		if err != nil && file == "" && service.IsBuiltIn {
 			return cli.Usage(fmt.Errorf("give --config, or start the service with '%s'", service.StartCommand))
 		}
 		if err != nil {
 			return err
+		}
+		if withholdErr != nil { // a build with cgo, or a container without ambient capabilities, must still start
+			newLogger(log, cfg.Log).Warn("programs that the node starts, such as getent, may inherit CAP_DAC_READ_SEARCH",
+				"err", withholdErr, "remedy", "install the package, or build with CGO_ENABLED=0")
 		}
 		return start(ctx, cfg, version, *flush, log)
 	}
