@@ -32,6 +32,18 @@ root_backups() {
   says a 'sudo bucket-relay check' 'is valid'
 }
 
+# copies_stay_private checks the node's copies in directories whose ACL would let alice read them.
+copies_stay_private() {
+  on a 'sudo install -d -o alice /srv/kept /srv/held; sudo mount --mkdir -t tmpfs -o mode=755 archive /srv/other-disk
+    sudo install -m 640 /etc/passwd /srv/held/staged
+    sudo bucket-relay add --send files=/srv/kept --archive /srv/other-disk/archive --yes
+    sudo bucket-relay add --copy files=/srv/held,send_window=$(date -ud "2 hours" +%H:00)-$(date -ud "3 hours" +%H:00) --yes
+    sudo install -m 640 /etc/passwd /srv/archived; sudo mv /srv/archived /srv/kept' >/dev/null
+  retry on a 'sudo find /srv/other-disk -name archived -perm 600 | grep .'
+  retry on a 'sudo find /var/lib/bucket-relay -name "*staged" -perm 600 | grep .'
+  on a 'sudo bucket-relay add --copy files=/srv/held,no-send_window' >/dev/null
+}
+
 # only_the_node_reads checks that no other program gets the capability.
 only_the_node_reads() {
   says a "echo [\$(sudo sh -c 'grep -h CapAmb /proc/$(main_pid a)/task/*/status' | cut -f2 | sort -u)]" '[0000000010000000]' # CAP_LEASE
@@ -94,6 +106,7 @@ permissions() {
   blocked_order
   run_section $page 'Withdraw the option'
   root_backups
+  copies_stay_private
   only_the_node_reads
   links_send_nothing
   on a 'sudo useradd carol'
@@ -101,5 +114,7 @@ permissions() {
   says a 'sudo bucket-relay add --user alice' 'who can read the queued copies'
   on_both 'sudo bucket-relay add --read-all=false' >/dev/null
   run_section $page "Change the service's user"
+  says a 'sudo bucket-relay add --read-all --yes' 'add --user bucket-relay, or --user alice'
+  says a 'sudo bucket-relay add --read-all --user alice' 'not confirmed'
   echo "tutorial: private files were sent, and no link was followed, in $((SECONDS - began))s"
 }

@@ -118,7 +118,7 @@ func (c *Copier) writeCopy(ctx context.Context, e entry, r record, to copyTarget
 	}
 	w := &stagedWriter{pause: to.pause, prefixSize: c.changing[r.Key].previousSize}
 	w.modified = time.UnixMilli(e.At) // for a directory
-	w.file, err = to.dir.Create(to.name, e.stagedMode())
+	w.file, err = to.dir.Create(to.name, disk.CopyMode(e.stagedMode()))
 	if err != nil {
 		return read, err
 	}

@@ -314,7 +314,7 @@ func copyFile(src disk.File, to disk.Dir, name string) error {
 		}
 	}
 	if err == nil {
-		err = errors.Join(ignoreUnsupported(dst.SetOwner(st.Mode, -1)), ignoreUnsupported(dst.SetTimes(st.MTime)))
+		err = errors.Join(ignoreUnsupported(dst.SetOwner(disk.CopyMode(st.Mode), -1)), ignoreUnsupported(dst.SetTimes(st.MTime)))
 	}
 	if err == nil {
 		err = dst.Sync()

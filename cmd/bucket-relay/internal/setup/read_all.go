@@ -1,11 +1,13 @@
 package setup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
 // mayReadFile is the effect of a Grant for one existing file.
@@ -40,17 +42,28 @@ func checkReadAll(dropIn, configFile string) error {
 	return service.CheckHardLinks()
 }
 
+// checkReader requires the operator to name any other user than the service's own. The node trusts its data directory,
+// so the option extends to the user who owns that directory.
+func checkReader(user *userdb.User, isChosen bool) error {
+	if isChosen || user == nil || user.Name == service.User {
+		return nil
+	}
+	return fmt.Errorf("the service runs as %s, who could then read every file through it; add --user %s, or --user %s if you accept that",
+		user.Name, service.User, config.ShellWord(user.Name))
+}
+
 func untrustedError(configFile string) error {
 	return fmt.Errorf("another user can edit the configuration; review it, and run: sudo chown root %s && sudo chmod 640 %[1]s", config.ShellWord(configFile))
 }
 
-// SetReadAll makes the change give or withdraw the right to read files whatever their owner and mode.
+// SetReadAll makes the change give or withdraw the right to read files whatever their owner and mode. Call it after
+// [Change.RunAs].
 func (c *Change) SetReadAll(on bool) error {
 	c.readsAll = on
 	if !on {
 		return nil
 	}
-	return checkReadAll(c.dropIn, c.file)
+	return cmp.Or(checkReadAll(c.dropIn, c.file), checkReader(c.User(), c.isUserChosen || !c.GainsReadAll()))
 }
 
 // ReadsAll reports whether the service has the option --read-all after the change.
@@ -81,5 +94,5 @@ func (p Plan) GainsReadAll() (bool, error) {
 	case !p.ReadsAll() || p.keepsReadAll():
 		return false, nil
 	}
-	return true, checkReadAll(p.DropIn, p.ConfigFile)
+	return true, cmp.Or(checkReadAll(p.DropIn, p.ConfigFile), checkReader(p.Owner, p.IsUserChosen))
 }

@@ -192,20 +192,19 @@ func (f *addFlags) plan(ctx context.Context, c *cli.Call, alarms setup.Alarms) (
 	if err != nil {
 		return nil, explainRejected(err)
 	}
+	if f.user != "" {
+		user, err := setup.LookupOwner(f.user)
+		if err == nil {
+			err = change.RunAs(user)
+		}
+		if err != nil {
+			return nil, cli.Usage(fmt.Errorf("--user: %w", err))
+		}
+	}
 	if on := f.readAll(); on != nil {
 		if err := change.SetReadAll(*on); err != nil {
 			return nil, explainReadAll(err)
 		}
-	}
-	if f.user == "" {
-		return change, nil
-	}
-	user, err := setup.LookupOwner(f.user)
-	if err == nil {
-		err = change.RunAs(user)
-	}
-	if err != nil {
-		return nil, cli.Usage(fmt.Errorf("--user: %w", err))
 	}
 	return change, nil
 }

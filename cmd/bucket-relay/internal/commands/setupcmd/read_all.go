@@ -51,7 +51,7 @@ func describeExposure(user *userdb.User) []string {
 		"An attacker who takes over the node could also read other files, such as /etc/shadow.",
 	}
 	if user != nil && user.Name != service.User {
-		lines = append(lines, "The service runs as "+user.Name+", who can read the queued copies and change the node's state. To prevent that, add --user "+service.User+".")
+		lines = append(lines, "The service runs as "+user.Name+", who can read the queued copies and make the node read any other file. To prevent that, add --user "+service.User+".")
 	}
 	return lines
 }
