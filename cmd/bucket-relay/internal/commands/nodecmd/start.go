@@ -149,8 +149,10 @@ func configToStart(flag string, overrides config.Overrides) (string, error) {
 	}
 	local := credentials.FindLocalNode()
 	isOfService := local.ConfigFile == setup.ServiceConfig
+	text, err := safepath.ReadFile(local.ConfigFile)
+	isPlaceholder := err == nil && setup.HasOnlyComments(string(text)) // as the package installs it
 	switch {
-	case !config.Exists(local.ConfigFile), isOfService && !service.IsAdmin():
+	case !config.Exists(local.ConfigFile), isPlaceholder, isOfService && !service.IsAdmin():
 		return "", nil
 	case isOfService && perm.OwnerOf(local.DataDir).UID > 0:
 		return "", fmt.Errorf("the node in %s does not run as root; start its service with '%s'", local.DataDir, service.StartCommand)
