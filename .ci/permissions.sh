@@ -35,8 +35,9 @@ root_backups() {
 # copies_stay_private checks the node's copies in directories whose ACL would let alice read them.
 copies_stay_private() {
   on a 'sudo install -d -o alice /srv/kept /srv/held; sudo mount --mkdir -t tmpfs -o mode=755 archive /srv/other-disk
-    sudo install -m 640 /etc/passwd /srv/held/staged
-    sudo bucket-relay add --send files=/srv/kept --archive /srv/other-disk/archive --yes
+    sudo systemctl restart bucket-relay; sudo install -m 640 /etc/passwd /srv/held/staged'
+  retry on a 'sudo bucket-relay status >/dev/null'
+  on a 'sudo bucket-relay add --send files=/srv/kept --archive /srv/other-disk/archive --yes
     sudo bucket-relay add --copy files=/srv/held,send_window=$(date -ud "2 hours" +%H:00)-$(date -ud "3 hours" +%H:00) --yes
     sudo install -m 640 /etc/passwd /srv/archived; sudo mv /srv/archived /srv/kept' >/dev/null
   retry on a 'sudo find /srv/other-disk -name archived -perm 600 | grep .'
