@@ -136,6 +136,7 @@ few_concepts() {
   output=$(on b 'sudo bucket-relay init --collect files=/srv/B --start' 2>&1)
   output+=$(on a 'sudo bucket-relay join a.invite --send files=/srv/A --start' 2>&1)
   ! grep -Ei 'member|site|node|collector|tunnel|token|network' <<<"$output" || fail "the quick start uses further terms"
+  [[ $output == *'the service runs as alice'* ]] || fail "join does not name the user that it has chosen: $output"
 }
 
 second_thoughts() {

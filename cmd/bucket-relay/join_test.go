@@ -163,7 +163,7 @@ func TestJoinVerifiesTheServers(t *testing.T) {
 func checkFallbacks(t *testing.T, inv setup.Invitation, stranger, server string) {
 	t.Helper()
 	inv.Fallbacks = map[string][]string{inv.Servers[0]: {stranger, server}}
-	if got, configuration := joinWith(t, inv); got.code != 0 || !strings.Contains(got.err, "will use "+server) || !strings.Contains(configuration, fmt.Sprintf("servers: [%q]", server)) {
+	if got, configuration := joinWith(t, inv, "--verbose"); got.code != 0 || !strings.Contains(got.err, "will use "+server) || !strings.Contains(configuration, fmt.Sprintf("servers: [%q]", server)) {
 		t.Errorf("with a working fallback: got %+v and\n%s", got, configuration)
 	}
 	inv.Fallbacks[inv.Servers[0]] = []string{stranger}

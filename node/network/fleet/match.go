@@ -37,7 +37,7 @@ func matchSites(sites []selector, arg string) (found []int, byName bool, err err
 		}
 	}
 	if len(found) == 0 {
-		return nil, false, message.Errorf("%w: the network has no site %.120q; %s lists the sites", httpapi.ErrNotFound, arg, message.RunOnMember("sites"))
+		return nil, false, message.Errorf("%w: the network has no site %.120q; %s lists the sites, and a new site needs an invitation", httpapi.ErrNotFound, arg, message.RunOnMember("sites"))
 	}
 	return found, false, nil
 }

@@ -129,12 +129,12 @@ func (v *View) Check(path string) error {
 	case !now.host.hasDevice(own.device):
 		return &spool.RemedyError{
 			Err:    message.Errorf("the host has unmounted the disk of %s", message.Path(path)),
-			Remedy: message.Of("mount the same disk again; to release it or to use another disk, " + v.restart()),
+			Remedy: message.Of("mount the same disk again; if it is mounted already, or to release it or use another disk, " + v.restart()),
 		}
 	case at != first.locate(dir):
 		return &spool.RemedyError{
-			Err:    fmt.Errorf("%w at %s than the service's sandbox", ErrReplaced, path),
-			Remedy: message.Of("mount or restore the intended directory, then " + v.restart()),
+			Err:    fmt.Errorf("%w at %s than the service's sandbox, or none", ErrReplaced, path),
+			Remedy: message.Of("mount or restore the intended directory; if this message remains, " + v.restart()),
 		}
 	}
 	return nil

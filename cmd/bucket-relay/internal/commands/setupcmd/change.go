@@ -230,7 +230,8 @@ func printChanged(w io.Writer, c changed) {
 	}
 	line := func(label, text string) { printLine(w, label, text) }
 	for _, e := range c.Edits {
-		if e.Effect == setup.NewEntry && !c.isVerbose {
+		isDirectory := strings.HasPrefix(e.Path, "uploaders") || strings.HasPrefix(e.Path, "collectors")
+		if isDirectory && e.Effect == setup.NewEntry && !c.isVerbose { // its flow is printed below
 			continue
 		}
 		line("config", e.Path+": "+e.Effect)

@@ -86,7 +86,7 @@ func leftOutKinds(u config.Uploader) (kinds []string) {
 	if !u.Tree && u.Subdirectories {
 		kinds = append(kinds, "empty directories")
 	}
-	kinds = append(kinds, "files like Thumbs.db", "symbolic links")
+	kinds = append(kinds, "files like a.tmp or Thumbs.db", "symbolic links")
 	if !u.Tree && u.Copy != "" {
 		kinds = append(kinds, "the executable bit")
 	}

@@ -262,7 +262,7 @@ func (m *machine) report(c *cli.Call, p setup.Plan, result setup.Result, warning
 		fmt.Fprintf(c.Stderr, "note: the node has the alarms of the inviting member: %s\n", describeAlarms(p.Alarms))
 	}
 	if m.user == "" && p.Owner != nil && p.Owner.Name != service.User {
-		fmt.Fprintf(c.Details(), "note: the node runs as %s, who owns its directories and can read %s; --user names another user\n", p.Owner.Name, secretName(p.IsMember()))
+		fmt.Fprintf(c.Stderr, "note: the service runs as %s, who owns its directories and can read its secrets; --user names another user\n", p.Owner.Name)
 	}
 	return out
 }
