@@ -96,7 +96,17 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 
 // summary describes what a configuration would run.
 func summary(c config.Config) string {
-	text := console.Count(len(c.Uploaders), "outbox", "outboxes") + ", " + console.Count(len(c.Collectors), "inbox", "inboxes")
+	copied := 0
+	for _, u := range c.Uploaders {
+		if u.Copy != "" {
+			copied++
+		}
+	}
+	text := console.Count(len(c.Uploaders)-copied, "outbox", "outboxes")
+	if copied > 0 {
+		text += ", " + console.Count(copied, "copied directory", "copied directories")
+	}
+	text += ", " + console.Count(len(c.Collectors), "inbox", "inboxes")
 	switch n := len(c.Tests); n {
 	case 0:
 		return text
