@@ -95,6 +95,18 @@ blocked_order() {
   done
 }
 
+# from_a_person follows the remedy on a service that runs as alice, as it does after the quick start.
+from_a_person() {
+  says a 'sudo bucket-relay add --send files=/srv/A --subdirectories --read-all --yes' 'add --user bucket-relay, or --user alice'
+  says a 'sudo bucket-relay add --read-all --user alice' 'not confirmed'
+  says a 'sudo bucket-relay add --read-all' 'will run as bucket-relay instead of alice'
+  put_private /srv/A/from-root
+  run_advice 'sudo bucket-relay spools' 'add --read-all'
+  says a 'sudo systemctl show -p User bucket-relay' User=bucket-relay
+  on a 'echo own >$(mktemp -p .); mv tmp.* /srv/A/from-alice'
+  retry on b 'cat /srv/B/from-root /srv/B/from-alice'
+}
+
 permissions() {
   local began=$SECONDS page=deploy/manual/tasks/permissions.md
   local join='sudo bucket-relay join a.invite --send files=/srv/A --start'
@@ -115,7 +127,6 @@ permissions() {
   says a 'sudo bucket-relay add --user alice' 'who can read the queued copies'
   on_both 'sudo bucket-relay add --read-all=false' >/dev/null
   run_section $page "Change the service's user"
-  says a 'sudo bucket-relay add --read-all --yes' 'add --user bucket-relay, or --user alice'
-  says a 'sudo bucket-relay add --read-all --user alice' 'not confirmed'
+  from_a_person
   echo "tutorial: private files were sent, and no link was followed, in $((SECONDS - began))s"
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
@@ -57,13 +58,43 @@ func untrustedError(configFile string) error {
 }
 
 // SetReadAll makes the change give or withdraw the right to read files whatever their owner and mode. Call it after
-// [Change.RunAs].
+// [Change.RunAs]. Unless the operator has named a user, the service returns to its own user where that is enough.
 func (c *Change) SetReadAll(on bool) error {
 	c.readsAll = on
 	if !on {
 		return nil
 	}
-	return cmp.Or(checkReadAll(c.dropIn, c.file), checkReader(c.User(), c.isUserChosen || !c.GainsReadAll()))
+	if err := checkReadAll(c.dropIn, c.file); err != nil {
+		return err
+	}
+	err := checkReader(c.User(), c.isUserChosen || !c.GainsReadAll())
+	if err == nil || c.mayNeedItsUser() {
+		return err
+	}
+	own, err := LookupOwner(service.User)
+	if err != nil {
+		return err
+	}
+	return c.RunAs(own)
+}
+
+// mayNeedItsUser reports whether the node has work for which --read-all cannot replace the rights of its present user.
+func (c *Change) mayNeedItsUser() bool {
+	for _, u := range c.Next.Uploaders {
+		if movesTrees := u.Copy == "" && u.Subdirectories; movesTrees {
+			return true
+		}
+	}
+	for _, dir := range c.Next.Directories() {
+		if c.Config.HasFault(dir.Path) {
+			return true
+		}
+		on, err := disk.FileSystemOf(nearestExisting(dir.Path))
+		if err != nil || on.Kind != disk.Local {
+			return true
+		}
+	}
+	return hasSidecars(c.file)
 }
 
 // ReadsAll reports whether the service has the option --read-all after the change.

@@ -278,6 +278,9 @@ func withDirectories(clusters []string, named []setup.Spool) []setup.Spool {
 func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error) {
 	if change.GainsReadAll() {
 		all = describeExposure(change.User())
+		if change.NewOwner != nil {
+			all = append(all, "The service will run as "+change.NewOwner.Name+" instead of "+change.Owner.Name+".")
+		}
 	}
 	if lost := change.Lost; lost != nil && lost.User.IsUnlisted {
 		all = append(all, fmt.Sprintf("The user %s was not found, so %s gets its outboxes, inboxes and archives. Do not continue if the name service is down.",
