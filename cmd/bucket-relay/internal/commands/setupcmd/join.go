@@ -151,7 +151,8 @@ func (m *machine) verify(ctx context.Context, c *cli.Call, p *setup.Plan) (err e
 	if p.Servers, p.Proxy, err = p.Route(); err != nil || m.offline {
 		return err
 	}
-	if p.Servers, err = m.verifyServers(ctx, c, *p, hint); err != nil {
+	p.Servers, err = m.verifyServers(ctx, c, *p, hint)
+	if err != nil {
 		return cmp.Or(conflict, err)
 	}
 	return checkMachine(*p)
