@@ -7,7 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
@@ -89,8 +89,8 @@ func (c *Change) mayNeedItsUser() bool {
 		if c.Config.HasFault(dir.Path) {
 			return true
 		}
-		on, err := disk.FileSystemOf(nearestExisting(dir.Path))
-		if err != nil || on.Kind != disk.Local {
+		_, on := mount.Nearest(dir.Path)
+		if !on.IsLocal() || mount.FixesOwners(dir.Path) {
 			return true
 		}
 	}
