@@ -71,7 +71,7 @@ func TestContainersLoseNothing(t *testing.T) {
 	c.step("down, and up with other addresses", func() {
 		before := c.addresses(nodes)
 		c.stopLoad()
-		c.compose("down")
+		c.down()
 		c.withOwnConfig()
 		other := slices.IndexFunc(before, func(ip string) bool { return !strings.HasSuffix(ip, ".2") })
 		c.compose("up", "--detach", nodes[other]) // the first container gets the address .2
@@ -95,6 +95,9 @@ const (
 	project = "bucket-demo"
 	network = project + "_default"
 )
+
+// ofProject is a docker filter for the demo's containers and volumes.
+const ofProject = "label=com.docker.compose.project=" + project
 
 // containers controls the demo in containers.
 type containers struct {
@@ -123,8 +126,9 @@ func startContainers(t *testing.T) *containers {
 			c.report()
 		}
 		c.stopLoad()
-		if _, err := c.run(c.command, "down", "--volumes", "--remove-orphans"); err != nil {
-			t.Error(err)
+		c.down()
+		for volume := range strings.FieldsSeq(c.docker("volume", "ls", "--quiet", "--filter", ofProject)) {
+			c.docker("volume", "rm", volume)
 		}
 	})
 	up := exec.Command("../../deploy/demo-compose.sh")
@@ -159,6 +163,21 @@ func composeCommand(t *testing.T) []string {
 	}
 	t.Skip("neither docker compose nor docker-compose is available")
 	return nil
+}
+
+// down removes the containers. Docker 20.10 can miscount the endpoints of a network, and then refuses to remove the
+// empty network. The next start uses that network again.
+func (c *containers) down() {
+	c.t.Helper()
+	_, err := c.run(c.command, "down", "--remove-orphans")
+	if err == nil {
+		return
+	}
+	left := strings.Fields(c.docker("ps", "--all", "--quiet", "--filter", ofProject))
+	if len(left) > 0 || !strings.Contains(err.Error(), "has active endpoints") {
+		c.t.Fatal(err)
+	}
+	c.t.Log("docker has kept an empty network")
 }
 
 // step runs one part of the test and logs its duration.
