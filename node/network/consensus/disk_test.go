@@ -151,6 +151,26 @@ func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 	})
 }
 
+func TestOnlyVoterResumesWithoutAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t, NewMemoryNetwork())
+		stores := useFaultyDisks(n)
+		n.mustForm("n1")
+		defer n.stop("n1")
+		leader, disk := n.mustLead(), stores["n1"]
+		synctest.Wait()
+		disk.writes.Store(0)
+		disk.setSyncDelay(2 * time.Second) // every write counts as hung
+		if err := propose(t.Context(), leader, "late"); err != nil {
+			t.Error(err)
+		}
+		pause(t.Context(), time.Minute)
+		if got := disk.writes.Load(); got != 1 {
+			t.Errorf("one change caused %d writes", got)
+		}
+	})
+}
+
 // An isolated write costs up to 46 KiB, so two in ten minutes would exceed 10 MiB a day.
 func TestIdlePeerSeldomWrites(t *testing.T) {
 	for _, ids := range [][]string{{"n1"}, {"n1", "n2", "n3"}} {

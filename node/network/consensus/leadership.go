@@ -83,8 +83,16 @@ type leaderRaft struct{ *Peer }
 
 var _ voters.Raft = leaderRaft{}
 
-// Barrier implements voters.Raft.
-func (l leaderRaft) Barrier(ctx context.Context) error { return l.barrier(ctx) }
+// Barrier implements voters.Raft. It writes at most once in a term. An only voter resumes its term after a hung write.
+// On a slow disk, a new barrier would hang too, and that cycle would never end.
+func (l leaderRaft) Barrier(ctx context.Context) error {
+	term := l.engine.raft.CurrentTerm()
+	previous := l.loopTerm.Swap(term)
+	if previous == term {
+		return l.CatchUp(ctx)
+	}
+	return l.barrier(ctx)
+}
 
 // LockConfig implements voters.Raft.
 func (l leaderRaft) LockConfig(ctx context.Context) (done func(), err error) {

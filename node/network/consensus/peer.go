@@ -34,6 +34,7 @@ type Peer struct {
 	configLock  chan struct{} // lock for deciding on and changing the configuration
 	enqueueLock chan struct{} // lock for stamping and enqueuing a command
 	confirmed   atomic.Uint64 // latest term in which this node has caught up as the leader
+	loopTerm    atomic.Uint64 // latest term in which the voters' loop has requested a barrier
 	failed      chan error    // capacity 1
 
 	logged atomic.Pointer[Inspection] // the last result of reading the log; see Catalogue
