@@ -86,6 +86,23 @@ copy_to_a_later_cluster() {
   sends_from '/srv/A /srv/reports'
 }
 
+# run_as_root runs the node of host a in the foreground, as an administrator does who wants to watch its log.
+run_as_root() {
+  local remedy
+  on a 'sudo systemctl stop bucket-relay'
+  says a 'sudo bucket-relay start' 'start its service'
+  on a 'sudo systemd-run --quiet --unit by-hand bucket-relay start --config /etc/bucket-relay/relay.yaml'
+  ends_well as-root /srv/A
+  on a 'sudo systemctl stop by-hand'
+  remedy=$(on a 'sudo bucket-relay check 2>&1' | sed -n 's/^warning: .*; //p' | sort -u)
+  remedy=${remedy#*'then run: '}
+  [[ $remedy == 'sudo chown '* && $remedy != *$'\n'* ]] || fail "check has no single remedy: $remedy"
+  retry on a "sudo journalctl -u by-hand | grep -F '$remedy'"
+  on a "$remedy; sudo systemctl start bucket-relay"
+  says a 'sudo bucket-relay check' 'is valid'
+  ends_well after-root /srv/A
+}
+
 invite_again() { on a "echo $(on b 'sudo bucket-relay invite a --send files') >a.invite"; }
 
 purge_and_start_again() {
@@ -145,6 +162,7 @@ second_thoughts() {
   from_send_to_copy_and_back
   other_directories
   copy_to_a_later_cluster
+  run_as_root
   purge_and_start_again
   discard_the_state
   echo "tutorial: each change of mind ended with the status OK, in $((SECONDS - start))s"

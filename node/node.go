@@ -131,6 +131,7 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 			err = errors.Join(explainOtherOwner(err, cfg), n.Close())
 		}
 	}()
+	n.warnOfRoot()
 	if err := n.openParts(); err != nil {
 		return nil, err
 	}

@@ -5,37 +5,29 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
-	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/node/config/preflight"
 )
 
-// explainOtherOwner adds a remedy to a denied start if another user, usually root, has run the node in this user's data
-// directory. Every start rewrites the identity file, so its owner is the user of the last start.
+// warnOfRoot logs a warning if root starts another user's node. Call it before the start rewrites the identity file.
+func (n *Node) warnOfRoot() {
+	if os.Geteuid() != 0 {
+		return
+	}
+	if last := preflight.LastUser(n.cfg); last != nil && last.UID > 0 {
+		n.log.Warn("the node now runs as root, and writes files that its usual user cannot read", "user", last.Name,
+			"remedy", "before you start it as that user again, run: "+preflight.ChownCommand(n.cfg, last.Name))
+	}
+}
+
+// explainOtherOwner adds a remedy to a denied start if another user has run the node in this user's data directory.
 func explainOtherOwner(err error, cfg config.Config) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	identity, statErr := os.Lstat(filepath.Join(cfg.DataDir, datadir.IdentityFile))
-	own, last := perm.OwnerOf(cfg.DataDir), perm.Owner(identity)
-	if statErr != nil || own.UID != os.Geteuid() || last.UID == own.UID {
-		return err
+	if remedy := preflight.OtherUserRemedy(cfg, os.Geteuid()); remedy != "" {
+		return fmt.Errorf("%w; %s", err, remedy)
 	}
-	var spools []string
-	for _, u := range cfg.Uploaders {
-		spools = append(spools, u.ListedSpool())
-	}
-	for _, c := range cfg.Collectors {
-		spools = append(spools, c.Spool)
-	}
-	paths := config.ShellWord(cfg.DataDir)
-	for _, dir := range spools {
-		if dir != "" {
-			paths += " " + config.ShellWord(filepath.Join(dir, ".relay"))
-		}
-	}
-	return fmt.Errorf("%w; the node has last run as %s; stop that process if it still runs, and then run: sudo chown -R %s %s",
-		err, last.Name, config.ShellWord(own.Name), paths)
+	return err
 }

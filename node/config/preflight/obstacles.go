@@ -97,10 +97,12 @@ func (c Check) accessProblems() config.Problems {
 	}
 	if c.User == nil {
 		a.user, a.subject = userdb.OwnName(), "this user"
+		a.chownRemedy = OtherUserRemedy(c.Config, os.Geteuid())
 		a.checkDirs("if the node runs as another user, check with --user")
 		return a.problems
 	}
 	a.user, a.subject = c.User.Name, "user "+c.User.Name
+	a.chownRemedy = OtherUserRemedy(c.Config, c.User.UID)
 	as := perm.As
 	if c.Unit.ReadsAll() {
 		as = perm.AsReader
@@ -120,6 +122,7 @@ type access struct {
 	unit          *service.Unit
 	mounts        map[string]*os.File // the directories that systemd mounts into the sandbox, by path
 	user, subject string              // subject names the user in a sentence
+	chownRemedy   string              // from [OtherUserRemedy]
 	problems      config.Problems
 }
 
@@ -141,22 +144,30 @@ func (a *access) checkDirs(hint string) {
 		if !a.checkSandbox(u) {
 			continue
 		}
-		remedy := message.Of("give the user access")
-		if u.Role != config.RoleDataDir && perm.IsSupported { // the data directory has secrets, so it is not shared
-			remedy = message.Format("give the user access with %s", message.Grant(a.user, u.Path))
-		}
-		remedy = message.First(message.Of(mount.AccessRemedy(u.Path, a.user)), remedy)
 		for _, path := range ownPaths(u) {
 			if err := a.checkWritable(path); mount.IsUnreachable(err) {
 				a.problems.Add(u.At, message.Of("repair its disk or share, and mount it again"), "%s %s is unreachable: %v", u.Role, u.Path, config.Cause(err))
 				break
 			} else if err != nil {
-				a.problems.Add(u.At, message.Format("%s; %s", remedy, hint), "%s: %s cannot read and write %s: %v", u.Role, a.subject, path, config.Cause(err))
+				a.problems.Add(u.At, a.remedy(u, path, hint), "%s: %s cannot read and write %s: %v", u.Role, a.subject, path, config.Cause(err))
 				a.problems[len(a.problems)-1].Inaccessible = u.Path
 				break // the other paths most likely have the same cause
 			}
 		}
 	}
+}
+
+// remedy returns the remedy for a denied path, which is the directory u or one of the node's own files in it.
+func (a *access) remedy(u config.Directory, path, hint string) message.Text {
+	if a.chownRemedy != "" && path != u.Path {
+		return message.Of(a.chownRemedy)
+	}
+	remedy := message.Of("give the user access")
+	if u.Role != config.RoleDataDir && perm.IsSupported { // the data directory has secrets, so it is not shared
+		remedy = message.Format("give the user access with %s", message.Grant(a.user, u.Path))
+	}
+	remedy = message.First(message.Of(mount.AccessRemedy(u.Path, a.user)), remedy)
+	return message.Format("%s; %s", remedy, hint)
 }
 
 // isManaged reports whether a path names a managed outbox or inbox.

@@ -30,7 +30,7 @@ import (
 // exitUndelivered is the exit code of a node with --flush-timeout that leaves files in an outbox.
 const exitUndelivered = 3
 
-// exitLeft tells the packaged unit not to restart a node that has left its network.
+// exitLeft keeps the packaged unit from restarting a node that has left its network.
 const exitLeft = 4
 
 // NewStart returns the command start.
