@@ -6,7 +6,7 @@ import "github.com/bucket-relay/bucket-relay/httpapi"
 var (
 	metricExpectSenders = gauge("expect_senders", "Senders that must have delivered a file for an entry of `expect`.", "expect")
 	metricExpectMissing = gauge("expect_missing_senders", "Senders whose expected file is overdue.", "expect")
-	metricExpectUnknown = gauge("expect_unknown", "1 if the member cannot tell whether an expected file has arrived, or if no site matches `from`.", "expect")
+	metricExpectUnknown = gauge("expect_unknown", "1 if the member does not know whether an expected file has arrived, or if no site matches `from`.", "expect")
 	metricExpectOverdue = gauge("expect_overdue", "Always 1. There is one series for each sender whose expected file is overdue. The sender * stands for any sender.", "expect", "sender")
 )
 
