@@ -224,6 +224,7 @@ func TestNodesAndCommandsUseAProxy(t *testing.T) {
 		"flag":         {args: []string{atHub, "--tunnel", "--proxy", proxyURL}},
 		"environment":  {env: proxyEnv(proxyURL), args: []string{atHub, "--tunnel", "--proxy", "env"}},
 		"local-node":   {env: []string{"BUCKET_RELAY_PROXY=" + proxyURL}, args: []string{"--addr=http://127.0.0.1:10088"}},
+		"configured":   {env: append(proxyEnv(proxyURL), "BUCKET_RELAY_CONFIG="+shop.writeConfig()), args: []string{"--addr=http://127.0.0.1:10088"}},
 		"closed-port":  {args: []string{atHub, "--proxy", proxyURL}, failure: "does not allow CONNECT to 10.77.0.1:10100"},
 		"without-user": {args: []string{atHub, "--proxy", "http://" + routerAddress + ":3128"}, failure: "requires a user name and password"},
 	} {

@@ -47,7 +47,7 @@ func ConfiguredNodeCommand(cmd *cobra.Command, load func() (config.Config, error
 func connectWith(find func() (httpapi.Access, error), cmd *cobra.Command, addr string) (*httpapi.Client, error) {
 	a, err := find()
 	if err == nil {
-		a.Route, err = ProxyRoute(cmd)
+		a.Route, err = ProxyRoute(cmd, "")
 	}
 	if err != nil {
 		return nil, err
@@ -79,9 +79,13 @@ func addNodeFlags(cmd *cobra.Command) (addr *string) {
 	return addr
 }
 
-// ProxyRoute returns the route of a command's connections, which is nil without a proxy.
-func ProxyRoute(cmd *cobra.Command) (dial.Route, error) {
+// ProxyRoute returns the route of a command's connections, which is nil without a proxy. The flag and the variable
+// take precedence over configured, which is a value of network.proxy or "".
+func ProxyRoute(cmd *cobra.Command, configured string) (dial.Route, error) {
 	source, setting := proxyVar, os.Getenv(proxyVar)
+	if setting == "" {
+		source, setting = "network.proxy", configured
+	}
 	if flag := cmd.Flag("proxy"); flag != nil && flag.Changed {
 		source, setting = "--proxy", flag.Value.String()
 	}

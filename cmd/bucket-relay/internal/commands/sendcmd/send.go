@@ -23,6 +23,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/compress"
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 const sendHelp = `Send files directly to the collectors of a cluster, without an outbox. The
@@ -101,11 +102,12 @@ func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return cli.Usage(fmt.Errorf("--compress: %w", err))
 	}
-	route, err := cli.ProxyRoute(c.Cmd)
+	local := localConfig(c.Node.Addr())
+	route, err := cli.ProxyRoute(c.Cmd, string(local.Network.Proxy))
 	if err != nil {
 		return err
 	}
-	access, err := credentials.ForCollectors(ctx, c.Node, route, o.to, localSiteToken(c.Node.Addr()), o.alwaysTunnel)
+	access, err := credentials.ForCollectors(ctx, c.Node, route, o.to, string(local.Security.Token), o.alwaysTunnel)
 	if errors.Is(err, credentials.ErrNoGateway) {
 		return cli.Usage(err)
 	}
@@ -140,13 +142,13 @@ func sendFiles(ctx context.Context, sender *send.Sender, s *sendProgress) error 
 	return cli.FailUnless(arrived, s.err)
 }
 
-// localSiteToken returns the token of this machine's site if addr is that site's address, and otherwise "".
-func localSiteToken(addr string) string {
+// localConfig returns the configuration of this machine's node if addr is its address, and otherwise the zero value.
+func localConfig(addr string) config.Config {
 	cfg, err := cli.LoadConfigFile("") // the command also works without a node on this machine
 	if err != nil || plainURL(addr) != plainURL(setup.LocalAddress(cfg.HTTP)) {
-		return ""
+		return config.Config{}
 	}
-	return string(cfg.Security.Token)
+	return cfg
 }
 
 // plainURL returns a node's address with the scheme http, which a command that has a token does not
