@@ -103,6 +103,16 @@ run_as_root() {
   ends_well after-root /srv/A
 }
 
+# privileged_port checks a port that root may open, and the service only with a capability.
+privileged_port() {
+  local drop_in=/etc/systemd/system/bucket-relay.service.d/port.conf
+  on b 'sudo sed -i /^http:/s/10088/443/ /etc/bucket-relay/relay.yaml'
+  says b 'sudo bucket-relay check' 'use port 1024 or higher'
+  on b "printf '%s\n' [Service] {AmbientCapabilities,CapabilityBoundingSet}=CAP_NET_BIND_SERVICE | sudo install -D -m 644 /dev/stdin $drop_in"
+  says b 'sudo systemctl daemon-reload; sudo bucket-relay check' 'is valid'
+  on b "sudo rm $drop_in; sudo systemctl daemon-reload; sudo sed -i /^http:/s/443/10088/ /etc/bucket-relay/relay.yaml"
+}
+
 invite_again() { on a "echo $(on b 'sudo bucket-relay invite a --send files') >a.invite"; }
 
 purge_and_start_again() {
@@ -163,6 +173,7 @@ second_thoughts() {
   other_directories
   copy_to_a_later_cluster
   run_as_root
+  privileged_port
   purge_and_start_again
   discard_the_state
   echo "tutorial: each change of mind ended with the status OK, in $((SECONDS - start))s"

@@ -69,6 +69,7 @@ func (c Check) Obstacles(ctx context.Context) config.Problems {
 			ps.Add(c.Config.At(), message.Of("the service does not start until then"), "%v", err)
 		}
 	}
+	ps = append(ps, c.privilegedPorts()...)
 	if busy := checkBindable(ctx, c.Config); len(busy) > 0 && !inUse(filepath.Join(c.Config.DataDir, datadir.LockFile)) {
 		ps = append(ps, busy...)
 	}

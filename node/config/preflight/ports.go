@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
@@ -31,6 +33,25 @@ func checkBindable(ctx context.Context, c config.Config) config.Problems {
 			ps.Add(l.At, message.Of(message.BySystem("use port 1024 or higher", "choose another port; Windows or another program has reserved this one")), "%s: this user is not permitted to listen on port %d", l.Role, l.Port)
 		case err != nil:
 			ps.Add(l.At, message.Of("use an address of this machine"), "%s: cannot listen on %s: %v", l.Role, l, err)
+		}
+	}
+	return ps
+}
+
+// privilegedPorts reports the ports that root's probe can bind, but the service cannot.
+func (c Check) privilegedPorts() (ps config.Problems) {
+	if c.User == nil || c.Unit == nil || c.Unit.HasCapability("CAP_NET_BIND_SERVICE") {
+		return nil
+	}
+	setting, _ := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start") // Atoi fails without it
+	first, err := strconv.Atoi(strings.TrimSpace(string(setting)))
+	if err != nil {
+		return nil
+	}
+	for _, l := range c.Config.Listeners() {
+		if l.Port != 0 && l.Port < first {
+			remedy := message.Format("use port %d or higher, and forward port %d to it", first, l.Port)
+			ps.Add(l.At, remedy, "%s: the service is not permitted to listen on port %d", l.Role, l.Port)
 		}
 	}
 	return ps

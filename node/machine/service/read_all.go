@@ -41,14 +41,23 @@ func CheckHardLinks() error {
 }
 
 // ReadsAll reports whether the service may read files whatever their owner and mode. u may be nil.
-func (u *Unit) ReadsAll() bool { return u != nil && u.readsAll }
+func (u *Unit) ReadsAll() bool { return u.HasCapability(readCapability) }
+
+// HasCapability reports whether the unit gives the service an ambient capability. u may be nil.
+func (u *Unit) HasCapability(name string) bool {
+	return u != nil && slices.Contains(u.capabilities, name)
+}
 
 // applyCapabilities applies a value of AmbientCapabilities. An empty value resets the list, and "~" removes from it.
 func (u *Unit) applyCapabilities(value string) {
 	list, removes := strings.CutPrefix(value, "~")
-	if value == "" {
-		u.readsAll = false
-	} else if slices.Contains(words(list), readCapability) {
-		u.readsAll = !removes
+	names := words(list)
+	switch {
+	case value == "":
+		u.capabilities = nil
+	case removes: // a copy of the unit may share the list
+		u.capabilities = slices.DeleteFunc(slices.Clone(u.capabilities), func(name string) bool { return slices.Contains(names, name) })
+	default:
+		u.capabilities = slices.Concat(u.capabilities, names)
 	}
 }

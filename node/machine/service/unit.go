@@ -26,7 +26,7 @@ type Unit struct {
 	protectHome, protectSystem string
 	isPrepared                 bool     // the unit wants prepareUnit
 	optional                   []string // the paths that prepareUnit can omit
-	readsAll                   bool
+	capabilities               []string // from AmbientCapabilities
 	privateTmp                 bool
 }
 
