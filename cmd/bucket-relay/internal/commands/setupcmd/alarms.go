@@ -64,6 +64,9 @@ func readURL(ctx context.Context, c *cli.Call) (string, error) {
 	if url = strings.TrimSpace(url); err == nil && url == "" {
 		err = errors.New("standard input has no URL")
 	}
+	if a, parseErr := setup.ParseAlarm(url, config.WebhookSchema()); parseErr == nil && len(a.Options) > 0 {
+		return "", errors.New("standard input takes only the URL; give the options as in --notify -,silent_after=18h")
+	}
 	return url, err
 }
 
