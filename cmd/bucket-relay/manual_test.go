@@ -26,8 +26,8 @@ var (
 // notCommands are quotations that only begin like a command or a flag of this program.
 var notCommands = []string{
 	"--fsync", "--remove-source-files", "--inplace", "--append", "--partial", // rsync
-	"--include '*.csv'", "--bwlimit=2M", "--chmod", "--progress", // rsync
-	"--cacert", `--cacert ca.pem -u ":$TOKEN"`, // curl
+	"--include '*.csv'", "--bwlimit=2M", "--chmod", "--chmod=Dg+w", "--progress", // rsync
+	"--cacert", "--cacert ca.pem", `--cacert ca.pem -u ":$TOKEN"`, // curl
 	"--profiles", "--tools", "--baseline", "--workloads", "--jobs", "--window", "--limit", "--large", // bucket-compare
 	"token renewed", "token refused", "token rejected", "token does not permit sending to cluster", "sites of another network …", // messages
 }

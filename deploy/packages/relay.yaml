@@ -23,10 +23,7 @@
 #collectors:
 #  - { cluster: consumer, spool: /srv/relay/in }
 
-# For a network of several nodes, use these settings on every node, each with its own name and advertise.
+# For a network of several nodes, use this setting on every node. The node and its inboxes then listen on
+# every interface.
 # Create the network key once with 'bucket-relay key new', and copy the file to every node.
 #network: { join: [n1:10090, n2:10090, n3:10090], bootstrap_expect: 3, key_file: /etc/bucket-relay/network.key }
-#http: :10088
-#raft: :10089
-#gossip: :10090
-#advertise: n1

@@ -206,9 +206,13 @@ func (c Config) checkJoin(ps *Problems) {
 
 // checkServers validates the URLs of the members that a client follows.
 func (c Config) checkServers(ps *Problems) {
+	scheme := "http"
+	if c.Security.TokenFile != "" {
+		scheme = "https"
+	}
+	remedy := "use the URL of a member's admin API, such as " + scheme + "://n1:10088"
 	for i, server := range c.Network.Servers {
 		at := c.At(fmt.Sprintf("network.servers[%d]", i), "network.servers")
-		const remedy = "use the URL of a member's admin API, such as http://n1:10088"
 		u, err := url.Parse(server)
 		var problem, correction string
 		if err == nil {

@@ -46,6 +46,7 @@ func TestClientNodeTokens(t *testing.T) {
 		"several problems": {"network: { servers: [http://n1:10088], token_file: token, key_file: k }\n",
 			"would send the token unencrypted|; use https://n1:10088|key_file: |key_file cannot be set on a site"},
 		"the admin API":      {"network: { servers: [http://n1:10088] }\nhttp: n9:10088\n", "http listens on n9:10088"},
+		"no scheme":          {"network: { servers: [n1:10088], token_file: token }\n", "such as https://n1:10088"},
 		"no token":           {"network: { servers: [https://n1:10088] }\n", "needs a token, but network.token_file is not set"},
 		"no such file":       {"network: { servers: [https://n1:10088], token_file: none }\n", "none cannot be read"},
 		"readable by others": {"network: { servers: [https://n1:10088], token_file: static.yaml }\n", "other users"},

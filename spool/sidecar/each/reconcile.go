@@ -81,7 +81,7 @@ func (r *runner) reconcile(mayLackNotes bool) (map[string]note, error) {
 	if c.hasUntagged { // the same applies to this file
 		if len(c.unmatched) > 0 {
 			r.reportOnce(fmt.Sprintf("senders may retain finished files until all files without extended attributes have left %s, including its dead letters; "+
-				"copy an inbox with `cp -a` or `rsync -aHX` to keep the attributes", r.cfg.Inbox), "untagged")
+				"copy an inbox with `cp -a` or `rsync -aHAX` to keep the attributes", r.cfg.Inbox), "untagged")
 		}
 		return c.notes, nil
 	}

@@ -47,7 +47,7 @@ func TestDeadLetterWithoutItsTagIsNotDiscarded(t *testing.T) {
 	w.dropTags(glob(w.inJournal(deadDir, "*[0-9a-f].a"))...)
 	w.start()
 	nodetest.Eventually(t, "the report", func() (bool, string) { return w.errorLog() != "", "" })
-	if w.wantState(f, "failed: exit code 65"); !strings.Contains(w.errorLog(), "rsync -aHX") {
+	if w.wantState(f, "failed: exit code 65"); !strings.Contains(w.errorLog(), "rsync -aHAX") {
 		t.Errorf("report: %s", w.errorLog())
 	}
 	mustSucceed(t, DeadLetters{Inbox: w.in}.Remove(t.Context(), allDead))

@@ -21,6 +21,9 @@ func Progress(a httpapi.Account, isCopied bool) string {
 }
 
 func copyProgress(a httpapi.Account) string {
+	if a.Counting && a.Files() == 0 {
+		return "no files counted yet"
+	}
 	text := fmt.Sprintf("%d of %s delivered", a.Delivered, countEntries(a.Files(), a))
 	if a.Directories > 0 {
 		text += fmt.Sprintf(" (%s and %s in all)", console.Count(a.Files()-a.Directories, "file", "files"), console.Count(a.Directories, "empty directory", "empty directories"))

@@ -283,8 +283,8 @@ func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error
 		}
 	}
 	if lost := change.Lost; lost != nil && lost.User.IsUnlisted {
-		all = append(all, fmt.Sprintf("The user %s was not found, so %s gets its outboxes, inboxes and archives. Do not continue if the name service is down.",
-			lost.User.Name, change.User().Name))
+		all = append(all, fmt.Sprintf("The account that owns the node's files was not found, so %s gets its outboxes, inboxes and archives. "+
+			"Do not continue if the name service is down.", change.User().Name))
 	}
 	for _, o := range change.Outboxes {
 		if o.IsCopied || !o.GainsFiles() {

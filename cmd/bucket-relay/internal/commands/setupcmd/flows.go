@@ -38,9 +38,9 @@ func (f flows) printSource(w io.Writer, s setup.Spool) {
 		printLine(w, "", "left out: names that "+names)
 	}
 	if u.Ordered { // it cannot have subdirectories
-		printLine(w, "", "a subdirectory with files is reported as stuck")
+		printLine(w, "", "a subdirectory is reported as stuck")
 	} else if !u.Subdirectories {
-		printLine(w, "", "a subdirectory with files is reported as stuck, unless both ends have --subdirectories")
+		printLine(w, "", "a subdirectory is reported as stuck, unless both ends have --subdirectories")
 	}
 	if u.Copy != "" && !u.Tree {
 		printLine(w, "", "a changed file arrives as NAME~2, unless the inbox has the option replace or tree")
@@ -86,7 +86,11 @@ func leftOutKinds(u config.Uploader) (kinds []string) {
 	if !u.Tree && u.Subdirectories {
 		kinds = append(kinds, "empty directories")
 	}
-	kinds = append(kinds, "files like a.tmp or Thumbs.db", "symbolic links")
+	temporary := "files like a.tmp or Thumbs.db"
+	if u.FinalNames != nil {
+		temporary += " unless they match " + u.FinalNames.String()
+	}
+	kinds = append(kinds, temporary, "symbolic links")
 	if !u.Tree && u.Copy != "" {
 		kinds = append(kinds, "the executable bit")
 	}

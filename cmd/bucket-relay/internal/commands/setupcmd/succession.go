@@ -13,7 +13,7 @@ import (
 // explainOtherNode adds the choices to an error about a machine whose node has another name than the invitation.
 func explainOtherNode(err error, p setup.Plan) error {
 	previous := console.Printable(p.OtherNode())
-	advice := fmt.Sprintf("If this machine is a copy of %s, add --force: %s gets an identity of its own, and no file is deleted", previous, p.Name)
+	advice := fmt.Sprintf("If this machine is a copy of %s, or you no longer need that node, add --force: %s gets an identity of its own, and no file is deleted", previous, p.Name)
 	if !p.IsMember() {
 		advice += fmt.Sprintf(".\nTo rename %s instead, change the setting name in its configuration, and use --renew", previous)
 	}
@@ -69,6 +69,7 @@ func noteSuccession(w io.Writer, name string, s setup.Succession) {
 	}
 	if s.IsRenamed {
 		fmt.Fprintf(w, "warning: %s is renamed to %s, and keeps its identity; if this machine is a copy of %[1]s, run 'bucket-relay join FILE --new-identity' instead\n", previous, name)
+		fmt.Fprintf(w, "note: the invitation for %s stays valid until you revoke it with 'bucket-relay sites revoke' on a member\n", previous)
 	}
 	if s.KeepsNetwork {
 		fmt.Fprintln(w, "warning: the data directory still has the state of the previous network; to set it aside, configure this machine with --force")
