@@ -25,5 +25,6 @@
 
 # For a network of several nodes, use this setting on every node. The node and its inboxes then listen on
 # every interface.
-# Create the network key once with 'bucket-relay key new', and copy the file to every node.
+# Create the network key once with 'bucket-relay key new', and install the file on every node:
+#   install -o bucket-relay -m 0600 network.key /etc/bucket-relay/
 #network: { join: [n1:10090, n2:10090, n3:10090], bootstrap_expect: 3, key_file: /etc/bucket-relay/network.key }
