@@ -113,6 +113,10 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		fault.Since = c.Since
 		return fault
 	}
+	if remedy := missingRightRemedy(loopback.Table(), q); remedy != nil {
+		c.SetRemedy("%s", remedy)
+		return c
+	}
 	if q.State == delivery.StateGone && q.Depth.Files > 0 {
 		former := loopback.Former(q.Collector) // after a restart, the queue knows only the collector's id
 		q.NodeName, q.Token = cmp.Or(q.NodeName, former.NodeName), cmp.Or(q.Token, former.Token)
@@ -145,6 +149,24 @@ func withAbsence(own, absence message.Text) message.Text {
 		return message.Format("%s; to restore the collector, %s", own, absence)
 	}
 	return message.First(absence, own)
+}
+
+// missingRightRemedy returns the remedy for a failing collector whose site has got another invitation without the
+// cluster, or else nil. The collector stays listed under the site's former token.
+func missingRightRemedy(table fsm.Table, q delivery.QueueStatus) message.Text {
+	if q.State != delivery.StateBackoff || q.NodeName == "" {
+		return nil
+	}
+	former, found := table.Grant(q.Token)
+	isInUse := strings.EqualFold(former.Site, q.NodeName) && !table.IsRevoked(q.Token)
+	if !found || isInUse {
+		return nil
+	}
+	current, found := validGrant(table, q.NodeName)
+	if !found || current.Allows("collect:"+string(q.Cluster)) {
+		return nil
+	}
+	return message.Format("the site's new invitation lacks this cluster; deliver the files with %s", allowCollecting(current.Site, q.Cluster))
 }
 
 // formerDeviceRemedy returns the remedy for a locked-out collector whose node has lost its name to another

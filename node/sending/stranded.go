@@ -40,17 +40,15 @@ func (q stranded) remedy() message.Text {
 func (q stranded) siteRemedy() message.Text {
 	last, _ := q.table.Grant(q.Token)
 	site := cmp.Or(last.Site, q.NodeName) // a member outside raft does not know the token
-	i := slices.IndexFunc(q.table.Grants, func(g fsm.Grant) bool {
-		return site != "" && strings.EqualFold(g.Site, site) && !q.table.IsRevoked(g.Token)
-	})
-	if i < 0 {
+	grant, found := validGrant(q.table, site)
+	if !found {
 		return nil
 	}
-	grant, collectors := q.table.Grants[i], q.table.Clusters[q.Cluster].Collectors
+	collectors := q.table.Clusters[q.Cluster].Collectors
 	current := slices.IndexFunc(collectors, func(c fsm.Collector) bool { return c.Token == grant.Token })
 	switch {
 	case !grant.Allows("collect:" + string(q.Cluster)):
-		restore := message.RunOnMember("sites set", message.Site(grant.Site)).With("--collect", message.Cluster(q.Cluster))
+		restore := allowCollecting(grant.Site, q.Cluster)
 		return message.Format("the site's right was withdrawn; %s", message.First(q.clusterRemedy(), message.Format("deliver the files with %s", restore)))
 	case current >= 0 && grant.Token != q.Token:
 		return message.Format("the site has a new device; %s", q.moveTo(collectors[current:current+1]))
@@ -58,6 +56,20 @@ func (q stranded) siteRemedy() message.Text {
 		return message.Format("the files are kept until %s opens its inbox again; %s shows why it has not", message.Site(grant.Site), message.RunOnMember("sites"))
 	}
 	return nil
+}
+
+// validGrant returns the first grant of a site whose token is not revoked.
+func validGrant(table fsm.Table, site string) (_ fsm.Grant, found bool) {
+	for _, g := range table.Grants {
+		if site != "" && strings.EqualFold(g.Site, site) && !table.IsRevoked(g.Token) {
+			return g, true
+		}
+	}
+	return fsm.Grant{}, false
+}
+
+func allowCollecting(site string, cluster fsm.ClusterName) message.Command {
+	return message.RunOnMember("sites set", message.Site(site)).With("--collect", message.Cluster(cluster))
 }
 
 // possibleOwner returns a site that may collect for the cluster and has no collector, if the queue's collector was
