@@ -44,9 +44,9 @@ func describeDependent(c *cli.Call, s httpapi.DependentSite) string {
 		return "not approved; " + device
 	case httpapi.CarryApproved:
 		if s.Silent {
-			return "approved, but silent; it gets its new token when it returns"
+			return "approved, but silent; it has not fetched its new token"
 		}
-		return "approved; it gets its new token at its next contact"
+		return "approved, but has not fetched its new token yet"
 	case httpapi.CarryUpgrade:
 		return "too old to follow a new network key; upgrade bucket-relay there"
 	case httpapi.CarryUnsaved:
