@@ -109,11 +109,9 @@ func TestPartitionOfTheLeaderHealsAndLosesNothing(t *testing.T) {
 	leader := awaitLeader(t, iso.nodes...)
 	alone, rest := iso.split(leader)
 	iso.cut([]int{alone}, rest)
-	begun := time.Now()
+	// TestChangeDoesNotWaitForALostQuorum in package node limits the time of this response, on a simulated clock.
 	if status, body := leader.setCluster("minority", "one"); status != 503 {
 		t.Errorf("the isolated leader responded %d %s, want 503", status, body)
-	} else if took := time.Since(begun); took > 1500*time.Millisecond {
-		t.Errorf("the isolated leader rejected the write only after %v", took)
 	}
 	others := []*node{iso.nodes[rest[0]], iso.nodes[rest[1]]}
 	awaitLeader(t, others...)

@@ -28,10 +28,11 @@ func mustOutput(t *testing.T, cmd *exec.Cmd) string {
 	return string(out)
 }
 
-// A check needs five round trips, so it takes longer on this link than it may take on a LAN.
+// A check needs five round trips, so it takes longer on this link than it may take on a LAN. The link loses
+// no packets, because the commands make one attempt, and repeated losses can outlast any timeout.
 func TestJoinAndCheckCrossTheWorstLink(t *testing.T) {
 	t.Parallel()
-	w := newWANWorld(t, wan.Worst())
+	w := newWANWorld(t, losslessWorst())
 	_, in := w.upstream()
 	w.centre.startReady()
 	w.centre.awaitCollector(in.id)
