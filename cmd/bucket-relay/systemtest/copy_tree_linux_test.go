@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-func mustRunScript(t *testing.T, dir, script string) string {
+func mustRunScript(t testing.TB, dir, script string) string {
 	t.Helper()
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir = dir
@@ -94,7 +94,7 @@ func TestCopiedBaseBackupStarts(t *testing.T) {
 }
 
 func TestReleasedInboxGetsATreeAfterItsUpgrade(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, seventhRelease, func(t *testing.T, rel release) {
 		released := rel.binary(t)
 		w := newWorld(t)
 		copied := w.mkdir("copied")
@@ -117,5 +117,24 @@ func TestReleasedInboxGetsATreeAfterItsUpgrade(t *testing.T) {
 		down.startReady()
 		up.command("wait", "--strict")
 		checkSameTree(t, copied, in.dir)
+	})
+}
+
+func TestReleasedAndCurrentNodesCopyATree(t *testing.T) {
+	forEachReleaseSince(t, seventhRelease, func(t *testing.T, rel release) {
+		for _, behind := range []string{"up", "down"} {
+			t.Run("released "+behind, func(t *testing.T) {
+				released := rel.binary(t)
+				w := newWorld(t)
+				copied := w.mkdir("copied")
+				w.writeEntries(copied, treeEntries("sub")...)
+				in, out := w.inbox("in", "c", "tree: true"), w.outbox("out", "c", fmt.Sprintf("copy: %q", copied), "tree: true")
+				up, down := w.node("up", out), w.node("down", in)
+				map[string]*node{"up": up, "down": down}[behind].bin = released
+				startAll(down, up)
+				up.command("wait", "--strict")
+				checkSameTree(t, copied, in.dir)
+			})
+		}
 	})
 }

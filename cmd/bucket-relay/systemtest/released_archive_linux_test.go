@@ -59,11 +59,12 @@ var archivedBy = map[release]map[string]int{
 		"out-member/.relay/claimed/*":          5,
 		"out-client/.relay/claimed/@*/*":       5,
 	},
-	secondRelease: archivedQueues,
-	thirdRelease:  archivedQueues,
-	fourthRelease: archivedQueues,
-	fifthRelease:  archivedQueues,
-	sixthRelease:  archivedQueues,
+	secondRelease:  archivedQueues,
+	thirdRelease:   archivedQueues,
+	fourthRelease:  archivedQueues,
+	fifthRelease:   archivedQueues,
+	sixthRelease:   archivedQueues,
+	seventhRelease: archivedQueues,
 }
 
 // archivedQueues has the patterns for an outbox with one directory per queue.
@@ -101,6 +102,11 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 		if !rel.isBefore(sixthRelease) {
 			parts = append(parts, archivedCopy, archivedGenerations, archivedFetch, archivedChain, archivedOrder, archivedUpload, archivedS3, archivedSenders)
 		}
+		if !rel.isBefore(seventhRelease) {
+			parts = append(parts, archivedTree, archivedClone)
+			checkArchivedTexts(t, dir, archivedTreeTexts)
+			checkArchivedTexts(t, dir, archivedNodeTexts)
+		}
 		for _, patterns := range parts {
 			for pattern, least := range patterns {
 				found, err := filepath.Glob(filepath.Join(dir, pattern))
@@ -110,6 +116,22 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 			}
 		}
 	})
+}
+
+// checkArchivedTexts checks that the files of each pattern contain some texts, such as the names of optional fields.
+func checkArchivedTexts(t *testing.T, dir string, texts map[string][]string) {
+	t.Helper()
+	for pattern, wanted := range texts {
+		found, err := filepath.Glob(filepath.Join(dir, pattern))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, text := range wanted {
+			if !slices.ContainsFunc(found, func(path string) bool { return strings.Contains(mustRead(t, path), text) }) {
+				t.Errorf("%s: none of %d files contains %s", pattern, len(found), text)
+			}
+		}
+	}
 }
 
 // makeReleased makes a release store every kind of data, and writes the archive.
@@ -167,6 +189,12 @@ func makeReleased(t *testing.T, rel release) {
 		makeReleasedS3Upload(r.world, rel)
 		makeReleasedSenders(r.world, rel)
 		r.saveTags()
+	}
+	if !rel.isBefore(seventhRelease) {
+		makeReleasedTree(r.world, rel)
+		makeReleasedSelection(r.world, rel)
+		makeReleasedRestore(r.world, rel)
+		makeReleasedClone(r.world, rel)
 	}
 	r.pack()
 }
@@ -316,6 +344,8 @@ var archivedState = []string{
 	"data-copier", releasedCopiedDir,
 	"data-recovered", "data-superseded",
 	"data-origin", "data-middle", releasedTagsFile,
+	"data-tree-copier", releasedTreeDir,
+	"data-selective", "data-restored", "data-clone",
 }
 
 // pack writes the archive. It preserves hard links and symbolic links.

@@ -21,7 +21,7 @@ import (
 //   - released_fixture_test.go lists the files that the nodes were given, and unpacks an archive;
 //   - released_spools_test.go and released_network_test.go start the current version on that data;
 //   - released_hub_linux_test.go writes and tests the hub that the archives have since 0.6.0;
-//   - released_stored_*_linux_test.go write and test the parts that they have since 0.7.0.
+//   - released_stored_*_linux_test.go write and test the parts that they have since 0.7.0 or later.
 //
 // The tests check what arrives and what a node reports. They do not depend on the current
 // layout of an outbox, which may change.

@@ -52,8 +52,11 @@ func makeReleasedCopy(w *world, rel release) {
 	c := newReleasedCopy(w)
 	c.copier.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")
 	c.ahead.bin = rel.binary(w.t)
-	c.write(c.delivered...)
 	startAll(c.ahead, c.copier)
+	if !rel.isBefore(seventhRelease) {
+		c.copier.command("wait") // ends the set-up; files from before it are not staged for an offline inbox
+	}
+	c.write(c.delivered...)
 	in := c.ahead.inboxes[0]
 	arrived := readInboxOf(w.t, in.dir, identifyStored, nil)
 	arrived.await(waitLimit, len(c.delivered))

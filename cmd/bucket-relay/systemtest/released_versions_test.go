@@ -14,15 +14,16 @@ type release string
 
 // The supported releases. .ci/released builds the same list.
 const (
-	firstRelease  release = "385ab2a" // 0.2.0: no network key or tokens; claims are in .relay/claimed
-	secondRelease release = "26495c1" // 0.3.0
-	thirdRelease  release = "c8da719" // 0.4.0
-	fourthRelease release = "b3ec349" // 0.5.0
-	fifthRelease  release = "6de7dee" // 0.6.0
-	sixthRelease  release = "04f1af0" // 0.7.0
+	firstRelease   release = "385ab2a" // 0.2.0: no network key or tokens; claims are in .relay/claimed
+	secondRelease  release = "26495c1" // 0.3.0
+	thirdRelease   release = "c8da719" // 0.4.0
+	fourthRelease  release = "b3ec349" // 0.5.0
+	fifthRelease   release = "6de7dee" // 0.6.0
+	sixthRelease   release = "04f1af0" // 0.7.0
+	seventhRelease release = "ae7d665" // 0.8.0
 )
 
-var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease}
+var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease, seventhRelease}
 
 // latestRelease is for tests that are too slow to run with each release. A test of a missing feature names its release.
 var latestRelease = releases[len(releases)-1]

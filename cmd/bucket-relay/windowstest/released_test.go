@@ -19,6 +19,7 @@ func TestReleasedHubServesAWindowsSite(t *testing.T) {
 	for _, release := range []string{
 		"6de7dee", // 0.6.0 knows neither Windows sites nor the response in-use
 		"04f1af0", // 0.7.0
+		"ae7d665", // 0.8.0
 	} {
 		t.Run(release, func(t *testing.T) { // not in parallel, because both hubs use the default port for their inboxes
 			checkReleasedHub(t, filepath.Join(filepath.Dir(oldest), "released-"+release))
