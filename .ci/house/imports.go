@@ -129,7 +129,7 @@ var allowedImports = map[string][]string{
 
 	"spool/retry":           {},
 	"spool/longlock":        {},
-	"spool/disk/safepath":   {},
+	"spool/disk/safepath":   {"=spool"}, // for spool/message
 	"spool/disk/userdb":     {},
 	"spool/disk/perm":       {},
 	"spool/disk/mount":      {"=spool", "=spool/disk"},

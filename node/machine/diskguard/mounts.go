@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -135,7 +135,7 @@ func (m *Mounts) CheckSpool(path string, idAt func(string) (spool.SpoolID, error
 // CheckReplacement is CheckSpool for a directory that may be open. A mount over an open directory needs no confirmation,
 // because the node still reaches the previous directory. The exception is a mount that hides unread files.
 func (m *Mounts) CheckReplacement(path string, idAt func(string) (spool.SpoolID, error), hasUnread bool) error {
-	if err := m.checkSandbox(path); err != nil {
+	if err := m.checkPath(path); err != nil {
 		return err
 	}
 	id, err := idAt(path)
@@ -178,10 +178,10 @@ func stored(o mount.Origin) datadir.Origin {
 // CheckArchive is like CheckSpool for an archive, which has no id. An archive that contains files
 // is accepted, because a bare mount point would be empty.
 func (m *Mounts) CheckArchive(path string) error {
-	if err := m.checkSandbox(path); err != nil {
+	if err := m.checkPath(path); err != nil {
 		return err
 	}
-	if dir, err := os.Open(path); err == nil {
+	if dir, err := safepath.OpenDir(path); err == nil {
 		names, _ := dir.Readdirnames(1) // an unreadable archive counts as empty
 		if _ = dir.Close(); len(names) > 0 {
 			return nil
@@ -190,7 +190,11 @@ func (m *Mounts) CheckArchive(path string) error {
 	return m.check(path)
 }
 
-func (m *Mounts) checkSandbox(path string) error {
+// checkPath returns an error if a rejected link or the sandbox leads path elsewhere. The other checks would blame a mount.
+func (m *Mounts) checkPath(path string) error {
+	if _, err := safepath.Stat(path); safepath.IsRejectedLink(err) {
+		return err
+	}
 	return cmp.Or(m.host.Check(path), m.host.CheckVisible(path))
 }
 

@@ -242,6 +242,9 @@ func diskCondition(err error, ob *outbox.Outbox) spool.Condition {
 	if errors.Is(err, spool.ErrInUse) {
 		return spool.Waiting(spool.CodeRetrying, err.Error(), openFilesRemedy(ob))
 	}
+	if reason, remedy := message.Explain(err); len(remedy) > 0 { // as for an archive behind a rejected link
+		return spool.Stuck(spool.CodeDisk, reason, remedy)
+	}
 	return spool.Stuck(spool.CodeDisk, err.Error(), diskRemedy(ob))
 }
 

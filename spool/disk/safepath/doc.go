@@ -1,6 +1,16 @@
-// Package safepath lets root work in directories that other users can change. It owns one rule:
+// Package safepath opens paths that other users can change. It owns one rule:
 //
-//	Root follows a symbolic link only if the link belongs to root or to the owner of its target.
+//	A symbolic link never gives its maker access that the maker lacks.
+//
+// The makers of a link are its owner and all users who can write to its holder, which is the directory that contains
+// it. Those users can rename any link into that place. A link is followed only if each maker is one of these:
+//
+//   - root, or the user of this process unless the process [ReadsAll]
+//   - the owner of the target
+//   - a writer of the holder who can write to the target through the same group, or because all users can
+//   - a writer of the holder, if the target is below the holder
+//
+// The last two cases do not apply to the owner of the link.
 //
 // The rule applies to every component of a path, and to every link of a chain. A link that breaks
 // it results in a [LinkError]. Each component is opened relative to its open parent, so a user
@@ -12,6 +22,6 @@
 //
 // [Replace] is the atomic writer for all files outside the spools.
 //
-// The rule applies only on Linux: to root, and to a process that [ReadsAll]. For other users the kernel's
-// permission checks are sufficient. Hard links are left to the kernel's fs.protected_hardlinks.
+// The rule applies to every process on Linux, and to no other system. Hard links are left to the kernel's
+// fs.protected_hardlinks.
 package safepath

@@ -2,25 +2,33 @@ package safepath
 
 import (
 	"errors"
-	"fmt"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // ErrReplaced is returned when a path led to two different files during one call.
 var ErrReplaced = errors.New("the path was replaced while it was being opened")
 
-// LinkError is returned, inside an fs.PathError, for a symbolic link that root does not follow.
+// LinkError is returned, inside an fs.PathError, for a symbolic link that breaks the rule.
 type LinkError struct {
-	Link   string // path of the link
-	Target string // content of the link
-	UID    int    // owner of the link
+	Link     string // path of the link
+	Maker    string // who would gain access, such as "user alice"
+	Target   string // where the link leads
+	RealPath string // where the whole path leads
 }
 
 // Error names the link, the reason and the remedy.
-func (e *LinkError) Error() string {
-	subject := "root"
-	if ReadsAll() {
-		subject = "a node with --read-all"
-	}
-	return fmt.Sprintf("%s does not follow the symbolic link %q, because its owner (uid %d) does not own its target %q; remove the link, or name the target if you trust it",
-		subject, e.Link, e.UID, e.Target)
+func (e *LinkError) Error() string { return message.OfError(e).String() }
+
+// Explain implements [message.Explainer].
+func (e *LinkError) Explain() (reason, remedy message.Text) {
+	reason = message.Format("bucket-relay does not follow the symbolic link %q, because %s could have put it there and does not own its target %q",
+		e.Link, e.Maker, e.Target)
+	return reason, message.Format("restore what the link has replaced, or use the real path %q if you trust it", e.RealPath)
+}
+
+// IsRejectedLink reports whether err wraps a [LinkError].
+func IsRejectedLink(err error) bool {
+	_, ok := errors.AsType[*LinkError](err)
+	return ok
 }

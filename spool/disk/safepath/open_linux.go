@@ -27,18 +27,17 @@ func OpenIn(dir *os.File, path string, flag int, perm fs.FileMode) (*os.File, er
 		defer runtime.KeepAlive(dir)
 	}
 	w := walk{perm: uint32(perm.Perm())}
-	open := w.openat
-	if applies() {
-		open = w.openPath
+	fd, err := w.openPath(start, path, flag)
+	if rejection, ok := errors.AsType[*LinkError](err); ok {
+		rejection.RealPath = realPathOr(start.join(path), rejection.Target)
 	}
-	fd, err := open(start, path, flag)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: start.join(path), Err: err}
 	}
 	return os.NewFile(uintptr(fd), start.join(path)), nil
 }
 
-// OpenBelow opens an entry below an open directory, and follows no link at all, whoever the caller is. Use it
+// OpenBelow opens an entry below an open directory, and follows no link at all. Use it
 // for names that the program has chosen or listed. A link results in ELOOP or ENOTDIR. A FIFO does not block.
 func OpenBelow(dir *os.File, name string, flag int, perm fs.FileMode) (*os.File, error) {
 	if !filepath.IsLocal(name) {
@@ -54,18 +53,6 @@ func OpenBelow(dir *os.File, name string, flag int, perm fs.FileMode) (*os.File,
 	}
 	defer func() { _ = sub.Close() }() // only searched
 	return OpenBelow(sub, rest, flag, perm)
-}
-
-// Chmod is os.Chmod under the rule.
-func Chmod(path string, mode fs.FileMode) error {
-	if !applies() {
-		return os.Chmod(path, mode)
-	}
-	f, err := OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Chmod(mode), f.Close())
 }
 
 // directory is an open directory. Its path is used only in messages.
@@ -105,59 +92,45 @@ func (w *walk) openPath(dir directory, path string, flag int) (int, error) {
 // openEntry opens one component, which may be a link.
 func (w *walk) openEntry(dir directory, name string, flag int) (int, error) {
 	fd, openErr := w.openat(dir, name, flag|unix.O_NOFOLLOW)
-	if openErr == nil && flag == onlyPath { // this flag alone opens a link itself
-		if _, isLink := linkOwner(fd); isLink {
-			release(fd)
-			fd, openErr = -1, unix.ELOOP
-		}
+	if openErr == nil && flag == onlyPath && isLink(fd) { // this flag alone opens a link itself
+		release(fd)
+		fd, openErr = -1, unix.ELOOP
 	}
-	if flag&unix.O_NOFOLLOW != 0 || !errors.Is(openErr, unix.ELOOP) && !errors.Is(openErr, unix.ENOTDIR) {
+	mayBeLink := errors.Is(openErr, unix.ELOOP) || errors.Is(openErr, unix.ENOTDIR)
+	if !mayBeLink || flag&unix.O_NOFOLLOW != 0 {
 		return fd, openErr
 	}
-	// The owner and the target come from one descriptor, so they belong to the same link.
 	fd, err := w.openat(dir, name, onlyPath|unix.O_NOFOLLOW)
 	if err != nil {
 		return -1, err
 	}
 	defer release(fd)
-	uid, isLink := linkOwner(fd)
-	if !isLink {
+	if !isLink(fd) {
 		return -1, openErr
 	}
-	if w.links++; w.links > maxLinks {
+	w.links++
+	if w.links > maxLinks {
 		return -1, unix.ELOOP
 	}
-	target := make([]byte, unix.PathMax)
-	n, err := unix.Readlinkat(fd, "", target)
+	l, err := readLink(dir, name, fd)
 	if err != nil {
 		return -1, err
 	}
-	return w.follow(link{dir: dir, name: name, target: string(target[:n]), uid: uid, inProc: isProc(fd)}, flag)
-}
-
-// link is a symbolic link that a walk has reached.
-type link struct {
-	dir          directory
-	name, target string
-	uid          uint32
-	inProc       bool // only the kernel can resolve a link such as /proc/self/fd/0
-}
-
-func (l link) rejection() error {
-	return &LinkError{Link: l.dir.join(l.name), Target: l.target, UID: int(l.uid)}
+	return w.follow(l, flag)
 }
 
 // follow applies the rule to a link, and opens its target.
 func (w *walk) follow(l link, flag int) (int, error) {
-	if l.uid == 0 {
+	if l.isTrusted() {
 		return w.openTarget(l, flag)
 	}
-	if flag&onlyPath == 0 { // opening a device or FIFO has effects, so check its owner first
+	if flag&onlyPath == 0 { // opening a device or FIFO has effects, so apply the rule first
 		probe := *w
 		fd, err := probe.follow(l, onlyPath)
 		if errors.Is(err, unix.ENOENT) && flag&unix.O_CREAT != 0 {
-			return -1, l.rejection()
-		} else if err != nil {
+			return -1, l.rejectMissing()
+		}
+		if err != nil {
 			return -1, err
 		}
 		release(fd)
@@ -166,64 +139,58 @@ func (w *walk) follow(l link, flag int) (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	var target unix.Stat_t
-	switch err = unix.Fstat(fd, &target); {
-	case err != nil:
-	case target.Uid != l.uid:
-		err = l.rejection()
-	case flag&unix.O_TRUNC != 0 && target.Mode&unix.S_IFMT == unix.S_IFREG:
-		err = unix.Ftruncate(fd, 0)
-	}
-	if err != nil {
+	if err := admit(l, fd, flag); err != nil {
 		release(fd)
 		return -1, err
 	}
 	return fd, nil
 }
 
+// admit applies the rule to the open target of a link. It then truncates the target if flag asks for that.
+func admit(l link, fd, flag int) error {
+	target, err := describe(fd)
+	if err != nil {
+		return err
+	}
+	if err := l.check(target); err != nil {
+		return err
+	}
+	if flag&unix.O_TRUNC != 0 && target.Mode&unix.S_IFMT == unix.S_IFREG {
+		return unix.Ftruncate(fd, 0)
+	}
+	return nil
+}
+
 func (w *walk) openTarget(l link, flag int) (int, error) {
-	if l.inProc {
+	if l.inProc { // only the kernel can resolve a link such as /proc/self/fd/0
 		return w.openat(l.dir, l.name, flag)
 	}
 	return w.openPath(l.dir, l.target, flag)
 }
 
 // openat leaves the resolution of a path to the kernel.
-func (w *walk) openat(dir directory, path string, flag int) (int, error) {
-	for {
-		if fd, err := unix.Openat(dir.fd, path, flag|unix.O_CLOEXEC, w.perm); !errors.Is(err, unix.EINTR) {
-			return fd, err
-		}
-	}
+func (w *walk) openat(dir directory, path string, flag int) (fd int, _ error) {
+	err := uninterrupted(func() (err error) {
+		fd, err = unix.Openat(dir.fd, path, flag|unix.O_CLOEXEC, w.perm)
+		return err
+	})
+	return fd, err
 }
 
-func linkOwner(fd int) (uid uint32, isLink bool) {
+func isLink(fd int) bool {
 	var st unix.Stat_t
-	err := unix.Fstat(fd, &st)
-	return st.Uid, err == nil && st.Mode&unix.S_IFMT == unix.S_IFLNK
-}
-
-func isProc(fd int) bool {
-	var st unix.Statfs_t
-	return unix.Fstatfs(fd, &st) == nil && st.Type == unix.PROC_SUPER_MAGIC
+	return unix.Fstat(fd, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFLNK
 }
 
 // release closes a descriptor through which nothing was written.
 func release(fd int) { _ = unix.Close(fd) }
 
-// rename renames between the open parents of two clean paths.
-func rename(path, newPath string) error {
-	var parents [2]int
-	for i, child := range []string{path, newPath} {
-		fd, err := new(walk).openPath(directory{fd: unix.AT_FDCWD}, filepath.Dir(child), onlyPath|onlyDirectory)
-		if err != nil {
-			return &fs.PathError{Op: "rename", Path: child, Err: err}
-		}
-		defer release(fd)
-		parents[i] = fd
+// realPathOr returns the absolute path without links, or fallback if the path leads nowhere.
+func realPathOr(path, fallback string) string {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return fallback
 	}
-	if err := unix.Renameat(parents[0], filepath.Base(path), parents[1], filepath.Base(newPath)); err != nil {
-		return &os.LinkError{Op: "rename", Old: path, New: newPath, Err: err}
-	}
-	return nil
+	resolved, _ := RealPath(path) // it is empty after an error
+	return cmp.Or(resolved, fallback)
 }

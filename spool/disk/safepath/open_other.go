@@ -35,7 +35,28 @@ func ReadsAll() bool { return false }
 // WithholdReadAll does nothing on these systems.
 func WithholdReadAll() error { return nil }
 
+// Stat is os.Stat.
+func Stat(path string) (fs.FileInfo, error) { return os.Stat(path) }
+
+// OpenRoot is os.OpenRoot.
+func OpenRoot(path string) (*os.Root, error) { return os.OpenRoot(path) }
+
 // Chmod is os.Chmod.
 func Chmod(path string, mode fs.FileMode) error { return os.Chmod(path, mode) }
 
-func rename(path, newPath string) error { return os.Rename(path, newPath) }
+// Mkdir is os.Mkdir.
+func Mkdir(path string, perm fs.FileMode) error { return os.Mkdir(path, perm) }
+
+// MkdirAll is os.MkdirAll.
+func MkdirAll(path string, perm fs.FileMode) error { return os.MkdirAll(path, perm) }
+
+// Remove is os.Remove.
+func Remove(path string) error { return outlastReaders(func() error { return os.Remove(path) }) }
+
+// RemoveAll is os.RemoveAll.
+func RemoveAll(path string) error { return outlastReaders(func() error { return os.RemoveAll(path) }) }
+
+// Rename is os.Rename.
+func Rename(path, newPath string) error {
+	return outlastReaders(func() error { return os.Rename(path, newPath) })
+}

@@ -6,6 +6,9 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -66,6 +69,95 @@ func TestRootFollowsOnlyLinksOfRootOrTheTargetsOwner(t *testing.T) {
 				t.Errorf("%s, %+v: error %v, entries %v, content %q", name, c, err, entries, text)
 			}
 		}
+	}
+}
+
+// as runs a function on a thread with a user's ids and no capabilities.
+func as(t *testing.T, uid int, run func()) {
+	t.Helper()
+	done := make(chan unix.Errno)
+	go func() {
+		runtime.LockOSThread() // the thread ends with this goroutine
+		_, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, uintptr(uid), uintptr(uid), uintptr(uid))
+		if errno == 0 {
+			run()
+		}
+		done <- errno
+	}()
+	if errno := <-done; errno != 0 {
+		t.Fatal(errno)
+	}
+}
+
+// access is the owner, the group and the mode of a directory.
+type access struct {
+	uid, gid int
+	mode     uint32
+}
+
+func (a access) mkdir(path string) error {
+	return errors.Join(os.MkdirAll(path, 0o755), os.Chown(path, a.uid, a.gid), unix.Chmod(path, a.mode))
+}
+
+func TestLinkGivesNoMakerAccess(t *testing.T) {
+	tier.Gate(t)
+	const service, team = 70003, 70004
+	roots, alices := access{0, 0, 0o755}, access{alice, alice, 0o755}
+	for name, c := range map[string]struct {
+		owner          int
+		holder, target access
+		isInside       bool   // the target is below the holder
+		maker          string // "" if the link is followed
+	}{
+		"root links /srv/data to a disk":       {owner: 0, holder: roots, target: alices},
+		"a user links her own directory":       {owner: alice, holder: alices, target: alices},
+		"root links a user's directory":        {owner: 0, holder: alices, target: alices},
+		"current of a deploy user":             {owner: alice, holder: access{alice, team, 0o775}, target: alices, isInside: true},
+		"current of root in a user's project":  {owner: 0, holder: alices, target: roots, isInside: true},
+		"a team's link to its directory":       {owner: 0, holder: access{0, team, 0o2775}, target: access{0, team, 0o2775}},
+		"root's own group":                     {owner: 0, holder: access{0, 0, 0o775}, target: alices},
+		"a link to a directory of all users":   {owner: 0, holder: access{0, 0, 0o777}, target: access{0, 0, 0o777}},
+		"a user's link to root's directory":    {owner: alice, holder: alices, target: roots, maker: "user 70001"},
+		"a user's link to the service's files": {owner: alice, holder: alices, target: access{service, 0, 0o755}, maker: "user 70001"},
+		"a user's link to a neighbor":          {owner: alice, holder: access{0, 0, 0o1777}, target: roots, isInside: true, maker: "user 70001"},
+		"root's link in a user's directory":    {owner: 0, holder: alices, target: roots, maker: "user 70001"},
+		"bob's link in alice's directory":      {owner: bob, holder: alices, target: access{bob, bob, 0o755}, maker: "user 70001"},
+		"root's link in a team's directory":    {owner: 0, holder: access{0, team, 0o775}, target: access{0, team, 0o755}, maker: "a member of the group 70004"},
+		"root's link in /tmp":                  {owner: 0, holder: access{0, 0, 0o1777}, target: roots, maker: "any user"},
+		"a link to /tmp":                       {owner: 0, holder: access{0, 0, 0o777}, target: access{0, 0, 0o1777}, maker: "any user"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			top := t.TempDir()
+			must(t, os.Chmod(filepath.Dir(top), 0o755), os.Chmod(top, 0o755))
+			target := top + "/target"
+			if c.isInside {
+				target = top + "/holder/releases/1"
+			}
+			must(t, c.holder.mkdir(top+"/holder"), c.target.mkdir(target), os.Mkdir(target+"/export", 0o755), linkAs(c.owner, target, top+"/holder/link"))
+			for _, process := range []int{0, service} {
+				var err error
+				as(t, process, func() { err = closed(OpenDir(top + "/holder/link/export")) })
+				rejection, _ := errors.AsType[*LinkError](err)
+				if c.maker == "" && err != nil {
+					t.Errorf("user %d: %v", process, err)
+				}
+				if c.maker != "" && (rejection == nil || rejection.Maker != c.maker || rejection.RealPath != target+"/export") {
+					t.Errorf("user %d: got %v, want a rejection because of %s", process, err, c.maker)
+				}
+			}
+		})
+	}
+}
+
+func TestACLOfTheHolderAddsMakers(t *testing.T) {
+	tier.Gate(t)
+	t.Chdir(t.TempDir())
+	must(t, os.Mkdir("holder", 0o755), os.Mkdir("target", 0o700), os.Symlink("../target", "holder/link"), closed(OpenDir("holder/link")))
+	if out, err := exec.Command("setfacl", "-m", "user:70001:rwx", "holder").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if err := closed(OpenDir("holder/link")); !IsRejectedLink(err) {
+		t.Errorf("got %v", err)
 	}
 }
 

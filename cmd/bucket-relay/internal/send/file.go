@@ -33,7 +33,7 @@ func openFile(ctx context.Context, path string, progress Progress) (*file, error
 	if err != nil {
 		return nil, err
 	}
-	open, err := safepath.Open(path)
+	open, err := openNamed(path)
 	if err != nil {
 		return nil, err
 	}
@@ -50,6 +50,14 @@ func openFile(ctx context.Context, path string, progress Progress) (*file, error
 	}
 	h.Sum(f.digest[:0])
 	return f, nil
+}
+
+// openNamed opens a file that the caller has named. An ordinary user's command follows any link, as cp and curl do.
+func openNamed(path string) (*os.File, error) {
+	if os.Geteuid() == 0 {
+		return safepath.Open(path)
+	}
+	return os.Open(path)
 }
 
 // unchanged returns errChanged if the size or modification time has changed since the file was

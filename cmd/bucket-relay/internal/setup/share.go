@@ -159,9 +159,10 @@ func (in *installer) shareOrExplain(s sharing) error {
 	if perm.IsSupported {
 		err = perm.WithDir(s.dir, func(dir *os.File) error { return in.shareOpen(dir, s) })
 	}
-	if _, isLink := errors.AsType[*safepath.LinkError](err); isLink {
+	if safepath.IsRejectedLink(err) {
 		return err // it has its own remedy
-	} else if err != nil {
+	}
+	if err != nil {
 		return &ShareError{Dir: s.dir, User: s.user.Name, Owner: perm.OwnerOf(s.dir), Err: err}
 	}
 	return nil
