@@ -101,7 +101,7 @@ func TestSandboxDoesNotHideAnUnmountedDisk(t *testing.T) {
 		"has unmounted the disk": "2 1 8:16 /in " + path + " rw - ext4 /dev/sdb rw\n",
 	} {
 		m := mountsAfterRestart(t, path, datadir.Directory{HostMount: point})
-		m.host = mount.New(tables{rootFS, rootFS + own}, "relay")
+		m.host = mount.New(tables{rootFS, rootFS + own}, "relay", nil)
 		for _, err := range []error{m.CheckSpool(path, noID), m.CheckArchive(path)} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)

@@ -3,7 +3,7 @@
 // A [Manager] starts, stops and inspects them. No other package runs systemctl. The service's sandbox hides some
 // directories and makes most others read-only, whatever their permissions are. A [Unit] reports how the service sees the
 // file system, and [Settings] are the drop-in that adapts the packaged unit to a node. On Linux, the only files that the
-// package writes are the temporary drop-ins of [Manager.OmitUnreachable].
+// package writes are the temporary drop-ins of [Manager.OmitUnreachable], and its record of the bind mounts.
 //
 // On Windows no package installs the service, so [Manager.Enable] does, and [Run] is the service's side. The service
 // runs only the node, as LocalSystem and without a sandbox. [Paths] returns its places:

@@ -47,7 +47,7 @@ type Manager interface {
 	CheckRunning(ctx context.Context) error
 
 	// OmitUnreachable lets the node, each and fetch start without the directories that are unreachable now. It returns
-	// the cause for each of them.
+	// the cause for each of them. It also records where their bind mounts may lead; see mount.Sources.
 	OmitUnreachable(ctx context.Context) (map[string]error, error)
 	// Refresh reads changed settings. They apply at the next start.
 	Refresh(ctx context.Context) error

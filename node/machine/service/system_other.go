@@ -8,6 +8,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 )
 
 // IsBuiltIn reports whether the program installs its own service. Otherwise a package does.
@@ -22,7 +24,7 @@ const (
 
 // Local returns this machine's Manager. Where systemd does not run, it has no service.
 func Local() Manager {
-	return systemd{runDir: "/run/systemd/system", unitDir: UnitDir, overrideDir: overrideDir}
+	return systemd{runDir: "/run/systemd/system", unitDir: UnitDir, overrideDir: overrideDir, sourcesFile: mount.SourcesFile}
 }
 
 // Paths returns the places that the packaged unit uses.

@@ -24,6 +24,7 @@ type systemd struct {
 	runDir      string // exists while systemd runs; see sd_booted(3)
 	unitDir     string
 	overrideDir string
+	sourcesFile string // see mount.SourcesFile
 }
 
 func (s systemd) isBooted() bool {

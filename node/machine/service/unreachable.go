@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // systemd fails or hangs on a path of the sandbox that it cannot look up. While such a path exists, a copy of the
@@ -32,7 +33,7 @@ func (s systemd) OmitUnreachable(ctx context.Context) (map[string]error, error) 
 	if hasChanged {
 		err = errors.Join(err, systemctl(ctx, "daemon-reload"))
 	}
-	return unreachable, err
+	return unreachable, errors.Join(err, s.recordSources(unreachable))
 }
 
 // override writes the copies of the drop-ins that are needed, and removes the others.
@@ -118,7 +119,11 @@ func withoutPaths(name, dropIn string, unreachable map[string]error) string {
 	}
 	causes := url.Values{}
 	for path, err := range unreachable {
-		causes.Set(path, err.Error())
+		reason, remedy := message.Explain(err)
+		causes.Set(path, reason.String())
+		if len(remedy) > 0 {
+			causes.Add(path, remedy.String())
+		}
 	}
 	head := "# Written by " + prepareUnit + ", without the directories that were unreachable.\n[Service]\n" +
 		"Environment=" + unitWord(mount.UnreachableVariable+"="+causes.Encode()) + "\n"

@@ -69,3 +69,24 @@ func TestInstanceStartsWithoutALinkOfAnotherUser(t *testing.T) {
 		t.Errorf("got %v and\n%s", err, text)
 	}
 }
+
+func TestOnlyPermittedSourcesOfBindMountsAreRecorded(t *testing.T) {
+	top, err := filepath.EvalSymlinks(t.TempDir())
+	s := systemd{unitDir: t.TempDir(), sourcesFile: filepath.Join(t.TempDir(), "mounts")}
+	dropIn := s.unitDir + "/bucket-relay.service.d/override.conf"
+	text := strings.ReplaceAll("BindPaths=-TOP/plain TOP/plain:/srv/in:rbind\nBindReadOnlyPaths=-TOP/own -TOP/open/rejected -TOP/missing\n", "TOP", top)
+	err = errors.Join(err, os.Mkdir(top+"/plain", 0o700), os.Mkdir(top+"/open", 0o700), os.Chmod(top+"/open", 0o777),
+		os.Symlink("plain", top+"/own"), os.Symlink("../plain", top+"/open/rejected"),
+		os.Mkdir(filepath.Dir(dropIn), 0o755), os.WriteFile(dropIn, []byte(text), 0o644), s.recordSources(nil))
+	got, readErr := os.ReadFile(s.sourcesFile)
+	want := mount.Sources{"/srv/in": {top + "/plain"}, top + "/own": {top + "/plain"}}.Encode()
+	if err := errors.Join(err, readErr); err != nil || string(got) != want {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
+	if err := errors.Join(os.Remove(dropIn), s.recordSources(nil)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(s.sourcesFile); err == nil {
+		t.Error("the record outlasts its mounts")
+	}
+}

@@ -15,7 +15,7 @@ type Attached struct {
 }
 
 // Holds reports whether a path is at or below the mount point.
-func (a Attached) Holds(path string) bool { return (&entry{point: a.Point}).contains(path) }
+func (a Attached) Holds(path string) bool { return isAtOrBelow(path, a.Point) }
 
 // shareTypes lists the types of shares, without a subtype such as ".sshfs".
 var shareTypes = []string{"9p", "afs", "autofs", "beegfs", "ceph", "cifs", "fuse", "fuseblk", "gpfs", "lustre", "nfs", "nfs4", "smb3", "vboxsf", "virtiofs"}

@@ -11,6 +11,7 @@
 //	StandardInput=file:/proc/1/mountinfo
 //
 // A [View] compares that table with the process's own. Without such a standard input, [Inherited] returns a nil
-// View, which accepts every directory. [Rebind] renews the mount of a directory that the service only reads.
+// View, which accepts every directory. [Sources] lists the bind mounts that may show another directory than the host has
+// at their path. [Rebind] renews the mount of a directory that the service only reads.
 // node/DESIGN.md has the alternatives.
 package mount

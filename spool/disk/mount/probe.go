@@ -14,7 +14,7 @@ const probeTime = 10 * time.Second
 var errNoResponse = errors.New("its disk or share does not respond")
 
 // Probe looks up the paths concurrently, and returns the cause for each path that is unreachable. A missing path is
-// not unreachable, but a path behind a link that root must not follow is. A lookup that hangs keeps its goroutine, so
+// not unreachable, but a path behind a link that breaks the rule of package safepath is. A lookup that hangs keeps its goroutine, so
 // only short-lived processes should call Probe.
 func Probe(paths []string) map[string]error { return probe(paths, lookUp) }
 

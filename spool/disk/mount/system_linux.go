@@ -27,7 +27,8 @@ var inherited = sync.OnceValue(func() *View {
 		return nil
 	}
 	own, _ := unix.Open(ownTable, unix.O_RDONLY|unix.O_CLOEXEC, 0) // poll ignores the -1 of a failure
-	return New(stdin{own}, ownUnit())
+	sources, _ := os.ReadFile(SourcesFile)                         // without it, every mount must show the directory of its own path
+	return New(stdin{own}, ownUnit(), parseSources(string(sources)))
 })
 
 // IsMissing reports whether this process runs in the sandbox of a systemd unit that does not pass the host's

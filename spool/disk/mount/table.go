@@ -22,9 +22,11 @@ type entry struct {
 }
 
 // contains reports whether dir is at or below the mount point.
-func (m *entry) contains(dir string) bool {
-	rest, ok := strings.CutPrefix(dir, m.point)
-	return ok && (rest == "" || rest[0] == '/' || m.point == "/")
+func (m *entry) contains(dir string) bool { return isAtOrBelow(dir, m.point) }
+
+func isAtOrBelow(path, top string) bool {
+	rest, ok := strings.CutPrefix(path, top)
+	return ok && (rest == "" || rest[0] == '/' || top == "/")
 }
 
 // remounts reports whether m is an automount point at which the host will mount the file system of own again on
@@ -87,6 +89,19 @@ func (t table) mountOf(dir string) (at entry) {
 func (t table) locate(dir string) location {
 	m := t.mountOf(dir)
 	return location{m.device, path.Join(m.root, strings.TrimPrefix(dir, m.point))}
+}
+
+// pathOf returns a path that leads to a location, or "" if there is none.
+func (t table) pathOf(l location) string {
+	for _, m := range t {
+		if m.device != l.device || !isAtOrBelow(l.path, m.root) {
+			continue
+		}
+		if dir := path.Join(m.point, strings.TrimPrefix(l.path, m.root)); t.locate(dir) == l {
+			return dir
+		}
+	}
+	return ""
 }
 
 func (t table) hasDevice(device string) bool {

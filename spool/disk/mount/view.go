@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,7 +14,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -21,7 +21,7 @@ import (
 var ErrReplaced = errors.New("the host has another disk or directory")
 
 // UnreachableVariable is the environment variable that lists the directories that were left out of the sandbox. It maps
-// each path to its cause, in the format of a URL's query.
+// each path to its cause and an optional remedy, in the format of a URL's query.
 const UnreachableVariable = "BUCKET_RELAY_UNREACHABLE"
 
 // maxAge limits how long the tables are cached. The kernel signals a mount or unmount at once, but not the
@@ -42,8 +42,9 @@ type Source interface {
 // View compares the directories of this process with the host's. A nil View accepts every directory.
 // Safe for concurrent use.
 type View struct {
-	source Source
-	unit   string // the systemd unit, for remedies
+	source  Source
+	unit    string // the systemd unit, for remedies
+	sources Sources
 
 	mu         sync.Mutex // guards the fields below; never held while a disk is accessed
 	first, now tables
@@ -57,10 +58,10 @@ func (t tables) locate(dir string) [2]location {
 	return [2]location{t.host.locate(dir), t.own.locate(dir)}
 }
 
-// New returns a View for the given systemd unit. It takes the present differences between the tables to be
-// deliberate, as with BindPaths=/a:/b.
-func New(source Source, unit string) *View {
-	v := &View{source: source, unit: unit}
+// New returns a View for the given systemd unit. sources has the deliberate differences between the tables, as with
+// BindPaths=/a:/b.
+func New(source Source, unit string, sources Sources) *View {
+	v := &View{source: source, unit: unit, sources: sources}
 	_, _, _ = v.load() // Check retries and reports the error
 	return v
 }
@@ -114,10 +115,8 @@ func (v *View) Check(path string) error {
 	if err != nil {
 		return err
 	}
-	if safepath.ReadsAll() {
-		if err := checkNotRedirected(first, now, dir); err != nil {
-			return err
-		}
+	if err := v.checkNotRedirected(first, now, dir); err != nil {
+		return err
 	}
 	at := now.locate(dir)
 	if at[0] == at[1] {
@@ -157,14 +156,20 @@ func (v *View) CheckVisible(path string) error {
 	if _, err := resolve(path); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	_, now, err := v.load()
+	first, now, err := v.load()
 	if at := now.locate(path); err != nil || at[0] == at[1] {
 		return err
 	}
-	if cause := whyOmitted(path); cause != "" {
+	if cause, remedy := whyOmitted(path); cause != "" {
 		return &spool.RemedyError{
 			Err:    message.Errorf("%s was unreachable when the service started: %s", message.Path(path), cause),
-			Remedy: message.Of("repair its disk or share and mount it again, then " + v.restart()),
+			Remedy: message.Of(cmp.Or(remedy, "repair its disk or share and mount it again") + ", then " + v.restart()),
+		}
+	}
+	if isUnbound := now.own.hides(path) && !first.own.hides(path); isUnbound { // see Rebind
+		return &spool.RemedyError{
+			Err:    message.Errorf("%s leads through a new symbolic link, which the running service does not follow", message.Path(path)),
+			Remedy: message.Of("restore the directory, or " + v.restart()),
 		}
 	}
 	return &spool.RemedyError{
@@ -173,15 +178,15 @@ func (v *View) CheckVisible(path string) error {
 	}
 }
 
-// whyOmitted returns the cause if a path was left out of this process's sandbox as unreachable, or else "".
-func whyOmitted(path string) string {
-	causes, _ := url.ParseQuery(os.Getenv(UnreachableVariable)) // the valid part is used
-	for dir := range causes {
-		if (&entry{point: dir}).contains(path) {
-			return causes.Get(dir)
+// whyOmitted returns the cause if a path was left out of this process's sandbox as unreachable. Both results may be "".
+func whyOmitted(path string) (cause, remedy string) {
+	omitted, _ := url.ParseQuery(os.Getenv(UnreachableVariable)) // the valid part is used
+	for dir, texts := range omitted {
+		if isAtOrBelow(path, dir) {
+			return texts[0], strings.Join(texts[1:], "")
 		}
 	}
-	return ""
+	return "", ""
 }
 
 // IsRemounted reports whether a mount or unmount since the start has changed where a path leads on the host.

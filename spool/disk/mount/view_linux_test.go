@@ -68,8 +68,6 @@ func TestCheckComparesWithTheHost(t *testing.T) {
 		{"mounted later on the host only", "", bareDir, otherDisk, bareDir, other},
 		{"mounted later over the bind mount", "", bareDir, otherDisk, bareDir + otherDisk, accepted},
 		{"directory renamed", firstDisk, opened, firstDisk, strings.Replace(opened, " /in ", " /old ", 1), other},
-		{"bound to another path", elsewhere, opened, elsewhere, opened, accepted},
-		{"bound to another path and unmounted", elsewhere, opened, "", opened, unmounted},
 		{"idle network share", share, share, automount, share, accepted},
 		{"automounted disk", firstDisk, opened, automount, opened, unmounted},
 		{"idle automounted disk", firstDisk, opened, expiring, opened, accepted},
@@ -81,7 +79,7 @@ func TestCheckComparesWithTheHost(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newSource(t, c.host, c.own)
-			v := New(s, "relay")
+			v := New(s, "relay", nil)
 			s.host, s.own, s.changed = c.hostNow, c.ownNow, true
 			for range 2 { // the second call sees no change
 				if got := fmt.Sprint(v.Check(s.disk + "/in")); !strings.Contains(got, c.want) {
@@ -92,10 +90,44 @@ func TestCheckComparesWithTheHost(t *testing.T) {
 	}
 }
 
+func TestBindMountMustShowTheConfiguredDirectory(t *testing.T) {
+	const (
+		accepted   = "<nil>"
+		redirected = `use the real path "/home/other"`
+		linked     = "3 1 8:1 /home/other DISK/in rw - ext4 /dev/sda1 rw\n"
+		linkedLow  = "3 1 8:1 /home/other DISK/in/below rw - ext4 /dev/sda1 rw\n"
+		closed     = "3 1 0:25 /systemd/inaccessible/dir DISK/in/below ro - tmpfs tmpfs rw\n"
+		run        = "2 1 0:25 / /run rw - tmpfs tmpfs rw\n"
+	)
+	for _, c := range []struct{ name, source, host, own, hostNow, want string }{
+		{"a link after the probe", "", "", linked, "", redirected},
+		{"a link at a mount below", "", "", linkedLow, "", redirected},
+		{"a link that root has permitted", "/home/other", "", linked, "", accepted},
+		{"a permitted link with another target", "/home/own", "", linked, "", redirected},
+		{"a link on an automount that becomes idle", "", share, share + strings.Replace(linked, "3 1 ", "7 6 ", 1), automount, redirected},
+		{"InaccessiblePaths", "", run, run + closed, run, accepted},
+		{"BindPaths=/elsewhere/in:DISK/in", "/elsewhere/in", elsewhere, opened, elsewhere, accepted},
+		{"the same after an unmount", "/elsewhere/in", elsewhere, opened, "", "has unmounted"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newSource(t, c.host, c.own)
+			sources := Sources{}
+			if c.source != "" {
+				sources[s.disk+"/in"] = []string{c.source}
+			}
+			v := New(s, "relay", parseSources(sources.Encode()))
+			s.host, s.changed = c.hostNow, true
+			if got := fmt.Sprint(v.Check(s.disk + "/in")); !strings.Contains(got, c.want) {
+				t.Errorf("got %s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
 func TestOnlyAHiddenDirectoryNeedsARestart(t *testing.T) {
 	for own, want := range map[string]string{firstDisk: "<nil>", "2 1 0:50 / DISK ro - tmpfs tmpfs ro\n": "systemctl restart relay"} {
 		s := newSource(t, firstDisk, own)
-		if got := fmt.Sprint(New(s, "relay").CheckVisible(s.disk + "/missing")); !strings.Contains(got, want) {
+		if got := fmt.Sprint(New(s, "relay", nil).CheckVisible(s.disk + "/missing")); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -103,7 +135,7 @@ func TestOnlyAHiddenDirectoryNeedsARestart(t *testing.T) {
 
 func TestChangeDuringAReadRaisesNoAlarm(t *testing.T) {
 	s := newSource(t, firstDisk, opened)
-	v := New(s, "relay")
+	v := New(s, "relay", nil)
 	s.changed, s.tornReads = true, 2
 	if err := v.Check(s.disk + "/in"); err != nil {
 		t.Error(err)
@@ -114,7 +146,7 @@ func TestChangeDuringAReadRaisesNoAlarm(t *testing.T) {
 func BenchmarkCheck(b *testing.B) {
 	others := strings.Repeat("9 1 0:60 / /var/lib/containers/storage/overlay/merged rw - overlay overlay rw\n", 1000)
 	s := newSource(b, firstDisk+others, opened+others)
-	v := New(s, "relay")
+	v := New(s, "relay", nil)
 	for b.Loop() {
 		if err := v.Check(s.disk + "/in"); err != nil {
 			b.Fatal(err)
@@ -125,7 +157,7 @@ func BenchmarkCheck(b *testing.B) {
 func TestPointsBelowOmitsTheMountsOfTheSandbox(t *testing.T) {
 	s := newSource(t, firstDisk, opened)
 	for dir, want := range map[string]string{filepath.Dir(s.disk): "[my disk]", s.disk: "[]"} {
-		if got := fmt.Sprint(New(s, "unit").PointsBelow(dir)); got != want {
+		if got := fmt.Sprint(New(s, "unit", nil).PointsBelow(dir)); got != want {
 			t.Errorf("%s: got %s, want %s", dir, got, want)
 		}
 	}
