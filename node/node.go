@@ -31,6 +31,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/status/expect"
 	"github.com/bucket-relay/bucket-relay/node/status/notify"
 	"github.com/bucket-relay/bucket-relay/node/status/query"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -74,6 +75,7 @@ type Node struct {
 	gateway  *fleet.Gateway
 	history  *history.Log // nil if no history is kept
 	mounts   *diskguard.Mounts
+	own      *disk.Own
 	inboxes  *receiving.Inboxes
 	outboxes *sending.Outboxes
 	dead     *deadletter.Letters

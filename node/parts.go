@@ -84,18 +84,19 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	n.markDirectories()
+	n.own = n.cfg.Own()
 	n.activity = status.NewRecorder()
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
 		Machine: n.env.Machine, DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
 		OnMemberName:   n.network.Names().RecordSender,
-		OnOtherNetwork: n.recordOtherNetwork, CheckDirectory: n.checkDirectory,
+		OnOtherNetwork: n.recordOtherNetwork, Own: n.own, CheckDirectory: n.checkDirectory,
 	}); err != nil {
 		return err
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
-		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
+		Mounts: n.mounts, Own: n.own, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
 		RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, IsInbox: n.isInbox, Poller: n.env.Poller,
 	})
 	return err

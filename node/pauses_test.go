@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // A paused outbox still claims new files, and every status reports the pause.
@@ -104,7 +105,7 @@ func TestPauseExpires(t *testing.T) {
 		}
 		nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
 		time.Sleep(pause - time.Millisecond)
-		if trace.FileExists(filepath.Join(dir, "in"), "a") {
+		if trace.FileExists(disk.Open, filepath.Join(dir, "in"), "a") {
 			t.Error("the file was sent during the pause")
 		}
 		expired := time.Now()

@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 func TestSweepRemovesExpiredFilesFromTheArchive(t *testing.T) {
@@ -29,7 +30,7 @@ func TestSweepRemovesExpiredFilesFromTheArchive(t *testing.T) {
 		awaitFile(t, n, filepath.Join(archive, "a"), "hello")
 		swept := func() uint64 { return n.Spools().Spools[0].Outbox.Swept }
 		nodetest.Eventually(t, "the file is swept", func() (bool, string) { return n.outboxes.Sweep() && swept() == 1, "" })
-		if trace.FileExists(archive, "a") {
+		if trace.FileExists(disk.Open, archive, "a") {
 			t.Error("the expired file is still in the archive")
 		}
 

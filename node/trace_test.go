@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -144,7 +145,7 @@ func TestTraceListsEachRecipient(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !trace.FileExists(cfg.Collectors[0].Spool, "a.json") {
+			if !trace.FileExists(disk.Open, cfg.Collectors[0].Spool, "a.json") {
 				mustDrop(t, dir, "a.json", "hello")
 			}
 			found := mustTrace(t, n, "a.json", "taken", "received", "delivered", "waiting", "unread")

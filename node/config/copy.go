@@ -117,8 +117,8 @@ func copyCollision(u, v Directory) (message, remedy string) {
 	switch {
 	case v.Role == RoleCopy && sameDir(u, v):
 		return fmt.Sprintf("%s is copied twice", u.Path), "use one entry whose rule names both clusters"
-	case v.Role == RoleDataDir && (overlaps || within(u, v)):
-		return fmt.Sprintf("%s %s overlaps data_dir, so the node would send its own state", u.Role, u.Path), "use separate directories"
+	case v.Role == RoleDataDir && within(u, v): // a copied directory leaves out a data_dir inside it
+		return fmt.Sprintf("%s %s is data_dir or is inside it, so the node would send its own state", u.Role, u.Path), "use separate directories"
 	case v.Role == roleOutbox && overlaps:
 		return fmt.Sprintf("%s %s overlaps the outbox %s, which removes its files", u.Role, u.Path, v.Path),
 			"use separate directories, or first close the existing one when it has no queued files"

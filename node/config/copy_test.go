@@ -29,7 +29,7 @@ func TestCopiedDirectoryIsChecked(t *testing.T) {
 		{entry("copy: a, subdirectories: true", "y") + entry("copy: a/x/sub", "z"), ""},
 		{entry("copy: a, subdirectories: true", "y") + entry("copy: a/x/sub", "x"), "endless loop"},
 		{entry("copy: data", "x"), "its own state"},
-		{entry("copy: .", "x"), "would be sent"},
+		{entry("copy: .", "x"), ""}, // the node leaves its own files out
 		{entry("copy: missing", "x"), "does not exist"},
 		{entry("copy: b, ordered: true", "x"), "contradicts copy"},
 		{entry("copy: b, after: { archive: a }", "x"), "contradicts copy"},

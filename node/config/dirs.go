@@ -99,7 +99,7 @@ func (c Config) checkDirectories(ps *Problems) {
 			}
 		}
 	}
-	c.checkConfigFiles(ps, dirs)
+	c.checkOwnFiles(ps, dirs)
 }
 
 // checkState validates one directory. It reports whether an archive with keep is an outbox or inbox.
@@ -138,7 +138,8 @@ func (c Config) Directories() []Directory {
 	add := func(role, path string, recursive bool, at Position, clusters ...fsm.ClusterName) {
 		if path != "" {
 			u := lexical(path)
-			if u.hung = c.source.probes.isHung(path); !u.hung {
+			u.hung = c.source.probes.isHung(path)
+			if !u.hung && !isBehindRejectedLink(path) { // such a link must not make another directory collide
 				u = locate(Resolve(path))
 			}
 			u.Role, u.Path, u.At, u.recursive, u.clusters = role, path, at, recursive, clusters
@@ -166,6 +167,11 @@ func (c Config) Directories() []Directory {
 	}
 	followCopies(dirs)
 	return dirs
+}
+
+func isBehindRejectedLink(path string) bool {
+	_, err := safepath.Stat(path)
+	return safepath.IsRejectedLink(err)
 }
 
 // OpenedDirs returns the directories that the node has opened before, according to
@@ -255,46 +261,6 @@ func within(u, v Directory) bool { return slices.ContainsFunc(u.ancestors, v.anc
 
 // sameDir reports whether u and v are the same directory.
 func sameDir(u, v Directory) bool { return u.ancestors[0].sameAs(v.ancestors[0]) }
-
-// checkConfigFiles rejects an outbox that contains the node's configuration files, because it would
-// send them away. It also rejects an archive whose retention would delete the node's files.
-func (c Config) checkConfigFiles(ps *Problems, dirs []Directory) {
-	markIfLinked := func(u Directory, file string) {
-		if !u.asWritten().contains(lexical(filepath.Dir(absolute("", file)))) {
-			ps.markFaults(len(*ps)-1, u.Path)
-		}
-	}
-	for _, file := range c.Files() {
-		dir := locate(filepath.Dir(Resolve(absolute("", file))))
-		for _, u := range dirs {
-			if u.Role == RoleCopy && u.contains(dir) {
-				ps.add(u.At, "move the file out of that directory", "%s is in the copied directory and would be sent like any other file", file)
-				markIfLinked(u, file)
-			}
-			isTreeInbox := slices.ContainsFunc(c.Collectors, func(col Collector) bool { return col.Tree && col.Spool == u.Path })
-			if isTreeInbox && u.contains(dir) {
-				ps.add(u.At, "move the file out of that directory", "%s is in an inbox with tree, so a sender could replace it", file)
-				markIfLinked(u, file)
-			}
-			if u.keep != 0 && u.contains(dir) {
-				ps.add(u.At, "use a dedicated directory for the archive", "%s is in the archive, and keep would delete it", file)
-				markIfLinked(u, file)
-			}
-		}
-	}
-	for _, file := range []string{c.File, c.Network.Static} {
-		if file == "" {
-			continue
-		}
-		dir := locate(Resolve(filepath.Dir(absolute("", file))))
-		for _, u := range dirs {
-			if u.Role == roleOutbox && u.contains(dir) {
-				ps.add(u.At, "move the file out of the outbox", "%s is in the outbox and would be sent like any other file", file)
-				markIfLinked(u, file)
-			}
-		}
-	}
-}
 
 // Resolve resolves the symbolic links in the part of a path that exists.
 func Resolve(path string) string {

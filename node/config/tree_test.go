@@ -19,7 +19,7 @@ func TestTreeIsChecked(t *testing.T) {
 		{inbox, "spool: .", "a sender could replace it"},
 		{inbox, "spool: home", "is inside the inbox"},
 		{sender, "copy: a", ""},
-		{sender, "copy: home", "its own state"},
+		{sender, "copy: home", ""},
 		{sender, "copy: a, subdirectories: false", "contradicts tree"},
 		{sender, "spool: a", "only to an entry with copy"},
 	} {

@@ -70,7 +70,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
 		Published: in.publishedFunc(r, record), Recovered: record.recovered, TakenOver: record.takenOver,
 		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,
-		OpenDir: in.cfg.Mounts.Host().Open, // the inbox opens its path again before it publishes a file
+		OpenDir: in.openDir, // the inbox opens its path again before it publishes a file
 		CheckPath: func(hasUnread bool) error {
 			return in.cfg.Mounts.CheckReplacement(c.Spool, inbox.LedgerIDAt, hasUnread)
 		},
@@ -79,6 +79,11 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		return inbox.OpenMoved(in.life, cfg, former)
 	}
 	return inbox.Open(in.life, cfg)
+}
+
+// openDir opens the directory of an inbox, unless the sandbox shows another directory or the directory is the node's own.
+func (in *Inboxes) openDir(path string) (disk.Dir, error) {
+	return in.cfg.Own.Wrap(in.cfg.Mounts.Host().Open)(path)
 }
 
 // endpoint returns the inbox that handles a request.

@@ -57,6 +57,7 @@ type Config struct {
 	// collector opens no port.
 	Tunnels func(fsm.CollectorID) (ln net.Listener, exclusive bool)
 	Mounts  *diskguard.Mounts
+	Own     *disk.Own // the node's own files, which no inbox replaces or reveals; may be nil
 	// CheckDirectory, if not nil, returns why a directory must not be opened.
 	CheckDirectory func(path string) error
 	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.

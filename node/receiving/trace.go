@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
@@ -17,15 +19,18 @@ import (
 func (in *Inboxes) Locate(ctx context.Context, search *trace.Search) error {
 	var errs []error
 	for _, r := range in.all() {
-		errs = append(errs, r.locate(ctx, search))
+		errs = append(errs, r.locate(ctx, in.openDir, search))
 	}
 	return errors.Join(errs...)
 }
 
 // locate searches an inbox for a file under each name that it was published as, and among the
 // dead letters of `bucket-relay each`.
-func (r *role) locate(ctx context.Context, search *trace.Search) error {
-	names, listErr := search.NamesIn(ctx, r.cfg.Spool, r.cfg.HasDirectories())
+func (r *role) locate(ctx context.Context, open func(string) (disk.Dir, error), search *trace.Search) error {
+	if err := checkSearchable(open, r.cfg.Spool); err != nil {
+		return err
+	}
+	names, listErr := search.NamesIn(ctx, open, r.cfg.Spool, r.cfg.HasDirectories())
 	last := map[string]history.Event{}
 	for _, name := range names {
 		last[name] = history.Event{}
@@ -42,7 +47,7 @@ func (r *role) locate(ctx context.Context, search *trace.Search) error {
 		remedy = ""
 	}
 	for name, e := range last {
-		if trace.FileExists(r.cfg.Spool, name) {
+		if trace.FileExists(open, r.cfg.Spool, name) {
 			search.Add(explainUnread(httpapi.Step{
 				Step: httpapi.StepUnread, Now: true, At: trace.Time(e.At), Name: name, ID: e.ID, Spool: string(r.cfg.ID),
 				Queue: queue, Remedy: remedy,
@@ -59,6 +64,19 @@ func (r *role) locate(ctx context.Context, search *trace.Search) error {
 		}
 		return nil
 	}))
+}
+
+// checkSearchable returns an error if the node would not open the directory as an inbox. The records of each are read by
+// their paths, which could otherwise lead anywhere. A missing directory is no error.
+func checkSearchable(open func(string) (disk.Dir, error), path string) error {
+	dir, err := open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return dir.Close()
 }
 
 // locateAttempts adds trace steps for a file that `bucket-relay each` has taken but not finished.

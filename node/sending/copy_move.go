@@ -43,7 +43,7 @@ func (o *opener) moveStaging(ctx context.Context, c config.Uploader, former []vi
 	if err != nil {
 		return err
 	}
-	return copydir.MoveOutbox(ctx, monitor.Wrap(disk.Open), c.Spool, paths)
+	return copydir.MoveOutbox(ctx, monitor.Wrap(o.openerFor(c)), c.Spool, paths)
 }
 
 // isMoving reports whether the copied directory of a removed outbox continues with another outbox.

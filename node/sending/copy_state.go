@@ -13,7 +13,7 @@ import (
 // openCopyState prepares the outbox of a copied directory for its first delivery. It must run before recordMounts, which
 // forgets the previous outbox at that path.
 func (o *opener) openCopyState(c config.Uploader, id spool.SpoolID, monitor *disk.Monitor, log *slog.Logger) (*copydir.Tallies, error) {
-	dir, err := monitor.Wrap(disk.Open)(c.Spool)
+	dir, err := monitor.Wrap(o.openerFor(c))(c.Spool)
 	if err != nil {
 		return nil, err
 	}

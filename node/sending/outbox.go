@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/compress"
@@ -145,12 +146,21 @@ func (o *opener) intakeOf(c config.Uploader) intake.Config {
 // openerFor returns the function that opens the directories of an outbox. The outbox opens its archive before each
 // batch, so no file moves to a disk that the host has unmounted.
 func (o *opener) openerFor(c config.Uploader) func(string) (disk.Dir, error) {
+	defaultSpools := filepath.Join(o.node.DataDir, config.CopiesDir)
 	return func(path string) (disk.Dir, error) {
-		if path == c.Archive {
-			return o.node.Mounts.Host().Open(path)
+		switch {
+		case path == c.Archive:
+			return o.openDir(path)
+		case c.HasDefaultSpool, filepath.Dir(path) == defaultSpools: // it is a part of the data directory
+			return disk.Open(path)
 		}
-		return disk.Open(path)
+		return o.node.Own.Wrap(disk.Open)(path) // an outbox that the host has replaced is still drained
 	}
+}
+
+// openDir opens a configured directory, unless the sandbox shows another directory or the directory is the node's own.
+func (o *opener) openDir(path string) (disk.Dir, error) {
+	return o.node.Own.Wrap(o.node.Mounts.Host().Open)(path)
 }
 
 func (o *opener) checkMounts(c config.Uploader) error {
@@ -194,7 +204,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 	c := &copying{cancel: cancel}
 	c.Copier = copydir.New(copydir.Config{
 		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
-		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(disk.Open), Logger: r.log, SendLast: r.cfg.Markers(), Copies: copies, Origin: mountOrigin,
+		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(o.openerFor(r.cfg)), Logger: r.log, SendLast: r.cfg.Markers(), Copies: copies, Origin: mountOrigin,
 		MountPoint: o.hostMountPoint, MountsBelow: o.node.Mounts.Host().PointsBelow, IsFormerID: o.node.Mounts.IsInherited,
 		TakeOver: takeover{node: o.node, query: r.links.TakeOver, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
 	}, copierRoutes(routes))
@@ -215,7 +225,7 @@ func (o *opener) openCopied(path string) (disk.Dir, error) {
 			return nil, err
 		}
 	}
-	return o.node.Mounts.Host().Open(path)
+	return o.openDir(path)
 }
 
 func (o *opener) hostMountPoint(path string) string {

@@ -56,6 +56,7 @@ type Config struct {
 	MaySend   func(cluster string) bool // reports whether the node's token, if any, permits sending to a cluster
 	Remedies  config.TokenRemedies
 	Mounts    *diskguard.Mounts
+	Own       *disk.Own // the node's own files, which no outbox sends; may be nil
 	History   *history.Log
 	Logger    *slog.Logger
 	// CheckDirectory, if not nil, returns why an outbox or archive must not be opened.

@@ -43,7 +43,11 @@ func (o *Outboxes) locateEntries(ctx context.Context, r *role, search *trace.Sea
 	}
 	routes := o.Router.routesOf(cfg, table).ForCopier()
 	t := entryTrace{r, search, o.opener.intakeOf(r.cfg), routes.Admit, o.unclaimedSteps(r, table), o.ownToken(r)}
-	entries, err := r.probePaths(disk.Open, strings.TrimSuffix(search.Wanted.Name, "/"))
+	open := o.opener.openerFor(r.cfg)
+	if r.copying != nil {
+		open = o.opener.openDir
+	}
+	entries, err := r.probePaths(open, strings.TrimSuffix(search.Wanted.Name, "/"))
 	switch {
 	case errors.Is(err, diskguard.ErrStalled):
 		return err
@@ -51,8 +55,8 @@ func (o *Outboxes) locateEntries(ctx context.Context, r *role, search *trace.Sea
 		t.admit = routes.Route
 		return errors.Join(err, t.locateCopied(ctx, entries))
 	}
-	names, listErr := search.NamesIn(ctx, r.path(), r.cfg.Subdirectories)
-	matches, matchErr := r.probePaths(disk.Open, names[1:]...) // the first name is the wanted text
+	names, listErr := search.NamesIn(ctx, open, r.path(), r.cfg.Subdirectories)
+	matches, matchErr := r.probePaths(open, names[1:]...) // the first name is the wanted text
 	for _, e := range slices.Concat(entries, matches) {
 		t.locateUnclaimed(e)
 	}

@@ -29,6 +29,8 @@ type Existing struct {
 	Filter *regexp.Regexp
 	// Before, unless zero, selects only the files with an earlier modification time.
 	Before time.Time
+	// Own has the entries that the node leaves out as its own. It may be nil.
+	Own *disk.Own
 
 	isHiddenOptional bool // an unreadable hidden directory is no error
 }
@@ -92,7 +94,7 @@ func (in Existing) sends(name string) bool {
 
 // each also visits the files for which sends is false.
 func (in Existing) each(ctx context.Context, visit func(remote.Version) error) error {
-	dir, err := disk.Open(in.Dir)
+	dir, err := in.Own.Wrap(disk.Open)(in.Dir)
 	if err != nil {
 		return err
 	}

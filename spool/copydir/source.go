@@ -53,7 +53,7 @@ func (s Source) List(ctx context.Context, enter func(dir string) bool, page func
 		switch st, err := s.Tree.Stat(e.Name); {
 		case spool.IsDirectory(e.Name):
 			listed.Version = versionOf(e.Name, disk.Stat{})
-		case errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, fs.ErrNotExist), disk.IsOwn(err):
 			return nil
 		case e.Type.IsDir():
 			listed.Kind, listed.Problem, partial = remote.Unlisted, rejection(intake.UnreadableDir.Text), remote.ErrPartial

@@ -1,7 +1,8 @@
 // Package disk is the spool's interface to the file system. A [Dir] is an open directory, and a
 // [File] is an open file in it. The spool accesses files through these interfaces so that tests
 // can inject faults (see package disktest). The package also provides small durable files
-// ([ReplaceFile]), locks ([LockFile]) and crash points for tests ([Crash]).
+// ([ReplaceFile]), locks ([LockFile]) and crash points for tests ([Crash]). [Own] keeps a node's own files out of
+// its outboxes and inboxes.
 //
 // Callers must assume this model of a power cut. A new file, a rename, a link or a removal is
 // durable only after a sync of its directory. Content is durable only after a sync of its file.
@@ -13,7 +14,7 @@
 //
 //	mount     finds mount points, and detects that a path leads to another disk
 //	perm      reads, tests and changes owners and permissions
-//	safepath  lets root work in directories that other users can change
+//	safepath  opens paths that other users can change
 //	userdb    finds users and groups
 //	disktest  simulates errors, kills and power cuts for tests
 //

@@ -59,6 +59,13 @@ func statAt(dirFD int, name string, into *Stat) error {
 	return err
 }
 
+// statEntry is Dir.Stat for a path. It applies no rule to the links in the parents, so use the result only to compare files.
+func statEntry(path string) (Stat, error) {
+	var st Stat
+	err := retry(func() error { return statAt(unix.AT_FDCWD, path, &st) })
+	return st, err
+}
+
 // statx needs Linux 4.11.
 func statx(dirFD int, name string, flags int, into *Stat) error {
 	var st unix.Statx_t

@@ -10,7 +10,7 @@ import (
 )
 
 // Walk is a Lister that reads a directory recursively and returns paths as names. It skips files
-// and directories whose names begin with a dot. A directory that is unreadable or deeper than
+// and directories whose names begin with a dot. A directory that is unreadable, the node's own or deeper than
 // spool.MaxDepth is returned as an entry. Walk holds two open descriptors per level.
 type Walk struct {
 	Dirs int // number of directories entered so far
@@ -106,11 +106,11 @@ func (w *Walk) descend(in Dir, name, path string) ([]Entry, error) {
 	if w.Skip != nil && w.Skip(path) {
 		return nil, nil
 	}
-	if w.enter != nil {
-		w.enter(path)
-	}
 	w.Dirs++
 	d, err := in.Sub(name, false)
+	if w.enter != nil && !IsOwn(err) {
+		w.enter(path)
+	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe) {
 		return nil, nil
 	}

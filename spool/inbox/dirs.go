@@ -305,8 +305,11 @@ func (d *dirs) checkSize(size int64) error {
 }
 
 // nameError is diskError for an operation on a name that a sender has chosen. It returns spool.ErrName if FAT rejects
-// the name.
+// the name, or if the name leads to the node's own files.
 func (d *dirs) nameError(err error) error {
+	if disk.IsOwn(err) {
+		return fmt.Errorf("%w: in this inbox, the name leads to the node's own configuration, secrets or state; rename the file", spool.ErrName)
+	}
 	if d.fileSystem.Kind == disk.FAT && disk.IsRejectedName(err) {
 		return fmt.Errorf("%w: the inbox is on %s, and its mount cannot store this name; rename the file, or mount the disk with the option utf8", spool.ErrName, d.fileSystem.Name)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // maxNameAttempts limits how often an item gets a new name because its name was taken between the
@@ -166,7 +167,7 @@ func (n *renamer) isTaken(name string) (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, disk.ErrOwnFile) {
 		return false, n.in.dirs.nameError(err)
 	}
 	return true, nil

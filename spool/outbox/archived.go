@@ -90,7 +90,7 @@ func (a *archive) listFiles(ctx context.Context, d *disk.Tree, inPeriod func(Arc
 			return ctx.Err()
 		}
 		st, err := d.Stat(e.Name)
-		if errors.Is(err, fs.ErrNotExist) { // the sweep has removed it
+		if errors.Is(err, fs.ErrNotExist) || disk.IsOwn(err) { // the sweep has removed it, or it must not be sent
 			return nil
 		}
 		if f.At, f.Size, f.modified = st.Changed(), st.Size, st.MTime; f.version.IsZero() {

@@ -65,7 +65,7 @@ func (a *access) findDenied(top, copied string) (denied string, _ error) {
 		if name == "." || err != nil { // a directory is tested before it is listed
 			return nil
 		}
-		isLeftOut := exclusions.Hides(name) || exclusions.Excludes(name, entry.IsDir())
+		isLeftOut := exclusions.Hides(name) || exclusions.Excludes(name, entry.IsDir()) || a.own.Has(filepath.Join(top, name))
 		passesFilter := u.Filter == nil || u.Filter.MatchString(name)
 		isSent := entry.Type().IsRegular() && passesFilter && spool.IncompleteSuffix(name) == ""
 		switch {

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
@@ -87,10 +88,14 @@ func (c Check) InaccessibleDirs() (dirs []string) {
 }
 
 func (c Check) accessProblems() config.Problems {
-	a := access{Config: c.Config, unit: cmp.Or(c.Unit, &service.Unit{}), mounts: map[string]*os.File{}}
+	a := access{Config: c.Config, unit: cmp.Or(c.Unit, &service.Unit{}), own: c.Config.Own(), mounts: map[string]*os.File{}, rejected: map[string]error{}}
 	for _, path := range slices.Concat(a.WritableDirs(), a.CopiedDirs()) { // with the caller's permissions, as systemd does with root's
 		if dir := cmp.Or(a.unit.MountOf(path), a.unit.ForReading().MountOf(path)); dir != "" && a.mounts[dir] == nil {
-			if f, err := safepath.OpenDir(dir); err == nil { // otherwise the test of the path itself fails
+			f, err := safepath.OpenDir(dir)
+			if safepath.IsRejectedLink(err) {
+				a.rejected[path] = err
+			}
+			if err == nil { // otherwise the test of the path itself fails
 				defer func() { _ = f.Close() }() // only read
 				a.mounts[dir] = f
 			}
@@ -121,6 +126,8 @@ func (c Check) accessProblems() config.Problems {
 type access struct {
 	config.Config
 	unit          *service.Unit
+	own           *disk.Own
+	rejected      map[string]error    // the directories that root does not mount because of a symbolic link
 	mounts        map[string]*os.File // the directories that systemd mounts into the sandbox, by path
 	user, subject string              // subject names the user in a sentence
 	chownRemedy   string              // from [OtherUserRemedy]
@@ -136,6 +143,12 @@ func (a *access) checkDirs(hint string) {
 			if known[u.Path] || !a.isManaged(u.Path) { // the node creates a new managed directory
 				a.problems.Add(u.At, message.Of("mount, restore or create it; the node waits for it"), "%s %s does not exist", u.Role, u.Path)
 			}
+			continue
+		}
+		if err := a.checkRoute(u); err != nil {
+			reason, _ := message.Explain(config.Cause(err))
+			_, remedy := message.Explain(err)
+			a.problems.Add(u.At, remedy, "%s %s: %s", u.Role, u.Path, reason)
 			continue
 		}
 		if u.Role == config.RoleCopy {
@@ -156,6 +169,26 @@ func (a *access) checkDirs(hint string) {
 			}
 		}
 	}
+}
+
+// checkRoute returns an error if the path of a directory has a link that the node does not follow, or leads to the node's
+// own files.
+func (a *access) checkRoute(u config.Directory) error {
+	if err := a.rejected[u.Path]; err != nil {
+		return err
+	}
+	open := disk.Open
+	if u.Role != config.RoleDataDir {
+		open = a.own.Wrap(open)
+	}
+	dir, err := open(u.Path)
+	if err == nil {
+		return dir.Close()
+	}
+	if safepath.IsRejectedLink(err) || disk.IsOwn(err) {
+		return err
+	}
+	return nil // the tests of the permissions report it
 }
 
 // remedy returns the remedy for a denied path, which is the directory u or one of the node's own files in it.

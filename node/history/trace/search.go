@@ -208,11 +208,11 @@ func SortSteps(steps []httpapi.Step) {
 }
 
 // FileExists reports whether name is a valid name and a regular file in dir. It follows no symbolic link below dir.
-func FileExists(dir, name string) bool {
+func FileExists(open func(path string) (disk.Dir, error), dir, name string) bool {
 	if spool.CheckTreePath(name) != nil {
 		return false
 	}
-	top, err := disk.Open(dir)
+	top, err := open(dir)
 	if err != nil {
 		return false
 	}

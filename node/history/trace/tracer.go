@@ -86,7 +86,7 @@ func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpa
 	if err := errors.Join(errs...); errors.Is(err, context.DeadlineExceeded) {
 		self.Error = "the search timed out because the node is busy or holds too many files; the trace may be incomplete"
 	} else if err != nil {
-		self.Error = strings.ReplaceAll(err.Error(), "\n", "; ")
+		self.Error = strings.Join(slices.Compact(strings.Split(err.Error(), "\n")), "; ") // the searches of one directory fail alike
 	}
 	isCut := found.More || errors.Join(errs...) != nil
 	return httpapi.Trace{Steps: s.steps, Nodes: append([]httpapi.TracedNode{self}, t.unknownSenders(s, present)...), Summary: t.summarize(ctx, s, found, isCut)}

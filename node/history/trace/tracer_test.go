@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -75,7 +76,7 @@ func TestPatternFindsFilesOnDisk(t *testing.T) {
 	}
 	for wanted, want := range map[string][]string{"*.csv": {"*.csv", "a.csv"}, "b.json": {"b.json"}} {
 		s := Search{Wanted: outbox.ParseQuery(wanted)}
-		if got, err := s.NamesIn(t.Context(), dir, false); err != nil || !slices.Equal(got, want) {
+		if got, err := s.NamesIn(t.Context(), disk.Open, dir, false); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, %v, want %q", wanted, got, err, want)
 		}
 	}

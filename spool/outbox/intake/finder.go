@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -156,7 +155,7 @@ func (f *Finder) Stats() Stats { return f.records.stats(time.Now()) }
 func (f *Finder) WaitReason(name string) (why Reason, since time.Time) {
 	why, since = f.records.lookup(name)
 	if front, cause := f.records.front(); why.Text == "" && front != "" && filepath.IsLocal(name) {
-		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
+		if _, err := f.dir.Stat(name); err == nil {
 			return Reason{Text: fmt.Sprintf("%s: %s (%s)", Behind.Text, front, cause.Text)}, time.Time{}
 		}
 	}

@@ -98,6 +98,10 @@ func (f *Finder) readChunk(r *findState, p *orderedPass) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
+		if disk.IsOwn(err) {
+			f.leaveInPlace(r, e.Name, disk.Stat{}, OwnEntry)
+			continue
+		}
 		if err != nil {
 			return err
 		}

@@ -42,6 +42,7 @@ var (
 	Link       = Reason{Kind: Intended, Code: "link", Text: "is a symbolic link"}
 	Special    = Reason{Kind: Intended, Code: "special", Text: "is a socket, a FIFO or a device"}
 	Temporary  = Reason{Kind: Intended, Code: "temporary", Text: "has a temporary name in its path; final_names can allow the name"}
+	OwnEntry   = Reason{Kind: Intended, Code: "own", Text: "belongs to the node's own configuration, secrets or state"}
 	DoneMarker = Reason{Kind: Intended, Code: "done-file", Text: "is a .done file"}
 )
 

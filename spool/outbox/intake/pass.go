@@ -154,6 +154,10 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 	if !isDone {
 		f.checkpoints.markListed(name)
 	}
+	if e.Type.IsDir() && f.isOwn(e.Name) {
+		f.leaveInPlace(r, e.Name, disk.Stat{}, OwnEntry)
+		return
+	}
 	if f.cfg.Kept != nil {
 		f.cfg.Kept.Listed(e)
 	}
@@ -181,6 +185,11 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 		return
 	}
 	f.checkName(r, name, false)
+}
+
+func (f *Finder) isOwn(name string) bool {
+	_, err := f.dir.Stat(name)
+	return disk.IsOwn(err)
 }
 
 // countAhead counts more of the entries that the pass has not reached, so that Stats shows the

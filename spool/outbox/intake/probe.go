@@ -17,10 +17,11 @@ type Entry struct {
 	Name       string
 	Stat       disk.Stat
 	IsEmptyDir bool
+	IsOwn      bool // it belongs to the node; Stat is zero
 }
 
 // Probe examines a path from a user. It never leaves the tree, and never enters the node's own state. If a parent is a
-// symbolic link or cannot be entered, it returns that parent.
+// symbolic link, belongs to the node or cannot be entered, it returns that parent.
 func Probe(tree *disk.Tree, name string) (Entry, error) {
 	top, _, _ := strings.Cut(name, "/")
 	isCanonical := name != "." && name == path.Clean(filepath.ToSlash(name))
@@ -32,7 +33,9 @@ func Probe(tree *disk.Tree, name string) (Entry, error) {
 	mayBeInvalid := spool.CheckPath(name) != nil || strings.ContainsAny(name, `*?"<>|:`) // on some file systems
 	switch {
 	case err == nil:
-		return Entry{name, st, st.Mode.IsDir() && isEmptyDir(tree, name)}, nil
+		return Entry{Name: name, Stat: st, IsEmptyDir: st.Mode.IsDir() && isEmptyDir(tree, name)}, nil
+	case disk.IsOwn(err):
+		return Entry{Name: outermostOwn(tree, name), IsOwn: true}, nil
 	case isBlocked && name != top:
 		parent, err := Probe(tree, path.Dir(name))
 		if parent.Stat.Mode.IsRegular() {
@@ -43,6 +46,16 @@ func Probe(tree *disk.Tree, name string) (Entry, error) {
 		return Entry{}, nil
 	}
 	return Entry{}, err
+}
+
+// outermostOwn returns the first directory on the path of an entry that belongs to the node, or else the entry.
+func outermostOwn(tree *disk.Tree, name string) string {
+	for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) {
+		if _, err := tree.Stat(parent); disk.IsOwn(err) {
+			name = parent
+		}
+	}
+	return name
 }
 
 // isEmptyDir reports false for an unreadable directory, which the pass reports.
@@ -69,6 +82,8 @@ func (c Config) LeftOutReason(e Entry, isKept bool) Reason {
 	switch why := c.pathReason(e.Name, e.Stat.Mode.IsDir()); {
 	case why.Text != "":
 		return why
+	case e.IsOwn:
+		return OwnEntry
 	case e.IsEmptyDir && c.Subdirectories && !c.Tree:
 		return EmptyDir
 	case !isKept, e.Stat.Mode.IsDir():

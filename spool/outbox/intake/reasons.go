@@ -118,6 +118,9 @@ func Unreadable(err error) Reason {
 	if errors.Is(err, spool.ErrInUse) {
 		return InUse
 	}
+	if disk.IsOwn(err) {
+		return OwnEntry
+	}
 	text := "cannot be read: " + disk.RootCauseText(err)
 	if errors.Is(err, syscall.EMFILE) {
 		return rejected("open-files", text, RemedyOpenFiles)

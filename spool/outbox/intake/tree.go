@@ -10,7 +10,7 @@ import (
 // addNewDir watches a new directory and queues an event for each entry, because files may have
 // arrived before the watch existed. Subdirectories are queued in the same way.
 func (f *Finder) addNewDir(r *findState, dir string) {
-	if f.cfg.Excludes(dir, true) {
+	if f.cfg.Excludes(dir, true) || f.isOwn(dir) {
 		return
 	}
 	f.watchSubdir(dir)

@@ -90,20 +90,20 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 func (p Plan) ExistingFiles(s Spool) copydir.Existing {
 	u := p.Local.Copy.Uploader(s, p.Subdirectories)
 	u.Copy = s.Path
-	return ExistingOf(u)
+	return ExistingOf(config.Config{File: p.ConfigFile, DataDir: p.DataDir}, u)
 }
 
 // ExistingFiles selects the present files of a copied directory by its new settings.
 func (c *Change) ExistingFiles(o Opened) copydir.Existing {
 	for _, u := range c.Next.Uploaders {
 		if u.Copy == o.Path {
-			return ExistingOf(u)
+			return ExistingOf(c.Next, u)
 		}
 	}
 	return copydir.Existing{Dir: o.Path, Subdirectories: o.Subdirectories}
 }
 
-// ExistingOf selects the present files of a copied directory by its entry.
-func ExistingOf(u config.Uploader) copydir.Existing {
-	return copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Exclusions: u.Exclusions(), Filter: u.Filter}
+// ExistingOf selects the present files of a copied directory by its entry in a configuration.
+func ExistingOf(c config.Config, u config.Uploader) copydir.Existing {
+	return copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Exclusions: u.Exclusions(), Filter: u.Filter, Own: c.Own()}
 }

@@ -37,7 +37,7 @@ func (c *Change) writeRecords(ctx context.Context, in *installer) error {
 		case u.Copy == "" || c.hasRecord(u):
 			continue
 		case slices.Contains(c.Skipped, u.Copy):
-			write = func(w io.Writer) error { return copydir.SkipExisting(ctx, ExistingOf(u), w) }
+			write = func(w io.Writer) error { return copydir.SkipExisting(ctx, ExistingOf(c.Next, u), w) }
 		case !u.NeedsRecord || !c.setsUp(u):
 			continue
 		}

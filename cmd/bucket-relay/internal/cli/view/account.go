@@ -109,6 +109,7 @@ var leftOutWords = map[string][2]string{
 	"rules":           {"by the rules", "by the rules"},
 	"system":          {"system entry", "system entries"},
 	"done-file":       {".done file", ".done files"},
+	"own":             {"of the node's own", "of the node's own"},
 	"reserved":        {"reserved name", "reserved names"},
 	"needs-tree":      {"for an inbox without tree", "for an inbox without tree"},
 	"skipped":         {"skipped at set-up", "skipped at set-up"},

@@ -35,7 +35,7 @@ func (r *restored) warnOfRepeats(ctx context.Context, cfg config.Config, draft c
 		switch {
 		case recordErr == nil:
 			r.warn("the copied directory %s will repeat the files that it delivered shortly before %s or later, without a duplicate flag; %s",
-				u.Copy, r.Saved.Local().Format(view.ExpiryLayout), listRepeats(ctx, u, record, r.Saved))
+				u.Copy, r.Saved.Local().Format(view.ExpiryLayout), listRepeats(ctx, setup.ExistingOf(cfg, u), record, r.Saved))
 		case markerErr == nil || u.NeedsRecord:
 			r.warn("the backup has no record of the copied directory %s, so none of its files are sent until you run %s", u.Copy, cli.Suggest("confirm", u.Copy))
 		default:
@@ -44,8 +44,8 @@ func (r *restored) warnOfRepeats(ctx context.Context, cfg config.Config, draft c
 	}
 }
 
-func listRepeats(ctx context.Context, u config.Uploader, record []byte, saved time.Time) string {
-	names, err := copydir.Repeats(ctx, setup.ExistingOf(u), record, saved)
+func listRepeats(ctx context.Context, existing copydir.Existing, record []byte, saved time.Time) string {
+	names, err := copydir.Repeats(ctx, existing, record, saved)
 	switch {
 	case ctx.Err() != nil:
 		return "listing them has taken too long"

@@ -58,7 +58,7 @@ func (a *copyAnswer) confirm(ctx context.Context, c *cli.Call, configPath string
 	}
 	write, effect := copydir.SendExisting, "all its files are sent again"
 	if !a.yes {
-		skipped := setup.ExistingOf(u)
+		skipped := setup.ExistingOf(node.Config, u)
 		files, err := a.selectSkipped(ctx, &skipped)
 		if err != nil {
 			return err
