@@ -71,3 +71,19 @@ func TestOutboxSendsNoExecutableBit(t *testing.T) {
 		r.wantExecutable(r.inboxes[0], "run", false)
 	})
 }
+
+func TestReservedNamesOfATreeAreReportedAsLeftOut(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		r := newAccountRig(t, "copy", "tree: true")
+		for _, in := range r.inboxes {
+			r.acceptTree(in)
+		}
+		r.must(os.WriteFile(r.path(".new./marker"), nil, 0o644))
+		r.write("file", 1)
+		r.wantOutcome(httpapi.WaitDelivered, ignoreProgress)
+		if s := r.outbox(); len(s.LeftOut) != 1 || s.LeftOut[0].Kind != "reserved" || s.Account.Delivered != 1 {
+			t.Errorf("got %+v with %+v", s.LeftOut, *s.Account)
+		}
+	})
+}

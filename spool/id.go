@@ -132,11 +132,12 @@ func FlatName(path string) string {
 }
 
 // CutFlatName is the inverse of FlatName. It reports false for a name that FlatName does not
-// produce from a valid path.
+// produce from a valid path. It accepts a reserved path, because an earlier version may have queued a
+// file before its name became reserved.
 func CutFlatName(name string) (path string, ok bool) {
 	if escaped, isOfTree := strings.CutPrefix(name, ".."); isOfTree {
 		path = unescapeTreePath.Replace(escaped)
-		return path, FlatName(path) == name && CheckTreePath(path) == nil
+		return path, FlatName(path) == name && checkTreeSyntax(path) == nil
 	}
 	flat, isPath := strings.CutPrefix(name, ".")
 	if !isPath {

@@ -46,6 +46,14 @@ func IsExecutable(mode fs.FileMode) bool { return mode&0o100 != 0 }
 
 // CheckTreePath is like CheckPath, but also accepts hidden names that are not reserved, and a directory.
 func CheckTreePath(path string) error {
+	if err := checkTreeSyntax(path); err != nil {
+		return err
+	}
+	return CheckUnreserved(path)
+}
+
+// checkTreeSyntax is CheckTreePath for a path that may be reserved.
+func checkTreeSyntax(path string) error {
 	for name := range strings.SplitSeq(strings.TrimSuffix(path, "/"), "/") {
 		if err := checkComponent(name); err != nil {
 			return err
@@ -54,10 +62,15 @@ func CheckTreePath(path string) error {
 			return fmt.Errorf("%w: the path has the component %q", ErrName, name)
 		}
 	}
+	return checkPathLimits(path)
+}
+
+// CheckUnreserved returns an error that wraps ErrName if [IsReserved] holds for a path.
+func CheckUnreserved(path string) error {
 	if IsReserved(path) {
 		return fmt.Errorf("%w: reserved for the relay's own files", ErrName)
 	}
-	return checkPathLimits(path)
+	return nil
 }
 
 // The names that the relay creates among the files of its users, in lower case.
@@ -74,10 +87,12 @@ func IsReserved(path string) bool {
 		if name[0] != '.' && name[0] < utf8.RuneSelf {
 			continue
 		}
-		name, _, _ = strings.Cut(strings.Map(foldRune, name), ":") // a stream of NTFS
-		name = strings.TrimRight(name, ". ")
-		hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
-		if slices.Contains(reservedNames, name) || slices.ContainsFunc(reservedPrefixes, hasPrefix) {
+		folded := strings.Map(foldRune, name)
+		// A prefix may itself end with a dot, so only whole names are compared as Windows shortens them.
+		hasPrefix := func(prefix string) bool { return strings.HasPrefix(folded, prefix) }
+		onWindows, _, _ := strings.Cut(folded, ":") // a stream of NTFS
+		onWindows = strings.TrimRight(onWindows, ". ")
+		if slices.Contains(reservedNames, onWindows) || slices.ContainsFunc(reservedPrefixes, hasPrefix) {
 			return true
 		}
 	}

@@ -22,6 +22,29 @@ func TestCheckTreePath(t *testing.T) {
 	}
 }
 
+func TestEveryEndingOfAReservedPrefixIsReserved(t *testing.T) {
+	for _, prefix := range reservedPrefixes {
+		for _, start := range []string{prefix, strings.ToUpper(prefix), "\u200d" + prefix, prefix[:2] + "\u00ad" + prefix[2:]} {
+			for _, ending := range []string{"", "x", ".", " ", " . ", "\ufeff", ":stream", "::$DATA"} {
+				name := start + ending
+				for _, path := range []string{name, name + "/", name + "/x", "a/" + name, `a\` + name} {
+					if !IsReserved(path) {
+						t.Errorf("%q is not reserved", path)
+					}
+				}
+			}
+		}
+	}
+}
+
+// Version 0.8.0 queued such files. They must stay visible, so that they are delivered or become dead letters.
+func TestQueuedFileWithAReservedNameIsRecognized(t *testing.T) {
+	const path = ".new./x"
+	if _, _, got, ok := CutFileName(ID{Epoch: 1, Seq: 1}.FileName(path)); !ok || got != path {
+		t.Errorf("got %q, %t", got, ok)
+	}
+}
+
 func TestFlatNameEncodesTreePaths(t *testing.T) {
 	if got := FlatName(".git/100%/"); got != "...git%2F100%25%2F" {
 		t.Errorf("got %s", got)

@@ -44,7 +44,8 @@ func (l layout) checkName(a spool.Arrival) error {
 	if l.cfg.Subdirectories {
 		check = l.checkPath
 	}
-	if err := cmp.Or(check(a.Name), l.checkKind(a)); err != nil {
+	// Behind an invisible character, a reserved name is not hidden. So this concerns an inbox without Tree too.
+	if err := cmp.Or(check(a.Name), spool.CheckUnreserved(a.Name), l.checkKind(a)); err != nil {
 		return err
 	}
 	if err := l.checkSenderPath(a); err != nil {

@@ -77,7 +77,7 @@ func TestOnlyATreeInboxAcceptsTreeEntries(t *testing.T) {
 func TestTreeInboxRejectsItsOwnNames(t *testing.T) {
 	t.Parallel()
 	in, _ := mustTreeInbox(t, withTree)
-	for _, own := range []string{relayDir, ".each", ".fetch", ".copy", ".bucket", ".buc\u212aet", disk.NewPrefix + "dir", disk.ProbeName, ".relay-confirmed", ".long~0"} {
+	for _, own := range []string{relayDir, ".each", ".fetch", ".copy", ".bucket", ".buc\u212aet", disk.NewPrefix, disk.NewPrefix + "dir", disk.ProbeName, ".relay-confirmed", ".long~0"} {
 		for _, name := range []string{own, strings.ToUpper(own), own + ".", own + " .", own + "::$INDEX_ALLOCATION", "\u200d" + own, ".\ufeff" + own[1:], own + `\x`} {
 			wantEntryResult(t, in, spool.ErrName, name, name+"/", name+"/ledger.db", "dir/.git/"+name+"/x")
 		}
@@ -85,6 +85,13 @@ func TestTreeInboxRejectsItsOwnNames(t *testing.T) {
 	if _, err := in.OpenBase(arrival("", relayDir+"/ledger.db", "")); !errors.Is(err, spool.ErrName) {
 		t.Errorf("the ledger as the base of a patch: %v", err)
 	}
+}
+
+func TestInboxWithoutTreeRejectsDisguisedOwnNames(t *testing.T) {
+	t.Parallel()
+	in, _ := mustTreeInbox(t, func(c *Config) { c.Subdirectories = true })
+	wantEntryResult(t, in, spool.ErrName, "\u200d"+relayDir+"/ledger.db", "dir/\ufeff"+disk.ProbeName)
+	wantEntryResult(t, in, nil, "\u200drelay/x", "a"+relayDir)
 }
 
 func TestTreeInboxRejectsShortNames(t *testing.T) {
