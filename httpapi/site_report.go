@@ -25,6 +25,10 @@ const (
 	maxSiteFiles   = 1 << 30
 )
 
+// MaxReportList is how many entries of each list in a [SiteReport] a member decodes. It exceeds the limits of all those
+// lists, so that [SiteReport.Bounded] still sees which list is too long.
+const MaxReportList = 64
+
 // MaxUnlistedRevocations limits [SiteReport.UnlistedRevocations].
 const MaxUnlistedRevocations = 32
 
@@ -86,8 +90,8 @@ type SiteSpool struct {
 }
 
 // Bounded returns a copy of the report that is within the limits. Texts are shortened and lose their
-// control characters, and unusable values are dropped. A report is never rejected, because the poll
-// that carries it also carries the heartbeats.
+// control characters, and unusable values are dropped. A report is not rejected for exceeding them, because
+// the poll that carries it also carries the heartbeats.
 func (r SiteReport) Bounded() SiteReport {
 	out := SiteReport{Version: boundedText(r.Version, maxSiteName), Managed: boundedText(r.Managed, maxSiteName), SiteState: r.bounded()}
 	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
@@ -147,16 +151,38 @@ func BoundedDetail(d *message.Detail) *message.Detail {
 	}
 	out := message.Detail{Node: boundedText(d.Node, maxSiteName), Cause: boundedText(d.Cause, maxSiteName), Site: true, Local: d.Local, Reason: d.Reason, Remedy: d.Remedy}
 	out.Windows = d.Windows
-	all := slices.Concat(d.Reason, d.Remedy)
-	parts := len(all)
-	for _, step := range all.Steps() {
-		parts += len(step.Args)
-	}
-	encoded, _ := json.Marshal(out) // it has only strings and booleans
-	if parts > maxSiteParts || len(encoded) > maxSiteDetail || all.ContainsFunc(unicode.IsControl) {
+	if !isAcceptableDetail(out) {
 		out.Reason, out.Remedy, out.Local = nil, nil, true
 	}
 	return &out
+}
+
+// isAcceptableDetail measures the strings before it encodes them, because escapes can make them six times as long.
+func isAcceptableDetail(d message.Detail) bool {
+	all := slices.Concat(d.Reason, d.Remedy)
+	parts, size := len(all), 0
+	for _, p := range all {
+		size += len(p.Words) + subjectBytes(p.Subject)
+	}
+	for _, step := range all.Steps() {
+		parts += len(step.Args)
+		size += len(step.Name) + len(step.Node) + subjectBytes(step.Collector)
+		for _, arg := range step.Args {
+			size += subjectBytes(&arg)
+		}
+	}
+	if parts > maxSiteParts || size > maxSiteDetail {
+		return false
+	}
+	encoded, _ := json.Marshal(d) // it has only strings and booleans
+	return len(encoded) <= maxSiteDetail && !all.ContainsFunc(unicode.IsControl)
+}
+
+func subjectBytes(s *message.Subject) int {
+	if s == nil {
+		return 0
+	}
+	return len(s.Kind) + len(s.ID) + len(s.Name)
 }
 
 // boundedText returns at most limit bytes of text, with spaces instead of control characters.

@@ -20,6 +20,9 @@ import (
 const (
 	// MaxBodyBytes bounds the body of an admin request in bytes.
 	MaxBodyBytes = 1 << 20
+	// MaxSmallBodyBytes replaces that limit for [Request.Decode] on a route that sites reach. The decoder builds an error
+	// for each unknown field, at up to 30 times the size of its name.
+	MaxSmallBodyBytes = 64 << 10
 	// bodyTimeout is how long such a body may make no progress.
 	bodyTimeout = 10 * time.Second
 )
@@ -50,11 +53,31 @@ func limitBody(w http.ResponseWriter, r *http.Request) *http.Request {
 	return &bounded
 }
 
-// Decode decodes the body as one JSON document, and rejects unknown fields and trailing data.
-func (r *Request) Decode(into any) error {
+// isPrivileged reports whether only operators or members reach the route. Their lists may name every site or file.
+func (r *Request) isPrivileged() bool {
+	return r.right == httpapi.RightOperate || r.right == httpapi.RightMember
+}
+
+// readJSON reads the body, and applies [httpapi.BoundJSON] unless the route is privileged.
+func (r *Request) readJSON(maxList int) ([]byte, error) {
 	raw, err := io.ReadAll(r.Body)
 	if err != nil {
-		return BodyProblem(err)
+		return nil, BodyProblem(err)
+	}
+	if r.isPrivileged() {
+		return raw, nil
+	}
+	return httpapi.BoundJSON(raw, maxList)
+}
+
+// Decode decodes the body as one JSON document, and rejects unknown fields and trailing data.
+func (r *Request) Decode(into any) error {
+	if !r.isPrivileged() {
+		r.Body = http.MaxBytesReader(nil, r.Body, MaxSmallBodyBytes)
+	}
+	raw, err := r.readJSON(httpapi.WholeLists)
+	if err != nil {
+		return err
 	}
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return badBody("the body is empty: want a JSON document")
@@ -72,9 +95,15 @@ func (r *Request) Decode(into any) error {
 
 // DecodeLenient decodes an optional JSON body that a newer version may have extended.
 func (r *Request) DecodeLenient(into any) (present bool, err error) {
-	raw, err := io.ReadAll(r.Body)
+	return r.DecodeShortened(into, httpapi.WholeLists)
+}
+
+// DecodeShortened is like DecodeLenient for a route that sites reach. It ignores all but the first maxList entries of
+// each list.
+func (r *Request) DecodeShortened(into any, maxList int) (present bool, err error) {
+	raw, err := r.readJSON(maxList)
 	if err != nil {
-		return false, BodyProblem(err)
+		return false, err
 	}
 	if len(raw) == 0 {
 		return false, nil

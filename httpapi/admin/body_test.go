@@ -53,6 +53,19 @@ var decoders = Handlers{
 	"POST /v1/queues/drop":                    decoding[httpapi.QueueChange],
 }
 
+func TestOnlyOperatorsMaySendLongLists(t *testing.T) {
+	t.Parallel()
+	h := New(Config{}, decoders)
+	ports := `{"skip_ports":[` + strings.Repeat("1,", httpapi.MaxJSONEntries) + `1]}`
+	apitest.WantRejection(t, "ports", apitest.RequestWithBody(h, "PUT", "/v1/clusters/c/collectors/i", ports, nil), 413, "too-large")
+	ids := `{"ids":[` + strings.Repeat(`"a",`, httpapi.MaxJSONEntries) + `"a"]}`
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequest("POST", "http://localhost/v1/dead/retry", strings.NewReader(ids)))
+	if w.Code != http.StatusOK {
+		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}
+
 func TestProblemDetailsOmitRepetitionAndGoTypes(t *testing.T) {
 	t.Parallel()
 	h := New(Config{}, decoders, leaving(func(*Request) error {

@@ -18,7 +18,7 @@ const tokenWarningInterval = time.Minute
 // guard returns a handler that runs h only for the requests that pass the checks of rt.
 func (s *server) guard(rt Route, h Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, received *http.Request) {
-		r := s.newRequest(received)
+		r := s.newRequest(received, rt)
 		err := s.admit(w, r, rt)
 		if err != nil && redirectBrowser(w, r, rt.Right) {
 			return

@@ -17,12 +17,13 @@ import (
 type Request struct {
 	*http.Request
 	cfg   *Config
+	right httpapi.Right  // of the route
 	index *atomic.Uint64 // set by TellIndex
 }
 
-func (s *server) newRequest(r *http.Request) *Request {
+func (s *server) newRequest(r *http.Request, rt Route) *Request {
 	ctx, index := httpapi.WithIndexSlot(r.Context())
-	return &Request{Request: r.WithContext(ctx), cfg: &s.cfg, index: index}
+	return &Request{Request: r.WithContext(ctx), cfg: &s.cfg, right: rt.Right, index: index}
 }
 
 // ChangeLog returns the logger for a change that the request has made. It adds the caller's address.

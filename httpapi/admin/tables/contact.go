@@ -41,11 +41,11 @@ func (p *poll) recordHeartbeats() error {
 	if !q.Has("alive") {
 		return nil
 	}
-	ids := strings.Split(q.Get("alive"), ",")
-	if len(ids) > httpapi.MaxWatchHeartbeats {
-		return admin.BadQuery("alive lists %d collectors: want at most %d", len(ids), httpapi.MaxWatchHeartbeats)
+	ids := q.Get("alive")
+	if count := strings.Count(ids, ",") + 1; count > httpapi.MaxWatchHeartbeats {
+		return admin.BadQuery("alive lists %d collectors: want at most %d", count, httpapi.MaxWatchHeartbeats)
 	}
-	for _, id := range ids {
+	for id := range strings.SplitSeq(ids, ",") {
 		cluster, c, listed := table.FindCollector(id)
 		if !listed || r.Authorize(httpapi.RightFollow, cluster) != nil || !c.External || c.Node == "" {
 			return httpapi.Problemf(httpapi.ErrNotFound, "no client node has a collector %.100q", id)
@@ -93,7 +93,7 @@ func (p *poll) recordReport() (wantsReport bool, err error) {
 		return false, httpapi.Problemf(httpapi.ErrForbidden, "only node %s may report as that node, and it must present its certificate", c.NodeID)
 	}
 	var report httpapi.SiteReport
-	present, err := r.DecodeLenient(&report)
+	present, err := r.DecodeShortened(&report, httpapi.MaxReportList)
 	if err != nil {
 		return false, err
 	}

@@ -153,6 +153,27 @@ func TestMemberAsksForTheReportAtOnce(t *testing.T) {
 	}
 }
 
+// Released sites shorten most lists of a report themselves, but not their addresses.
+func TestLongListsOfAReportAreShortened(t *testing.T) {
+	t.Parallel()
+	f, c := newFleet(t, "send:centre")
+	w := httpapi.Watch{Site: "s0"}
+	mustWatch(t, c, &w)
+	state := httpapi.SiteState{Status: httpapi.StatusStuck, Reason: "the disk is full"}
+	report := httpapi.SiteReport{SiteState: state, Reach: &httpapi.SiteReach{}}
+	for i := range 5000 {
+		name := fmt.Sprint("n", i)
+		report.Spools = append(report.Spools, httpapi.SiteSpool{Name: name, Kind: httpapi.KindOutbox, SiteState: state})
+		report.Sends = append(report.Sends, httpapi.SiteQueue{Cluster: name, Queued: i})
+		report.Reach.Working = append(report.Reach.Working, "https://"+name)
+	}
+	w.Serial, w.Every, w.Report = "r1", time.Minute, &report
+	mustWatch(t, c, &w)
+	if diff := cmp.Diff(report.Bounded(), f.contacts[0].Report.Bounded()); diff != "" {
+		t.Errorf("(-sent +recorded):\n%s", diff)
+	}
+}
+
 func TestThreatSiteReportsOnlyAsItsOwnNode(t *testing.T) {
 	t.Parallel()
 	f, c := newFleet(t, "send:*", "collect:*")
