@@ -23,7 +23,7 @@ func (c *Collector) ask(r *http.Request, body io.Reader) (responseFunc, error) {
 	if _, err := c.check(link.Offer{Cluster: o.Cluster}, space); err != nil {
 		return nil, err
 	}
-	query, err := readQuery(body)
+	query, err := readQuery(body, maxQueryBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -50,14 +50,14 @@ func (c *Collector) ask(r *http.Request, body io.Reader) (responseFunc, error) {
 	}, nil
 }
 
-// readQuery reads the body of a query.
-func readQuery(body io.Reader) ([]byte, error) {
-	query, err := io.ReadAll(io.LimitReader(body, maxQueryBytes+1))
+// readQuery reads the body of a query, which may have up to limit bytes.
+func readQuery(body io.Reader, limit int) ([]byte, error) {
+	query, err := io.ReadAll(io.LimitReader(body, int64(limit)+1))
 	switch {
 	case err != nil && !isInterrupted(err):
 		return nil, fmt.Errorf("%w: %w", httpapi.ErrShort, err)
-	case len(query) > maxQueryBytes:
-		return nil, fmt.Errorf("%w: the query exceeds %d bytes", httpapi.ErrTooLarge, maxQueryBytes)
+	case len(query) > limit:
+		return nil, fmt.Errorf("%w: the query exceeds the limit of %d bytes", httpapi.ErrTooLarge, limit)
 	}
 	return query, err
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestTheManualHasTheLimits(t *testing.T) {
@@ -20,6 +21,8 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		"Files in a batch":             fmt.Sprint(maxBatchParts),
 		"File in a batch":              fmt.Sprintf("%d MiB", maxBatchPartBytes>>20),
 		"Headers of a file in a batch": fmt.Sprintf("%d KiB", maxPartHeader>>10),
+		"Files in a takeover query":    fmt.Sprint(spool.MaxCandidates),
+		"Body of a takeover query":     fmt.Sprintf("%d KiB", maxTakeoverBytes>>10),
 		"Batch":                        fmt.Sprintf("%d GiB", maxBatchBytes>>30),
 	} {
 		if row := "| " + limit + " | " + value + " |"; !strings.Contains(string(page), row) {

@@ -88,7 +88,7 @@ func (c *Collector) takeOver(r *http.Request, body io.Reader) (responseFunc, err
 		return nil, err
 	}
 	space := c.keySpaceOf(r).forQuery()
-	if _, err := c.check(link.Offer{Cluster: o.Cluster}, space); err != nil {
+	if _, err := c.check(link.Offer{Cluster: o.Cluster, Arrival: spool.Arrival{Hops: o.Hops}}, space); err != nil {
 		return nil, err
 	}
 	sender, err := senderOf(r, space.sender)
@@ -97,7 +97,7 @@ func (c *Collector) takeOver(r *http.Request, body io.Reader) (responseFunc, err
 	}
 	q, err := readTakeover(body)
 	if err != nil {
-		return nil, httpapi.Problemf(httpapi.ErrInvalid, "invalid list of files: %v", err)
+		return nil, err
 	}
 	q.Origin.Hops = o.Hops
 	c.attribute(&q.Origin, sender)
@@ -115,27 +115,44 @@ func (c *Collector) takeOver(r *http.Request, body io.Reader) (responseFunc, err
 	}, nil
 }
 
+// readTakeover reads the body of a request.
 func readTakeover(body io.Reader) (spool.Takeover, error) {
-	text, err := io.ReadAll(io.LimitReader(body, maxTakeoverBytes))
+	text, err := readQuery(body, maxTakeoverBytes)
 	if err != nil {
 		return spool.Takeover{}, err
 	}
+	text, err = httpapi.BoundJSON(text, spool.MaxCandidates+1)
+	if err != nil {
+		return spool.Takeover{}, err
+	}
+	q, err := decodeTakeover(text)
+	if err != nil {
+		return spool.Takeover{}, httpapi.Problemf(httpapi.ErrInvalid, "invalid list of files: %v", err)
+	}
+	return q, nil
+}
+
+func decodeTakeover(text []byte) (spool.Takeover, error) {
 	var query struct {
-		Outbox string                                    `json:"outbox"`
-		Files  [spool.MaxCandidates + 1]*spool.Candidate `json:"files"` // an array bounds the memory
+		Outbox string             `json:"outbox"`
+		Files  []*spool.Candidate `json:"files"`
 	}
 	if err := json.Unmarshal(text, &query); err != nil {
 		return spool.Takeover{}, err
 	}
-	if query.Files[spool.MaxCandidates] != nil {
+	if len(query.Files) > spool.MaxCandidates {
 		return spool.Takeover{}, fmt.Errorf("more than %d files", spool.MaxCandidates)
 	}
-	var q spool.Takeover
-	for _, file := range query.Files {
-		if file != nil {
-			q.Files = append(q.Files, *file)
-		}
+	outbox, err := spool.ParseSpoolID(query.Outbox)
+	if err != nil {
+		return spool.Takeover{}, err
 	}
-	q.Outbox, err = spool.ParseSpoolID(query.Outbox)
-	return q, err
+	q := spool.Takeover{Outbox: outbox}
+	for i, file := range query.Files {
+		if file == nil { // without it, the later results would belong to other files
+			return spool.Takeover{}, fmt.Errorf("file %d is null", i+1)
+		}
+		q.Files = append(q.Files, *file)
+	}
+	return q, nil
 }
