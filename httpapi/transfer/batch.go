@@ -22,6 +22,7 @@ const (
 	maxBatchParts     = 1024
 	maxBatchPartBytes = 8 << 20
 	maxPartHeader     = 16 << 10
+	maxPartLines      = 100 // of the header; a short line takes 30 times its size in a map
 	maxBatchBytes     = 1 << 30
 	maxBoundaryBytes  = 70 // RFC 2046, 5.1.1
 )
@@ -126,7 +127,7 @@ var (
 	// found.
 	errBatch = fmt.Errorf("%w: malformed multipart body", httpapi.ErrBadHeader)
 	// errPart is returned when the headers of a part are malformed. Later parts are still readable.
-	errPart = fmt.Errorf("%w: the headers of a part are malformed or longer than %d bytes", httpapi.ErrBadHeader, maxPartHeader)
+	errPart = fmt.Errorf("%w: the headers of a part are malformed, or longer than %d bytes or %d lines", httpapi.ErrBadHeader, maxPartHeader, maxPartLines)
 )
 
 // batchReader splits a batch into parts. Call next to advance to a part, and Read until io.EOF for
@@ -205,6 +206,9 @@ func (b *batchReader) header() (http.Header, error) {
 		return nil, io.ErrUnexpectedEOF
 	case err != nil:
 		return nil, err
+	}
+	if lines := bytes.Count(block, []byte("\n")) - 1; lines > maxPartLines {
+		return nil, errPart
 	}
 	b.lines.Reset(bytes.NewReader(block))
 	h, err := textproto.NewReader(b.lines).ReadMIMEHeader()

@@ -33,6 +33,7 @@ type compactReader struct {
 	in      *bufio.Reader
 	err     error        // the first error of the framing or the body; final
 	last    recordFields // of the previous record
+	hopsErr error        // why last.hops is invalid
 	group   []record     // the files of the current group that have not been returned yet
 	buffer  []byte       // holds the content of group
 	content io.LimitedReader
@@ -133,7 +134,7 @@ func (r *compactReader) record(maxSize uint64) (file record) {
 		r.last.cluster = r.string()
 	}
 	if flags&flagHops != 0 {
-		r.last.hops = r.string()
+		r.readHops()
 	}
 	settled := ""
 	if flags&flagSettled != 0 {
@@ -148,13 +149,22 @@ func (r *compactReader) record(maxSize uint64) (file record) {
 	o.Key, o.Name, o.Cluster, o.Hops = r.last.key, r.last.name, r.last.cluster, r.last.hops
 	o.PossibleDuplicate = flags&flagPossibleDuplicate != 0
 	o.Executable = flags&flagExecutable != 0
-	file.err = validateRecord(o, settled)
+	file.err = r.validateRecord(o, settled)
 	return file
 }
 
-// validateRecord applies the rules of the corresponding headers, and sets o.Hops and o.Settled to
-// the parsed values. The inbox validates the name.
-func validateRecord(o *link.Offer, settled string) (err error) {
+// readHops parses a list of hops once, because any number of records may inherit it.
+func (r *compactReader) readHops() {
+	r.last.hops = r.string()
+	r.hopsErr = nil
+	if r.last.hops != "" {
+		r.last.hops, r.hopsErr = parseHops(r.last.hops)
+	}
+}
+
+// validateRecord applies the rules of the corresponding headers, and sets o.Settled to the parsed
+// value. The inbox validates the name.
+func (r *compactReader) validateRecord(o *link.Offer, settled string) (err error) {
 	invalid := func(field string) error {
 		return fmt.Errorf("%w: a file of the batch has an invalid %s", httpapi.ErrBadHeader, field)
 	}
@@ -164,10 +174,8 @@ func validateRecord(o *link.Offer, settled string) (err error) {
 	if o.Cluster != "" && fsm.CheckIdent(o.Cluster) != nil {
 		return invalid("cluster")
 	}
-	if o.Hops != "" {
-		if o.Hops, err = parseHops(o.Hops); err != nil {
-			return invalid("list of hops")
-		}
+	if r.hopsErr != nil {
+		return invalid("list of hops")
 	}
 	if settled != "" {
 		if o.Settled, err = parseMarks(settled); err != nil {

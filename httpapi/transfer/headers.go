@@ -281,14 +281,18 @@ func lastHop(hops string) string {
 // parseHops reads the ids of the nodes that a file has passed, first to last, and
 // returns them as "a, b".
 func parseHops(s string) (string, error) {
-	hops := strings.Split(s, ",")
-	for i, hop := range hops {
-		hops[i] = strings.Trim(hop, " \t")
-		if err := fsm.CheckIdent(hops[i]); err != nil {
+	var hops strings.Builder
+	for hop := range strings.SplitSeq(s, ",") {
+		hop = strings.Trim(hop, " \t")
+		if err := fsm.CheckIdent(hop); err != nil {
 			return "", err
 		}
+		if hops.Len() > 0 {
+			hops.WriteString(", ")
+		}
+		hops.WriteString(hop)
 	}
-	return strings.Join(hops, ", "), nil
+	return hops.String(), nil
 }
 
 // parseTo reads <network id>/<collector id>.
@@ -310,9 +314,17 @@ func formatMarks(marks []spool.Watermark) string {
 func parseMarks(s string) ([]spool.Watermark, error) {
 	var marks []spool.Watermark
 	for field := range strings.SplitSeq(s, ",") {
-		field = strings.Trim(field, " \t")
+		epoch, seq, _ := strings.Cut(strings.Trim(field, " \t"), "=")
+		isPadded := len(seq) > 1 && seq[0] == '0'
+		if len(epoch) != 16 || isPadded || strings.ContainsAny(field, "ABCDEF") {
+			return nil, errMalformed
+		}
 		var m spool.Watermark
-		if _, err := fmt.Sscanf(field, "%x=%x", &m.Epoch, &m.Seq); err != nil || formatMarks([]spool.Watermark{m}) != field {
+		var err error
+		if m.Epoch, err = strconv.ParseUint(epoch, 16, 64); err != nil {
+			return nil, errMalformed
+		}
+		if m.Seq, err = strconv.ParseUint(seq, 16, 64); err != nil {
 			return nil, errMalformed
 		}
 		marks = append(marks, m)

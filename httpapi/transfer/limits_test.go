@@ -20,7 +20,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		"Nodes that a file passes":     fmt.Sprint(maxHops),
 		"Files in a batch":             fmt.Sprint(maxBatchParts),
 		"File in a batch":              fmt.Sprintf("%d MiB", maxBatchPartBytes>>20),
-		"Headers of a file in a batch": fmt.Sprintf("%d KiB", maxPartHeader>>10),
+		"Headers of a file in a batch": fmt.Sprintf("%d KiB and %d lines", maxPartHeader>>10, maxPartLines),
 		"Files in a takeover query":    fmt.Sprint(spool.MaxCandidates),
 		"Body of a takeover query":     fmt.Sprintf("%d KiB", maxTakeoverBytes>>10),
 		"Batch":                        fmt.Sprintf("%d GiB", maxBatchBytes>>30),

@@ -27,19 +27,14 @@ func unescapeName(path string) (string, error) {
 	if !ok {
 		return "", fmt.Errorf("%w: path has no leading slash", spool.ErrName)
 	}
-	names := strings.Split(rest, "/")
-	for i, segment := range names {
-		name, err := url.PathUnescape(segment)
-		endsDirectory := i > 0 && i == len(names)-1
-		switch {
-		case err != nil:
-			return "", fmt.Errorf("%w: invalid percent-escape", spool.ErrName)
-		case name == "" && !endsDirectory:
-			return "", fmt.Errorf("%w: the name or one of its segments is empty", spool.ErrName)
-		case strings.Contains(name, "/"):
-			return "", fmt.Errorf("%w: contains an escaped slash", spool.ErrName)
-		}
-		names[i] = name
+	name, err := url.PathUnescape(rest)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("%w: invalid percent-escape", spool.ErrName)
+	case rest == "" || strings.Contains(path, "//"):
+		return "", fmt.Errorf("%w: the name or one of its segments is empty", spool.ErrName)
+	case strings.Count(name, "/") != strings.Count(rest, "/"):
+		return "", fmt.Errorf("%w: contains an escaped slash", spool.ErrName)
 	}
-	return strings.Join(names, "/"), nil
+	return name, nil
 }
