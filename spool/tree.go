@@ -49,7 +49,10 @@ func CheckTreePath(path string) error {
 	if err := checkTreeSyntax(path); err != nil {
 		return err
 	}
-	return CheckUnreserved(path)
+	if IsReserved(path) {
+		return errReserved
+	}
+	return nil
 }
 
 // checkTreeSyntax is CheckTreePath for a path that may be reserved.
@@ -65,10 +68,15 @@ func checkTreeSyntax(path string) error {
 	return checkPathLimits(path)
 }
 
-// CheckUnreserved returns an error that wraps ErrName if [IsReserved] holds for a path.
+var errReserved = fmt.Errorf("%w: reserved for the relay's own files", ErrName)
+
+// CheckUnreserved returns an error that wraps ErrName if a component of a path is reserved. Unlike in [IsReserved], a
+// backslash is an ordinary character, because [CheckName] rejects it where it separates components.
 func CheckUnreserved(path string) error {
-	if IsReserved(path) {
-		return fmt.Errorf("%w: reserved for the relay's own files", ErrName)
+	for name := range strings.SplitSeq(path, "/") {
+		if isReservedName(name) {
+			return errReserved
+		}
 	}
 	return nil
 }
@@ -84,19 +92,24 @@ var (
 // names, which only the directory knows.
 func IsReserved(path string) bool {
 	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' || r == '\\' }) {
-		if name[0] != '.' && name[0] < utf8.RuneSelf {
-			continue
-		}
-		folded := strings.Map(foldRune, name)
-		// A prefix may itself end with a dot, so only whole names are compared as Windows shortens them.
-		hasPrefix := func(prefix string) bool { return strings.HasPrefix(folded, prefix) }
-		onWindows, _, _ := strings.Cut(folded, ":") // a stream of NTFS
-		onWindows = strings.TrimRight(onWindows, ". ")
-		if slices.Contains(reservedNames, onWindows) || slices.ContainsFunc(reservedPrefixes, hasPrefix) {
+		if isReservedName(name) {
 			return true
 		}
 	}
 	return false
+}
+
+// isReservedName is IsReserved for one component.
+func isReservedName(name string) bool {
+	if name == "" || (name[0] != '.' && name[0] < utf8.RuneSelf) {
+		return false
+	}
+	folded := strings.Map(foldRune, name)
+	// A prefix may itself end with a dot, so only whole names are compared as Windows shortens them.
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(folded, prefix) }
+	onWindows, _, _ := strings.Cut(folded, ":") // a stream of NTFS
+	onWindows = strings.TrimRight(onWindows, ". ")
+	return slices.Contains(reservedNames, onWindows) || slices.ContainsFunc(reservedPrefixes, hasPrefix)
 }
 
 // foldRune folds the case, and drops the invisible characters that HFS+ and ext4 with casefold ignore.

@@ -92,6 +92,14 @@ func TestInboxWithoutTreeRejectsDisguisedOwnNames(t *testing.T) {
 	in, _ := mustTreeInbox(t, func(c *Config) { c.Subdirectories = true })
 	wantEntryResult(t, in, spool.ErrName, "\u200d"+relayDir+"/ledger.db", "dir/\ufeff"+disk.ProbeName)
 	wantEntryResult(t, in, nil, "\u200drelay/x", "a"+relayDir)
+	wantEntryResult(t, in, nil, `x\`+relayDir, `dir/x\`+disk.NewPrefix+"a", `\.each\y`, "\u200d"+relayDir+`\x`)
+}
+
+func TestInboxWithWindowsNamesRejectsABackslashBeforeItsOwnNames(t *testing.T) {
+	t.Parallel()
+	in, _ := mustTreeInbox(t, func(c *Config) { c.Subdirectories = true })
+	in.dirs.hasWindowsNames = true
+	wantEntryResult(t, in, spool.ErrName, `x\`+relayDir, `x\..\`+relayDir+`\ledger.db`)
 }
 
 func TestTreeInboxRejectsShortNames(t *testing.T) {
