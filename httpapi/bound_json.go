@@ -52,7 +52,7 @@ func BoundJSON(text []byte, maxList int) ([]byte, error) {
 			return nil, Problemf(ErrTooLarge, "the body exceeds the limit of %d entries in its lists and objects", MaxJSONEntries)
 		}
 		token := text[:tokenLength(text)]
-		if isTooLong(token) {
+		if isTooLong(token, MaxJSONValueBytes) {
 			return nil, Problemf(ErrTooLarge, "a string or number in the body exceeds the limit of %d bytes", MaxJSONValueBytes)
 		}
 		kept = append(kept, token...)
@@ -61,11 +61,11 @@ func BoundJSON(text []byte, maxList int) ([]byte, error) {
 	return kept, nil
 }
 
-func isTooLong(token []byte) bool {
+func isTooLong(token []byte, limit int) bool {
 	if token[0] == '"' {
-		return len(token) > MaxJSONValueBytes+len(`""`)
+		return len(token) > limit+len(`""`)
 	}
-	return len(token) > MaxJSONValueBytes
+	return len(token) > limit
 }
 
 // skipEntries returns text from the bracket that ends the current list.

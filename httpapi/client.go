@@ -52,6 +52,7 @@ type Client struct {
 	access     Access
 	queuesNode string // see QueuesAt
 	node       string // see At
+	isSite     bool   // see NewSiteClient
 }
 
 // DefaultPort is the default port of a node's admin API.
@@ -71,6 +72,17 @@ func NewClientWith(access Access, addr string) (*Client, error) {
 // is unreachable, because the node can retry or use another peer.
 func NewPeerClient(access Access, addr string) (*Client, error) {
 	return newClient(DialConfig{Timeout: peerDialTimeout, Stall: peerStall, Access: access}, addr)
+}
+
+// NewSiteClient is like NewPeerClient, for a member that queries a site. A site is not trusted, so the client applies
+// [CheckResponse]. That does not cover the methods that stream their results, such as History.
+func NewSiteClient(access Access, addr string) (*Client, error) {
+	c, err := NewPeerClient(access, addr)
+	if err != nil {
+		return nil, err
+	}
+	c.isSite = true
+	return c, nil
 }
 
 func newClient(cfg DialConfig, addr string) (*Client, error) {
@@ -96,7 +108,7 @@ func newClient(cfg DialConfig, addr string) (*Client, error) {
 	return &Client{u.Scheme + "://" + u.Host, net.JoinHostPort(u.Hostname(), port), &http.Client{
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}, access, "", ""}, nil
+	}, access, "", "", false}, nil
 }
 
 // withPort adds DefaultPort to a host without a port. A bare IPv6 address needs no brackets.

@@ -13,6 +13,15 @@ import (
 // or listens on another address.
 var ErrNoNode = errors.New("cannot reach the node")
 
+// ErrResponseTooLarge is returned when a response exceeds a limit, which the error names.
+var ErrResponseTooLarge = errors.New("the response is too large")
+
+// These errors are returned when an untrusted response has JSON that no node writes.
+var (
+	errResponseEncoding = errors.New("the response is not valid UTF-8")
+	errFieldSpelling    = errors.New("the name of a field in the response is not in lower-case ASCII")
+)
+
 // errEmpty500 stands for an empty 500, which the Node.js network server sends for every error,
 // including an unknown path. A Go node always gives a reason.
 var errEmpty500 = fmt.Errorf("%w: status 500 with an empty body", ErrForeign)

@@ -96,8 +96,12 @@ func (c *Client) exchange(ctx context.Context, req clientRequest) (*http.Respons
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
+	limit := int64(MaxResponseBytes)
+	if c.isSite && resp.StatusCode/100 != 2 {
+		limit = maxProblemBytes
+	}
 	var read bytes.Buffer
-	if err := copyBounded(&read, resp.Body, MaxResponseBytes); err != nil {
+	if err := copyBounded(&read, resp.Body, limit); err != nil {
 		return nil, fmt.Errorf("%s %s at %s: read response: %w", req.method, req.path, c.base, err)
 	}
 	data := read.Bytes()
@@ -113,7 +117,11 @@ func (c *Client) exchange(ctx context.Context, req clientRequest) (*http.Respons
 	if req.out == nil || req.mayBeEmpty && resp.StatusCode == http.StatusNoContent {
 		return resp, nil
 	}
-	if err := json.Unmarshal(data, req.out); err != nil {
+	err = DecodeFrom(c, data, req.out)
+	if errors.Is(err, ErrResponseTooLarge) {
+		return nil, fmt.Errorf("%s %s at %s: %w", req.method, req.path, c.base, err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%s %s at %s: %w: %w", req.method, req.path, c.base, ErrForeign, err)
 	}
 	return resp, nil
@@ -168,14 +176,11 @@ func withLocalClock(p *Problem, h http.Header) *Problem {
 	return p
 }
 
-// errResponseTooLarge is returned when a response exceeds its size limit.
-var errResponseTooLarge = errors.New("the response is too large")
-
-// copyBounded copies r to w. It returns errResponseTooLarge if r has more than limit bytes.
+// copyBounded copies r to w. It returns ErrResponseTooLarge if r has more than limit bytes.
 func copyBounded(w io.Writer, r io.Reader, limit int64) error {
 	n, err := io.Copy(w, io.LimitReader(r, limit+1))
 	if err == nil && n > limit {
-		err = errResponseTooLarge
+		err = fmt.Errorf("%w: it exceeds the limit of %d bytes", ErrResponseTooLarge, limit)
 	}
 	return err
 }

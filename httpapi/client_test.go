@@ -83,10 +83,10 @@ func TestClientLimitsResponseSize(t *testing.T) {
 		w.Header().Set("Content-Encoding", "gzip")
 		_, _ = w.Write(bomb.Bytes())
 	}))
-	if _, err := c.Status(t.Context()); !errors.Is(err, errResponseTooLarge) {
+	if _, err := c.Status(t.Context()); !errors.Is(err, ErrResponseTooLarge) {
 		t.Errorf("%d bytes: %v", bomb.Len(), err)
 	}
-	for size, want := range map[int]error{8: nil, 9: errResponseTooLarge} {
+	for size, want := range map[int]error{8: nil, 9: ErrResponseTooLarge} {
 		if err := copyBounded(io.Discard, strings.NewReader("123456789"[:size]), 8); !errors.Is(err, want) {
 			t.Errorf("%d bytes of 8: %v, want %v", size, err, want)
 		}

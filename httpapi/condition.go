@@ -113,8 +113,16 @@ func conditionFields(c spool.Condition) (status, reason, remedy string, since *t
 	return string(cmp.Or(c.Status, spool.StatusOK)), c.Reason, c.Remedy, since
 }
 
+// maxDetailNode limits the bytes of the node's name in a condition, and exceeds the length of any real name. Rendering
+// repeats the name for each step, and the condition may come from a site.
+const maxDetailNode = 128
+
 func newCondition(status, reason, remedy string, since *time.Time, code spool.Code, detail *message.Detail) spool.Condition {
 	c := spool.Condition{Status: spool.Status(status), Reason: reason, Remedy: remedy, Code: code, Detail: detail}
+	if detail != nil && len(detail.Node) > maxDetailNode {
+		c.Detail = new(*detail)
+		c.Detail.Node = boundedText(detail.Node, maxDetailNode)
+	}
 	if since != nil {
 		c.Since = *since
 	}

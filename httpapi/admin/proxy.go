@@ -2,7 +2,6 @@ package admin
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -41,6 +40,7 @@ func (s *server) proxyByNode(serve Handler) Handler {
 		if r.Method == http.MethodPost {
 			r.ChangeLog().Info("request forwarded", "path", u.Path, "node", node)
 		}
+		r.proxiedTo = c
 		err = c.Proxy(w, r.Request, node)
 		if p, rejected := errors.AsType[*httpapi.Problem](err); rejected {
 			p.Render(s.cfg.RendererOf(node))
@@ -63,8 +63,8 @@ func hideOutput(serve Handler) Handler {
 			return err
 		}
 		var list httpapi.DeadList
-		if err := json.Unmarshal(full.body.Bytes(), &list); err != nil {
-			return fmt.Errorf("%w: incomplete list of dead letters", httpapi.ErrUnavailable)
+		if err := full.decode(r, &list, "list of dead letters"); err != nil {
+			return err
 		}
 		for i, d := range list.Dead {
 			list.Dead[i] = d.WithoutOutput()
@@ -86,8 +86,8 @@ func (s *server) nameQueues(serve Handler) Handler {
 			return err
 		}
 		var list httpapi.QueueList
-		if err := json.Unmarshal(full.body.Bytes(), &list); err != nil {
-			return fmt.Errorf("%w: incomplete list of queues", httpapi.ErrUnavailable)
+		if err := full.decode(r, &list, "list of queues"); err != nil {
+			return err
 		}
 		s.cfg.NameQueues(node, list.Queues)
 		return WriteJSON(w, list)
@@ -106,8 +106,8 @@ func (s *server) renderDeadErrors(serve Handler) Handler {
 			return err
 		}
 		var done httpapi.DeadChanged
-		if err := json.Unmarshal(full.body.Bytes(), &done); err != nil {
-			return fmt.Errorf("%w: incomplete result of the change, which may have taken effect", httpapi.ErrUnavailable)
+		if err := full.decode(r, &done, "result of the change, which may have taken effect"); err != nil {
+			return err
 		}
 		done.Render(s.cfg.RendererOf(node))
 		return WriteJSON(w, done)
@@ -118,6 +118,18 @@ func (s *server) renderDeadErrors(serve Handler) Handler {
 type bufferedResponse struct {
 	header http.Header
 	body   bytes.Buffer
+}
+
+// decode decodes the response to r. The argument "subject" names the response in an error.
+func (b *bufferedResponse) decode(r *Request, into any, subject string) error {
+	err := httpapi.DecodeFrom(r.proxiedTo, b.body.Bytes(), into)
+	if errors.Is(err, httpapi.ErrResponseTooLarge) {
+		return httpapi.Problemf(httpapi.ErrUnavailable, "cannot read the %s: %v; run the command on the site", subject, err)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: incomplete %s", httpapi.ErrUnavailable, subject)
+	}
+	return nil
 }
 
 func (b *bufferedResponse) Header() http.Header { return b.header }

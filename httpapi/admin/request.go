@@ -19,6 +19,8 @@ type Request struct {
 	cfg   *Config
 	right httpapi.Right  // of the route
 	index *atomic.Uint64 // set by TellIndex
+	// proxiedTo is the client for the node that has responded in place of this node, or nil.
+	proxiedTo *httpapi.Client
 }
 
 func (s *server) newRequest(r *http.Request, rt Route) *Request {

@@ -104,7 +104,7 @@ func (g *Gateway) SiteClient(node string) (*httpapi.Client, error) {
 		}
 		clear(g.clients)
 	}
-	c, err := httpapi.NewPeerClient(g.ToCollectors(), httpapi.AddressOf(node, tunnel.AdminAddress(node)))
+	c, err := httpapi.NewSiteClient(g.ToCollectors(), httpapi.AddressOf(node, tunnel.AdminAddress(node)))
 	if err == nil {
 		g.clients[node] = c
 	}
