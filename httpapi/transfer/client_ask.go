@@ -77,7 +77,7 @@ func (c *Client) sendQuery(ctx context.Context, req *http.Request, to link.Endpo
 // rejection of the method means that its receipts are final. After a proxy's rejection, the files would
 // be sent again and be retained again, without end.
 func queryRejection(to link.Endpoint, resp *http.Response, body []byte) *link.Error {
-	p := httpapi.ReadProblem(resp.StatusCode, resp.Header, body)
+	p := readProblem(resp, body)
 	fromCollector := strings.HasPrefix(p.Type, problemURN)
 	switch {
 	case fromCollector && p.Status == http.StatusMethodNotAllowed:

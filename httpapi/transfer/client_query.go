@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -57,7 +56,7 @@ func mayBeLegacy(to link.Endpoint) bool {
 func (c *Client) Ping(ctx context.Context, to link.Endpoint) error {
 	resp, body, err := fetch(ctx, c.pooled, c.newRequest(http.MethodGet, to, ""), to, pingTimeout)
 	if err == nil && resp.StatusCode >= 400 {
-		return errorFromProblem(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
+		return errorFromProblem(readProblem(resp, body), false)
 	}
 	return err
 }

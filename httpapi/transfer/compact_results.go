@@ -52,6 +52,9 @@ func decodeCompactResults(r io.Reader, offers []link.Offer) ([]spool.Result, err
 	if err != nil {
 		return nil, fmt.Errorf("summary of the batch response: %w", err)
 	}
+	if len(s.Listed) > len(offers) {
+		return nil, fmt.Errorf("the batch response lists %d results for %d files", len(s.Listed), len(offers))
+	}
 	listed, err := decodeResults(lines, len(s.Listed))
 	if err != nil {
 		return nil, err

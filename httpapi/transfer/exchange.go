@@ -356,7 +356,7 @@ func (x *exchange) readResponse() ([]byte, error) {
 // rejection returns the error for an unsuccessful response.
 func (x *exchange) rejection() *link.Error {
 	body, _ := x.readResponse() // a truncated response still has its status
-	return errorFromProblem(httpapi.ReadProblem(x.resp.StatusCode, x.resp.Header, body), x.exposed.Load())
+	return errorFromProblem(readProblem(x.resp, body), x.exposed.Load())
 }
 
 // withEarlierTries changes the outcome of a rejection to Unknown if the transport had already sent the

@@ -8,7 +8,6 @@ import (
 	"net/http"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -59,7 +58,7 @@ func (c *Client) InboxState(ctx context.Context, to link.Endpoint) (InboxState, 
 		return InboxState{Accepts: spool.AcceptsFiles}, nil
 	}
 	if resp.StatusCode != http.StatusMethodNotAllowed {
-		return InboxState{}, errorFromProblem(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
+		return InboxState{}, errorFromProblem(readProblem(resp, body), false)
 	}
 	id := resp.Header.Get(headerInbox)
 	if id != "" && fsm.CheckIdent(id) != nil {

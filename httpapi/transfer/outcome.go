@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -37,6 +38,21 @@ var outcomeOfCode = map[string]link.Outcome{
 
 // problemURN is the prefix of the type of every problem document that a collector writes.
 const problemURN = "urn:bucket-relay:problem:"
+
+// maxProblemMemory is the limit of [httpapi.CheckResponse] for the problem of one file, of which a batch may have 1024.
+const maxProblemMemory = 16 << 10
+
+// readProblem is [httpapi.ReadProblem] for a collector, which may run on a site. A document above the limit counts as
+// another server's response, so it cannot promise that a file was not published.
+func readProblem(resp *http.Response, body []byte) *httpapi.Problem {
+	err := httpapi.CheckResponse(body, &httpapi.Problem{}, maxProblemMemory)
+	if err == nil || !json.Valid(body) {
+		return httpapi.ReadProblem(resp.StatusCode, resp.Header, body)
+	}
+	p := httpapi.ReadProblem(resp.StatusCode, resp.Header, nil)
+	p.Detail = err.Error()
+	return p
+}
 
 // mayFollowForwarding reports whether a proxy may respond with a status after it has forwarded the
 // request. That covers upstream failures, timeouts (408, and nginx's 499), overload and redirects

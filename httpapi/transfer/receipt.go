@@ -133,6 +133,9 @@ func decodeResult(line []byte) (spool.Result, error) {
 	err := json.Unmarshal(line, &l)
 	if l.Status >= 400 && l.Status <= 599 {
 		var p httpapi.Problem
+		if err := httpapi.CheckResponse(line, &p, maxProblemMemory); err != nil {
+			return spool.Result{}, err
+		}
 		err = json.Unmarshal(line, &p)
 		return spool.Result{Err: &p}, err
 	}
