@@ -110,6 +110,7 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 		if isSite { // it may not know the name that the members list it under
 			f.To, limit = "", siteLimit
 		}
+		var pages sitePages
 		open(1+i, other.Name, other.NodeID, func(after string) (httpapi.HistoryPage, string) {
 			if isSite {
 				slots <- struct{}{}
@@ -117,7 +118,11 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 				other.Client, _ = h.overview.cfg.SiteClient(other.NodeID) // without a client, Why applies
 			}
 			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
-				return historyPage(ctx, c, &f, after, limit)
+				page, err := historyPage(ctx, c, &f, after, limit)
+				if err != nil || !isSite {
+					return page, err
+				}
+				return page, pages.admit(page)
 			})
 			if other.Lost = other.Lost && resp.err != nil; isSite {
 				attribute(&resp.value, other)
