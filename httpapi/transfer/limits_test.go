@@ -23,6 +23,8 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		"Headers of a file in a batch": fmt.Sprintf("%d KiB and %d lines", maxPartHeader>>10, maxPartLines),
 		"Files in a takeover query":    fmt.Sprint(spool.MaxCandidates),
 		"Body of a takeover query":     fmt.Sprintf("%d KiB", maxTakeoverBytes>>10),
+		"Response of an inbox":         fmt.Sprintf("%d KiB", maxResponseBytes>>10),
+		"Memory for an inbox's error":  fmt.Sprintf("%d KiB", maxProblemMemory>>10),
 		"Batch":                        fmt.Sprintf("%d GiB", maxBatchBytes>>30),
 	} {
 		if row := "| " + limit + " | " + value + " |"; !strings.Contains(string(page), row) {
