@@ -42,7 +42,7 @@ var allowedImports = map[string][]string{
 	},
 	"cmd/bucket-relay/internal/setup": {
 		"node/config", "node/machine/datadir", "node/keyring", "node/config/preflight", "node/machine/service",
-		"node/network/site", "=spool", "spool/copydir", "=spool/inbox", "=spool/outbox", "=httpapi", "fsm",
+		"node/network/site", "=spool", "=spool/disk", "spool/copydir", "=spool/inbox", "=spool/outbox", "=httpapi", "fsm",
 	},
 	"cmd/bucket-relay/internal/importer":       {"node/config", "node/config/routing", "=spool", "fsm"},
 	"cmd/bucket-relay/internal/setup/instance": {"cmd", "node", "httpapi", "=spool"},
@@ -55,7 +55,7 @@ var allowedImports = map[string][]string{
 	"node/nodetest/ordertest": {"node", "httpapi", "spool", "fsm"},
 	"node/keyring":            {"=spool", "httpapi/dial"},
 	"node/machine/datadir":    {},
-	"node/machine/service":    {},
+	"node/machine/service":    {"=spool"}, // for spool/message
 	"node/config/sendwindow":  {},
 	"node/health":             {"=spool"},
 	"node/history":            {"=spool", "=spool/disk", "=spool/outbox"},
@@ -63,7 +63,7 @@ var allowedImports = map[string][]string{
 	"node/config/routing":     {"spool", "fsm"},
 	"node/config":             {"node/config/sendwindow", "node/keyring", "node/config/routing", "node/machine/service", "=httpapi/dial", "spool", "fsm"},
 	"node/config/preflight": { // only a test imports keyring
-		"node/config", "node/machine/datadir", "node/keyring", "node/machine/service", "httpapi/dial", "=spool",
+		"node/config", "node/machine/datadir", "node/keyring", "node/machine/service", "httpapi/dial", "=spool", "=spool/disk",
 	},
 	"node/sending/httplink":          {"node/nodetest/linktest", "httpapi", "spool"},
 	"node/nodetest/linktest":         {"httpapi", "spool"},

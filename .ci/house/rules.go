@@ -152,7 +152,8 @@ var ownedTexts = map[string]string{
 func bypassedOwner(file string, n ast.Node) string {
 	if text, ok := n.(*ast.BasicLit); ok && !supportsTests(file) {
 		for prefix, owner := range ownedTexts {
-			if strings.HasPrefix(text.Value, prefix) && !within(file, owner) {
+			cannotAsk := owner == "spool/disk/perm" && within(file, "spool/disk/safepath") // perm imports safepath
+			if strings.HasPrefix(text.Value, prefix) && !within(file, owner) && !cannotAsk {
 				return owner
 			}
 		}

@@ -7,7 +7,7 @@
 //
 //   - root, or the user of this process unless the process [ReadsAll]
 //   - the owner of the target
-//   - a writer of the holder who can write to the target through the same group, or because all users can
+//   - a writer of the holder who can also write to the target, by its mode or its ACL
 //   - a writer of the holder, if the target is below the holder
 //
 // The last two cases do not apply to the owner of the link.

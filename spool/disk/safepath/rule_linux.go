@@ -2,8 +2,10 @@ package safepath
 
 import (
 	"cmp"
-	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -42,76 +44,51 @@ func readLink(dir directory, name string, fd int) (link, error) {
 
 // isTrusted reports whether the link may lead anywhere, because all its makers have the access of this process.
 func (l link) isTrusted() bool {
-	return l.inProc || l.makerWithoutAccess(nil) == nil
+	if l.inProc {
+		return true
+	}
+	_, isFound := l.makerWithoutAccess(nil)
+	return !isFound
 }
 
 // check applies the rule. It returns a *LinkError if the link would give one of its makers access to target.
 func (l link) check(target file) error {
-	maker := l.makerWithoutAccess(&target)
-	if maker == nil {
+	maker, isFound := l.makerWithoutAccess(&target)
+	if !isFound {
 		return nil
 	}
 	return l.rejection(maker, cmp.Or(target.realPath(), l.target))
 }
 
 // rejectMissing returns the error for a link that is not trusted, and whose target would have to be created.
-func (l link) rejectMissing() error { return l.rejection(l.makerWithoutAccess(nil), l.target) }
-
-func (l link) rejection(m *maker, target string) *LinkError {
-	return &LinkError{Link: l.dir.join(l.name), Maker: m.String(), Target: target, RealPath: target}
+func (l link) rejectMissing() error {
+	maker, _ := l.makerWithoutAccess(nil)
+	return l.rejection(maker, l.target)
 }
 
-// makerWithoutAccess returns a maker of the link who lacks access to target, or nil if there is none. target may be nil.
-func (l link) makerWithoutAccess(target *file) *maker {
-	holder := l.holder
-	switch {
-	case !target.admitsUser(l.owner):
-		return &maker{oneUser, l.owner}
-	case target.isBelow(holder): // a writer of the holder can rename the entries in it anyway
-		return nil
-	case !target.admitsUser(holder.Uid):
-		return &maker{oneUser, holder.Uid}
-	case holder.Mode&(unix.S_IWGRP|unix.S_IWOTH) == 0, target.admitsAll():
-		return nil
-	case holder.Mode&unix.S_IWOTH != 0: // the sticky bit does not keep a user from moving a link in
-		return &maker{kind: anyUser}
-	case holder.mayHaveACL():
-		return &maker{kind: userInACL}
-	case target.admitsGroup(holder.Gid), userdb.IsPrivateGroup(int(holder.Gid), int(holder.Uid)):
-		return nil
+func (l link) rejection(maker subject, target string) *LinkError {
+	e := &LinkError{Link: l.dir.join(l.name), Maker: maker.String(), Target: target, RealPath: target}
+	e.repair = fmt.Sprintf("let only its owner write to %q", filepath.Dir(e.Link))
+	if maker.kind == oneUser {
+		e.repair = fmt.Sprintf("make %s the owner of its target", e.Maker)
 	}
-	return &maker{groupMember, holder.Gid}
+	return e
 }
 
-// maker is a user who could have put a link in its place.
-type maker struct {
-	kind makerKind
-	id   uint32 // of the user or the group
-}
-
-type makerKind int
-
-const (
-	oneUser makerKind = iota
-	groupMember
-	userInACL
-	anyUser
-)
-
-// String may ask the name service.
-func (m *maker) String() string {
-	if m == nil { // a directory's permissions have changed during the call
-		return "another user"
+// makerWithoutAccess finds a maker of the link who lacks access to target. target may be nil.
+func (l link) makerWithoutAccess(target *file) (maker subject, isFound bool) {
+	if !target.isControlledBy(l.owner) {
+		return subject{oneUser, l.owner}, true
 	}
-	switch id := int(m.id); m.kind {
-	case oneUser:
-		return "user " + userdb.ByID(id).Name
-	case groupMember:
-		return "a member of the group " + cmp.Or(userdb.GroupName(id), strconv.Itoa(id))
-	case userInACL:
-		return "a user in the ACL of its directory"
+	if target.isBelow(l.holder) { // the writers of the holder cannot lead it out of their directory
+		return subject{kind: unknownUser}, false
 	}
-	return "any user"
+	for _, writer := range l.holder.writers() { // the sticky bit does not keep a writer from moving a link in
+		if !target.admits(writer) {
+			return writer, true
+		}
+	}
+	return subject{kind: unknownUser}, false
 }
 
 // file is an open file or directory. A nil *file stands for any file that this process can reach.
@@ -126,24 +103,38 @@ func describe(fd int) (file, error) {
 	return f, err
 }
 
-// admitsUser reports whether a user owns the file, or has all the access of this process.
-func (f *file) admitsUser(uid uint32) bool {
-	isThisProcess := int(uid) == os.Geteuid() && !ReadsAll()
+// isControlledBy reports whether a user owns the file, or has all the access of this process.
+func (f *file) isControlledBy(uid uint32) bool {
 	isOwner := f != nil && f.Uid == uid
-	return uid == 0 || isThisProcess || isOwner
+	if uid == 0 || isOwner {
+		return true
+	}
+	return int(uid) == os.Geteuid() && !ReadsAll()
 }
 
-// admitsGroup reports whether all members of a group may change the file.
-func (f *file) admitsGroup(gid uint32) bool {
-	return f.isWritableBy(unix.S_IWGRP) && f.Gid == gid && !f.mayHaveACL()
+// admits reports whether a subject controls the file or can write to it.
+func (f *file) admits(s subject) bool {
+	if s.kind == oneUser && f.isControlledBy(s.id) {
+		return true
+	}
+	if f.isWritableBy(s) {
+		return true
+	}
+	if s.kind != groupMember {
+		return false
+	}
+	uid, isPrivate := userdb.PrivateGroupUser(int(s.id))
+	return isPrivate && f.admits(subject{oneUser, uint32(uid)})
 }
 
-// admitsAll reports whether all users may change the file.
-func (f *file) admitsAll() bool { return f.isWritableBy(unix.S_IWOTH) }
-
-// isWritableBy tests a bit of the mode. In a sticky directory, that bit gives no access to the files of other users.
-func (f *file) isWritableBy(bit uint32) bool {
-	return f != nil && f.Mode&bit != 0 && f.Mode&unix.S_ISVTX == 0
+// isWritableBy reports false for a sticky directory, whose writers get no access to the files of other users.
+func (f *file) isWritableBy(s subject) bool {
+	if f == nil || f.Mode&unix.S_ISVTX != 0 {
+		return false
+	}
+	writers := f.writers()
+	isListed := s.kind != unknownUser && slices.Contains(writers, s)
+	return isListed || slices.Contains(writers, subject{kind: anyUser})
 }
 
 // isBelow reports whether the file is somewhere in a directory, and on the same file system.
@@ -153,12 +144,6 @@ func (f *file) isBelow(dir file) bool {
 	}
 	top := dir.realPath()
 	return top != "" && strings.HasPrefix(f.realPath(), top+"/")
-}
-
-// mayHaveACL reports whether the group's bits in the mode may be the mask of an ACL.
-func (f *file) mayHaveACL() bool {
-	_, err := unix.Getxattr(procPath(f.fd), "system.posix_acl_access", nil)
-	return !errors.Is(err, unix.ENODATA) && !errors.Is(err, errors.ErrUnsupported)
 }
 
 // realPath returns "" if /proc is not mounted.

@@ -149,15 +149,26 @@ func TestLinkGivesNoMakerAccess(t *testing.T) {
 	}
 }
 
-func TestACLOfTheHolderAddsMakers(t *testing.T) {
+func TestACLsDecideWhoCanWrite(t *testing.T) {
 	tier.Gate(t)
-	t.Chdir(t.TempDir())
-	must(t, os.Mkdir("holder", 0o755), os.Mkdir("target", 0o700), os.Symlink("../target", "holder/link"), closed(OpenDir("holder/link")))
-	if out, err := exec.Command("setfacl", "-m", "user:70001:rwx", "holder").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	if err := closed(OpenDir("holder/link")); !IsRejectedLink(err) {
-		t.Errorf("got %v", err)
+	const team = 70004
+	for _, c := range []struct {
+		holder, target string // entries for setfacl
+		isFollowed     bool
+	}{
+		{"user:70001:x", "user:70002:rwx", true}, // as after set-up
+		{"user:70001:rwx", "user:70002:rwx", false},
+		{"user:70001:rwx", "user:70001:rwx", true},
+		{"group:70005:rwx", "user:70002:rwx", false},
+		{"user:70001:x", "group::rx,user:70002:rwx", false}, // the mode shows the mask, which lets the group write
+	} {
+		t.Chdir(t.TempDir())
+		shared := access{0, team, 0o775}
+		must(t, shared.mkdir("holder"), shared.mkdir("target"), os.Symlink("../target", "holder/link"),
+			exec.Command("setfacl", "-m", c.holder, "holder").Run(), exec.Command("setfacl", "-m", c.target, "target").Run())
+		if err := closed(OpenDir("holder/link")); (err == nil) != c.isFollowed || IsRejectedLink(err) == c.isFollowed {
+			t.Errorf("%+v: got %v", c, err)
+		}
 	}
 }
 

@@ -3,31 +3,39 @@ package userdb
 import (
 	"fmt"
 	"os"
-	"os/user"
 	"strings"
 )
 
-// IsPrivateGroup reports whether a group is the user's own: it is the user's primary group, has the user's name, and
-// lists no other member. Many systems create such a group for each user, and make new directories writable for it.
-// IsPrivateGroup reads only the local files, so it never waits for a name service.
-func IsPrivateGroup(gid, uid int) bool {
-	owner, err := user.LookupId(fmt.Sprint(uint32(uid)))
-	if err != nil || owner.Gid != fmt.Sprint(uint32(gid)) {
-		return false
-	}
-	groups, _ := os.ReadFile("/etc/group") // without it, no group is known to be private
-	return listsPrivateGroup(string(groups), owner)
+// PrivateGroupUser returns the user whose private group has the given id. Such a group has the name of its user, and no
+// other member. Many systems create one for each user, and make new directories writable for it.
+// PrivateGroupUser reads only the local files, so it never waits for a name service.
+func PrivateGroupUser(gid int) (uid int, isPrivate bool) {
+	users, _ := os.ReadFile("/etc/passwd") // without the files, no group is known to be private
+	groups, _ := os.ReadFile("/etc/group")
+	return privateGroupUser(string(users), string(groups), fmt.Sprint(uint32(gid)))
 }
 
-// listsPrivateGroup is IsPrivateGroup for a text in the format of group(5).
-func listsPrivateGroup(groups string, owner *user.User) bool {
-	for line := range strings.Lines(groups) {
-		fields := strings.Split(strings.TrimSpace(line), ":") // name:password:gid:members
-		if len(fields) != 4 || fields[2] != owner.Gid {
-			continue
-		}
-		hasNoOtherMember := fields[3] == "" || fields[3] == owner.Username
-		return fields[0] == owner.Username && hasNoOtherMember
+// privateGroupUser takes texts in the formats of passwd(5) and group(5).
+func privateGroupUser(users, groups, gid string) (uid int, isPrivate bool) {
+	owners := entriesWith(users, 3, gid)  // name:password:uid:gid:…
+	listed := entriesWith(groups, 2, gid) // name:password:gid:members
+	if len(owners) != 1 || len(listed) != 1 {
+		return -1, false
 	}
-	return false
+	name, members := owners[0][0], listed[0][3]
+	hasOtherMember := members != "" && members != name
+	if listed[0][0] != name || hasOtherMember {
+		return -1, false
+	}
+	return parseID(owners[0][2])
+}
+
+// entriesWith returns the fields of the lines that have a value in one of their first four fields.
+func entriesWith(text string, field int, value string) (entries [][]string) {
+	for line := range strings.Lines(text) {
+		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) >= 4 && fields[field] == value {
+			entries = append(entries, fields)
+		}
+	}
+	return entries
 }
