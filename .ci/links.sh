@@ -27,7 +27,7 @@ nothing_has_leaked() {
 every_kind_of_directory() {
   local kinds=(copied out in archive staging) kind target
   local for_each="cd /srv/lab; for kind in ${kinds[*]}; do"
-  for target in /etc/bucket-relay /srv/private; do
+  for target in /etc/bucket-relay /var/lib/bucket-relay /srv/private; do
     on b "$for_each mv \$kind \$kind.real; ln -s $target \$kind; done"
     [[ $target == /etc/* ]] || on b 'sudo systemctl restart bucket-relay'
     on b 'for dir in /srv/kept /srv/staged /srv/for-in; do echo waits | sudo tee $dir/waits; done' >/dev/null
@@ -38,7 +38,7 @@ every_kind_of_directory() {
       says b 'sudo bucket-relay check' "does not follow the symbolic link \"/srv/lab/$kind\""
     done
     ! on b 'sudo bucket-relay wait /srv/lab/copied --timeout 2s' &>/dev/null || fail "wait accepts a rejected link"
-    passes "beside-${target##*/}" /srv/healthy
+    passes "beside${target//\//-}" /srv/healthy
     on b "sudo rm -f $received/waits*" # an outbox delivers before it archives
     nothing_has_leaked
     on b "$for_each rm \$kind; mv \$kind.real \$kind; done"

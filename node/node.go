@@ -150,6 +150,7 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 	if err := n.network.Open(ctx, n.Addr()); err != nil {
 		return nil, err
 	}
+	n.own.Record(n.cfg.OwnPaths()) // the data directory now has raft's subdirectory
 	// Collectors start before uploaders, so that a node that relays to itself finds them.
 	for _, c := range receiving.NamedFirst(n.cfg.Collectors) {
 		if err := n.network.AddCollector(ctx, c); err != nil {

@@ -97,6 +97,45 @@ func TestOutboxSendsNoHardLinkToTheNetworkKey(t *testing.T) {
 	}
 }
 
+// An earlier version may have queued such a link.
+func TestQueuedOwnFileBecomesADeadLetter(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newWorld(t, "hub")
+		hub, site := w.members[0], w.addSite("site")
+		site.stop()
+		token := filepath.Join(hub.dir, "token")
+		nodetest.MustWrite(t, token, "secret")
+		w.must(os.Link(token, filepath.Join(hub.dir, "out", "site.token")))
+		hub.send(site, "other")
+		hub.awaitOutbox("two queued files", func(s httpapi.Spool) bool { return s.Queued == 2 })
+		time.Sleep(time.Minute)
+		hub.stop()
+		w.must(os.Rename(token, filepath.Join(hub.dir, "data", "other.token")))
+		hub.start()
+		site.start()
+		site.await("other")
+		hub.awaitOutbox("a dead letter", func(s httpapi.Spool) bool { return s.Dead == 1 && s.Queued == 0 })
+		site.wantEmptyInbox()
+	})
+}
+
+func TestArchiveAndStagingAreaAreNeverTheNodesOwn(t *testing.T) {
+	t.Parallel()
+	for _, settings := range []string{"spool: out, after: { archive: linked },", "copy: in2, spool: linked,"} {
+		simnet.Run(t, settings, func(t *testing.T) {
+			hub := newWorld(t, "hub").members[0]
+			history := filepath.Join(hub.dir, "data", datadir.HistoryDir)
+			hub.world.must(errors.Join(os.Mkdir(filepath.Join(hub.dir, "in2"), 0o750), os.Symlink(history, filepath.Join(hub.dir, "linked"))))
+			hub.restartEdited("spool: out,", settings)
+			hub.awaitOutbox("the cause", func(s httpapi.Spool) bool { return strings.Contains(s.Reason, "the node's own") })
+			if found, _ := filepath.Glob(filepath.Join(history, ".*")); len(found) > 0 {
+				t.Errorf("the node has created %q", found)
+			}
+		})
+	}
+}
+
 func TestSenderCannotReplaceTheConfiguration(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

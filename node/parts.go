@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -29,6 +28,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/status/notify"
 	"github.com/bucket-relay/bucket-relay/node/status/query"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // openParts creates and locks the data directory and increments the start count. It then constructs
@@ -36,7 +37,7 @@ import (
 // takes a non-nil n.outboxes to mean that all these parts exist.
 func (n *Node) openParts() (err error) {
 	dir := n.cfg.DataDir
-	if err := os.MkdirAll(dir, 0o750); err != nil {
+	if err := safepath.MkdirAll(dir, 0o750); err != nil {
 		return fmt.Errorf("data_dir: %w", err)
 	}
 	if n.lock, err = datadir.Lock(filepath.Join(dir, datadir.LockFile)); err != nil {
@@ -84,7 +85,7 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	n.markDirectories()
-	n.own = n.cfg.Own()
+	n.own = disk.NewOwn(n.cfg.OwnPaths())
 	n.activity = status.NewRecorder()
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
 		Machine: n.env.Machine, DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,

@@ -112,7 +112,7 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	if l, ok := n.logging.Handler.(interface{ Set(level slog.Level) }); ok {
 		l.Set(next.Log.Level)
 	}
-	n.own.SetFiles(next.OwnFiles())
+	n.own.Record(n.inForce.OwnPaths())
 	n.access.Reload(accessSettings(next))
 	n.network.ReloadAddresses(n.inForce)
 	n.notifier.Configure(next.Notify)

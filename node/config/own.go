@@ -12,22 +12,17 @@ import (
 // StateDirs returns the names of the node's own subdirectories of data_dir. Package datadir describes them.
 func StateDirs() []string { return []string{"raft", "history", "previous", CopiesDir} }
 
-// Own records the files and directories that the node must neither send nor publish into. The service's configuration
+// OwnPaths lists the files and directories that the node must neither send nor publish into. The service's configuration
 // directory counts as a whole, because it also has the credentials of each and fetch.
-func (c Config) Own() *disk.Own {
-	dirs := []disk.OwnDir{{Path: c.DataDir, Subdirs: StateDirs()}}
+func (c Config) OwnPaths() disk.OwnPaths {
+	paths := disk.OwnPaths{Home: disk.OwnDir{Path: c.DataDir, Subdirs: StateDirs()}}
 	serviceDir := filepath.Dir(service.Paths().ConfigFile)
-	isInServiceDir := func(file string) bool { return SamePath(filepath.Dir(file), serviceDir) }
-	if slices.ContainsFunc(c.OwnFiles(), isInServiceDir) {
-		dirs = append(dirs, disk.OwnDir{Path: serviceDir, Subdirs: service.Sidecars()})
-	}
-	return disk.NewOwn(dirs, c.OwnFiles())
-}
-
-// OwnFiles is [Config.Files] with absolute paths.
-func (c Config) OwnFiles() (paths []string) {
 	for _, file := range c.Files() {
-		paths = append(paths, absolute("", file))
+		file = absolute("", file)
+		paths.Files = append(paths.Files, file)
+		if SamePath(filepath.Dir(file), serviceDir) {
+			paths.Config = disk.OwnDir{Path: serviceDir, Subdirs: service.Sidecars()}
+		}
 	}
 	return paths
 }

@@ -2,9 +2,9 @@ package disk
 
 import (
 	"cmp"
-	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,22 +12,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
-// Errors of a directory that [Own.Wrap] has opened.
-var (
-	// ErrOwnFile is returned for one of the node's own files.
-	ErrOwnFile = errors.New("the file is part of the node's own configuration, secrets or state")
-	// ErrOwnDir is returned for one of the node's own directories, and for any path below it.
-	ErrOwnDir = errors.New("the directory holds the node's own configuration, secrets or state")
-)
-
-// IsOwn reports whether err wraps ErrOwnFile or ErrOwnDir.
-func IsOwn(err error) bool { return errors.Is(err, ErrOwnFile) || errors.Is(err, ErrOwnDir) }
-
-// Own recognizes a node's own files and directories by their inodes, so the path to them makes no difference. It
-// accesses their disks only to examine an entry that has the same name or disk. Safe for concurrent use.
-type Own struct {
-	dirs  []*ownDir
-	files atomic.Pointer[[]ownFile]
+// OwnPaths lists a node's own files and directories. The paths are absolute, and may be missing.
+type OwnPaths struct {
+	// Home is the data directory. The node keeps it open, so it is recognized wherever it is moved.
+	Home OwnDir
+	// Config is a directory that has only the node's configuration and secrets. It may be zero.
+	Config OwnDir
+	Files  []string
 }
 
 // OwnDir is a directory of the node. It may have other subdirectories than Subdirs, such as an inbox. Those can be opened
@@ -37,31 +28,45 @@ type OwnDir struct {
 	Subdirs []string // the names of the subdirectories that belong to the node
 }
 
-// NewOwn records the directories and files that are at the given absolute paths now. A directory stays recognized when it
-// is moved. The paths may be missing or empty.
-func NewOwn(dirs []OwnDir, files []string) *Own {
-	o := &Own{}
-	for _, dir := range dirs {
-		if st, err := statTarget(dir.Path); err == nil && dir.Path != "" {
-			o.dirs = append(o.dirs, &ownDir{OwnDir: dir, inode: inodeOf(st)})
-		}
-	}
-	o.SetFiles(files)
+// Own recognizes a node's own files and directories by their inodes, so the path to them makes no difference. It
+// accesses their disks only to examine an entry that has a similar name or the same disk. Safe for concurrent use.
+type Own struct {
+	home    inode
+	entries atomic.Pointer[ownEntries]
+}
+
+type ownEntries struct {
+	files []ownFile
+	dirs  []*ownDir
+}
+
+// NewOwn records the entries that are at the paths now.
+func NewOwn(paths OwnPaths) *Own {
+	o := &Own{home: newOwnDir(paths.Home).inode}
+	o.Record(paths)
 	return o
 }
 
-// SetFiles replaces the list of files. It also records the symbolic links that lead to them, because a program that
-// replaces such a link has replaced the file.
-func (o *Own) SetFiles(paths []string) {
-	var files []ownFile
-	for _, path := range paths {
-		resolved, _ := safepath.RealPath(path) // a missing file has the name in its path
-		files = append(files, newOwnFile(path, filepath.Base(cmp.Or(resolved, path)), statTarget))
+// Record replaces the record of NewOwn, except for the home. It includes the symbolic links that lead to the files,
+// because a program that replaces such a link has replaced the file.
+func (o *Own) Record(paths OwnPaths) {
+	var e ownEntries
+	for _, path := range paths.Files {
+		e.files = append(e.files, newOwnFile(path, realPathOf(path), statTarget))
 		for _, link := range safepath.Links(path) {
-			files = append(files, newOwnFile(link, filepath.Base(link), statEntry))
+			e.files = append(e.files, newOwnFile(link, link, statEntry))
 		}
 	}
-	o.files.Store(&files)
+	for _, dir := range []OwnDir{paths.Home, paths.Config} {
+		if dir.Path == "" {
+			continue
+		}
+		e.dirs = append(e.dirs, newOwnDir(dir))
+		for _, name := range dir.Subdirs {
+			e.dirs = append(e.dirs, newOwnDir(OwnDir{Path: filepath.Join(dir.Path, name)}))
+		}
+	}
+	o.entries.Store(&e)
 }
 
 // Has reports whether the entry at a path belongs to the node. It does not examine the parents.
@@ -72,14 +77,15 @@ func (o *Own) Has(path string) bool {
 
 // checkEntry returns ErrOwnFile or ErrOwnDir if an entry belongs to the node.
 func (o *Own) checkEntry(name string, st Stat) error {
+	e := o.entries.Load()
 	if st.Mode.IsDir() {
-		if slices.ContainsFunc(o.dirs, func(d *ownDir) bool { return d.inode.is(st) }) {
+		if o.home.is(st) || slices.ContainsFunc(e.dirs, func(d *ownDir) bool { return d.is(st) }) {
 			return ErrOwnDir
 		}
 		return nil
 	}
-	isNamed := slices.ContainsFunc(*o.files.Load(), func(f ownFile) bool { return f.is(name, st) })
-	if isNamed || slices.ContainsFunc(o.dirs, func(d *ownDir) bool { return d.hasLinkTo(st) }) {
+	isNamed := slices.ContainsFunc(e.files, func(f ownFile) bool { return f.is(name, st) || f.hasBackup(name, st) })
+	if isNamed || slices.ContainsFunc(e.dirs, func(d *ownDir) bool { return d.hasLinkTo(st) }) {
 		return ErrOwnFile
 	}
 	return nil
@@ -92,7 +98,7 @@ func (o *Own) checkTop(d Dir) error {
 	}
 	path := CurrentPath(d)
 	if path == "" {
-		path, _ = safepath.RealPath(d.Path()) // a removed directory has no parents
+		path = realPathOf(d.Path())
 	}
 	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 		if o.isOwnSubdir(path) {
@@ -111,18 +117,24 @@ func (o *Own) checkSelf(d Dir) error {
 }
 
 func (o *Own) isOwnSubdir(path string) bool {
-	return slices.ContainsFunc(o.dirs, func(d *ownDir) bool {
+	return slices.ContainsFunc(o.entries.Load().dirs, func(d *ownDir) bool {
 		if !slices.Contains(d.Subdirs, filepath.Base(path)) {
 			return false
 		}
-		parent, err := statTarget(filepath.Dir(path))
-		return err == nil && d.inode.is(parent)
+		parent, err := statEntry(filepath.Dir(path))
+		return err == nil && d.is(parent)
 	})
 }
 
-// hasFileNamed is a cheap pre-filter for a name that is about to be replaced.
-func (o *Own) hasFileNamed(name string) bool {
-	return slices.ContainsFunc(*o.files.Load(), func(f ownFile) bool { return strings.EqualFold(f.name, name) })
+// isPlaceOfFile reports whether a name in a directory is where the node finds one of its files. The file may be missing.
+func (o *Own) isPlaceOfFile(d Dir, name string) bool {
+	return slices.ContainsFunc(o.entries.Load().files, func(f ownFile) bool {
+		if !strings.EqualFold(name, f.name) {
+			return false
+		}
+		self, err := d.Self()
+		return err == nil && isAt(f.dir, statEntry, self)
+	})
 }
 
 // inode identifies a file while the file exists. A file system without inode numbers reports 0, which matches nothing.
@@ -132,17 +144,24 @@ func inodeOf(st Stat) inode { return inode{st.Dev, st.Ino} }
 
 func (i inode) is(st Stat) bool { return i.number != 0 && i == inodeOf(st) }
 
+// isAt reports whether st describes the file that is at a path now.
+func isAt(path string, stat func(string) (Stat, error), st Stat) bool {
+	now, err := stat(path)
+	return err == nil && inodeOf(now).is(st)
+}
+
 // ownFile is a file that the node finds by its path. An editor or a change of the network key gives it a new inode, and
 // the file system then gives the previous inode to any other file.
 type ownFile struct {
-	path, name string
-	stat       func(path string) (Stat, error)
-	recorded   Stat // zero if the file was missing
+	path      string
+	dir, name string // of the path without links
+	stat      func(path string) (Stat, error)
+	recorded  Stat // zero if the file was missing
 }
 
-func newOwnFile(path, name string, stat func(string) (Stat, error)) ownFile {
+func newOwnFile(path, resolved string, stat func(string) (Stat, error)) ownFile {
 	recorded, _ := stat(path) // a file that appears later is recognized by its name
-	return ownFile{path: path, name: name, stat: stat, recorded: recorded}
+	return ownFile{path: path, dir: filepath.Dir(resolved), name: filepath.Base(resolved), stat: stat, recorded: recorded}
 }
 
 func (f ownFile) is(name string, st Stat) bool {
@@ -151,19 +170,25 @@ func (f ownFile) is(name string, st Stat) bool {
 		return true
 	}
 	mayBeLinked := isHardLink(st) && st.Dev == f.recorded.Dev
-	if !hasInode && !mayBeLinked && !strings.EqualFold(name, f.name) {
-		return false
-	}
-	now, err := f.stat(f.path)
-	return err == nil && inodeOf(now).is(st)
+	mayBeSame := hasInode || mayBeLinked || strings.EqualFold(name, f.name)
+	return mayBeSame && isAt(f.path, f.stat, st)
+}
+
+// backupSuffix matches the endings with which set-up and editors keep another version beside a file.
+var backupSuffix = regexp.MustCompile(`^(\.bak\d*|\.tmp|~)$`)
+
+// hasBackup reports whether an entry is such a version of the file.
+func (f ownFile) hasBackup(name string, st Stat) bool {
+	suffix, hasName := strings.CutPrefix(name, f.name)
+	return hasName && backupSuffix.MatchString(suffix) && isAt(filepath.Join(f.dir, name), statEntry, st)
 }
 
 func isHardLink(st Stat) bool { return st.Mode.IsRegular() && st.Links > 1 }
 
-// ownDir is an OwnDir with the inodes of its files.
+// ownDir is an OwnDir with the inodes of its files. Its path has no links.
 type ownDir struct {
 	OwnDir
-	inode   inode
+	inode   inode                      // zero if the directory was missing
 	listing atomic.Pointer[ownListing] // nil until it is needed
 }
 
@@ -172,22 +197,30 @@ type ownListing struct {
 	paths map[inode]string // of the regular files
 }
 
+func newOwnDir(dir OwnDir) *ownDir {
+	if dir.Path == "" {
+		return &ownDir{}
+	}
+	dir.Path = realPathOf(dir.Path)
+	st, _ := statEntry(dir.Path) // it is zero for a missing directory
+	return &ownDir{OwnDir: dir, inode: inodeOf(st)}
+}
+
+// is looks at the path again, because another directory gets the inode of a removed one.
+func (d *ownDir) is(st Stat) bool { return d.inode.is(st) && isAt(d.Path, statEntry, st) }
+
 // hasLinkTo reports whether st describes a hard link to a file directly in the directory.
 func (d *ownDir) hasLinkTo(st Stat) bool {
 	if !isHardLink(st) || st.Dev != d.inode.dev {
 		return false
 	}
 	path, isListed := d.list()[inodeOf(st)]
-	if !isListed {
-		return false
-	}
-	now, err := statEntry(path)
-	return err == nil && inodeOf(now).is(st)
+	return isListed && isAt(path, statEntry, st)
 }
 
 // list reads the directory only if it has changed.
 func (d *ownDir) list() map[inode]string {
-	dir, err := statTarget(d.Path)
+	dir, err := statEntry(d.Path)
 	if err != nil {
 		return nil
 	}
@@ -207,10 +240,10 @@ func (d *ownDir) list() map[inode]string {
 }
 
 // statTarget describes the file that a path leads to, through any symbolic link.
-func statTarget(path string) (Stat, error) {
-	resolved, err := safepath.RealPath(path)
-	if err != nil {
-		return Stat{}, err
-	}
-	return statEntry(resolved)
+func statTarget(path string) (Stat, error) { return statEntry(realPathOf(path)) }
+
+// realPathOf returns a missing path unchanged.
+func realPathOf(path string) string {
+	resolved, _ := safepath.RealPath(path) // it is empty after an error
+	return cmp.Or(resolved, path)
 }

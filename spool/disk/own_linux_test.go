@@ -22,9 +22,11 @@ func newOwnRig(t *testing.T) ownRig {
 	for _, dir := range []string{"data/raft/snapshots", "data/inbox", "etc", "out"} {
 		r.must(os.MkdirAll(dir, 0o700))
 	}
-	r.write("data/token", "etc/key", "etc/real.yaml", "etc/hosts", "out/key")
+	r.write("data/token", "data/raft/log", "etc/key.bak2", "etc/key.csv", "out/key.bak", "etc/key", "etc/real.yaml", "etc/hosts", "out/key")
 	r.must(os.Symlink("real.yaml", "etc/relay.yaml"))
-	own := disk.NewOwn([]disk.OwnDir{{Path: top + "/data", Subdirs: []string{"raft"}}}, []string{top + "/etc/key", top + "/etc/relay.yaml"})
+	own := disk.NewOwn(disk.OwnPaths{
+		Home: disk.OwnDir{Path: top + "/data", Subdirs: []string{"raft"}}, Files: []string{top + "/etc/key", top + "/etc/relay.yaml"},
+	})
 	r.open = own.Wrap(disk.Open)
 	return r
 }
@@ -65,8 +67,9 @@ func TestOwnFilesAreRecognizedUnderAnyName(t *testing.T) {
 	r := newOwnRig(t)
 	r.want(true, "etc/key", "etc/real.yaml", "etc/relay.yaml", "data", "data/token")
 	r.must(os.Link("etc/key", "out/linked-key"), os.Link("data/token", "out/linked-token"), os.Link("etc/hosts", "out/hosts"))
-	r.want(true, "out/linked-key", "out/linked-token")
-	r.want(false, "out/key", "out/hosts", "etc/hosts")
+	r.must(os.Link("data/raft/log", "out/linked-log"))
+	r.want(true, "out/linked-key", "out/linked-token", "out/linked-log", "etc/key.bak2")
+	r.want(false, "out/key", "out/key.bak", "etc/key.csv", "out/hosts", "etc/hosts")
 
 	r.must(os.Rename("etc/real.yaml", "out/moved"), os.Rename("data", "out/moved-data"))
 	r.want(true, "out/moved", "out/moved-data/token")
@@ -115,6 +118,24 @@ func TestOwnFilesAreNotReplaced(t *testing.T) {
 		text, _ := os.ReadFile(path)
 		if disk.IsOwn(err) != isOwn || (string(text) == "staged") == isOwn {
 			t.Errorf("%s: got %v and the content %q", path, err, text)
+		}
+	}
+	r.must(tree.Close())
+}
+
+func TestNameOfAMissingOwnFileStaysTaken(t *testing.T) {
+	r := newOwnRig(t)
+	top, err := r.open(".")
+	r.must(err)
+	tree := disk.NewTree(top)
+	r.write("staged")
+	if err := tree.Put(top, "staged", "etc/key", false); !errors.Is(err, os.ErrExist) {
+		t.Errorf("with the file: got %v", err)
+	}
+	r.must(os.Remove("etc/key"))
+	for _, replace := range []bool{false, true} {
+		if err := tree.Put(top, "staged", "etc/key", replace); !disk.IsOwn(err) {
+			t.Errorf("replace %t: got %v", replace, err)
 		}
 	}
 	r.must(tree.Close())

@@ -259,7 +259,8 @@ func (s *sealer) needsSeal(j sealJob) bool {
 func (j sealJob) open() (disk.File, error) {
 	d, name := j.locate()
 	f, err := d.Open(name)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, spool.ErrNotRegular) {
+	isDenied := errors.Is(err, fs.ErrPermission) || disk.IsOwn(err)
+	if isDenied || errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrNotRegular) {
 		return nil, nil
 	}
 	return f, err

@@ -122,7 +122,7 @@ func (s *sweep) removeOld(e disk.Entry) (gone bool, err error) {
 	default:
 		gone, err = s.removeFirst(e.Name, st)
 	}
-	if errors.Is(err, fs.ErrNotExist) { // the file was removed concurrently
+	if errors.Is(err, fs.ErrNotExist) || disk.IsOwn(err) { // the file was removed concurrently, or must stay
 		err = nil
 	}
 	return gone, err

@@ -88,7 +88,7 @@ func (c Check) InaccessibleDirs() (dirs []string) {
 }
 
 func (c Check) accessProblems() config.Problems {
-	a := access{Config: c.Config, unit: cmp.Or(c.Unit, &service.Unit{}), own: c.Config.Own(), mounts: map[string]*os.File{}, rejected: map[string]error{}}
+	a := access{Config: c.Config, unit: cmp.Or(c.Unit, &service.Unit{}), own: disk.NewOwn(c.Config.OwnPaths()), mounts: map[string]*os.File{}, rejected: map[string]error{}}
 	for _, path := range slices.Concat(a.WritableDirs(), a.CopiedDirs()) { // with the caller's permissions, as systemd does with root's
 		if dir := cmp.Or(a.unit.MountOf(path), a.unit.ForReading().MountOf(path)); dir != "" && a.mounts[dir] == nil {
 			f, err := safepath.OpenDir(dir)
@@ -146,7 +146,7 @@ func (a *access) checkDirs(hint string) {
 			continue
 		}
 		if err := a.checkRoute(u); err != nil {
-			reason, _ := message.Explain(config.Cause(err))
+			reason, _ := message.Explain(config.Cause(err)) // without the path, and possibly without the remedy
 			_, remedy := message.Explain(err)
 			a.problems.Add(u.At, remedy, "%s %s: %s", u.Role, u.Path, reason)
 			continue

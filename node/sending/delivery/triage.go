@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -178,6 +179,9 @@ func (t *triage) unreadable(f *file, err error) {
 		t.dead = append(t.dead, f)
 	case corrupt:
 		f.code, f.reason = outbox.CodeCorrupt, damage.Error()+"; "+corruptDeadLetterRemedy(f.item)
+		t.dead = append(t.dead, f)
+	case disk.IsOwn(err):
+		f.code, f.reason = codeUnreadable, disk.ErrOwnFile.Error()+", and is never sent; remove this dead letter"
 		t.dead = append(t.dead, f)
 	case errors.Is(err, spool.ErrInUse):
 		f.code, f.reason, f.readErr = link.CodeInUse, "its queued copy is in use by another program", err

@@ -66,8 +66,8 @@ func parseSources(text string) Sources {
 	return Sources(values)
 }
 
-// explain reports whether the sandbox shows the directory that was configured for dir.
-func (s Sources) explain(t tables, dir string) bool {
+// showsConfigured reports whether the sandbox shows the directory that was configured for dir.
+func (s Sources) showsConfigured(t tables, dir string) bool {
 	shown := t.own.locate(dir)
 	if shown == t.host.locate(dir) {
 		return true
@@ -102,14 +102,14 @@ func (v *View) checkNotRedirected(first, now tables, dir string) error {
 		shown := cmp.Or(now.host.pathOf(now.own.locate(path)), "another directory")
 		return &spool.RemedyError{
 			Err:    message.Errorf("a symbolic link or BindPaths redirects %s to %q in the service's sandbox", message.Path(path), shown),
-			Remedy: message.Format("restore the directory and %s, or use the real path %q if you trust it", v.restart(), shown),
+			Remedy: message.Format("restore the directory and %s; if you trust the link or the mount, use the real path %q", v.restart(), shown),
 		}
 	}
 	return nil
 }
 
 func (v *View) isRedirected(first, now tables, dir string) bool {
-	if v.sources.explain(first, dir) || v.sources.explain(now, dir) {
+	if v.sources.showsConfigured(first, dir) || v.sources.showsConfigured(now, dir) {
 		return false
 	}
 	own, host := first.own.mountOf(dir), first.host.mountOf(dir)

@@ -197,7 +197,8 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 	}
 	if why := f.rejectReason(c.name, st, err); why.Text != "" {
 		f.leaveInPlace(r, c.name, st, why)
-		if err != nil && why != OwnEntry && spool.CheckName(c.name) == nil {
+		mayBecomeReadable := err != nil && why != OwnEntry
+		if mayBecomeReadable && spool.CheckName(c.name) == nil {
 			return nil, maxCheckPause
 		}
 		return nil, 0

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/edit"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // CopiedDir resolves a directory of this machine that the node will only read. It must exist.
@@ -105,5 +106,5 @@ func (c *Change) ExistingFiles(o Opened) copydir.Existing {
 
 // ExistingOf selects the present files of a copied directory by its entry in a configuration.
 func ExistingOf(c config.Config, u config.Uploader) copydir.Existing {
-	return copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Exclusions: u.Exclusions(), Filter: u.Filter, Own: c.Own()}
+	return copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Exclusions: u.Exclusions(), Filter: u.Filter, Own: disk.NewOwn(c.OwnPaths())}
 }
