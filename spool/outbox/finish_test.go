@@ -176,6 +176,10 @@ func archiveThree(t *testing.T, queues []string, needsCopy bool) {
 // If a cleanup job removes the archive, delivered files stay queued until the archive exists again.
 func TestRecreatedArchiveIsUsed(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
+	archive.path = archive.join("archive") // no link is followed out of a directory of all users
+	if err := os.Mkdir(archive.path, 0o750); err != nil {
+		t.Fatal(err)
+	}
 	o := d.mustOpen(mode(intake.Rename), func(c *Config) { c.Archive = archive.path })
 	d.write("a", "first")
 	it := mustPick(t, o, 1)[0]
