@@ -68,8 +68,8 @@ func parseSources(text string) Sources {
 
 // showsConfigured reports whether the sandbox shows the directory that was configured for dir.
 func (s Sources) showsConfigured(t tables, dir string) bool {
-	shown := t.own.locate(dir)
-	if shown == t.host.locate(dir) {
+	shown := t.own.locateExactly(dir)
+	if shown == t.host.locateExactly(dir) {
 		return true
 	}
 	for point, sources := range s {
@@ -77,7 +77,7 @@ func (s Sources) showsConfigured(t tables, dir string) bool {
 			continue
 		}
 		isShown := func(source string) bool {
-			return shown == t.host.locate(path.Join(source, strings.TrimPrefix(dir, point)))
+			return shown == t.host.locateExactly(path.Join(source, strings.TrimPrefix(dir, point)))
 		}
 		if slices.ContainsFunc(sources, isShown) {
 			return true
@@ -99,7 +99,7 @@ func (v *View) checkNotRedirected(first, now tables, dir string) error {
 		if !v.isRedirected(first, now, path) {
 			continue
 		}
-		shown := cmp.Or(now.host.pathOf(now.own.locate(path)), "another directory")
+		shown := cmp.Or(now.host.pathOf(now.own.locateExactly(path)), "another directory")
 		return &spool.RemedyError{
 			Err:    message.Errorf("a symbolic link or BindPaths redirects %s to %q in the service's sandbox", message.Path(path), shown),
 			Remedy: message.Format("restore the directory and %s; if you trust the link or the mount, use the real path %q", v.restart(), shown),

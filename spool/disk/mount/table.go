@@ -29,6 +29,15 @@ func isAtOrBelow(path, top string) bool {
 	return ok && (rest == "" || rest[0] == '/' || top == "/")
 }
 
+// exactRoot is root, except on NFS. There the table always has "/", and the source names the mounted directory.
+func (m *entry) exactRoot() string {
+	_, exported, hasPath := strings.Cut(m.source, ":/")
+	if isNFS := m.fsType == "nfs" || m.fsType == "nfs4"; isNFS && hasPath {
+		return path.Join("/", unescape.Replace(exported), m.root)
+	}
+	return m.root
+}
+
 // remounts reports whether m is an automount point at which the host will mount the file system of own again on
 // demand. A local disk without an idle timeout does not count, because only an operator unmounts it.
 func (m *entry) remounts(own entry) bool {
@@ -91,13 +100,19 @@ func (t table) locate(dir string) location {
 	return location{m.device, path.Join(m.root, strings.TrimPrefix(dir, m.point))}
 }
 
-// pathOf returns a path that leads to a location, or "" if there is none.
+// locateExactly is like locate, but also distinguishes the bind mounts of an NFS share. The stored origins depend on locate.
+func (t table) locateExactly(dir string) location {
+	m := t.mountOf(dir)
+	return location{m.device, path.Join(m.exactRoot(), strings.TrimPrefix(dir, m.point))}
+}
+
+// pathOf returns a path that leads to a result of locateExactly, or "" if there is none.
 func (t table) pathOf(l location) string {
 	for _, m := range t {
-		if m.device != l.device || !isAtOrBelow(l.path, m.root) {
+		if m.device != l.device || !isAtOrBelow(l.path, m.exactRoot()) {
 			continue
 		}
-		if dir := path.Join(m.point, strings.TrimPrefix(l.path, m.root)); t.locate(dir) == l {
+		if dir := path.Join(m.point, strings.TrimPrefix(l.path, m.exactRoot())); t.locateExactly(dir) == l {
 			return dir
 		}
 	}

@@ -97,6 +97,7 @@ func TestBindMountMustShowTheConfiguredDirectory(t *testing.T) {
 		linked     = "3 1 8:1 /home/other DISK/in rw - ext4 /dev/sda1 rw\n"
 		linkedLow  = "3 1 8:1 /home/other DISK/in/below rw - ext4 /dev/sda1 rw\n"
 		closed     = "3 1 0:25 /systemd/inaccessible/dir DISK/in/below ro - tmpfs tmpfs rw\n"
+		nfs        = "2 1 0:41 / DISK rw - nfs4 server:/export rw\n4 1 0:41 / /home rw - nfs4 server:/homes rw\n"
 		run        = "2 1 0:25 / /run rw - tmpfs tmpfs rw\n"
 	)
 	for _, c := range []struct{ name, source, host, own, hostNow, want string }{
@@ -105,6 +106,8 @@ func TestBindMountMustShowTheConfiguredDirectory(t *testing.T) {
 		{"a link that root has permitted", "/home/other", "", linked, "", accepted},
 		{"a permitted link with another target", "/home/own", "", linked, "", redirected},
 		{"a link on an automount that becomes idle", "", share, share + strings.Replace(linked, "3 1 ", "7 6 ", 1), automount, redirected},
+		{"a directory on NFS", "", nfs, nfs + "3 2 0:41 / DISK/in ro - nfs4 server:/export/in rw\n", nfs, accepted},
+		{"a link on NFS", "", nfs, nfs + "3 2 0:41 / DISK/in ro - nfs4 server:/homes/other rw\n", nfs, redirected},
 		{"InaccessiblePaths", "", run, run + closed, run, accepted},
 		{"BindPaths=/elsewhere/in:DISK/in", "/elsewhere/in", elsewhere, opened, elsewhere, accepted},
 		{"the same after an unmount", "/elsewhere/in", elsewhere, opened, "", "has unmounted"},
