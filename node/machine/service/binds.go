@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
-// recordSources tells the services where their bind mounts may lead. It does not look up the unreachable paths again.
+// recordSources writes where the bind mounts of the services may lead. It does not look up the unreachable paths again.
 func (s systemd) recordSources(unreachable map[string]error) error {
 	binds := slices.DeleteFunc(s.binds(), func(b mount.Bind) bool { return unreachable[b.Source] != nil })
 	if text := mount.ResolveSources(binds).Encode(); text != "" {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The functions in this file need the same permissions as those of package os.
+// Each function in this file needs the same permissions as the function of its name in package os.
 
 // Stat is os.Stat under the rule.
 func Stat(path string) (fs.FileInfo, error) {
