@@ -169,14 +169,23 @@ func (n CollectorNames) Argument(id string) string {
 // An id takes precedence over a node's name, whose case is ignored. id is empty if nothing matches. The
 // error for an argument that matches several collectors says what to type instead.
 func (n CollectorNames) Resolve(arg string, candidates []string) (cluster, id string, err error) {
+	queue, err := n.only(arg, n.Select(arg, candidates))
+	cluster, id, _ = strings.Cut(queue, "@")
+	return cluster, id, err
+}
+
+// Select is like Resolve, but returns all candidates that the argument selects, sorted.
+func (n CollectorNames) Select(arg string, candidates []string) []string {
 	inCluster, word := CutCollectorArgument(arg)
 	var byID, byName []string
 	for _, queue := range candidates {
-		switch cluster, id, _ := strings.Cut(queue, "@"); {
-		case word == "" || inCluster != "" && cluster != inCluster:
+		cluster, id, _ := strings.Cut(queue, "@")
+		isInOtherCluster := inCluster != "" && cluster != inCluster
+		switch {
+		case word == "" || isInOtherCluster:
 		case id == word:
 			byID = append(byID, queue)
-		case n.OfQueue(queue) != "" && (strings.EqualFold(n.Node(id), word) || n.Name(id) == arg):
+		case n.OfQueue(queue) != "" && n.isCalled(id, word):
 			byName = append(byName, queue)
 		}
 	}
@@ -185,18 +194,39 @@ func (n CollectorNames) Resolve(arg string, candidates []string) (cluster, id st
 		found = byName
 	}
 	slices.SortFunc(found, CompareNames)
-	if found = slices.Compact(found); len(found) > 1 {
-		for i := range found {
-			if _, id, _ := strings.Cut(found[i], "@"); len(byID) == 0 {
-				found[i] = n.Argument(id)
-			}
+	return slices.Compact(found)
+}
+
+// isCalled reports whether word is the name of a collector's node, which its id may follow in parentheses.
+func (n CollectorNames) isCalled(id, word string) bool {
+	return strings.EqualFold(n.Node(id), strings.TrimSuffix(word, " ("+id+")"))
+}
+
+// only returns the one queue that arg has selected, or "" if there is none.
+func (n CollectorNames) only(arg string, found []string) (string, error) {
+	switch len(found) {
+	case 0:
+		return "", nil
+	case 1:
+		return found[0], nil
+	}
+	_, word := CutCollectorArgument(arg)
+	choices := slices.Clone(found)
+	for i, queue := range found {
+		if _, id, _ := strings.Cut(queue, "@"); id != word {
+			choices[i] = n.Argument(id)
 		}
-		return "", "", fmt.Errorf("%q matches %d collectors; give one of %s", arg, len(found), strings.Join(found, ", "))
 	}
-	if len(found) == 1 {
-		cluster, id, _ = strings.Cut(found[0], "@")
+	return "", fmt.Errorf("%q matches %d collectors; give one of %s", arg, len(found), strings.Join(choices, ", "))
+}
+
+// named returns the queue name of each collector that has a name.
+func (n CollectorNames) named() []string {
+	queues := make([]string, 0, len(n.byID))
+	for id, c := range n.byID {
+		queues = append(queues, QueueName(c.cluster, id))
 	}
-	return cluster, id, nil
+	return queues
 }
 
 // CutCollectorArgument splits an argument of [CollectorNames.Resolve] into its cluster, which may be empty,

@@ -98,7 +98,7 @@ func (n *Node) openParts() (err error) {
 	n.outboxes, err = sending.New(n.life, sending.Config{
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
 		Mounts: n.mounts, Own: n.own, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
-		RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, IsInbox: n.isInbox, Poller: n.env.Poller,
+		Catalog: n.catalog, RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, IsInbox: n.isInbox, Poller: n.env.Poller,
 	})
 	return err
 }
@@ -167,6 +167,12 @@ func accessSettings(c config.Config) access.Settings {
 // collectorNames returns the names of the collectors in the node's table, and of those that have left it.
 func (n *Node) collectorNames() httpapi.CollectorNames {
 	return n.network.Names().Collectors(n.outboxes.FormerCollectors())
+}
+
+// catalog returns the resolver for the names of collectors and queues.
+func (n *Node) catalog() httpapi.Catalog {
+	table, _ := n.network.Table()
+	return httpapi.NewCatalog(table, n.collectorNames())
 }
 
 // siteSource adapts the node's sampler to site.Source.

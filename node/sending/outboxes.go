@@ -52,6 +52,7 @@ type Config struct {
 	NodeName  string // stated to collectors; may be empty
 	Network   Network
 	NodeNames func() map[string]string  // returns the names of the known nodes by id
+	Catalog   func() httpapi.Catalog    // resolves the names of collectors and queues in requests
 	Access    httpapi.Access            // credentials for requests to collectors
 	MaySend   func(cluster string) bool // reports whether the node's token, if any, permits sending to a cluster
 	Remedies  config.TokenRemedies

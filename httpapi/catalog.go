@@ -1,0 +1,131 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+)
+
+// Catalog resolves the names of collectors and queues that an operator types. A node resolves the names in requests
+// with it, and a command uses it only if the node is too old to do that.
+//
+// A collector is named in one of these forms. An id takes precedence over a node's name, whose case is ignored.
+//
+//	ID    CLUSTER@ID    NODE    CLUSTER@NODE    CLUSTER on NODE
+//
+// The methods return queue names, which have the form CLUSTER@ID. An error means that a name is ambiguous, and says
+// what to type instead.
+type Catalog struct {
+	CollectorNames
+	Registered []string // the queue name of each collector in the table
+}
+
+// NewCatalog returns the catalog of a table. names may include collectors that have left the table.
+func NewCatalog(table fsm.Table, names CollectorNames) Catalog {
+	c := Catalog{CollectorNames: names}
+	for name, cluster := range table.Clusters {
+		for _, one := range cluster.Collectors {
+			c.Registered = append(c.Registered, QueueName(string(name), string(one.ID)))
+		}
+	}
+	return c
+}
+
+// FindCollectors returns the registered collectors that a name selects, sorted. If there are none, it returns the
+// selected collectors that have left the table.
+func (c Catalog) FindCollectors(name string) []string {
+	if found := c.Select(name, c.Registered); len(found) > 0 {
+		return found
+	}
+	return c.Select(name, c.named())
+}
+
+// FindCollector is like FindCollectors for a name that must select at most one collector. It returns "" for none.
+func (c Catalog) FindCollector(name string) (string, error) {
+	return c.only(name, c.FindCollectors(name))
+}
+
+// FindRegistered is like FindCollector, but ignores the collectors that have left the table.
+func (c Catalog) FindRegistered(name string) (string, error) {
+	return c.only(name, c.Select(name, c.Registered))
+}
+
+// FindAmong returns the one of the given queues that a name selects, or "". The name may also be a cluster, which takes
+// precedence over the name of a node.
+func (c Catalog) FindAmong(name string, queues []string) (string, error) {
+	var found []string
+	for _, queue := range queues {
+		cluster, id, _ := CutQueueName(queue)
+		if name != "" && slices.Contains([]string{queue, cluster, id}, name) {
+			found = append(found, queue)
+		}
+	}
+	slices.Sort(found)
+	found = slices.Compact(found)
+	if len(found) == 0 {
+		return c.only(name, c.Select(name, queues))
+	}
+	if len(found) > 1 {
+		return "", fmt.Errorf("%q matches %d queues, such as %s and %s; give the full name", name, len(found), c.queueArgument(found[0]), c.queueArgument(found[1]))
+	}
+	return found[0], nil
+}
+
+// FindQueue is like FindAmong for a node's list of queues, which also names the collectors that have left the table.
+func (c Catalog) FindQueue(name string, listed []Queue) (string, error) {
+	queues := make([]string, len(listed))
+	for i, q := range listed {
+		queues[i] = q.Queue
+	}
+	registered, _ := c.FindRegistered(name) // FindAmong reports an ambiguous name
+	if registered == "" {
+		c.CollectorNames = c.WithNamesOf(listed)
+		return c.FindAmong(name, queues)
+	}
+	if err := c.checkNameReuse(name, registered, listed); err != nil {
+		return "", err
+	}
+	return c.FindAmong(name, queues)
+}
+
+// checkNameReuse returns an error if a registered collector is selected by a name that a removed collector with a
+// queue has too. A remedy from before the reuse would otherwise change the wrong queue.
+func (c Catalog) checkNameReuse(name, registered string, listed []Queue) error {
+	_, id, _ := CutQueueName(registered)
+	if _, word := CutCollectorArgument(name); word == id {
+		return nil
+	}
+	for _, q := range listed {
+		if strings.HasPrefix(q.CollectorName, c.Name(id)+" (") {
+			return fmt.Errorf("%q matches a removed and a registered collector; give %s for the removed one, or %s for the registered one", name, q.Queue, registered)
+		}
+	}
+	return nil
+}
+
+// InCluster returns a name that selects a collector only in the given cluster, unless name has a cluster itself.
+func InCluster(cluster, name string) string {
+	own, _ := CutCollectorArgument(name)
+	if own != "" || cluster == "" || strings.Contains(name, "@") {
+		return name
+	}
+	return QueueName(cluster, name)
+}
+
+// Label returns the name of a collector as commands print it, or else its id.
+func (c Catalog) Label(id string) string { return cmp.Or(ShortName(c.Name(id)), id) }
+
+// QueueLabel returns the name of a queue's collector as commands print it, or else the name of the queue.
+func (c Catalog) QueueLabel(queue string) string { return cmp.Or(ShortName(c.OfQueue(queue)), queue) }
+
+// queueArgument returns one word that selects a queue.
+func (c Catalog) queueArgument(queue string) string {
+	_, id, _ := CutQueueName(queue)
+	if c.OfQueue(queue) == "" || c.Argument(id) == id {
+		return queue
+	}
+	return c.Argument(id)
+}
