@@ -37,10 +37,12 @@ func NewCatalog(table fsm.Table, names CollectorNames) Catalog {
 // FindCollectors returns the registered collectors that a name selects, sorted. If there are none, it returns the
 // selected collectors that have left the table.
 func (c Catalog) FindCollectors(name string) []string {
-	if found := c.Select(name, c.Registered); len(found) > 0 {
-		return found
+	all := c.Select(name, slices.Concat(c.Registered, c.named()))
+	registered := slices.DeleteFunc(slices.Clone(all), func(queue string) bool { return !slices.Contains(c.Registered, queue) })
+	if len(registered) > 0 {
+		return registered
 	}
-	return c.Select(name, c.named())
+	return all
 }
 
 // FindCollector is like FindCollectors for a name that must select at most one collector. It returns "" for none.
@@ -74,6 +76,22 @@ func (c Catalog) FindAmong(name string, queues []string) (string, error) {
 	return found[0], nil
 }
 
+// SelectQueues returns the queue that a name selects in a node's list, once for each outbox that has it. An empty name
+// or outbox selects all.
+func (c Catalog) SelectQueues(name, outbox string, listed []Queue) ([]Queue, error) {
+	selected := []Queue{}
+	for _, q := range listed {
+		if outbox == "" || q.Spool == outbox {
+			selected = append(selected, q)
+		}
+	}
+	if name == "" {
+		return selected, nil
+	}
+	queue, err := c.FindQueue(name, selected)
+	return slices.DeleteFunc(selected, func(q Queue) bool { return q.Queue != queue }), err
+}
+
 // FindQueue is like FindAmong for a node's list of queues, which also names the collectors that have left the table.
 func (c Catalog) FindQueue(name string, listed []Queue) (string, error) {
 	queues := make([]string, len(listed))
@@ -104,6 +122,20 @@ func (c Catalog) checkNameReuse(name, registered string, listed []Queue) error {
 		}
 	}
 	return nil
+}
+
+// ResolveDeadFilter replaces the names of the filter's collector and inbox with ids. An unknown name stays, because it
+// may be the id of a collector that this node has never seen.
+func (c Catalog) ResolveDeadFilter(f DeadFilter) (DeadFilter, error) {
+	if cluster, _ := CutCollectorArgument(f.Spool); cluster != "" { // a single word is the name of an outbox
+		inbox, _ := c.FindCollector(f.Spool)
+		_, id, _ := CutQueueName(inbox)
+		f.Spool = cmp.Or(id, f.Spool)
+	}
+	queue, err := c.FindCollector(InCluster(f.Cluster, f.Collector))
+	_, id, _ := CutQueueName(queue)
+	f.Collector = cmp.Or(id, f.Collector)
+	return f, err
 }
 
 // InCluster returns a name that selects a collector only in the given cluster, unless name has a cluster itself.

@@ -193,8 +193,8 @@ func (c *Client) change(ctx context.Context, method, path string, in any) error 
 }
 
 // At returns a client whose requests about queues, pauses and dead letters are forwarded to the named member or site.
-// It shares the connections of c. With an empty name, nothing is forwarded. Nodes reject a forwarded RetryDead or
-// RemoveDead; use RetryDeadAll and RemoveDeadAll.
+// It shares the connections of c. With an empty name, nothing is forwarded. Version 0.8.0 and older reject a forwarded
+// RetryDead or RemoveDead; use RetryDeadAll and RemoveDeadAll.
 func (c *Client) At(node string) *Client {
 	at := *c
 	at.node, at.queuesNode = node, node

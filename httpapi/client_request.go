@@ -184,29 +184,3 @@ func copyBounded(w io.Writer, r io.Reader, limit int64) error {
 	}
 	return err
 }
-
-// Proxy forwards r to the client's node and copies the response to w. The argument "node" names
-// that node in error messages.
-func (c *Client) Proxy(w http.ResponseWriter, r *http.Request, node string) error {
-	var body io.Reader
-	if r.Method == http.MethodPost {
-		body = r.Body
-	}
-	resp, err := c.do(r.Context(), clientRequest{method: r.Method, path: r.URL.RequestURI(), body: body, contentType: "application/json"})
-	if err != nil {
-		return Problemf(ErrUnavailable, "node %s is unreachable (%s)", node, shortCause(err))
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode >= http.StatusBadRequest {
-		return responseProblem(resp)
-	}
-	// The node may be a site, which must not serve a web page under this node's origin.
-	kind := "application/json"
-	if resp.Header.Get("Content-Type") == "application/x-ndjson" {
-		kind = "application/x-ndjson"
-	}
-	w.Header().Set("Content-Type", kind)
-	w.WriteHeader(resp.StatusCode)
-	_, _ = io.Copy(w, io.LimitReader(resp.Body, MaxResponseBytes)) // if either side disconnects, the result is truncated, invalid JSON
-	return nil
-}

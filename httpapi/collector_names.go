@@ -268,6 +268,16 @@ func (c Cluster) WithNodeNames(nodes map[string]string) Cluster {
 	return c
 }
 
+// WithNodeNames is like [Cluster.WithNodeNames] for all clusters.
+func (c Clusters) WithNodeNames(nodes map[string]string) Clusters {
+	named := make(map[string]Cluster, len(c.Clusters))
+	for name, cluster := range c.Clusters {
+		named[name] = cluster.WithNodeNames(nodes)
+	}
+	c.Clusters = named
+	return c
+}
+
 // NodeNames returns the valid node names in the table, by node id.
 func (c Clusters) NodeNames() map[string]string {
 	nodes := map[string]string{}

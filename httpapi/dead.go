@@ -53,8 +53,8 @@ type DeadFile struct {
 // DeadFilter selects the dead letters that match all fields that are set. An empty filter selects
 // all dead letters.
 type DeadFilter struct {
-	Spool     string `json:"spool,omitempty"` // name of the outbox or inbox
-	Collector string `json:"collector,omitempty"`
+	Spool     string `json:"spool,omitempty"`     // name of the outbox or inbox
+	Collector string `json:"collector,omitempty"` // name or id
 	Cluster   string `json:"cluster,omitempty"`
 	Code      string `json:"code,omitempty"`
 	Name      string `json:"name,omitempty"` // a glob pattern such as `*.json`, in the syntax of Go's path.Match

@@ -11,6 +11,11 @@ info:
     `code`. New versions may add fields to responses, so clients must ignore unknown fields. String fields such as a state
     may get new values too. A request that changes state is rejected if it has an unknown field or parameter.
 
+    Requests accept the names and times that the commands accept. A collector or queue may be `work@n2`, `work on n2` or,
+    if that is unambiguous, `n2`. A `date-time` may also be `2026-07-01`, `2026-07-01 14:30 Europe/Berlin`, `today`,
+    `yesterday` or an age such as `36h`. A duration may have days, as in `90d`. Every request of the admin API takes the
+    parameter `pretty`, which indents a JSON response. A request that does not list the parameter `node` rejects it.
+
     If the network has a network key, `x-right` is the right that a request needs: `none`, `follow` (any token), `read`, `collect`,
     `operate` (the scope `admin`), `deliver` (the scope `send:CLUSTER`), `member` (only members of the network) or `original`
     (the scope `admin`, or an address in `plain_from`).
@@ -39,6 +44,8 @@ paths:
       tags: [node]
       x-right: none
       summary: Check that the process is running
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The process is running
@@ -52,6 +59,7 @@ paths:
       summary: Check that the node is ready
       parameters:
         - { name: noleader, in: query, schema: { type: boolean }, description: 'Do not require a leader, because files are delivered without one' }
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The node is ready
@@ -66,6 +74,8 @@ paths:
       tags: [node]
       x-right: read
       summary: Get the Prometheus metrics
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The metrics in the text format, or in another format that the client requested
@@ -88,6 +98,8 @@ paths:
       tags: [node]
       x-right: read
       summary: Get the node's identity and status
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The node's status
@@ -101,6 +113,7 @@ paths:
       summary: List the node's outboxes and inboxes, in configuration order
       parameters:
         - { name: all, in: query, schema: { type: boolean }, description: Include the spools of all nodes }
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The outboxes and inboxes
@@ -160,6 +173,7 @@ paths:
         - { name: outcome, in: query, schema: { type: string, enum: [pending, processed, failed, discarded, redelivered, unknown, any] }, description: Only deliveries of retained files with this outcome }
         - { name: after, in: query, schema: { type: string }, description: The field `next` of the previous page }
         - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 2000, default: 2000 }, description: Maximum number of results }
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The page
@@ -189,6 +203,8 @@ paths:
       tags: [node]
       x-right: operate
       summary: Scan directories, and wait until their present files are delivered or left out
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/Wait' } } }
@@ -206,7 +222,7 @@ paths:
       summary: List dead letters by outbox, oldest first
       parameters:
         - { name: spool, in: query, schema: { type: string }, description: Name of the outbox or inbox }
-        - { name: collector, in: query, schema: { type: string }, description: Id of the collector that rejected the files }
+        - { name: collector, in: query, schema: { type: string }, description: Name or id of the collector that rejected the files }
         - { name: cluster, in: query, schema: { type: string }, description: Cluster of that collector }
         - { name: code, in: query, schema: { type: string }, description: Error code of the dead letters }
         - { name: name, in: query, schema: { type: string }, description: 'A glob pattern for the file name, such as *.json' }
@@ -259,6 +275,7 @@ paths:
       summary: Permanently delete one dead letter
       parameters:
         - { name: id, in: path, required: true, schema: { type: string }, description: Id of the dead letter }
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '204': { description: The dead letter was deleted }
         default: { $ref: '#/components/responses/Problem' }
@@ -270,6 +287,7 @@ paths:
       summary: Requeue one dead letter
       parameters:
         - { name: id, in: path, required: true, schema: { type: string }, description: Id of the dead letter }
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '204': { description: The dead letter was requeued }
         default: { $ref: '#/components/responses/Problem' }
@@ -279,6 +297,8 @@ paths:
       tags: [node]
       x-right: operate
       summary: Reload the configuration file and apply the settings that need no restart
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
       requestBody:
         required: false
         content: { application/json: { schema: { $ref: '#/components/schemas/ReloadRequest' } } }
@@ -323,6 +343,8 @@ paths:
       tags: [node]
       x-right: read
       summary: Get the node's traffic in the last hour, and its current rates
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The traffic
@@ -334,6 +356,9 @@ paths:
       tags: [node]
       x-right: read
       summary: List the problems of the node, and on a member those of the network
+      parameters:
+        - { name: all, in: query, schema: { type: boolean }, description: Include the problems of all nodes }
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The problems
@@ -347,6 +372,8 @@ paths:
       summary: List the queues of the node's outboxes
       parameters:
         - { $ref: '#/components/parameters/Node' }
+        - { name: queue, in: query, schema: { type: string }, description: 'Only the queue with this name, cluster or collector' }
+        - { name: spool, in: query, schema: { type: string }, description: Only the queues of this outbox }
       responses:
         '200':
           description: The queues
@@ -489,6 +516,20 @@ paths:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
   /v1/clusters/{name}/collectors/{id}:
+    get:
+      operationId: getCollector
+      tags: [network]
+      x-right: read
+      summary: Get one collector
+      parameters:
+        - { $ref: '#/components/parameters/ClusterOfCollector' }
+        - { $ref: '#/components/parameters/Collector' }
+      responses:
+        '200':
+          description: The collector
+          headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
+          content: { application/json: { schema: { $ref: '#/components/schemas/NamedCollector' } } }
+        default: { $ref: '#/components/responses/Problem' }
     put:
       operationId: putCollector
       tags: [network]
@@ -496,7 +537,7 @@ paths:
       summary: Register a collector. For an external collector, this request is also the heartbeat
       parameters:
         - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
-        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the collector }
+        - { name: id, in: path, required: true, schema: { type: string }, description: 'Id of the collector, or CLUSTER@NODE for a registered collector' }
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/CollectorChange' } } }
@@ -512,8 +553,8 @@ paths:
       x-right: collect
       summary: Remove a collector from the table. Its queued files are kept
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
-        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the collector }
+        - { $ref: '#/components/parameters/ClusterOfCollector' }
+        - { $ref: '#/components/parameters/Collector' }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -537,8 +578,8 @@ paths:
       x-right: operate
       summary: Stop assigning new files to a collector
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
-        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the collector }
+        - { $ref: '#/components/parameters/ClusterOfCollector' }
+        - { $ref: '#/components/parameters/Collector' }
         - { name: undo, in: query, schema: { type: boolean }, description: End the drain }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
@@ -555,6 +596,18 @@ paths:
           content: { application/json: { schema: { $ref: '#/components/schemas/Members' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/members/{node}:
+    get:
+      operationId: getMember
+      tags: [network]
+      x-right: read
+      summary: Get one member
+      parameters:
+        - { name: node, in: path, required: true, schema: { type: string }, description: Name or id of the member }
+      responses:
+        '200':
+          description: The member
+          content: { application/json: { schema: { $ref: '#/components/schemas/Member' } } }
+        default: { $ref: '#/components/responses/Problem' }
     delete:
       operationId: removeMember
       tags: [network]
@@ -702,6 +755,7 @@ paths:
       summary: List the sites that have a tunnel to this member
       parameters:
         - { name: version, in: query, schema: { type: string }, description: Version of an earlier response }
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
           description: The node ids of the sites
@@ -799,6 +853,8 @@ paths:
       tags: [network]
       x-right: operate
       summary: Permanently remove this node from its network. The node then stops
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -808,6 +864,8 @@ paths:
       tags: [network]
       x-right: operate
       summary: Discard this member's raft log, and join the newer generation that it has met
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/RejoinRequest' } } }
@@ -1218,7 +1276,9 @@ components:
     Upload-Complete: { description: '`?1` when the file is published, `?0` otherwise', schema: { type: string, example: '?1' } }
     Upload-Length: { description: 'The size of the whole file, if known', schema: { type: integer, format: int64 } }
   parameters:
-    Node: { name: node, in: query, schema: { type: string }, description: 'Name or id of the node to forward the request to. The default is this node' }
+    Node: { name: node, in: query, schema: { type: string }, description: 'Name or id of the node to forward the request to. The default is this node. Forwarding needs at least the right `read`' }
+    ClusterOfCollector: { name: name, in: path, required: true, schema: { type: string }, description: 'Name of the cluster, or `-` for any cluster' }
+    Collector: { name: id, in: path, required: true, schema: { type: string }, description: 'Name or id of the collector, such as `work@n2` or `n2`. A name needs the right `read`' }
     Name:
       { name: name, in: path, required: true, schema: { type: string }, description: 'The percent-encoded file name, at most 255 bytes (1,024 with directories). Only collectors with `subdirectories: true` accept `/` as a directory separator. Their responses have `Relay-Subdirectories: ?1`' }
     Idempotency-Key:
@@ -1462,7 +1522,7 @@ components:
       properties:
         id: { type: string }
         node: { type: string, description: 'id of the node that runs the collector; empty if no node does' }
-        node_name: { type: string, description: 'Set for the collectors that a client node or a token without the scope read may send to.' }
+        node_name: { type: string, description: 'Omitted if it is unknown. A client node, or a token without the scope read, gets it only for the collectors that it may send to.' }
         address: { type: string }
         port: { type: integer }
         state: { $ref: '#/components/schemas/CollectorState' }
@@ -1499,6 +1559,9 @@ components:
         state: { $ref: '#/components/schemas/CollectorState' }
         alive: { type: boolean, description: 'ignored' }
         absent_since: { type: string, format: date-time, description: 'ignored' }
+        cluster: { type: string, description: 'if present, it must match the path' }
+        node_name: { type: string, description: 'ignored' }
+        collector_name: { type: string, description: 'ignored' }
     ConditionDetail:
       description: 'The structure of a condition''s reason and remedy, or of one sentence, which is then the reason. Version 0.5.0 and older omit it.'
       type: object
@@ -1563,7 +1626,7 @@ components:
       type: object
       properties:
         spool: { type: string, description: 'name of the outbox or inbox' }
-        collector: { type: string }
+        collector: { type: string, description: 'name or id' }
         cluster: { type: string }
         code: { type: string }
         name: { type: string, description: 'a glob pattern such as `*.json`, in the syntax of Go''s path.Match' }
@@ -1938,6 +2001,22 @@ components:
         words: { type: string, description: 'for people; the wording may change' }
         subject: { $ref: '#/components/schemas/Subject' }
         step: { $ref: '#/components/schemas/RemedyStep' }
+    NamedCollector:
+      description: 'The response to GET /v1/clusters/{name}/collectors/{id}.'
+      type: object
+      required: [id, node, address, port, state, alive, cluster]
+      properties:
+        id: { type: string }
+        node: { type: string, description: 'id of the node that runs the collector; empty if no node does' }
+        node_name: { type: string, description: 'Omitted if it is unknown. A client node, or a token without the scope read, gets it only for the collectors that it may send to.' }
+        address: { type: string }
+        port: { type: integer }
+        state: { $ref: '#/components/schemas/CollectorState' }
+        alive: { type: boolean, description: 'a hint from gossip; true if no hint is available' }
+        external: { type: boolean, description: 'Set for a collector that no member of the network runs.' }
+        absent_since: { type: string, format: date-time, description: 'The time, in UTC, of the last heartbeat of an external collector that has missed three heartbeats. It is omitted for other collectors. Files for an absent collector wait.' }
+        cluster: { type: string }
+        collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
     NewerGeneration:
       description: 'Names a member of a newer generation.'
       type: object
@@ -2114,9 +2193,9 @@ components:
       type: object
       required: [queue]
       properties:
-        spool: { type: string, description: 'the outbox; optional if the node has only one' }
-        queue: { type: string }
-        to: { type: string, description: 'The destination queue of a move. If it is empty, the files are routed again as new files.' }
+        spool: { type: string, description: 'the outbox; optional if only one outbox has the queue' }
+        queue: { type: string, description: 'the name of the queue, or its collector or cluster' }
+        to: { type: string, description: 'The destination of a move: a collector, or `CLUSTER@` for any collector of a cluster. If it is empty, the files are routed again as new files.' }
         before: { type: string, format: date-time, description: 'Limits the change to files that entered the queue before that time. The default is now.' }
         dry_run: { type: boolean, description: 'count the files without changing them' }
     QueueChanged:
@@ -2136,13 +2215,14 @@ components:
       properties:
         queues: { type: array, items: { $ref: '#/components/schemas/Queue' } }
         time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later files.' }
+        selected: { type: boolean, description: 'Reports that the node has applied the parameters `queue` and `spool`. Version 0.8.0 and older ignore them.' }
     QueueSkip:
       description: 'A request to make the first file of an ordered queue a dead letter, so that the later files are sent without it.'
       type: object
       required: [queue]
       properties:
-        spool: { type: string, description: 'the outbox; optional if the node has only one' }
-        queue: { type: string }
+        spool: { type: string, description: 'the outbox; optional if only one outbox has the queue' }
+        queue: { type: string, description: 'the name of the queue, or its collector or cluster' }
         name: { type: string, description: 'The name that the first file must have. If it is empty, the first file is skipped only if it blocks the queue.' }
         dry_run: { type: boolean, description: 'return the file without skipping it' }
     QueueSkipped:
@@ -2251,7 +2331,7 @@ components:
         since: { type: string, format: date-time, description: 'And `until` select files by the time at which they entered the archive.' }
         until: { type: string, format: date-time, description: 'exclusive; the default is now' }
         match: { type: string, description: 'a pattern for the original name, such as `*.csv`' }
-        to: { type: string, description: 'The only collector that gets the files, as COLLECTOR or CLUSTER@COLLECTOR. It gets the files that the rules send to its cluster. If `to` is empty, the files are routed like new files.' }
+        to: { type: string, description: 'The only collector that gets the files, by its name or id. It gets the files that the rules send to its cluster. If `to` is empty, the files are routed like new files.' }
         ignore_rules: { type: boolean, description: 'the collector `to` gets the files of other clusters too' }
         dry_run: { type: boolean, description: 'count the files without sending them' }
         progress: { type: boolean, description: 'Asks for newline-delimited JSON: a few states per second, of which the last has `done`.' }

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -68,14 +69,16 @@ type QueueList struct {
 	//
 	// The handler sets it.
 	Time time.Time `json:"time,omitzero"`
+	// Selected reports that the node has applied the parameters `queue` and `spool`. Version 0.8.0 and older ignore them.
+	Selected bool `json:"selected,omitempty"`
 }
 
 // QueueChange is a request to move or drop the files of one queue.
 type QueueChange struct {
-	Spool string `json:"spool,omitempty"` // the outbox; optional if the node has only one
-	Queue string `json:"queue"`
-	// To is the destination queue of a move. If it is empty, the files are routed again as new
-	// files.
+	Spool string `json:"spool,omitempty"` // the outbox; optional if only one outbox has the queue
+	Queue string `json:"queue"`           // the name of the queue, or its collector or cluster
+	// To is the destination of a move: a collector, or `CLUSTER@` for any collector of a cluster. If it is empty, the
+	// files are routed again as new files.
 	To string `json:"to,omitempty"`
 	// Before limits the change to files that entered the queue before that time. The default is
 	// now.
@@ -138,6 +141,12 @@ func (c *Client) Queues(ctx context.Context) (QueueList, error) {
 	return get[QueueList](ctx, c, c.queuesPath(""))
 }
 
+// SelectQueues returns the queues that a name selects in an outbox. See [Catalog.SelectQueues] and [QueueList.Selected].
+func (c *Client) SelectQueues(ctx context.Context, name, outbox string) (QueueList, error) {
+	q := url.Values{"queue": {name}, "spool": {outbox}}
+	return get[QueueList](ctx, c, c.queuesPath("?"+q.Encode()))
+}
+
 // MoveQueue moves the files of a queue to another queue, or has the routing rules applied to them
 // again. It returns ErrNotFound if there is no such queue.
 func (c *Client) MoveQueue(ctx context.Context, change QueueChange) (QueueChanged, error) {
@@ -153,8 +162,8 @@ func (c *Client) DropQueue(ctx context.Context, change QueueChange) (QueueChange
 // QueueSkip is a request to make the first file of an ordered queue a dead letter, so that the later
 // files are sent without it.
 type QueueSkip struct {
-	Spool string `json:"spool,omitempty"` // the outbox; optional if the node has only one
-	Queue string `json:"queue"`
+	Spool string `json:"spool,omitempty"` // the outbox; optional if only one outbox has the queue
+	Queue string `json:"queue"`           // the name of the queue, or its collector or cluster
 	// Name is the name that the first file must have. If it is empty, the first file is skipped only if
 	// it blocks the queue.
 	Name   string `json:"name,omitempty"`

@@ -125,4 +125,8 @@ type CollectorChange struct {
 	State       fsm.State `json:"state,omitempty"`       // if present, it must match the table
 	Alive       bool      `json:"alive,omitempty"`       // ignored
 	AbsentSince time.Time `json:"absent_since,omitzero"` // ignored
+
+	Cluster       string `json:"cluster,omitempty"`        // if present, it must match the path
+	NodeName      string `json:"node_name,omitempty"`      // ignored
+	CollectorName string `json:"collector_name,omitempty"` // ignored
 }

@@ -22,7 +22,7 @@ type Resend struct {
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until,omitzero"`  // exclusive; the default is now
 	Match string    `json:"match,omitempty"` // a pattern for the original name, such as `*.csv`
-	// To is the only collector that gets the files, as COLLECTOR or CLUSTER@COLLECTOR. It gets the files
+	// To is the only collector that gets the files, by its name or id. It gets the files
 	// that the rules send to its cluster. If To is empty, the files are routed like new files.
 	To          string `json:"to,omitempty"`
 	IgnoreRules bool   `json:"ignore_rules,omitempty"` // the collector To gets the files of other clusters too

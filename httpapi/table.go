@@ -48,7 +48,8 @@ type Cluster struct {
 type ClusterCollector struct {
 	ID   string `json:"id"`
 	Node string `json:"node"` // id of the node that runs the collector; empty if no node does
-	// NodeName is set for the collectors that a client node or a token without the scope read may send to.
+	// NodeName is omitted if it is unknown. A client node, or a token without the scope read, gets it only for the
+	// collectors that it may send to.
 	NodeName string    `json:"node_name,omitempty"`
 	Address  string    `json:"address"`
 	Port     int       `json:"port"`

@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 	"github.com/bucket-relay/bucket-relay/node/network/fleet"
 	"github.com/bucket-relay/bucket-relay/node/status/query"
 )
@@ -43,7 +44,8 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		sessions = login.NewLocal(authorize)
 	}
 	n.admin = access.NewServer(n.life, n.network.WatchAddress(admin.New(admin.Config{
-		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, NameQueues: n.overview.NameQueues, RendererOf: n.overview.RendererOf, Reject: legacy.Reject,
+		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, ViewOf: n.overview.ViewOf, Reject: legacy.Reject,
+		Names: adminNames{n}, LoadZone: sendwindow.LoadZone,
 		Page: page.New(page.Config{Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,
 		Logger: n.log.With("component", "admin"),
 	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...)), n.log)
@@ -51,12 +53,22 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	return nil
 }
 
-// remoteAdmin returns the admin API that a site offers to members through its tunnel.
+// remoteAdmin returns the admin API that a site offers to members through its tunnel. It has no
+// [admin.Config.Names], because authorize checks the queue that a request states. The member has resolved the name.
 func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 	table := tables.New(tables.Config{Network: n.network, Static: true})
-	return admin.New(admin.Config{Authorize: authorize, At: n.overview.At, RendererOf: n.overview.RendererOf, Logger: n.log.With("component", "admin")},
+	return admin.New(admin.Config{Authorize: authorize, At: n.overview.At, ViewOf: n.overview.ViewOf, Logger: n.log.With("component", "admin")},
 		append(n.localHandlers(), table.Handlers())...)
 }
+
+// adminNames adapts a Node to admin.Names.
+type adminNames struct{ node *Node }
+
+// Catalog implements admin.Names.
+func (a adminNames) Catalog() httpapi.Catalog { return a.node.catalog() }
+
+// Queues implements admin.Names.
+func (a adminNames) Queues() httpapi.QueueList { return a.node.reporter.Queues() }
 
 // localHandlers returns the handlers for the node's own status, outboxes and inboxes.
 func (n *Node) localHandlers() []admin.Handlers {
@@ -72,7 +84,7 @@ func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
 	table := tables.New(tables.Config{
 		Network: n.network, Name: n.cfg.Name, Static: static, RecordContact: n.recordContact, NodeNames: n.network.Names().NodesForSites,
-		CheckSite: n.checkSite, CheckFollower: n.checkFollower, Runs: n.network.Runs(),
+		AllNodeNames: n.network.Names().AllNodes, CheckSite: n.checkSite, CheckFollower: n.checkFollower, Runs: n.network.Runs(),
 	})
 	scraped := &metrics.Collector{Status: n.reporter.Status, Problems: n.reporter.Problems, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
 	scraped.AllowsSilence = n.reporter.AllowsSilence

@@ -43,14 +43,6 @@ collectors: [ { cluster: prices, spool: in`+settings+` } ]`)
 	return shop
 }
 
-// editSettings replaces a part of the node's configuration.
-func (r *resident) editSettings(old, replacement string) {
-	file := filepath.Join(r.dir, "relay.yaml")
-	settings, err := os.ReadFile(file)
-	r.world.must(err)
-	nodetest.MustWrite(r.world.t, file, strings.Replace(string(settings), old, replacement, 1))
-}
-
 func (r *resident) restartEdited(old, replacement string) {
 	r.stop()
 	r.editSettings(old, replacement)

@@ -165,7 +165,16 @@ func (r *resident) stop() {
 	r.Node = nil
 }
 
-// admin returns a client for the admin API of a member.
+// editSettings replaces the first occurrence of a text in the configuration file.
+// editSettings replaces a part of the node's configuration.
+func (r *resident) editSettings(old, replacement string) {
+	file := filepath.Join(r.dir, "relay.yaml")
+	settings, err := os.ReadFile(file)
+	r.world.must(err)
+	nodetest.MustWrite(r.world.t, file, strings.Replace(string(settings), old, replacement, 1))
+}
+
+// adminClient returns a client for the admin API of a member.
 func (r *resident) adminClient() *httpapi.Client {
 	r.world.t.Helper()
 	c, err := httpapi.NewPeerClient(r.access.Outgoing(), r.name)

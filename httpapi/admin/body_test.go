@@ -86,7 +86,7 @@ func TestProblemDetailsOmitRepetitionAndGoTypes(t *testing.T) {
 		col + `[]`:                                            "want an object, not a list",
 		"PUT /v1/clusters/c " + `{"mode":7}`:                  "mode: want a string, not a number",
 		"PUT /v1/clusters/c " + `{"collectors":{}}`:           "collectors: want a list, not an object",
-		"POST /v1/dead/retry " + `{"before":"noon"}`:          `invalid time "noon": want a time like 2026-07-01T12:00:00Z`,
+		"POST /v1/dead/retry " + `{"before":"noon"}`:          `before "noon": want a date such as 2026-07-01, a time such as '2026-07-01 14:30', an age such as 36h or 7d, today or yesterday`,
 		"POST /v1/dead/retry " + `{"before":12}`:              "want a time like 2026-07-01T12:00:00Z, in quotes",
 		"POST /v1/queues/drop " + `{"queue":"c@","before":1}`: "want a time like 2026-07-01T12:00:00Z, in quotes",
 	} {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"net/http"
@@ -23,8 +24,9 @@ func (s *server) guard(rt Route, h Handler) http.Handler {
 		if err != nil && redirectBrowser(w, r, rt.Right) {
 			return
 		}
+		w, prettyErr := indentOnRequest(w, r)
 		if err == nil {
-			err = rt.checkQuery(r)
+			err = cmp.Or(prettyErr, rt.checkQuery(r))
 		}
 		if err == nil {
 			err = h(w, r)
@@ -44,7 +46,7 @@ func (s *server) problemOf(rt Route, err error) *httpapi.Problem {
 		p.Render(verbatim{}) // the structure would describe the node
 		return p
 	}
-	p.Render(s.cfg.RendererOf(""))
+	p.Render(s.cfg.ViewOf(""))
 	return p
 }
 

@@ -9,10 +9,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
+// View renders the sentences of one node for a reader at this node. Its methods modify their arguments.
+type View interface {
+	httpapi.Renderer
+	Status(*httpapi.Status)
+	Problems([]httpapi.ListedProblem)
+	Spools([]httpapi.Spool)
+	Queues([]httpapi.Queue)
+}
+
 // proxyByNode wraps a handler so that a request with ?node=NAME is proxied to the named node. The
 // proxied request uses this node's identity, so the caller's right and the origin must be checked
 // on this node.
-func (s *server) proxyByNode(serve Handler) Handler {
+func proxyByNode(serve Handler) Handler {
 	return func(w http.ResponseWriter, r *Request) error {
 		q, err := r.Query()
 		if err != nil {
@@ -21,115 +30,137 @@ func (s *server) proxyByNode(serve Handler) Handler {
 		if !q.Has("node") {
 			return serve(w, r)
 		}
-		node := q.Get("node")
-		if s.cfg.At == nil {
-			return httpapi.Problemf(httpapi.ErrNotFound, "this node cannot forward requests to other nodes")
+		if q.Has("all") {
+			return BadQuery("all and node cannot be combined")
 		}
-		c, err := s.cfg.At(r.Context(), node, r.Method == http.MethodPost)
+		if err := r.Authorize(httpapi.RightRead, ""); err != nil { // a probe of this node needs no right
+			return err
+		}
+		node := q.Get("node")
+		c, err := r.clientFor(node)
 		if err != nil {
 			return err
 		}
 		q.Del("node")
-		u := *r.URL
-		u.RawQuery = q.Encode()
-		r.Request = new(*r.Request)
-		r.URL = &u
+		r.setQuery(q)
 		if c == nil {
 			return serve(w, r)
 		}
-		if r.Method == http.MethodPost {
-			r.ChangeLog().Info("request forwarded", "path", u.Path, "node", node)
+		if !r.isRead() {
+			r.ChangeLog().Info("request forwarded", "path", r.URL.Path, "node", node)
 		}
 		r.proxiedTo = c
 		err = c.Proxy(w, r.Request, node)
 		if p, rejected := errors.AsType[*httpapi.Problem](err); rejected {
-			p.Render(s.cfg.RendererOf(node))
+			p.Render(r.cfg.ViewOf(node))
 		}
 		return err
 	}
 }
 
-// hideOutput removes the output of commands from a DeadList unless the caller has RightOperate.
-// It filters the finished response, because the list may come from another node through ?node. That
-// node sees only the rights of the proxying member, not the caller's rights, and so includes the
-// output.
+// clientFor returns a client for the node with a name or id, or nil for this node. See [Config.At].
+func (r *Request) clientFor(node string) (*httpapi.Client, error) {
+	if r.cfg.At == nil {
+		return nil, httpapi.Problemf(httpapi.ErrNotFound, "this node cannot forward requests to other nodes")
+	}
+	return r.cfg.At(r.Context(), node, !r.isRead())
+}
+
+// presentations adapts the responses that another node has made for this node, not for the caller. That node has used
+// its own names and remedies, and has checked only the rights of this node. The keys are [Route.Pattern].
+var presentations = map[string]func(Handler) Handler{
+	"GET /v1/status": present("status", func(_ *Request, v View, st *httpapi.Status) { v.Status(st) }),
+	"GET /v1/problems": present("list of problems", func(_ *Request, v View, list *httpapi.ProblemList) {
+		v.Problems(list.Problems)
+	}),
+	"GET /v1/spools": present("list of outboxes and inboxes", presentSpools),
+	"GET /v1/queues": present("list of queues", func(_ *Request, v View, list *httpapi.QueueList) {
+		v.Queues(list.Queues)
+	}),
+	"GET /v1/dead":         hideOutput,
+	"POST /v1/dead/retry":  present(changeResult, presentDeadChanged),
+	"POST /v1/dead/remove": present(changeResult, presentDeadChanged),
+}
+
+const changeResult = "result of the change, which may have taken effect"
+
+// present returns a wrapper that passes another node's response through adapt. subject names the response in an error.
+func present[T any](subject string, adapt func(*Request, View, *T)) func(Handler) Handler {
+	return func(serve Handler) Handler {
+		return func(w http.ResponseWriter, r *Request) error {
+			node := r.URL.Query().Get("node")
+			if node == "" {
+				return serve(w, r)
+			}
+			return rewrite(w, r, serve, subject, func(response *T) error {
+				if r.proxiedTo != nil {
+					adapt(r, r.cfg.ViewOf(node), response)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+func presentDeadChanged(_ *Request, v View, done *httpapi.DeadChanged) { done.Render(v) }
+
+// presentSpools also removes the output of commands, unless the caller is an operator.
+func presentSpools(r *Request, v View, list *httpapi.Spools) {
+	v.Spools(list.Spools)
+	if r.Authorize(httpapi.RightOperate, "") == nil {
+		return
+	}
+	for _, s := range list.Spools {
+		if s.Each != nil {
+			s.Each.Failed.LastLine = ""
+		}
+	}
+}
+
+// hideOutput removes the output of commands from the DeadList of any node, unless the caller is an operator.
 func hideOutput(serve Handler) Handler {
 	return func(w http.ResponseWriter, r *Request) error {
 		if r.Authorize(httpapi.RightOperate, "") == nil {
 			return serve(w, r)
 		}
-		full := &bufferedResponse{header: http.Header{}}
-		if err := serve(full, r); err != nil {
-			return err
-		}
-		var list httpapi.DeadList
-		if err := full.decode(r, &list, "list of dead letters"); err != nil {
-			return err
-		}
-		for i, d := range list.Dead {
-			list.Dead[i] = d.WithoutOutput()
-		}
-		return WriteJSON(w, list)
+		return rewrite(w, r, serve, "list of dead letters", func(list *httpapi.DeadList) error {
+			for i, d := range list.Dead {
+				list.Dead[i] = d.WithoutOutput()
+			}
+			return nil
+		})
 	}
 }
 
-// nameQueues passes a QueueList from another node through Config.NameQueues, because a site may not know the name
-// of a collector that has left the table.
-func (s *server) nameQueues(serve Handler) Handler {
-	return func(w http.ResponseWriter, r *Request) error {
-		node := r.URL.Query().Get("node")
-		if node == "" {
-			return serve(w, r)
-		}
-		full := &bufferedResponse{header: http.Header{}}
-		if err := serve(full, r); err != nil {
-			return err
-		}
-		var list httpapi.QueueList
-		if err := full.decode(r, &list, "list of queues"); err != nil {
-			return err
-		}
-		s.cfg.NameQueues(node, list.Queues)
-		return WriteJSON(w, list)
+// rewrite serves a request, and passes the successful response through change. subject names the response in an error.
+func rewrite[T any](w http.ResponseWriter, r *Request, serve Handler, subject string, change func(*T) error) error {
+	r.Request = r.Clone(r.Context())
+	r.Header.Del("Accept-Encoding")
+	if r.Method == http.MethodHead {
+		r.Method = http.MethodGet
 	}
-}
-
-// renderDeadErrors renders the error messages in a DeadChanged from another node.
-func (s *server) renderDeadErrors(serve Handler) Handler {
-	return func(w http.ResponseWriter, r *Request) error {
-		node := r.URL.Query().Get("node")
-		if node == "" {
-			return serve(w, r)
-		}
-		full := &bufferedResponse{header: http.Header{}}
-		if err := serve(full, r); err != nil {
-			return err
-		}
-		var done httpapi.DeadChanged
-		if err := full.decode(r, &done, "result of the change, which may have taken effect"); err != nil {
-			return err
-		}
-		done.Render(s.cfg.RendererOf(node))
-		return WriteJSON(w, done)
+	full := &bufferedResponse{header: http.Header{}}
+	if err := serve(full, r); err != nil {
+		return err
 	}
-}
-
-// bufferedResponse collects the body of a successful response.
-type bufferedResponse struct {
-	header http.Header
-	body   bytes.Buffer
-}
-
-// decode decodes the response to r. The argument "subject" names the response in an error.
-func (b *bufferedResponse) decode(r *Request, into any, subject string) error {
-	err := httpapi.DecodeFrom(r.proxiedTo, b.body.Bytes(), into)
+	var response T
+	err := httpapi.DecodeFrom(r.proxiedTo, full.body.Bytes(), &response)
 	if errors.Is(err, httpapi.ErrResponseTooLarge) {
 		return httpapi.Problemf(httpapi.ErrUnavailable, "cannot read the %s: %v; run the command on the site", subject, err)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: incomplete %s", httpapi.ErrUnavailable, subject)
 	}
-	return nil
+	if err := change(&response); err != nil {
+		return err
+	}
+	return WriteJSON(w, response)
+}
+
+// bufferedResponse collects the body of a successful response.
+type bufferedResponse struct {
+	header http.Header
+	body   bytes.Buffer
 }
 
 func (b *bufferedResponse) Header() http.Header { return b.header }

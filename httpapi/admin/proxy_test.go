@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"bufio"
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -100,7 +102,7 @@ func TestThreatProxiedResponseIsBoundedJSON(t *testing.T) {
 	var sent atomic.Int64
 	w := &httptest.ResponseRecorder{} // discards the body
 	New(Config{At: at(c)}).
-		ServeHTTP(countingWriter{w, &sent}, httptest.NewRequest(http.MethodGet, "http://localhost/v1/queues?node=n2", nil))
+		ServeHTTP(countingWriter{w, &sent}, httptest.NewRequest(http.MethodGet, "http://localhost/v1/activity?node=n2", nil))
 	if kind := w.Header().Get("Content-Type"); kind != "application/json" || sent.Load() != httpapi.MaxResponseBytes {
 		t.Errorf("got %d bytes of %s", sent.Load(), kind)
 	}
@@ -163,5 +165,65 @@ func TestOnlyAdminReadsCommandOutput(t *testing.T) {
 				t.Errorf("%s, admin %t: %s", target, isAdmin, got)
 			}
 		}
+	}
+}
+
+// The other node sees the rights of the forwarding member, so it includes the output of a command.
+func TestForwardedSpoolsHideOutputFromReaders(t *testing.T) {
+	t.Parallel()
+	spools := Handlers{"GET /v1/spools": func(w http.ResponseWriter, _ *Request) error {
+		each := &httpapi.EachCounts{Failed: httpapi.FailedCommand{LastLine: "secret"}}
+		return WriteJSON(w, httpapi.Spools{Spools: []httpapi.Spool{{Name: "in", Targets: []httpapi.Target{}, Each: each}}})
+	}}
+	n2 := apitest.NewClient(t, New(Config{}, spools))
+	for _, mayOperate := range []bool{false, true} {
+		h := New(Config{At: at(n2), Authorize: func(_ *http.Request, right httpapi.Right, _ string) error {
+			if right == httpapi.RightOperate && !mayOperate {
+				return httpapi.ErrForbidden
+			}
+			return nil
+		}})
+		got := apitest.MustRead(t, apitest.Request(h, http.MethodGet, "/v1/spools?node=n2", "localhost", nil))
+		if !strings.Contains(got, `"name":"in"`) || strings.Contains(got, "secret") != mayOperate {
+			t.Errorf("operator %t: %s", mayOperate, got)
+		}
+	}
+}
+
+// A probe needs no token, but the other node would answer a member, with the reason why it is not ready.
+func TestForwardedProbeNeedsTheRightToRead(t *testing.T) {
+	t.Parallel()
+	notReady := Handlers{"GET /readyz": func(w http.ResponseWriter, _ *Request) error {
+		return WriteText(w, http.StatusServiceUnavailable, "the disk is full")
+	}}
+	n2 := apitest.NewClient(t, New(Config{}, notReady))
+	resp := apitest.Request(New(Config{At: at(n2)}), http.MethodGet, "/readyz?node=n2", "localhost", nil)
+	if got := apitest.MustRead(t, resp); resp.StatusCode != http.StatusServiceUnavailable || got != "the disk is full\n" {
+		t.Errorf("got %d %q", resp.StatusCode, got)
+	}
+	anonymous := func(*http.Request, httpapi.Right, string) error { return httpapi.ErrNoToken }
+	resp = apitest.Request(New(Config{At: at(n2), Authorize: anonymous}), http.MethodGet, "/readyz?node=n2", "localhost", nil)
+	apitest.WantRejection(t, "no token", resp, http.StatusUnauthorized, "no-token")
+}
+
+func TestForwardedProgressIsNotHeldBack(t *testing.T) {
+	t.Parallel()
+	wait := Handlers{"POST /v1/wait": func(w http.ResponseWriter, r *Request) error {
+		_, _ = io.Copy(io.Discard, r.Body) // the server then notices the disconnection
+		w.Header().Set("Content-Type", "application/x-ndjson")
+		_, _ = io.WriteString(w, "first\n")
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+		return nil
+	}}
+	n1 := httptest.NewServer(New(Config{At: at(apitest.NewClient(t, New(Config{}, wait)))}))
+	t.Cleanup(n1.Close)
+	resp, err := n1.Client().Post(n1.URL+"/v1/wait?node=n2", "application/json", strings.NewReader("{}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if line, err := bufio.NewReader(resp.Body).ReadString('\n'); line != "first\n" {
+		t.Errorf("got %q, %v", line, err)
 	}
 }

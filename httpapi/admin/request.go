@@ -35,7 +35,7 @@ func (r *Request) ChangeLog() *slog.Logger { return r.cfg.Logger.With("peer", r.
 func (r *Request) Logger() *slog.Logger { return r.cfg.Logger }
 
 // Renderer returns the renderer for the sentences in a successful response. The server renders errors itself.
-func (r *Request) Renderer() httpapi.Renderer { return r.cfg.RendererOf("") }
+func (r *Request) Renderer() httpapi.Renderer { return r.cfg.ViewOf("") }
 
 // Caller returns the credentials of the request.
 func (r *Request) Caller() httpapi.Caller {
@@ -95,6 +95,16 @@ func (r *Request) Query() (url.Values, error) {
 	}
 	return q, nil
 }
+
+// setQuery replaces the query. It leaves the server's own request unchanged.
+func (r *Request) setQuery(q url.Values) {
+	u := *r.URL
+	u.RawQuery = q.Encode()
+	r.Request = new(*r.Request)
+	r.URL = &u
+}
+
+func (r *Request) isRead() bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
 
 // Flag parses a boolean query parameter. ?force and ?force=true are true; ?force=false and an absent
 // parameter are false.

@@ -133,9 +133,14 @@ func compress(body []byte) []byte {
 	return out.Bytes()
 }
 
-// verbatim is the renderer of a server that does not know its node. It keeps the sentences and omits their structure.
+// verbatim is the view of a server that does not know its node. It keeps the sentences and omits their structure.
 type verbatim struct{}
 
 func (verbatim) Sentence(sentence string, _ message.Detail) (string, message.Detail) {
 	return sentence, message.Detail{}
 }
+
+func (verbatim) Status(*httpapi.Status)           {}
+func (verbatim) Problems([]httpapi.ListedProblem) {}
+func (verbatim) Spools([]httpapi.Spool)           {}
+func (verbatim) Queues([]httpapi.Queue)           {}

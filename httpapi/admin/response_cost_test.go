@@ -54,7 +54,7 @@ func viaProxy(method, path string) siteQuery {
 			}
 			return nil
 		}
-		h := New(Config{At: at(c), Authorize: authorize, NameQueues: func(string, []httpapi.Queue) {}})
+		h := New(Config{At: at(c), Authorize: authorize})
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, "http://localhost"+path+"?node=n2", nil))
 		if w.Code != http.StatusOK {

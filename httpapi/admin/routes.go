@@ -21,10 +21,7 @@ type trait uint8
 
 const (
 	consensus trait = 1 << iota // without a handler, the response says that the network is static
-	proxied                     // ?node=NAME sends the request to that node; only for GET and POST
-	itemized                    // the response is a DeadChanged, whose errors from another node are rendered for this node
-	redacted                    // the response is a DeadList, and only operators see the output of commands
-	named                       // the response is a QueueList, and passes through Config.NameQueues if it is from another node
+	proxied                     // the route is about one node, and ?node=NAME sends the request to that node
 	// forPage lets a session of the web page use the route. No such route may return a token, a
 	// certificate or a login link, because these would outlive the session.
 	forPage
@@ -37,30 +34,30 @@ const (
 // or of pages, so no route lacks a decision about its right. transfer.Collector documents the routes of
 // a collector's port, which all need RightDeliver.
 var api = []Route{
-	{"GET /healthz", httpapi.RightNone, 0},
-	{"GET /readyz?noleader", httpapi.RightNone, 0},
-	{"GET /metrics", httpapi.RightRead, 0},
+	{"GET /healthz?node", httpapi.RightNone, proxied},
+	{"GET /readyz?noleader&node", httpapi.RightNone, proxied},
+	{"GET /metrics?node", httpapi.RightRead, proxied},
 	{"GET /v1/openapi.yaml", httpapi.RightRead, 0},
-	{"GET /v1/status", httpapi.RightRead, 0},
-	{"GET /v1/problems", httpapi.RightRead, 0},
-	{"GET /v1/spools?all", httpapi.RightRead, 0},
-	{"GET /v1/activity", httpapi.RightRead, 0},
+	{"GET /v1/status?node", httpapi.RightRead, proxied},
+	{"GET /v1/problems?all&node", httpapi.RightRead, proxied},
+	{"GET /v1/spools?all&node", httpapi.RightRead, proxied},
+	{"GET /v1/activity?node", httpapi.RightRead, proxied},
 	{"GET /v1/trace?name&latest&local&site&before", httpapi.RightRead, forPage},
 	{"GET /v1/history?since&until&match&cluster&to&outcome&site&format", httpapi.RightRead, forPage},
-	{"GET /v1/history/page?since&until&match&cluster&to&outcome&after&limit", httpapi.RightRead, 0},
+	{"GET /v1/history/page?since&until&match&cluster&to&outcome&after&limit&node", httpapi.RightRead, proxied},
 	{"POST /v1/resend?node", httpapi.RightOperate, proxied},
-	{"POST /v1/wait", httpapi.RightOperate, 0},
-	{"POST /v1/reload", httpapi.RightOperate, 0},
+	{"POST /v1/wait?node", httpapi.RightOperate, proxied},
+	{"POST /v1/reload?node", httpapi.RightOperate, proxied},
 	{"POST /v1/pause?node", httpapi.RightOperate, proxied | forPage},
 	{"POST /v1/resume?node", httpapi.RightOperate, proxied | forPage},
 
-	{"GET /v1/dead?spool&collector&cluster&code&name&before&after&limit&node", httpapi.RightRead, proxied | redacted | forPage},
-	{"POST /v1/dead/retry?node", httpapi.RightOperate, proxied | itemized | forPage},
-	{"POST /v1/dead/remove?node", httpapi.RightOperate, proxied | itemized | forPage},
-	{"DELETE /v1/dead/{id}", httpapi.RightOperate, 0},
-	{"POST /v1/dead/{id}/retry", httpapi.RightOperate, 0},
+	{"GET /v1/dead?spool&collector&cluster&code&name&before&after&limit&node", httpapi.RightRead, proxied | forPage},
+	{"POST /v1/dead/retry?node", httpapi.RightOperate, proxied | forPage},
+	{"POST /v1/dead/remove?node", httpapi.RightOperate, proxied | forPage},
+	{"DELETE /v1/dead/{id}?node", httpapi.RightOperate, proxied},
+	{"POST /v1/dead/{id}/retry?node", httpapi.RightOperate, proxied},
 
-	{"GET /v1/queues?node", httpapi.RightRead, proxied | named},
+	{"GET /v1/queues?queue&spool&node", httpapi.RightRead, proxied},
 	{"POST /v1/queues/move?node", httpapi.RightOperate, proxied | forPage},
 	{"POST /v1/queues/drop?node", httpapi.RightOperate, proxied},
 	{"POST /v1/queues/skip?node", httpapi.RightOperate, proxied | forPage},
@@ -70,6 +67,7 @@ var api = []Route{
 	{"GET /v1/clusters/{name}", httpapi.RightFollow, 0},
 	{"PUT /v1/clusters/{name}", httpapi.RightOperate, consensus | forPage},
 	{"DELETE /v1/clusters/{name}", httpapi.RightOperate, consensus},
+	{"GET /v1/clusters/{name}/collectors/{id}", httpapi.RightRead, 0},
 	{"PUT /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
 	{"DELETE /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
 	{"POST /v1/clusters/{name}/collectors/{id}/drain?undo", httpapi.RightOperate, consensus | forPage},
@@ -78,19 +76,20 @@ var api = []Route{
 	{"POST /v1/certificate", httpapi.RightFollow, 0},
 	{"GET /v1/tunnel?node&every&rtt", httpapi.RightFollow, consensus},
 	{"GET /v1/tunnel/{address}?local", httpapi.RightFollow, consensus},
-	{"GET /v1/tunnels?version", httpapi.RightRead, consensus},
+	{"GET /v1/tunnels?version&node", httpapi.RightRead, consensus | proxied},
 	{"GET /v1/tunnels/{node}?via", httpapi.RightRead, consensus},
 	{"GET /v1/reach/{address}", httpapi.RightFollow, consensus},
 
 	{"GET /v1/members", httpapi.RightRead, consensus},
+	{"GET /v1/members/{node}", httpapi.RightRead, consensus},
 	{"DELETE /v1/members/{node}", httpapi.RightOperate, consensus},
 	{"GET /v1/health", httpapi.RightRead, consensus},
 	{"GET /v1/snapshot", httpapi.RightRead, consensus},
 	{"PUT /v1/snapshot?force", httpapi.RightOperate, consensus},
 	{"PUT /v1/backup", httpapi.RightOperate, consensus},
 	{"POST /v1/leader/transfer", httpapi.RightOperate, consensus},
-	{"POST /v1/leave", httpapi.RightOperate, consensus},
-	{"POST /v1/rejoin", httpapi.RightOperate, consensus},
+	{"POST /v1/leave?node", httpapi.RightOperate, consensus | proxied},
+	{"POST /v1/rejoin?node", httpapi.RightOperate, consensus | proxied},
 	{"POST /v1/internal/generation", httpapi.RightMember, consensus},
 	{"GET /v1/internal/settings", httpapi.RightMember, 0},
 	{"GET /v1/internal/notified?webhook", httpapi.RightMember, 0},
@@ -157,18 +156,24 @@ func (rt Route) IsPageFile() bool { return rt.has(pageFile) }
 
 func (rt Route) has(traits trait) bool { return rt.traits&traits != 0 }
 
-// checkQuery rejects unknown parameters of a modifying request, because a typo would change its
-// effect. Read requests are not checked.
+// checkQuery rejects unknown parameters of a modifying request, because a typo would change its effect. A read request
+// is checked only for the parameter "node", because its response would pass for the response of that node.
 func (rt Route) checkQuery(r *Request) error {
-	if rt.Request == "" || strings.HasPrefix(rt.Request, "GET ") || r.URL.RawQuery == "" {
+	if rt.Request == "" || r.URL.RawQuery == "" {
+		return nil
+	}
+	_, list, _ := strings.Cut(rt.Request, "?")
+	known := strings.Split(list, "&")
+	if r.URL.Query().Has("node") && !slices.Contains(known, "node") && !rt.IsPageFile() {
+		return BadQuery("this request is not forwarded to another node; omit the parameter node, or send the request to that node")
+	}
+	if strings.HasPrefix(rt.Request, "GET ") {
 		return nil
 	}
 	q, err := r.Query()
 	if err != nil {
 		return err
 	}
-	_, list, _ := strings.Cut(rt.Request, "?")
-	known := strings.Split(list, "&")
 	for _, key := range slices.Sorted(maps.Keys(q)) {
 		if list == "" {
 			return BadQuery("unknown parameter %.40q: this request takes no parameters; nothing was changed", key)

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -47,13 +48,21 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 	}
 }
 
-// proxyByNode takes every method but POST for a read. It would forward another change without its body, and
-// without the check that this node may make the change for the caller.
-func TestProxiedRoutesUseGetOrPost(t *testing.T) {
+// Client.Proxy forwards only the body of a POST.
+func TestProxiedRoutesAreNoPut(t *testing.T) {
 	t.Parallel()
 	for _, r := range Routes() {
-		if method, _, _ := strings.Cut(r.Request, " "); r.has(proxied) && method != "GET" && method != "POST" {
+		if r.has(proxied) && strings.HasPrefix(r.Request, "PUT ") {
 			t.Errorf("%s cannot be proxied; use POST", r.Request)
+		}
+	}
+}
+
+func TestTranslationsAndPresentationsHaveRoutes(t *testing.T) {
+	t.Parallel()
+	for _, pattern := range slices.AppendSeq(slices.Collect(maps.Keys(translations)), maps.Keys(presentations)) {
+		if !slices.ContainsFunc(api, func(r Route) bool { return r.Pattern() == pattern }) {
+			t.Errorf("%s is not a route", pattern)
 		}
 	}
 }

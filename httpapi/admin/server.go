@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
@@ -48,10 +49,12 @@ type Config struct {
 	// the request modifies state. The other node sees the request as coming from this node, so At must fail
 	// if this node may not make the change on the caller's behalf. ctx is the request's context.
 	At func(ctx context.Context, node string, change bool) (*httpapi.Client, error)
-	// NameQueues adds this node's names of collectors to the queues that another node has listed.
-	NameQueues func(node string, queues []httpapi.Queue)
-	// RendererOf returns the renderer for the sentences of the node with the given id or name, or of this node for "".
-	RendererOf func(node string) httpapi.Renderer
+	// ViewOf returns the view of the node with the given id or name, or of this node for "".
+	ViewOf func(node string) View
+	// Names lets requests select collectors and queues by name. Without it, they need ids.
+	Names Names
+	// LoadZone looks up the time zone in a time of a request. The default is [time.LoadLocation].
+	LoadZone func(name string) (*time.Location, error)
 	// Logger gets a line for every request that changes something; nil discards.
 	Logger *slog.Logger
 }
@@ -80,8 +83,11 @@ func New(cfg Config, parts ...Handlers) http.Handler {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.RendererOf == nil {
-		cfg.RendererOf = func(string) httpapi.Renderer { return verbatim{} }
+	if cfg.ViewOf == nil {
+		cfg.ViewOf = func(string) View { return verbatim{} }
+	}
+	if cfg.LoadZone == nil {
+		cfg.LoadZone = time.LoadLocation
 	}
 	s := &server{cfg: cfg, isOwnHost: allowHosts(cfg.Hosts), origin: http.NewCrossOriginProtection()}
 	mux := s.mux(merge(append(slices.Clip(parts), s.handlers())))
@@ -140,7 +146,7 @@ func (s *server) mux(handlers Handlers) *http.ServeMux {
 		if paths[path] == nil {
 			paths[path] = map[string]http.Handler{}
 		}
-		paths[path][method] = s.guard(rt, s.withTraits(rt, handlers[rt.Pattern()]))
+		paths[path][method] = s.guard(rt, withTraits(rt, handlers[rt.Pattern()]))
 	}
 	mux := http.NewServeMux()
 	for path, methods := range paths {
@@ -170,7 +176,7 @@ func (s *server) byMethod(methods map[string]http.Handler) http.Handler {
 }
 
 // withTraits returns the complete handler of a route. h is nil if no part serves the route.
-func (s *server) withTraits(rt Route, h Handler) Handler {
+func withTraits(rt Route, h Handler) Handler {
 	switch {
 	case h == nil && rt.has(consensus):
 		h = staticNetwork
@@ -178,16 +184,16 @@ func (s *server) withTraits(rt Route, h Handler) Handler {
 		h = unknownPath
 	}
 	if rt.has(proxied) {
-		h = s.proxyByNode(h)
+		h = proxyByNode(h)
 	}
-	if rt.has(named) && s.cfg.NameQueues != nil {
-		h = s.nameQueues(h)
+	if wrap := presentations[rt.Pattern()]; wrap != nil {
+		h = wrap(h)
 	}
-	if rt.has(itemized) {
-		h = s.renderDeadErrors(h)
+	if rt.Pattern() == "GET /v1/queues" {
+		h = selectQueue(h)
 	}
-	if rt.has(redacted) {
-		h = hideOutput(h)
+	if steps := translations[rt.Pattern()]; steps != nil {
+		h = translate(h, steps)
 	}
 	return h
 }

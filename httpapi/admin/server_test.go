@@ -82,7 +82,7 @@ func TestChangesReturnTheIndex(t *testing.T) {
 func TestGetChangesNothing(t *testing.T) {
 	t.Parallel()
 	h := newTestServer(nil)
-	for _, path := range []string{"/v1/dead/x/retry", "/v1/dead/x", "/v1/leave", "/v1/leader/transfer", "/v1/members/x"} {
+	for _, path := range []string{"/v1/dead/x/retry", "/v1/dead/x", "/v1/leave", "/v1/leader/transfer", "/v1/sites/x"} {
 		resp := apitest.Request(h, "GET", path, "localhost", nil)
 		if body := apitest.MustRead(t, resp); resp.StatusCode != 405 || resp.Header.Get("Allow") == "" || !strings.Contains(body, `"code":"method"`) {
 			t.Errorf("GET %s: got %d, Allow %q, %s", path, resp.StatusCode, resp.Header.Get("Allow"), body)

@@ -1,10 +1,13 @@
 package network
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -23,6 +26,7 @@ func (n *Network) Handlers() admin.Handlers {
 	}
 	return admin.Handlers{
 		"GET /v1/members":                   n.serveMembers,
+		"GET /v1/members/{node}":            admin.On(n.Member, n.serveMember),
 		"DELETE /v1/members/{node}":         admin.On(n.Member, (*Member).serveRemoveMember),
 		"GET /v1/health":                    admin.On(n.Member, n.serveHealth),
 		"POST /v1/leader/transfer":          admin.OnParsed(n.Member, parseTransfer, (*Member).serveTransfer),
@@ -52,6 +56,24 @@ func (n *Network) serveMembers(w http.ResponseWriter, r *admin.Request) error {
 	}
 	all.Sites = n.Sites()
 	return admin.WriteLarge(w, r, all)
+}
+
+// serveMember responds with one entry of the list of members. A name selects a member that has left only if no other
+// member has that name.
+func (n *Network) serveMember(m *Member, w http.ResponseWriter, r *admin.Request) error {
+	all, err := n.Members()
+	if err != nil {
+		return err
+	}
+	name := r.PathValue("node")
+	id, err := m.resolve(name)
+	for _, one := range all.Members {
+		hasLeft := errors.Is(err, httpapi.ErrNotFound) && strings.EqualFold(one.Name, name)
+		if one.NodeID == id || hasLeft {
+			return admin.WriteJSON(w, one)
+		}
+	}
+	return cmp.Or(err, httpapi.ErrNotFound)
 }
 
 // CompleteHealthWith sets the function that adds the node's problems to each response to GET /v1/health. Call it before
@@ -234,7 +256,7 @@ func (n *Network) checkClusterReadOnly(r *admin.Request, c httpapi.ClusterChange
 	table := n.Clusters()
 	if !slices.EqualFunc(c.Collectors, table.Clusters[r.PathValue("name")].Collectors, func(x, y httpapi.ClusterCollector) bool {
 		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
-		x.NodeName = y.NodeName                         // only a client node has it
+		x.NodeName = y.NodeName                         // the table itself has no names
 		return x == y
 	}) {
 		return httpapi.Problemf(httpapi.ErrConflict, "the field collectors is read-only and differs from the cluster's current collectors: omit it, or change each collector at its own path")
@@ -242,12 +264,15 @@ func (n *Network) checkClusterReadOnly(r *admin.Request, c httpapi.ClusterChange
 	return nil
 }
 
-// checkCollectorReadOnly rejects a body whose id differs from the path, or whose state differs from
+// checkCollectorReadOnly rejects a body whose id or cluster differs from the path, or whose state differs from
 // the table.
 func (n *Network) checkCollectorReadOnly(r *admin.Request, b httpapi.CollectorChange) error {
 	id := r.PathValue("id")
 	if b.ID != "" && b.ID != id {
 		return httpapi.Problemf(httpapi.ErrConflict, "id %.100q differs from the id %s in the path", b.ID, id)
+	}
+	if b.Cluster != "" && b.Cluster != r.PathValue("name") {
+		return httpapi.Problemf(httpapi.ErrConflict, "cluster %.100q differs from the cluster %s in the path", b.Cluster, r.PathValue("name"))
 	}
 	if b.State == "" {
 		return nil

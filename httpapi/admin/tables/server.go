@@ -46,6 +46,8 @@ type Config struct {
 	RecordContact func(httpapi.SiteContact) (wantsReport bool)
 	// NodeNames returns the names of the nodes that have collectors, by id. It may be nil.
 	NodeNames func() map[string]string
+	// AllNodeNames is like NodeNames for a caller with the right to read. It also has the sites without an invitation.
+	AllNodeNames func() map[string]string
 	// CheckSite, if not nil, is called for each poll of a site, and rejects it by returning an error. networkID is
 	// the network that the site states, or "".
 	CheckSite func(r *http.Request, networkID string, isLongPoll bool) error
@@ -73,7 +75,11 @@ func (s *Server) Waiting() int64 { return s.waiting.Load() }
 
 // Handlers returns the handlers that read the table.
 func (s *Server) Handlers() admin.Handlers {
-	handlers := admin.Handlers{"GET /v1/clusters": s.clusters, "GET /v1/clusters/{name}": s.cluster}
+	handlers := admin.Handlers{
+		"GET /v1/clusters":                        s.clusters,
+		"GET /v1/clusters/{name}":                 s.cluster,
+		"GET /v1/clusters/{name}/collectors/{id}": s.collector,
+	}
 	if !s.cfg.Static {
 		handlers["POST /v1/watch"] = s.watch
 	}
@@ -120,6 +126,10 @@ func (s *Server) clusters(w http.ResponseWriter, r *admin.Request) error {
 		}
 		admin.SetIndex(w, p.current.table.Index)
 		return admin.WriteLarge(w, r, nil)
+	}
+	if p.site == "" && s.mayReadNames(r) {
+		p.current.table = s.withNames(r, p.current.table)
+		p.current.isWhole = false
 	}
 	return p.writeView(w)
 }
@@ -182,15 +192,4 @@ func (p *poll) endWatch(w http.ResponseWriter, wantsReport bool) error {
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
-}
-
-func (s *Server) cluster(w http.ResponseWriter, r *admin.Request) error {
-	table := s.cfg.Network.Clusters()
-	name := r.PathValue("name")
-	c, ok := table.Clusters[name]
-	if !ok {
-		return httpapi.Problemf(httpapi.ErrNotFound, "there is no cluster %q", name)
-	}
-	admin.SetIndex(w, table.Index)
-	return admin.WriteLarge(w, r, c)
 }

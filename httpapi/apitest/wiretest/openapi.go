@@ -86,6 +86,33 @@ func (a *API) Parameters(op map[string]any, in string) []string {
 	return names
 }
 
+// Input is a parameter of an operation, or a field of its JSON body.
+type Input struct {
+	Name, In    string // In is path, query or body
+	IsText      bool   // the value is a string or a list of strings
+	IsTime      bool
+	Description string
+}
+
+// Inputs returns the parameters of an operation, and the top-level fields of its body.
+func (a *API) Inputs(op map[string]any) []Input {
+	var inputs []Input
+	add := func(name, in string, schema, described map[string]any) {
+		description, _ := described["description"].(string)
+		isText := schema["type"] == "string" || object(schema["items"])["type"] == "string"
+		inputs = append(inputs, Input{name, in, isText, schema["format"] == "date-time", description})
+	}
+	for _, p := range list(op["parameters"]) {
+		p := a.resolve(p)
+		add(fmt.Sprint(p["name"]), fmt.Sprint(p["in"]), object(p["schema"]), p)
+	}
+	body := object(object(object(op["requestBody"])["content"])["application/json"])
+	for name, field := range object(a.resolve(body["schema"])["properties"]) {
+		add(name, "body", object(field), object(field))
+	}
+	return inputs
+}
+
 // Walk calls visit for every object in the document, with the object's path.
 func (a *API) Walk(visit func(at string, o map[string]any)) { walk("", a.doc, visit) }
 

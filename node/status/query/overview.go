@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
@@ -99,7 +101,7 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 
 // viewOf returns the view of the conditions that the node with a name or id has reported.
 func (o *Overview) viewOf(own display.View, node string, sites []httpapi.Site) display.View {
-	if node == o.cfg.Name || node == o.cfg.NodeID {
+	if o.isCalled(node) {
 		return own
 	}
 	if site, isSite := findSite(sites, node); isSite {
@@ -108,8 +110,8 @@ func (o *Overview) viewOf(own display.View, node string, sites []httpapi.Site) d
 	return own.Of(node)
 }
 
-// RendererOf returns the renderer for the sentences of the node with a name or id, or of this node for "".
-func (o *Overview) RendererOf(node string) httpapi.Renderer {
+// ViewOf returns the view of the node with a name or id, or of this node for "".
+func (o *Overview) ViewOf(node string) admin.View {
 	if node == "" {
 		return o.cfg.Viewer.View()
 	}
@@ -120,7 +122,7 @@ func (o *Overview) RendererOf(node string) httpapi.Renderer {
 // for an unknown node, and ErrUnavailable for a node that cannot be queried. For a change, it returns
 // ErrClientOnly or ErrNoToken if this node must not make the change on the caller's behalf.
 func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.Client, error) {
-	if node == o.cfg.Name || node == o.cfg.NodeID {
+	if o.isCalled(node) {
 		return nil, nil
 	}
 	if change {
@@ -129,7 +131,7 @@ func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.C
 		}
 	}
 	others, _ := o.cfg.Network.Others()
-	i := slices.IndexFunc(others, func(other network.Other) bool { return node == other.Name || node == other.NodeID })
+	i := slices.IndexFunc(others, func(other network.Other) bool { return strings.EqualFold(node, other.Name) || node == other.NodeID })
 	if i >= 0 && others[i].Client != nil {
 		return others[i].Client, nil
 	}
@@ -141,4 +143,9 @@ func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.C
 	}
 	return nil, message.Errorf("%w: this node knows no member or site %.120q; run the command on a member, where %s and %s list the names",
 		httpapi.ErrNotFound, node, message.Run("members").Mention(), message.Run("sites").Mention())
+}
+
+// isCalled reports whether this node has a name or id. The case of a name is ignored.
+func (o *Overview) isCalled(node string) bool {
+	return strings.EqualFold(node, o.cfg.Name) || node == o.cfg.NodeID
 }

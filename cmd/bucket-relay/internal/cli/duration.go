@@ -2,14 +2,12 @@ package cli
 
 import (
 	"errors"
-	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // duration is the value of a flag that accepts Go's durations and whole days, such as 2d.
@@ -29,7 +27,7 @@ func DurationVar(cmd *cobra.Command, to *time.Duration, name string, value time.
 
 // Set implements pflag.Value.
 func (d *duration) Set(text string) error {
-	parsed, err := ParseDuration(text)
+	parsed, err := httpapi.ParseDuration(text)
 	if err != nil {
 		return errors.New("want a duration with a unit, such as 30s, 5m, 12h or 2d")
 	}
@@ -49,15 +47,4 @@ func (d *duration) String() string {
 func (*duration) Type() string { return "duration" }
 
 // ParseDuration parses a duration in days, such as 90d, or in the format of time.ParseDuration.
-func ParseDuration(text string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
-			return time.Duration(n) * 24 * time.Hour, nil
-		}
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		return 0, fmt.Errorf("%q: want a duration such as 365d or 12h", text)
-	}
-	return d, nil
-}
+func ParseDuration(text string) (time.Duration, error) { return httpapi.ParseDuration(text) }

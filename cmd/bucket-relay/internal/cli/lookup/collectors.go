@@ -29,6 +29,39 @@ func LoadCollectors(ctx context.Context, node *httpapi.Client) Collectors {
 	return Collectors{table.CollectorNames(nodes), table.QueueNames()}
 }
 
+// FindCollector asks the node for the registered collector that an argument selects. If there is none, the result has
+// only the argument as its id, because files may still wait for a removed collector.
+func FindCollector(ctx context.Context, node *httpapi.Client, arg string) (httpapi.NamedCollector, error) {
+	found, err := node.Collector(ctx, arg)
+	switch {
+	case err == nil:
+		return found, nil
+	case errors.Is(err, httpapi.ErrInvalid):
+		return found, asUsage(err)
+	case errors.Is(err, httpapi.ErrNotFound):
+		found.ID = arg
+		return found, nil
+	}
+	// The node is too old to resolve names. After any other error, the command's own request fails too.
+	known := LoadCollectors(ctx, node)
+	cluster, id, err := known.Resolve(arg, known.Queues)
+	if err != nil {
+		return found, cli.Usage(err)
+	}
+	found.ID = cmp.Or(id, arg)
+	found.Cluster = cluster
+	found.CollectorName = known.Name(id)
+	return found, nil
+}
+
+// asUsage returns the node's rejection of an ambiguous name as an error in the command line.
+func asUsage(err error) error {
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
+		return cli.Usage(errors.New(p.Detail))
+	}
+	return err
+}
+
 // Find returns the cluster and the id of the collector that an argument selects. If the table has no such
 // collector, it returns the argument as the id, because files may still wait for a removed collector.
 func (d Collectors) Find(arg string) (cluster, id string, err error) {

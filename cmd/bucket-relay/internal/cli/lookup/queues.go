@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
@@ -24,7 +23,17 @@ func QueueOwner(ctx context.Context, c *httpapi.Client, site string) string {
 
 // Queues returns the queues of one outbox, or of all for an empty name. Without a site, they are the node's own.
 func Queues(ctx context.Context, c *httpapi.Client, site, outbox string) (httpapi.QueueList, error) {
-	list, err := c.QueuesAt(site).Queues(ctx)
+	list, err := selectQueues(ctx, c, site, outbox, "")
+	list.Selected = false
+	return list, err
+}
+
+// selectQueues is like Queues, but returns only the queues that a name selects, unless the name is empty.
+func selectQueues(ctx context.Context, c *httpapi.Client, site, outbox, name string) (httpapi.QueueList, error) {
+	list, err := c.QueuesAt(site).SelectQueues(ctx, name, outbox)
+	if errors.Is(err, httpapi.ErrInvalid) {
+		return list, asUsage(err)
+	}
 	if errors.Is(err, httpapi.ErrNotFound) && site != "" {
 		return list, fmt.Errorf("the node knows no member or site %q that can list its queues; run the command on a member, where %s lists the sites",
 			site, cli.Suggest("sites"))
@@ -32,34 +41,32 @@ func Queues(ctx context.Context, c *httpapi.Client, site, outbox string) (httpap
 	if errors.Is(err, httpapi.ErrNotFound) {
 		return list, errors.New("the node runs an older version that has no queues; use " + cli.Suggest("spools") + " to see its undelivered files")
 	}
-	list.Queues = slices.DeleteFunc(list.Queues, func(q httpapi.Queue) bool { return outbox != "" && q.Spool != outbox })
-	return list, err
+	if err != nil || list.Selected {
+		return list, err
+	}
+	var known Collectors // the node is too old to select queues
+	if name != "" {
+		known = LoadCollectors(ctx, c)
+	}
+	list.Queues, err = httpapi.Catalog{CollectorNames: known.CollectorNames, Registered: known.Queues}.SelectQueues(name, outbox, list.Queues)
+	if err != nil {
+		return list, cli.Usage(err)
+	}
+	return list, nil
 }
 
 // FindQueue finds a queue by its full name, its cluster, or the id or name of its collector. site and outbox
 // are as for Queues.
 func FindQueue(ctx context.Context, call *cli.Call, site, outbox, name string) (httpapi.Queue, error) {
 	c := call.Node
-	list, err := Queues(ctx, c, site, outbox)
+	if name == "" {
+		return httpapi.Queue{}, errors.New("the name of the queue is empty")
+	}
+	list, err := selectQueues(ctx, c, site, outbox, name)
 	if err != nil {
 		return httpapi.Queue{}, err
 	}
-	d := LoadCollectors(ctx, c)
-	if _, id, _ := d.Resolve(name, d.Queues); id == "" {
-		d.CollectorNames = d.WithNamesOf(list.Queues)
-	} else if err := checkNameReuse(d, name, id, list.Queues); err != nil {
-		return httpapi.Queue{}, cli.Usage(err)
-	}
-	if name, err = ExpandQueueName(d, name, NamesOfQueues(list)); err != nil {
-		return httpapi.Queue{}, cli.Usage(err)
-	}
-	var found []httpapi.Queue
-	for _, q := range list.Queues {
-		if q.Queue != name {
-			continue
-		}
-		found = append(found, q)
-	}
+	found := list.Queues
 	switch {
 	case len(found) == 0:
 		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; %s lists the queues, and --node or --site selects another node",
@@ -69,19 +76,6 @@ func FindQueue(ctx context.Context, call *cli.Call, site, outbox, name string) (
 			len(found), console.Printable(httpapi.ShortName(found[0].Label())), console.Printable(found[0].Spool)))
 	}
 	return found[0], nil
-}
-
-// checkNameReuse returns an error if arg selects the registered collector id by a name that a removed collector
-// with a queue has too. A remedy from before the reuse would otherwise change the wrong queue.
-func checkNameReuse(d Collectors, arg, id string, queues []httpapi.Queue) error {
-	_, word := httpapi.CutCollectorArgument(arg)
-	for _, q := range queues {
-		if word != id && strings.HasPrefix(q.CollectorName, d.Name(id)+" (") {
-			return fmt.Errorf("%q matches a removed and a registered collector; give %s for the removed one, or %s for the registered one",
-				arg, console.Printable(q.Queue), console.Printable(httpapi.QueueName(q.Cluster, id)))
-		}
-	}
-	return nil
 }
 
 // NamesOfQueues returns the full names of queues.
@@ -110,17 +104,18 @@ func ExpandQueueName(known Collectors, arg string, queues []string) (string, err
 	return cmp.Or(queue, arg), err
 }
 
-// MoveTarget resolves the value of --to to a queue name.
-func MoveTarget(known Collectors, from httpapi.Queue, to string) (string, error) {
-	name := to
-	if cluster, _ := httpapi.CutCollectorArgument(to); cluster == "" && !strings.Contains(to, "@") {
-		name = httpapi.QueueName(from.Cluster, to)
+// MoveTarget resolves the value of --to to a queue name, and returns the label for that queue.
+func MoveTarget(ctx context.Context, c *httpapi.Client, from httpapi.Queue, to string) (queue, label string, err error) {
+	name := httpapi.InCluster(from.Cluster, to)
+	found, err := FindCollector(ctx, c, name)
+	if err != nil {
+		return "", "", err
 	}
-	if queue, err := known.FindQueue(name, known.Queues); err != nil || queue != "" {
-		return queue, err
+	if found.Cluster != "" {
+		return found.Queue(), cmp.Or(httpapi.ShortName(found.CollectorName), found.Queue()), nil
 	}
 	if _, _, ok := httpapi.CutQueueName(name); !ok || to == "" {
-		return "", cli.Usage(fmt.Errorf("--to %q: want a collector of cluster %s, CLUSTER@COLLECTOR or CLUSTER@", to, console.Printable(from.Cluster)))
+		return "", "", cli.Usage(fmt.Errorf("--to %q: want a collector of cluster %s, CLUSTER@COLLECTOR or CLUSTER@", to, console.Printable(from.Cluster)))
 	}
-	return name, nil
+	return name, name, nil
 }

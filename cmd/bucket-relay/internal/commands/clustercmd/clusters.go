@@ -185,7 +185,7 @@ func parseFailover(text string) (string, error) {
 	if text == "never" {
 		return text, nil
 	}
-	d, err := time.ParseDuration(text)
+	d, err := httpapi.ParseDuration(text)
 	if err != nil {
 		return "", fmt.Errorf("--failover-after %q: want a duration such as 30s, or never", text)
 	}

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -193,19 +192,17 @@ func completeFilter(ctx context.Context, c *cli.Call, f *httpapi.DeadFilter) err
 	if _, err := path.Match(f.Name, ""); err != nil {
 		return cli.Usage(fmt.Errorf("--name %q: %w", f.Name, err))
 	}
-	cluster, _ := httpapi.CutCollectorArgument(f.Spool)
-	if f.Collector == "" && cluster == "" {
+	if cluster, _ := httpapi.CutCollectorArgument(f.Spool); cluster != "" { // a single word is the name of an outbox
+		inbox, _ := lookup.FindCollector(ctx, c.Node, f.Spool) // an ambiguous name may be that of an outbox
+		f.Spool = cmp.Or(inbox.ID, f.Spool)
+	}
+	if f.Collector == "" {
 		return nil
 	}
-	known := lookup.LoadCollectors(ctx, c.Node)
-	if _, id, err := known.Find(f.Spool); err == nil && cluster != "" { // a single word is the name of an outbox
-		f.Spool = id
+	found, err := lookup.FindCollector(ctx, c.Node, httpapi.InCluster(f.Cluster, f.Collector))
+	if found.Cluster != "" {
+		f.Collector = found.ID
 	}
-	if f.Cluster != "" {
-		known.Queues = slices.DeleteFunc(known.Queues, func(queue string) bool { return !strings.HasPrefix(queue, f.Cluster+"@") })
-	}
-	var err error
-	_, f.Collector, err = known.Find(f.Collector)
 	return err
 }
 

@@ -124,10 +124,10 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 // run counts the files and then changes them. Files that arrive after the count are not affected.
 func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue, dryRun bool) (err error) {
 	change := httpapi.QueueChange{Spool: queue.Spool, Queue: queue.Queue, DryRun: true}
-	var known lookup.Collectors
+	var destination string
 	if c.Cmd.Flags().Changed("to") {
-		known = lookup.LoadCollectors(ctx, c.Node)
-		if change.To, err = lookup.MoveTarget(known, queue, q.to); err != nil {
+		change.To, destination, err = lookup.MoveTarget(ctx, c.Node, queue, q.to)
+		if err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 	if err != nil {
 		return err
 	}
-	what := q.describe(ctx, c, queue, found, known.QueueLabel(change.To))
+	what := q.describe(ctx, c, queue, found, destination)
 	q.warn(c, queue, found)
 	if dryRun {
 		return cli.Show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {

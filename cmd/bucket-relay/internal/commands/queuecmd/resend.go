@@ -119,13 +119,14 @@ func (o *resendFlags) request(ctx context.Context, c *cli.Call) (r httpapi.Resen
 		return r, "", cli.Usage(errors.New("--since is missing; give a date such as 2026-07-01 or an age such as 7d"))
 	}
 	if r.To != "" {
-		known := lookup.LoadCollectors(ctx, c.Node)
-		queue, err := known.FindQueue(r.To, known.Queues)
+		to, err := lookup.FindCollector(ctx, c.Node, r.To)
 		if err != nil {
 			return r, "", err
 		}
-		recipient = cmp.Or(httpapi.ShortName(known.OfQueue(queue)), r.To)
-		r.To = cmp.Or(queue, r.To)
+		recipient = cmp.Or(httpapi.ShortName(to.CollectorName), r.To)
+		if to.Cluster != "" {
+			r.To = to.Queue()
+		}
 	}
 	if err := errors.Join(r.Check(), spool.CheckNoList(r.Match)); err != nil {
 		return r, "", cli.Usage(err)

@@ -1,0 +1,60 @@
+package httpapi
+
+import (
+	"io"
+	"mime"
+	"net/http"
+)
+
+// Proxy forwards r to the client's node and copies the response to w. The argument "node" names
+// that node in error messages.
+func (c *Client) Proxy(w http.ResponseWriter, r *http.Request, node string) error {
+	req := clientRequest{method: r.Method, path: r.URL.RequestURI(), contentType: "application/json"}
+	if r.Method == http.MethodPost && r.ContentLength != 0 {
+		req.body = r.Body
+	}
+	resp, err := c.do(r.Context(), req)
+	if err != nil {
+		return Problemf(ErrUnavailable, "node %s is unreachable (%s)", node, shortCause(err))
+	}
+	defer func() { _ = resp.Body.Close() }()
+	kind := proxiedType(resp.Header.Get("Content-Type"))
+	isNotReady := r.URL.Path == "/readyz" && kind == typeText
+	if resp.StatusCode >= http.StatusBadRequest && !isNotReady {
+		return responseProblem(resp)
+	}
+	w.Header().Set("Content-Type", kind)
+	w.WriteHeader(resp.StatusCode)
+	var out io.Writer = w
+	if kind == typeLines {
+		out = flushingWriter{w}
+	}
+	_, _ = io.Copy(out, io.LimitReader(resp.Body, MaxResponseBytes)) // if either side disconnects, the result is truncated, invalid JSON
+	return nil
+}
+
+const (
+	typeText  = "text/plain; charset=utf-8"
+	typeLines = "application/x-ndjson"
+)
+
+// proxiedType returns the content type for another node's response. The node may be a site, which must not serve a web
+// page under this node's origin.
+func proxiedType(stated string) string {
+	switch kind, _, _ := mime.ParseMediaType(stated); kind {
+	case "text/plain":
+		return typeText
+	case typeLines:
+		return typeLines
+	}
+	return "application/json"
+}
+
+// flushingWriter passes each line of progress on at once.
+type flushingWriter struct{ w http.ResponseWriter }
+
+func (f flushingWriter) Write(p []byte) (int, error) {
+	n, err := f.w.Write(p)
+	_ = http.NewResponseController(f.w).Flush() // the next write reports an error
+	return n, err
+}
