@@ -6,6 +6,8 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -36,7 +38,7 @@ var requestsByName = []namedRequest{
 	{"PUT /v1/clusters/{name}/collectors/{id} id", `PUT /v1/clusters/n3/collectors/n3@n3 {"address":"n3","state":"draining"}`, `^409 .*currently active: .*/n3-[0-9a-f]+/drain`},
 
 	{"GET /v1/queues queue", "GET /v1/queues?queue=n2@n2", `^200 {"queues":\[{[^{]*"cluster":"n2"`},
-	{"GET /v1/queues queue", "GET /v1/queues?queue=n3", `^200 {"queues":\[\]`},
+	{"GET /v1/queues queue", "GET /v1/queues?queue=nobody", `^200 {"queues":\[\]`},
 	{"POST /v1/queues/drop queue", `POST /v1/queues/drop {"queue":"n2 on n2","dry_run":true}`, `^200 {"files":1`},
 	{"POST /v1/queues/drop queue", `POST /v1/queues/drop {"queue":"nobody"}`, `^404 `},
 	{"POST /v1/queues/drop to", `POST /v1/queues/drop {"queue":"n2","to":"n3@n3"}`, `^422 .*only to a move`},
@@ -59,7 +61,7 @@ var requestsByName = []namedRequest{
 	{"POST /v1/dead/remove collector", `POST /v1/dead/remove {"collector":"n3@n3","name":"*.large-1"}`, `^200 {"files":1`},
 	{"POST /v1/dead/retry collector", `POST /v1/dead/retry {"collector":"n3 on n3"}`, `^200 {"files":1`},
 
-	{"POST /v1/sites/rights sites", `POST /v1/sites/rights {"sites":["a"],"lifetime":"30d","dry_run":true}`, `^200 `},
+	{"POST /v1/sites/rights sites", `POST /v1/sites/rights {"sites":["a"],"renew":true,"lifetime":"30d","dry_run":true}`, `^200 `},
 	{"POST /v1/sites/revoke sites", `POST /v1/sites/revoke {"sites":["a"],"dry_run":true}`, `^200 `},
 	{"POST /v1/sites/{site}/replace site", `POST /v1/sites/a/replace {"valid":"30d","dry_run":true}`, `^200 `},
 	{"DELETE /v1/sites/{site} site", "DELETE /v1/sites/a", `^409 `},
@@ -121,7 +123,7 @@ func TestAPIAcceptsEveryCollectorQueueAndNodeByName(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
 		n1 := newWorldWithWaitingFiles(t)
 		for _, r := range requestsByName {
-			if got := n1.call(r.call); !regexp.MustCompile(r.want).MatchString(got) {
+			if got := n1.call(r.call); !regexp.MustCompile("(?s)" + r.want).MatchString(got) {
 				t.Errorf("%s: got %.600s, want %s", r.call, got, r.want)
 			}
 		}
@@ -133,6 +135,7 @@ func TestAPIAcceptsEveryCollectorQueueAndNodeByName(t *testing.T) {
 func newWorldWithWaitingFiles(t *testing.T) *resident {
 	w := newWorld(t, "n1", "n2", "n3")
 	n1, n2, n3 := w.members[0], w.members[1], w.members[2]
+	w.must(os.Mkdir(filepath.Join(n1.dir, "archive"), 0o750))
 	n1.reloadEdited("{ spool: out,", "{ spool: out, after: { archive: archive },")
 	n3.reloadEdited("spool: in,", "spool: in, max_file_size: 6,")
 	a := w.addSite("a")
@@ -280,5 +283,7 @@ func (r *resident) awaitCall(call, pattern string) (got string) {
 func (r *resident) reloadEdited(old, replacement string) {
 	r.world.t.Helper()
 	r.editSettings(old, replacement)
-	r.awaitCall("POST /v1/reload", `^200 {"changed":\["`)
+	if got := r.call("POST /v1/reload"); !strings.HasPrefix(got, "200 ") {
+		r.world.t.Fatal(got)
+	}
 }

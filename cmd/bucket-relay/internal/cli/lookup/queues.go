@@ -59,16 +59,13 @@ func selectQueues(ctx context.Context, c *httpapi.Client, site, outbox, name str
 // are as for Queues.
 func FindQueue(ctx context.Context, call *cli.Call, site, outbox, name string) (httpapi.Queue, error) {
 	c := call.Node
-	if name == "" {
-		return httpapi.Queue{}, errors.New("the name of the queue is empty")
-	}
 	list, err := selectQueues(ctx, c, site, outbox, name)
 	if err != nil {
 		return httpapi.Queue{}, err
 	}
 	found := list.Queues
 	switch {
-	case len(found) == 0:
+	case len(found) == 0 || name == "":
 		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; %s lists the queues, and --node or --site selects another node",
 			name, QueueOwner(ctx, c, site), call.SuggestForNode("queue", "ls"))
 	case len(found) > 1:
