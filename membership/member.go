@@ -29,7 +29,27 @@ type Member struct {
 	State   State
 	Since   time.Time // local monotonic time at which it joined (alive, suspect) or went away (failed, left)
 	Reason  string    // describes a problem with a live member; usually empty
+	Outage  Outage    // the current or latest outage; zero if the member has never been away
 }
+
+// steadyAfter is how long a member must stay reachable to end an outage. A member that can only open connections is
+// reachable for about a second after each of them.
+const steadyAfter = 10 * time.Second
+
+// Outage is a period in which a member is away, apart from returns that last less than steadyAfter.
+type Outage struct {
+	Since    time.Time // local monotonic time at which the member first went away
+	Relapses int       // how often the member has returned and failed again
+	Crashes  int       // the relapses in which it had returned as a new process
+}
+
+// IsFlapping reports whether m is in an outage in which it keeps returning briefly. It may be reachable now. One
+// relapse does not count, because late messages can cause it at the end of a partition.
+func (m Member) IsFlapping(now time.Time) bool {
+	return m.Outage.Relapses > 1 && !m.isSteady(now)
+}
+
+func (m Member) isSteady(now time.Time) bool { return m.Reachable() && now.Sub(m.Since) >= steadyAfter }
 
 // HTTP returns the member's HTTP host:port, or "" if it has none.
 func (m Member) HTTP() string { return m.hostPort(m.HTTPPort) }

@@ -21,6 +21,19 @@ type entry struct {
 	name        string
 	tcpOnly     bool // the last successful probe worked only over TCP
 	unconfirmed bool // only a replaced instance of memberlist has reported the member
+	restarted   bool // the member last joined as a new process
+}
+
+// recordOutage starts or continues the outage of a reachable member that goes away.
+func (e *entry) recordOutage(now time.Time) {
+	if e.Outage.Since.IsZero() || e.isSteady(now) || e.Intent != IntentNone {
+		e.Outage = Outage{Since: now}
+		return
+	}
+	e.Outage.Relapses++
+	if e.restarted {
+		e.Outage.Crashes++
+	}
 }
 
 // table holds this node and the newest incarnation of every other known node. The pool's mutex
@@ -37,12 +50,15 @@ func newTable(self Member) *table { return &table{self: self, others: make(map[s
 func (t *table) setAlive(m Member, now time.Time) (joined bool) {
 	old := t.others[m.NodeID]
 	m.State, m.Since = StateAlive, now
+	if old != nil {
+		m.Outage = old.Outage
+	}
 	if old != nil && old.name == m.gossipName() && old.Reachable() {
 		m.Since = old.Since
-		t.others[m.NodeID] = &entry{Member: m, name: old.name, tcpOnly: old.tcpOnly}
+		t.others[m.NodeID] = &entry{Member: m, name: old.name, tcpOnly: old.tcpOnly, restarted: old.restarted}
 		return false
 	}
-	t.others[m.NodeID] = &entry{Member: m, name: m.gossipName()}
+	t.others[m.NodeID] = &entry{Member: m, name: m.gossipName(), restarted: old != nil && old.name != m.gossipName()}
 	return true
 }
 
@@ -53,6 +69,7 @@ func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	if e == nil || !e.Reachable() {
 		return Member{}, false
 	}
+	e.recordOutage(now)
 	e.State, e.Since, e.tcpOnly = StateFailed, now, false
 	if e.Intent != IntentNone {
 		e.State = StateLeft

@@ -108,3 +108,29 @@ func TestRefusalsAreBounded(t *testing.T) {
 		t.Errorf("%d are left, want the one that was repeated", len(rs))
 	}
 }
+
+func TestShortReturnsDoNotEndAnOutage(t *testing.T) {
+	t0 := time.Now()
+	at := func(s int) time.Time { return t0.Add(time.Duration(s) * time.Second) }
+	tab := newTable(memberAt(1, 1))
+	for _, visit := range []struct {
+		incarnation uint64
+		from, until int
+		want        Outage
+		isFlapping  bool
+	}{
+		{1, 0, 1, Outage{Since: at(1)}, false},
+		{1, 10, 11, Outage{Since: at(1), Relapses: 1}, false},
+		{1, 20, 29, Outage{Since: at(1), Relapses: 2}, true},
+		{2, 30, 31, Outage{Since: at(1), Relapses: 3, Crashes: 1}, true},
+		{2, 40, 50, Outage{Since: at(50)}, false},
+	} {
+		m := memberAt(2, visit.incarnation)
+		tab.setAlive(m, at(visit.from))
+		tab.setAlive(m, at(visit.from)) // an update of its metadata
+		got, _ := tab.setGone(m.gossipName(), at(visit.until))
+		if got.Outage != visit.want || got.IsFlapping(at(visit.until)) != visit.isFlapping {
+			t.Errorf("after the return at %d s: got %+v, want %+v", visit.from, got.Outage, visit.want)
+		}
+	}
+}

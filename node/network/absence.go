@@ -50,18 +50,26 @@ const (
 
 // absence is a member that this node cannot reach.
 type absence struct {
-	id, name   string
-	sharesName bool
-	isUnnamed  bool // this node has never learned the name, so name is "at HOST"
-	state      absenceState
-	since      time.Time
-	hasLasted  bool       // this process has missed the member for absenceGrace
-	replacedAt time.Time  // when gossip found the successor; zero unless the state is stateReplaced
-	older      olderState // valid in stateOlder
-	isRunning  bool       // it responds, although it is not part of this generation
-	isVoter    bool
-	inboxes    []fsm.CollectorID // sorted
-	kept       string            // see [voters.Policy.KeepReason]
+	id, name    string
+	sharesName  bool
+	isUnnamed   bool // this node has never learned the name, so name is "at HOST"
+	state       absenceState
+	since       time.Time
+	hasLasted   bool       // this process has missed the member for absenceGrace
+	replacedAt  time.Time  // when gossip found the successor; zero unless the state is stateReplaced
+	older       olderState // valid in stateOlder
+	isRunning   bool       // it responds, although it is not part of this generation
+	isVoter     bool
+	inboxes     []fsm.CollectorID // sorted
+	kept        string            // see [voters.Policy.KeepReason]
+	hasRelapsed bool              // it has returned briefly since the absence began
+	flapping    *flapping         // nil unless the member keeps returning for a moment
+}
+
+// flapping describes an absent member that has short contacts with the others.
+type flapping struct {
+	raft, gossip string // host:port
+	crashes      bool   // most of its contacts came from a new process
 }
 
 // label returns the name, with the id if another member has the name.
@@ -139,6 +147,9 @@ func (c census) adviseStopped(a absence) advice {
 		adv.remedy = message.Format("start %s, or check the network path to it; if it runs or is permanently lost, run %s on a voter and follow its remedy",
 			a.subject(), message.Run("status").Mention())
 	}
+	if a.flapping != nil {
+		adv = a.flapping.advise(a.subject())
+	}
 	if a.kept == "" || !a.hasLasted || c.now.Sub(a.since) < c.deadAfter {
 		return adv
 	}
@@ -147,6 +158,17 @@ func (c census) adviseStopped(a absence) advice {
 		adv.remedy = message.Format("%s; if it gets no successor, run %s", adv.remedy, a.removeCommand())
 	}
 	return adv
+}
+
+func (f flapping) advise(member message.Subject) advice {
+	if f.crashes {
+		return advice{summary: "failing within seconds of its start", remedy: message.Format("find the cause in the log of %s", member)}
+	}
+	return advice{
+		summary: "running and reaches the other members, but they cannot reach it",
+		remedy: message.Format("allow connections from the other members to %s: TCP to its raft port, %s, and TCP and UDP to its gossip port, %s; "+
+			"if these are not its addresses, correct its `advertise`", member, f.raft, f.gossip),
+	}
 }
 
 func (c census) adviseReplaced(a absence) advice {
@@ -212,6 +234,9 @@ func (c census) problems() (all []MemberProblem) {
 func (c census) describe(a absence) string {
 	if a.isRunning {
 		return c.advise(a).summary
+	}
+	if a.hasRelapsed {
+		return c.advise(a).summary + "; only short contacts since " + formatTime(a.since)
 	}
 	return c.advise(a).summary + "; no contact since " + formatTime(a.since)
 }

@@ -87,7 +87,7 @@ func (w *absenceWatch) census() census {
 	gossip, running := map[string]membership.Member{}, map[string]membership.Member{}
 	for _, g := range w.pool.Members() {
 		gossip[g.NodeID] = g
-		if g.Reachable() {
+		if c.isPresent(g) {
 			running[strings.ToLower(g.Name)] = g
 		}
 	}
@@ -109,13 +109,17 @@ func (w *absenceWatch) census() census {
 		if s.isVoter {
 			c.voters++
 		}
-		if g.Reachable() {
+		if c.isPresent(g) {
 			if s.isServer {
 				c.survivors = append(c.survivors, survivor{id: id, name: g.Name, http: g.HTTP(), isVoter: s.isVoter, hasBadDisk: diskNote(g) != ""})
 			}
 			continue
 		}
-		a := absence{id: id, name: cmp.Or(g.Name, s.name), since: g.Since, isVoter: s.isVoter, inboxes: inboxes[id], kept: w.policy.KeepReason(id, state)}
+		a := absence{id: id, name: cmp.Or(g.Name, s.name), since: g.Outage.Since, isVoter: s.isVoter, inboxes: inboxes[id], kept: w.policy.KeepReason(id, state)}
+		a.hasRelapsed = g.Outage.Relapses > 0
+		if c.isFlapping(g) {
+			a.flapping = &flapping{raft: g.Raft(), gossip: g.Address, crashes: g.Outage.Crashes > g.Outage.Relapses/2}
+		}
 		if a.name == "" { // a node that has restarted without a leader has not replayed the catalogue
 			a.name = w.names.RecordedNodes()[id]
 		}
@@ -141,6 +145,19 @@ func (w *absenceWatch) census() census {
 	}
 	w.complete(&c)
 	return c
+}
+
+// isFlapping reports whether a member keeps returning for a moment. A member that has not returned for absenceGrace
+// has stopped.
+func (c census) isFlapping(g membership.Member) bool {
+	return g.IsFlapping(c.now) && c.now.Sub(g.Since) < absenceGrace
+}
+
+// isPresent reports whether gossip reaches a member. A short return does not interrupt an absence that has lasted, so
+// that the warning stays.
+func (c census) isPresent(g membership.Member) bool {
+	staysAbsent := c.isFlapping(g) && c.now.Sub(g.Outage.Since) >= absenceGrace
+	return g.Reachable() && !staysAbsent
 }
 
 // complete adds the watch's knowledge to a census, whose absences have the time from gossip, or none.
