@@ -12,7 +12,11 @@ import (
 // control characters other than newline and tab, bidirectional overrides, and invalid UTF-8. JSON
 // stays valid and keeps its meaning. Each Write must hold whole characters. The writer is safe for
 // concurrent use if w is.
-func Escaping(w io.Writer) io.Writer { return escaping{w} }
+func Escaping(w io.Writer) io.Writer { return escaping{w: w} }
+
+// EscapingCRLF is like [Escaping], for a format whose lines end in CR LF. A terminal shows that pair as one line break.
+// Any other CR is escaped. w may be a result of Escaping.
+func EscapingCRLF(w io.Writer) io.Writer { return escaping{w: Raw(w), keepsCRLF: true} }
 
 // Raw returns the writer that [Escaping] wraps, or w itself. Use it for binary data and for
 // deliberate cursor movement.
@@ -23,7 +27,10 @@ func Raw(w io.Writer) io.Writer {
 	return w
 }
 
-type escaping struct{ w io.Writer }
+type escaping struct {
+	w         io.Writer
+	keepsCRLF bool
+}
 
 // Write implements io.Writer with a single write to the wrapped writer.
 func (e escaping) Write(p []byte) (int, error) {
@@ -34,6 +41,8 @@ func (e escaping) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		r, size := utf8.DecodeRune(rest)
 		switch {
+		case e.keepsCRLF && bytes.HasPrefix(rest, []byte("\r\n")):
+			out = append(out, '\r')
 		case r == utf8.RuneError && size == 1, r < ' ' && isUnsafe(r):
 			out = fmt.Appendf(out, `\x%02x`, rest[0])
 		case isUnsafe(r): // encoding/json does not escape these, so use the form that JSON accepts

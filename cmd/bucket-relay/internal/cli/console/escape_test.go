@@ -23,6 +23,13 @@ func TestEscaping(t *testing.T) {
 	}
 }
 
+func TestEscapingCRLFKeepsOnlyLineEnds(t *testing.T) {
+	var got strings.Builder
+	if _, err := io.WriteString(EscapingCRLF(Escaping(&got)), "a\rb\x1b\r\r\nc\r"); err != nil || got.String() != `a\x0db\x1b\x0d`+"\r\n"+`c\x0d` {
+		t.Errorf("wrote %q, %v", got.String(), err)
+	}
+}
+
 func TestEscapingKeepsJSON(t *testing.T) {
 	const text = "\x1b\x7f\\\u009b\u202e\r"
 	var out strings.Builder

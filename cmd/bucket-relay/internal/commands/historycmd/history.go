@@ -154,7 +154,7 @@ func (o *historyFlags) writer(c *cli.Call, table *historyTable) (httpapi.History
 	case c.JSON && o.asExcel:
 		return nil, cli.Usage(errors.New("--json and --excel cannot be combined"))
 	case o.asExcel:
-		return httpapi.NewHistoryExcel(c.Stdout), nil
+		return httpapi.NewHistoryExcel(console.EscapingCRLF(c.Stdout)), nil
 	case c.JSON:
 		return httpapi.NewHistoryJSON(c.Stdout), nil
 	case o.asCSV:
