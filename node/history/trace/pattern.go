@@ -3,7 +3,10 @@ package trace
 import (
 	"context"
 	"errors"
+	"strings"
+	"unicode/utf8"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -35,4 +38,18 @@ func (s *Search) NamesIn(ctx context.Context, open func(path string) (disk.Dir, 
 		return ctx.Err()
 	})
 	return names, err
+}
+
+// BaseNamePattern returns the pattern that selects the files with exactly this name in all subdirectories. ok is false
+// if name is a path, an id, or a pattern with * or ?.
+func BaseNamePattern(name string) (pattern string, ok bool) {
+	if _, err := spool.ParseID(name); err == nil || name == "" || strings.ContainsAny(name, "/*?") {
+		return "", false
+	}
+	// A text without wildcards is a name, so the last character becomes a set. The rest still speeds up the search.
+	_, size := utf8.DecodeLastRuneInString(name)
+	start, last := name[:len(name)-size], name[len(name)-size:]
+	pattern = strings.NewReplacer(`\`, `\\`, "[", `\[`, "{", `\{`).Replace(start) + `[\` + last + "]"
+	_, err := spool.ParsePattern(pattern)
+	return pattern, err == nil
 }

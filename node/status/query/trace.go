@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -13,22 +14,43 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
+// traceTimeout limits both searches for a base name together. It is less than a client's timeout.
+const traceTimeout = siteTimeout + 5*time.Second
+
 // Trace returns the history of the selected files. It fails only if q names a site that this node cannot
 // query. No member records a file that goes from site to site, so only
 // q.Site leads to such a file.
 func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
 	if o.cfg.SourceOf == nil {
-		return o.traceName(ctx, q)
+		return o.traceBaseName(ctx, q)
 	}
 	source, isOwnPath := o.cfg.SourceOf(q.Name)
-	if isOwnPath {
-		q.Name = source.Name
+	if !isOwnPath {
+		return o.traceBaseName(ctx, q)
 	}
+	q.Name = source.Name
 	found, err := o.traceName(ctx, q)
-	if isOwnPath && q.Site == "" { // the site may have a directory with the same path
+	if q.Site == "" { // the site may have a directory with the same path
 		source.Narrow(&found)
 	}
 	return found, err
+}
+
+// traceBaseName searches the subdirectories for a name that no file has as its whole name. That search reads the
+// directories of all nodes, so it comes second. Other nodes get it as a pattern, which older versions understand too.
+func (o *Overview) traceBaseName(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
+	deadline := time.Now().Add(traceTimeout)
+	found, err := o.traceName(ctx, q)
+	// The server of a client node may have searched the subdirectories already, but the client node has not.
+	hasWholeName := slices.ContainsFunc(found.Steps, func(s httpapi.Step) bool { return !strings.HasSuffix(s.Name, "/"+q.Name) })
+	pattern, isBaseName := trace.BaseNamePattern(q.Name)
+	if err != nil || hasWholeName || !isBaseName || q.Local {
+		return found, err
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	q.Name = pattern
+	return o.traceName(ctx, q)
 }
 
 // traceName is Trace after this node has resolved its own paths. Other nodes resolve theirs.
@@ -49,7 +71,7 @@ func (o *Overview) traceName(ctx context.Context, q httpapi.TraceQuery) (httpapi
 	return o.traceAll(ctx, q.Name, q.Before, site.NodeID), nil
 }
 
-// traceAll queries all members, the sites that their steps mention, and the site with the node id "site".
+// traceAll queries all members, the sites that their steps mention, the only site, and the site with the node id "site".
 func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, site string) httpapi.Trace {
 	out := o.cfg.Tracer.Trace(ctx, name, before)
 	responses, coversAll := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
@@ -84,6 +106,9 @@ func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, 
 	}
 	if name != "" { // the page polls the latest events
 		o.traceSites(ctx, &out, httpapi.TraceQuery{Name: name, Local: true, Before: before}, sites, site)
+		if len(out.Steps) == 0 { // the state of the only site may explain that
+			site = cmp.Or(site, onlySite(sites))
+		}
 		addSiteReports(&out, sites, site)
 	}
 	out.Nodes = append(withInvolvedSites(out, sites, site), involvedPlaceholders(out.Steps, placeholders)...)

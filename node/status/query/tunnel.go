@@ -30,6 +30,20 @@ func findSite(sites []httpapi.Site, name string) (httpapi.Site, bool) {
 	return sites[i], true
 }
 
+// onlySite returns the node id of the only site that is not revoked, or "" if there are several or none.
+func onlySite(sites []httpapi.Site) (nodeID string) {
+	for _, s := range sites {
+		if s.Revoked {
+			continue
+		}
+		if nodeID != "" {
+			return ""
+		}
+		nodeID = s.NodeID
+	}
+	return nodeID
+}
+
 // atSite is At for a site, which is reached through its tunnel.
 func (o *Overview) atSite(site httpapi.Site) (*httpapi.Client, error) {
 	c, err := o.cfg.SiteClient(site.NodeID)
@@ -39,7 +53,7 @@ func (o *Overview) atSite(site httpapi.Site) (*httpapi.Client, error) {
 	return c, nil
 }
 
-// traceSites adds the steps of the sites that the trace mentions, and of the site with the node id
+// traceSites adds the steps of the sites that the trace mentions, of the only site, and of the site with the node id
 // "first". Their steps may mention further sites. Other sites are not queried, because their links may
 // be metered. A mentioned site that is left out gets an entry with the reason.
 func (o *Overview) traceSites(ctx context.Context, t *httpapi.Trace, q httpapi.TraceQuery, sites []httpapi.Site, first string) {
@@ -52,11 +66,13 @@ func (o *Overview) traceSites(ctx context.Context, t *httpapi.Trace, q httpapi.T
 		sites = slices.Concat(sites[i:i+1], sites[:i], sites[i+1:]) // the limit must not exclude it
 	}
 	entries := map[string]httpapi.TracedNode{} // by node id
+	only := onlySite(sites)
 	for queried := 0; ; {
 		var next []httpapi.Site
 		isMentioned := mentionsOf(withoutBroadcast(*t, sites))
 		for _, s := range sites {
-			if _, done := entries[s.NodeID]; done || s.NodeID != first && !isMentioned(s) {
+			isWanted := s.NodeID == first || s.NodeID == only || isMentioned(s)
+			if _, done := entries[s.NodeID]; done || !isWanted {
 				continue
 			}
 			why := o.whyNotQueried(s, s.NodeID == first, queried)

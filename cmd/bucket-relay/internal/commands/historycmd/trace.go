@@ -34,13 +34,14 @@ received it and under which names, what it is waiting for, or why it became a
 dead letter.
 
 NAME is the file's name with its subdirectories, such as 2026/order-17.json, or a
-file id from a log or 'bucket-relay dead ls'. A pattern such as '*order-17.json'
-searches all subdirectories. If a collector renamed the file because its name
-was in use, trace the new name to follow the file further.
+file id from a log or 'bucket-relay dead ls'. If no file has exactly that name,
+order-17.json is searched for in all subdirectories. A pattern such as 'order-*'
+always searches them. If a collector renamed the file because its name was in
+use, trace the new name to follow the file further.
 
-An absolute path, or a path that begins with ./, names one entry of an outbox or
-a copied directory. If an entry is left out, for example because it is hidden or
-excluded, its name or path shows the reason.
+An absolute path, or a path that begins with ./, names one entry of an outbox, a
+copied directory or an inbox. If an entry is left out, for example because it is
+hidden or excluded, its name or path shows the reason.
 
 Current states are read from the outboxes and inboxes. Past events come from
 each node's history, whose size is limited by the setting history_size, so old
@@ -59,10 +60,11 @@ which lack it or have not processed it. If it goes to several sites, they are no
 queried. With more than 10 collectors, the table has only the first of those.
 --wide prints all names and steps, and the ids of the collectors.
 
-A site with a tunnel is queried only if an event names it. Use --site for a file
-that has not left a site, or that went from one site to another. A second table,
-on standard error, has the last reports of up to 10 sites that the trace
-involves, worst first. 'bucket-relay sites --help' explains its columns.
+A site with a tunnel is queried if it is the only site, or if an event names it.
+With several sites, use --site for a file that has not left a site, or that went
+from one site to another. A second table, on standard error, has the last reports
+of up to 10 sites that the trace involves, worst first. 'bucket-relay sites
+--help' explains its columns.
 
 As with grep, the exit code is 0 if the file was found, 1 if it was not found,
 and 2 if the search failed. A file that has failed counts as found. To see where
@@ -191,16 +193,19 @@ func printTraceGaps(c *cli.Call, found httpapi.Trace) {
 	if len(found.Steps) == 0 {
 		fmt.Fprintln(c.Stderr, "no responding node has a record of "+console.Printable(c.Args[0]))
 		if filepath.IsAbs(c.Args[0]) {
-			fmt.Fprintln(c.Stderr, "a path must name a file in an outbox or a copied directory; for any other file, give its name below the outbox or inbox")
+			fmt.Fprintln(c.Stderr, "a path must name a file in an outbox, a copied directory or an inbox; for any other file, give its name below the outbox or inbox")
 		}
-		if isBaseName(c.Args[0]) {
+		searchedSubdirectories := slices.ContainsFunc(found.Nodes, func(n httpapi.TracedNode) bool { return n.Pattern })
+		if isBaseName(c.Args[0]) && !searchedSubdirectories { // the node runs an older version
 			pattern := console.Printable(message.ShellWord("*" + c.Args[0]))
 			fmt.Fprintln(c.Stderr, "if the file is in a subdirectory, give its path, or search all subdirectories with the pattern "+pattern)
 		}
 		if _, err := spool.ParsePattern(c.Args[0]); err != nil && spool.HasWildcards(c.Args[0]) {
 			fmt.Fprintf(c.Stderr, "only this exact name was searched for, because %v\n", err)
 		}
-		defer fmt.Fprintln(c.Stderr, "if the file came from a site with a tunnel, name that site with --site; if it came from another site or a static node, run this command there")
+		if len(found.Sites) == 0 { // otherwise the site was named, or is the only one
+			defer fmt.Fprintln(c.Stderr, "if the file came from a site with a tunnel, name that site with --site; if it came from another site or a static node, run this command there")
+		}
 	}
 	for _, n := range found.Nodes {
 		printf := func(format string, args ...any) {
