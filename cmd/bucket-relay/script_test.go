@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", strconv.Itoa(4*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
+	cli.FallbackAddr = "" // a script whose node is down must not reach a real node
 	testscript.Main(m, map[string]func(){"bucket-relay": main, repeaterName: repeaterMain})
 }
 

@@ -49,9 +49,9 @@ func LocalCommand(cmd *cobra.Command, run func(context.Context, *Call) error) *c
 
 // NodeCommand sets up a command that queries a running node, and adds --addr, --proxy and --json.
 func NodeCommand(cmd *cobra.Command, run func(context.Context, *Call) error) *cobra.Command {
-	addr := addNodeFlags(cmd)
+	addNodeFlags(cmd)
 	return LocalCommand(cmd, func(ctx context.Context, c *Call) (err error) {
-		if c.Node, err = connect(cmd, *addr); err != nil {
+		if c.Node, err = connect(ctx, cmd, c.Stderr); err != nil {
 			return Usage(err)
 		}
 		defer c.Node.Close()

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,13 +14,13 @@ import (
 // because a shell is waiting.
 func CompleteFromNode(query func(context.Context, *httpapi.Client) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		client, err := connect(cmd, cmd.Flag("addr").Value.String())
+		ctx, cancel := context.WithTimeout(cmd.Context(), time.Second)
+		defer cancel()
+		client, err := connect(ctx, cmd, io.Discard)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		defer client.Close()
-		ctx, cancel := context.WithTimeout(cmd.Context(), time.Second)
-		defer cancel()
 		found, err := query(ctx, client)
 		if err != nil {
 			cobra.CompDebugln(err.Error(), false)

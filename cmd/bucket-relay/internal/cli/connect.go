@@ -1,11 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,12 +18,57 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// connect returns a client for the node at addr, or by default for the node of this machine.
-func connect(cmd *cobra.Command, addr string) (*httpapi.Client, error) {
-	if addr == "" && !cmd.Flags().Changed("addr") {
-		addr = credentials.FindLocalNode().Address
+// FallbackAddr is where a command looks for the node if nothing answers at the configured address. Only tests change
+// it, so that they cannot reach a real node. The empty string turns the fallback off.
+var FallbackAddr = DefaultAddr
+
+// probeTimeout limits an attempt to connect that only tests whether a node of this machine listens.
+const probeTimeout = 2 * time.Second
+
+// connect returns a client for the node that --addr or its variable selects, or by default for the node of this
+// machine. It writes to notes if it uses [FallbackAddr].
+func connect(ctx context.Context, cmd *cobra.Command, notes io.Writer) (*httpapi.Client, error) {
+	addr, isGiven := os.Getenv(AddrVar), false
+	if flag := cmd.Flag("addr"); flag != nil { // the set-up commands lack the flag, but complete names from the node
+		addr, isGiven = flag.Value.String(), flag.Changed
+	}
+	if addr != "" || isGiven {
+		return connectWith(credentials.Find, cmd, addr)
+	}
+	addr, isFallback := chooseAddress(ctx, cmd, credentials.FindLocalNode().Address, notes)
+	if !isFallback {
+		return connectWith(credentials.Find, cmd, addr)
+	}
+	// The node is either another node, or the configured node with an address that the file does not have.
+	if client, err := connectWith(credentials.FindUnconfigured, cmd, addr); err == nil {
+		if _, err := client.Status(httpapi.WithResponseTime(ctx, probeTimeout)); err == nil {
+			return client, nil
+		}
+		client.Close()
 	}
 	return connectWith(credentials.Find, cmd, addr)
+}
+
+// chooseAddress returns the configured address, unless only [FallbackAddr] accepts a connection. It decides before the
+// command's first request, so a request is never repeated at another address.
+func chooseAddress(ctx context.Context, cmd *cobra.Command, configured string, notes io.Writer) (addr string, isFallback bool) {
+	route, err := ProxyRoute(cmd, "")
+	if err != nil || FallbackAddr == "" || configured == FallbackAddr { // connectWith reports the error
+		return configured, false
+	}
+	answers := func(addr string) bool {
+		conn, err := route.Dial(ctx, dial.Dialer{Timeout: probeTimeout}, addr)
+		if err != nil {
+			return false
+		}
+		_ = conn.Close() // nothing was written
+		return true
+	}
+	if answers(configured) || !answers(FallbackAddr) {
+		return configured, false
+	}
+	fmt.Fprintf(notes, "note: nothing answers at the configured address %s, so this command uses the node at %s\n", configured, FallbackAddr)
+	return FallbackAddr, true
 }
 
 // ConfiguredNodeCommand is like [NodeCommand], for a command that works on the running node of a configuration. The
@@ -36,7 +82,11 @@ func ConfiguredNodeCommand(cmd *cobra.Command, load func() (config.Config, error
 			return err
 		}
 		find := func() (httpapi.Access, error) { return credentials.FindIn(cfg.DataDir) }
-		if c.Node, err = connectWith(find, cmd, cmp.Or(*addr, setup.LocalAddress(cfg.HTTP))); err != nil {
+		address := *addr
+		if address == "" {
+			address, _ = chooseAddress(ctx, cmd, setup.LocalAddress(cfg.HTTP), c.Stderr)
+		}
+		if c.Node, err = connectWith(find, cmd, address); err != nil {
 			return Usage(err)
 		}
 		defer c.Node.Close()
@@ -73,7 +123,7 @@ const proxyVar = "BUCKET_RELAY_PROXY"
 // addNodeFlags adds --addr and --proxy. The proxy's variable is not the flag's default, because the help would show its
 // password.
 func addNodeFlags(cmd *cobra.Command) (addr *string) {
-	addr = cmd.Flags().String("addr", os.Getenv(AddrVar), "address of the node: host, host:port or URL ($"+AddrVar+"; default: http in the configuration, or "+DefaultAddr+")")
+	addr = cmd.Flags().String("addr", os.Getenv(AddrVar), "address of the node: host, host:port or URL ($"+AddrVar+"; default: http in the configuration, then "+DefaultAddr+")")
 	cmd.Flags().String("proxy", "", "`URL` of an HTTP proxy, or env for HTTPS_PROXY ($"+proxyVar+")")
 	NoCompletion(cmd, "addr", "proxy")
 	return addr

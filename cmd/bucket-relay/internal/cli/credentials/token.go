@@ -34,6 +34,11 @@ const (
 // token the command uses plain HTTP, like a node without a network key, and presents [LocalToken] to a site.
 func Find() (httpapi.Access, error) { return FindIn(dataDirs()...) }
 
+// FindUnconfigured is like Find, for a local node that the configuration file does not describe.
+func FindUnconfigured() (httpapi.Access, error) {
+	return FindIn(dataDirsWith(cmp.Or(os.Getenv("BUCKET_RELAY_DATA_DIR"), service.Paths().DataDir))...)
+}
+
 // FindIn is like Find, for a local node that has one of the given data directories.
 func FindIn(dirs ...string) (httpapi.Access, error) {
 	text, identity, err := findIdentity(dirs)
@@ -188,9 +193,12 @@ func findToken(dirs []string) (text, path string, err error) {
 }
 
 // dataDirs returns the places where a local node may have its data directory.
-func dataDirs() []string {
+func dataDirs() []string { return dataDirsWith(FindLocalNode().DataDir) }
+
+// dataDirsWith returns first, followed by the default data directories.
+func dataDirsWith(first string) []string {
 	system := service.Paths().DataDir
-	return []string{FindLocalNode().DataDir, cmp.Or(config.DefaultDataDir(os.Getenv, os.Geteuid()), system), system}
+	return []string{first, cmp.Or(config.DefaultDataDir(os.Getenv, os.Geteuid()), system), system}
 }
 
 // withRenewal returns the renewal of a token if a local site has one. The token in a site's token file stops working
