@@ -88,6 +88,9 @@ func TestTraceQueriesTheOnlySite(t *testing.T) {
 			t.Errorf("got %+v, want the responses of both nodes and the site's report", found)
 		}
 		w.addSite("c")
-		b.wantSteps(".env") // with several sites, a trace spares their links
+		found = b.wantSteps(".env") // with several sites, a trace spares their links
+		if !slices.ContainsFunc(found.Nodes, func(n httpapi.TracedNode) bool { return strings.Contains(n.Error, "`--site a`") }) {
+			t.Errorf("no node says how to query the site: %+v", found.Nodes)
+		}
 	})
 }
