@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -76,6 +77,13 @@ func (f *fakeNode) received(request string) bool {
 	return slices.ContainsFunc(f.requests, func(s string) bool { return s == request || strings.HasPrefix(s, request+" ") })
 }
 
+// changes returns the requests that were no GET.
+func (f *fakeNode) changes() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(f.requests), func(s string) bool { return strings.HasPrefix(s, "GET ") })
+}
+
 // outcome is the exit code and the output of a command.
 type outcome struct {
 	code     int
@@ -104,6 +112,11 @@ func (o outcome) check(t *testing.T, code int, want ...string) {
 	if got := strings.TrimSuffix(o.out, "\n"); got != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", got, strings.Join(want, "\n"))
 	}
+}
+
+// warnings returns standard error without the line that names the node of a change.
+func (o outcome) warnings() string {
+	return regexp.MustCompile(`(?m)^reached .* at \S+\n`).ReplaceAllString(o.err, "")
 }
 
 // checkStderr fails the test unless standard error contains every fragment.

@@ -50,7 +50,7 @@ func TestCommandFallsBackIfTheConfiguredAddressDoesNotAnswer(t *testing.T) {
 	if got.code != 0 || !fallback.received(reloadRequest) || !strings.HasPrefix(got.out, "{") {
 		t.Errorf("got %+v", got)
 	}
-	got.checkStderr(t, "nothing answers at the configured address "+configured, "uses the node at "+cli.FallbackAddr)
+	got.checkStderr(t, "nothing answers at the configured address "+configured, "uses the node at "+cli.FallbackAddr, "reached node other at "+fallback.url)
 }
 
 func TestCommandPrefersTheConfiguredAddress(t *testing.T) {
@@ -86,4 +86,19 @@ func TestErrorNamesTheConfiguredAddressIfNeitherAnswers(t *testing.T) {
 	withFallback(t, configured)
 	cli.FallbackAddr = unusedAddress(t)
 	runLocal(t, "reload").checkStderr(t, "cannot reach the node at http://"+configured)
+}
+
+func TestOnlyAChangeNamesItsNode(t *testing.T) {
+	t.Parallel()
+	node := newFakeNode(t, map[string][]string{"GET /v1/status": {`{"name":"n1"}`}, reloadRequest: {"{}"}, "GET /v1/members": {"{}"}})
+	if got := node.runAt(t, "reload", "--json"); got.err != "reached node n1 at "+node.url+"\n" || strings.Contains(got.out, "reached") {
+		t.Errorf("a change printed %+v", got)
+	}
+	if got := node.runAt(t, "members"); got.code != 0 || strings.Contains(got.err, "reached") {
+		t.Errorf("a query printed %+v", got)
+	}
+	withoutStatus := newFakeNode(t, map[string][]string{"GET /v1/status": {"403 forbidden"}, reloadRequest: {"{}"}})
+	if got := withoutStatus.runAt(t, "reload"); got.code != 0 || got.err != "reached the node at "+withoutStatus.url+"\n" {
+		t.Errorf("without a name, a change printed %+v", got)
+	}
 }

@@ -21,7 +21,7 @@ func TestReloadPromptsBeforeALockout(t *testing.T) {
 		if _, err := user.WriteString(c.typed + "\n"); err != nil {
 			t.Fatal(err)
 		}
-		if code := run(t.Context(), []string{"reload", "--addr", f.url}, streams{command, io.Discard, command}); code != c.code || len(f.requests) != c.requests {
+		if code := run(t.Context(), []string{"reload", "--addr", f.url}, streams{command, io.Discard, command}); code != c.code || len(f.changes()) != c.requests {
 			t.Fatalf("%+v: exit code %d after %q", c, code, f.requests)
 		}
 		if shown, err := bufio.NewReader(user).ReadString(']'); !strings.HasSuffix(shown, "Continue? "+c.choices) {

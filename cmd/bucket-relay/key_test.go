@@ -45,7 +45,7 @@ func TestReloadWarnsBeforeALockout(t *testing.T) {
 		{`"tokens":[{"id":"t1","site":"shop-2"}]`, "reload", "the invitation of shop-2", 2, 1},
 	} {
 		f := newFakeNode(t, map[string][]string{"POST /v1/reload": {`{"cancelled":true,"lockout":{` + c.lockout + `}}`, `{}`}})
-		if got := f.runAt(t, strings.Fields(c.command)...); got.code != c.code || !strings.Contains(got.err, c.warning) || len(f.requests) != c.requests {
+		if got := f.runAt(t, strings.Fields(c.command)...); got.code != c.code || !strings.Contains(got.err, c.warning) || len(f.changes()) != c.requests {
 			t.Errorf("%+v: %+v after %q", c, got, f.requests)
 		}
 	}

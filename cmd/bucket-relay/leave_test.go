@@ -24,12 +24,12 @@ func TestLeaveWaitsForTheNodeToStop(t *testing.T) {
 				spools = fullSpools
 			}
 			f := newFakeNode(t, map[string][]string{
-				"GET /v1/status": {readyStatus, readyStatus, "503 unavailable", `{"node_id":"id-9","name":"n1"}`},
+				"GET /v1/status": {readyStatus, readyStatus, readyStatus, "503 unavailable", `{"node_id":"id-9","name":"n1"}`},
 				"GET /v1/spools": {spools}, "POST /v1/leave": {""},
 			})
 			got := f.runAt(t, args...)
 			got.check(t, 0, "node n1 has left its network")
-			if got.err != "" || len(f.responses["GET /v1/status"]) != 1 {
+			if got.warnings() != "" || len(f.responses["GET /v1/status"]) != 1 {
 				t.Errorf("did not wait: %q; %s", f.requests, got.err)
 			}
 		})

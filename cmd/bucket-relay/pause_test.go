@@ -22,7 +22,7 @@ func TestPauseWarnsIfItStopsNothing(t *testing.T) {
 		got.checkStderr(t, want, "on each sending node")
 	}
 	f := newFakeNode(t, map[string][]string{"POST /v1/pause": {pausedLyon}, "GET /v1/spools": {sendsToLyon}})
-	if got := f.runAt(t, "pause", "collector", "lyon"); got.code != 0 || got.err != "" {
+	if got := f.runAt(t, "pause", "collector", "lyon"); got.code != 0 || got.warnings() != "" {
 		t.Errorf("an effective pause: %+v", got)
 	}
 }

@@ -53,6 +53,9 @@ func TestQueueDropPromptsOnATerminal(t *testing.T) {
 				code <- run(t.Context(), []string{"queue", "drop", "gone", "--addr", f.url}, streams{command, &out, command})
 			}()
 			terminal := bufio.NewReader(user)
+			if node, err := terminal.ReadString('\n'); !strings.HasPrefix(node, "reached ") {
+				t.Errorf("the first line is %q, %v", node, err)
+			}
 			if hint, err := terminal.ReadString('\n'); !strings.Contains(hint, "'bucket-relay queue move gone --addr "+f.url+"'") {
 				t.Errorf("hint is %q, %v", hint, err)
 			}

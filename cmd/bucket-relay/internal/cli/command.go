@@ -55,6 +55,7 @@ func NodeCommand(cmd *cobra.Command, run func(context.Context, *Call) error) *co
 			return Usage(err)
 		}
 		defer c.Node.Close()
+		c.nameNodeOnChange(ctx)
 		return run(ctx, c)
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -90,7 +91,19 @@ func ConfiguredNodeCommand(cmd *cobra.Command, load func() (config.Config, error
 			return Usage(err)
 		}
 		defer c.Node.Close()
+		c.nameNodeOnChange(ctx)
 		return run(ctx, c, cfg)
+	})
+}
+
+// nameNodeOnChange makes a command that changes something name its node. Standard output stays as scripts expect it.
+func (c *Call) nameNodeOnChange(ctx context.Context) {
+	c.Node.OnFirstChange(ctx, func(name string) {
+		node := "the node"
+		if name != "" {
+			node = "node " + console.Printable(name)
+		}
+		fmt.Fprintf(c.Stderr, "reached %s at %s\n", node, c.Node.Addr())
 	})
 }
 
