@@ -126,10 +126,10 @@ paths:
       x-right: read
       summary: Get a file's history and current location
       parameters:
-        - { name: name, in: query, schema: { type: string }, description: 'The name or id of the file, or a pattern such as order-*.json. Required unless `latest` is set' }
+        - { name: name, in: query, schema: { type: string }, description: 'The name, base name or id of the file, its absolute path in an outbox or inbox, or a pattern such as order-*.json. Required unless `latest` is set' }
         - { name: latest, in: query, schema: { type: boolean }, description: Return the latest events of all files }
         - { name: local, in: query, schema: { type: boolean }, description: Do not query other nodes }
-        - { name: site, in: query, schema: { type: string }, description: Also query this site through its tunnel }
+        - { name: site, in: query, schema: { type: string }, description: Also query this site through its tunnel. The only site of a network is always queried }
         - { name: before, in: query, schema: { type: string, format: date-time }, description: 'Continue an incomplete search, with the latest `continue_before` of its nodes' }
       responses:
         '200':

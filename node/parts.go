@@ -127,10 +127,18 @@ func (n *Node) connectReporting() {
 		NodeNames: n.network.Names().PresentNodes, KnownNames: n.network.Names().RecordedNodes, SenderAddress: n.inboxes.SenderAddress,
 	})
 	n.overview = query.New(query.Config{
-		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, SourceOf: n.outboxes.SourceOf, MarkLate: n.expected.MarkLate,
+		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, SourceOf: n.sourceOf, MarkLate: n.expected.MarkLate,
 		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity, Viewer: n.viewer(),
 		FailedCommand: n.inboxes.FailedCommand,
 	})
+}
+
+// sourceOf resolves an absolute path for a trace. A directory that is both an outbox and an inbox counts as an outbox.
+func (n *Node) sourceOf(path string) (trace.Source, bool) {
+	if source, ok := n.outboxes.SourceOf(path); ok {
+		return source, true
+	}
+	return n.inboxes.SourceOf(path)
 }
 
 // viewer describes the node to the code that renders conditions.

@@ -44,7 +44,7 @@ type Config struct {
 	Network      Network
 	Reporter     Reporter
 	Tracer       Tracer
-	// SourceOf resolves an absolute path in one of the directories that this node sends. It may be nil.
+	// SourceOf resolves an absolute path in an outbox, a copied directory or an inbox of this node. It may be nil.
 	SourceOf func(path string) (trace.Source, bool)
 	Activity func() httpapi.Activity // returns this node's traffic in the last hour
 	Viewer   display.Viewer

@@ -65,7 +65,7 @@ func TestInvalidHistoryQueriesNameTheCause(t *testing.T) {
 	t.Parallel()
 	h := admin.New(admin.Config{}, new(History).Handlers())
 	for query, want := range map[string]string{
-		"?since=yesterday": "want a time", "?match=[": "unclosed", "?cluster=a/b": "cluster", "?format=xls": "json, csv or excel", "?name=a": "unknown parameter",
+		"?since=noon": "want a date", "?since=": "want a time", "?match=[": "unclosed", "?cluster=a/b": "cluster", "?format=xls": "json, csv or excel", "?name=a": "unknown parameter",
 		"?since=2026-01-02T00:00:00Z&until=2026-01-01T00:00:00Z": "period is empty", "/page?limit=0": "from 1 to",
 		"?site=": "none of them empty", "/page?site=a": "unknown parameter",
 	} {
