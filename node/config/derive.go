@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // This file derives the addresses of a member that has a network key and joins another machine.
@@ -63,6 +64,19 @@ func (c *Config) deriveAddresses(machine *dial.Machine, running derived) {
 		c.Advertise = cmp.Or(running.advertise, host, c.ownSeed(seeds), sourceAddress(machine.Stack(), seeds))
 		c.source.derived.advertise = c.Advertise
 	}
+}
+
+// DerivedAdvertise returns the host that a member with a network key and these flags advertises on this machine. It
+// returns "" if the flags do not determine one. It ignores invalid flags, which [Load] reports.
+func DerivedAdvertise(flags Overrides) string {
+	noEnv := func(string) string { return "" }
+	c := defaultConfig(noEnv)
+	c.source.positions = newReader("").positions
+	c.Security.Keys = new(keyring.Ring)
+	_ = c.override(noEnv, flags)
+	c.completeJoin()
+	c.deriveAddresses(nil, derived{})
+	return c.Advertised(c.Raft)
 }
 
 // mayDerive reports whether the node is a closed member whose settings leave its addresses open. With insecure, a

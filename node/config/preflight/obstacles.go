@@ -71,7 +71,7 @@ func (c Check) Obstacles(ctx context.Context) config.Problems {
 		}
 	}
 	ps = append(ps, c.privilegedPorts()...)
-	if busy := checkBindable(ctx, c.Config); len(busy) > 0 && !inUse(filepath.Join(c.Config.DataDir, datadir.LockFile)) {
+	if busy := checkBindable(ctx, c.Config); len(busy) > 0 && !IsLocked(filepath.Join(c.Config.DataDir, datadir.LockFile)) {
 		ps = append(ps, busy...)
 	}
 	return ps.Sorted(c.Config.File)

@@ -74,10 +74,10 @@ func probe(ctx context.Context, l config.Listener) error {
 	return udp.Close()
 }
 
-// inUse reports whether a node holds or may hold the lock of a data directory. A lock file that
+// IsLocked reports whether a node holds or may hold the lock of a data directory. A lock file that
 // this user cannot open counts as in use, because it most likely belongs to a node that runs as a
 // system service.
-func inUse(lock string) bool {
+func IsLocked(lock string) bool {
 	if _, err := os.Lstat(lock); errors.Is(err, fs.ErrNotExist) {
 		return false
 	}

@@ -135,6 +135,12 @@ func (p Plan) change() (c *Change, err error) {
 	if c.files, err = p.files(); err != nil || p.Existing == Renew {
 		return c, err
 	}
+	c.beforeFiles = func(in *installer) error {
+		if err := p.takeOverState(in); err != nil {
+			return err
+		}
+		return p.requestReset(in)
+	}
 	c.dropIn, c.dataDir, c.isUserChosen = p.DropIn, p.DataDir, p.IsUserChosen
 	c.Skipped, c.firstDataDir = p.Skipped, p.firstDataDir
 	c.readsAll = p.ReadsAll()
@@ -162,7 +168,8 @@ func (p Plan) change() (c *Change, err error) {
 		c.shared = append(c.shared, sharing{dir: p.Archive, subdirectories: p.Subdirectories || p.sendsTrees()})
 	}
 	// Only a new network key means a new network. A repeated run must not help a member that has lost its state.
-	if p.FormsOnce && len(c.files) > 0 && c.files[0].isSecret {
+	mayForm := p.FormsOnce || p.formsNetwork() && p.Existing == Replace
+	if mayForm && len(c.files) > 0 && c.files[0].isSecret {
 		c.finish = p.writePermit
 	}
 	return c, nil
@@ -182,10 +189,13 @@ func (p Plan) files() (files []file, err error) {
 	var conflicts []string
 	for _, f := range []file{{path: secretPath, text: secret, isSecret: true}, {path: p.ConfigFile, text: p.configuration()}} {
 		old, err := readRegular(f.path)
+		hasKeys := f.isSecret && p.holdsKeys(old)
 		switch {
 		case err != nil:
 			return nil, err
-		case strings.HasPrefix(old, f.text), !f.isSecret && p.hasWritten(old): // an earlier run wrote it, and the operator may have added to it
+		case hasKeys && p.Owner != nil && p.PreviousOwner() == nil && p.LacksSettings(): // root has put it there, and the node could not read it
+			f.text = old
+		case hasKeys, strings.HasPrefix(old, f.text), !f.isSecret && p.hasWritten(old): // an earlier run wrote it, and the operator may have added to it
 			continue
 		case old != "" && HasOnlyComments(old):
 			if !f.isSecret {

@@ -19,6 +19,10 @@ import (
 // ErrOtherNode is returned by CheckDataDir if the data directory holds a node with another name, and the policy is Refuse.
 var ErrOtherNode = errors.New("has the identity of another node")
 
+// ErrOtherKey is returned by CheckDataDir if the data directory holds a network that the plan's network key does not
+// open, and the policy is Refuse.
+var ErrOtherKey = errors.New("holds a node of an existing network")
+
 // Succession says what becomes of the identities that an earlier node has left on the machine.
 type Succession struct {
 	Previous string `json:"name,omitempty"` // of the earlier node; empty if it is unknown
@@ -45,14 +49,26 @@ func (s Succession) IsNewNode() bool { return s.SetAside != "" || len(s.Renewed)
 func (p Plan) CheckDataDir() error {
 	n := p.findPrevious()
 	switch {
-	case p.Existing != Refuse, p.isInit(), p.hasPendingReset(n.dataDir):
+	case p.Existing != Refuse, p.hasPendingReset(n.dataDir):
 		return nil
+	case p.leavesNetwork(n) && p.NetworkID == "":
+		return p.otherKeyError(ReadState(n.dataDir))
 	case p.leavesNetwork(n):
 		return fmt.Errorf("%s holds a node of another network; add --force to set its state aside, or give --data-dir; nothing was changed", n.dataDir)
 	case n.id.NetworkID != "" && p.isOtherName(n.name) && !p.isRepeated():
 		return fmt.Errorf("the data directory %s %w, %s", n.dataDir, ErrOtherNode, n.name)
 	}
 	return nil
+}
+
+func (p Plan) otherKeyError(s State) error {
+	switch {
+	case p.IsKeyNew:
+		return fmt.Errorf("%s %w", s.Dir, ErrOtherKey)
+	case s.Key == "":
+		return fmt.Errorf("%s %w, which has not run as a member with a network key", s.Dir, ErrOtherKey)
+	}
+	return fmt.Errorf("%s %w, which has another network key than %s", s.Dir, ErrOtherKey, p.networkKey())
 }
 
 // OtherNode returns the name of the machine's present node if the plan has another name, or else "".
@@ -75,17 +91,28 @@ func (p Plan) LacksSettings() bool {
 // isInit reports whether the plan is for the first member of a network.
 func (p Plan) isInit() bool { return p.IsMember() && len(p.Seeds) == 0 }
 
+// formsNetwork reports whether the node may form a new network, alone or with others.
+func (p Plan) formsNetwork() bool { return p.isInit() || p.Expect > 0 }
+
 // isRepeated reports whether the plan's configuration and credentials are already in place.
 func (p Plan) isRepeated() bool {
 	files, err := p.files()
 	return err == nil && len(files) == 0
 }
 
+// leavesNetwork compares the ids of the networks. If the plan has no id, a member's network key decides.
 func (p Plan) leavesNetwork(n previousNode) bool {
-	if p.isInit() {
-		return n.id.NetworkID != "" && !p.isRepeated()
+	switch {
+	case n.id.NetworkID == "":
+		return false
+	case p.NetworkID != "":
+		return n.id.NetworkID != p.NetworkID
+	case !p.IsMember() || p.isRepeated():
+		return false
 	}
-	return n.id.NetworkID != "" && p.NetworkID != "" && n.id.NetworkID != p.NetworkID
+	s := ReadState(n.dataDir)
+	mayHaveKey := p.HasKeyOf(s) || s.isKeyUnknown && !p.IsKeyNew
+	return !mayHaveKey
 }
 
 func (p Plan) hasPendingReset(dataDir string) bool {
@@ -121,7 +148,7 @@ func (p Plan) planReset(n previousNode) datadir.Reset {
 	changesNetwork := p.isInit() || p.leavesNetwork(n)
 	if n.hasState && (isOtherNode || changesNetwork) {
 		r.Dir = cmp.Or(r.Dir, unusedPreviousDir(n.dataDir))
-		r.FormsNetwork = p.isInit()
+		r.FormsNetwork = p.isInit() || p.formsNetwork() && changesNetwork
 		if changesNetwork {
 			r.NetworkKey = p.networkKey()
 		}

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"cmp"
+	"maps"
 	"net"
 	"path/filepath"
 	"regexp"
@@ -9,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/edit"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
@@ -42,6 +44,11 @@ type Plan struct {
 	Proxy     string // only for a site; a URL or "env"
 
 	Management Management // only for a site
+
+	Expect int                 // the setting network.bootstrap_expect, or 0
+	Modes  map[string]fsm.Mode // of the clusters that the node creates unless they exist
+	// IsKeyNew reports that the command has created the network key, and not read it from a file or an invitation.
+	IsKeyNew bool
 
 	// FormsOnce is set for the first member, which gets network.bootstrap_once, and a permit with each new network key.
 	FormsOnce bool
@@ -131,6 +138,7 @@ func (p Plan) configuration() string {
 	} else {
 		p.writeSite(&y)
 	}
+	p.writeModes(&y)
 	p.Alarms.write(&y)
 	p.writeManaged(&y)
 	for i, s := range p.listedOutboxes() {
@@ -154,16 +162,33 @@ func (p Plan) configuration() string {
 	return y.String()
 }
 
+func (p Plan) memberListeners() (http, raft, gossip string) {
+	return cmp.Or(p.HTTP, ":10088"), cmp.Or(p.Raft, ":10089"), cmp.Or(p.Gossip, ":10090")
+}
+
 func (p Plan) writeMember(y *document) {
 	keyFile, _ := p.secret()
-	y.setting("http", cmp.Or(p.HTTP, ":10088"))
-	y.setting("raft", cmp.Or(p.Raft, ":10089"))
-	y.setting("gossip", cmp.Or(p.Gossip, ":10090"))
+	http, raft, gossip := p.memberListeners()
+	y.setting("http", http)
+	y.setting("raft", raft)
+	y.setting("gossip", gossip)
 	y.line("network:")
+	if p.Expect != 0 {
+		y.line("  bootstrap_expect: " + strconv.Itoa(p.Expect))
+	}
 	y.list("  join", p.Seeds)
 	y.setting("  key_file", keyFile)
 	if p.FormsOnce {
 		y.line("  bootstrap_once: true")
+	}
+}
+
+func (p Plan) writeModes(y *document) {
+	if len(p.Modes) > 0 {
+		y.line("clusters:")
+	}
+	for _, cluster := range slices.Sorted(maps.Keys(p.Modes)) {
+		y.line("  " + scalar(cluster) + ": { mode: " + string(p.Modes[cluster]) + " }")
 	}
 }
 

@@ -66,6 +66,10 @@ func (f *changeFlags) inspect(ctx context.Context) (setup.Installed, error) {
 
 // explainNotConfigured names the file that init would write. own is the default of an ordinary user, or "" for root.
 func explainNotConfigured(err error, path, own string) error {
+	if s, _ := setup.FindUnconfigured(); s.IsMember() {
+		return fmt.Errorf("the member %s in %s has no configuration to change: %s is missing or has no settings\n%s\n"+
+			"init also takes --send and --collect. If the member has a configuration, name it with --config", console.Printable(s.Name), s.Dir, path, keepAdvice(s))
+	}
 	if _, missing := os.Stat(own); own != "" && missing != nil && path == setup.ServiceConfig {
 		err = fmt.Errorf("%w: %s is missing, and the service has no settings either", setup.ErrNotConfigured, own)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
@@ -96,6 +97,9 @@ func printStarted(w io.Writer, s *launch.Started) {
 		state = "running, but not ready yet"
 	}
 	fmt.Fprintf(w, "Bucket-Relay is %s. Its page is at %s\n", state, s.Page)
+	if s.WaitsFor != "" {
+		fmt.Fprintf(w, "The network needs more members: %s\nRun the command on the other hosts too. This node continues by itself.\n", console.Printable(s.WaitsFor))
+	}
 	if s.Program != "" {
 		fmt.Fprintf(w, "The service %s runs %s as LocalSystem, starts at boot, and logs to %s\n", service.Name, s.Program, s.Log)
 	} else if s.Log != "" {

@@ -1,33 +1,47 @@
 package setupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
-	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // NewInit returns the command init.
 func NewInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init [NAME]",
-		Short: "Configure this machine as the first member of a new network",
-		Long: `Create a network key and configure this machine as the first member of a new
-network. The node's name defaults to the host name. Run the command on only one
-machine. Add the others with 'bucket-relay invite' and 'bucket-relay join'.
+		Short: "Configure this machine as a member of a new or existing network",
+		Long: `Configure this machine as a member. The node's name defaults to the host name.
 
-The node listens on every interface. Other machines reach it by its host name,
-unless you give --advertise.
+Without --join, the command creates a network key and a new network. Run it on
+only one machine, and add the others with 'bucket-relay invite' and
+'bucket-relay join'. The node forms its network once, in the data directory that
+the command prepares. With any other empty data directory, it waits for that
+network.
 
-The node forms its network once, in the data directory that the command
-prepares. With any other empty data directory, it waits for that network.
+To form a network of three hosts, create a network key with 'bucket-relay key
+new', copy it to all three, and give each the same flags, in any order:
+
+  --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key --start
+
+The command does not wait for the other hosts. A later host needs only --join
+and --key-file. If 'bucket-relay start' has run a member with those flags, stop
+it first. It keeps its name, identity and state.
+
+Every inbox of a cluster gets every file. With --mode one, each file goes to
+one inbox. Give that flag on every member that collects for the cluster. It does
+not change an existing cluster; 'bucket-relay clusters set' does.
+
+The node listens on every interface. Unless you give --advertise, other machines
+reach it by its host name. With --join, they use its own entry in that list, or
+else the IP address from which it reaches them.
 
 ` + optionsHelp() + `
 
@@ -38,46 +52,33 @@ A configuration that has only comments, as the package installs it, is kept
 below the new settings. If you repeat the same command with --start, it keeps
 the network key and starts the node.
 
-With --force, the command creates a new network. The next start moves the state
-of the previous network to previous/ in the data directory, and deletes nothing.`,
+The state of an existing network never gets another network key without --force.
+With --force, the next start moves that state to previous/ in the data directory,
+and deletes nothing. With --join and the same network key, --force replaces only
+the configuration.`,
 		Example: `  sudo bucket-relay init --collect files=/srv/B --start
   sudo bucket-relay init --collect sales=/srv/sales,by-sender --start
-  sudo bucket-relay init hub1 --advertise hub1.example.com --collect tracking`,
+  sudo bucket-relay init hub1 --advertise hub1.example.com --collect tracking
+  sudo bucket-relay init --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key --start
+  sudo bucket-relay init --join n1,n2,n3 --key-file network.key --collect work --mode one --start`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	spools := addSpoolFlags(cmd).addCopyFlags(cmd)
+	network := addNetworkFlags(cmd)
 	machine := machineFlags(cmd)
-	return setupCommand(cmd, func(ctx context.Context, c *cli.Call) (err error) {
-		inv := setup.Invitation{Keys: keyring.NewKey(time.Now()).Secret()}
-		if len(c.Args) > 0 {
-			inv.Name = c.Args[0]
-		} else if inv.Name, err = os.Hostname(); err != nil {
-			return cli.Usage(fmt.Errorf("give the node a name, because the host name is unknown: %w", err))
-		}
-		if err := spools.addTo(&inv, setup.LocalDir); err != nil {
-			return err
-		}
-		if err := spools.planCopies(machine, &inv); err != nil {
-			return err
-		}
-		machine.choices.Local, machine.choices.Off = spools.options, spools.off
-		plan, err := machine.plan(ctx, inv, false)
+	return setupCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		plan, err := planInit(ctx, c, spools, network, machine)
 		if err != nil {
 			return err
 		}
-		plan.FormsOnce = plan.KnowsDataDir() // a node that cannot find its permit would never form the network
-		if machine.start && !machine.force { // without --start, scripts may rely on a second run failing
-			plan = plan.WithExistingKey()
-		}
-		if err := plan.Check(); errors.Is(err, setup.ErrExists) && plan.LacksSettings() {
-			return fmt.Errorf("%w; nothing was changed\nAn earlier installation has left that file. To start again, repeat the command with --force, which deletes nothing.\n"+
-				"Each other machine then needs a new invitation. To keep those machines connected instead, restore %s", err, plan.ConfigFile)
-		} else if errors.Is(err, setup.ErrExists) {
-			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To add or change a directory, use %s.\n"+
-				"--force creates a new network key, which existing members and sites do not accept; it keeps backups, and sets the state of this network aside", err, c.Suggest("add"))
+		if err := plan.Check(); errors.Is(err, setup.ErrExists) {
+			return explainConfigured(err, c, plan)
 		}
 		if err := checkMachine(plan); err != nil {
+			return err
+		}
+		if err := machine.checkStopped(ctx, plan); err != nil {
 			return err
 		}
 		if err := machine.confirmDirectories(ctx, c, plan, nil); err != nil {
@@ -86,6 +87,71 @@ of the previous network to previous/ in the data directory, and deletes nothing.
 		if err := spools.chooseForPlan(ctx, c, &plan, machine.yes || machine.dryRun); err != nil {
 			return err
 		}
+		if s := plan.State(); plan.LacksSettings() && plan.HasKeyOf(s) && !machine.force {
+			fmt.Fprintf(c.Stderr, "note: %s keeps its identity and state in %s\n", plan.Name, s.Dir)
+		}
 		return machine.apply(ctx, c, plan)
 	})
+}
+
+// planInit combines the flags of init with the member that the machine may already have.
+func planInit(ctx context.Context, c *cli.Call, spools *spoolFlags, network *networkFlags, m *machine) (p setup.Plan, _ error) {
+	inv, err := network.invitation()
+	if err != nil {
+		return p, err
+	}
+	if len(c.Args) > 0 {
+		inv.Name = c.Args[0]
+	} else if inv.Name, err = os.Hostname(); err != nil {
+		return p, cli.Usage(fmt.Errorf("give the node a name, because the host name is unknown: %w", err))
+	}
+	if err := spools.addTo(&inv, setup.LocalDir); err != nil {
+		return p, err
+	}
+	if err := spools.planCopies(m, &inv); err != nil {
+		return p, err
+	}
+	m.choices.Local, m.choices.Off = spools.options, spools.off
+	m.choices.Expect = network.expect
+	m.choices.IsKeyNew = network.keyFile == ""
+	if m.choices.Modes, err = network.clusterModes(inv.Collect); err != nil {
+		return p, cli.Usage(err)
+	}
+	if p, err = m.plan(ctx, inv, false); err != nil {
+		return p, err
+	}
+	m.findState(ctx, &p)
+	if s := p.State(); len(c.Args) == 0 && p.HasKeyOf(s) {
+		p.Name = cmp.Or(s.Name, p.Name)
+	}
+	if m.choices.Advertise == "" && len(p.Seeds) > 0 {
+		p.Advertise = cmp.Or(p.DerivedAdvertise(), p.Advertise)
+	}
+	if !p.IsKeyNew {
+		return p, nil
+	}
+	p.FormsOnce = p.KnowsDataDir() // a node that cannot find its permit would never form the network
+	if m.start && !m.force {       // without --start, scripts may rely on a second run failing
+		p = p.WithExistingKey()
+	}
+	return p, nil
+}
+
+// explainConfigured adds the choices to [setup.ErrExists].
+func explainConfigured(err error, c *cli.Call, p setup.Plan) error {
+	switch s := p.State(); {
+	case p.LacksSettings() && p.IsKeyNew:
+		return fmt.Errorf("%w; nothing was changed\nAn earlier installation has left that file. To start again, repeat the command with --force, which deletes nothing.\n"+
+			"Each other machine then needs a new invitation. To keep those machines connected instead, restore %s, or give that file as --key-file", err, p.ConfigFile)
+	case p.LacksSettings():
+		return explainSetup(err, p)
+	case p.IsKeyNew:
+		return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To add or change a directory, use %s.\n"+
+			"--force creates a new network key, which existing members and sites do not accept; it keeps backups, and sets the state of this network aside", err, c.Suggest("add"))
+	case len(p.Seeds) > 0 && p.HasKeyOf(s) && p.OtherNode() == "":
+		return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To add or change a directory, use %s.\n"+
+			"--force replaces the configuration and keeps a backup; %s keeps its identity and state", err, c.Suggest("add"), p.Name)
+	}
+	return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To add or change a directory, use %s.\n"+
+		"--force replaces the configuration and the network key, and keeps backups; it sets the state of another node or network aside", err, c.Suggest("add"))
 }

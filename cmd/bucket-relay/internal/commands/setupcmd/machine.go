@@ -169,6 +169,8 @@ func explainSetup(err error, p setup.Plan) error {
 		return fmt.Errorf("%w; nothing was changed\nBefore you repeat the command, %s", err, mountRemedy(err))
 	case notShared:
 		return fmt.Errorf("%w; nothing was changed\nRun 'sudo chown %s %s', and repeat the command", err, config.ShellWord(p.Owner.Name), config.ShellWord(sharing.Dir))
+	case errors.Is(err, setup.ErrOtherKey):
+		return explainOtherKey(err, p)
 	case errors.Is(err, setup.ErrOtherNode), errors.Is(err, setup.ErrExists) && p.OtherNode() != "":
 		return explainOtherNode(err, p)
 	case errors.Is(err, setup.ErrExists) && p.LacksSettings():
@@ -207,6 +209,9 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 		how := launch.Options{UseService: m.useService, Offline: m.offline}
 		if running, startErr = launch.Start(ctx, p, result, how); startErr == nil && running.Condition.Status == spool.StatusStuck {
 			fmt.Fprintf(c.Stderr, "warning: %s; %s\n", console.Printable(running.Condition.Reason), console.Printable(running.Condition.Remedy))
+		}
+		if startErr == nil && running.Ready {
+			warnOfOtherModes(ctx, c.Stderr, p)
 		}
 		result.Config.DataDir = how.DataDir(p, result)
 	}

@@ -77,6 +77,9 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 			steps = append(steps, nextStep{"For a service instead, stop the node, and join " + service.AsAdmin + " without --config", "bucket-relay join FILE --start"})
 		}
 	}
+	if s != nil && s.WaitsFor != "" { // the page needs a leader for its login
+		return append(steps, nextStep{"See which members have arrived", sudo + "bucket-relay members" + address}), nil
+	}
 	if s != nil && p.IsMember() {
 		steps = append(steps, nextStep{"Get a link that opens the page logged in", sudo + "bucket-relay page" + address})
 	}

@@ -14,6 +14,9 @@ import (
 func explainOtherNode(err error, p setup.Plan) error {
 	previous := console.Printable(p.OtherNode())
 	advice := fmt.Sprintf("If this machine is a copy of %s, or you no longer need that node, add --force: %s gets an identity of its own, and no file is deleted", previous, p.Name)
+	if p.HasKeyOf(p.State()) && p.NetworkID == "" {
+		advice += fmt.Sprintf(".\nTo keep %s instead, give init that name, or no name", previous)
+	}
 	if !p.IsMember() {
 		advice += fmt.Sprintf(".\nTo rename %s instead, change the setting name in its configuration, and use --renew", previous)
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +31,9 @@ type Options struct {
 	ReadyWait time.Duration
 }
 
+// peerWait is how long a member looks for the other members of a new network before Start returns without them.
+const peerWait = 3 * time.Second
+
 // startTimeout limits the wait for a started node.
 const startTimeout = time.Minute
 
@@ -45,11 +49,14 @@ type Started struct {
 	// Program is the copy that the service runs on Windows.
 	Program string `json:"program,omitempty"`
 
+	// WaitsFor says why the node is not ready.
+	WaitsFor string `json:"waits_for,omitempty"`
+
 	Condition spool.Condition `json:"-"`
 }
 
 // Start starts the configured node as the service, or else as a background process, and
-// waits until it is ready. An offline node only has to respond.
+// waits until it is ready. An offline node only has to respond, and so does a member whose expected peers do not run yet.
 func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Started, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -66,18 +73,30 @@ func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Start
 	if err != nil {
 		return nil, err
 	}
-	return s.await(ctx, o, func() (httpapi.Status, error) { return localStatus(ctx, p, o.DataDir(p, r)) }, stopped)
+	return s.await(ctx, o, func() (progress, error) { return queryProgress(ctx, p, o.DataDir(p, r)) }, stopped)
+}
+
+// progress is the status of a node that starts.
+type progress struct {
+	httpapi.Status
+	lacksPeers bool // fewer members run than bootstrap_expect
 }
 
 // await polls the node's status until the node has started, has stopped, or ctx ends.
-func (s *Started) await(ctx context.Context, o Options, query func() (httpapi.Status, error), stopped func() error) (*Started, error) {
+func (s *Started) await(ctx context.Context, o Options, query func() (progress, error), stopped func() error) (*Started, error) {
 	var backoff retry.Backoff
 	var firstResponse time.Time
 	for {
 		status, err := query()
 		if err == nil {
 			firstResponse = cmp.Or(firstResponse, time.Now())
-			if hasWaited := o.Offline && time.Since(firstResponse) >= o.ReadyWait; status.Ready || hasWaited {
+			waited := time.Since(firstResponse)
+			hasWaited := o.Offline && waited >= o.ReadyWait
+			isEarly := status.lacksPeers && waited >= peerWait
+			if isEarly {
+				s.WaitsFor = status.Reason
+			}
+			if status.Ready || hasWaited || isEarly {
 				s.Ready, s.Condition = status.Ready, status.Condition()
 				return s, nil
 			}
@@ -101,7 +120,7 @@ func (s *Started) await(ctx context.Context, o Options, query func() (httpapi.St
 // fails once the node has exited.
 func (s *Started) startProcess(ctx context.Context, p setup.Plan, r setup.Result) (stopped func() error, err error) {
 	dataDir := p.ProcessDataDir(r)
-	if _, err := localStatus(ctx, p, dataDir); err == nil && len(r.Written) > 0 {
+	if _, err := queryProgress(ctx, p, dataDir); err == nil && len(r.Written) > 0 {
 		return nil, errors.New("the node is still running with its previous configuration; stop it first, and then repeat the command")
 	} else if err == nil {
 		return func() error { return nil }, nil
@@ -161,13 +180,19 @@ func (o Options) DataDir(p setup.Plan, r setup.Result) string {
 	return p.ProcessDataDir(r)
 }
 
-// localStatus returns the status of the plan's node. It fails if another node has the address.
-func localStatus(ctx context.Context, p setup.Plan, dataDir string) (httpapi.Status, error) {
+// queryProgress returns the status of the plan's node. It fails if another node has the address.
+func queryProgress(ctx context.Context, p setup.Plan, dataDir string) (progress, error) {
 	client, status, err := connectLocal(ctx, setup.LocalAddress(p.HTTP), dataDir, p.IsMember())
-	if err == nil {
-		client.Close()
+	if err != nil {
+		return progress{}, err
 	}
-	return status, err
+	defer client.Close()
+	if status.Ready || p.Expect == 0 {
+		return progress{Status: status}, nil
+	}
+	all, err := client.Members(ctx)
+	running := slices.DeleteFunc(all.Members, func(m httpapi.Member) bool { return m.State != "alive" })
+	return progress{Status: status, lacksPeers: len(running) < p.Expect}, err
 }
 
 // connectLocal returns a client for the node that has a data directory, and that node's status.

@@ -29,11 +29,11 @@ func TestStartWaitsForReadinessAsLongAsAsked(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 				defer cancel()
 				began := time.Now()
-				query := func() (httpapi.Status, error) {
+				query := func() (progress, error) {
 					if time.Since(began) < respondsAfter {
-						return httpapi.Status{}, httpapi.ErrNoNode
+						return progress{}, httpapi.ErrNoNode
 					}
-					return httpapi.Status{Ready: time.Since(began) >= tc.readyAfter}, nil
+					return progress{Status: httpapi.Status{Ready: time.Since(began) >= tc.readyAfter}}, nil
 				}
 				s, err := new(Started).await(ctx, tc.options, query, func() error { return nil })
 				if !errors.Is(err, tc.wantErr) || s.Ready != tc.wantReady {
