@@ -16,39 +16,66 @@ import (
 // lookupTimeout limits each DNS lookup.
 const lookupTimeout = 3 * time.Second
 
-// advertise returns the IP address to advertise in gossip, or "" to let the transport choose. A
-// name that does not resolve yet must not prevent startup, so advertise then returns "" and an
+// advertise returns the IP address to advertise in gossip, or "" for the listen address. A
+// name that does not resolve yet must not prevent startup, so advertise then returns another address and an
 // error that the caller can log as a warning. For a name that resolves to a loopback address, see
 // externalAddress.
-func advertise(ctx context.Context, t transport, name string, seeds []string) (ip string, problem error) {
+func advertise(ctx context.Context, t transport, name string, seeds, peers []string) (ip string, problem error) {
 	if name == "" {
-		return "", nil
+		return t.routedAddress(ctx, slices.Concat(seeds, peers)), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	ips, err := t.lookup(ctx, name)
+	ips, err := lookupDialable(ctx, t, name)
 	if err != nil {
-		return "", err
-	}
-	ips = slices.DeleteFunc(ips, func(ip netip.Addr) bool { return !dialable(ip) })
-	if len(ips) == 0 {
-		return "", fmt.Errorf("%w: %s resolves only to unspecified or multicast addresses", ErrAdvertise, name)
+		return t.routedAddress(ctx, slices.Concat(seeds, peers)), err
 	}
 	if _, err := netip.ParseAddr(name); err == nil {
 		return ips[0].String(), nil
 	}
-	return t.externalAddress(ctx, name, ips, seeds)
+	return t.externalAddress(ctx, name, ips, seeds, peers)
+}
+
+func lookupDialable(ctx context.Context, t transport, name string) ([]netip.Addr, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	ips, err := t.lookup(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	ips = slices.DeleteFunc(ips, func(ip netip.Addr) bool { return !dialable(ip) })
+	if len(ips) == 0 {
+		return nil, fmt.Errorf("%w: %s resolves only to unspecified or multicast addresses", ErrAdvertise, name)
+	}
+	return ips, nil
+}
+
+// routedAddress returns a specific listen address, or the source address of the route to the first of the hosts
+// that is on another machine, or the address of the default route. The hosts come first because members often
+// share a private network beside their default routes.
+func (s *sockets) routedAddress(ctx context.Context, hosts []string) string {
+	if !s.listenAddr.Addr().IsUnspecified() {
+		return s.listenAddr.Addr().String()
+	}
+	others, _ := resolveSeeds(ctx, s, "", hosts) // failed lookups are retried when joining
+	for _, other := range others {
+		ip, err := s.stack.SourceAddr(other)
+		if err == nil && dialable(ip) && !ip.IsLoopback() && !other.Addr().IsLoopback() {
+			return ip.String()
+		}
+	}
+	if ip, err := s.stack.DefaultAddr(); err == nil {
+		return ip.String()
+	}
+	return ""
 }
 
 // externalAddress chooses the address to advertise for a name that may resolve to loopback. Debian
 // maps the host name to 127.0.1.1 in /etc/hosts, which would make other machines dial themselves.
 //
-// In order of preference, it returns another address of the name, a specific listen address, the
-// source address of the route to a seed, or the address of the default route. It keeps loopback
+// In order of preference, it returns another address of the name, or the result of routedAddress. It keeps loopback
 // only if this node listens on loopback, all other seeds are on loopback, or there is no network.
 // If the name was not used, the error explains why. It is only a warning unless the address is
 // empty.
-func (s *sockets) externalAddress(ctx context.Context, name string, ips []netip.Addr, seeds []string) (string, error) {
+func (s *sockets) externalAddress(ctx context.Context, name string, ips []netip.Addr, seeds, peers []string) (string, error) {
 	if !ips[0].IsLoopback() || s.listenAddr.Addr().IsLoopback() {
 		return ips[0].String(), nil
 	}
@@ -56,21 +83,13 @@ func (s *sockets) externalAddress(ctx context.Context, name string, ips []netip.
 		return ips[i].String(), nil
 	}
 	others, _ := resolveSeeds(ctx, s, "", seeds) // failed lookups are retried when joining
-	remote := slices.DeleteFunc(slices.Clone(others), func(a netip.AddrPort) bool { return a.Addr().IsLoopback() })
-	if len(others) > 0 && len(remote) == 0 {
+	hasRemote := slices.ContainsFunc(others, func(a netip.AddrPort) bool { return !a.Addr().IsLoopback() })
+	if len(others) > 0 && !hasRemote {
 		return ips[0].String(), nil
 	}
 	problem := fmt.Errorf("%s resolves to the loopback address %s on this machine, which other hosts cannot reach", name, ips[0])
-	if !s.listenAddr.Addr().IsUnspecified() {
-		return s.listenAddr.Addr().String(), problem
-	}
-	for _, other := range remote {
-		if ip, err := s.stack.SourceAddr(other); err == nil && dialable(ip) && !ip.IsLoopback() {
-			return ip.String(), problem
-		}
-	}
-	if ip, err := s.stack.DefaultAddr(); err == nil {
-		return ip.String(), problem
+	if ip := s.routedAddress(ctx, slices.Concat(seeds, peers)); ip != "" {
+		return ip, problem
 	}
 	if len(seeds) == 0 {
 		return ips[0].String(), nil // the machine has no network and no seeds

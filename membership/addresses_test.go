@@ -35,11 +35,25 @@ func TestLoopbackNameIsNotAdvertised(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			s := &sockets{listenAddr: netip.MustParseAddrPort(strings.Replace(tc.listen, ":", "0.0.0.0", 1) + ":10090")}
 			s.stack = routingStack{names: names, own: own, route: route, lost: tc.lost}
-			got, err := advertise(t.Context(), s, tc.name, strings.Fields(tc.seeds))
+			got, err := advertise(t.Context(), s, tc.name, strings.Fields(tc.seeds), nil)
 			if got != tc.want || (err != nil) != (tc.problem != "") || err != nil && !strings.Contains(err.Error(), tc.problem) {
 				t.Errorf("got %q, %v; want %q, %q", got, err, tc.want, tc.problem)
 			}
 		})
+	}
+}
+
+// The first member has no seeds, and may share a private network with the others beside its default route.
+func TestRouteToAKnownMemberPrecedesTheDefaultRoute(t *testing.T) {
+	const public, private = "198.51.100.1", "10.0.0.1"
+	s := &sockets{listenAddr: netip.MustParseAddrPort("0.0.0.0:10090")}
+	s.stack = routingStack{names: map[string]string{"n1": "127.0.1.1", "n2": "10.0.0.2"}, own: public, route: private}
+	for _, name := range []string{"n1", "unknown", ""} {
+		for peers, want := range map[string]string{"": public, "n1": public, "n1 n2": private} {
+			if got, _ := advertise(t.Context(), s, name, nil, strings.Fields(peers)); got != want {
+				t.Errorf("name %q, peers %q: got %q, want %s", name, peers, got, want)
+			}
+		}
 	}
 }
 

@@ -25,8 +25,10 @@ type Config struct {
 	// Advertise is the IP address or DNS name at which other nodes reach this node's gossip port.
 	// Gossip carries only IP addresses, so Open resolves a name. A name that resolves to
 	// loopback is not used unless the seeds are on loopback too. The default is the listen address.
-	// If that is unspecified, the default route's address is used, preferring a private address.
+	// If that is unspecified, the source address of the route to a seed or peer is used, or else that of the default route.
 	Advertise string
+	// Peers are the hosts of the members that this node knew before its start. They serve only to choose that address.
+	Peers []string
 	// NextIncarnation increases the node's stored incarnation and returns it. The pool calls it when Advertise
 	// is a name that has moved from another address to this machine. If it is nil, the pool keeps its address.
 	NextIncarnation func() (uint64, error)

@@ -193,7 +193,9 @@ func (e *endpoint) lookup(_ context.Context, host string) ([]netip.Addr, error) 
 
 func (e *endpoint) isOwn(addr netip.AddrPort) bool { return addr == e.at }
 
-func (e *endpoint) externalAddress(_ context.Context, _ string, ips []netip.Addr, _ []string) (string, error) {
+func (e *endpoint) routedAddress(context.Context, []string) string { return "" }
+
+func (e *endpoint) externalAddress(_ context.Context, _ string, ips []netip.Addr, _, _ []string) (string, error) {
 	return ips[0].String(), nil
 }
 

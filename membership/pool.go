@@ -106,7 +106,7 @@ func (p *Pool) listen(ctx context.Context) error {
 		}
 		p.transport = s
 	}
-	ip, problem := advertise(ctx, p.transport, p.config.Advertise, p.config.Seeds)
+	ip, problem := advertise(ctx, p.transport, p.config.Advertise, p.config.Seeds, p.config.Peers)
 	self, port, err := p.transport.FinalAdvertiseAddr(ip, 0)
 	if err == nil && self.IsUnspecified() {
 		err = errors.New("gossip listens on all addresses; set advertise")

@@ -156,7 +156,6 @@ func TestOpenRejectsInvalidConfig(t *testing.T) {
 		"malformed seed":                {func(c *Config) { c.Seeds = []string{"a:b:c:"} }, "seed"},
 		"an empty seed":                 {func(c *Config) { c.Seeds = []string{""} }, "seed"},
 		"unspecified advertise address": {func(c *Config) { c.Advertise = "0.0.0.0" }, "advertise"},
-		"every IPv6 address":            {func(c *Config) { c.Listen = "[::]:0" }, "advertise"},
 		"unknown interface":             {func(c *Config) { c.Listen = "[fe80::1%none]:0" }, "listen on"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -26,7 +26,9 @@ type transport interface {
 	isOwn(addr netip.AddrPort) bool
 	// externalAddress returns the address to advertise for a name that resolves to ips on this machine.
 	// problem explains why the name could not be used.
-	externalAddress(ctx context.Context, name string, ips []netip.Addr, seeds []string) (ip string, problem error)
+	externalAddress(ctx context.Context, name string, ips []netip.Addr, seeds, peers []string) (ip string, problem error)
+	// routedAddress returns the address from which this node reaches other machines, or "" if it has none.
+	routedAddress(ctx context.Context, hosts []string) string
 	// portAdvice returns advice for the operator if the last stream to addr connected but got no
 	// gossip response. Otherwise it returns "".
 	portAdvice(addr string) string
@@ -177,17 +179,11 @@ func (s *sockets) streamLoop() {
 // FinalAdvertiseAddr implements memberlist.Transport. It always returns the listening port.
 func (s *sockets) FinalAdvertiseAddr(ip string, _ int) (net.IP, int, error) {
 	own := s.listenAddr.Addr()
-	var err error
-	switch {
-	case ip != "":
-		own, err = netip.ParseAddr(ip)
-	case own == netip.IPv4Unspecified():
-		if own, err = s.stack.DefaultAddr(); err != nil {
-			err = fmt.Errorf("%w, and advertise is not set", err)
+	if ip != "" {
+		var err error
+		if own, err = netip.ParseAddr(ip); err != nil {
+			return nil, 0, err
 		}
-	}
-	if err != nil {
-		return nil, 0, err
 	}
 	return own.Unmap().AsSlice(), int(s.listenAddr.Port()), nil
 }

@@ -5,9 +5,8 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
-
-	"github.com/hashicorp/go-sockaddr"
 )
 
 // The values for the parameter keepAlive of a [Stack], as in [net.Dialer].
@@ -31,7 +30,8 @@ type Stack interface {
 	Addrs() []netip.Addr
 	// SourceAddr returns the address from which the machine reaches another one. It sends no packets.
 	SourceAddr(to netip.AddrPort) (netip.Addr, error)
-	// DefaultAddr returns the address of the interface with the default route, preferring a private address.
+	// DefaultAddr returns the source address of the default route, IPv4 first. Without a default route, it returns the
+	// first address of a connected interface. It sends no packets.
 	DefaultAddr() (netip.Addr, error)
 }
 
@@ -70,8 +70,12 @@ func (kernel) Lookup(ctx context.Context, host string) ([]net.IPAddr, error) {
 }
 
 // Addrs implements [Stack].
-func (kernel) Addrs() (ips []netip.Addr) {
+func (kernel) Addrs() []netip.Addr {
 	addrs, _ := net.InterfaceAddrs()
+	return ipsOf(addrs)
+}
+
+func ipsOf(addrs []net.Addr) (ips []netip.Addr) {
 	for _, a := range addrs {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			ips = append(ips, prefix.Addr().Unmap())
@@ -90,16 +94,36 @@ func (kernel) SourceAddr(to netip.AddrPort) (netip.Addr, error) {
 	return ip, conn.Close()
 }
 
+// beyondDefaultRoute has addresses that are reserved for documentation (RFC 5737, RFC 3849), so usually only a default
+// route leads to them. They serve only to query the routing table.
+var beyondDefaultRoute = []string{"203.0.113.1:9", "[2001:db8::1]:9"}
+
 // DefaultAddr implements [Stack].
-func (kernel) DefaultAddr() (netip.Addr, error) {
-	for _, find := range []func() (string, error){sockaddr.GetPrivateIP, sockaddr.GetPublicIP} {
-		text, err := find()
-		if err != nil {
-			return netip.Addr{}, err
-		}
-		if ip, err := netip.ParseAddr(text); err == nil {
+func (k kernel) DefaultAddr() (netip.Addr, error) {
+	for _, to := range beyondDefaultRoute {
+		if ip, err := k.SourceAddr(netip.MustParseAddrPort(to)); err == nil && ip.IsGlobalUnicast() {
 			return ip, nil
 		}
 	}
-	return netip.Addr{}, errors.New("this machine has no address that other hosts can reach")
+	ips := connectedAddrs()
+	if len(ips) == 0 {
+		return netip.Addr{}, errors.New("this machine has no address that other hosts can reach")
+	}
+	return ips[0], nil
+}
+
+// connectedAddrs returns the addresses that other hosts may reach, IPv4 first. They are in the order of the interfaces,
+// where the hardware precedes the bridges that programs such as Docker add.
+func connectedAddrs() (ips []netip.Addr) {
+	interfaces, _ := net.Interfaces() // the caller reports that there is no address
+	for _, one := range interfaces {
+		if one.Flags&net.FlagRunning == 0 || one.Flags&net.FlagLoopback != 0 {
+			continue
+		}
+		addrs, _ := one.Addrs()
+		ips = append(ips, ipsOf(addrs)...)
+	}
+	ips = slices.DeleteFunc(ips, func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
+	slices.SortStableFunc(ips, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
+	return ips
 }

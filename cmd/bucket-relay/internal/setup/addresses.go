@@ -2,7 +2,9 @@ package setup
 
 import (
 	"net"
+	"net/netip"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -24,11 +26,20 @@ func SeedOf(m httpapi.Member) string {
 // maxFallbacks limits the IP addresses of a server in an invitation.
 const maxFallbacks = 8
 
+// Addresses lists the addresses of a machine. Package httpapi/dial describes the methods.
+type Addresses interface {
+	Addrs() []netip.Addr
+	DefaultAddr() (netip.Addr, error)
+}
+
 // LocalFallbacks returns this machine's URLs by IP address, if a server has its host name. Often only
-// the machine itself can resolve that name.
-func LocalFallbacks(servers []string) map[string][]string {
-	hostname, _ := os.Hostname()         // an empty name matches no server
-	addresses, _ := net.InterfaceAddrs() // the name may work without them
+// the machine itself can resolve that name. The address of the default route comes first, as in gossip.
+func LocalFallbacks(servers []string, machine Addresses) map[string][]string {
+	hostname, _ := os.Hostname() // an empty name matches no server
+	addresses := machine.Addrs() // the name may work without them
+	if first, err := machine.DefaultAddr(); err == nil {
+		addresses = slices.Insert(slices.DeleteFunc(addresses, func(ip netip.Addr) bool { return ip == first }), 0, first)
+	}
 	fallbacks := map[string][]string{}
 	for _, server := range servers {
 		host, port, err := net.SplitHostPort(strings.TrimPrefix(server, "https://"))
@@ -36,12 +47,11 @@ func LocalFallbacks(servers []string) map[string][]string {
 			continue
 		}
 		var v4, v6 []string // IPv6 addresses are often temporary, so they come last
-		for _, address := range addresses {
-			ip, ok := address.(*net.IPNet)
-			if !ok || !ip.IP.IsGlobalUnicast() {
+		for _, ip := range addresses {
+			if !ip.IsGlobalUnicast() {
 				continue
 			}
-			if url := "https://" + net.JoinHostPort(ip.IP.String(), port); ip.IP.To4() != nil {
+			if url := "https://" + net.JoinHostPort(ip.String(), port); ip.Is4() {
 				v4 = append(v4, url)
 			} else {
 				v6 = append(v6, url)

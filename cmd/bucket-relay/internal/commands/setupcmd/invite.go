@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
@@ -238,7 +239,7 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 func chooseSiteServers(c *cli.Call, inv *setup.Invitation, members []httpapi.Member) {
 	if len(inv.Servers) == 0 {
 		inv.Servers = httpapi.ChooseSiteServers(members, inv.Name)
-		inv.Fallbacks = setup.LocalFallbacks(inv.Servers)
+		inv.Fallbacks = setup.LocalFallbacks(inv.Servers, (*dial.Machine)(nil).Stack())
 		warnAboutLoopback(c, members)
 	}
 }
