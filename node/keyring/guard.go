@@ -41,6 +41,7 @@ type Guard struct {
 
 	mu       sync.Mutex
 	peerKeys map[netip.AddrPort]KeyID  // network key that each peer last used
+	otherKey map[string]bool           // the members' addresses at which the last dial has met another network key
 	logged   map[string]time.Time      // when each rejection was last logged, by address and reason
 	open     map[*trackedConn]struct{} // connections with members and to client nodes
 }
@@ -48,7 +49,7 @@ type Guard struct {
 // NewGuard returns a Guard for a node. revoked reports whether the token with the given id is
 // revoked, and may be nil. Call Cut after each new revocation.
 func NewGuard(i *Identity, r Rules, revoked func(token string) bool, log *slog.Logger) *Guard {
-	g := &Guard{Identity: i, revoked: revoked, log: log, peerKeys: make(map[netip.AddrPort]KeyID), logged: make(map[string]time.Time), open: make(map[*trackedConn]struct{})}
+	g := &Guard{Identity: i, revoked: revoked, log: log, peerKeys: make(map[netip.AddrPort]KeyID), otherKey: make(map[string]bool), logged: make(map[string]time.Time), open: make(map[*trackedConn]struct{})}
 	g.SetRules(r)
 	return g
 }
@@ -181,7 +182,25 @@ func (g *Guard) DialMember(ctx context.Context, address string, dial Dialer) (ne
 	if g == nil {
 		return dial(ctx)
 	}
-	return g.DialNamed(ctx, address, memberName, dial)
+	conn, err := g.DialNamed(ctx, address, memberName, dial)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if errors.Is(err, ErrOtherKey) {
+		g.otherKey[address] = true
+	} else {
+		delete(g.otherKey, address)
+	}
+	return conn, err
+}
+
+// HasOtherKey reports whether the last call of [Guard.DialMember] for an address has failed with [ErrOtherKey].
+func (g *Guard) HasOtherKey(address string) bool {
+	if g == nil {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.otherKey[address]
 }
 
 // DialNamed secures a connection to the node with a name from [NameOf]. It returns ErrRevoked for a

@@ -12,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
-	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -113,18 +112,6 @@ func (m *Member) tablelessFault() spool.Condition {
 	return spool.Stuck(spool.CodeNetwork, "this member has no table and sends no files, because it reaches no member that has the table",
 		message.Format("check the network path to the other members. "+remedyOthers+"If no other member is left, stop this node, move its data_dir away, and run %s",
 			message.Run("backup restore", message.Choice("FILE")).With("--alone")))
-}
-
-// keyFault reports that a member of a network is alone, and has found only nodes with another network key.
-func (m *Member) keyFault() spool.Condition {
-	alone := m.pool.Reason() // memberlist keeps only the text of an error
-	if m.id.Get().NetworkID == "" || !strings.Contains(alone, keyring.ErrOtherKey.Error()) {
-		return spool.Condition{}
-	}
-	return spool.Stuck(spool.CodeNetwork, alone, message.Format("if the network key was replaced while this member was away or after its backup, "+
-		"run %s with a copy of another member's key file, and then %s. If network.join is wrong, correct it and restart. "+
-		"Otherwise give all members the same file in network.key_file and restart. "+
-		"If the nodes have formed separate networks, their status then says how to keep one of them", addKey, message.Run("key remove").Mention()))
 }
 
 // splitFault reports that network.join names members of another network. The larger side is

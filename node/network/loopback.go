@@ -77,9 +77,10 @@ func (l LoopbackCheck) AdoptionRemedy() message.Text {
 // collector, and unless this node is a member.
 func (l LoopbackCheck) AbsenceRemedy(id fsm.CollectorID) message.Text {
 	c := l.census()
+	m, _ := l.network.parts()
 	for _, a := range c.absent {
-		if slices.Contains(a.inboxes, id) {
-			return c.condition(a).RemedyText()
+		if m != nil && slices.Contains(a.inboxes, id) {
+			return m.absenceCondition(c, a).RemedyText()
 		}
 	}
 	return nil

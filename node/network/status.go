@@ -71,7 +71,7 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 		if _, isSilent := census.ownSilence(); isSilent {
 			reason = "the leader " + st.Leader + " has no raft contact with this node"
 		}
-		remedy = message.First(m.waitCondition().RemedyText(), census.leaderlessRemedy())
+		remedy = message.First(m.keyRemedy(), m.waitCondition().RemedyText(), census.leaderlessRemedy())
 	}
 	if reason == "" {
 		return spool.Condition{}
@@ -129,10 +129,18 @@ func (n *Network) CutOff() spool.Condition {
 
 // MemberProblems returns a problem for each member that has been absent or silent for 45 s, and then one if the
 // network can lose no more voters. It needs no leader and does not block. It returns nil unless the node is a member.
-func (n *Network) MemberProblems() []MemberProblem { return n.census().problems() }
+func (n *Network) MemberProblems() []MemberProblem {
+	if m, _ := n.parts(); m != nil {
+		return m.problems()
+	}
+	return nil
+}
 
 // BriefAbsences returns the absent members that [Network.MemberProblems] omits because they may be restarting.
 func (n *Network) BriefAbsences() (all []MemberProblem) {
+	if m, _ := n.parts(); m != nil && !m.keyFault().OK() {
+		return nil
+	}
 	c := n.census()
 	for _, a := range c.absent {
 		if !a.hasLasted {
