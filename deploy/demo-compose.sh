@@ -30,6 +30,19 @@ fi
 # Containers with a health check, in the order in which they become healthy.
 checked=(n1 n2 n3 gateway visualize truck)
 
+# Fails if another program listens on a port that the compose file publishes. The demo itself may already run.
+check_ports() {
+  local own port busy=0
+  own=$(docker ps --filter label=com.docker.compose.project=bucket-demo --format '{{.Ports}}')
+  for port in $(sed -n 's/^ *ports: \["127\.0\.0\.1:\([0-9]*\):.*/\1/p' deploy/docker-compose.yml); do
+    if [[ $own != *":$port->"* ]] && (: <>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
+      echo "demo-compose: port $port of 127.0.0.1 is in use; stop the program that listens there, such as a node or 'make demo'" >&2
+      busy=1
+    fi
+  done
+  return "$busy"
+}
+
 build_image() {
   local context=dist/image dir
   rm -rf "$context"
@@ -141,10 +154,11 @@ if [[ ${1:-} == destroy ]]; then
   exit
 fi
 
+check_ports
 build_image
 [[ -s $secrets/network.key ]] || write_secret network.key docker run --rm bucket-relay:demo key new
 [[ -e $secrets/truck.token ]] || write_secret truck.token true # compose expects every secret file
-trap 'echo; "${compose[@]}" stop' EXIT # also stops the containers if startup fails
+trap 'echo; "${compose[@]}" down --remove-orphans' EXIT # a failed start leaves no containers; the volumes stay
 "${compose[@]}" up --detach --remove-orphans n1 n2 n3 # nodes first: they initialize the shared volumes
 await_up n1 n2 n3
 write_secret truck.token docker exec n1 /bucket-relay token new --site truck --send visualize --collect truck
@@ -152,6 +166,7 @@ write_secret truck.token docker exec n1 /bucket-relay token new --site truck --s
 "${compose[@]}" up --detach --remove-orphans
 await_up "${checked[@]}"
 await_running
+trap 'echo; "${compose[@]}" stop' EXIT
 cat <<END
 
   Demo page   http://127.0.0.1:10092/
