@@ -44,14 +44,102 @@ func (h *namedHost) await(line, pattern string) {
 	})
 }
 
-func TestThreeHostsNeedOnlyTheLineInTheREADME(t *testing.T) {
+// formingLine returns the first command with a prefix in the manual's section on forming a network.
+func formingLine(t *testing.T, prefix string) string {
+	t.Helper()
+	_, section, _ := strings.Cut(manualPage(t, "tasks/network.md"), "## Forming a network")
+	match := regexp.MustCompile(`(?m)^\$ (?:sudo )?(` + regexp.QuoteMeta(prefix) + `.*)`).FindStringSubmatch(section)
+	if match == nil {
+		t.Fatalf("the manual has no command %q", prefix)
+	}
+	return match[1]
+}
+
+// publicHosts returns Debian hosts that have a public address, Docker's bridge and the same network key.
+func publicHosts(t *testing.T, count int) (all []*namedHost) {
+	w, network := newWorld(t), newHosts(t, count)
+	for i, namespace := range network.names {
+		name := fmt.Sprint("n", i+1)
+		h := &namedHost{t: t, name: name, namespace: namespace, dir: w.mkdir(name)}
+		names := "127.0.0.1 localhost\n127.0.1.1 " + name + "\n"
+		for j := range count {
+			if j != i {
+				names += fmt.Sprintf("11.0.0.%d n%[1]d\n", j+1)
+			}
+		}
+		nodetest.MustWrite(t, filepath.Join(h.dir, "hosts"), names)
+		h.run(fmt.Sprintf("ip addr flush eth0; ip addr add 11.0.0.%d/24 dev eth0; ip route add default via 11.0.0.254", i+1))
+		h.run("ip link add docker0 up type veth peer name veth0; ip link set veth0 up; ip addr add 172.17.0.1/16 dev docker0")
+		t.Cleanup(func() { network.run("sh", "-c", "ip netns pids "+namespace+" | xargs -r kill -KILL") }) // --start detaches the node
+		all = append(all, h)
+	}
+	all[0].run(formingLine(t, "(umask"))
+	for _, h := range all[1:] {
+		h.run("cp -p ../n1/network.key .")
+	}
+	return all
+}
+
+// run runs a command line once, and returns its output. The line must succeed.
+func (h *namedHost) run(line string) string {
+	h.t.Helper()
+	out, err := exec.Command("ip", h.shellArgs(line)...).CombinedOutput()
+	if err != nil {
+		h.t.Fatalf("%s: %s: %v\n%s", h.name, line, err, out)
+	}
+	return string(out)
+}
+
+// ownPaths keeps init out of the machine's directories.
+const ownPaths = " --config etc/relay.yaml --dir srv --data-dir data --user root"
+
+func TestTheSameInitFormsANetwork(t *testing.T) {
 	tier.Gate(t)
 	waitingSlots.parallel(t)
-	_, section, _ := strings.Cut(manualPage(t, "../../README.md"), "## Three nodes")
-	commands := regexp.MustCompile(`(?m)^\$ (.*)`).FindAllStringSubmatch(section, 3)
-	newKey := commands[0][1]
-	start := commands[1][1]
-	curl := commands[2][1]
+	all, line := publicHosts(t, 4), formingLine(t, "bucket-relay init")+ownPaths
+	n1, n2, n3, n4 := all[0], all[1], all[2], all[3]
+	const worker = " --collect work --mode one"
+	for _, step := range []struct {
+		host       *namedHost
+		line, want string
+	}{
+		{n3, line + worker, "needs more members"},
+		{n3, line + worker, "already configured"},
+		{n1, line + " --send work", "needs more members"},
+		{n2, line + worker, "is ready"},
+		{n2, line + worker, "already configured"},
+		{n4, strings.Replace(line, "--bootstrap-expect 3", "", 1), "is ready"},
+	} {
+		if out := step.host.run(step.line); !strings.Contains(out, step.want) {
+			t.Fatalf("%s: %s: the output lacks %q:\n%s", step.host.name, step.line, step.want, out)
+		}
+	}
+	n1.await("bucket-relay clusters", `work +one`)
+	n1.await("bucket-relay members", `(?m)^n4 .*11\.0\.0\.4`)
+	n2.await("cat data/node.json", `"generation": 1\b`) // the repetition has not restarted the node
+	if out := n4.run(strings.Replace(line, "--start", "--collect work --mode all --force", 1)); strings.Contains(out, "new node") {
+		t.Errorf("--force with the same network key: %s", out)
+	}
+}
+
+func TestFirstMemberDoesNotAdvertiseDockersBridge(t *testing.T) {
+	tier.Gate(t)
+	waitingSlots.parallel(t)
+	all := publicHosts(t, 2)
+	all[1].run("ip route del default")
+	for i, h := range all {
+		h.run("bucket-relay init --start" + ownPaths)
+		if out, want := h.run("bucket-relay members"), fmt.Sprintf("11.0.0.%d:10090", i+1); !strings.Contains(out, want) {
+			t.Errorf("%s does not advertise %s:\n%s", h.name, want, out)
+		}
+	}
+}
+
+func TestThreeHostsNeedOnlyOneLineOfStart(t *testing.T) {
+	tier.Gate(t)
+	waitingSlots.parallel(t)
+	newKey, start := formingLine(t, "(umask"), formingLine(t, "bucket-relay start")
+	const curl = `curl -u ":$(bucket-relay token new --read)" http://127.0.0.1:10088/v1/health`
 	w, network := newWorld(t), newHosts(t, 3)
 	var all []*namedHost
 	for i, namespace := range network.names {

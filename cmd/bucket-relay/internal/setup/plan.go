@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/edit"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
@@ -45,8 +44,8 @@ type Plan struct {
 
 	Management Management // only for a site
 
-	Expect int                 // the setting network.bootstrap_expect, or 0
-	Modes  map[string]fsm.Mode // of the clusters that the node creates unless they exist
+	Expect int               // the setting network.bootstrap_expect, or 0
+	Modes  map[string]string // of the clusters that the node creates unless they exist
 	// IsKeyNew reports that the command has created the network key, and not read it from a file or an invitation.
 	IsKeyNew bool
 
@@ -188,7 +187,7 @@ func (p Plan) writeModes(y *document) {
 		y.line("clusters:")
 	}
 	for _, cluster := range slices.Sorted(maps.Keys(p.Modes)) {
-		y.line("  " + scalar(cluster) + ": { mode: " + string(p.Modes[cluster]) + " }")
+		y.line("  " + scalar(cluster) + ": { mode: " + p.Modes[cluster] + " }")
 	}
 }
 

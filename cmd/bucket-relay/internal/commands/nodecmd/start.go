@@ -53,7 +53,8 @@ three, and start them with the same flags:
 
 The network forms when all three are running, and then tolerates the failure of
 any one node. Until then, 'bucket-relay members' shows what the nodes are
-waiting for. Use the same flags for later starts.
+waiting for. Use the same flags for later starts. To run such a member as a
+service instead, stop it, and give the same flags to 'bucket-relay init'.
 
 To join an existing network, give at least one member. Add its gossip port if
 that is not 10090:

@@ -18,7 +18,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/preflight"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -96,14 +95,14 @@ func readKeyFile(path string) (keyring.File, error) {
 }
 
 // clusterModes returns the modes of --mode by cluster. collected has the clusters of --collect.
-func (f *networkFlags) clusterModes(collected []string) (map[string]fsm.Mode, error) {
-	modes := map[string]fsm.Mode{}
+func (f *networkFlags) clusterModes(collected []string) (map[string]string, error) {
+	modes := map[string]string{}
 	for _, value := range f.modes {
-		clusters, mode := collected, fsm.Mode(value)
+		clusters, mode := collected, value
 		if cluster, text, isNamed := strings.Cut(value, "="); isNamed {
-			clusters, mode = []string{cluster}, fsm.Mode(text)
+			clusters, mode = []string{cluster}, text
 		}
-		if mode != fsm.ModeAll && mode != fsm.ModeOne {
+		if mode != "all" && mode != "one" {
 			return nil, fmt.Errorf("--mode %q: want all or one; for the mode key, use %s once the network has formed", value, cli.Suggest("clusters", "set"))
 		}
 		if len(clusters) == 0 || !slices.Contains(collected, clusters[0]) {
@@ -124,9 +123,9 @@ func warnOfOtherModes(ctx context.Context, w io.Writer, p setup.Plan) {
 	}
 	table, _ := launch.ReadTable(ctx, access, "https://"+setup.LocalAddress(p.HTTP)) // the node logs the difference too
 	for _, name := range slices.Sorted(maps.Keys(p.Modes)) {
-		if cluster, exists := table.Clusters[name]; exists && cluster.Mode != p.Modes[name] {
+		if cluster, exists := table.Clusters[name]; exists && string(cluster.Mode) != p.Modes[name] {
 			fmt.Fprintf(w, "warning: the cluster %s already has the mode %s, and keeps it; to change that, run %s\n",
-				name, cluster.Mode, cli.Suggest("clusters", "set", name, "--mode", string(p.Modes[name])))
+				name, cluster.Mode, cli.Suggest("clusters", "set", name, "--mode", p.Modes[name]))
 		}
 	}
 }

@@ -10,6 +10,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
+func TestStartDoesNotWaitForMembersThatDoNotRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+		defer cancel()
+		const reason = "forming the network: found 1 of 3 nodes (n1)"
+		query := func() (progress, error) {
+			return progress{Status: httpapi.Status{Reason: reason}, lacksPeers: true}, nil
+		}
+		s, err := new(Started).await(ctx, Options{}, query, func() error { return nil })
+		if err != nil || s.Ready || s.WaitsFor != reason {
+			t.Errorf("got %+v, %v", s, err)
+		}
+	})
+}
+
 func TestStartWaitsForReadinessAsLongAsAsked(t *testing.T) {
 	const respondsAfter, wait, never = 20 * time.Second, 10 * time.Second, time.Hour
 	for name, tc := range map[string]struct {
