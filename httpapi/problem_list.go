@@ -22,6 +22,19 @@ const (
 // the network and of its sites.
 type ProblemList struct {
 	Problems []ListedProblem `json:"problems"` // highest severity first
+	// Nodes is set only with ?all, and is sorted by name. Problems then has the problems of all these nodes, each once.
+	// Version 0.8.0 and older ignore ?all, and omit Nodes.
+	Nodes []SurveyedNode `json:"nodes,omitempty"`
+}
+
+// SurveyedNode says whether a list of problems covers a node. Sites are not listed, because members know their problems.
+type SurveyedNode struct {
+	Name   string `json:"name"`
+	NodeID string `json:"node_id,omitempty"`
+	Error  string `json:"error,omitempty"` // why the node's problems are unknown; empty on success
+	// Skipped is set for a node that has an inbox but is no member. It cannot be queried, which is not a fault.
+	Skipped bool    `json:"skipped,omitempty"`
+	Backlog Backlog `json:"backlog,omitzero"` // omitted if no file waits
 }
 
 // ListedProblem is one cause in a node's list of problems.
@@ -32,6 +45,9 @@ type ListedProblem struct {
 	// Kind is the kind of the subject: node, outbox, inbox, queue, member, network, cluster, site, fleet or expect.
 	Kind string `json:"kind"`
 	Name string `json:"name"` // of the subject
+	// Node is set only with ?all, and names the node that has the problem. For a problem of the network, it names the
+	// member that reports it, unless that is the responding member.
+	Node string `json:"node,omitempty"`
 	// CollectorName names the collector of a queue or inbox, such as "prices on shop-4". Name has its id.
 	CollectorName string `json:"collector_name,omitempty"`
 
@@ -57,13 +73,18 @@ func (p ListedProblem) Condition() spool.Condition {
 	return newCondition(p.Status, p.Reason, p.Remedy, p.Since, p.Code, p.Detail)
 }
 
-// Summary returns the reason. It begins with the subject, unless the reason itself names subjects of that kind.
+// Summary returns the reason. It begins with the node, if that is set, and with the subject, unless the reason itself
+// names subjects of that kind.
 func (p ListedProblem) Summary() string {
+	node := ""
+	if p.Node != "" {
+		node = p.Node + ": "
+	}
 	switch p.Kind {
 	case SourceNode, SourceMember, SourceNetwork, SourceCluster, SourceFleet:
-		return p.Reason
+		return node + p.Reason
 	}
-	return p.Kind + " " + cmp.Or(p.CollectorName, p.Name) + ": " + p.Reason
+	return node + p.Kind + " " + cmp.Or(p.CollectorName, p.Name) + ": " + p.Reason
 }
 
 // Sentence returns the summary and the remedy, as in the warnings of [Health].
@@ -77,4 +98,10 @@ func (p ListedProblem) Sentence() string {
 // Problems returns the node's list of problems. A node of version 0.6.0 or older returns ErrNotFound.
 func (c *Client) Problems(ctx context.Context) (ProblemList, error) {
 	return get[ProblemList](ctx, c, "/v1/problems")
+}
+
+// ProblemsOfAll returns the problems of all nodes. It takes a few seconds if a member hangs. A node of version 0.8.0 or
+// older returns only the result of [Client.Problems], with empty Nodes. A site returns ErrClientOnly.
+func (c *Client) ProblemsOfAll(ctx context.Context) (ProblemList, error) {
+	return get[ProblemList](ctx, c, "/v1/problems?all")
 }

@@ -75,7 +75,8 @@ func (p *problemParts) newReporter() *status.Reporter {
 func (p *problemParts) serve(t *testing.T) *problemMember {
 	r := p.newReporter()
 	server := httptest.NewServer(admin.New(admin.Config{}, r.Handlers(), admin.Handlers{
-		"GET /v1/spools": func(w http.ResponseWriter, _ *admin.Request) error { return admin.WriteJSON(w, r.Spools()) },
+		"GET /v1/problems": func(w http.ResponseWriter, _ *admin.Request) error { return admin.WriteJSON(w, r.Problems()) },
+		"GET /v1/spools":   func(w http.ResponseWriter, _ *admin.Request) error { return admin.WriteJSON(w, r.Spools()) },
 		"GET /v1/health": func(w http.ResponseWriter, _ *admin.Request) error {
 			h := httpapi.Health{Healthy: true, Leader: "n1", Voters: 1}
 			r.CompleteHealth(&h)

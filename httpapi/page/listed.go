@@ -17,6 +17,23 @@ type listedProblem struct {
 	node *NodeReport
 }
 
+// ListProblems returns the problems that the page shows for the result of [Network.Survey], before it groups them.
+func ListProblems(nodes []NodeReport) []httpapi.ListedProblem {
+	s := &survey{nodes: nodes}
+	problems := []httpapi.ListedProblem{}
+	for _, p := range s.collectListed() {
+		if p.node != &s.nodes[0] || p.isOfNode() {
+			p.Node = p.node.Name
+		}
+		problems = append(problems, p.ListedProblem)
+	}
+	return problems
+}
+
+func (p listedProblem) isOfNode() bool {
+	return slices.Contains([]string{httpapi.SourceNode, string(httpapi.KindOutbox), string(httpapi.KindInbox), httpapi.SourceQueue}, p.Kind)
+}
+
 // collectListed returns the entries of all lists. If several members list a problem, the highest severity counts, and
 // then the first member.
 func (s *survey) collectListed() (all []listedProblem) {
@@ -33,6 +50,11 @@ func (s *survey) collectListed() (all []listedProblem) {
 		}
 	}
 	all = append(all, s.unreadableLists(all)...)
+	for i, p := range all {
+		if s.isMissingMember(p) && !p.Severity.IsAlarm() { // even a brief absence may hide a critical problem
+			all[i].Severity = spool.SeverityWarning
+		}
+	}
 	slices.SortStableFunc(all, func(a, b listedProblem) int { return b.Severity.Compare(a.Severity) })
 	seen := map[string]bool{}
 	return slices.DeleteFunc(all, func(p listedProblem) bool {
@@ -42,6 +64,19 @@ func (s *survey) collectListed() (all []listedProblem) {
 	})
 }
 
+// isMissingMember reports whether a problem is the absence of a member whose list is unknown. A new node may respond
+// under the name of that member.
+func (s *survey) isMissingMember(p listedProblem) bool {
+	if p.Kind != httpapi.SourceMember || p.Code != spool.CodeAbsent {
+		return false
+	}
+	return !s.responds(p.Name) || slices.ContainsFunc(s.nodes, func(n NodeReport) bool { return n.Name == p.Name && n.isDown() })
+}
+
+func (s *survey) responds(name string) bool {
+	return slices.ContainsFunc(s.nodes, func(n NodeReport) bool { return n.Name == name && n.Error == "" })
+}
+
 // unreadableLists returns an entry in place of each list that could not be read, unless a member lists that node as down.
 func (s *survey) unreadableLists(listed []listedProblem) (all []listedProblem) {
 	for i, n := range s.nodes {
@@ -49,12 +84,8 @@ func (s *survey) unreadableLists(listed []listedProblem) (all []listedProblem) {
 		if !n.isDown() || slices.ContainsFunc(listed, isAbsence) {
 			continue
 		}
-		remedy := "start the node, or check the network path to it"
-		if n.Stopped {
-			remedy = "start the node, unless it has left the network"
-		}
-		p := httpapi.ListedProblem{ID: "node " + n.id(), Severity: spool.SeverityNotice, Kind: httpapi.SourceMember, Name: n.Name}
-		p.SetCondition(spool.Waiting(spool.CodeAbsent, n.Error, remedy+"; the files in its outboxes wait there"))
+		p := httpapi.ListedProblem{ID: "node " + n.id(), Severity: spool.SeverityWarning, Kind: httpapi.SourceMember, Name: n.Name}
+		p.SetCondition(spool.Waiting(spool.CodeAbsent, n.Error, "start the node, or check the network path to it; the files in its outboxes wait there"))
 		all = append(all, listedProblem{p, &s.nodes[i]})
 	}
 	return all
@@ -76,8 +107,7 @@ func (s *survey) describe(listed listedProblem) Problem {
 		p.Node = listed.Name
 	case httpapi.SourceMember:
 		p.Node = listed.Name
-		responds := slices.ContainsFunc(s.nodes, func(n NodeReport) bool { return n.Name == listed.Name && n.Error == "" })
-		if listed.Code == spool.CodeAbsent && !responds {
+		if listed.Code == spool.CodeAbsent && !s.responds(listed.Name) {
 			p.Status, is, are = statusDown, "is down", "are down"
 		}
 	case string(httpapi.KindOutbox):

@@ -46,7 +46,7 @@ func TestProblems(t *testing.T) {
 			[]string{"waiting: Collector images on n1 is unreachable"},
 		},
 		"a stopped node": {
-			func(s *fakeNetwork) { s.nodes[2].Error, s.nodes[2].Stopped = "the node is stopped", true },
+			func(s *fakeNetwork) { s.nodes[2].Error = "the node is stopped" },
 			[]string{"down: Node n3 is down"},
 		},
 		"a node of its own": {

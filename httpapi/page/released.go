@@ -14,8 +14,11 @@ func (s *survey) listOf(n *NodeReport) []httpapi.ListedProblem {
 	if list == nil {
 		list = n.inferProblems(s.expectations())
 	}
-	if len(n.Status.Pauses) > 0 { // version 0.7.0 omits the pause of an empty queue
-		list = append(slices.Clip(list), httpapi.ListedProblem{ID: n.id() + " pauses", Severity: spool.SeverityNotice, Code: spool.CodePaused})
+	isPause := func(p httpapi.ListedProblem) bool { return p.Code == spool.CodePaused && p.Kind != httpapi.SourceSite }
+	if len(n.Status.Pauses) > 0 && !slices.ContainsFunc(list, isPause) { // version 0.7.0 omits the pause of an empty queue
+		p := httpapi.ListedProblem{ID: n.id() + " pauses", Severity: spool.SeverityNotice, Kind: httpapi.SourceNode, Name: n.Name}
+		p.SetCondition(spool.Waiting(spool.CodePaused, "an operator has set a pause", ""))
+		list = append(slices.Clip(list), p)
 	}
 	return list
 }
@@ -54,7 +57,7 @@ func (n NodeReport) inferProblems(expectations []httpapi.Expectation) (all []htt
 	}
 	for _, sp := range n.Spools {
 		if deadLetters(sp) > 0 {
-			add(string(sp.Kind), sp.Name, spool.Stuck(spool.CodeDeadLetters, "", "review why the files failed, fix the cause, and then retry or remove them"))
+			add(string(sp.Kind), sp.Name, spool.Stuck(spool.CodeDeadLetters, "it has dead letters", "review why the files failed, fix the cause, and then retry or remove them"))
 		}
 		for _, c := range ownConditions(sp) {
 			if p := add(string(sp.Kind), sp.Name, c); sp.Kind == httpapi.KindOutbox {

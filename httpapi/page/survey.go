@@ -29,7 +29,6 @@ type NodeReport struct {
 	Name, NodeID string
 	Error        string // why the node did not respond; empty on success
 	NotQueryable bool   // the node cannot be queried, which is not a fault
-	Stopped      bool   // the node has announced that it stops
 	Status       httpapi.Status
 	Spools       []httpapi.Spool
 	Queues       []httpapi.Queue

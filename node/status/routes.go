@@ -11,10 +11,9 @@ import (
 // Handlers returns the handlers of the admin API for the node's status.
 func (r *Reporter) Handlers() admin.Handlers {
 	return admin.Handlers{
-		"GET /readyz":      serveReady(r.Status, r.Blocked),
-		"GET /v1/status":   r.serveStatus,
-		"GET /v1/problems": r.serveProblems,
-		"GET /v1/queues":   r.serveQueues,
+		"GET /readyz":    serveReady(r.Status, r.Blocked),
+		"GET /v1/status": r.serveStatus,
+		"GET /v1/queues": r.serveQueues,
 	}
 }
 
@@ -39,10 +38,6 @@ func serveReady(status func() httpapi.Status, blocked func() string) admin.Handl
 
 func (r *Reporter) serveStatus(w http.ResponseWriter, _ *admin.Request) error {
 	return admin.WriteJSON(w, r.Status())
-}
-
-func (r *Reporter) serveProblems(w http.ResponseWriter, req *admin.Request) error {
-	return admin.WriteLarge(w, req, r.Problems())
 }
 
 func (r *Reporter) serveQueues(w http.ResponseWriter, _ *admin.Request) error {

@@ -1,10 +1,14 @@
 // Package query asks all nodes of a network and merges their responses, for `trace`, `history`,
-// `spools --all` and the web page.
+// `spools --all`, `health` and the web page.
 //
 // An [Overview] serves `trace`, `spools --all` and the web page, and finds the node for a request
 // that names another node. A member queries the other members concurrently. A client node queries
 // one of its servers, which queries the rest. A node that does not respond is listed with the reason,
 // and never fails the request.
+//
+// The web page and GET /v1/problems?all share [Overview.Survey], which waits up to four seconds for a member that
+// hangs. GET /v1/health never uses it: load balancers poll that route, and each member forwards it to the leader.
+// The command `health` requests both.
 //
 // A [HistoryReader] turns one node's history into pages, and a [History] merges the pages of all nodes
 // by time. The sender and the collector both record a delivery, and the merge yields the earlier record.

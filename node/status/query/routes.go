@@ -9,9 +9,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
 
-// Handlers returns the handlers of the admin API for spools and traces, which may query all nodes.
+// Handlers returns the handlers of the admin API for problems, spools and traces, which may query all nodes.
 func (o *Overview) Handlers() admin.Handlers {
-	return admin.Handlers{"GET /v1/spools": o.serveSpools, "GET /v1/trace": o.serveTrace}
+	return admin.Handlers{"GET /v1/problems": o.serveProblems, "GET /v1/spools": o.serveSpools, "GET /v1/trace": o.serveTrace}
+}
+
+func (o *Overview) serveProblems(w http.ResponseWriter, r *admin.Request) error {
+	ofAll, err := r.Flag("all")
+	if err != nil {
+		return err
+	}
+	if !ofAll {
+		return admin.WriteLarge(w, r, o.cfg.Reporter.Problems())
+	}
+	list, err := o.ProblemsOfAll(r.Context())
+	if err != nil {
+		return err
+	}
+	return admin.WriteLarge(w, r, list)
 }
 
 func (o *Overview) serveSpools(w http.ResponseWriter, r *admin.Request) error {

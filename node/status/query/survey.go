@@ -30,11 +30,28 @@ func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 		report := resp.value
 		report.Name, report.NodeID = cmp.Or(report.Name, resp.Name), cmp.Or(resp.NodeID, report.NodeID)
 		report.Error, report.NotQueryable = resp.failure(), resp.KnownBy != ""
-		report.Stopped = resp.Client == nil && !report.NotQueryable
 		render(view.Of(report.Name), &report)
 		all = append(all, report)
 	}
 	return all
+}
+
+// ProblemsOfAll returns the problems that the web page lists, and says which nodes they cover.
+func (o *Overview) ProblemsOfAll(ctx context.Context) (httpapi.ProblemList, error) {
+	if o.cfg.IsClient {
+		return httpapi.ProblemList{}, fmt.Errorf("%w: a site knows only its own problems; ask a member for those of all nodes", httpapi.ErrClientOnly)
+	}
+	reports := o.Survey(ctx)
+	var nodes []httpapi.SurveyedNode
+	for _, report := range reports {
+		node := httpapi.SurveyedNode{Name: report.Name, NodeID: report.NodeID, Error: report.Error, Skipped: report.NotQueryable}
+		if report.Error == "" {
+			node.Backlog = httpapi.BacklogOf(report.Spools, report.Queues)
+		}
+		nodes = append(nodes, node)
+	}
+	nodes = sortByName(nodes, func(n httpapi.SurveyedNode) (name, id string) { return n.Name, n.NodeID })
+	return httpapi.ProblemList{Problems: page.ListProblems(reports), Nodes: nodes}, nil
 }
 
 // Sites implements page.Network.

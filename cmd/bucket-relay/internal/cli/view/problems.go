@@ -3,19 +3,20 @@ package view
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// FewProblems omits the problems after the first few of the same severity, kind and code, because a fleet can have
-// thousands. rest is a line that counts the omitted problems, or "".
+// FewProblems omits the problems after the first few of the same severity, kind, code and node, because a fleet can
+// have thousands. rest is a line that counts the omitted problems, or "".
 func FewProblems(problems []httpapi.ListedProblem) (few []httpapi.ListedProblem, rest string) {
 	const maxSimilar = 5
-	similar := map[[3]string]int{}
+	similar := map[[4]string]int{}
 	for _, p := range problems {
-		group := [3]string{string(p.Severity), p.Kind, string(p.Code)}
+		group := [4]string{string(p.Severity), p.Kind, string(p.Code), p.Node}
 		similar[group]++
 		if similar[group] <= maxSimilar || p.Kind == httpapi.SourceNode {
 			few = append(few, p)
@@ -35,6 +36,25 @@ func ProblemLines(problems []httpapi.ListedProblem, text func(httpapi.ListedProb
 	}
 	if rest != "" {
 		lines = append(lines, rest)
+	}
+	return lines
+}
+
+// UncoveredLines names the nodes whose problems a list of all nodes lacks.
+func UncoveredLines(nodes []httpapi.SurveyedNode) (lines []string) {
+	var silent, skipped []string
+	for _, n := range nodes {
+		if n.Skipped {
+			skipped = append(skipped, n.Name)
+		} else if n.Error != "" {
+			silent = append(silent, n.Name)
+		}
+	}
+	if len(silent) > 0 {
+		lines = append(lines, "unknown: the problems of "+strings.Join(silent, ", ")+", which did not respond")
+	}
+	if len(skipped) > 0 {
+		lines = append(lines, "unknown: the problems of "+strings.Join(skipped, ", ")+", which cannot be queried from here")
 	}
 	return lines
 }

@@ -3,6 +3,7 @@ package membercmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -27,24 +28,55 @@ func NewHealth() *cobra.Command {
 		Long: `Show the health of the network as the leader sees it. For each node, the table
 shows whether it is alive, whether it is a voter, when it last responded to the
 leader, and how many log entries it is behind (LAG). Below the table are the
-number of nodes that can fail before the quorum is lost, and the problems that this
-member knows: its own, and those of the network and its sites.
+number of nodes that can fail before the quorum is lost, and the problems of all
+nodes, the network and its sites, as on the web page. The command names each
+member that did not respond, and waits up to 4 s for it.
 
 Without a quorum, the table of collectors cannot change, but nodes continue to
 deliver files with their last copy of it.
 
 The exit code is 1 if the network is not healthy: it has no leader, a member is
 down, or a warning or critical problem is about the members. To check for all
-problems, use "bucket-relay status --check".`,
+problems, use "bucket-relay status --check --all".`,
 		Example: `  sudo bucket-relay health
   sudo bucket-relay health --json | jq .failure_tolerance`,
 	}, func(ctx context.Context, c *cli.Call) error {
 		health, err := c.Node.Health(ctx)
-		return cli.FailUnless(health.Healthy, cli.Show(c, health, err, printHealth))
+		if err != nil {
+			return err
+		}
+		return cli.FailUnless(health.Healthy, cli.Show(c, completeHealth(ctx, c, health), nil, printHealth))
 	})
 }
 
-func printHealth(w io.Writer, h httpapi.Health) {
+// healthReport is the output of health.
+type healthReport struct {
+	httpapi.Health
+	// Surveyed has the nodes that were asked for their problems. If it is empty, Problems is the list of one member.
+	Surveyed []httpapi.SurveyedNode `json:"surveyed,omitempty"`
+
+	unlisted []string // the warnings that are no problems of the list
+}
+
+// completeHealth replaces the member's list of problems with the list of all nodes. It only warns of a failure, because
+// the exit code of health says whether the network is healthy.
+func completeHealth(ctx context.Context, c *cli.Call, h httpapi.Health) healthReport {
+	r := healthReport{Health: h, unlisted: unlistedWarnings(h)}
+	all, err := c.Node.ProblemsOfAll(ctx)
+	switch {
+	case err != nil && !errors.Is(err, httpapi.ErrNotFound):
+		fmt.Fprintln(c.Stderr, "warning: cannot list the problems of the other nodes: "+cli.Explain(err))
+	case len(all.Nodes) > 0:
+		r.Problems = all.Problems
+		r.Surveyed = all.Nodes
+	case len(h.Nodes) > 1:
+		fmt.Fprintln(c.Stderr, "the problems of the other nodes are not shown: this member runs an older version that cannot query them")
+	}
+	return r
+}
+
+func printHealth(w io.Writer, r healthReport) {
+	h := r.Health
 	if len(h.Nodes) > 0 {
 		out := console.NewTable("NODE", "ALIVE", "VOTER", console.Right+"LAST CONTACT", console.Right+"LAG", "NOTE")
 		for _, n := range h.Nodes {
@@ -67,7 +99,7 @@ func printHealth(w io.Writer, h httpapi.Health) {
 		leader = "leader " + console.Printable(h.Leader)
 	}
 	fmt.Fprintf(w, "%s, %s: %s\n", leader, console.Count(h.Voters, "voter", "voters"), toleranceText(h))
-	for _, line := range problemLines(h) {
+	for _, line := range slices.Concat(r.unlisted, view.ProblemLines(h.Problems, new(view.Remedies).Sentence), view.UncoveredLines(r.Surveyed)) {
 		label, text, _ := strings.Cut(console.Printable(line), " ")
 		fmt.Fprintln(w, console.Wrap(w, label+" ", text))
 	}
@@ -101,9 +133,9 @@ func verdictText(nodes []httpapi.NodeHealth) string {
 	return "not healthy: " + console.Count(down, "member is", "members are") + " down"
 }
 
-// problemLines describes the list of problems, after the warnings that it does not have. Those explain a missing leader,
+// unlistedWarnings returns a line for each warning that a member's list of problems lacks. Those explain a missing leader,
 // or come from a member of version 0.6.0 or older, which has no list.
-func problemLines(h httpapi.Health) (lines []string) {
+func unlistedWarnings(h httpapi.Health) (lines []string) {
 	if h.Problems == nil {
 		for _, group := range h.DependentSites {
 			lines = append(lines, "warning: "+firstNames(group.Sites)+": "+group.Note())
@@ -114,7 +146,7 @@ func problemLines(h httpapi.Health) (lines []string) {
 			lines = append(lines, "warning: "+text)
 		}
 	}
-	return append(lines, view.ProblemLines(h.Problems, new(view.Remedies).Sentence)...)
+	return lines
 }
 
 // firstNames lists the first few names, and counts the others.

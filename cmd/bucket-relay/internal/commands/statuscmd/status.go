@@ -57,12 +57,17 @@ problems include those of the network and its sites. The exit codes are:
                has waited for longer than --warn-after. Pauses and send windows
                do not count, nor does a site that is off within silent_after.
   2  CRITICAL  Something is stuck, or the node does not respond.
-  3  UNKNOWN   The check itself failed, for example for lack of a token.`,
+  3  UNKNOWN   The check itself failed, for example for lack of a token.
+
+With --check --all, a member checks all members in the same way. A member that
+does not respond causes a warning.`,
 		Example: `  sudo bucket-relay status
   sudo bucket-relay status --json | jq .status
-  sudo bucket-relay status --check --warn-after 1h`,
+  sudo bucket-relay status --check --warn-after 1h
+  sudo bucket-relay status --check --all`,
 	}
 	check := cmd.Flags().Bool("check", false, "print and exit like a Nagios plugin")
+	all := cmd.Flags().Bool("all", false, "with --check, check all nodes of the network")
 	warnAfter := cmd.Flags().String("warn-after", "15m", "with --check, the age at which a waiting file causes a warning")
 	cli.NoCompletion(cmd, "warn-after")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
@@ -71,7 +76,9 @@ problems include those of the network and its sites. The exit codes are:
 		case err != nil || age < time.Second:
 			return cli.Usage(fmt.Errorf("--warn-after %q: want a duration of at least 1s, such as 15m or 2d", *warnAfter))
 		case *check:
-			return runCheck(ctx, c, age)
+			return runCheck(ctx, c, *all, age)
+		case *all:
+			return cli.Usage(fmt.Errorf("--all needs --check; %s lists the problems of all nodes", c.Suggest("health")))
 		case cmd.Flags().Changed("warn-after"):
 			return cli.Usage(errors.New("--warn-after needs --check"))
 		}

@@ -1,6 +1,7 @@
 package statuscmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -45,19 +45,39 @@ type checked struct {
 	State   string          `json:"state"`
 	Summary string          `json:"summary"`
 	Remedy  string          `json:"remedy,omitempty"`
-	Backlog *assess.Backlog `json:"backlog,omitempty"` // nil if the node did not respond
+	Backlog *checkedBacklog `json:"backlog,omitempty"` // nil if the node did not respond
 	// Problems is the node's list. For version 0.6.0 and older, it has only the worst problem.
 	Problems []httpapi.ListedProblem `json:"problems,omitempty"`
+	Nodes    []httpapi.SurveyedNode  `json:"nodes,omitempty"` // only with --all
 
 	others []httpapi.ListedProblem // the problems that Summary does not describe
 }
 
-// runCheck prints the state of a node, and returns it unless it is checkOK.
-func runCheck(ctx context.Context, c *cli.Call, warnAfter time.Duration) error {
+// checkedBacklog is a backlog with the limit for the age of its oldest file.
+type checkedBacklog struct {
+	httpapi.Backlog
+	WarnAfterS float64         `json:"warn_after_s"`
+	Cause      spool.Condition // the released form of the backlog's condition
+
+	node string // the node that has the oldest file
+}
+
+func newCheckedBacklog(b httpapi.Backlog, node string, warnAfter time.Duration) checkedBacklog {
+	cause := b.Condition()
+	b.Standing = httpapi.Standing{}
+	return checkedBacklog{Backlog: b, WarnAfterS: warnAfter.Seconds(), Cause: cause, node: node}
+}
+
+// runCheck prints the state of a node or of all nodes, and returns it unless it is checkOK.
+func runCheck(ctx context.Context, c *cli.Call, ofAll bool, warnAfter time.Duration) error {
+	check := checkNode
+	if ofAll {
+		check = checkAll
+	}
 	ctx, cancel := c.Node.WithLANTimeout(ctx, checkTimeout)
 	defer cancel()
 	began := time.Now()
-	state, result, err := checkNode(ctx, c.Node, warnAfter)
+	state, result, err := check(ctx, c.Node, warnAfter)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		state, result, err = checkCritical, checked{
@@ -97,19 +117,44 @@ func checkNode(ctx context.Context, node *httpapi.Client, warnAfter time.Duratio
 	if err != nil {
 		return checkUnknown, checked{}, err
 	}
-	b := assess.BacklogOf(spools.Spools, queues.Queues)
-	b.WarnAfterS = warnAfter.Seconds()
-	state, result := judge(status.Name, list.Problems, b)
+	backlog := newCheckedBacklog(httpapi.BacklogOf(spools.Spools, queues.Queues), status.Name, warnAfter)
+	state, result := judge(status.Name, list.Problems, backlog)
 	return state, result, nil
 }
 
-// judge returns the state for the highest severity in a node's list. The only other input is the age of the oldest
-// file, because the caller chooses its limit.
-func judge(node string, problems []httpapi.ListedProblem, b assess.Backlog) (checkState, checked) {
+// checkAll is like checkNode for all nodes. The list has a warning for each member that did not respond.
+func checkAll(ctx context.Context, node *httpapi.Client, warnAfter time.Duration) (checkState, checked, error) {
+	list, err := node.ProblemsOfAll(ctx)
+	if err != nil && !errors.Is(err, httpapi.ErrNotFound) {
+		return checkUnknown, checked{}, err
+	}
+	if len(list.Nodes) == 0 {
+		return checkUnknown, checked{}, errors.New("the node runs an older version that cannot check the other nodes; upgrade it, or use --addr to query a newer member")
+	}
+	var sum httpapi.Backlog
+	oldestAt := ""
+	for _, n := range list.Nodes {
+		if n.Backlog.OldestS > sum.OldestS {
+			oldestAt = n.Name
+		}
+		sum = sum.Plus(n.Backlog)
+	}
+	state, result := judge("the network", list.Problems, newCheckedBacklog(sum, oldestAt, warnAfter))
+	result.Nodes = list.Nodes
+	return state, result, nil
+}
+
+// judge returns the state for the highest severity in a list. The only other input is the age of the oldest file,
+// because the caller chooses its limit. scope names what the list covers.
+func judge(scope string, problems []httpapi.ListedProblem, b checkedBacklog) (checkState, checked) {
 	result := checked{Backlog: &b, Problems: problems, others: problems}
 	var worst httpapi.ListedProblem
 	if len(problems) > 0 {
 		worst = problems[0]
+	}
+	node := cmp.Or(worst.Node, scope)
+	if worst.Severity.IsAlarm() {
+		worst.Node = "" // the summary begins with it
 	}
 	condition := worst.Condition()
 	condition.Reason = worst.Summary()
@@ -121,7 +166,7 @@ func judge(node string, problems []httpapi.ListedProblem, b assess.Backlog) (che
 		}
 		return checkCritical, result
 	case b.OldestS > b.WarnAfterS:
-		result.Summary, result.Remedy = fmt.Sprintf("%s: a file has waited for %s in %s", node, console.Age(console.Seconds(b.OldestS)), b.Where), b.Cause.Remedy
+		result.Summary, result.Remedy = fmt.Sprintf("%s: a file has waited for %s in %s", b.node, console.Age(console.Seconds(b.OldestS)), b.Where), b.Cause.Remedy
 		if b.Cause.Reason != "" {
 			result.Summary += ": " + b.Cause.Reason
 		}
@@ -131,7 +176,7 @@ func judge(node string, problems []httpapi.ListedProblem, b assess.Backlog) (che
 		result.Summary, result.Remedy, result.others = node+": "+worst.Summary(), worst.Remedy, problems[1:]
 		return checkWarning, result
 	}
-	result.Summary = fmt.Sprintf("%s: %s queued", node, console.Count(b.Files, "file", "files")) + view.AndRetained(b.Retained)
+	result.Summary = fmt.Sprintf("%s: %s queued", scope, console.Count(b.Files, "file", "files")) + view.AndRetained(b.Retained)
 	if worst.Severity == spool.SeverityNotice {
 		result.Summary, result.others = result.Summary+"; "+view.ConditionText(condition), problems[1:]
 	}
@@ -165,7 +210,7 @@ func printChecked(w io.Writer, c checked) {
 	if c.Remedy != "" {
 		fmt.Fprintln(w, console.Wrap(w, "remedy: ", pluginText(c.Remedy)))
 	}
-	for _, line := range view.ProblemLines(c.others, httpapi.ListedProblem.Summary) {
+	for _, line := range slices.Concat(view.ProblemLines(c.others, httpapi.ListedProblem.Summary), view.UncoveredLines(c.Nodes)) {
 		fmt.Fprintln(w, pluginText(line))
 	}
 }
