@@ -18,6 +18,7 @@ import (
 type soleMember struct{ query.Network }
 
 func (soleMember) Others() (others []network.Other, oneIsEnough bool) { return nil, false }
+func (soleMember) RetiredInboxes() []network.RetiredInbox             { return nil }
 func (soleMember) Sites() []httpapi.Site                              { return nil }
 
 func TestHungDiskOfTheQueriedNodeIsAGap(t *testing.T) {

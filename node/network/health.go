@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,8 +17,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 )
 
-// Members is like [Network.Members], without the advice.
-func (m *Member) Members() httpapi.Members {
+// knownMembers merges the nodes of the catalogue, gossip and raft's configuration, by id.
+func (m *Member) knownMembers() map[string]*httpapi.Member {
 	by := map[string]*httpapi.Member{}
 	for _, n := range m.peer.FSM().View().Nodes { // the catalogue may list nodes that this node has never seen
 		by[n.ID] = &httpapi.Member{NodeID: n.ID, Name: n.Name, HTTP: n.HTTP, State: string(membership.StateFailed), Role: httpapi.RoleFollower}
@@ -26,6 +27,13 @@ func (m *Member) Members() httpapi.Members {
 		by[g.NodeID] = gossipMember(g)
 	}
 	m.raftRoles(by)
+	return by
+}
+
+// Members is like [Network.Members], without the advice.
+func (m *Member) Members() httpapi.Members {
+	by := m.knownMembers()
+	maps.DeleteFunc(by, func(_ string, one *httpapi.Member) bool { return m.isRemoved(*one) })
 	for id, reason := range m.peer.Reasons() {
 		if one := by[id]; one != nil {
 			one.Reason = strings.TrimSuffix(reason+"; "+one.Reason, "; ")

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -46,6 +47,7 @@ type Member struct {
 	absences  *absenceWatch
 	leftovers leftoverWatch
 	advertise *advertiseWatch
+	removed   atomic.Pointer[[]string] // node ids; see findRemoved
 
 	stop context.CancelFunc // ends the loops
 	wg   sync.WaitGroup
@@ -150,6 +152,7 @@ func (m *Member) start(ctx context.Context, contested *contenders) {
 		heartbeats.absentLoop, // watches the heartbeats
 		heartbeats.probeLoop,  // probes collectors that send no heartbeats
 		m.absences.loop,       // watches the absent members
+		m.removalLoop,         // finds the removed members that this node still lists
 		m.advertise.loop,      // watches the advertised address
 		m.sites.Loop,          // saves and shares the sites
 		m.legacy.offers.loop,  // watches the ports offered to legacy collectors

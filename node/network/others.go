@@ -43,13 +43,17 @@ func (n *Network) Others() (others []Other, oneIsEnough bool) {
 	return append(others, n.nonMembers(known)...), false
 }
 
-// OtherMembers returns the other members, sorted by name. It returns nil unless this node is a member.
+// OtherMembers returns the other members, sorted by name, without those that have left for good. It returns nil unless
+// this node is a member.
 func (n *Network) OtherMembers() (others []Other) {
-	if m, _ := n.parts(); m != nil {
-		for _, one := range m.Members().Members {
-			if one.NodeID != n.id.Get().NodeID {
-				others = append(others, n.otherMember(one))
-			}
+	m, _ := n.parts()
+	if m == nil {
+		return nil
+	}
+	left := m.left()
+	for _, one := range m.Members().Members {
+		if one.NodeID != n.id.Get().NodeID && !left[one.NodeID] {
+			others = append(others, n.otherMember(one))
 		}
 	}
 	return others

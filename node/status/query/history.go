@@ -44,13 +44,14 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		defer cancel()
 		others, oneIsEnough := h.overview.cfg.Network.Others()
 		var sources []deliverySource
-		var unqueried []httpapi.HistoryNode // the nodes behind a server, or the sites that are left out
+		var unqueried []httpapi.HistoryNode // the nodes behind a server, or the sites that are left out and the nodes that have left
 		if oneIsEnough {
 			next, stop := iter.Pull(fromServer(ctx, others, f, &unqueried))
 			defer stop()
 			sources, others = append(sources, next), nil
 		} else {
 			others, unqueried = h.selectNodes(ctx, others, f)
+			unqueried = append(unqueried, h.retiredNodes(f)...)
 		}
 		nodes = make([]httpapi.HistoryNode, 1+len(others))
 		sources = append(sources, h.sources(ctx, others, f, nodes)...)

@@ -17,6 +17,8 @@ import (
 // collector. Each numbered site collects for "all" and for a cluster with its own name.
 type collectingFleet int
 
+func (collectingFleet) RetiredInboxes() []network.RetiredInbox { return nil }
+
 func (n collectingFleet) Others() (others []network.Other, oneIsEnough bool) {
 	for _, s := range n.Sites()[1:] {
 		others = append(others, network.Other{Name: s.Name, NodeID: s.NodeID, IsSite: true})

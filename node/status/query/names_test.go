@@ -29,6 +29,8 @@ func (n shops) Sites() (sites []httpapi.Site) {
 	return sites
 }
 
+func (shops) RetiredInboxes() []network.RetiredInbox { return nil }
+
 func (n shops) Others() (others []network.Other, _ bool) {
 	for _, s := range n.Sites() {
 		others = append(others, network.Other{Name: s.Name, NodeID: s.NodeID, IsSite: true, Why: "cannot be queried"})

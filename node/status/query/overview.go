@@ -22,6 +22,7 @@ type Network interface {
 	Others() (others []network.Other, oneIsEnough bool)
 	Clusters() httpapi.Clusters
 	Sites() []httpapi.Site
+	RetiredInboxes() []network.RetiredInbox
 }
 
 // Reporter reports on this node.
