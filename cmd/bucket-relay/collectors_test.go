@@ -45,9 +45,26 @@ func TestCollectorsRemoveReportsAHandover(t *testing.T) {
 	f.runAt(t, "collectors", "rm", "i1").checkStderr(t, "cannot determine whether collector i1 passed")
 }
 
+func TestCollectorsRemoveFailsForARunningInbox(t *testing.T) {
+	for state, want := range map[string]string{"active": "To only stop new files, run 'bucket-relay drain i1", "draining": "It is still draining"} {
+		running := strings.Replace(twoClusters, `"active","alive":false`, `"`+state+`","alive":true`, 1)
+		f := newFakeNode(t, map[string][]string{
+			"GET /v1/clusters":                             {running, running, `{"index":8}`, running},
+			"DELETE /v1/clusters/images/collectors/i1":     {""},
+			"POST /v1/clusters/images/collectors/i1/drain": {""},
+		})
+		got := f.runAt(t, "collectors", "rm", "i1")
+		got.check(t, 1, "")
+		got.checkStderr(t, "will register again", "close DIRECTORY", want)
+		if isDrained := f.received("POST /v1/clusters/images/collectors/i1/drain"); isDrained != (state == "draining") {
+			t.Errorf("%s: received %q", state, f.requests)
+		}
+	}
+}
+
 func TestCollectorsRemoveAndDrain(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
-		"GET /v1/clusters":                             {twoClusters},
+		"GET /v1/clusters":                             {twoClusters, twoClusters, `{"index":8}`, twoClusters},
 		"DELETE /v1/clusters/images/collectors/i1":     {""},
 		"POST /v1/clusters/images/collectors/i1/drain": {""},
 	})

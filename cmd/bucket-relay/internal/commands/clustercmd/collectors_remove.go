@@ -1,0 +1,130 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// returnTime is how long the command waits for a collector to register again. The table does not say whether a
+// running node still has the inbox open.
+const returnTime = 2 * time.Second
+
+func newCollectorsRemove() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:     "rm COLLECTOR",
+		Aliases: []string{"remove"},
+		Short:   "Remove a collector permanently",
+		Long: `Remove a collector that will not return. First stop its node, or close its inbox
+there with 'bucket-relay close'. An open inbox registers again at once, and the
+command then fails. To take it out of service, use 'bucket-relay drain'.
+
+The files that are queued for the collector are not lost. In a cluster of mode
+one or key, they go to other collectors. In a cluster of mode all, they stay in
+the collector's queue in each outbox, which 'bucket-relay queue ls' shows as
+stuck. They are delivered if a collector with the same id returns. Otherwise,
+redirect them with 'queue move' or discard them with 'queue drop'.
+
+The same applies to the files that senders retain until they are processed.
+They are sent again, flagged as possible duplicates.
+
+If another node is waiting to register the same id, such as a site whose
+data directory was wiped, that node gets the collector and its queued files. The
+output reports this, and the JSON output has the field handed_over_to.
+
+` + cli.CollectorHelp,
+		Example:           `  sudo bucket-relay collectors rm replies@a`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteCollectors)),
+	}, runCollectorsRemove)
+}
+
+func runCollectorsRemove(ctx context.Context, c *cli.Call) error {
+	known := lookup.LoadCollectors(ctx, c.Node)
+	_, id, err := known.Find(c.Args[0])
+	if err != nil {
+		return err
+	}
+	table, err := c.Node.Clusters(ctx, 0, 0)
+	if err != nil {
+		return err
+	}
+	label := known.Label(id)
+	cluster, before := findCollector(table, id)
+	if err := c.Node.DeleteCollector(ctx, cluster, id); err != nil {
+		return lookup.WithCollectorHint(c, err)
+	}
+	after, err := awaitReturn(ctx, c.Node, before)
+	switch {
+	case err != nil:
+		fmt.Fprintf(c.Stderr, "cannot determine whether collector %s passed to another node or registered again (%v); check %s before you repeat this command\n",
+			label, err, c.Suggest("collectors"))
+	case after.ID != "" && after.Node != before.Node:
+		return showHandover(ctx, c, label, after)
+	case after.ID != "":
+		return rejectRunning(ctx, c, known, before)
+	case mayBeRunning(before):
+		fmt.Fprintf(c.Stderr, "note: collector %s will register again unless its inbox is closed or its node is stopped\n", label)
+	}
+	return c.DoneWith("removed", id, label, "collector %s is removed")
+}
+
+// awaitReturn returns the entry that has the id of a removed collector, or the zero value. It waits for an entry only
+// if the collector may be running.
+func awaitReturn(ctx context.Context, node *httpapi.Client, removed httpapi.ClusterCollector) (httpapi.ClusterCollector, error) {
+	deadline := time.Now().Add(returnTime)
+	table, err := node.ClustersConsistent(ctx)
+	for err == nil {
+		_, entry := findCollector(table, removed.ID)
+		left := time.Until(deadline).Truncate(time.Millisecond)
+		if entry.ID != "" || !mayBeRunning(removed) || left <= 0 {
+			return entry, nil
+		}
+		table, err = node.Clusters(ctx, table.Index, left)
+	}
+	return httpapi.ClusterCollector{}, err
+}
+
+func mayBeRunning(c httpapi.ClusterCollector) bool { return c.Alive && c.AbsentSince.IsZero() }
+
+// showHandover reports that another node was waiting to register the same id, and now has it.
+func showHandover(ctx context.Context, c *cli.Call, label string, successor httpapi.ClusterCollector) error {
+	if c.JSON {
+		return c.PrintJSON(map[string]string{"removed": successor.ID, "handed_over_to": successor.Node})
+	}
+	return c.Done("removed", label, "collector %s passed to node "+nameOr(lookup.NodeNames(ctx, c.Node), successor.Node)+
+		", which was waiting for it; do not repeat this command")
+}
+
+// rejectRunning returns the error for a collector that has registered again. It restores a drain, which the removal
+// has ended.
+func rejectRunning(ctx context.Context, c *cli.Call, known lookup.Collectors, before httpapi.ClusterCollector) error {
+	meanwhile := "To only stop new files, run " + c.Suggest("drain", known.Argument(before.ID))
+	if before.State == "draining" {
+		if err := c.Node.Drain(ctx, before.ID); err != nil {
+			meanwhile = fmt.Sprintf("It is no longer draining (%v). %s", err, meanwhile)
+		} else {
+			meanwhile = "It is still draining"
+		}
+	}
+	return fmt.Errorf("collector %s is not removed: it is running, and will register again after every removal; "+
+		"first run %s on its node, or stop that node\n%s", known.Label(before.ID), cli.Suggest("close", "DIRECTORY"), meanwhile)
+}
+
+// findCollector returns the cluster and the entry of a collector, or zero values.
+func findCollector(table httpapi.Clusters, id string) (string, httpapi.ClusterCollector) {
+	for name, cluster := range table.Clusters {
+		for _, entry := range cluster.Collectors {
+			if entry.ID == id {
+				return name, entry
+			}
+		}
+	}
+	return "", httpapi.ClusterCollector{}
+}
