@@ -46,6 +46,7 @@ type Problem struct {
 	Detail     string // describes this occurrence; contains no paths or secrets
 	RequestID  string // identifies the cause in the log of the responding node
 	RetryAfter time.Duration
+	Paused     bool       // an operator has paused the inbox; Detail describes the pause
 	Mistakes   []string   // errors in a rejected configuration, each with its location and a remedy
 	Structures Structures // of Detail and Mistakes
 }
@@ -281,6 +282,7 @@ type problemJSON struct {
 	Detail      string `json:"detail,omitempty"`        // describes this occurrence
 	RequestID   string `json:"request_id,omitempty"`    // identifies the cause in the node's log
 	RetryAfterS int64  `json:"retry_after_s,omitempty"` // seconds to wait before a retry
+	Paused      bool   `json:"paused,omitempty"`        // an operator has paused the inbox; the detail describes the pause
 
 	// Mistakes lists the errors in a rejected configuration, each with its location and a remedy.
 	Mistakes []string `json:"mistakes,omitempty"`
@@ -292,7 +294,7 @@ type problemJSON struct {
 func (p *Problem) MarshalJSON() ([]byte, error) { return json.Marshal(p.wire()) }
 
 func (p *Problem) wire() problemJSON {
-	return problemJSON{p.Type, p.Title, p.Status, p.Code, p.Detail, p.RequestID, wholeSeconds(p.RetryAfter), p.Mistakes, p.Structures.withOrigin()}
+	return problemJSON{p.Type, p.Title, p.Status, p.Code, p.Detail, p.RequestID, wholeSeconds(p.RetryAfter), p.Paused, p.Mistakes, p.Structures.withOrigin()}
 }
 
 // UnmarshalJSON decodes a problem document. It truncates long fields and caps RetryAfter.
@@ -304,7 +306,7 @@ func (p *Problem) UnmarshalJSON(b []byte) error {
 	*p = Problem{
 		Type: truncate(j.Type), Title: truncate(j.Title), Status: j.Status, Code: truncate(j.Code),
 		Detail: truncate(j.Detail), RequestID: truncate(j.RequestID), RetryAfter: retryAfter(j.RetryAfterS), Mistakes: j.Mistakes,
-		Structures: j.Structures.withOrigin(),
+		Paused: j.Paused, Structures: j.Structures.withOrigin(),
 	}
 	return nil
 }

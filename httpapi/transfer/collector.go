@@ -66,6 +66,8 @@ type CollectorConfig struct {
 	OnOtherNetwork func(r *http.Request, networkID string)
 	// Inbox returns the current inbox, which may change between calls.
 	Inbox func() Inbox
+	// Pause returns the active pause of the inbox, if it has one. Nil means that the inbox is never paused.
+	Pause func() (httpapi.Pause, bool)
 	// Subdirectories reports whether the inbox accepts names with slashes.
 	Subdirectories bool
 	// Tree reports whether the inbox accepts hidden names, directories and executable files.
@@ -227,7 +229,7 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 	case r.Method == methodAsk && r.URL.Path == "/"+takeoverPath && c.cfg.TakeOver != nil:
 		return c.takeOver(r, body)
 	case (r.Method == http.MethodGet || r.Method == http.MethodHead) && root:
-		return c.describe, nil
+		return c.describe, c.checkPause()
 	}
 	return nil, httpapi.ErrMethod
 }
@@ -286,6 +288,32 @@ func (c *Collector) checkTo(r *http.Request) error {
 		return fmt.Errorf("%w: this collector belongs to another network", httpapi.ErrWrongCollector)
 	case id != c.cfg.ID && (id != c.cfg.Former || id == ""):
 		return fmt.Errorf("%w: this is collector %s", httpapi.ErrWrongCollector, c.cfg.ID)
+	}
+	return nil
+}
+
+// checkPause rejects a file, a takeover or a probe while the inbox is paused. Queries about earlier files still work,
+// so that senders can release the files that they retain.
+func (c *Collector) checkPause() error {
+	if c.cfg.Pause == nil {
+		return nil
+	}
+	if pause, isPaused := c.cfg.Pause(); isPaused {
+		return pause.Problem()
+	}
+	return nil
+}
+
+// checkPauseFor is like checkPause for the file in a request. It accepts the files of the Node.js uploader, which
+// deletes a file without reading the response. A rejection would lose the file.
+func (c *Collector) checkPauseFor(r *http.Request) error {
+	err := c.checkPause()
+	if err == nil || !isFromLegacyUploader(r) {
+		return err
+	}
+	if c.shouldWarn(link.CodePaused) {
+		c.cfg.Logger.Warn("the paused inbox accepts files from bucket-relay for Node.js, which would lose a rejected file",
+			"peer", r.RemoteAddr, "remedy", "stop that uploader during the pause")
 	}
 	return nil
 }
@@ -357,11 +385,21 @@ var routineCodes = map[string]bool{
 // warningPause and code. Other rejections are logged at debug level.
 func (c *Collector) logRejection(p *httpapi.Problem, err error, attrs ...any) {
 	level := slog.LevelDebug
-	c.mu.Lock()
-	if now := time.Now(); !routineCodes[p.Code] && now.Sub(c.warned[p.Code]) >= warningPause {
-		level, c.warned[p.Code] = slog.LevelWarn, now
+	isRoutine := routineCodes[p.Code] || p.Paused
+	if !isRoutine && c.shouldWarn(p.Code) {
+		level = slog.LevelWarn
 	}
-	c.mu.Unlock()
 	attrs = append(attrs, "code", p.Code, "request_id", p.RequestID, "err", err)
 	c.cfg.Logger.Log(context.Background(), level, "delivery rejected", attrs...)
+}
+
+// shouldWarn reports whether a warning with the given code is due, and if so records its time.
+func (c *Collector) shouldWarn(code string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.warned[code]) < warningPause {
+		return false
+	}
+	c.warned[code] = time.Now()
+	return true
 }

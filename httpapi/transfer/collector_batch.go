@@ -212,8 +212,10 @@ func (b *batchRun) admit(part *delivery) (err error) {
 	if err := b.checkName(part.Name); err != nil {
 		return err
 	}
-	part.scopedKey, err = b.check(part.Offer, b.keys)
-	return err
+	if part.scopedKey, err = b.check(part.Offer, b.keys); err != nil {
+		return err
+	}
+	return b.checkPause() // for each part, because an early response could break the connection and leave all files in doubt
 }
 
 // publish publishes the waiting parts.

@@ -119,6 +119,9 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if d.scopedKey, err = c.check(o.Offer, keys); err != nil {
 		return nil, err
 	}
+	if err := c.checkPauseFor(r); err != nil {
+		return nil, err
+	}
 	if d.inbox, err = c.inboxFor(r, keys); err != nil {
 		return nil, err
 	}

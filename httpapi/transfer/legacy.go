@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
+	"net/http"
 	"path"
 	"strings"
 )
@@ -109,6 +110,13 @@ func (n *legacyReader) Read(p []byte) (int, error) {
 	c := copy(p, n.rest)
 	n.rest = n.rest[c:]
 	return c, nil
+}
+
+// isFromLegacyUploader reports whether a request has the form that escapeLegacyRequest returns. net/http has
+// removed Host and Transfer-Encoding from its headers.
+func isFromLegacyUploader(r *http.Request) bool {
+	hasOnlyConnection := r.Close && len(r.Header) == 1
+	return r.Method == http.MethodPut && r.ContentLength < 0 && hasOnlyConnection
 }
 
 // escapeLegacyRequest rewrites the head of a request from the Node.js uploader. Such a request has

@@ -121,6 +121,9 @@ func errorFromProblem(p *httpapi.Problem, sent bool) *link.Error {
 	if e.Detail == "" {
 		e.Detail = p.Title
 	}
+	if p.Paused && p.Status == http.StatusServiceUnavailable {
+		e.Code = link.CodePaused
+	}
 	if p.Status < 400 {
 		e.Code, e.Detail = link.CodeRedirect, fmt.Sprintf("the server responded %d, and redirects are not followed", p.Status)
 	}

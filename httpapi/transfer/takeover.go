@@ -99,6 +99,9 @@ func (c *Collector) takeOver(r *http.Request, body io.Reader) (responseFunc, err
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkPause(); err != nil {
+		return nil, err
+	}
 	q.Origin.Hops = o.Hops
 	c.attribute(&q.Origin, sender)
 	q.Outbox, err = space.outbox(q.Outbox)

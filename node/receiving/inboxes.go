@@ -44,7 +44,7 @@ type Network interface {
 	Registrations() []network.Registration
 }
 
-// Config configures Inboxes. All fields but Machine, Backlog, Guard, Tunnels, NodeNames, OnMemberName and History are required.
+// Config configures Inboxes. All fields but Machine, Backlog, Guard, Tunnels, Pause, NodeNames, OnMemberName and History are required.
 type Config struct {
 	Machine   *dial.Machine // opens the ports
 	DataDir   string
@@ -56,8 +56,10 @@ type Config struct {
 	// Tunnels returns the listener for the tunnels to a collector, or nil. If exclusive is set, the
 	// collector opens no port.
 	Tunnels func(fsm.CollectorID) (ln net.Listener, exclusive bool)
-	Mounts  *diskguard.Mounts
-	Own     *disk.Own // the node's own files, which no inbox replaces or reveals; may be nil
+	// Pause returns the active pause of a collector, if it has one. It must not block.
+	Pause  func(fsm.CollectorID) (httpapi.Pause, bool)
+	Mounts *diskguard.Mounts
+	Own    *disk.Own // the node's own files, which no inbox replaces or reveals; may be nil
 	// CheckDirectory, if not nil, returns why a directory must not be opened.
 	CheckDirectory func(path string) error
 	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.
@@ -130,6 +132,7 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Tree: c.Tree, Authorize: r.recordingContact(in.cfg.Authorize),
 		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
 		OnOtherNetwork: in.cfg.OnOtherNetwork, OpenBase: r.baseOpener(), OutboxID: r.outboxID, TakeOver: r.takeOver,
+		Pause: func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
 	})
 	if inbox.Conflict(c.OnConflict) == inbox.ConflictReplace {
 		handler = transfer.WithInboxID(handler, r.ledger.Load)
@@ -183,6 +186,12 @@ func (in *Inboxes) ListenErr(path string) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.unbound[path]
+}
+
+// Has reports whether a collector belongs to this node, even if it does not listen yet.
+func (in *Inboxes) Has(id fsm.CollectorID) bool {
+	return slices.ContainsFunc(in.all(), func(r *role) bool { return r.cfg.ID == id }) ||
+		slices.ContainsFunc(in.cfg.Network.Registrations(), func(r network.Registration) bool { return r.ID == id })
 }
 
 // all returns the running collectors.

@@ -2,6 +2,7 @@ package receiving
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -40,7 +41,7 @@ func (in *Inboxes) Statuses() (all []Status) {
 		if at := r.contacted.Load(); at != 0 {
 			s.Contacted = time.Unix(at, 0)
 		}
-		s.Issues = append(r.issues(), s.Each.issues(r.subject(), r.cfg.Spool)...)
+		s.Issues = slices.Concat(in.pauseIssues(r), r.issues(), s.Each.issues(r.subject(), r.cfg.Spool))
 		if r.acknowledgesProcessed() {
 			s.Issues = append(s.Issues, s.Each.trackingIssues(r.subject(), r.cfg.Spool)...)
 			s.Warnings = append(s.Warnings, s.Each.trackingWarnings()...)

@@ -157,5 +157,8 @@ func takeoverIssues(s Status) []health.Issue {
 		message.Format("existing files wait in the copied directory until %s reports which of them it has (%v)", message.Queue(target), failed[target].Err),
 		message.Of("check that the inbox is reachable, and that it has the option `subdirectories` if the files need it; "+
 			"if permission is denied, give all files in the inbox to the user of its node (on Linux with `chown -R USER INBOX`); copying then continues"))
+	if link.ErrorOf(failed[target].Err).Code == link.CodePaused {
+		c.SetRemedy("copying continues when the pause ends; %s on the node of the inbox shows how to end it", message.Run("status").Mention())
+	}
 	return []health.Issue{s.subject().Issue("takeover", c).Affecting(s.Copy.Backlog.Files, s.Copy.Backlog.Oldest)}
 }

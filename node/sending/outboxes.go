@@ -64,6 +64,8 @@ type Config struct {
 	CheckDirectory func(path string) error
 	// IsInbox, if not nil, reports whether a directory is one of the node's inboxes.
 	IsInbox func(path string) bool
+	// HasCollector, if not nil, reports whether a collector belongs to this node.
+	HasCollector func(fsm.CollectorID) bool
 	// Poller, if not nil, decides when the outboxes read their file system events.
 	Poller intake.Poller
 	// RetainingHere returns the collectors of this node that acknowledge processed files.
@@ -103,7 +105,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		return nil, err
 	}
 	o := &Outboxes{life: life, node: &cfg, dirs: dirs, names: nameCache{load: cfg.NodeNames}, moved: make(chan struct{}, 1)}
-	o.Router = &Router{nodeName: cfg.NodeName, life: life, dirs: dirs, network: cfg.Network, pauses: paused, retainingHere: cfg.RetainingHere, reroute: make(chan struct{}, 1)}
+	o.Router = &Router{node: o.node, nodeName: cfg.NodeName, life: life, dirs: dirs, network: cfg.Network, pauses: paused, retainingHere: cfg.RetainingHere, reroute: make(chan struct{}, 1)}
 	o.Router.Restored, err = restored.Open(cfg.DataDir, o.Router.routeSoon, cfg.Logger)
 	if err != nil {
 		return nil, err
@@ -153,6 +155,11 @@ func (o *Outboxes) Configuration() []config.Uploader { return o.dirs.configurati
 
 // Pauses returns the active pauses, sorted by kind and name.
 func (o *Outboxes) Pauses() []httpapi.Pause { return o.Router.pauses.all() }
+
+// CollectorPause returns the active pause of a collector, if it has one. It does not block.
+func (o *Outboxes) CollectorPause(id fsm.CollectorID) (httpapi.Pause, bool) {
+	return o.Router.pauses.get(httpapi.PauseCollector, string(id))
+}
 
 // Monitor returns the disk monitor of the open outbox at path, or nil. Tests use it to simulate a
 // hung disk.

@@ -1,12 +1,9 @@
 package sending
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -14,10 +11,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
-	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
@@ -45,11 +40,22 @@ func pauseKey(kind, name string) string { return kind + " " + name }
 func (p *pauses) all() (all []httpapi.Pause) {
 	saved, now := p.saved.All(), time.Now()
 	for _, key := range slices.Sorted(maps.Keys(saved)) {
-		if one := saved[key]; one.Until.IsZero() || now.Before(one.Until) {
+		if one := saved[key]; isActive(one, now) {
 			all = append(all, one)
 		}
 	}
 	return all
+}
+
+func isActive(p httpapi.Pause, now time.Time) bool { return p.Until.IsZero() || now.Before(p.Until) }
+
+// get returns an active pause.
+func (p *pauses) get(kind, name string) (httpapi.Pause, bool) {
+	one, isSaved := p.saved.All()[pauseKey(kind, name)]
+	if !isSaved || !isActive(one, time.Now()) {
+		return httpapi.Pause{}, false
+	}
+	return one, true
 }
 
 // of returns the delivery.Routes.Paused function for an outbox.
@@ -88,12 +94,10 @@ func PauseIssue(subject health.Subject, p httpapi.Pause) health.Issue {
 }
 
 func pauseCondition(p httpapi.Pause) spool.Condition {
-	resume := message.Run("resume", message.Word(p.Kind), message.Subject{Kind: message.Kind(p.Kind), ID: p.Name})
-	c := spool.Waiting(spool.CodePaused, p.String(), message.Format("%s ends the pause; until then, new files are queued", resume))
+	c := p.Condition()
 	if p.Unrouted {
 		c.SetRemedy("%s", heldRemedy(p.Name))
 	}
-	c.Since = p.Since
 	return c
 }
 
@@ -126,24 +130,30 @@ func (p *pauses) signal() {
 	}
 }
 
-func (p *pauses) add(one httpapi.Pause) error {
+// add stores pauses atomically. Each replaces an earlier pause of the same kind and name.
+func (p *pauses) add(all ...httpapi.Pause) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.saved.Put(map[string]httpapi.Pause{pauseKey(one.Kind, one.Name): one})
+	return p.saved.Change(func(saved map[string]httpapi.Pause) {
+		for _, one := range all {
+			saved[pauseKey(one.Kind, one.Name)] = one
+		}
+	})
 }
 
-// remove ends a pause. It returns ErrNotFound if there is no such pause.
-func (p *pauses) remove(kind, name string) error {
+// remove ends pauses atomically. It returns ErrNotFound if none of them is active. names must not be empty.
+func (p *pauses) remove(kind string, names []string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	left := map[string]httpapi.Pause{}
-	for _, one := range p.all() {
-		left[pauseKey(one.Kind, one.Name)] = one
+	active, left := p.all(), map[string]httpapi.Pause{}
+	for _, one := range active {
+		if one.Kind != kind || !slices.Contains(names, one.Name) {
+			left[pauseKey(one.Kind, one.Name)] = one
+		}
 	}
-	if _, is := left[pauseKey(kind, name)]; !is {
-		return message.Errorf("%w: %s %s is not paused", httpapi.ErrNotFound, kind, message.Subject{Kind: message.Kind(kind), ID: name})
+	if len(left) == len(active) {
+		return message.Errorf("%w: %s %s is not paused on %s", httpapi.ErrNotFound, kind, message.Subject{Kind: message.Kind(kind), ID: names[0]}, message.ThisNode())
 	}
-	delete(left, pauseKey(kind, name))
 	return p.saved.Replace(left)
 }
 
@@ -161,18 +171,9 @@ func (p *pauses) rename(names map[string]string) error {
 	return p.saved.Replace(next)
 }
 
-// ofOutbox returns the active pause of an outbox.
-func (p *pauses) ofOutbox(name string) (httpapi.Pause, bool) {
-	all := p.all()
-	if i := slices.IndexFunc(all, func(one httpapi.Pause) bool { return one.Kind == httpapi.PauseOutbox && one.Name == name }); i >= 0 {
-		return all[i], true
-	}
-	return httpapi.Pause{}, false
-}
-
 // holds reports whether the files of an outbox must stay unrouted.
 func (p *pauses) holds(outbox string) bool {
-	one, _ := p.ofOutbox(outbox)
+	one, _ := p.get(httpapi.PauseOutbox, outbox)
 	return one.Unrouted
 }
 
@@ -206,7 +207,7 @@ func (rt *Router) PauseLoop() {
 // Hold returns the names of the outboxes that it has paused, now or in an earlier call with the same by.
 func (rt *Router) Hold(by, why string) (paused []string, err error) {
 	for _, c := range rt.dirs.configuration() {
-		p, isPaused := rt.pauses.ofOutbox(c.Name)
+		p, isPaused := rt.pauses.get(httpapi.PauseOutbox, c.Name)
 		if !isPaused {
 			p = httpapi.Pause{Kind: httpapi.PauseOutbox, Name: c.Name, By: by, Why: why, Since: time.Now().UTC().Truncate(time.Second)}
 		}
@@ -220,97 +221,4 @@ func (rt *Router) Hold(by, why string) (paused []string, err error) {
 	}
 	rt.route()
 	return paused, nil
-}
-
-// canPause reports whether a pause names an outbox of this node, or a collector or queue that the
-// table or an outbox knows.
-func (rt *Router) canPause(p httpapi.Pause) bool {
-	roles := rt.dirs.roles()
-	if p.Kind == httpapi.PauseOutbox {
-		return slices.ContainsFunc(roles, func(r *role) bool { return r.cfg.Name == p.Name })
-	}
-	is := func(cluster, collector string) bool {
-		if p.Kind == httpapi.PauseQueue {
-			return p.Name == httpapi.QueueName(cluster, collector)
-		}
-		return collector != "" && p.Name == collector
-	}
-	table, _ := rt.network.Table()
-	for name, cl := range table.Clusters {
-		if is(string(name), "") || slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return is(string(name), string(c.ID)) }) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(roles, func(r *role) bool {
-		return slices.ContainsFunc(r.uploader.Status(), func(q delivery.QueueStatus) bool { return Exists(q) && is(string(q.Cluster), string(q.Collector)) })
-	})
-}
-
-// maxPauseText limits By and Why, in bytes each.
-const maxPauseText = 500
-
-// servePause starts a pause durably. It replaces an earlier pause of the same kind and name.
-func (rt *Router) servePause(w http.ResponseWriter, r *admin.Request) error {
-	c, err := readPause(r)
-	if err != nil {
-		return err
-	}
-	p := httpapi.Pause{Kind: c.Kind, Name: c.Name, By: cmp.Or(c.By, r.RemoteAddr), Why: c.Why, Since: time.Now().UTC().Truncate(time.Second)}
-	if c.For != "" {
-		d, err := time.ParseDuration(c.For)
-		if err != nil || d <= 0 {
-			return httpapi.Problemf(httpapi.ErrInvalid, "for %.40q: want a positive duration such as 2h", c.For)
-		}
-		p.Until = time.Now().UTC().Add(d).Truncate(time.Millisecond)
-	}
-	if !rt.canPause(p) {
-		return httpapi.Problemf(httpapi.ErrNotFound, "%s has no %s %s; %s and %s show the names", message.ThisNode(), p.Kind, p.Name, message.Run("spools"), message.Run("queue ls"))
-	}
-	p.Unrouted = p.Kind == httpapi.PauseOutbox && rt.pauses.holds(p.Name)
-	if err := rt.pauses.add(p); err != nil {
-		return err
-	}
-	rt.route() // the pause is in effect before the response
-	rt.pauses.signal()
-	var until slog.Attr // handlers omit an empty attribute
-	if !p.Until.IsZero() {
-		until = slog.Time("until", p.Until)
-	}
-	r.ChangeLog().Info("paused by request", slog.String("kind", p.Kind), slog.String("name", p.Name), slog.String("by", p.By), slog.String("why", p.Why), until)
-	return admin.WriteJSON(w, p)
-}
-
-func (rt *Router) serveResume(w http.ResponseWriter, r *admin.Request) error {
-	c, err := readPause(r)
-	if err != nil {
-		return err
-	}
-	err = rt.pauses.remove(c.Kind, c.Name)
-	if err != nil && !errors.Is(err, httpapi.ErrNotFound) {
-		return err
-	}
-	if wasHeld := rt.resumeRestored(c); err != nil && !wasHeld {
-		return err
-	}
-	rt.route()
-	rt.pauses.signal()
-	r.ChangeLog().Info("resumed by request", "kind", c.Kind, "name", c.Name)
-	w.WriteHeader(http.StatusNoContent)
-	return nil
-}
-
-func readPause(r *admin.Request) (c httpapi.PauseChange, err error) {
-	if err := r.Decode(&c); err != nil {
-		return c, err
-	}
-	if !slices.Contains([]string{httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector}, c.Kind) {
-		return c, httpapi.Problemf(httpapi.ErrInvalid, "the kind must be outbox, queue or collector, not %.40q", c.Kind)
-	}
-	if c.Name == "" {
-		return c, httpapi.Problemf(httpapi.ErrInvalid, "the name of the %s is empty", c.Kind)
-	}
-	if max(len(c.By), len(c.Why)) > maxPauseText {
-		return c, httpapi.Problemf(httpapi.ErrInvalid, "the fields by and why are limited to %d bytes each", maxPauseText)
-	}
-	return c, nil
 }

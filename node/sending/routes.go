@@ -17,6 +17,7 @@ import (
 type Router struct {
 	Restored *restored.Hold
 
+	node          *Config
 	nodeName      string
 	life          context.Context // ends when the node closes
 	dirs          *directories

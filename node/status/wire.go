@@ -225,12 +225,7 @@ func setIssue(out *httpapi.Spool, worst health.Issue) {
 
 func namePauses(view display.View, pauses []httpapi.Pause) {
 	for i, p := range pauses {
-		switch p.Kind {
-		case httpapi.PauseCollector:
-			pauses[i].CollectorName = view.Names().Name(p.Name)
-		case httpapi.PauseQueue:
-			pauses[i].CollectorName = view.Names().OfQueue(p.Name)
-		}
+		pauses[i].CollectorName = p.CollectorNameIn(view.Names())
 	}
 }
 

@@ -90,7 +90,7 @@ func (c Command) isLocal() bool { return !c.AnyMember && c.Collector == nil }
 // hasNodeFlag reports whether the command takes --node and --site.
 func (c Command) hasNodeFlag() bool {
 	switch c.Name {
-	case "dead ls", "dead retry", "dead rm", "queue ls", "queue move", "queue drop", "queue skip", "resume":
+	case "dead ls", "dead retry", "dead rm", "queue ls", "queue move", "queue drop", "queue skip", "pause", "resume":
 		return true
 	}
 	return false

@@ -67,6 +67,7 @@ const (
 	CodeSettled     = "settled"     // see the outcome Settled
 	CodePlainOnly   = "plain-only"  // the collector does not encrypt, and is not exempt from encryption
 	CodeTokenOver   = "token-over"  // the token of the collector's node has expired or is revoked
+	CodePaused      = "paused"      // an operator has paused the inbox on its node
 	CodeFailed      = "failed"      // an error of unknown origin; see ErrorOf
 )
 
@@ -170,7 +171,7 @@ func (e *Error) Cause() string {
 	switch {
 	case e.Status != 0 && (detail == "" || e.Code == codeNoProblem):
 		return strings.TrimSuffix(fmt.Sprintf("the response was HTTP %d: %s", e.Status, cmp.Or(detail, e.Code)), ": "+codeNoProblem)
-	case e.Status != 0:
+	case e.Status != 0 && e.Code != CodePaused:
 		return fmt.Sprintf("%s (%s)", detail, e.Code)
 	case e.Code == CodeUnreachable && e.hasAddress():
 		return fmt.Sprintf("cannot connect to %s: %s", e.Address, cmp.Or(detail, e.Code))
@@ -182,6 +183,8 @@ func (e *Error) Cause() string {
 // lyon did not respond in time".
 func (e *Error) Describe(collector message.Text) message.Text {
 	switch {
+	case e.Code == CodePaused:
+		return message.Format("%s is %s", collector, e.Detail)
 	case e.Status != 0:
 	case e.Code == CodeUnreachable && e.hasAddress():
 		return message.Format("%s is unreachable at %s (%s)", collector, e.Address, e.Detail)

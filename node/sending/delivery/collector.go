@@ -161,6 +161,8 @@ func (c *collector) retryPolicy(e *link.Error, mayReturn bool) retry.Policy {
 		return retry.Poll
 	case local:
 		return retry.Work
+	case e.Code == link.CodePaused: // an attempt is only a probe on an open connection
+		return retry.Unavailable
 	case e.Cost == link.CostDial:
 		return retry.Offline
 	}
@@ -218,6 +220,9 @@ func (c *collector) healthy() bool { return c.listed && c.schedule.Health().OK()
 
 // failing reports whether the collector is in the table and its breaker is open.
 func (c *collector) failing() bool { return c.listed && !c.schedule.Health().OK() }
+
+// isPaused reports whether the collector has responded that its inbox is paused.
+func (c *collector) isPaused() bool { return c.failing() && c.failureCode() == link.CodePaused }
 
 // failureCode returns the code of the last failure, or "" if there is none.
 func (c *collector) failureCode() string {

@@ -35,7 +35,7 @@ func (d diagnosis) condition() spool.Condition {
 	}
 	if d.holdsFilesInDoubt() {
 		c.SetReason("%s; files that the collector may have published do not fail over (failover_after: never)", c.ReasonText())
-		if c.Status == spool.StatusWaiting {
+		if c.Status == spool.StatusWaiting && !d.q.collector.isPaused() {
 			c.SetRemedy("restore %s, or accept possible duplicates and run %s", d.collector(), d.command("queue move").With("--to", message.Choice("COLLECTOR")))
 		}
 	}
@@ -116,6 +116,8 @@ func (d diagnosis) failing() spool.Condition {
 		c.SetRemedy("follow the remedy from %s; the queued files are kept", message.RunOnMember("sites").With("--problems"))
 	case codeWrongCollector:
 		c.SetRemedy("%s", wrongCollectorRemedy(q.id))
+	case link.CodePaused:
+		c.SetRemedy("%s", resumeRemedy(q.id))
 	case codeFull:
 		c.SetRemedy("if this persists, free space on the disk of the inbox; %s shows its directory", message.RunAtCollector(q.id, "status"))
 	}
@@ -123,6 +125,11 @@ func (d diagnosis) failing() spool.Condition {
 		c.Status = spool.StatusStuck
 	}
 	return c
+}
+
+// resumeRemedy returns the remedy at a sender whose files wait for a paused inbox.
+func resumeRemedy(id fsm.CollectorID) message.Text {
+	return message.Format("%s ends the pause; until then, the files are kept", message.RunAtCollector(id, "resume", message.Word("collector"), message.CollectorID(id)))
 }
 
 // codeFull is the response of a collector without space for a file.
@@ -231,10 +238,33 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 	case period.closed && !p.files.HasUrgent():
 		return period.condition(&p.u.cfg)
 	case !slices.ContainsFunc(r.members[p.cluster], func(q *queue) bool { return q.available(now) }):
-		return spool.Waiting(spool.CodeRetrying, message.Format("no collector of cluster %s is accepting files", p.cluster),
-			message.Format("if this persists, check the collectors of cluster %s and their nodes", message.Cluster(p.cluster)))
+		return noneAvailable(p.cluster, r.members[p.cluster])
 	}
 	return healthy
+}
+
+// noneAvailable describes a cluster whose collectors accept no files. It names the first paused inbox.
+func noneAvailable(cluster fsm.ClusterName, members []*queue) spool.Condition {
+	c := spool.Waiting(spool.CodeRetrying, message.Format("no collector of cluster %s is accepting files", cluster),
+		message.Format("if this persists, check the collectors of cluster %s and their nodes", message.Cluster(cluster)))
+	for _, q := range members {
+		if pause := q.inboxPause(); pause != nil {
+			c.SetReason("%s; %s", c.ReasonText(), pause)
+			c.SetRemedy("%s", resumeRemedy(q.id))
+			break
+		}
+	}
+	return c
+}
+
+// inboxPause describes the pause that the queue's collector has reported, or returns nil.
+func (q *queue) inboxPause() message.Text {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.collector.isPaused() {
+		return nil
+	}
+	return diagnosis{q: q}.failure()
 }
 
 // diskCondition describes a failing operation on the files of an outbox.

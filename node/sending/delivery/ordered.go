@@ -133,7 +133,8 @@ func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
 		return c
 	}
 	c.SetReason("%s; the ordered queue waits with %s in front", c.ReasonText(), first.item.Name)
-	if q.collector.failing() && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
+	needsRepair := q.collector.failing() && !q.collector.isPaused()
+	if needsRepair && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
 		c.SetRemedy("restore %s, because ordered files do not fail over; to give up the order of its unread files instead, "+
 			"run %s (in a static network, remove it from the static file) and %s",
 			d.collector(), message.RunOnMember("drain", message.CollectorID(q.id)), d.command("queue move"))

@@ -117,6 +117,7 @@ func TestQueueDelaysFollowThePathAndTheFailure(t *testing.T) {
 		"refused on the LAN at once": {link.Path{}, unreachable(link.CostNone), retry.Poll},
 		"distant and offline":        {distant, unreachable(link.CostDial), retry.Offline},
 		"distant, failed handshake":  {distant, unreachable(link.CostConnection), retry.Rejected},
+		"distant and paused":         {distant, link.Error{Code: link.CodePaused, Status: http.StatusServiceUnavailable}, retry.Unavailable},
 		"distant and full":           {distant, full, retry.Rejected},
 	} {
 		t.Run(name, func(t *testing.T) {

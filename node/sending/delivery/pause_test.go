@@ -75,3 +75,24 @@ func TestPausedClusterKeepsItsFiles(t *testing.T) {
 		b.stop()
 	})
 }
+
+func TestPausedPoolHoldsNewFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
+		b.start()
+		paused := b.r
+		paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
+			if id == "" {
+				return spool.Waiting("", "paused", "")
+			}
+			return spool.Condition{}
+		}
+		b.up.SetRoutes(paused)
+		b.drop("one")
+		b.advance(time.Minute)
+		if n := len(b.net.offersTo("a")); n > 0 {
+			t.Errorf("%d offers have bypassed the empty pool", n)
+		}
+		b.stop()
+	})
+}

@@ -115,6 +115,9 @@ func (r *router) choose(cl fsm.Cluster, members []*queue, name string, old bool)
 	if cl.Mode == fsm.ModeKey || old {
 		return preferred(members, routing.KeyOf(cl, name), time.Now())
 	}
+	if !r.pauseOf(cl.Name, "").OK() {
+		return nil
+	}
 	members = r.preferOtherNodes(members)
 	if r.Urgent != nil && r.Urgent(name) {
 		return forUrgent(members)

@@ -9,9 +9,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
-func TestFileIsNotSentAgainWhileTheTokenIsRejected(t *testing.T) {
+func TestFileIsNotSentAgainWhileAProbeIsRejected(t *testing.T) {
 	t.Parallel()
-	for code, rejection := range map[string]error{link.CodeNoToken: httpapi.ErrNoToken, link.CodeForbidden: httpapi.ErrForbidden} {
+	for code, rejection := range map[string]error{
+		link.CodeNoToken: httpapi.ErrNoToken, link.CodeForbidden: httpapi.ErrForbidden, link.CodePaused: httpapi.Pause{}.Problem(),
+	} {
 		simnet.Run(t, code, func(t *testing.T) {
 			s := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) { httpapi.WriteProblem(w, r, rejection) })
 			s.Collector = "c"

@@ -25,7 +25,7 @@ type relayLink struct {
 	client *transfer.Client
 	to     link.Endpoint
 
-	tokenRejected atomic.Bool // by the last response to files
+	probeFirst atomic.Bool // the last response to files was a rejection that a probe gets too
 
 	mu            sync.Mutex // guards the fields below
 	caps          link.Capabilities

@@ -35,22 +35,28 @@ func RequireEmptyOutboxes(ctx context.Context, c *httpapi.Client, watch string) 
 		"the files then stay in place until a node is started with these outboxes again"))...)
 }
 
-// WhyPauseHasNoEffect returns why a pause currently stops no files. It returns "" if the pause may stop some,
-// or if the node does not say.
-func WhyPauseHasNoEffect(ctx context.Context, node *httpapi.Client, p httpapi.Pause, label string) string {
+// PauseWarning returns a warning if a node of version 0.8.0 or older has accepted a pause that stops no files, or that
+// leaves its own inbox open. It returns "" if the pause works, or if the node does not say.
+func PauseWarning(ctx context.Context, node *httpapi.Client, p httpapi.Pause, label string) string {
 	all, err := node.Spools(ctx)
-	if err != nil {
+	if err != nil || p.Inbox {
 		return ""
 	}
+	const remedy = "; run the command on each sending node"
+	hasInbox := slices.ContainsFunc(all.Spools, func(s httpapi.Spool) bool { return s.Kind == httpapi.KindInbox && s.Name == p.Name })
 	outboxes := slices.DeleteFunc(all.Spools, func(s httpapi.Spool) bool { return s.Kind != httpapi.KindOutbox || s.Closed })
 	sendsTo := func(s httpapi.Spool) bool { // a stopped outbox may list no targets
 		return s.State != "" || slices.ContainsFunc(s.Targets, func(t httpapi.Target) bool { return t.Collector == p.Name })
 	}
 	switch {
 	case len(outboxes) == 0:
-		return "this node has no outbox"
-	case p.Kind == httpapi.PauseCollector && !slices.ContainsFunc(outboxes, sendsTo):
-		return "no outbox of this node sends to collector " + label
+		return "the pause stops no files, because this node has no outbox" + remedy
+	case p.Kind != httpapi.PauseCollector:
+		return ""
+	case !slices.ContainsFunc(outboxes, sendsTo):
+		return "the pause stops no files, because no outbox of this node sends to collector " + label + remedy
+	case hasInbox:
+		return "the inbox still accepts the files of other nodes, because this node runs an older version" + remedy
 	}
 	return ""
 }

@@ -3,10 +3,10 @@ package queuecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
@@ -23,23 +24,27 @@ func NewPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pause outbox|queue|collector NAME",
 		Short: "Pause delivery from an outbox or queue, or to a collector",
-		Long: `Stop a node from sending files from an outbox, from a queue, or to a collector.
+		Long: `Stop files from leaving an outbox or a queue, or from reaching a collector.
 Transfers in flight finish. New files are still queued, and are sent when the
-pause ends: after the time given with --for, or on 'bucket-relay resume'. A
-pause survives a restart of the node.
+pause ends: after the time given with --for, or on 'bucket-relay resume' on the
+same node. A pause survives a restart of the node.
 
-A pause affects only one node. To stop all nodes from routing new files to a
-collector, use 'bucket-relay drain'.
+On the node that has the inbox, 'pause collector' stops all senders. They show
+the pause with its reason. On any other node, a pause holds back only that
+node's files, and the command fails if the node sends none there. In modes one
+and key, the other inboxes of the cluster take the files meanwhile.
 
-Files continue to age during a pause. Files that exceed max_age may become dead
-letters when the pause ends.
+A paused inbox still accepts files from bucket-relay for Node.js, which would
+lose a rejected file. Files continue to age during a pause, and become dead
+letters if they exceed max_age.
 
 'bucket-relay spools' shows the names of outboxes and collectors, and
 'bucket-relay queue ls' shows the names of queues. A queue is paused in every
-outbox that has a queue of that name. The collector or cluster alone is enough
-if it matches only one queue.
+outbox that has a queue of that name. The cluster alone is enough if it has only
+one queue.
 
-` + cli.CollectorHelp,
+A collector is given as prices@shop-4, or by its id. The name of a node alone,
+such as shop-4, selects all its inboxes.`,
 		Example: `  sudo bucket-relay pause collector b --for 2h --why "new disk"
   sudo bucket-relay pause outbox /srv/A
   sudo bucket-relay pause queue files@b --for 30m`,
@@ -47,8 +52,9 @@ if it matches only one queue.
 		ValidArgsFunction: cli.FirstArgOnly(cli.OneOf(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
 	}
 	span := cli.DurationFlag(cmd, "for", 0, "length of the pause, such as 2h (default: until resumed)")
-	why := cmd.Flags().String("why", "", "reason for the pause, shown in the node's status")
+	why := cmd.Flags().String("why", "", "reason for the pause, shown in the status of the node and of waiting senders")
 	cli.NoCompletion(cmd, "for", "why")
+	node := nodeFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		change := httpapi.PauseChange{Kind: c.Args[0], Name: c.Args[1], Why: *why, By: userdb.LoginName()}
 		if cmd.Flags().Changed("for") {
@@ -57,120 +63,102 @@ if it matches only one queue.
 			}
 			change.For = span.String()
 		}
-		known := lookup.LoadCollectors(ctx, c.Node)
-		var err error
-		if change.Name, err = pauseName(ctx, c, known, existingQueues, targetQueues); err != nil {
+		if err := checkPauseArgs(change.Kind, change.Name); err != nil {
 			return err
 		}
-		p, err := c.Node.Pause(ctx, change)
+		known := loadCatalog(ctx, c)
+		paused, err := c.Node.At(*node).PauseAll(ctx, change)
+		if errors.Is(err, httpapi.ErrNotFound) {
+			paused, err = pauseByID(ctx, c, *node, known, change)
+		}
 		if err != nil {
 			return err
 		}
-		label := pauseLabel(known, p.Kind, p.Name)
-		noEffect := assess.WhyPauseHasNoEffect(ctx, c.Node, p, label)
-		err = cli.Show(c, p, nil, func(w io.Writer, p httpapi.Pause) {
-			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, label, p)))
-			if noEffect == "" {
-				fmt.Fprintln(w, "new files are still queued")
-			}
-		})
-		if noEffect != "" {
-			fmt.Fprintf(c.Stderr, "warning: the pause stops no files, because %s; run the command on each sending node\n", console.Printable(noEffect))
-		}
-		return err
+		return showPauses(ctx, c, *node, known, paused)
 	})
 }
 
-// queueSource lists the full names of some queues.
-type queueSource func(context.Context, *httpapi.Client) ([]string, error)
-
-// pauseName checks the arguments of pause or resume and returns the name for the request. A queue
-// may be given by its cluster, collector or node alone. pauseName expands such a name to the full name,
-// using the first of the sources that lists a matching queue. Any other name stays as it is, for
-// the node to check.
-func pauseName(ctx context.Context, c *cli.Call, known lookup.Collectors, sources ...queueSource) (string, error) {
-	kind, name := c.Args[0], c.Args[1]
-	switch {
-	case !slices.Contains([]string{httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector}, kind):
-		return "", fmt.Errorf("the first argument must be outbox, queue or collector, not %q", kind)
-	case name == "":
-		return "", fmt.Errorf("the name of the %s is empty", kind)
-	case kind == httpapi.PauseOutbox:
-		return name, nil
-	case kind == httpapi.PauseCollector:
-		_, id, err := known.Find(name)
-		return id, err
+func checkPauseArgs(kind, name string) error {
+	if !slices.Contains([]string{httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector}, kind) {
+		return fmt.Errorf("the first argument must be outbox, queue or collector, not %q", kind)
 	}
-	for _, source := range sources {
-		if strings.Contains(name, "@") { // the table is enough to resolve it
-			break
-		}
-		queues, err := source(ctx, c.Node)
+	if name == "" {
+		return fmt.Errorf("the name of the %s is empty", kind)
+	}
+	return nil
+}
+
+func loadCatalog(ctx context.Context, c *cli.Call) httpapi.Catalog {
+	known := lookup.LoadCollectors(ctx, c.Node)
+	return httpapi.Catalog{CollectorNames: known.CollectorNames, Registered: known.Queues}
+}
+
+// pauseByID resolves the name for a node of version 0.8.0 or older, which accepts only ids.
+func pauseByID(ctx context.Context, c *cli.Call, node string, known httpapi.Catalog, change httpapi.PauseChange) (httpapi.Paused, error) {
+	list, _ := lookup.Queues(ctx, c.Node, node, "") // the request for the pause reports a failure
+	known.CollectorNames = known.WithNamesOf(list.Queues)
+	names, err := known.PauseNames(change.Kind, change.Name, lookup.NamesOfQueues(list), targetQueues(ctx, c, node))
+	if err != nil {
+		return httpapi.Paused{}, err
+	}
+	var all []httpapi.Pause
+	for _, name := range names {
+		change.Name = name
+		p, err := c.Node.At(node).Pause(ctx, change)
 		if err != nil {
-			return "", err
+			return httpapi.Paused{}, err
 		}
-		if full, err := lookup.ExpandQueueName(known, name, queues); err != nil || full != name {
-			return full, err
-		}
+		all = append(all, p)
 	}
-	queue, err := known.FindQueue(name, known.Queues)
-	return cmp.Or(queue, name), err
+	return httpapi.Paused{Pause: all[0], Others: all[1:]}, nil
 }
 
-// pauseLabel returns the name under which messages show a pause.
-func pauseLabel(known lookup.Collectors, kind, name string) string {
-	switch kind {
-	case httpapi.PauseCollector:
-		return known.Label(name)
-	case httpapi.PauseQueue:
-		return known.QueueLabel(name)
+// targetQueues lists the queues of the collectors that the rules can select, even if they have had no files. It returns
+// nil for another node.
+func targetQueues(ctx context.Context, c *cli.Call, node string) (names []string) {
+	if node != "" {
+		return nil
 	}
-	return name
-}
-
-// existingQueues lists the queues that 'queue ls' shows.
-func existingQueues(ctx context.Context, node *httpapi.Client) (names []string, err error) {
-	list, err := lookup.Queues(ctx, node, "", "")
-	return lookup.NamesOfQueues(list), err
-}
-
-// targetQueues lists the queues of the collectors that the rules can select, even if they have had no files.
-func targetQueues(ctx context.Context, node *httpapi.Client) (names []string, err error) {
-	all, err := node.Spools(ctx)
+	all, _ := c.Node.Spools(ctx) // the request for the pause reports a failure
 	for _, s := range all.Spools {
 		for _, t := range s.Targets {
 			names = append(names, httpapi.QueueName(t.Cluster, t.Collector))
 		}
 	}
-	return names, err
+	return names
 }
 
-// pausedQueues lists the queues that have a pause of their own.
-func pausedQueues(ctx context.Context, node *httpapi.Client) (names []string, err error) {
-	status, err := node.Status(ctx)
-	for _, p := range status.Pauses {
-		if p.Kind == httpapi.PauseQueue {
-			names = append(names, p.Name)
+// showPauses prints the new pauses and their effect.
+func showPauses(ctx context.Context, c *cli.Call, node string, known httpapi.Catalog, paused httpapi.Paused) error {
+	var warnings []string
+	for _, p := range paused.All() {
+		if warning := assess.PauseWarning(ctx, c.Node, p, pauseLabel(known, p)); warning != "" && node == "" {
+			warnings = append(warnings, warning)
 		}
 	}
-	return names, err
+	err := cli.Show(c, paused, nil, func(w io.Writer, paused httpapi.Paused) {
+		for _, p := range paused.All() {
+			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, pauseLabel(known, p), p)))
+		}
+		switch {
+		case len(warnings) > 0:
+		case paused.Inbox:
+			fmt.Fprintln(w, "all senders keep their files or use other inboxes")
+		case paused.Kind == httpapi.PauseOutbox:
+			fmt.Fprintln(w, "new files are still queued")
+		default:
+			fmt.Fprintln(w, "new files are still queued; other nodes are not affected")
+		}
+	})
+	for _, warning := range warnings {
+		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(warning))
+	}
+	return err
 }
 
-// withPausedCollectors adds the removed collectors whose pauses the node lists by name.
-func withPausedCollectors(ctx context.Context, c *cli.Call, known lookup.Collectors) lookup.Collectors {
-	if _, id, err := known.Resolve(c.Args[1], known.Queues); id != "" || err != nil || c.Args[0] == httpapi.PauseOutbox {
-		return known // a registered collector takes precedence
-	}
-	status, _ := c.Node.Status(ctx) // the command's own request reports a failure
-	var paused []httpapi.Queue
-	for _, p := range status.Pauses {
-		if cluster, _, named := strings.Cut(p.CollectorName, " on "); named {
-			queue := httpapi.QueueName(cluster, strings.TrimPrefix(p.Name, cluster+"@"))
-			paused, known.Queues = append(paused, httpapi.Queue{Queue: queue, CollectorName: p.CollectorName}), append(known.Queues, queue)
-		}
-	}
-	known.CollectorNames = known.WithNamesOf(paused)
-	return known
+// pauseLabel returns the name under which messages show a pause.
+func pauseLabel(known httpapi.Catalog, p httpapi.Pause) string {
+	return cmp.Or(httpapi.ShortName(p.CollectorName), httpapi.ShortName(p.CollectorNameIn(known.CollectorNames)), p.Name)
 }
 
 // NewResume returns the command resume.
@@ -178,8 +166,11 @@ func NewResume() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resume outbox|queue|collector NAME",
 		Short: "Resume paused delivery",
-		Long: `End a pause that was started with 'bucket-relay pause'. The node immediately
-resumes sending the queued files. 'bucket-relay status' lists the active pauses.
+		Long: `End a pause that was started with 'bucket-relay pause'. Run the command on the
+node that has the pause; 'bucket-relay status' lists its pauses. The node
+immediately sends its queued files. Other senders notice the end of an inbox's
+pause within seconds, or within 30 seconds from outside its LAN. The name of a
+node selects all its inboxes.
 
 After 'bucket-relay backup restore', 'resume outbox' also ends the wait for
 sites. An inbox that is not listed yet then misses the outbox's files.`,
@@ -191,32 +182,90 @@ sites. An inbox that is not listed yet then misses the outbox's files.`,
 	}
 	node := nodeFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		known, name, err := resumeName(ctx, c, *node)
+		kind, name := c.Args[0], c.Args[1]
+		if err := checkPauseArgs(kind, name); err != nil {
+			return err
+		}
+		known := loadCatalog(ctx, c)
+		pauses := possiblePauses(ctx, c, *node, &known)
+		ids, err := known.ResumeNames(kind, name, pauses) // for the output, because the response has no body
 		if err != nil {
 			return err
 		}
-		if err := c.Node.At(*node).Resume(ctx, c.Args[0], name); err != nil {
+		err = c.Node.At(*node).Resume(ctx, kind, name)
+		if errors.Is(err, httpapi.ErrNotFound) && ids[0] != name {
+			ids, err = resumeByID(ctx, c.Node.At(*node), kind, ids)
+		}
+		if err != nil {
 			return err
 		}
-		return c.DoneWith("resumed", name, pauseLabel(known, c.Args[0], name), c.Args[0]+" %s resumed")
+		err = showResumed(c, known, kind, ids)
+		warnIfStillPaused(ctx, c, *node, kind, ids)
+		return err
 	})
 }
 
-// resumeName is pauseName for the command resume. A member does not forward a request for the pauses of
-// another node, so the queues of that node resolve the name.
-func resumeName(ctx context.Context, c *cli.Call, node string) (known lookup.Collectors, name string, err error) {
-	known = lookup.LoadCollectors(ctx, c.Node)
+// warnIfStillPaused names the first resumed queue that another pause of the node still holds.
+func warnIfStillPaused(ctx context.Context, c *cli.Call, node, kind string, ids []string) {
+	list, _ := lookup.Queues(ctx, c.Node, node, "") // only the warning needs them
+	for _, q := range list.Queues {
+		names := map[string]string{httpapi.PauseOutbox: q.Spool, httpapi.PauseQueue: q.Queue, httpapi.PauseCollector: q.Collector}
+		if why := q.Condition(); why.Code == spool.CodePaused && slices.Contains(ids, names[kind]) {
+			fmt.Fprintln(c.Stderr, console.Printable(fmt.Sprintf("warning: queue %s is still %s; %s", httpapi.ShortName(q.Label()), why.Reason, why.Remedy)))
+			return
+		}
+	}
+}
+
+// possiblePauses returns the pauses of the node, and adds the names of their removed collectors to known. For another
+// node, it assumes that each of its queues is paused.
+func possiblePauses(ctx context.Context, c *cli.Call, node string, known *httpapi.Catalog) (pauses []httpapi.Pause) {
+	var queues []httpapi.Queue
 	if node == "" {
-		known = withPausedCollectors(ctx, c, known)
-		name, err = pauseName(ctx, c, known, pausedQueues)
-		return known, name, err
+		status, _ := c.Node.Status(ctx) // the command's own request reports a failure
+		pauses = status.Pauses
+		for _, p := range pauses {
+			cluster, _ := httpapi.CutCollectorArgument(p.CollectorName)
+			queues = append(queues, httpapi.Queue{Queue: httpapi.InCluster(cluster, p.Name), CollectorName: p.CollectorName})
+		}
+	} else {
+		list, _ := lookup.Queues(ctx, c.Node, node, "") // as above
+		queues = list.Queues
+		for _, q := range queues {
+			pauses = append(pauses, httpapi.Pause{Kind: httpapi.PauseQueue, Name: q.Queue}, httpapi.Pause{Kind: httpapi.PauseCollector, Name: q.Collector})
+		}
 	}
-	list, err := lookup.Queues(ctx, c.Node, node, "")
-	if err != nil {
-		return known, "", err
+	known.CollectorNames = known.WithNamesOf(queues)
+	return pauses
+}
+
+// resumeByID ends pauses on a node of version 0.8.0 or older, which accepts only ids. It returns the ids that were
+// paused, and ErrNotFound only if none was.
+func resumeByID(ctx context.Context, node *httpapi.Client, kind string, ids []string) (resumed []string, err error) {
+	for _, id := range ids {
+		err = node.Resume(ctx, kind, id)
+		if err == nil {
+			resumed = append(resumed, id)
+		} else if !errors.Is(err, httpapi.ErrNotFound) {
+			return nil, err
+		}
 	}
-	queues := lookup.NamesOfQueues(list)
-	known.CollectorNames, known.Queues = known.WithNamesOf(list.Queues), append(known.Queues, queues...)
-	name, err = pauseName(ctx, c, known, func(context.Context, *httpapi.Client) ([]string, error) { return queues, nil })
-	return known, name, err
+	if len(resumed) == 0 {
+		return nil, err
+	}
+	return resumed, nil
+}
+
+// showResumed prints the ended pauses. The JSON output has the first id in resumed, and any further ids in others.
+func showResumed(c *cli.Call, known httpapi.Catalog, kind string, ids []string) error {
+	if c.JSON {
+		return c.PrintJSON(struct {
+			Resumed string   `json:"resumed"`
+			Others  []string `json:"others,omitempty"`
+		}{ids[0], ids[1:]})
+	}
+	for _, id := range ids {
+		fmt.Fprintln(c.Stdout, console.Printable(kind+" "+pauseLabel(known, httpapi.Pause{Kind: kind, Name: id})+" resumed"))
+	}
+	return nil
 }
