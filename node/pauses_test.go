@@ -28,7 +28,7 @@ func TestPauseSurvivesARestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, p := range []httpapi.PauseChange{{Kind: "outbox", Name: "in"}, {Kind: "queue", Name: "c1"}, {Kind: "collector", Name: "c"}} {
+		for _, p := range []httpapi.PauseChange{{Kind: "outbox", Name: "in"}, {Kind: "queue", Name: "c2"}, {Kind: "collector", Name: "c"}} {
 			if _, err := clientOf(t, n).Pause(t.Context(), p); !errors.Is(err, httpapi.ErrNotFound) {
 				t.Errorf("%+v: %v", p, err)
 			}

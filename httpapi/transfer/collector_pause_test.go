@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -23,14 +24,16 @@ func TestPausedCollectorRejectsEveryKindOfUpload(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		in := newFakeInbox(t)
-		s := serveCollector(t, in, func(c *Collector) {
-			pauseCollector(c)
-			c.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-			c.cfg.OpenBase = func(spool.Arrival) (spool.Base, error) { return nil, errors.ErrUnsupported }
-			c.cfg.TakeOver = func(spool.Takeover) (spool.Matches, error) { return spool.Matches{}, nil }
-		})
+		collector := newTestCollector(in)
+		pauseCollector(collector)
+		collector.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		collector.cfg.OpenBase = func(spool.Arrival) (spool.Base, error) { return nil, errors.ErrUnsupported }
+		collector.cfg.TakeOver = func(spool.Takeover) (spool.Matches, error) { return spool.Matches{}, nil }
+		s := serveHandler(t, collector)
 		client, to := newTestClient(t), link.Endpoint{Address: s.addr}
-		failures := []error{client.Ping(t.Context(), to)}
+		id, _ := spool.ParseID(testID) // it is valid
+		_, err := client.TakeOver(t.Context(), to, "", spool.Takeover{Outbox: id.Spool})
+		failures := []error{err, client.Ping(t.Context(), to)}
 		for _, size := range []int{1, 5 << 20} {
 			_, err := client.Put(t.Context(), to, offerOf("a", bytesOf(size)))
 			failures = append(failures, err)
@@ -50,20 +53,9 @@ func TestPausedCollectorRejectsEveryKindOfUpload(t *testing.T) {
 
 		status, _, body := s.do(http.MethodPatch, "/a", strings.NewReader("rest"), headerKey, "k", "Content-Type", partialType, headerOffset, "3", headerComplete, "?1")
 		wantProblem(t, status, body, http.StatusServiceUnavailable, "unavailable")
-		for method, path := range map[string]string{methodPatched: "/a", methodAsk: "/" + takeoverPath} {
-			req, err := http.NewRequestWithContext(t.Context(), method, s.url+path, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			resp, err := s.http.Do(req)
-			if err != nil {
-				t.Fatal(err)
-			}
-			_ = resp.Body.Close()
-			if resp.StatusCode != http.StatusServiceUnavailable {
-				t.Errorf("%s: %s", method, resp.Status)
-			}
-		}
+		patched := httptest.NewRecorder()
+		collector.ServeHTTP(patched, httptest.NewRequest(methodPatched, "/a", nil))
+		wantProblem(t, patched.Code, patched.Body.Bytes(), http.StatusServiceUnavailable, "unavailable")
 		if len(in.arrivals) > 0 || log.Len() > 0 {
 			t.Errorf("%d files have reached the inbox; log: %s", len(in.arrivals), log.String())
 		}

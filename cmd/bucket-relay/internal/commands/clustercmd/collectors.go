@@ -176,14 +176,13 @@ run the command with --undo.
 		if *undo {
 			change, key, sentence = c.Node.Undrain, "active", "collector %s is active again"
 		}
-		known := lookup.LoadCollectors(ctx, c.Node)
-		_, id, err := known.Find(c.Args[0])
+		found, err := lookup.FindCollector(ctx, c.Node, c.Args[0])
 		if err != nil {
 			return err
 		}
-		if err := change(ctx, id); err != nil {
+		if err := change(ctx, found.ID); err != nil {
 			return lookup.WithCollectorHint(c, err)
 		}
-		return c.DoneWith(key, id, known.Label(id), sentence)
+		return c.DoneWith(key, found.ID, found.Label(), sentence)
 	})
 }

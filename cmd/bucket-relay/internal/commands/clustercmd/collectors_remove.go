@@ -46,8 +46,7 @@ output reports this, and the JSON output has the field handed_over_to.
 }
 
 func runCollectorsRemove(ctx context.Context, c *cli.Call) error {
-	known := lookup.LoadCollectors(ctx, c.Node)
-	_, id, err := known.Find(c.Args[0])
+	found, err := lookup.FindCollector(ctx, c.Node, c.Args[0])
 	if err != nil {
 		return err
 	}
@@ -55,8 +54,8 @@ func runCollectorsRemove(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return err
 	}
-	label := known.Label(id)
-	cluster, before := findCollector(table, id)
+	id, label := found.ID, found.Label()
+	cluster, before, _ := table.FindCollector(id) // the removal reports an unknown collector
 	if err := c.Node.DeleteCollector(ctx, cluster, id); err != nil {
 		return lookup.WithCollectorHint(c, err)
 	}
@@ -68,7 +67,7 @@ func runCollectorsRemove(ctx context.Context, c *cli.Call) error {
 	case after.ID != "" && after.Node != before.Node:
 		return showHandover(ctx, c, label, after)
 	case after.ID != "":
-		return rejectRunning(ctx, c, known, before)
+		return rejectRunning(ctx, c, label, before)
 	case mayBeRunning(before):
 		fmt.Fprintf(c.Stderr, "note: collector %s will register again unless its inbox is closed or its node is stopped\n", label)
 	}
@@ -81,9 +80,9 @@ func awaitReturn(ctx context.Context, node *httpapi.Client, removed httpapi.Clus
 	deadline := time.Now().Add(returnTime)
 	table, err := node.ClustersConsistent(ctx)
 	for err == nil {
-		_, entry := findCollector(table, removed.ID)
+		_, entry, isListed := table.FindCollector(removed.ID)
 		left := time.Until(deadline).Truncate(time.Millisecond)
-		if entry.ID != "" || !mayBeRunning(removed) || left <= 0 {
+		if isListed || !mayBeRunning(removed) || left <= 0 {
 			return entry, nil
 		}
 		table, err = node.Clusters(ctx, table.Index, left)
@@ -104,8 +103,8 @@ func showHandover(ctx context.Context, c *cli.Call, label string, successor http
 
 // rejectRunning returns the error for a collector that has registered again. It restores a drain, which the removal
 // has ended.
-func rejectRunning(ctx context.Context, c *cli.Call, known lookup.Collectors, before httpapi.ClusterCollector) error {
-	meanwhile := "To only stop new files, run " + c.Suggest("drain", known.Argument(before.ID))
+func rejectRunning(ctx context.Context, c *cli.Call, label string, before httpapi.ClusterCollector) error {
+	meanwhile := "To only stop new files, run " + c.Suggest("drain", c.Args[0])
 	if before.State == "draining" {
 		if err := c.Node.Drain(ctx, before.ID); err != nil {
 			meanwhile = fmt.Sprintf("It is no longer draining (%v). %s", err, meanwhile)
@@ -114,17 +113,5 @@ func rejectRunning(ctx context.Context, c *cli.Call, known lookup.Collectors, be
 		}
 	}
 	return fmt.Errorf("collector %s is not removed: it is running, and will register again after every removal; "+
-		"first run %s on its node, or stop that node\n%s", known.Label(before.ID), cli.Suggest("close", "DIRECTORY"), meanwhile)
-}
-
-// findCollector returns the cluster and the entry of a collector, or zero values.
-func findCollector(table httpapi.Clusters, id string) (string, httpapi.ClusterCollector) {
-	for name, cluster := range table.Clusters {
-		for _, entry := range cluster.Collectors {
-			if entry.ID == id {
-				return name, entry
-			}
-		}
-	}
-	return "", httpapi.ClusterCollector{}
+		"first run %s on its node, or stop that node\n%s", label, cli.Suggest("close", "DIRECTORY"), meanwhile)
 }
