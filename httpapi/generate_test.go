@@ -20,7 +20,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	}
 	// The roots are the bodies of requests and responses. The generator finds the types inside them.
 	schemas, err := wiretest.GenerateSchemas([]string{".", "../spool/message"}, names,
-		problemJSON{}, Status{}, ProblemList{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
+		problemJSON{}, Status{}, ProblemList{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{}, Paused{},
 		KeyDependents{}, KeyCarry{}, KeyCarried{}, ApprovalList{}, ReloadRequest{},
 		History{}, HistoryPage{}, SharedSettings{}, Notified{}, Resend{}, Resent{}, Wait{}, Waited{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},

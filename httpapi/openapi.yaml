@@ -312,7 +312,7 @@ paths:
       operationId: pause
       tags: [node]
       x-right: operate
-      summary: Pause deliveries for an outbox, a queue or a collector. New files are still queued
+      summary: Pause deliveries for an outbox, a queue or a collector. On the collector's own node, that stops all senders
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:
@@ -321,7 +321,7 @@ paths:
       responses:
         '200':
           description: The pause, which survives a restart
-          content: { application/json: { schema: { $ref: '#/components/schemas/Pause' } } }
+          content: { application/json: { schema: { $ref: '#/components/schemas/Paused' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/resume:
     post:
@@ -556,7 +556,11 @@ paths:
         - { $ref: '#/components/parameters/ClusterOfCollector' }
         - { $ref: '#/components/parameters/Collector' }
       responses:
-        '204': { $ref: '#/components/responses/Changed' }
+        '204':
+          description: The collector was removed
+          headers:
+            Relay-Index: { $ref: '#/components/headers/Relay-Index' }
+            Relay-Warning: { description: Set if the collector may be running and would then register again, schema: { type: string } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/clusters/{name}/inheritance:
     get:
@@ -2105,17 +2109,33 @@ components:
         since: { type: string, format: date-time }
         until: { type: string, format: date-time, description: 'when the pause expires; omitted if it lasts until resumed' }
         unrouted: { type: boolean, description: 'Set if an adoption has paused the outbox. Its files then stay where they are, and enter no queue.' }
-        collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue. Only the node''s status has it.' }
+        inbox: { type: boolean, description: 'Set if the collector was on this node when it was paused. Its inbox then rejects the files of all senders. Version 0.8.0 and older ignore the field, and never set it.' }
+        collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue. Version 0.8.0 and older have it only in the status.' }
     PauseChange:
       description: 'A request to pause or resume. Resuming uses only `kind` and `name`.'
       type: object
       required: [kind, name]
       properties:
         kind: { $ref: '#/components/schemas/PauseKind' }
-        name: { type: string }
+        name: { type: string, description: 'as in the commands; the name of a node selects all its inboxes' }
         for: { type: string, example: '2h', description: 'a duration; without it, the pause lasts until resumed' }
         by: { type: string, description: 'who requests the pause; the default is the caller''s address' }
         why: { type: string, description: 'free text' }
+    Paused:
+      description: 'The response to a request for a pause. It describes the first pause that the request has set.'
+      type: object
+      required: [kind, name, since]
+      properties:
+        kind: { $ref: '#/components/schemas/PauseKind' }
+        name: { type: string }
+        by: { type: string, description: 'who requested the pause' }
+        why: { type: string, description: 'free text' }
+        since: { type: string, format: date-time }
+        until: { type: string, format: date-time, description: 'when the pause expires; omitted if it lasts until resumed' }
+        unrouted: { type: boolean, description: 'Set if an adoption has paused the outbox. Its files then stay where they are, and enter no queue.' }
+        inbox: { type: boolean, description: 'Set if the collector was on this node when it was paused. Its inbox then rejects the files of all senders. Version 0.8.0 and older ignore the field, and never set it.' }
+        collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue. Version 0.8.0 and older have it only in the status.' }
+        others: { type: array, items: { $ref: '#/components/schemas/Pause' }, description: 'the further pauses, if the name is that of a node with several inboxes' }
     PlainClient:
       description: 'A client that connects without encryption.'
       type: object
@@ -2157,6 +2177,7 @@ components:
         detail: { type: string, description: 'describes this occurrence' }
         request_id: { type: string, description: 'identifies the cause in the node''s log' }
         retry_after_s: { type: integer, format: int64, description: 'seconds to wait before a retry' }
+        paused: { type: boolean, description: 'an operator has paused the inbox; the detail describes the pause' }
         mistakes: { type: array, items: { type: string }, description: 'Lists the errors in a rejected configuration, each with its location and a remedy.' }
         structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the detail and the mistakes.' }
     ProblemList:

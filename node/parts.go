@@ -92,6 +92,7 @@ func (n *Node) openParts() (err error) {
 		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
 		OnMemberName:   n.network.Names().RecordSender,
 		OnOtherNetwork: n.recordOtherNetwork, Own: n.own, CheckDirectory: n.checkDirectory,
+		Pause: func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
 	}); err != nil {
 		return err
 	}
@@ -99,6 +100,7 @@ func (n *Node) openParts() (err error) {
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
 		Mounts: n.mounts, Own: n.own, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
 		Catalog: n.catalog, RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, IsInbox: n.isInbox, Poller: n.env.Poller,
+		HasCollector: n.inboxes.Has,
 	})
 	return err
 }

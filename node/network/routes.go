@@ -208,8 +208,13 @@ func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) e
 	if err := m.checkCurrentOwner(r, r.PathValue("name"), r.PathValue("id")); err != nil {
 		return err
 	}
+	table, _ := m.tables.get()
+	before, isListed := table.Collector(fsm.CollectorID(r.PathValue("id")))
 	if err := m.DeleteCollector(r.Context(), r.PathValue("name"), r.PathValue("id")); err != nil {
 		return err
+	}
+	if isListed && m.alive()(before) {
+		w.Header().Set("Relay-Warning", "the collector will register again unless its inbox is closed or its node is stopped; to only stop new files, drain it")
 	}
 	return admin.Changed(w, r, "collector removed", r.PathValue("id"))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/sending"
@@ -72,7 +73,7 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 	failing := map[string]bool{} // by the id of a collector
 	for _, s := range outboxes {
 		for _, q := range s.Queues {
-			if q.State == delivery.StateBackoff {
+			if q.State == delivery.StateBackoff && q.Code != link.CodePaused { // a paused inbox responds
 				failing[string(q.Collector)] = true
 			}
 		}

@@ -62,15 +62,6 @@ func asUsage(err error) error {
 	return err
 }
 
-// Find returns the cluster and the id of the collector that an argument selects. If the table has no such
-// collector, it returns the argument as the id, because files may still wait for a removed collector.
-func (d Collectors) Find(arg string) (cluster, id string, err error) {
-	if cluster, id, err = d.Resolve(arg, d.Queues); err != nil {
-		return "", "", cli.Usage(err)
-	}
-	return cluster, cmp.Or(id, arg), nil
-}
-
 // Label returns the name of a collector, or else its id.
 func (d Collectors) Label(id string) string { return cmp.Or(httpapi.ShortName(d.Name(id)), id) }
 
@@ -84,19 +75,6 @@ func (d Collectors) Join(ids []string) string {
 	}
 	slices.SortFunc(labels, httpapi.CompareNames)
 	return strings.Join(labels, separator)
-}
-
-// QueueLabel returns the name of a queue's collector, or else the name of the queue.
-func (d Collectors) QueueLabel(queue string) string {
-	return cmp.Or(httpapi.ShortName(d.OfQueue(queue)), queue)
-}
-
-// queueArgument returns one word that selects a queue.
-func (d Collectors) queueArgument(queue string) string {
-	if _, id, _ := httpapi.CutQueueName(queue); d.OfQueue(queue) != "" && d.Argument(id) != id {
-		return d.Argument(id)
-	}
-	return queue
 }
 
 // FindQueue returns the queue of the collector that an argument selects among some queues, or "".

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
@@ -81,24 +80,6 @@ func NamesOfQueues(list httpapi.QueueList) (names []string) {
 		names = append(names, q.Queue)
 	}
 	return names
-}
-
-// ExpandQueueName returns the full name of the one queue that an argument selects, or else the argument. A
-// cluster or an id takes precedence over the name of a node.
-func ExpandQueueName(known Collectors, arg string, queues []string) (string, error) {
-	found := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(queues))), func(full string) bool {
-		cluster, collector, _ := httpapi.CutQueueName(full)
-		return arg == "" || arg != full && arg != cluster && arg != collector
-	})
-	if len(found) == 1 {
-		return found[0], nil
-	}
-	if len(found) > 1 {
-		return "", fmt.Errorf("%q matches %d queues, such as %s and %s; give the full name",
-			arg, len(found), console.Printable(known.queueArgument(found[0])), console.Printable(known.queueArgument(found[1])))
-	}
-	queue, err := known.FindQueue(arg, queues)
-	return cmp.Or(queue, arg), err
 }
 
 // MoveTarget resolves the value of --to to a queue name, and returns the label for that queue.
