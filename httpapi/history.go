@@ -95,6 +95,9 @@ type HistoryNode struct {
 	Gap string `json:"gap,omitempty"`
 	// Skipped is set for a site that was not queried, to save its traffic. The parameter `site` includes it.
 	Skipped bool `json:"skipped,omitempty"`
+	// Left is when a node that had an inbox left the network with its records. Only the senders' records list the
+	// deliveries to that node. It does not count as a gap.
+	Left *time.Time `json:"left,omitempty"`
 }
 
 // HistoryGap is a period in which a node's history may lack records. A missing time is no bound.

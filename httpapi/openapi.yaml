@@ -357,7 +357,7 @@ paths:
       x-right: read
       summary: List the problems of the node, and on a member those of the network
       parameters:
-        - { name: all, in: query, schema: { type: boolean }, description: Include the problems of all nodes }
+        - { name: all, in: query, schema: { type: boolean }, description: 'Include the problems of all nodes, and list the nodes. A site rejects it' }
         - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
@@ -1478,6 +1478,23 @@ components:
       required: [grants]
       properties:
         grants: { type: array, items: { $ref: '#/components/schemas/GrantApprovals' } }
+    Backlog:
+      description: 'Sums up a node''s outboxes, and the files in its inboxes that wait for `each`.'
+      type: object
+      required: [files, dead, oldest_s]
+      properties:
+        files: { type: integer }
+        dead: { type: integer }
+        oldest_s: { type: number, description: 'of the files that should be moving' }
+        where: { type: string, description: 'the spool or queue of the oldest file' }
+        retained: { $ref: '#/components/schemas/Retained' }
+        status: { $ref: '#/components/schemas/Condition' }
+        why: { type: string, description: 'why the status is not ok' }
+        remedy: { type: string, description: 'what an operator can do' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
+        since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The glossary lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
+        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Backup:
       description: 'Describes the content of a backup that was completely written. It has no secret.'
       type: object
@@ -1862,6 +1879,7 @@ components:
         missed: { type: integer, format: int64, description: 'Counts the events that the node could not record and that may belong to the period.' }
         gap: { type: string, description: 'Says why records of this node may be missing. It is omitted if none are.' }
         skipped: { type: boolean, description: 'Set for a site that was not queried, to save its traffic. The parameter `site` includes it.' }
+        left: { type: string, format: date-time, description: 'When a node that had an inbox left the network with its records. Only the senders'' records list the deliveries to that node. It does not count as a gap.' }
     HistoryPage:
       description: 'The response to GET /v1/history/page: a part of one node''s own records. A delivery between two nodes has a record on both.'
       type: object
@@ -1950,6 +1968,7 @@ components:
         severity: { type: string, description: 'advice, notice, warning or critical; the last two raise alarms' }
         kind: { type: string, description: 'The kind of the subject: node, outbox, inbox, queue, member, network, cluster, site, fleet or expect.' }
         name: { type: string, description: 'of the subject' }
+        node: { type: string, description: 'Set only with ?all, and names the node that has the problem. For a problem of the network, it names the member that reports it, unless that is the responding member.' }
         collector_name: { type: string, description: 'Names the collector of a queue or inbox, such as "prices on shop-4". Name has its id.' }
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string }
@@ -2186,6 +2205,7 @@ components:
       required: [problems]
       properties:
         problems: { type: array, items: { $ref: '#/components/schemas/ListedProblem' }, description: 'highest severity first' }
+        nodes: { type: array, items: { $ref: '#/components/schemas/SurveyedNode' }, description: 'Set only with ?all, and is sorted by name. Problems then has the problems of all these nodes, each once. Version 0.8.0 and older ignore ?all, and omit `nodes`.' }
     Queue:
       description: 'Describes the files in one outbox that wait for one collector, or for any collector of a cluster.'
       type: object
@@ -2893,6 +2913,16 @@ components:
         kind: { type: string, description: 'Collector, inbox, queue, outbox, cluster, site, member, node, expect, path, outbox-dir, inbox-dir or command. An argument that the operator must choose has the kind choice, and any other argument has none.' }
         id: { type: string, description: 'the id of a collector, inbox or queue; otherwise the name or the word' }
         name: { type: string, description: 'what people read or type instead of the id, if that is known' }
+    SurveyedNode:
+      description: 'Says whether a list of problems covers a node. Sites are not listed, because members know their problems.'
+      type: object
+      required: [name]
+      properties:
+        name: { type: string }
+        node_id: { type: string }
+        error: { type: string, description: 'why the node''s problems are unknown; empty on success' }
+        skipped: { type: boolean, description: 'Set for a node that has an inbox but is no member. It cannot be queried, which is not a fault.' }
+        backlog: { $ref: '#/components/schemas/Backlog' }
     TableChange:
       description: 'The response to POST /v1/watch. Without `base`, it is a complete table. With `base`, it has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens. It then omits the members unless they have changed.'
       type: object

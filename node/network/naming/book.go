@@ -183,6 +183,14 @@ func (b *Book) Former(id fsm.CollectorID) FormerCollector {
 	return b.former.Get(string(id))
 }
 
+// FormerCollectors returns the records of all collectors that have left the table, by id. The caller must not modify them.
+func (b *Book) FormerCollectors() map[string]FormerCollector {
+	if b.former.Index == nil {
+		return nil
+	}
+	return b.former.All()
+}
+
 // Removals returns when collectors have last left a cluster, by the name of their node.
 func (b *Book) Removals(cluster string) map[string]time.Time {
 	if b.former.Index == nil {

@@ -74,11 +74,6 @@ func (o *Overview) QuerySite(ctx context.Context, name string) (page.NodeReport,
 	return report, nil
 }
 
-// NameQueues prepares the queues that another node has listed for an operator at this node.
-func (o *Overview) NameQueues(node string, queues []httpapi.Queue) {
-	o.viewOf(o.cfg.Viewer.View(), node, o.Sites()).Queues(queues)
-}
-
 func render(view display.View, report *page.NodeReport) {
 	view.Status(&report.Status)
 	view.NamedSpools(report.Spools)

@@ -38,6 +38,7 @@ The settings history_size and history_keep limit each node's history. The
 command names on standard error each node whose history does not cover the
 period or that did not respond, and each period that a power cut or a failed
 disk may have left incomplete. With --strict, the exit code is then 1.
+A node that has left the network gets a note, and does not fail --strict.
 
 Members record all deliveries to and from members. A delivery to a site from
 any other sender is listed only if that site is queried. If more than 10 sites
@@ -122,6 +123,7 @@ func (o *historyFlags) run(ctx context.Context, c *cli.Call) error {
 			console.Count(withoutOutcome, "delivery shows", "deliveries show"))
 	}
 	printHistoryGaps(c.Stderr, f, nodes)
+	printRetiredNodes(c.Stderr, nodes)
 	return cli.FailUnless(!o.strict || httpapi.CountGaps(nodes) == 0, err)
 }
 
