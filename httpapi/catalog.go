@@ -150,9 +150,6 @@ func InCluster(cluster, name string) string {
 // Label returns the name of a collector as commands print it, or else its id.
 func (c Catalog) Label(id string) string { return cmp.Or(ShortName(c.Name(id)), id) }
 
-// QueueLabel returns the name of a queue's collector as commands print it, or else the name of the queue.
-func (c Catalog) QueueLabel(queue string) string { return cmp.Or(ShortName(c.OfQueue(queue)), queue) }
-
 // queueArgument returns one word that selects a queue.
 func (c Catalog) queueArgument(queue string) string {
 	_, id, _ := CutQueueName(queue)

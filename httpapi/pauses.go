@@ -93,6 +93,8 @@ func (p Pause) Problem() *Problem {
 type Paused struct {
 	Pause
 	Others []Pause `json:"others,omitempty"` // the further pauses, if the name is that of a node with several inboxes
+	// Warning is set if the pause stops no files, because the node neither has the inbox nor sends to it. It has a remedy.
+	Warning string `json:"warning,omitempty"`
 }
 
 // All returns all pauses that the request has set.

@@ -197,7 +197,7 @@ func TestPauseAndResumeAcceptTheNamesOfTheCommands(t *testing.T) {
 	})
 }
 
-func TestPauseThatStopsNoFileIsRejected(t *testing.T) {
+func TestPauseThatStopsNoFileWarns(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a", "b")
@@ -208,12 +208,12 @@ func TestPauseThatStopsNoFileIsRejected(t *testing.T) {
 			{httpapi.PauseQueue, "b@b", "pause collector b@b` on b"},
 			{httpapi.PauseQueue, "a@", "pause an outbox or a collector"}, // mode all has no pool
 		} {
-			_, err := a.adminClient().Pause(t.Context(), httpapi.PauseChange{Kind: c.kind, Name: c.name})
-			if !errors.Is(err, httpapi.ErrConflict) || !strings.Contains(err.Error(), c.remedy) {
-				t.Errorf("%s %s: %v", c.kind, c.name, err)
+			paused, err := a.adminClient().PauseAll(t.Context(), httpapi.PauseChange{Kind: c.kind, Name: c.name})
+			if err != nil || !strings.Contains(paused.Warning, c.remedy) {
+				t.Errorf("%s %s: %+v, %v", c.kind, c.name, paused, err)
 			}
 		}
-		if pauses := a.Status().Pauses; len(pauses) > 0 {
+		if pauses := a.Status().Pauses; len(pauses) != 3 { // a later rule may use these queues
 			t.Errorf("stored %+v", pauses)
 		}
 	})

@@ -45,7 +45,7 @@ func TestCollectorsRemoveReportsAHandover(t *testing.T) {
 	f.runAt(t, "collectors", "rm", "i1").checkStderr(t, "cannot determine whether collector i1 passed")
 }
 
-func TestCollectorsRemoveFailsForARunningInbox(t *testing.T) {
+func TestCollectorsRemoveWarnsOfARunningInbox(t *testing.T) {
 	for state, want := range map[string]string{"active": "To only stop new files, run 'bucket-relay drain i1", "draining": "It is still draining"} {
 		running := strings.Replace(twoClusters, `"active","alive":false`, `"`+state+`","alive":true`, 1)
 		f := newFakeNode(t, map[string][]string{
@@ -54,7 +54,7 @@ func TestCollectorsRemoveFailsForARunningInbox(t *testing.T) {
 			"POST /v1/clusters/images/collectors/i1/drain": {""},
 		})
 		got := f.runAt(t, "collectors", "rm", "i1")
-		got.check(t, 1, "")
+		got.check(t, 0, "collector i1 was removed, and has registered again")
 		got.checkStderr(t, "will register again", "close DIRECTORY", want)
 		if isDrained := f.received("POST /v1/clusters/images/collectors/i1/drain"); isDrained != (state == "draining") {
 			t.Errorf("%s: received %q", state, f.requests)

@@ -37,6 +37,14 @@ func (r *Request) Logger() *slog.Logger { return r.cfg.Logger }
 // Renderer returns the renderer for the sentences in a successful response. The server renders errors itself.
 func (r *Request) Renderer() httpapi.Renderer { return r.cfg.ViewOf("") }
 
+// Render returns a text as it reads on this node, for a field of a response that has no structure.
+func (r *Request) Render(text message.Text) string {
+	var structures httpapi.Structures
+	sentences := []string{structures.Add(text)}
+	structures.Render(r.Renderer(), sentences)
+	return sentences[0]
+}
+
 // Caller returns the credentials of the request.
 func (r *Request) Caller() httpapi.Caller {
 	if r.cfg.Identify == nil {

@@ -33,7 +33,7 @@ func (rt *Router) servePause(w http.ResponseWriter, r *admin.Request) error {
 		model.Until = time.Now().UTC().Add(d).Truncate(time.Millisecond)
 	}
 	targets := rt.pauseTargets()
-	all, err := targets.expand(model)
+	all, isEffective, err := targets.expand(model)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,11 @@ func (rt *Router) servePause(w http.ResponseWriter, r *admin.Request) error {
 		all[i].CollectorName = p.CollectorNameIn(targets.catalog.CollectorNames)
 		r.ChangeLog().Info("paused by request", slog.String("kind", p.Kind), slog.String("name", p.Name), slog.String("by", p.By), slog.String("why", p.Why), until)
 	}
-	return admin.WriteJSON(w, httpapi.Paused{Pause: all[0], Others: all[1:]})
+	paused := httpapi.Paused{Pause: all[0], Others: all[1:]}
+	if !isEffective {
+		paused.Warning = r.Render(whyPauseStopsNoFiles(all[0]))
+	}
+	return admin.WriteJSON(w, paused)
 }
 
 // serveResume durably ends the pauses that a name selects.
@@ -150,32 +154,34 @@ func (t *pauseTargets) addQueue(q delivery.QueueStatus, mode fsm.Mode) {
 	}
 }
 
-// expand returns a copy of model for each target that its name selects, unless that pause would stop no files. It
-// returns at least one pause, or an error.
-func (t pauseTargets) expand(model httpapi.Pause) ([]httpapi.Pause, error) {
+// expand returns a copy of model for each target that its name selects, and that would stop files. If no target would,
+// it returns them all, because a later rule or outbox may use them. It returns at least one pause, or an error.
+func (t pauseTargets) expand(model httpapi.Pause) (_ []httpapi.Pause, isEffective bool, _ error) {
 	names, err := t.catalog.PauseNames(model.Kind, model.Name, t.existing, t.routed)
 	if err != nil {
-		return nil, httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
+		return nil, false, httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
 	}
-	var effective []httpapi.Pause
+	var effective, idle []httpapi.Pause
 	for _, name := range names {
 		p := model
 		p.Name = name
 		p.Unrouted = p.Kind == httpapi.PauseOutbox && t.rt.pauses.holds(name)
 		p.Inbox = p.Kind == httpapi.PauseCollector && t.rt.node.HasCollector != nil && t.rt.node.HasCollector(fsm.CollectorID(name))
-		if p.Inbox || t.isOutbox(p) || namesQueue(p, t.used) {
+		switch {
+		case p.Inbox || t.isOutbox(p) || namesQueue(p, t.used):
 			effective = append(effective, p)
+		case namesQueue(p, t.known):
+			idle = append(idle, p)
 		}
 	}
 	if len(effective) > 0 {
-		return effective, nil
+		return effective, true, nil
 	}
-	model.Name = names[0]
-	if namesQueue(model, t.known) {
-		return nil, pauseWithoutEffect(model)
+	if len(idle) > 0 {
+		return idle, false, nil
 	}
-	return nil, httpapi.Problemf(httpapi.ErrNotFound, "%s has no %s %s; %s and %s show the names",
-		message.ThisNode(), model.Kind, model.Name, message.Run("spools"), message.Run("queue ls"))
+	return nil, false, httpapi.Problemf(httpapi.ErrNotFound, "%s has no %s %s; %s and %s show the names",
+		message.ThisNode(), model.Kind, names[0], message.Run("spools"), message.Run("queue ls"))
 }
 
 func (t pauseTargets) isOutbox(p httpapi.Pause) bool {
@@ -193,17 +199,17 @@ func namesQueue(p httpapi.Pause, queues []string) bool {
 	})
 }
 
-// pauseWithoutEffect returns the error for a pause of a collector or queue to which this node sends nothing.
-func pauseWithoutEffect(p httpapi.Pause) error {
+// whyPauseStopsNoFiles returns the warning for a pause of a collector or queue to which this node sends nothing.
+func whyPauseStopsNoFiles(p httpapi.Pause) message.Text {
 	id := p.Name
 	if p.Kind == httpapi.PauseQueue {
 		_, id, _ = httpapi.CutQueueName(p.Name)
 	}
 	if id == "" {
-		return httpapi.Problemf(httpapi.ErrConflict, "the pause would stop no files, because no outbox of %s uses the queue %s; pause an outbox or a collector instead",
+		return message.Format("the pause stops no files, because no outbox of %s uses the queue %s; pause an outbox or a collector instead",
 			message.ThisNode(), message.Queue(p.Name))
 	}
 	atInbox := message.RunAtCollector(id, "pause", message.Word(httpapi.PauseCollector), message.CollectorID(id))
-	return httpapi.Problemf(httpapi.ErrConflict, "the pause would stop no files, because no outbox of %s sends to %s; to stop all senders, run %s",
+	return message.Format("the pause stops no files, because no outbox of %s sends to %s; to stop all senders, run %s",
 		message.ThisNode(), message.Collector(id, ""), atInbox)
 }

@@ -45,6 +45,3 @@ func (d *duration) String() string {
 
 // Type implements pflag.Value.
 func (*duration) Type() string { return "duration" }
-
-// ParseDuration parses a duration in days, such as 90d, or in the format of time.ParseDuration.
-func ParseDuration(text string) (time.Duration, error) { return httpapi.ParseDuration(text) }

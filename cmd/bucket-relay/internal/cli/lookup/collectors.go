@@ -12,21 +12,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// Collectors has the collectors of a node's table, with their names.
-type Collectors struct {
-	httpapi.CollectorNames
-	Queues []string // one for each collector
-}
-
-// LoadCollectors returns the collectors that a node knows. They have no names in a static network, where
+// LoadCatalog returns the names of the collectors in a node's table. They have no names in a static network, where
 // commands show and accept only ids.
-func LoadCollectors(ctx context.Context, node *httpapi.Client) Collectors {
-	nodes := NodeNames(ctx, node)
+func LoadCatalog(ctx context.Context, node *httpapi.Client) httpapi.Catalog {
+	nodes := NodeNames(ctx, node)        // the table of an older member has no names
 	table, _ := node.Clusters(ctx, 0, 0) // the command's own request reports a failure
 	if len(nodes) == 0 && len(table.NodeNames()) == 0 {
-		return Collectors{}
+		return httpapi.Catalog{}
 	}
-	return Collectors{table.CollectorNames(nodes), table.QueueNames()}
+	return httpapi.Catalog{CollectorNames: table.CollectorNames(nodes), Registered: table.QueueNames()}
 }
 
 // FindCollector asks the node for the registered collector that an argument selects. If there is none, the result has
@@ -43,8 +37,8 @@ func FindCollector(ctx context.Context, node *httpapi.Client, arg string) (httpa
 		return found, nil
 	}
 	// The node is too old to resolve names. After any other error, the command's own request fails too.
-	known := LoadCollectors(ctx, node)
-	cluster, id, err := known.Resolve(arg, known.Queues)
+	known := LoadCatalog(ctx, node)
+	cluster, id, err := known.Resolve(arg, known.Registered)
 	if err != nil {
 		return found, cli.Usage(err)
 	}
@@ -62,31 +56,16 @@ func asUsage(err error) error {
 	return err
 }
 
-// Label returns the name of a collector, or else its id.
-func (d Collectors) Label(id string) string { return cmp.Or(httpapi.ShortName(d.Name(id)), id) }
-
-// Join lists collectors, sorted by name.
-func (d Collectors) Join(ids []string) string {
+// JoinCollectors lists collectors, sorted by name.
+func JoinCollectors(known httpapi.Catalog, ids []string) string {
 	labels, separator := make([]string, len(ids)), " "
 	for i, id := range ids {
-		if labels[i] = d.Label(id); labels[i] != id { // names contain spaces
+		if labels[i] = known.Label(id); labels[i] != id { // names contain spaces
 			separator = ", "
 		}
 	}
 	slices.SortFunc(labels, httpapi.CompareNames)
 	return strings.Join(labels, separator)
-}
-
-// FindQueue returns the queue of the collector that an argument selects among some queues, or "".
-func (d Collectors) FindQueue(arg string, queues []string) (string, error) {
-	cluster, id, err := d.Resolve(arg, queues)
-	switch {
-	case err != nil:
-		return "", cli.Usage(err)
-	case id == "":
-		return "", nil
-	}
-	return httpapi.QueueName(cluster, id), nil
 }
 
 // WithCollectorHint adds a remedy to the error for an unknown collector.

@@ -43,11 +43,11 @@ func selectQueues(ctx context.Context, c *httpapi.Client, site, outbox, name str
 	if err != nil || list.Selected {
 		return list, err
 	}
-	var known Collectors // the node is too old to select queues
+	var known httpapi.Catalog // the node is too old to select queues
 	if name != "" {
-		known = LoadCollectors(ctx, c)
+		known = LoadCatalog(ctx, c)
 	}
-	list.Queues, err = httpapi.Catalog{CollectorNames: known.CollectorNames, Registered: known.Queues}.SelectQueues(name, outbox, list.Queues)
+	list.Queues, err = known.SelectQueues(name, outbox, list.Queues)
 	if err != nil {
 		return list, cli.Usage(err)
 	}

@@ -75,7 +75,7 @@ created, no member can be downgraded to a version without that support.`,
 	cli.CompleteFlag(cmd, "collect", cli.CompleteFromNode(lookup.CompleteClusters))
 	cli.NoCompletion(cmd, "expires", "site")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		valid, err := cli.ParseDuration(*expires)
+		valid, err := httpapi.ParseDuration(*expires)
 		if err != nil {
 			return cli.Usage(fmt.Errorf("--expires %w", err))
 		}
@@ -197,7 +197,7 @@ nodes keep in their data directories for local commands.`,
 			return err
 		}
 		sites, _ := c.Node.Sites(ctx) // an older member lists no sites
-		return cli.Show(c, newTokensReport(all, sites.Sites), nil, func(w io.Writer, all tokensReport) { printTokens(w, all, lookup.LoadCollectors(ctx, c.Node)) })
+		return cli.Show(c, newTokensReport(all, sites.Sites), nil, func(w io.Writer, all tokensReport) { printTokens(w, all, lookup.LoadCatalog(ctx, c.Node)) })
 	})
 }
 
@@ -223,7 +223,7 @@ func newTokensReport(all httpapi.TokenList, sites []httpapi.Site) tokensReport {
 	return report
 }
 
-func printTokens(w io.Writer, all tokensReport, known lookup.Collectors) {
+func printTokens(w io.Writer, all tokensReport, known httpapi.Catalog) {
 	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS", "SITES")
 	bySite := func(a, b usedToken) int {
 		return cmp.Or(httpapi.CompareNames(cmp.Or(a.Site, firstNames(a.Sites)), cmp.Or(b.Site, firstNames(b.Sites))), a.Made.Compare(b.Made))
@@ -234,7 +234,7 @@ func printTokens(w io.Writer, all tokensReport, known lookup.Collectors) {
 			sites = t.Site + " (no device)"
 		}
 		out.Add(t.ID, strings.Join(t.Scopes, " "), t.By, t.Made.Local().Format(time.DateOnly), t.Expires.Local().Format(view.ExpiryLayout),
-			view.TokenState(t.Expires, t.Revoked), known.Join(t.Collectors), sites)
+			view.TokenState(t.Expires, t.Revoked), lookup.JoinCollectors(known, t.Collectors), sites)
 	}
 	cli.PrintOr(w, out, "there are no tokens")
 }
@@ -300,7 +300,7 @@ func printRevokedCollectors(ctx context.Context, c *cli.Call) {
 		return
 	}
 	fmt.Fprintln(c.Stderr, "the collectors that are registered with this token receive no more files, and their queued files are kept; to remove the collectors, run:")
-	known := lookup.LoadCollectors(ctx, c.Node)
+	known := lookup.LoadCatalog(ctx, c.Node)
 	for _, id := range all.Tokens[i].Collectors {
 		fmt.Fprintln(c.Stderr, "  "+c.CommandLine("collectors", "rm", known.Argument(id)))
 	}

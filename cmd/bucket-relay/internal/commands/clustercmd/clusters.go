@@ -226,9 +226,9 @@ func explainInUse(ctx context.Context, c *cli.Call, name string, err error) erro
 	if !ok || !errors.Is(err, httpapi.ErrConflict) {
 		return err
 	}
-	known := lookup.LoadCollectors(ctx, c.Node)
+	known := lookup.LoadCatalog(ctx, c.Node)
 	var ids []string
-	for _, queue := range known.Queues {
+	for _, queue := range known.Registered {
 		if cluster, id, _ := httpapi.CutQueueName(queue); cluster == name && id != "" {
 			ids = append(ids, id)
 		}
@@ -236,7 +236,7 @@ func explainInUse(ctx context.Context, c *cli.Call, name string, err error) erro
 	if len(ids) == 0 {
 		return err
 	}
-	list := known.Join(ids[:min(len(ids), shown)])
+	list := lookup.JoinCollectors(known, ids[:min(len(ids), shown)])
 	if len(ids) > shown {
 		list += fmt.Sprintf(" and %d more", len(ids)-shown)
 	}

@@ -22,8 +22,9 @@ func newCollectorsRemove() *cobra.Command {
 		Aliases: []string{"remove"},
 		Short:   "Remove a collector permanently",
 		Long: `Remove a collector that will not return. First stop its node, or close its inbox
-there with 'bucket-relay close'. An open inbox registers again at once, and the
-command then fails. To take it out of service, use 'bucket-relay drain'.
+there with 'bucket-relay close'. An open inbox registers again at once. The
+output reports this, and the JSON output has the field registered_again. To take
+an open inbox out of service, use 'bucket-relay drain'.
 
 The files that are queued for the collector are not lost. In a cluster of mode
 one or key, they go to other collectors. In a cluster of mode all, they stay in
@@ -67,7 +68,7 @@ func runCollectorsRemove(ctx context.Context, c *cli.Call) error {
 	case after.ID != "" && after.Node != before.Node:
 		return showHandover(ctx, c, label, after)
 	case after.ID != "":
-		return rejectRunning(ctx, c, label, before)
+		return showRunning(ctx, c, label, before)
 	case mayBeRunning(before):
 		fmt.Fprintf(c.Stderr, "note: collector %s will register again unless its inbox is closed or its node is stopped\n", label)
 	}
@@ -101,9 +102,8 @@ func showHandover(ctx context.Context, c *cli.Call, label string, successor http
 		", which was waiting for it; do not repeat this command")
 }
 
-// rejectRunning returns the error for a collector that has registered again. It restores a drain, which the removal
-// has ended.
-func rejectRunning(ctx context.Context, c *cli.Call, label string, before httpapi.ClusterCollector) error {
+// showRunning reports that a collector has registered again. It restores a drain, which the removal has ended.
+func showRunning(ctx context.Context, c *cli.Call, label string, before httpapi.ClusterCollector) error {
 	meanwhile := "To only stop new files, run " + c.Suggest("drain", c.Args[0])
 	if before.State == "draining" {
 		if err := c.Node.Drain(ctx, before.ID); err != nil {
@@ -112,6 +112,13 @@ func rejectRunning(ctx context.Context, c *cli.Call, label string, before httpap
 			meanwhile = "It is still draining"
 		}
 	}
-	return fmt.Errorf("collector %s is not removed: it is running, and will register again after every removal; "+
-		"first run %s on its node, or stop that node\n%s", label, cli.Suggest("close", "DIRECTORY"), meanwhile)
+	fmt.Fprintf(c.Stderr, "warning: collector %s is running, and will register again after every removal; "+
+		"first run %s on its node, or stop that node\n%s\n", label, cli.Suggest("close", "DIRECTORY"), meanwhile)
+	if c.JSON {
+		return c.PrintJSON(struct {
+			Removed         string `json:"removed"`
+			RegisteredAgain bool   `json:"registered_again"`
+		}{before.ID, true})
+	}
+	return c.Done("removed", label, "collector %s was removed, and has registered again")
 }

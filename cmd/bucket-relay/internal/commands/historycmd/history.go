@@ -189,8 +189,8 @@ func warnOfUnknownCluster(ctx context.Context, c *cli.Call, name string) {
 
 // warnOfUnknownReceiver is like warnOfUnknownCluster for the value of --to.
 func warnOfUnknownReceiver(ctx context.Context, c *cli.Call, to string) {
-	known := lookup.LoadCollectors(ctx, c.Node)
-	if queue, err := known.FindQueue(to, known.Queues); queue == "" && err == nil && len(known.Queues) > 0 && !spool.HasWildcards(to) {
+	known := lookup.LoadCatalog(ctx, c.Node)
+	if queue, err := known.FindRegistered(to); queue == "" && err == nil && len(known.Registered) > 0 && !spool.HasWildcards(to) {
 		fmt.Fprintf(c.Stderr, "no registered collector has the name or node %s; %s lists the names\n", console.Printable(to), c.Suggest("collectors"))
 	}
 }

@@ -31,7 +31,7 @@ same node. A pause survives a restart of the node.
 
 On the node that has the inbox, 'pause collector' stops all senders. They show
 the pause with its reason. On any other node, a pause holds back only that
-node's files, and the command fails if the node sends none there. In modes one
+node's files, and the command warns if the node sends none there. In modes one
 and key, the other inboxes of the cluster take the files meanwhile.
 
 A paused inbox still accepts files from bucket-relay for Node.js, which would
@@ -66,7 +66,7 @@ such as shop-4, selects all its inboxes.`,
 		if err := checkPauseArgs(change.Kind, change.Name); err != nil {
 			return err
 		}
-		known := loadCatalog(ctx, c)
+		known := lookup.LoadCatalog(ctx, c.Node)
 		paused, err := c.Node.At(*node).PauseAll(ctx, change)
 		if errors.Is(err, httpapi.ErrNotFound) {
 			paused, err = pauseByID(ctx, c, *node, known, change)
@@ -86,11 +86,6 @@ func checkPauseArgs(kind, name string) error {
 		return fmt.Errorf("the name of the %s is empty", kind)
 	}
 	return nil
-}
-
-func loadCatalog(ctx context.Context, c *cli.Call) httpapi.Catalog {
-	known := lookup.LoadCollectors(ctx, c.Node)
-	return httpapi.Catalog{CollectorNames: known.CollectorNames, Registered: known.Queues}
 }
 
 // pauseByID resolves the name for a node of version 0.8.0 or older, which accepts only ids.
@@ -130,18 +125,16 @@ func targetQueues(ctx context.Context, c *cli.Call, node string) (names []string
 
 // showPauses prints the new pauses and their effect.
 func showPauses(ctx context.Context, c *cli.Call, node string, known httpapi.Catalog, paused httpapi.Paused) error {
-	var warnings []string
-	for _, p := range paused.All() {
-		if warning := assess.PauseWarning(ctx, c.Node, p, pauseLabel(known, p)); warning != "" && node == "" {
-			warnings = append(warnings, warning)
-		}
+	warning := paused.Warning
+	if warning == "" && node == "" {
+		warning = assess.PauseWarning(ctx, c.Node, paused.Pause, pauseLabel(known, paused.Pause))
 	}
 	err := cli.Show(c, paused, nil, func(w io.Writer, paused httpapi.Paused) {
 		for _, p := range paused.All() {
 			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, pauseLabel(known, p), p)))
 		}
 		switch {
-		case len(warnings) > 0:
+		case warning != "":
 		case paused.Inbox:
 			fmt.Fprintln(w, "all senders keep their files or use other inboxes")
 		case paused.Kind == httpapi.PauseOutbox:
@@ -150,7 +143,7 @@ func showPauses(ctx context.Context, c *cli.Call, node string, known httpapi.Cat
 			fmt.Fprintln(w, "new files are still queued; other nodes are not affected")
 		}
 	})
-	for _, warning := range warnings {
+	if warning != "" {
 		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(warning))
 	}
 	return err
@@ -186,7 +179,7 @@ sites. An inbox that is not listed yet then misses the outbox's files.`,
 		if err := checkPauseArgs(kind, name); err != nil {
 			return err
 		}
-		known := loadCatalog(ctx, c)
+		known := lookup.LoadCatalog(ctx, c.Node)
 		pauses := possiblePauses(ctx, c, *node, &known)
 		ids, err := known.ResumeNames(kind, name, pauses) // for the output, because the response has no body
 		if err != nil {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/send"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
@@ -19,7 +18,7 @@ import (
 
 // newSendProgress returns a sendProgress for the given files whose output is not a terminal.
 func newSendProgress(out, err *bytes.Buffer, files ...string) *sendProgress {
-	return &sendProgress{Call: &cli.Call{Args: files, Stdout: out, Stderr: err}, line: console.NewLine(err), started: time.Now(), label: lookup.Collectors{}.Label}
+	return &sendProgress{Call: &cli.Call{Args: files, Stdout: out, Stderr: err}, line: console.NewLine(err), started: time.Now(), label: httpapi.Catalog{}.Label}
 }
 
 func TestSendPrintsProgress(t *testing.T) {
@@ -74,7 +73,7 @@ func TestSendNamesTheNodeOfAFailingCollector(t *testing.T) {
 	var out, err bytes.Buffer
 	s := newSendProgress(&out, &err, "a")
 	table := httpapi.Clusters{Clusters: map[string]httpapi.Cluster{"c": {Collectors: []httpapi.ClusterCollector{{ID: "k", Node: "id"}}}}}
-	s.label = lookup.Collectors{CollectorNames: table.CollectorNames(map[string]string{"id": "lyon"})}.Label
+	s.label = httpapi.Catalog{CollectorNames: table.CollectorNames(map[string]string{"id": "lyon"})}.Label
 	s.Waits("a", "k", errors.New("busy"), time.Second)
 	s.printResult(send.Result{File: "a", Errors: map[string]string{"k": "busy"}})
 	if want := "a: c on lyon: busy; retrying in 1s\na: c on lyon: not sent: busy\n"; err.String() != want {

@@ -100,7 +100,7 @@ func NewInvite() *cobra.Command {
 
 func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 	inv := setup.Invitation{Name: c.Args[0]}
-	valid, err := cli.ParseDuration(o.expires)
+	valid, err := httpapi.ParseDuration(o.expires)
 	switch {
 	case err != nil:
 		return cli.Usage(fmt.Errorf("--expires %w", err))

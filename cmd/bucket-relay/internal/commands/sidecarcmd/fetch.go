@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
@@ -219,7 +220,7 @@ func (o *fetchFlags) parse(flags *pflag.FlagSet, url string) error {
 
 // parseFetchSchedule returns the function that computes the start of the next round.
 func parseFetchSchedule(text string) (func(time.Time) time.Time, error) {
-	if d, err := cli.ParseDuration(text); err == nil {
+	if d, err := httpapi.ParseDuration(text); err == nil {
 		if d < time.Second {
 			return nil, fmt.Errorf("--every %s is too short: must be at least 1s", text)
 		}

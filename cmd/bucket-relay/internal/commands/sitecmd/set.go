@@ -123,7 +123,7 @@ func (f *rightsFlags) change(cmd *cobra.Command) (httpapi.SiteChange, error) {
 		change.Subdirectories = &f.subdirectories
 	}
 	if cmd.Flags().Changed("lifetime") {
-		lifetime, err := cli.ParseDuration(f.lifetime)
+		lifetime, err := httpapi.ParseDuration(f.lifetime)
 		if err != nil {
 			return change, fmt.Errorf("--lifetime %w", err)
 		}

@@ -71,7 +71,7 @@ does not respond causes a warning.`,
 	warnAfter := cmd.Flags().String("warn-after", "15m", "with --check, the age at which a waiting file causes a warning")
 	cli.NoCompletion(cmd, "warn-after")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		age, err := cli.ParseDuration(*warnAfter)
+		age, err := httpapi.ParseDuration(*warnAfter)
 		switch {
 		case err != nil || age < time.Second:
 			return cli.Usage(fmt.Errorf("--warn-after %q: want a duration of at least 1s, such as 15m or 2d", *warnAfter))
