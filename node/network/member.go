@@ -108,7 +108,7 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 			HTTPPort: httpPort, RaftPort: raftPort, Advertise: m.cfg.Advertise,
 			Expect: m.expected(), HasState: st.HasState, Role: membership.Role(st.Role), Level: commandLevel, Keys: m.guard.KeyNames(),
 		},
-		Listen: m.cfg.Gossip, Advertise: m.cfg.Advertised(m.cfg.Gossip), Seeds: m.cfg.Network.Join, Logger: log,
+		Listen: m.cfg.Gossip, Advertise: m.cfg.Advertised(m.cfg.Gossip), Seeds: m.cfg.Network.Join, Peers: m.peerHosts(), Logger: log,
 		NextIncarnation: m.id.NextIncarnation, Stack: m.machine.Stack(),
 	}
 	if m.guard != nil {
@@ -117,6 +117,16 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 	pool, err := membership.Open(ctx, gossip)
 	m.pool = pool
 	return err
+}
+
+// peerHosts returns the hosts of the other raft servers.
+func (m *Member) peerHosts() (hosts []string) {
+	for _, s := range m.peer.Servers() {
+		if host, _, err := net.SplitHostPort(s.Address); err == nil && s.ID != m.id.Get().NodeID {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
 }
 
 func portOf(address string) (int, error) {

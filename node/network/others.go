@@ -145,7 +145,7 @@ func (n *Network) Members() (httpapi.Members, error) {
 	c := m.absences.census()
 	notes := map[string]string{}
 	for _, a := range c.absent {
-		notes[a.id] = c.describe(a) + "; " + m.cfg.Place().Text(c.condition(a).RemedyText())
+		notes[a.id] = c.describe(a) + "; " + m.cfg.Place().Text(m.absenceCondition(c, a).RemedyText())
 	}
 	for i, one := range out.Members {
 		out.Members[i].Reason = cmp.Or(one.Reason, notes[one.NodeID])

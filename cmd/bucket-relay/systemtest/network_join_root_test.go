@@ -135,6 +135,22 @@ func TestFirstMemberDoesNotAdvertiseDockersBridge(t *testing.T) {
 	}
 }
 
+// An earlier release has advertised the private address, and a firewall may close the default route's.
+func TestFirstMemberKeepsTheAddressThatLeadsToItsPeers(t *testing.T) {
+	tier.Gate(t)
+	waitingSlots.parallel(t)
+	all := publicHosts(t, 2)
+	n1, n2 := all[0], all[1]
+	n1.run("bucket-relay init --key-file network.key" + ownPaths)
+	n1.start("bucket-relay start --config etc/relay.yaml")
+	n2.run("bucket-relay init --join n1 --key-file network.key --start" + ownPaths)
+	n1.await("bucket-relay members", `(?m)^n2 .*nonvoter`)
+	n1.node.stop()
+	n1.run("ip route replace default via 172.17.0.254")
+	n1.start("bucket-relay start --config etc/relay.yaml")
+	n1.await("bucket-relay members", `(?m)^n1 .* 11\.0\.0\.1:10090`)
+}
+
 func TestThreeHostsNeedOnlyOneLineOfStart(t *testing.T) {
 	tier.Gate(t)
 	waitingSlots.parallel(t)
