@@ -124,3 +124,20 @@ func TestPoolIsCountedAndDeliveredAfterRestarts(t *testing.T) {
 		b.stop()
 	})
 }
+
+// Each file finds both collectors idle. A fair choice is outside these bounds once in a million runs.
+func TestModeOneSharesFilesEvenlyBetweenIdleCollectors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		b.start()
+		for _, file := range numbered("f", 600) {
+			b.drop(file)
+			b.advance(time.Second)
+		}
+		if n := len(b.net.received("a")); n < 240 || n > 360 {
+			t.Errorf("a got %d files, and b got %d", n, len(b.net.received("b")))
+		}
+		b.wantEmpty()
+		b.stop()
+	})
+}

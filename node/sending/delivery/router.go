@@ -160,7 +160,8 @@ func preferred(members []*queue, key string, now time.Time) *queue {
 func leastFull(members []*queue, bulk bool) (best *queue, capacity int) {
 	now := time.Now()
 	alone := !slices.ContainsFunc(members, func(q *queue) bool { return q.available(now) })
-	least, first := 1.0, rand.IntN(len(members)+1)
+	least := 1.0
+	first := rand.IntN(max(len(members), 1))
 	for i := range members {
 		q := members[(i+first)%len(members)]
 		if n, full := q.capacity(now, bulk, alone); n > 0 && full < least {
