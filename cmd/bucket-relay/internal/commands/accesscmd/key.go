@@ -108,7 +108,7 @@ network, so store it in a file that only the node's user can read.`,
 		if c.JSON {
 			return c.PrintJSON(map[string]string{"key": key.Secret(), "id": key.ID().String()})
 		}
-		fmt.Fprintf(c.Stderr, "%s: copy this network key to a file of mode 0600 on every member, and set network.key_file to that file; "+
+		fmt.Fprintf(c.Stderr, "%s: copy this network key to a file of mode 0600 on every member, and give that file to init with --key-file; "+
 			"to replace a network key, run %s with it instead\n", key.ID(), cli.Suggest("key", "add", "FILE"))
 		fmt.Fprintln(c.Stdout, key.Secret())
 		return nil
