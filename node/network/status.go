@@ -194,8 +194,9 @@ func (n *Network) AwaitingTable() spool.Condition {
 
 // Registration is the registration status of a local collector.
 type Registration struct {
-	ID    fsm.CollectorID
-	Spool string
+	ID      fsm.CollectorID
+	Cluster fsm.ClusterName
+	Spool   string
 	// Condition is healthy if the collector is registered. It is stuck if a token is rejected or a
 	// conflict lasts. Otherwise it is waiting, and has a remedy only if the registration was not sent.
 	spool.Condition
@@ -209,7 +210,7 @@ func (n *Network) Registrations() []Registration {
 		if !c.OK() && n.cfg.Kind() != config.KindClient {
 			c = spool.Waiting(spool.CodeUnregistered, c.Reason, "")
 		}
-		out = append(out, Registration{r.stored().ID, r.cfg.Spool, spool.Worst(n.conflictFault(r), c)})
+		out = append(out, Registration{r.stored().ID, r.cfg.Cluster, r.cfg.Spool, spool.Worst(n.conflictFault(r), c)})
 	}
 	return out
 }

@@ -95,7 +95,11 @@ func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
 // if the node's network works. In that case the cause cannot be that other nodes are unreachable.
 func (r *Reporter) registrationIssue(reg network.Registration, connected bool) health.Issue {
 	collector := "collector " + string(reg.ID)
-	reason := message.Format("collector %s: %s", message.Inbox(reg.ID), reg.ReasonText())
+	inbox := message.Inbox(reg.ID)
+	if httpapi.IsDerivedID(string(reg.Cluster), string(reg.ID)) { // the table cannot name the collector yet
+		inbox.Name = httpapi.CollectorName(string(reg.Cluster), r.cfg.Name)
+	}
+	reason := message.Format("collector %s: %s", inbox, reg.ReasonText())
 	issue := r.node.Issue(collector+": network", spool.Waiting(spool.CodeUnregistered, reason, remedyPeers))
 	switch {
 	case r.cfg.Inboxes.ListenErr(reg.Spool) != nil:

@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 func TestEmptyClusterNamesItsRemoval(t *testing.T) {
@@ -48,6 +50,17 @@ func TestRegistrationKeepsItsOwnRemedy(t *testing.T) {
 		reg := network.Registration{ID: "c1", Condition: spool.Waiting("", "not registered", remedy)}
 		if got := r.registrationIssue(reg, true).Remedy; !strings.Contains(got, want) {
 			t.Errorf("the remedy is %q, want %q in it", got, want)
+		}
+	}
+}
+
+func TestCollectorHasItsNameBeforeItIsRegistered(t *testing.T) {
+	t.Parallel()
+	r := NewReporter(Config{Name: "n1", Inboxes: &receiving.Inboxes{}})
+	for id, want := range map[fsm.CollectorID]string{"work-38954a9f7e4c": "collector work on n1: waits", "chosen": "collector chosen: waits"} {
+		reg := network.Registration{ID: id, Cluster: "work", Condition: spool.Waiting("", "waits", "")}
+		if got := r.registrationIssue(reg, false).At(message.Place{}).Reason; got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
