@@ -1,19 +1,31 @@
 package httpapi
 
 import (
+	"context"
 	"io"
 	"mime"
 	"net/http"
+	"strings"
 )
 
 // Proxy forwards r to the client's node and copies the response to w. The argument "node" names
 // that node in error messages.
 func (c *Client) Proxy(w http.ResponseWriter, r *http.Request, node string) error {
 	req := clientRequest{method: r.Method, path: r.URL.RequestURI(), contentType: "application/json"}
-	if r.Method == http.MethodPost && r.ContentLength != 0 {
+	ctx := r.Context()
+	switch {
+	case r.Method == http.MethodGet || r.Method == http.MethodHead: // a change may take any time
+		var cancel context.CancelFunc
+		ctx, cancel = c.withTimeout(ctx, 0)
+		defer cancel()
+	case r.ContentLength == 0 && r.URL.Path == "/v1/reload":
+		// A reload without a body consents to a lockout if it follows a cancelled reload on its connection. The
+		// requests of all callers share the connections of c.
+		req.body = strings.NewReader("{}")
+	case r.Method == http.MethodPost && r.ContentLength != 0:
 		req.body = r.Body
 	}
-	resp, err := c.do(r.Context(), req)
+	resp, err := c.do(ctx, req)
 	if err != nil {
 		return Problemf(ErrUnavailable, "node %s is unreachable (%s)", node, shortCause(err))
 	}

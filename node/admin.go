@@ -58,7 +58,14 @@ func (n *Node) openAdmin(ctx context.Context) error {
 func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 	table := tables.New(tables.Config{Network: n.network, Static: true})
 	return admin.New(admin.Config{Authorize: authorize, At: n.overview.At, ViewOf: n.overview.ViewOf, Logger: n.log.With("component", "admin")},
-		append(n.localHandlers(), table.Handlers())...)
+		append(n.localHandlers(), table.Handlers(), admin.Handlers{
+			"GET /metrics": rejectInTunnel, "GET /v1/tunnels": rejectInTunnel, "POST /v1/leave": rejectInTunnel, "POST /v1/rejoin": rejectInTunnel,
+		})...)
+}
+
+// rejectInTunnel serves the routes that a member forwards, and that a site does not offer.
+func rejectInTunnel(http.ResponseWriter, *admin.Request) error {
+	return httpapi.Problemf(httpapi.ErrClientOnly, "a site does not offer this request through its tunnel; send it to a member without the parameter node, or to the site itself")
 }
 
 // adminNames adapts a Node to admin.Names.

@@ -222,6 +222,7 @@ func TestNodeParameterIsForwardedOrRejected(t *testing.T) {
 			"GET /v1/spools?node=n2&all": `^400 `,
 			"POST /v1/reload?node=n2":    `^200 {"changed":\[\]`,
 			"POST /v1/reload?node=a":     `^403 .*read-only`,
+			"GET /metrics?node=a":        `^501 .*through its tunnel`,
 			"GET /v1/clusters":           `^200 .*"node_name":"a".*"node_name":"n1".*"node_name":"n2"`,
 			"GET /v1/clusters/n2":        `^200 .*"node_name":"n2"`,
 		} {

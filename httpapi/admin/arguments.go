@@ -23,7 +23,8 @@ var translations = map[string][]translation{
 	"GET /v1/history":      {timeIn("since"), timeIn("until")},
 	"GET /v1/history/page": {timeIn("since"), timeIn("until")},
 	"POST /v1/resend":      {timeIn("since"), timeIn("until"), (*arguments).resolveRecipient},
-	"POST /v1/pause":       {durationIn("for")}, // the handler resolves the name, which may select several inboxes
+	"POST /v1/pause":       {durationIn("for"), (*arguments).resolveForwardedPause},
+	"POST /v1/resume":      {(*arguments).resolveForwardedPause},
 
 	"GET /v1/dead":         {timeIn("before"), (*arguments).resolveDeadFilter},
 	"POST /v1/dead/retry":  {timeIn("before"), (*arguments).resolveDeadFilter},

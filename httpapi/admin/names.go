@@ -82,6 +82,26 @@ func (a *arguments) setRegistered(key, name string) error {
 	return nil
 }
 
+// resolveForwardedPause resolves the name of one collector for another node, which may be too old to do that. The
+// handler resolves all other names, because they can select several pauses.
+func (a *arguments) resolveForwardedPause() error {
+	if a.r.cfg.Names == nil || !a.query.Has("node") {
+		return nil
+	}
+	name := a.get("name")
+	queue, _ := a.r.cfg.Names.Catalog().FindRegistered(name) // empty if the name selects several
+	_, id, isRegistered := httpapi.CutQueueName(queue)
+	cluster, _ := httpapi.CutCollectorArgument(name) // a queue's name without one may be a cluster itself
+	switch kind := a.get("kind"); {
+	case !isRegistered:
+	case kind == httpapi.PauseCollector:
+		a.set("name", id)
+	case kind == httpapi.PauseQueue && cluster != "":
+		a.set("name", queue)
+	}
+	return nil
+}
+
 // resolveDeadFilter resolves the collector and the inbox in a filter for dead letters.
 func (a *arguments) resolveDeadFilter() error {
 	if a.r.cfg.Names == nil || a.get("spool")+a.get("collector") == "" {

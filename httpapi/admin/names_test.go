@@ -40,7 +40,7 @@ func recordingInto(got *string) Handlers {
 	}
 	return Handlers{
 		"DELETE /v1/clusters/{name}/collectors/{id}": record, "PUT /v1/clusters/{name}/collectors/{id}": record,
-		"POST /v1/dead/remove": record, "POST /v1/queues/move": record,
+		"POST /v1/dead/remove": record, "POST /v1/queues/move": record, "POST /v1/reload": record, "POST /v1/pause": record,
 	}
 }
 

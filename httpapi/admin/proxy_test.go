@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
@@ -226,4 +227,42 @@ func TestForwardedProgressIsNotHeldBack(t *testing.T) {
 	if line, err := bufio.NewReader(resp.Body).ReadString('\n'); line != "first\n" {
 		t.Errorf("got %q, %v", line, err)
 	}
+}
+
+// A node takes a reload without a body for consent to a lockout, if it follows a cancelled reload on its connection.
+func TestForwardedReloadAlwaysHasABody(t *testing.T) {
+	t.Parallel()
+	var got string
+	n2 := apitest.NewClient(t, New(Config{}, recordingInto(&got)))
+	if _, response := apitest.Send(t, New(Config{At: at(n2)}), "POST /v1/reload?node=n2"); got != "{}" {
+		t.Errorf("the node got %q; %s", got, response)
+	}
+}
+
+func TestForwardedPauseHasAnIDForOlderNodes(t *testing.T) {
+	t.Parallel()
+	var got string
+	h := New(Config{At: at(apitest.NewClient(t, New(Config{}, recordingInto(&got)))), Names: testNames{}})
+	for body, want := range map[string]string{
+		`{"kind":"collector","name":"logs@b"}`: `{"kind":"collector","name":"logs-1"}`,
+		`{"kind":"queue","name":"logs on b"}`:  `{"kind":"queue","name":"logs@logs-1"}`,
+		`{"kind":"collector","name":"b"}`:      `{"kind":"collector","name":"b"}`, // it has two inboxes
+		`{"kind":"outbox","name":"logs@b"}`:    `{"kind":"outbox","name":"logs@b"}`,
+	} {
+		if _, response := apitest.Send(t, h, "POST /v1/pause?node=n2 "+body); got != want {
+			t.Errorf("%s: the node got %s; %s", body, got, response)
+		}
+	}
+}
+
+func TestForwardedReadEndsIfTheNodeHangs(t *testing.T) {
+	t.Parallel()
+	n2 := apitest.NewClient(t, New(Config{}, Handlers{"GET /v1/status": func(_ http.ResponseWriter, r *Request) error {
+		<-r.Context().Done()
+		return httpapi.ErrBusy
+	}}))
+	ctx := httpapi.WithResponseTime(t.Context(), time.Millisecond)
+	w := httptest.NewRecorder()
+	New(Config{At: at(n2)}).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost/v1/status?node=n2", nil))
+	apitest.WantRejection(t, "a hung node", w.Result(), http.StatusServiceUnavailable, "unavailable")
 }

@@ -214,7 +214,7 @@ func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) e
 		return err
 	}
 	if isListed && m.alive()(before) {
-		w.Header().Set("Relay-Warning", "the collector will register again unless its inbox is closed or its node is stopped; to only stop new files, drain it")
+		w.Header().Set("Relay-Warning", "the collector will register again, without a drain, unless its inbox is closed or its node is stopped; to only stop new files, drain it")
 	}
 	return admin.Changed(w, r, "collector removed", r.PathValue("id"))
 }
