@@ -224,6 +224,15 @@ func (c *collector) failing() bool { return c.listed && !c.schedule.Health().OK(
 // isPaused reports whether the collector has responded that its inbox is paused.
 func (c *collector) isPaused() bool { return c.failing() && c.failureCode() == link.CodePaused }
 
+// standInDelay returns how long a file in doubt waits before it fails over. It waits for the end of a pause, because the
+// inbox is intact and will then say whether it has the file.
+func (c *collector) standInDelay() time.Duration {
+	if c.isPaused() {
+		return fsm.FailoverNever
+	}
+	return c.failoverAfter
+}
+
 // failureCode returns the code of the last failure, or "" if there is none.
 func (c *collector) failureCode() string {
 	if c.failure == nil {

@@ -54,7 +54,7 @@ func (fo *failover) deadlineLocked(now time.Time) (first time.Time, ok bool) {
 		return first, false
 	}
 	for f := range fo.q.schedule.Waiting() {
-		at, movable := f.movableAt(fo.q.collector.failoverAfter)
+		at, movable := f.movableAt(fo.q.collector.standInDelay())
 		if !at.After(now) {
 			at = now.Add(retry.Poll.Limit()) // already due, but no collector could take it
 		}

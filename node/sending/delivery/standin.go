@@ -93,7 +93,7 @@ func (fo *failover) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *se
 	}
 	var batch standInBatch
 	due = q.schedule.Remove(func(f *file, _ bool) bool {
-		isDue := !period.holds(f) && f.isDueForStandIn(q.collector.failoverAfter, now)
+		isDue := !period.holds(f) && f.isDueForStandIn(q.collector.standInDelay(), now)
 		if !isDue || !batch.hasRoomFor(f) {
 			return false
 		}

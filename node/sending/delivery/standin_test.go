@@ -202,6 +202,21 @@ func TestFailoverNever(t *testing.T) {
 	})
 }
 
+func TestFileInDoubtWaitsForAPausedInbox(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"))
+		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "doubt")
+		b.failing(map[string]error{"a": failWith(link.Refused, link.CodePaused)})
+		b.drop("certain")
+		b.advance(time.Hour)
+		b.wantHas("b", "certain")
+		b.failing(nil)
+		b.advance(time.Minute)
+		b.wantHas("a", "doubt")
+		b.stop()
+	})
+}
+
 func TestPossibleDuplicatesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"))
