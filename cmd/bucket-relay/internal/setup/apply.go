@@ -168,7 +168,10 @@ func (p Plan) change() (c *Change, err error) {
 		c.shared = append(c.shared, sharing{dir: p.Archive, subdirectories: p.Subdirectories || p.sendsTrees()})
 	}
 	// Only a new network key means a new network. A repeated run must not help a member that has lost its state.
-	mayForm := p.FormsOnce || p.formsNetwork() && p.Existing == Replace
+	mayForm := p.FormsOnce && !p.hasKeysInPlace()
+	if p.Existing == Replace {
+		mayForm = p.FormsOnce || p.formsNetwork()
+	}
 	if mayForm && len(c.files) > 0 && c.files[0].isSecret {
 		c.finish = p.writePermit
 	}

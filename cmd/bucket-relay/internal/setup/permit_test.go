@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -35,6 +36,19 @@ func TestOnlyANewNetworkKeyGetsAPermit(t *testing.T) {
 	forced.Existing = Replace
 	if mustApply(t, forced); !datadir.HasPermit(p.DataDir) {
 		t.Error("a new network has no permit")
+	}
+}
+
+// The network of that network key may still run elsewhere.
+func TestNetworkKeyOfAnEarlierInstallationGetsNoPermit(t *testing.T) {
+	p := firstMemberPlan(t.TempDir())
+	mustApply(t, p)
+	if err := errors.Join(os.RemoveAll(p.DataDir), os.Remove(p.ConfigFile)); err != nil {
+		t.Fatal(err)
+	}
+	p.Owner = userdb.ByID(os.Geteuid())
+	if result := mustApply(t, p); !result.Config.Network.BootstrapOnce || datadir.HasPermit(p.DataDir) {
+		t.Errorf("got %+v, with a permit: %t", result.Config.Network, datadir.HasPermit(p.DataDir))
 	}
 }
 

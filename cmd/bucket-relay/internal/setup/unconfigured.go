@@ -89,6 +89,13 @@ func (p Plan) holdsKeys(text string) bool {
 	return plannedErr == nil && heldErr == nil && len(planned.Without(held)) == 0
 }
 
+// hasKeysInPlace reports whether the node's key file already has the network keys of the plan.
+func (p Plan) hasKeysInPlace() bool {
+	path, _ := p.secret()
+	text, err := readRegular(path)
+	return err == nil && p.holdsKeys(text)
+}
+
 // DerivedAdvertise returns the host that start would advertise with the plan's seeds, or "". A repeated run gets the
 // configured host, so its result does not depend on DNS.
 func (p Plan) DerivedAdvertise() string {

@@ -127,11 +127,9 @@ func planInit(ctx context.Context, c *cli.Call, spools *spoolFlags, network *net
 	if m.choices.Advertise == "" && len(p.Seeds) > 0 {
 		p.Advertise = cmp.Or(p.DerivedAdvertise(), p.Advertise)
 	}
-	if !p.IsKeyNew {
-		return p, nil
-	}
-	p.FormsOnce = p.KnowsDataDir() // a node that cannot find its permit would never form the network
-	if m.start && !m.force {       // without --start, scripts may rely on a second run failing
+	startsAlone := len(p.Seeds) == 0 && p.Expect == 0
+	p.FormsOnce = startsAlone && p.KnowsDataDir() // a node that cannot find its permit would never form the network
+	if p.IsKeyNew && m.start && !m.force {        // without --start, scripts may rely on a second run failing
 		p = p.WithExistingKey()
 	}
 	return p, nil
