@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -100,5 +101,25 @@ func TestOnlyAChangeNamesItsNode(t *testing.T) {
 	withoutStatus := newFakeNode(t, map[string][]string{"GET /v1/status": {"403 forbidden"}, reloadRequest: {"{}"}})
 	if got := withoutStatus.runAt(t, "reload"); got.code != 0 || got.err != "reached the node at "+withoutStatus.url+"\n" {
 		t.Errorf("without a name, a change printed %+v", got)
+	}
+}
+
+func TestAnotherNodeDoesNotStandForAStoppedNode(t *testing.T) {
+	configured := unusedAddress(t)
+	fallback := withFallback(t, configured)
+	if err := os.Mkdir("data", 0o750); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := datadir.OpenIdentity("data", "own"); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"status", "--check"}, {"wait"}, {"leave"}, {"rejoin"}, {"queue", "drop", "a", "--yes"}, {"dead", "rm", "--all", "--yes"}} {
+		got := runLocal(t, args...)
+		if got.code == 0 || !strings.Contains(got.out+got.err, configured) || strings.Contains(got.err, "uses the node at") {
+			t.Errorf("%q: got %+v", args, got)
+		}
+	}
+	if got := runLocal(t, "reload"); got.code != 0 || !fallback.received(reloadRequest) {
+		t.Errorf("reload: got %+v", got)
 	}
 }

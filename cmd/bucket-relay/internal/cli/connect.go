@@ -1,12 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,13 +19,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// FallbackAddr is where a command looks for the node if nothing answers at the configured address. Only tests change
-// it, so that they cannot reach a real node. The empty string turns the fallback off.
-var FallbackAddr = DefaultAddr
-
-// probeTimeout limits an attempt to connect that only tests whether a node of this machine listens.
-const probeTimeout = 2 * time.Second
-
 // connect returns a client for the node that --addr or its variable selects, or by default for the node of this
 // machine. It writes to notes if it uses [FallbackAddr].
 func connect(ctx context.Context, cmd *cobra.Command, notes io.Writer) (*httpapi.Client, error) {
@@ -36,40 +29,20 @@ func connect(ctx context.Context, cmd *cobra.Command, notes io.Writer) (*httpapi
 	if addr != "" || isGiven {
 		return connectWith(credentials.Find, cmd, addr)
 	}
-	addr, isFallback := chooseAddress(ctx, cmd, credentials.FindLocalNode().Address, notes)
-	if !isFallback {
-		return connectWith(credentials.Find, cmd, addr)
+	local := credentials.FindLocalNode()
+	if !onlyFallbackAnswers(ctx, cmd, local.Address) {
+		return connectWith(credentials.Find, cmd, local.Address)
 	}
-	// The node is either another node, or the configured node with an address that the file does not have.
-	if client, err := connectWith(credentials.FindUnconfigured, cmd, addr); err == nil {
-		if _, err := client.Status(httpapi.WithResponseTime(ctx, probeTimeout)); err == nil {
-			return client, nil
-		}
+	client, nodeID, err := connectToFallback(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	if needsOwnNode(cmd) && !local.MayBe(nodeID) {
 		client.Close()
+		return connectWith(credentials.Find, cmd, local.Address) // the command reports that the node is down
 	}
-	return connectWith(credentials.Find, cmd, addr)
-}
-
-// chooseAddress returns the configured address, unless only [FallbackAddr] accepts a connection. It decides before the
-// command's first request, so a request is never repeated at another address.
-func chooseAddress(ctx context.Context, cmd *cobra.Command, configured string, notes io.Writer) (addr string, isFallback bool) {
-	route, err := ProxyRoute(cmd, "")
-	if err != nil || FallbackAddr == "" || configured == FallbackAddr { // connectWith reports the error
-		return configured, false
-	}
-	answers := func(addr string) bool {
-		conn, err := route.Dial(ctx, dial.Dialer{Timeout: probeTimeout}, addr)
-		if err != nil {
-			return false
-		}
-		_ = conn.Close() // nothing was written
-		return true
-	}
-	if answers(configured) || !answers(FallbackAddr) {
-		return configured, false
-	}
-	fmt.Fprintf(notes, "note: nothing answers at the configured address %s, so this command uses the node at %s\n", configured, FallbackAddr)
-	return FallbackAddr, true
+	printFallbackNote(notes, local.Address)
+	return client, nil
 }
 
 // ConfiguredNodeCommand is like [NodeCommand], for a command that works on the running node of a configuration. The
@@ -83,9 +56,10 @@ func ConfiguredNodeCommand(cmd *cobra.Command, load func() (config.Config, error
 			return err
 		}
 		find := func() (httpapi.Access, error) { return credentials.FindIn(cfg.DataDir) }
-		address := *addr
-		if address == "" {
-			address, _ = chooseAddress(ctx, cmd, setup.LocalAddress(cfg.HTTP), c.Stderr)
+		address := cmp.Or(*addr, setup.LocalAddress(cfg.HTTP))
+		if *addr == "" && onlyFallbackAnswers(ctx, cmd, address) {
+			printFallbackNote(c.Stderr, address)
+			address = FallbackAddr
 		}
 		if c.Node, err = connectWith(find, cmd, address); err != nil {
 			return Usage(err)

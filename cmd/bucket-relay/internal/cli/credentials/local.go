@@ -3,6 +3,8 @@ package credentials
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"net"
 	"net/netip"
 	"os"
@@ -38,6 +40,15 @@ func FindLocalNode() LocalNode {
 		defaultDir = config.DefaultDataDirOf(file, os.Getenv)
 	}
 	return LocalNode{ConfigFile: file, Address: setup.LocalAddress(http), DataDir: cmp.Or(dataDir, defaultDir)}
+}
+
+// MayBe reports whether the node with an id can stand for the local node: it is that node, or the local node has never run.
+func (n LocalNode) MayBe(nodeID string) bool {
+	id, err := datadir.ReadIdentity(filepath.Join(n.DataDir, datadir.IdentityFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return true
+	}
+	return err == nil && id.NodeID == nodeID
 }
 
 // LocalToken returns the function for [httpapi.Access.LocalToken], for a site that has one of the given data
