@@ -133,6 +133,17 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return get[Status](ctx, c, "/v1/status")
 }
 
+// StatusOf returns the status of the member or site with a name or id, or of the client's own node for "". It returns
+// ErrOutdated if the client's node is of version 0.8.0 or older, which does not forward the request.
+func (c *Client) StatusOf(ctx context.Context, node string) (Status, error) {
+	status, err := get[Status](ctx, c, pathAt("/v1/status", node))
+	isThatNode := node == "" || status.NodeID == node || strings.EqualFold(status.Name, node)
+	if err == nil && !isThatNode {
+		return Status{}, fmt.Errorf("%w: node %s has responded in place of %s", ErrOutdated, status.Name, node)
+	}
+	return status, err
+}
+
 // Reload makes the node reread its configuration. An invalid configuration changes nothing and
 // returns a *[Problem] that lists the errors. A member keeps a removed network key that is still in use.
 func (c *Client) Reload(ctx context.Context) (Reloaded, error) {

@@ -116,7 +116,7 @@ func (c *Client) Pause(ctx context.Context, change PauseChange) (Pause, error) {
 }
 
 // PauseAll pauses everything that a name selects, and returns the pauses with their end times. It returns
-// ErrNotFound if nothing has that name, and ErrConflict if a pause on that node would stop no files.
+// ErrNotFound if nothing has that name.
 func (c *Client) PauseAll(ctx context.Context, change PauseChange) (Paused, error) {
 	var out Paused
 	err := c.call(ctx, http.MethodPost, pathAt("/v1/pause", c.node), change, &out, 0)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -125,10 +126,7 @@ func targetQueues(ctx context.Context, c *cli.Call, node string) (names []string
 
 // showPauses prints the new pauses and their effect.
 func showPauses(ctx context.Context, c *cli.Call, node string, known httpapi.Catalog, paused httpapi.Paused) error {
-	warning := paused.Warning
-	if warning == "" && node == "" {
-		warning = assess.PauseWarning(ctx, c.Node, paused.Pause, pauseLabel(known, paused.Pause))
-	}
+	warning := cmp.Or(paused.Warning, olderNodeWarning(ctx, c, node, known, paused.Pause))
 	err := cli.Show(c, paused, nil, func(w io.Writer, paused httpapi.Paused) {
 		for _, p := range paused.All() {
 			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, pauseLabel(known, p), p)))
@@ -147,6 +145,18 @@ func showPauses(ctx context.Context, c *cli.Call, node string, known httpapi.Cat
 		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(warning))
 	}
 	return err
+}
+
+// olderNodeWarning returns the warning that a node of version 0.8.0 or older omits, or "".
+func olderNodeWarning(ctx context.Context, c *cli.Call, node string, known httpapi.Catalog, p httpapi.Pause) string {
+	if node == "" {
+		return assess.PauseWarning(ctx, c.Node, p, pauseLabel(known, p))
+	}
+	hasInbox := p.Kind == httpapi.PauseCollector && strings.EqualFold(known.Node(p.Name), node)
+	if hasInbox && !p.Inbox {
+		return "the inbox still accepts the files of other nodes, because " + node + " runs an older version; run the command on each sending node"
+	}
+	return ""
 }
 
 // pauseLabel returns the name under which messages show a pause.
@@ -210,19 +220,18 @@ func warnIfStillPaused(ctx context.Context, c *cli.Call, node, kind string, ids 
 	}
 }
 
-// possiblePauses returns the pauses of the node, and adds the names of their removed collectors to known. For another
-// node, it assumes that each of its queues is paused.
+// possiblePauses returns the pauses of the node, and adds the names of their removed collectors to known. An older member
+// cannot get the pauses of another node, so each queue of that node then counts as paused.
 func possiblePauses(ctx context.Context, c *cli.Call, node string, known *httpapi.Catalog) (pauses []httpapi.Pause) {
 	var queues []httpapi.Queue
-	if node == "" {
-		status, _ := c.Node.Status(ctx) // the command's own request reports a failure
+	if status, err := c.Node.StatusOf(ctx, node); err == nil {
 		pauses = status.Pauses
 		for _, p := range pauses {
 			cluster, _ := httpapi.CutCollectorArgument(p.CollectorName)
 			queues = append(queues, httpapi.Queue{Queue: httpapi.InCluster(cluster, p.Name), CollectorName: p.CollectorName})
 		}
 	} else {
-		list, _ := lookup.Queues(ctx, c.Node, node, "") // as above
+		list, _ := lookup.Queues(ctx, c.Node, node, "") // the command's own request reports a failure
 		queues = list.Queues
 		for _, q := range queues {
 			pauses = append(pauses, httpapi.Pause{Kind: httpapi.PauseQueue, Name: q.Queue}, httpapi.Pause{Kind: httpapi.PauseCollector, Name: q.Collector})
