@@ -83,12 +83,10 @@ follow_page() {
 archived_once() {
   local name
   retry on n1 '! sudo systemctl is-active --quiet producer'
-  on n1 'sudo bucket-relay wait' >/dev/null
-  for name in n2 n3 n4; do
-    retry on "$name" '! ls /srv/work /srv/done | grep "\.txt"'
-  done
+  succeeds n1 'sudo bucket-relay wait'
+  succeeds n3 'files=$(ls /srv/work /srv/done); [[ $files != *.txt* ]]'
   for name in n2 n4; do
-    on "$name" 'sudo bucket-relay wait' >/dev/null
+    retry succeeds "$name" 'files=$(ls /srv/work); [[ -z $files ]]; sudo bucket-relay wait'
   done
   on n1 'diff <(cat produced.txt; echo rush.txt) <(ls -v archive)' || fail "the archive does not have each order once"
   on n1 'cd archive; for n in $(ls order-* | tr -dc "0-9\n"); do [[ $(<order-$n.txt) == "order $n packed on n"[234] ]]; done' ||
@@ -99,15 +97,14 @@ network_state() {
   on n1 'sudo bucket-relay clusters; sudo bucket-relay collectors; ls . archive'
 }
 
-# three_nodes runs the README's section on hosts that have only the package.
+# three_nodes resets the hosts, and runs the README's section. It drops the output of token new and curl's progress.
 three_nodes() {
-  local commands name
+  local commands
   mapfile -t commands < <(commands_of README.md 'Three nodes, no single point of failure' | cut -c3-)
-  for name in "${hosts[@]}" n4; do
-    on "$name" 'sudo systemctl stop bucket-relay "bucket-relay-each@*"
-      sudo bash -c "rm -rf /etc/bucket-relay/{relay.yaml,network.key} /var/lib/bucket-relay/* /etc/systemd/system/bucket-relay*"
-      sudo systemctl daemon-reload'
-  done
+  follow_block '# On n1, n2, n3 and n4
+sudo systemctl stop bucket-relay "bucket-relay-each@*"
+sudo bash -c "rm -rf /etc/bucket-relay/{relay.yaml,network.key} /var/lib/bucket-relay/* /etc/systemd/system/bucket-relay*"
+sudo systemctl daemon-reload' ''
   succeeds n1 "${commands[0]}"$'\n''scp network.key n2:; scp network.key n3:'
   follow_block "# On n1, n2 and n3"$'\n'"${commands[1]}" ''
   retry shows n1 "{ ${commands[2]}"$'\n'"${commands[3]}"$'\n'"} 2>/dev/null" "$(grep '^{"healthy"' README.md | sed 's/"n[1-3]"/"n…"/')"
