@@ -234,7 +234,7 @@ func TestInvalidDeadFilters(t *testing.T) {
 		`POST /v1/dead/remove {"nam":"x"}`:                       "bad-body",
 		`POST /v1/dead/remove {"name":"[x"}`:                     "invalid",
 		`POST /v1/dead/retry {"ids":["x"],"code":"too-large"}`:   "invalid",
-		`POST /v1/dead/retry {"before":"2026-07-01"}`:            "bad-body",
+		`POST /v1/dead/retry {"before":"July"}`:                  "bad-body",
 		"GET /v1/dead/retry":                                     "method",
 		`POST /v1/dead/retry {"ids":["x"],"spool":"o1"} {"a":1}`: "bad-body",
 	} {
