@@ -91,6 +91,9 @@ type Loading struct {
 // CauseRestart is the cause in the detail of the problem that describes [Loading.NeedsRestart].
 const CauseRestart = "restart"
 
+// CauseOtherKey is the cause in the problem of a new member that has found only nodes with another network key.
+const CauseOtherKey = "other-key"
+
 // Reloaded is the response to POST /v1/reload. It lists the changed settings by their names in the
 // configuration file. An invalid configuration changes nothing and returns a [Problem] that lists
 // the errors.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -44,4 +45,17 @@ func TestStatusNamesAWrongNetworkKey(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNewMemberWithAWrongNetworkKeyIsStuckAtOnce(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newWorld(t, "n1")
+		n2 := w.add("n2", keyring.NewKey(time.Now()).Secret(), fmt.Sprintf(worldMember, "n2", `"n1:10090"`, 0))
+		time.Sleep(3 * time.Second)
+		problems := n2.reporter.Problems().Problems
+		if n2.Status().Status != httpapi.StatusStuck || problems[0].Detail.Cause != httpapi.CauseOtherKey {
+			t.Errorf("got %+v", problems)
+		}
+	})
 }

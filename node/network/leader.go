@@ -291,7 +291,7 @@ func (m *Member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 		outcome = outcomeInDoubt
 	}
 	reason := m.reason(peer)
-	if remedy := m.keyRemedy(); remedy != nil {
+	if remedy := m.keyFault().RemedyText(); remedy != nil {
 		reason, outcome = m.otherKeyReason(), outcome+"; "+m.cfg.Place().Text(remedy)
 	} else if remedy := m.absences.census().quorumRemedy(); remedy != nil {
 		reason, outcome = peer.Reason, outcome+"; "+m.cfg.Place().Text(remedy) // without the failed attempts to join the missing nodes

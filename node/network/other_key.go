@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -15,24 +16,19 @@ import (
 
 const remedySameKey = "give all members the same file in network.key_file and restart"
 
-// keyFault reports that a member of a network is alone, and has found only nodes with another network key.
+// keyFault reports that a member is alone, and has found only nodes with another network key.
 func (m *Member) keyFault() spool.Condition {
 	reason := m.otherKeyReason()
-	if m.id.Get().NetworkID == "" || reason == "" {
+	if reason == "" {
 		return spool.Condition{}
+	}
+	if m.id.Get().NetworkID == "" {
+		return spool.Stuck(spool.CodeNetwork, reason, remedySameKey).WithCause(httpapi.CauseOtherKey)
 	}
 	return spool.Stuck(spool.CodeNetwork, reason, message.Format(remedySameKey+"; keep data_dir. "+
 		"If the network key was replaced while this member was away or after its backup, "+
 		"run %s with a copy of another member's key file instead, and then %s. If network.join is wrong, correct it and restart. "+
 		"If the nodes have formed separate networks, their status then says how to keep one of them", addKey, message.Run("key remove").Mention()))
-}
-
-// keyRemedy returns the remedy for a member that another network key keeps from having a leader, or nil.
-func (m *Member) keyRemedy() message.Text {
-	if m.otherKeyReason() == "" {
-		return nil
-	}
-	return message.First(m.keyFault().RemedyText(), message.Of(remedySameKey))
 }
 
 // otherKeyReason describes the nodes with another network key that a member has found while it is alone, or returns "".

@@ -71,7 +71,7 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 		if _, isSilent := census.ownSilence(); isSilent {
 			reason = "the leader " + st.Leader + " has no raft contact with this node"
 		}
-		remedy = message.First(m.keyRemedy(), m.waitCondition().RemedyText(), census.leaderlessRemedy())
+		remedy = message.First(m.keyFault().RemedyText(), m.waitCondition().RemedyText(), census.leaderlessRemedy())
 	}
 	if reason == "" {
 		return spool.Condition{}

@@ -79,7 +79,8 @@ func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Start
 // progress is the status of a node that starts.
 type progress struct {
 	httpapi.Status
-	lacksPeers bool // fewer members run than bootstrap_expect
+	lacksPeers  bool // fewer members run than bootstrap_expect
+	hasOtherKey bool // see httpapi.CauseOtherKey
 }
 
 // await polls the node's status until the node has started, has stopped, or ctx ends.
@@ -91,6 +92,9 @@ func (s *Started) await(ctx context.Context, o Options, query func() (progress, 
 		if err == nil {
 			firstResponse = cmp.Or(firstResponse, time.Now())
 			waited := time.Since(firstResponse)
+			if status.hasOtherKey && waited >= peerWait { // waiting cannot help
+				return s, fmt.Errorf("%w: %s\nIf this machine has the wrong network key, repeat the command with the right one and --force", ErrNotReady, status.Why)
+			}
 			hasWaited := o.Offline && waited >= o.ReadyWait
 			isEarly := status.lacksPeers && waited >= peerWait
 			if isEarly {
@@ -187,8 +191,15 @@ func queryProgress(ctx context.Context, p setup.Plan, dataDir string) (progress,
 		return progress{}, err
 	}
 	defer client.Close()
-	if status.Ready || p.Expect == 0 {
+	if status.Ready || len(p.Seeds) == 0 {
 		return progress{Status: status}, nil
+	}
+	list, _ := client.Problems(ctx) // without the list, the command waits as for any other cause
+	hasOtherKey := slices.ContainsFunc(list.Problems, func(one httpapi.ListedProblem) bool {
+		return one.Detail != nil && one.Detail.Cause == httpapi.CauseOtherKey
+	})
+	if hasOtherKey || p.Expect == 0 {
+		return progress{Status: status, hasOtherKey: hasOtherKey}, nil
 	}
 	all, err := client.Members(ctx)
 	running := slices.DeleteFunc(all.Members, func(m httpapi.Member) bool { return m.State != "alive" })

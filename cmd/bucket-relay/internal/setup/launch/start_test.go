@@ -3,6 +3,7 @@ package launch
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +22,20 @@ func TestStartDoesNotWaitForMembersThatDoNotRun(t *testing.T) {
 		s, err := new(Started).await(ctx, Options{}, query, func() error { return nil })
 		if err != nil || s.Ready || s.WaitsFor != reason {
 			t.Errorf("got %+v, %v", s, err)
+		}
+	})
+}
+
+func TestStartDoesNotWaitWithAWrongNetworkKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+		defer cancel()
+		query := func() (progress, error) {
+			return progress{hasOtherKey: true}, nil
+		}
+		_, err := new(Started).await(ctx, Options{}, query, func() error { return nil })
+		if !errors.Is(err, ErrNotReady) || !strings.Contains(err.Error(), "--force") || ctx.Err() != nil {
+			t.Errorf("got %v, %v", err, ctx.Err())
 		}
 	})
 }
