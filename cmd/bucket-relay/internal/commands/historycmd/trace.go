@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -108,13 +109,19 @@ a file would be sent, use 'bucket-relay route'.`,
 	})
 }
 
-// searchPath is like search, and also accepts a path that begins with a dot or leads through a symbolic link. The set-up
+// searchPath is like search, and also accepts a path that is relative or leads through a symbolic link. The set-up
 // commands store directories without links.
 func searchPath(ctx context.Context, c *cli.Call, q httpapi.TraceQuery) (httpapi.Trace, error) {
 	isPath := filepath.IsAbs(q.Name) || strings.HasPrefix(q.Name, "./") || strings.HasPrefix(q.Name, "../")
 	path, err := filepath.Abs(q.Name)
-	if !isPath || err != nil {
+	if err != nil {
 		return search(ctx, c, q)
+	}
+	if !isPath { // a name takes precedence over a relative path
+		found, err := search(ctx, c, q)
+		if err != nil || len(found.Steps) > 0 || !strings.Contains(q.Name, "/") || !exists(path) {
+			return found, err
+		}
 	}
 	q.Name = filepath.ToSlash(path)
 	found, err := search(ctx, c, q)
@@ -127,6 +134,11 @@ func searchPath(ctx context.Context, c *cli.Call, q httpapi.TraceQuery) (httpapi
 		return search(ctx, c, q)
 	}
 	return found, nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
 }
 
 // search continues a trace until it has a step or all histories are searched.

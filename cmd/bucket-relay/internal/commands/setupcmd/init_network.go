@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -66,11 +67,20 @@ func (f *networkFlags) invitation() (inv setup.Invitation, _ error) {
 		return inv, cli.Usage(errors.New("--key-file takes the name of a file, and not the network key itself"))
 	}
 	keys, err := readKeyFile(f.keyFile)
+	if installed := installedKeyFile(); errors.Is(err, fs.ErrNotExist) && installed != "" {
+		return inv, cli.Usage(fmt.Errorf("--key-file: %w; this machine is already configured, and has its network key in %s", err, installed))
+	}
 	if err != nil {
 		return inv, cli.Usage(fmt.Errorf("--key-file: %w", err))
 	}
 	inv.Keys = keys.Secret()
 	return inv, nil
+}
+
+// installedKeyFile returns the key file of the machine's node, or "".
+func installedKeyFile() string {
+	cfg, _ := cli.LoadConfigFile("") // without a valid configuration, there is no hint
+	return cfg.Security.KeyFile
 }
 
 func readKeyFile(path string) (keyring.File, error) {
