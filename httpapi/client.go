@@ -133,9 +133,9 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return get[Status](ctx, c, "/v1/status")
 }
 
-// StatusOf returns the status of the member or site with a name or id, or of the client's own node for "". It returns
+// NodeStatus returns the status of the member or site with a name or id, or of the client's own node for "". It returns
 // ErrOutdated if the client's node is of version 0.8.0 or older, which does not forward the request.
-func (c *Client) StatusOf(ctx context.Context, node string) (Status, error) {
+func (c *Client) NodeStatus(ctx context.Context, node string) (Status, error) {
 	status, err := get[Status](ctx, c, pathAt("/v1/status", node))
 	isThatNode := node == "" || status.NodeID == node || strings.EqualFold(status.Name, node)
 	if err == nil && !isThatNode {

@@ -2238,7 +2238,7 @@ components:
         spool: { type: string, description: 'the outbox; optional if only one outbox has the queue' }
         queue: { type: string, description: 'the name of the queue, or its collector or cluster' }
         to: { type: string, description: 'The destination of a move: a collector, or `CLUSTER@` for any collector of a cluster. If it is empty, the files are routed again as new files.' }
-        before: { type: string, format: date-time, description: 'Limits the change to files that entered the queue before that time. The default is now.' }
+        before: { type: string, format: date-time, description: 'Limits the change to files that entered the queue before that time. The default is now. A dry run counts the later files too.' }
         dry_run: { type: boolean, description: 'count the files without changing them' }
     QueueChanged:
       description: 'Reports how many files were moved or dropped, or would be in a dry run.'

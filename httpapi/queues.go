@@ -81,7 +81,7 @@ type QueueChange struct {
 	// files are routed again as new files.
 	To string `json:"to,omitempty"`
 	// Before limits the change to files that entered the queue before that time. The default is
-	// now.
+	// now. A dry run counts the later files too.
 	Before time.Time `json:"before,omitzero"`
 	DryRun bool      `json:"dry_run,omitempty"` // count the files without changing them
 }

@@ -34,7 +34,7 @@ var requestsByName = []namedRequest{
 	{"DELETE /v1/members/{node} node", "DELETE /v1/members/n2", `^409 .*n2 is alive`},
 	{"GET /v1/clusters/{name}/collectors/{id} id", "GET /v1/clusters/n2/collectors/n2", `^200 .*"node_name":"n2".*"collector_name":"n2 on n2"`},
 	{"GET /v1/clusters/{name}/collectors/{id} id", "GET /v1/clusters/-/collectors/a%20on%20a", `^200 .*"cluster":"a"`},
-	{"GET /v1/clusters/{name}/collectors/{id} id", "GET /v1/clusters/n1/collectors/n2@n2", `^404 `},
+	{"GET /v1/clusters/{name}/collectors/{id} id", "GET /v1/clusters/n1/collectors/n2@n2", `^404 .*is in cluster n2`},
 	{"PUT /v1/clusters/{name}/collectors/{id} id", `PUT /v1/clusters/n3/collectors/n3@n3 {"address":"n3","state":"draining"}`, `^409 .*currently active: .*/n3-[0-9a-f]+/drain`},
 
 	{"GET /v1/queues queue", "GET /v1/queues?queue=n2@n2", `^200 {"queues":\[{[^{]*"cluster":"n2"`},
@@ -223,6 +223,8 @@ func TestNodeParameterIsForwardedOrRejected(t *testing.T) {
 			"POST /v1/reload?node=n2":    `^200 {"changed":\[\]`,
 			"POST /v1/reload?node=a":     `^403 .*read-only`,
 			"GET /metrics?node=a":        `^501 .*through its tunnel`,
+			"GET /v1/queues?all":         `^400 .*omit the parameter all`,
+			"GET /v1/status?node=n9":     `^404 .*no member or site[^;]*; .bucket-relay members`,
 			"GET /v1/clusters":           `^200 .*"node_name":"a".*"node_name":"n1".*"node_name":"n2"`,
 			"GET /v1/clusters/n2":        `^200 .*"node_name":"n2"`,
 		} {

@@ -40,6 +40,9 @@ func (a *arguments) resolvePath() error {
 		r.SetPathValue("id", id)
 		return nil
 	}
+	if queue != "" {
+		return httpapi.Problemf(httpapi.ErrNotFound, "collector %.100q is in cluster %s, but the path has the cluster %.100q", name, found, cluster)
+	}
 	if fsm.CheckIdent(cluster) == nil && fsm.CheckIdent(r.PathValue("id")) == nil {
 		return nil // the leader may know an id that has not reached this node yet
 	}

@@ -157,15 +157,21 @@ func (rt Route) IsPageFile() bool { return rt.has(pageFile) }
 func (rt Route) has(traits trait) bool { return rt.traits&traits != 0 }
 
 // checkQuery rejects unknown parameters of a modifying request, because a typo would change its effect. A read request
-// is checked only for the parameter "node", because its response would pass for the response of that node.
+// is checked only for "node" and "all", because its response would pass for the response of other nodes.
 func (rt Route) checkQuery(r *Request) error {
 	if rt.Request == "" || r.URL.RawQuery == "" {
 		return nil
 	}
 	_, list, _ := strings.Cut(rt.Request, "?")
 	known := strings.Split(list, "&")
-	if r.URL.Query().Has("node") && !slices.Contains(known, "node") && !rt.IsPageFile() {
+	lacks := func(key string) bool {
+		return r.URL.Query().Has(key) && !slices.Contains(known, key) && !rt.IsPageFile()
+	}
+	if lacks("node") {
 		return BadQuery("this request is not forwarded to another node; omit the parameter node, or send the request to that node")
+	}
+	if lacks("all") && rt.has(proxied) {
+		return BadQuery("this request is about one node; omit the parameter all, and select a node with the parameter node")
 	}
 	if strings.HasPrefix(rt.Request, "GET ") {
 		return nil

@@ -142,6 +142,10 @@ func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.C
 	if i >= 0 {
 		return nil, fmt.Errorf("%w: node %s: %s", httpapi.ErrUnavailable, node, others[i].Why)
 	}
+	if !o.cfg.IsClient {
+		return nil, message.Errorf("%w: this node knows no member or site %.120q; %s and %s list the names",
+			httpapi.ErrNotFound, node, message.Run("members").Mention(), message.Run("sites").Mention())
+	}
 	return nil, message.Errorf("%w: this node knows no member or site %.120q; run the command on a member, where %s and %s list the names",
 		httpapi.ErrNotFound, node, message.Run("members").Mention(), message.Run("sites").Mention())
 }

@@ -199,6 +199,9 @@ sites. An inbox that is not listed yet then misses the outbox's files.`,
 		if errors.Is(err, httpapi.ErrNotFound) && ids[0] != name {
 			ids, err = resumeByID(ctx, c.Node.At(*node), kind, ids)
 		}
+		if errors.Is(err, httpapi.ErrNotFound) && *node == "" && kind == httpapi.PauseCollector {
+			return fmt.Errorf("%w; to end a pause of another node, run the command there or add --node", err)
+		}
 		if err != nil {
 			return err
 		}
@@ -224,7 +227,7 @@ func warnIfStillPaused(ctx context.Context, c *cli.Call, node, kind string, ids 
 // cannot get the pauses of another node, so each queue of that node then counts as paused.
 func possiblePauses(ctx context.Context, c *cli.Call, node string, known *httpapi.Catalog) (pauses []httpapi.Pause) {
 	var queues []httpapi.Queue
-	if status, err := c.Node.StatusOf(ctx, node); err == nil {
+	if status, err := c.Node.NodeStatus(ctx, node); err == nil {
 		pauses = status.Pauses
 		for _, p := range pauses {
 			cluster, _ := httpapi.CutCollectorArgument(p.CollectorName)
