@@ -55,8 +55,8 @@ alarms_on_two_members() {
   retry on a 'sudo bucket-relay members | grep "^b .*alive"'
   says a 'sudo bucket-relay notify test' 'notify[0] accepted'
   says a 'sudo bucket-relay close --notify 0 --expect stock' 'Make the same change on b'
-  retry on a '[[ $(sudo bucket-relay health | grep -c "alarms would end with the loss of b") == 2 ]]'
-  cure=$(retry on a 'sudo bucket-relay health | grep -o "sudo bucket-relay add --expect [^\`]*"')
+  retry on a '[[ $(sudo bucket-relay health | grep -c "between a and b, so alarms would end with the loss of b") == 2 ]]'
+  cure=$(retry on a 'sudo bucket-relay health | grep -m 1 -o "sudo bucket-relay add --expect [^\`]*"')
   on a "echo $1 | $cure --notify -"
   retry on a 'health=$(sudo bucket-relay health); [[ $health != *differs* && $health != *"alarms would end"* ]]'
 }
