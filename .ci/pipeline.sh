@@ -115,7 +115,7 @@ pipeline() {
   follow_page deploy/manual/tutorials/pipeline.md
   archived_once
   succeeds n1 'sudo bucket-relay trace archive/rush.txt'
-  succeeds n2 'bucket-relay init --dry-run 2>&1 | grep "already runs a node as a service"'
+  says n2 'bucket-relay init --dry-run' 'already has a node for the service'
   before=$(network_state)
   follow_page deploy/manual/tutorials/admin-api.md
   diff <(echo "$before") <(network_state) || fail "admin-api.md has not undone its changes"

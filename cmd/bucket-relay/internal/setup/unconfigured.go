@@ -55,12 +55,12 @@ func (s State) IsMember() bool { return s.Name != "" && s.Key != "" }
 // caller or of the user behind sudo. user is that user if the directory is theirs. The State is zero if there is none.
 func FindUnconfigured() (_ State, user *userdb.User) {
 	for _, dir := range []string{os.Getenv("BUCKET_RELAY_DATA_DIR"), config.DefaultDataDir(os.Getenv, os.Geteuid())} {
-		if s := ReadState(dir); filepath.IsAbs(dir) && s.IsMember() && !hasSettings(DefaultConfig(false)) {
+		if s := ReadState(dir); filepath.IsAbs(dir) && s.IsMember() && !HasSettings(DefaultConfig(false)) {
 			return s, nil
 		}
 	}
 	user = userdb.Operator()
-	if user == nil || os.Geteuid() != 0 || hasSettings(filepath.Join(user.Home, ".config", "bucket-relay", "relay.yaml")) {
+	if user == nil || os.Geteuid() != 0 || HasSettings(filepath.Join(user.Home, ".config", "bucket-relay", "relay.yaml")) {
 		return State{}, nil
 	}
 	if s := ReadState(Plan{Owner: user}.ProcessDataDir(Result{})); s.IsMember() {
@@ -69,7 +69,8 @@ func FindUnconfigured() (_ State, user *userdb.User) {
 	return State{}, nil
 }
 
-func hasSettings(configFile string) bool {
+// HasSettings reports whether a configuration file exists, and is not only the comments that the package installs.
+func HasSettings(configFile string) bool {
 	return config.Exists(configFile) && !Plan{ConfigFile: configFile}.LacksSettings()
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
-	"github.com/bucket-relay/bucket-relay/node/machine/service"
 )
 
 // NewInit returns the command init.
@@ -91,18 +90,18 @@ the configuration.`,
 		if s := plan.State(); plan.LacksSettings() && plan.HasKeyOf(s) && !machine.force {
 			fmt.Fprintf(c.Stderr, "note: %s keeps its identity and state in %s\n", plan.Name, s.Dir)
 		}
-		warnOfService(ctx, c, plan)
+		warnOfService(c, plan)
 		return machine.apply(ctx, c, plan)
 	})
 }
 
 // warnOfService points out a forgotten sudo. A user may run a second node beside the service, so it is no error.
-func warnOfService(ctx context.Context, c *cli.Call, p setup.Plan) {
+func warnOfService(c *cli.Call, p setup.Plan) {
 	if p.ConfigFile != setup.UserConfig() || !p.LacksSettings() {
 		return
 	}
-	if unit, _ := service.Local().State(ctx); unit.IsRunning {
-		fmt.Fprintln(c.Stderr, "warning: this machine already runs a node as a service, and this command configures a second node for your user; "+
+	if setup.HasSettings(setup.ServiceConfig) {
+		fmt.Fprintln(c.Stderr, "warning: this machine already has a node for the service, and this command configures a second node for your user; "+
 			"use sudo for the commands of the first node")
 	}
 }
