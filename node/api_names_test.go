@@ -252,6 +252,26 @@ func TestCollectorDocumentCanBePutBack(t *testing.T) {
 	})
 }
 
+func TestEveryMemberShowsTheChangeThatItHasJustAccepted(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newWorld(t, "n1", "n2", "n3")
+		w.awaitOK(w.members...)
+		for _, m := range w.members {
+			path := "/v1/clusters/" + m.name
+			for _, c := range []struct{ change, want string }{
+				{"POST " + path + "/collectors/" + m.name + "/drain", `"state":"draining"`},
+				{"PUT " + path + ` {"mode":"one"}`, `"mode":"one"`},
+			} {
+				changed := m.call(c.change)
+				if got := m.call("GET " + path); !strings.Contains(got, c.want) {
+					t.Errorf("%s: %s, and then %s", c.change, changed, got)
+				}
+			}
+		}
+	})
+}
+
 // call sends a request with the scope admin to a member, as curl does, and returns the status and the response.
 func (r *resident) call(call string) string {
 	t := r.world.t

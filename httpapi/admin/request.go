@@ -31,6 +31,9 @@ func (s *server) newRequest(r *http.Request, rt Route) *Request {
 // ChangeLog returns the logger for a change that the request has made. It adds the caller's address.
 func (r *Request) ChangeLog() *slog.Logger { return r.cfg.Logger.With("peer", r.RemoteAddr) }
 
+// ChangedIndex returns the index of the first table that includes the request's change, or 0.
+func (r *Request) ChangedIndex() uint64 { return r.index.Load() }
+
 // Logger returns the logger of the admin API.
 func (r *Request) Logger() *slog.Logger { return r.cfg.Logger }
 

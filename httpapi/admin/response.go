@@ -61,7 +61,7 @@ func SetIndex(w http.ResponseWriter, index uint64) {
 // SetChangedIndex adds the index of the first table that includes the request's change to the response.
 // It does nothing unless [httpapi.TellIndex] was called with the request's context.
 func SetChangedIndex(w http.ResponseWriter, r *Request) {
-	if index := r.index.Load(); index > 0 {
+	if index := r.ChangedIndex(); index > 0 {
 		SetIndex(w, index)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -154,7 +155,7 @@ func (n *Network) servePutCluster(w http.ResponseWriter, r *admin.Request) error
 	if err := n.PutCluster(r.Context(), r.PathValue("name"), httpapi.ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.Portable()); err != nil {
 		return err
 	}
-	return admin.Changed(w, r, "cluster set", r.PathValue("name"))
+	return n.tables.respondChanged(w, r, "cluster set", r.PathValue("name"))
 }
 
 // serveDeleteCluster removes a cluster. It returns ErrConflict if the cluster has collectors.
@@ -165,7 +166,7 @@ func (m *Member) serveDeleteCluster(w http.ResponseWriter, r *admin.Request) err
 	if err != nil {
 		return err
 	}
-	return admin.Changed(w, r, "cluster removed", name)
+	return m.tables.respondChanged(w, r, "cluster removed", name)
 }
 
 func (n *Network) servePutCollector(w http.ResponseWriter, r *admin.Request) error {
@@ -216,7 +217,7 @@ func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) e
 	if isListed && m.alive()(before) {
 		w.Header().Set("Relay-Warning", "the collector will register again, without a drain, unless its inbox is closed or its node is stopped; to only stop new files, drain it")
 	}
-	return admin.Changed(w, r, "collector removed", r.PathValue("id"))
+	return m.tables.respondChanged(w, r, "collector removed", r.PathValue("id"))
 }
 
 // serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain.
@@ -231,7 +232,19 @@ func (m *Member) serveDrain(w http.ResponseWriter, r *admin.Request, undo bool) 
 	if err != nil {
 		return err
 	}
-	return admin.Changed(w, r, action, id)
+	return m.tables.respondChanged(w, r, action, id)
+}
+
+// catchUpLimit is how long the response to a change waits for this node's table.
+const catchUpLimit = time.Second
+
+// respondChanged is [admin.Changed] for a change of the table. A follower learns of the commit later than the leader, so
+// it first waits for its own table. The caller's next request to this node then sees the change.
+func (s *tableStore) respondChanged(w http.ResponseWriter, r *admin.Request, action, name string) error {
+	ctx, cancel := context.WithTimeout(r.Context(), catchUpLimit)
+	defer cancel()
+	s.await(ctx, func(t fsm.Table) bool { return t.Index >= r.ChangedIndex() }) // the change is committed in any case
+	return admin.Changed(w, r, action, name)
 }
 
 // checkCurrentOwner is like [admin.Request.AuthorizeOwner], but looks up the owner in the current table.
