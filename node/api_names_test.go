@@ -140,6 +140,7 @@ func newWorldWithWaitingFiles(t *testing.T) *resident {
 	n3.reloadEdited("spool: in,", "spool: in, max_file_size: 6,")
 	a := w.addSite("a")
 	w.awaitOK(n1, n2, n3)
+	n1.awaitInboxes("n1", "n2", "n3", "a")
 	n1.send(n3, "first")
 	n3.await("first")
 	n1.send(n3, "large-1")
@@ -198,6 +199,7 @@ func TestNodeParameterIsForwardedOrRejected(t *testing.T) {
 		w := newWorld(t, "n1", "n2")
 		n1 := w.members[0]
 		w.addSite("a")
+		n1.awaitInboxes("n1", "n2", "a")
 		for _, name := range slices.Sorted(maps.Keys(api.Operations)) {
 			op := api.Operations[name]
 			want := `^400 .*omit the parameter node`
@@ -242,6 +244,7 @@ func TestCollectorDocumentCanBePutBack(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		n1 := newWorld(t, "n1").members[0]
+		n1.awaitInboxes("n1")
 		n1.awaitCall(`PUT /v1/clusters/work/collectors/legacy {"address":"n1","port":9000,"external":true}`, "^200 ")
 		for _, path := range []string{"/v1/clusters/work/collectors/legacy", "/v1/clusters/n1"} {
 			document := strings.TrimPrefix(n1.awaitCall("GET "+path, "^200 "), "200 ")
@@ -256,8 +259,8 @@ func TestEveryMemberShowsTheChangeThatItHasJustAccepted(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
-		w.awaitOK(w.members...)
 		for _, m := range w.members {
+			m.awaitInboxes(m.name)
 			path := "/v1/clusters/" + m.name
 			for _, c := range []struct{ change, want string }{
 				{"POST " + path + "/collectors/" + m.name + "/drain", `"state":"draining"`},
@@ -300,6 +303,14 @@ func (r *resident) awaitCall(call, pattern string) (got string) {
 		return regexp.MustCompile(pattern).MatchString(got), got
 	})
 	return got
+}
+
+// awaitInboxes waits until a member's table has the inboxes of some nodes, with their names.
+func (r *resident) awaitInboxes(nodes ...string) {
+	r.world.t.Helper()
+	for _, name := range nodes {
+		r.awaitCall("GET /v1/clusters/"+name+"/collectors/"+name, "^200 ")
+	}
 }
 
 // reloadEdited replaces a text in a member's configuration, and reloads it.
