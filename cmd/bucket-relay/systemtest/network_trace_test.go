@@ -97,7 +97,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Errorf("warning for a dead node: %q", errText)
 	}
 	code, out, errText := n1.runCommand("trace", "nobody's.json")
-	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no results from n3.*\nno responding node .* nobody's.json\nif the file is in a subdirectory, .*\nn1 has history since .*\nn2 has (history since .*|no history)\n`).MatchString(errText) {
+	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no results from n3.*\nno responding node .* nobody's.json\nn1 has history since .*\nn2 has (history since .*|no history)\n`).MatchString(errText) {
 		t.Errorf("%d %q %s", code, out, errText)
 	}
 	code, out, errText = n1.runCommand("spools", "--all")
