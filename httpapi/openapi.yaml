@@ -2154,7 +2154,7 @@ components:
         unrouted: { type: boolean, description: 'Set if an adoption has paused the outbox. Its files then stay where they are, and enter no queue.' }
         inbox: { type: boolean, description: 'Set if the collector was on this node when it was paused. Its inbox then rejects the files of all senders. Version 0.8.0 and older ignore the field, and never set it.' }
         collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue. Version 0.8.0 and older have it only in the status.' }
-        others: { type: array, items: { $ref: '#/components/schemas/Pause' }, description: 'the further pauses, if the name is that of a node with several inboxes' }
+        others: { type: array, items: { $ref: '#/components/schemas/Pause' }, description: 'the further pauses, if the name selects a node with several inboxes' }
         warning: { type: string, description: 'Set if the pause stops no files, because the node neither has the inbox nor sends to it. It has a remedy.' }
     PlainClient:
       description: 'A client that connects without encryption.'

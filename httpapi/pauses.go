@@ -92,7 +92,7 @@ func (p Pause) Problem() *Problem {
 // Paused is the response to a request for a pause. It describes the first pause that the request has set.
 type Paused struct {
 	Pause
-	Others []Pause `json:"others,omitempty"` // the further pauses, if the name is that of a node with several inboxes
+	Others []Pause `json:"others,omitempty"` // the further pauses, if the name selects a node with several inboxes
 	// Warning is set if the pause stops no files, because the node neither has the inbox nor sends to it. It has a remedy.
 	Warning string `json:"warning,omitempty"`
 }

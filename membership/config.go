@@ -25,7 +25,7 @@ type Config struct {
 	// Advertise is the IP address or DNS name at which other nodes reach this node's gossip port.
 	// Gossip carries only IP addresses, so Open resolves a name. A name that resolves to
 	// loopback is not used unless the seeds are on loopback too. The default is the listen address.
-	// If that is unspecified, the source address of the route to a seed or peer is used, or else that of the default route.
+	// If that is unspecified, the source address of a route is used. A route to a seed or peer precedes the default route.
 	Advertise string
 	// Peers are the hosts of the members that this node knew before its start. They serve only to choose that address.
 	Peers []string

@@ -43,8 +43,8 @@ func (n *Network) Others() (others []Other, oneIsEnough bool) {
 	return append(others, n.nonMembers(known)...), false
 }
 
-// OtherMembers returns the other members, sorted by name, without those that have left for good. It returns nil unless
-// this node is a member.
+// OtherMembers returns the other members, sorted by name. It omits the members that have left for good. It returns nil
+// unless this node is a member.
 func (n *Network) OtherMembers() (others []Other) {
 	m, _ := n.parts()
 	if m == nil {

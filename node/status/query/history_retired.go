@@ -4,7 +4,7 @@ import "github.com/bucket-relay/bucket-relay/httpapi"
 
 // retiredNodes returns an entry for each node that may have received selected files, and has left the network with its
 // records. A former sender needs none, because the collectors have recorded its deliveries. The entries have no gap,
-// because nobody could close it.
+// because no operator could close such a gap.
 func (h *History) retiredNodes(f httpapi.HistoryFilter) (nodes []httpapi.HistoryNode) {
 	isReceiver := receiverFilter(f.To, h.NodeNames())
 	byName := map[string]httpapi.HistoryNode{}

@@ -39,7 +39,7 @@ func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 // ProblemsOfAll returns the problems that the web page lists, and says which nodes they cover.
 func (o *Overview) ProblemsOfAll(ctx context.Context) (httpapi.ProblemList, error) {
 	if o.cfg.IsClient {
-		return httpapi.ProblemList{}, fmt.Errorf("%w: a site knows only its own problems; ask a member for those of all nodes", httpapi.ErrClientOnly)
+		return httpapi.ProblemList{}, fmt.Errorf("%w: a site knows only its own problems; ask a member for the problems of all nodes", httpapi.ErrClientOnly)
 	}
 	reports := o.Survey(ctx)
 	var nodes []httpapi.SurveyedNode

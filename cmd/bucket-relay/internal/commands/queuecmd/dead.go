@@ -193,7 +193,7 @@ func completeFilter(ctx context.Context, c *cli.Call, f *httpapi.DeadFilter) err
 		return cli.Usage(fmt.Errorf("--name %q: %w", f.Name, err))
 	}
 	if cluster, _ := httpapi.CutCollectorArgument(f.Spool); cluster != "" { // a single word is the name of an outbox
-		inbox, _ := lookup.FindCollector(ctx, c.Node, f.Spool) // an ambiguous name may be that of an outbox
+		inbox, _ := lookup.FindCollector(ctx, c.Node, f.Spool) // an ambiguous name may name an outbox
 		f.Spool = cmp.Or(inbox.ID, f.Spool)
 	}
 	if f.Collector == "" {
