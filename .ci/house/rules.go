@@ -106,8 +106,12 @@ func checkFile(file string, src []byte) ([]string, error) {
 			report(spec.Pos(), "%s", why)
 		}
 	}
+	reportText := func(pos token.Pos, why string) { report(pos, "%s", why) }
 	if mustHavePlainConditions(file) {
-		checkConditions(parsed, func(pos token.Pos, why string) { report(pos, "%s", why) })
+		checkConditions(parsed, reportText)
+	}
+	if !isTest(file) {
+		checkStatements(parsed, reportText)
 	}
 	ast.Inspect(parsed, func(n ast.Node) bool {
 		if delay := doubledDelay(n); delay != nil && mustUseRetry(file) {
