@@ -105,10 +105,15 @@ func newClient(cfg DialConfig, addr string) (*Client, error) {
 	transport := NewTransport(cfg)
 	transport.DisableCompression = false // tables compress well
 	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
-	return &Client{u.Scheme + "://" + u.Host, net.JoinHostPort(u.Hostname(), port), &http.Client{
-		Transport:     transport,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}, access, "", "", false}, nil
+	return &Client{
+		base:     u.Scheme + "://" + u.Host,
+		hostPort: net.JoinHostPort(u.Hostname(), port),
+		http: &http.Client{
+			Transport:     transport,
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
+		access: access,
+	}, nil
 }
 
 // withPort adds DefaultPort to a host without a port. A bare IPv6 address needs no brackets.

@@ -179,8 +179,11 @@ func withLocalClock(p *Problem, h http.Header) *Problem {
 // copyBounded copies r to w. It returns ErrResponseTooLarge if r has more than limit bytes.
 func copyBounded(w io.Writer, r io.Reader, limit int64) error {
 	n, err := io.Copy(w, io.LimitReader(r, limit+1))
-	if err == nil && n > limit {
-		err = fmt.Errorf("%w: it exceeds the limit of %d bytes", ErrResponseTooLarge, limit)
+	if err != nil {
+		return err
 	}
-	return err
+	if n > limit {
+		return fmt.Errorf("%w: it exceeds the limit of %d bytes", ErrResponseTooLarge, limit)
+	}
+	return nil
 }

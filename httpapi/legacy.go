@@ -148,10 +148,14 @@ func idByAddress(cluster string, m ClusterCollector) string {
 // has no index, because the legacy protocol has none.
 func (c *Client) Register(ctx context.Context, o LegacyRegistration) (Registered, error) {
 	got, err := get[legacyRegistered](ctx, c, "/register?"+registerQuery(o).Encode())
-	if err == nil && (fsm.CheckIdent(got.ID) != nil || got.Port == 0) {
-		err = fmt.Errorf("register at %s: %w: id %.100q, port %d", c.base, ErrForeign, got.ID, got.Port)
+	registered := Registered{ID: got.ID, Port: int(got.Port)}
+	if err != nil {
+		return registered, err
 	}
-	return Registered{ID: got.ID, Port: int(got.Port)}, err
+	if fsm.CheckIdent(got.ID) != nil || got.Port == 0 {
+		return registered, fmt.Errorf("register at %s: %w: id %.100q, port %d", c.base, ErrForeign, got.ID, got.Port)
+	}
+	return registered, nil
 }
 
 // registerQuery returns the query of GET /register.

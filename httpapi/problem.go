@@ -91,65 +91,72 @@ type problemKind struct {
 	err    error
 	status int
 	code   string
-	title  string
 	retry  time.Duration // Retry-After; 0 for none
 	detail bool          // the error's text is safe to show
+	title  string
 }
 
 // problemKinds lists all error responses. The first entry that errors.Is matches is used.
 var problemKinds = []problemKind{
-	{spool.ErrInDoubt, 500, "in-doubt", "The file may or may not have been published", time.Second, false}, // must precede its causes
-	{spool.ErrName, 422, "bad-name", "Invalid file name", 0, true},
-	{spool.ErrDigest, 422, "digest-mismatch", "The content does not match its digest", 0, false},
-	{spool.ErrDigestConflict, 422, "digest-conflict", "The idempotency key was already used for a different file", 0, false},
-	{spool.ErrNewer, 422, "newer-there", "The inbox has a newer file of this name from the same outbox", 0, false}, // wraps the next sentinel
-	{spool.ErrNameTaken, 422, "name-taken", "The inbox already has a file of this name", 0, false},
-	{ErrTooLarge, 413, "too-large", "The content exceeds the size limit", 0, true},
-	{ErrEncodedBody, 415, "encoded-body", "Content-Encoding is not supported", 0, true},
-	{ErrBadHeader, 400, "bad-header", "Malformed header or framing", 0, true},
-	{ErrBadBody, 400, "bad-body", "Malformed request body", 0, true},
-	{ErrBadQuery, 400, "bad-query", "Invalid query parameter", 0, true},
-	{spool.ErrFull, 507, "full", "No space left", 2 * time.Second, false},
-	{ErrBusy, 503, "busy", "Too many connections", time.Second, false},
-	{ErrUnavailable, 503, "unavailable", "Temporarily unavailable", time.Second, false},
-	{spool.ErrClosed, 503, "unavailable", "Temporarily unavailable", time.Second, false},
-	{spool.ErrInFlight, 409, "under-way", "An upload with the same idempotency key is in progress", time.Second, false},
-	{spool.ErrInUse, 409, "in-use", "Another program has the file of this name open", time.Second, false},
-	{spool.ErrBehind, 424, "behind", "An earlier file of the ordered batch was not published", 0, false},
-	{ErrWrongCluster, 409, "wrong-cluster", "The collector belongs to another cluster", 2 * time.Second, true},
-	{ErrWrongCollector, 409, "wrong-collector", "The request is for another collector", 2 * time.Second, true},
-	{ErrAfterUnknown, 409, "after-unknown", "The inbox has no record of the previous file", 0, false},
-	{ErrPatchRejected, 412, "patch-rejected", "The patch cannot be applied; send the whole file", 0, false},
-	{ErrTooManyHops, 508, "too-many-hops", "The file has passed through too many nodes", 0, true},
-	{spool.ErrIO, 500, "io", "The file could not be stored", 0, false},
-	{ErrTooSlow, 408, "too-slow", "The body arrives too slowly", 0, false},
-	{ErrShort, 400, "short-body", "The body is shorter than its declared length", 0, false},
-	{spool.ErrUnknown, 404, "unknown-upload", "Unknown upload", 0, false},
-	{ErrNotFound, 404, "not-found", "Not found", 0, true},
-	{ErrMethod, 405, "method", "Method not allowed", 0, false},
-	{ErrStaticNetwork, 501, "static-network", "This node's network is static", 0, true},
-	{ErrNoLeader, 503, "no-leader", "The network has no leader", time.Second, true},
-	{ErrNoQuorum, 503, "no-quorum", "The leader could not reach a quorum in time", time.Second, true},
-	{ErrNotInNetwork, 503, "not-in-network", "This node is not in a network", time.Second, true},
-	{ErrUnreachable, 503, "unreachable", "The gateway cannot reach the collector", 0, true},
-	{ErrTokenOver, 502, "token-over", "The token of the collector's node is no longer valid", 0, true},
-	{ErrPlainOnly, 502, "plain-only", "The collector does not support encryption", 0, true},
-	{ErrClientOnly, 501, "client-only", "This node is a client node, not a member", 0, true},
-	{ErrQuorumRisk, 409, "quorum-risk", "The network would lose its quorum", 0, true},
-	{ErrNoPort, 409, "no-port", "No port is free for the collector", 0, true},
-	{ErrOutdated, 409, "outdated-nodes", "Some nodes run an older version", 0, true},
-	{ErrWrongNetwork, 409, "wrong-network", "The data belongs to another network", 0, true},
-	{ErrClone, 409, "clone", "Another machine has the identity of this site", 0, true},
-	{ErrBadSnapshot, 422, "bad-snapshot", "The snapshot is damaged or from a newer version", 0, true},
-	{ErrConflict, 409, "conflict", "The resource is in use or has another owner", 0, true},
-	{ErrInvalid, 422, "invalid", "Invalid value", 0, true},
-	{ErrForbiddenHost, 403, "forbidden-host", "The Host header does not name this node", 0, false},
-	{ErrNoToken, http.StatusUnauthorized, "no-token", "A valid token is required", 0, true},
-	{ErrForbidden, 403, "forbidden", "Permission denied", 0, true},
-	{ErrCrossOrigin, 403, "cross-origin", "Cross-origin changes are not allowed", 0, false},
-	{io.ErrUnexpectedEOF, 400, "short-body", "The body is shorter than its declared length", 0, false}, // listed late, because other errors wrap it
-	{context.Canceled, 503, "unavailable", "Temporarily unavailable", time.Second, false},
-	{context.DeadlineExceeded, 503, "unavailable", "Temporarily unavailable", time.Second, false},
+	{err: spool.ErrInDoubt, status: 500, code: "in-doubt", retry: time.Second, title: "The file may or may not have been published"}, // must precede its causes
+	{err: spool.ErrName, status: 422, code: "bad-name", detail: true, title: "Invalid file name"},
+	{err: spool.ErrDigest, status: 422, code: "digest-mismatch", title: "The content does not match its digest"},
+	{err: spool.ErrDigestConflict, status: 422, code: "digest-conflict", title: "The idempotency key was already used for a different file"},
+	{err: spool.ErrNewer, status: 422, code: "newer-there", title: "The inbox has a newer file of this name from the same outbox"}, // wraps the next sentinel
+	{err: spool.ErrNameTaken, status: 422, code: "name-taken", title: "The inbox already has a file of this name"},
+	{err: ErrTooLarge, status: 413, code: "too-large", detail: true, title: "The content exceeds the size limit"},
+	{err: ErrEncodedBody, status: 415, code: "encoded-body", detail: true, title: "Content-Encoding is not supported"},
+	{err: ErrBadHeader, status: 400, code: "bad-header", detail: true, title: "Malformed header or framing"},
+	{err: ErrBadBody, status: 400, code: "bad-body", detail: true, title: "Malformed request body"},
+	{err: ErrBadQuery, status: 400, code: "bad-query", detail: true, title: "Invalid query parameter"},
+
+	{err: spool.ErrFull, status: 507, code: "full", retry: 2 * time.Second, title: "No space left"},
+	{err: ErrBusy, status: 503, code: "busy", retry: time.Second, title: "Too many connections"},
+	{err: ErrUnavailable, status: 503, code: "unavailable", retry: time.Second, title: "Temporarily unavailable"},
+	{err: spool.ErrClosed, status: 503, code: "unavailable", retry: time.Second, title: "Temporarily unavailable"},
+	{err: spool.ErrInFlight, status: 409, code: "under-way", retry: time.Second, title: "An upload with the same idempotency key is in progress"},
+	{err: spool.ErrInUse, status: 409, code: "in-use", retry: time.Second, title: "Another program has the file of this name open"},
+
+	{err: spool.ErrBehind, status: 424, code: "behind", title: "An earlier file of the ordered batch was not published"},
+	{err: ErrWrongCluster, status: 409, code: "wrong-cluster", retry: 2 * time.Second, detail: true, title: "The collector belongs to another cluster"},
+	{err: ErrWrongCollector, status: 409, code: "wrong-collector", retry: 2 * time.Second, detail: true, title: "The request is for another collector"},
+	{err: ErrAfterUnknown, status: 409, code: "after-unknown", title: "The inbox has no record of the previous file"},
+	{err: ErrPatchRejected, status: 412, code: "patch-rejected", title: "The patch cannot be applied; send the whole file"},
+	{err: ErrTooManyHops, status: 508, code: "too-many-hops", detail: true, title: "The file has passed through too many nodes"},
+	{err: spool.ErrIO, status: 500, code: "io", title: "The file could not be stored"},
+	{err: ErrTooSlow, status: 408, code: "too-slow", title: "The body arrives too slowly"},
+	{err: ErrShort, status: 400, code: "short-body", title: "The body is shorter than its declared length"},
+	{err: spool.ErrUnknown, status: 404, code: "unknown-upload", title: "Unknown upload"},
+	{err: ErrNotFound, status: 404, code: "not-found", detail: true, title: "Not found"},
+	{err: ErrMethod, status: 405, code: "method", title: "Method not allowed"},
+
+	{err: ErrStaticNetwork, status: 501, code: "static-network", detail: true, title: "This node's network is static"},
+	{err: ErrNoLeader, status: 503, code: "no-leader", retry: time.Second, detail: true, title: "The network has no leader"},
+	{err: ErrNoQuorum, status: 503, code: "no-quorum", retry: time.Second, detail: true, title: "The leader could not reach a quorum in time"},
+	{err: ErrNotInNetwork, status: 503, code: "not-in-network", retry: time.Second, detail: true, title: "This node is not in a network"},
+	{err: ErrUnreachable, status: 503, code: "unreachable", detail: true, title: "The gateway cannot reach the collector"},
+	{err: ErrTokenOver, status: 502, code: "token-over", detail: true, title: "The token of the collector's node is no longer valid"},
+	{err: ErrPlainOnly, status: 502, code: "plain-only", detail: true, title: "The collector does not support encryption"},
+	{err: ErrClientOnly, status: 501, code: "client-only", detail: true, title: "This node is a client node, not a member"},
+
+	{err: ErrQuorumRisk, status: 409, code: "quorum-risk", detail: true, title: "The network would lose its quorum"},
+	{err: ErrNoPort, status: 409, code: "no-port", detail: true, title: "No port is free for the collector"},
+	{err: ErrOutdated, status: 409, code: "outdated-nodes", detail: true, title: "Some nodes run an older version"},
+	{err: ErrWrongNetwork, status: 409, code: "wrong-network", detail: true, title: "The data belongs to another network"},
+	{err: ErrClone, status: 409, code: "clone", detail: true, title: "Another machine has the identity of this site"},
+	{err: ErrBadSnapshot, status: 422, code: "bad-snapshot", detail: true, title: "The snapshot is damaged or from a newer version"},
+	{err: ErrConflict, status: 409, code: "conflict", detail: true, title: "The resource is in use or has another owner"},
+	{err: ErrInvalid, status: 422, code: "invalid", detail: true, title: "Invalid value"},
+
+	{err: ErrForbiddenHost, status: 403, code: "forbidden-host", title: "The Host header does not name this node"},
+	{err: ErrNoToken, status: 401, code: "no-token", detail: true, title: "A valid token is required"},
+	{err: ErrForbidden, status: 403, code: "forbidden", detail: true, title: "Permission denied"},
+	{err: ErrCrossOrigin, status: 403, code: "cross-origin", title: "Cross-origin changes are not allowed"},
+
+	// These errors are listed last, because other errors wrap them.
+	{err: io.ErrUnexpectedEOF, status: 400, code: "short-body", title: "The body is shorter than its declared length"},
+	{err: context.Canceled, status: 503, code: "unavailable", retry: time.Second, title: "Temporarily unavailable"},
+	{err: context.DeadlineExceeded, status: 503, code: "unavailable", retry: time.Second, title: "Temporarily unavailable"},
 }
 
 // CodeOffset is the code of a *[spool.OffsetError]. It is not in problemKinds, because the error
@@ -164,15 +171,15 @@ func problemOf(err error) *Problem {
 		return &q
 	}
 	if off, ok := errors.AsType[*spool.OffsetError](err); ok {
-		return newProblem(problemKind{nil, 409, CodeOffset, "The offset does not match the partial upload", 0, true},
-			fmt.Errorf("offset mismatch: resume at %d", off.Have))
+		kind := problemKind{status: 409, code: CodeOffset, detail: true, title: "The offset does not match the partial upload"}
+		return newProblem(kind, fmt.Errorf("offset mismatch: resume at %d", off.Have))
 	}
 	for _, k := range problemKinds {
 		if errors.Is(err, k.err) {
 			return newProblem(k, err)
 		}
 	}
-	return newProblem(problemKind{nil, 500, codeInternal, "Internal error", 0, false}, err)
+	return newProblem(problemKind{status: 500, code: codeInternal, title: "Internal error"}, err)
 }
 
 func newProblem(k problemKind, err error) *Problem {
@@ -294,7 +301,11 @@ type problemJSON struct {
 func (p *Problem) MarshalJSON() ([]byte, error) { return json.Marshal(p.wire()) }
 
 func (p *Problem) wire() problemJSON {
-	return problemJSON{p.Type, p.Title, p.Status, p.Code, p.Detail, p.RequestID, wholeSeconds(p.RetryAfter), p.Paused, p.Mistakes, p.Structures.withOrigin()}
+	return problemJSON{
+		Type: p.Type, Title: p.Title, Status: p.Status, Code: p.Code,
+		Detail: p.Detail, RequestID: p.RequestID, RetryAfterS: wholeSeconds(p.RetryAfter), Mistakes: p.Mistakes,
+		Paused: p.Paused, Structures: p.Structures.withOrigin(),
+	}
 }
 
 // UnmarshalJSON decodes a problem document. It truncates long fields and caps RetryAfter.

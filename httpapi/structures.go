@@ -51,7 +51,8 @@ func (s Structures) Render(r Renderer, lists ...[]string) Structures {
 		for i, sentence := range list {
 			if _, known := rendered[sentence]; !known {
 				text, structure := r.Sentence(sentence, s[sentence])
-				if rendered[sentence] = text; len(structure.Reason) > 0 {
+				rendered[sentence] = text
+				if len(structure.Reason) > 0 {
 					next[text] = structure
 				}
 			}

@@ -227,7 +227,8 @@ func (r *tableReader) key(expr string) (*regexp.Regexp, error) {
 	if re, known := r.keys[expr]; known {
 		return re, nil
 	}
-	if r.keyBytes += len(expr); len(expr) > MaxKeyPatternBytes || r.keyBytes > maxKeyExprs {
+	r.keyBytes += len(expr)
+	if len(expr) > MaxKeyPatternBytes || r.keyBytes > maxKeyExprs {
 		return nil, fmt.Errorf("routing key pattern of %d bytes exceeds a limit (%d bytes per pattern, %d per table)", len(expr), MaxKeyPatternBytes, maxKeyExprs)
 	}
 	re, err := regexp.Compile(expr)

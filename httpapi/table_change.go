@@ -42,8 +42,10 @@ func (c Clusters) ChangeFrom(base Clusters, tag string) (change TableChange, wor
 		listed += len(cluster.Collectors)
 		before, existed := base.Clusters[name]
 		var lost []string
-		if cluster.Collectors, lost = changedCollectors(before.Collectors, cluster.Collectors); len(lost) > 0 {
-			change.RemovedCollectors[name], removed = lost, removed+len(lost)
+		cluster.Collectors, lost = changedCollectors(before.Collectors, cluster.Collectors)
+		if len(lost) > 0 {
+			change.RemovedCollectors[name] = lost
+			removed += len(lost)
 		}
 		if !existed || len(cluster.Collectors)+len(lost) > 0 || !cluster.hasSettingsOf(before) {
 			change.Clusters[name] = cluster

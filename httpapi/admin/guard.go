@@ -24,18 +24,25 @@ func (s *server) guard(rt Route, h Handler) http.Handler {
 		if err != nil && redirectBrowser(w, r, rt.Right) {
 			return
 		}
-		w, prettyErr := indentOnRequest(w, r)
-		if err == nil {
-			err = cmp.Or(prettyErr, rt.checkQuery(r))
+		w, prettyErr := indentOnRequest(w, r) // also for a request that was not admitted
+		fail := func(err error) {
+			if s.cfg.Reject != nil && s.cfg.Reject(w, r, err) {
+				return
+			}
+			// Only the received request still shows whether it came from a session, which gets no challenge.
+			s.logFailure(r, httpapi.WriteProblem(w, received, s.problemOf(rt, err)), err)
 		}
-		if err == nil {
-			err = h(w, r)
-		}
-		if err == nil || s.cfg.Reject != nil && s.cfg.Reject(w, r, err) {
+		if err != nil {
+			fail(err)
 			return
 		}
-		// Only the received request still shows whether it came from a session, which gets no challenge.
-		s.logFailure(r, httpapi.WriteProblem(w, received, s.problemOf(rt, err)), err)
+		if err := cmp.Or(prettyErr, rt.checkQuery(r)); err != nil {
+			fail(err)
+			return
+		}
+		if err := h(w, r); err != nil {
+			fail(err)
+		}
 	})
 }
 
@@ -53,7 +60,8 @@ func (s *server) problemOf(rt Route, err error) *httpapi.Problem {
 // admit checks the session, host, origin and rights of a request, and limits its body.
 func (s *server) admit(w http.ResponseWriter, r *Request, rt Route) (err error) {
 	if rt.Right != httpapi.RightNone && s.cfg.ResolveSession != nil {
-		if r.Request, err = s.cfg.ResolveSession(r.Request, rt); err != nil {
+		r.Request, err = s.cfg.ResolveSession(r.Request, rt)
+		if err != nil {
 			return err
 		}
 	}
@@ -63,7 +71,8 @@ func (s *server) admit(w http.ResponseWriter, r *Request, rt Route) (err error) 
 		return httpapi.Problemf(httpapi.ErrForbiddenHost,
 			"this node does not accept the host name %q; add it to http_names in the node's configuration, or use an IP address", bareHost(r.Host))
 	}
-	if r.Request, err = httpapi.ReadForwarded(limitBody(w, r.Request)); err != nil {
+	r.Request, err = httpapi.ReadForwarded(limitBody(w, r.Request))
+	if err != nil {
 		return err
 	}
 	if s.origin.Check(r.Request) != nil {

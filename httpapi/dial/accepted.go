@@ -99,7 +99,8 @@ func (c *ServerConn) SetWriteDeadline(t time.Time) error {
 func (c *ServerConn) afterRead(n int, err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.received += n; c.received >= MinProgress {
+	c.received += n
+	if c.received >= MinProgress {
 		c.read.progressAt, c.received = time.Now(), 0
 	}
 	return n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && c.read.renew(c.Conn.SetReadDeadline)
@@ -119,7 +120,8 @@ func (c *ServerConn) renewWrite(buffered int) bool {
 
 // set records the requested deadline t and returns the deadline for the socket.
 func (d *deadline) set(t time.Time, grace time.Duration) time.Time {
-	if *d = (deadline{}); t.IsZero() {
+	*d = deadline{}
+	if t.IsZero() {
 		return t
 	}
 	t = t.Add(grace)

@@ -28,11 +28,11 @@ func (m *Machine) connectAny(ctx context.Context, address string, connect connec
 	limited, cancel := context.WithTimeout(ctx, lookupTimeout)
 	ips, err := m.stack.Lookup(limited, host)
 	cancel()
-	if err == nil && len(ips) == 0 {
-		err = &net.DNSError{Err: "no addresses", Name: host, IsNotFound: true}
-	}
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	if len(ips) == 0 {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: &net.DNSError{Err: "no addresses", Name: host, IsNotFound: true}}
 	}
 	var targets []string
 	for _, ip := range inOrder(ips, m.paths.lastAddr(address)) {
@@ -84,7 +84,8 @@ func race(ctx context.Context, targets []string, delay time.Duration, connect co
 		case <-due:
 		case r := <-results:
 			ended++
-			if errs[r.index] = r.err; r.err == nil && winner == nil {
+			errs[r.index] = r.err
+			if r.err == nil && winner == nil {
 				winner = r.conn
 				cancel()
 			} else if r.err == nil {

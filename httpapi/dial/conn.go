@@ -66,7 +66,8 @@ type Conn struct {
 func newConn(conn net.Conn, address string, handshake, stall time.Duration, p *paths) *Conn {
 	to, now := peerOf(conn), time.Now()
 	c := &Conn{Conn: conn, socket: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), progressAt: now, heardAt: now}
-	if c.state, c.observed = readSocket(conn); c.state.least == 0 {
+	c.state, c.observed = readSocket(conn)
+	if c.state.least == 0 {
 		handshake = max(handshake, time.Microsecond) // the clock may be coarse
 		c.state.least, c.state.smoothed, c.state.variation = handshake, handshake, handshake/2
 	}
@@ -89,7 +90,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 	defer c.mu.Unlock()
 	if n > 0 {
 		c.heardAt, c.drainedAt = time.Now(), time.Time{}
-		if c.received += n; c.received >= MinProgress {
+		c.received += n
+		if c.received >= MinProgress {
 			c.progressAt, c.received = c.heardAt, 0
 		}
 	}
@@ -303,7 +305,8 @@ func (c *Conn) check() {
 func (c *Conn) checkInterval() time.Duration { return min(c.stall/checksPerStall, maxCheckInterval) }
 
 func (c *Conn) stopWatchdogLocked() {
-	if c.busySince = (time.Time{}); c.watchdog != nil {
+	c.busySince = time.Time{}
+	if c.watchdog != nil {
 		c.watchdog.Stop()
 	}
 }
@@ -321,7 +324,8 @@ func (c *Conn) sampleLocked() bool {
 	progressed := s.delivered != c.state.delivered
 	s.least = cmp.Or(s.least, c.state.least)
 	c.near = c.near || isNear(c.to, s.least) // a busy LAN may have delayed the handshake
-	if c.state = s; progressed {
+	c.state = s
+	if progressed {
 		acknowledgedAt := time.Now().Add(-s.sinceAck)
 		c.progressAt, c.heardAt = latest(c.progressAt, acknowledgedAt), latest(c.heardAt, acknowledgedAt)
 		c.paths.recordSample(c.to, Measurement{RoundTrip: s.least, Near: c.near}, s.smoothed)

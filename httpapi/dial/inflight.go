@@ -46,7 +46,8 @@ func (c *Conn) limitLocked() int {
 	if c.near || !c.observed || c.stall == 0 || c.failure != nil {
 		return 0
 	}
-	if c.sampleLocked(); c.state.segment == 0 {
+	c.sampleLocked()
+	if c.state.segment == 0 {
 		return 0
 	}
 	c.queued = c.queued || c.state.smoothed-c.state.least >= noticeableQueue

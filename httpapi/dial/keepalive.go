@@ -51,7 +51,8 @@ func (k *KeepAlive) Record(user string, idle time.Duration, survived bool) {
 	if k.drops == nil {
 		k.drops = map[string]int{}
 	}
-	if k.drops[user]++; k.drops[user] >= maxDrops {
+	k.drops[user]++
+	if k.drops[user] >= maxDrops {
 		clear(k.drops)
 		k.shortened, k.until = max(minKeepAlive, (idle/2).Truncate(time.Second)), time.Now().Add(shortenedFor)
 	}

@@ -61,12 +61,14 @@ func Through(conn net.Conn, r Relay) *Conn {
 		Conn: conn, socket: socket, relay: &r, to: peerOf(socket).Addr(), stall: r.Stall, paths: known, peer: known.relayedPeer(r.Address),
 		progressAt: now, heardAt: now,
 	}
-	if c.state, c.observed = readSocket(socket); !c.observed {
+	c.state, c.observed = readSocket(socket)
+	if !c.observed {
 		c.state.least = Of(conn).Measure().RoundTrip
 		c.state.smoothed, c.state.variation = c.state.least, c.state.least/2
 	}
 	r.Beyond = max(r.Beyond, r.Total-c.state.least)
-	if c.near = isNear(c.to, c.state.least); !c.near {
+	c.near = isNear(c.to, c.state.least)
+	if !c.near {
 		requestBBR(socket)
 	}
 	c.paths.recordRelayed(c.peer, c.measurementLocked())

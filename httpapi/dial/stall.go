@@ -37,7 +37,9 @@ func (t *StallTimer) Start(conn net.Conn) {
 	if t.closed {
 		return
 	}
-	if t.conn, t.start = Of(conn), time.Now(); t.timer == nil {
+	t.conn = Of(conn)
+	t.start = time.Now()
+	if t.timer == nil {
 		t.timer = time.AfterFunc(t.timeout, t.check)
 	} else {
 		t.timer.Reset(t.timeout)
@@ -67,7 +69,8 @@ func (t *StallTimer) Close() {
 }
 
 func (t *StallTimer) stopLocked() {
-	if t.start = (time.Time{}); t.timer != nil {
+	t.start = time.Time{}
+	if t.timer != nil {
 		t.timer.Stop()
 	}
 }

@@ -179,7 +179,8 @@ func (l *Listener) release(c *countedConn) {
 	c.released = true
 	l.unlistLocked(c)
 	l.open--
-	if l.peers[c.peer]--; l.peers[c.peer] == 0 {
+	l.peers[c.peer]--
+	if l.peers[c.peer] == 0 {
 		delete(l.peers, c.peer)
 	}
 }

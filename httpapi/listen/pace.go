@@ -54,7 +54,8 @@ func (b *PacedBody) Read(p []byte) (int, error) {
 	n, err := b.r.Read(p)
 	b.setWaiting(time.Time{})
 	b.left -= time.Since(start)
-	if b.got += int64(n); b.got >= b.quota {
+	b.got += int64(n)
+	if b.got >= b.quota {
 		b.got, b.left = 0, b.interval
 	}
 	switch {
@@ -96,7 +97,8 @@ func (b *PacedBody) setWaiting(since time.Time) bool {
 	if b.interrupted {
 		since = time.Time{}
 	}
-	if b.waitingSince = since; !since.IsZero() {
+	b.waitingSince = since
+	if !since.IsZero() {
 		b.deadline(since.Add(b.left))
 	}
 	return !b.interrupted

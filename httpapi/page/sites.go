@@ -102,7 +102,8 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 			Condition: conditionOf(site.Condition()), token: site.Token, sends: site.Sends, spools: site.Spools,
 		}
 		row.setClusters(site, slices.Compact(collects[site.NodeID]))
-		if row.Revoked = site.Revoked; row.Revoked {
+		row.Revoked = site.Revoked
+		if site.Revoked {
 			row.lockedOut = "the site's token was revoked"
 		} else if site.TokenExpires != nil && now.After(*site.TokenExpires) {
 			row.lockedOut = "the site's token has expired"

@@ -63,7 +63,8 @@ func (s *survey) summary() Summary {
 		if n.Status == statusUnknown {
 			continue
 		}
-		if f.Nodes++; n.Status != statusDown {
+		f.Nodes++
+		if n.Status != statusDown {
 			f.Up++
 		}
 		if n.Disk != nil && n.Disk.SizeBytes > 0 && (f.Disk == nil || freeFraction(n.Disk) < freeFraction(f.Disk.Disk)) {

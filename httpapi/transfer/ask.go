@@ -190,7 +190,8 @@ func (r *fieldReader) require(ok bool) { r.malformed = r.malformed || !ok }
 // number reads a uvarint that must not exceed limit.
 func (r *fieldReader) number(limit uint64) uint64 {
 	n, length := binary.Uvarint(r.rest)
-	if r.require(length > 0 && n <= limit); r.malformed {
+	r.require(length > 0 && n <= limit)
+	if r.malformed {
 		return 0
 	}
 	r.rest = r.rest[length:]
@@ -199,7 +200,8 @@ func (r *fieldReader) number(limit uint64) uint64 {
 
 // bytes reads exactly n bytes.
 func (r *fieldReader) bytes(n int) []byte {
-	if r.require(n <= len(r.rest)); r.malformed {
+	r.require(n <= len(r.rest))
+	if r.malformed {
 		return make([]byte, n)
 	}
 	field := r.rest[:n]

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,10 +85,7 @@ func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]s
 	if len(results) == len(offers) {
 		return results, nil
 	}
-	if err == nil {
-		err = errors.New("the response has no result for this file")
-	}
-	err = badReceipt(http.StatusOK, err)
+	err = badReceipt(http.StatusOK, cmp.Or(err, errors.New("the response has no result for this file")))
 	for len(results) < len(offers) {
 		results = append(results, spool.Result{Err: err})
 	}

@@ -44,32 +44,37 @@ func (c *Client) putPatched(ctx context.Context, to link.Endpoint, o link.Offer,
 		patient.Stall = receiptTimeout(o.Size)
 		via = c.peers.transport(patient)
 	}
-	var r spool.Receipt
-	err = c.send(ctx, x, via, req, to)
-	if err == nil {
-		defer x.end()
-		r, err = x.receipt(o, nil)
+	if err := c.send(ctx, x, via, req, to); err != nil {
+		return spool.Receipt{}, x.patchError(err, offset)
+	}
+	defer x.end()
+	r, err := x.receipt(o, nil)
+	if err != nil {
+		return spool.Receipt{}, x.patchError(err, offset)
 	}
 	if r.Legacy { // the Node.js collector cannot have applied a patch
 		return spool.Receipt{}, &link.Error{Outcome: link.Unknown, Status: http.StatusOK, Code: link.CodePatchRejected}
 	}
-	if err == nil {
-		return r, nil
-	}
+	return r, nil
+}
+
+// patchError classifies the failure of a request that has sent a patch from offset.
+func (x *exchange) patchError(err error, offset int64) error {
 	e := link.ErrorOf(err)
 	switch {
 	case e.Code == httpapi.CodeOffset && offset != fromStart:
-		return r, x.offsetError()
+		return x.offsetError()
 	case e.Code == link.CodeSource, e.Status == http.StatusMethodNotAllowed, e.Status == http.StatusBadRequest && e.Outcome == link.Permanent,
 		e.Code == httpapi.CodeNoProblem && !mayFollowForwarding(e.Status):
 		// The patch is unreadable, or an older collector or a proxy does not know the request.
-		if e.Code = link.CodePatchRejected; x.repeated.Load() {
+		e.Code = link.CodePatchRejected
+		if x.repeated.Load() {
 			e.Outcome = link.Unknown
 		} else if e.Outcome == link.Permanent {
 			e.Outcome = link.Transient
 		}
 	}
-	return r, e
+	return e
 }
 
 // wantsPatches returns [spool.Receipt.WantsPatches] for an offer. On a fast local link, a copy of the file and a

@@ -32,7 +32,8 @@ func (c *Collector) ask(r *http.Request, body io.Reader) (responseFunc, error) {
 		return nil, err
 	}
 	for i, key := range keys {
-		if keys[i], err = space.scoped(key); err != nil {
+		keys[i], err = space.scoped(key)
+		if err != nil {
 			return nil, unavailable(err)
 		}
 	}
@@ -72,11 +73,11 @@ func statesIn(in Inbox, keys []string) ([]spool.Processing, error) {
 		return nil, httpapi.Problemf(httpapi.ErrMethod, "this collector does not have the setting `acknowledge: processed`")
 	}
 	states, err := in.States(keys)
-	if err == nil && len(states) != len(keys) {
-		err = fmt.Errorf("the inbox returned %d states for %d files", len(states), len(keys))
-	}
 	if err != nil {
 		return nil, unavailable(err)
+	}
+	if len(states) != len(keys) {
+		return nil, unavailable(fmt.Errorf("the inbox returned %d states for %d files", len(states), len(keys)))
 	}
 	return states, nil
 }

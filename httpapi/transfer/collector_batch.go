@@ -118,22 +118,20 @@ func (b *batchRun) readParts(parts partReader) {
 		if errors.Is(err, io.EOF) {
 			return
 		}
-		if err == nil && len(b.results) == maxBatchParts {
-			err = fmt.Errorf("%w: the batch has more than %d parts", httpapi.ErrTooLarge, maxBatchParts)
-		}
 		b.results = append(b.results, spool.Result{})
 		part := &delivery{number: len(b.results) - 1, started: time.Now()}
 		if err != nil {
 			b.setResult(part, spool.Receipt{}, err)
 			return
 		}
-		if part.Offer, err = o, rejected; err == nil {
-			err = b.admit(part)
+		if part.number == maxBatchParts {
+			b.setResult(part, spool.Receipt{}, fmt.Errorf("%w: the batch has more than %d parts", httpapi.ErrTooLarge, maxBatchParts))
+			return
 		}
-		if err == nil {
-			err = b.stage(part, parts)
-		}
-		if err != nil {
+		part.Offer = o
+		if rejected != nil {
+			b.setResult(part, spool.Receipt{}, rejected)
+		} else if err := b.receivePart(part, parts); err != nil {
 			b.setResult(part, spool.Receipt{}, err)
 		}
 		if _, err := io.Copy(io.Discard, parts); err != nil {
@@ -145,6 +143,14 @@ func (b *batchRun) readParts(parts partReader) {
 			b.publish()
 		}
 	}
+}
+
+// receivePart admits a part and stages its content.
+func (b *batchRun) receivePart(part *delivery, body io.Reader) error {
+	if err := b.admit(part); err != nil {
+		return err
+	}
+	return b.stage(part, body)
 }
 
 // stage writes a part to the inbox and adds it to b.waiting.
@@ -163,7 +169,8 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	arrival := part.arrival()
 	arrival.InOrder = b.inOrder
 	b.attribute(&arrival, b.sender)
-	if part.staging, err = b.inbox().Begin(arrival); err != nil {
+	part.staging, err = b.inbox().Begin(arrival)
+	if err != nil {
 		return err
 	}
 	defer func() {
@@ -212,7 +219,8 @@ func (b *batchRun) admit(part *delivery) (err error) {
 	if err := b.checkName(part.Name); err != nil {
 		return err
 	}
-	if part.scopedKey, err = b.check(part.Offer, b.keys); err != nil {
+	part.scopedKey, err = b.check(part.Offer, b.keys)
+	if err != nil {
 		return err
 	}
 	return b.checkPause() // for each part, because an early response could break the connection and leave all files in doubt

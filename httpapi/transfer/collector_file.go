@@ -34,7 +34,8 @@ type delivery struct {
 // arrival describes the file to the inbox.
 func (d *delivery) arrival() spool.Arrival {
 	a := d.Arrival
-	if a.Key = d.scopedKey; d.hasAlias() {
+	a.Key = d.scopedKey
+	if d.hasAlias() {
 		id, _ := spool.ParseID(d.Key) // only item ids get aliases
 		a.StatedOutbox = id.Spool
 	}
@@ -116,13 +117,15 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if !d.complete && d.Key == "" {
 		return nil, fmt.Errorf("%w: %s: ?0 needs %s", httpapi.ErrBadHeader, headerComplete, headerKey)
 	}
-	if d.scopedKey, err = c.check(o.Offer, keys); err != nil {
+	d.scopedKey, err = c.check(o.Offer, keys)
+	if err != nil {
 		return nil, err
 	}
 	if err := c.checkPauseFor(r); err != nil {
 		return nil, err
 	}
-	if d.inbox, err = c.inboxFor(r, keys); err != nil {
+	d.inbox, err = c.inboxFor(r, keys)
+	if err != nil {
 		return nil, err
 	}
 	uploadOf(r.Context()).acquire(d.scopedKey)
@@ -159,13 +162,19 @@ func (d *delivery) readUpload(h http.Header, contentLength int64) error {
 	return nil
 }
 
-// finish completes a delivery, given the result of Begin or Resume, and returns the response.
-func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Reader) (responseFunc, error) {
-	var published spool.Receipt
-	if err == nil {
-		published, err = c.store(d, st, body)
+// storeIfBegun stores the body and returns the receipt. If Begin or Resume has failed with beginErr, it stores nothing,
+// and only a duplicate gets a receipt.
+func (c *Collector) storeIfBegun(d *delivery, st spool.Staging, beginErr error, body io.Reader) (spool.Receipt, error) {
+	if beginErr != nil {
+		return c.receipt(spool.Receipt{}, beginErr, d)
 	}
-	receipt, err := c.receipt(published, err, d)
+	published, err := c.store(d, st, body)
+	return c.receipt(published, err, d)
+}
+
+// finish completes a delivery, given the result of Begin or Resume, and returns the response.
+func (c *Collector) finish(d *delivery, st spool.Staging, beginErr error, body io.Reader) (responseFunc, error) {
+	receipt, err := c.storeIfBegun(d, st, beginErr, body)
 	if err != nil {
 		return nil, err
 	}

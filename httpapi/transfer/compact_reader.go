@@ -70,7 +70,8 @@ func (r *compactReader) nextPart() (o link.Offer, rejected, err error) {
 			file.offer.Digest, r.content = &digest, io.LimitedReader{R: r.in, N: file.offer.Size}
 			return file.offer, file.err, r.err
 		}
-		if r.readGroup(count, digest); r.err != nil {
+		r.readGroup(count, digest)
+		if r.err != nil {
 			return o, nil, r.err
 		}
 	}
@@ -106,7 +107,8 @@ func (r *compactReader) readGroup(count int, want spool.Digest) {
 		start, end := len(r.buffer), len(r.buffer)+int(file.offer.Size)
 		r.buffer = slices.Grow(r.buffer, end-start)[:end]
 		file.content = r.buffer[start:]
-		if r.fill(file.content); r.err != nil {
+		r.fill(file.content)
+		if r.err != nil {
 			return
 		}
 		file.offer.Digest = new(spool.Digest(sha256.Sum256(file.content)))
@@ -178,7 +180,8 @@ func (r *compactReader) validateRecord(o *link.Offer, settled string) (err error
 		return invalid("list of hops")
 	}
 	if settled != "" {
-		if o.Settled, err = parseMarks(settled); err != nil {
+		o.Settled, err = parseMarks(settled)
+		if err != nil {
 			return invalid("list of watermarks")
 		}
 	}
@@ -207,7 +210,8 @@ func (r *compactReader) fill(p []byte) {
 func (r *compactReader) number(limit uint64) uint64 {
 	var encoded [binary.MaxVarintLen64]byte
 	for i := range encoded {
-		if encoded[i] = r.byte(); encoded[i] < 0x80 {
+		encoded[i] = r.byte()
+		if encoded[i] < 0x80 {
 			break
 		}
 	}

@@ -44,12 +44,12 @@ func encodeCompactResults(collector string, results []spool.Result) []byte {
 // sizes and digests. After an error it returns no results.
 func decodeCompactResults(r io.Reader, offers []link.Offer) ([]spool.Result, error) {
 	lines := bufio.NewReaderSize(r, maxResponseBytes)
-	var s summary
 	line, err := lines.ReadSlice('\n')
-	if err == nil {
-		err = json.Unmarshal(line, &s)
-	}
 	if err != nil {
+		return nil, fmt.Errorf("summary of the batch response: %w", err)
+	}
+	var s summary
+	if err := json.Unmarshal(line, &s); err != nil {
 		return nil, fmt.Errorf("summary of the batch response: %w", err)
 	}
 	if len(s.Listed) > len(offers) {

@@ -93,9 +93,10 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 	x.timer = dial.NewStallTimer(x.timeout, func() { x.cancel(errResponseTimeout) })
 	x.timer.Busy = x.sending
 	err := x.setBody(req)
-	if err == nil {
-		x.resp, err = x.roundTrip(via, req.WithContext(httptrace.WithClientTrace(x.ctx, x.trace())))
+	if err != nil {
+		return x.failed(req.Host, err)
 	}
+	x.resp, err = x.roundTrip(via, req.WithContext(httptrace.WithClientTrace(x.ctx, x.trace())))
 	if err != nil {
 		return x.failed(req.Host, err)
 	}
@@ -120,7 +121,8 @@ func (x *exchange) roundTrip(via *http.Transport, req *http.Request) (*http.Resp
 			return nil, err
 		}
 		again := *req
-		if again.Body, err = req.GetBody(); err != nil {
+		again.Body, err = req.GetBody()
+		if err != nil {
 			return nil, err
 		}
 		req = &again
@@ -141,7 +143,8 @@ func (x *exchange) setBody(req *http.Request) error {
 		}
 	} else {
 		small := make([]byte, x.size)
-		if _, x.readErr = io.ReadFull(x.body, small); x.readErr != nil {
+		_, x.readErr = io.ReadFull(x.body, small)
+		if x.readErr != nil {
 			return x.readErr
 		}
 		req.GetBody = func() (io.ReadCloser, error) {
@@ -162,8 +165,9 @@ func (x *exchange) setBody(req *http.Request) error {
 // setReplay tells the transport whether it may resend the request when a reused connection breaks.
 // The transport does so if the header map has the canonical name of the idempotency key.
 func (x *exchange) setReplay(h http.Header) {
-	key := h[headerKey] // a nil value is not sent
-	if h[headerKey] = key; x.noReplay {
+	key := h[headerKey]
+	h[headerKey] = key // adds the name if the request has no idempotency key; a nil value is not sent
+	if x.noReplay {
 		delete(h, headerKey)
 		h[strings.ToLower(headerKey)] = key
 	}
@@ -347,10 +351,13 @@ func accessErrorCode(err error) string {
 // readResponse reads the response body, which may have at most 64 KiB.
 func (x *exchange) readResponse() ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(x.resp.Body, maxResponseBytes+1))
-	if err == nil && len(body) > maxResponseBytes {
-		err = fmt.Errorf("the response exceeds %d bytes", maxResponseBytes)
+	if err != nil {
+		return body, err
 	}
-	return body, err
+	if len(body) > maxResponseBytes {
+		return body, fmt.Errorf("the response exceeds %d bytes", maxResponseBytes)
+	}
+	return body, nil
 }
 
 // rejection returns the error for an unsuccessful response.
@@ -422,7 +429,8 @@ func (f *hashedFile) Read(p []byte) (int, error) {
 	if f.left > 0 {
 		n, err := f.file.Read(p)
 		f.hash.Write(p[:n])
-		if f.left -= int64(n); f.left == 0 {
+		f.left -= int64(n)
+		if f.left == 0 {
 			err = nil
 		}
 		return n, err

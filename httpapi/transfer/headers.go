@@ -321,10 +321,12 @@ func parseMarks(s string) ([]spool.Watermark, error) {
 		}
 		var m spool.Watermark
 		var err error
-		if m.Epoch, err = strconv.ParseUint(epoch, 16, 64); err != nil {
+		m.Epoch, err = strconv.ParseUint(epoch, 16, 64)
+		if err != nil {
 			return nil, errMalformed
 		}
-		if m.Seq, err = strconv.ParseUint(seq, 16, 64); err != nil {
+		m.Seq, err = strconv.ParseUint(seq, 16, 64)
+		if err != nil {
 			return nil, errMalformed
 		}
 		marks = append(marks, m)

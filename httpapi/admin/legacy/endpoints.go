@@ -73,14 +73,7 @@ func (e endpoints) unregister(w http.ResponseWriter, r *admin.Request) error {
 	if err := rejectWebPages(r); err != nil {
 		return err
 	}
-	q, err := r.Query()
-	id := param(q, "id")
-	if err == nil && fsm.CheckIdent(id) != nil {
-		err = httpapi.Problemf(httpapi.ErrNotFound, "there is no collector %.100q", id)
-	}
-	if err == nil {
-		err = e.network.Unregister(r.Context(), id)
-	}
+	id, err := e.removeCollector(r)
 	if err != nil {
 		p := httpapi.ProblemOf(err)
 		p.Status = http.StatusInternalServerError
@@ -89,6 +82,19 @@ func (e endpoints) unregister(w http.ResponseWriter, r *admin.Request) error {
 	r.ChangeLog().Info("collector unregistered itself", "collector", id)
 	admin.SetChangedIndex(w, r)
 	return admin.WriteJSON(w, map[string]int{"success": 1})
+}
+
+// removeCollector unregisters the collector that the request names, and returns its id.
+func (e endpoints) removeCollector(r *admin.Request) (string, error) {
+	q, err := r.Query()
+	if err != nil {
+		return "", err
+	}
+	id := param(q, "id")
+	if fsm.CheckIdent(id) != nil {
+		return "", httpapi.Problemf(httpapi.ErrNotFound, "there is no collector %.100q", id)
+	}
+	return id, e.network.Unregister(r.Context(), id)
 }
 
 // clusters serves GET /clusters.

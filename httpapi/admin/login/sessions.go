@@ -53,11 +53,13 @@ func (s *Sessions) Handlers() admin.Handlers {
 
 func (s *Sessions) newLoginLink(w http.ResponseWriter, r *admin.Request) error {
 	mayInvite, err := r.Flag("invite")
-	if err == nil && mayInvite {
-		err = r.Authorize(httpapi.RightOperate, "")
-	}
 	if err != nil {
 		return err
+	}
+	if mayInvite {
+		if err := r.Authorize(httpapi.RightOperate, ""); err != nil {
+			return err
+		}
 	}
 	link, authorization := httpapi.LoginLink{}, r.Header.Get("Authorization")
 	if s.publicAddress != nil {

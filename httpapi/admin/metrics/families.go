@@ -15,7 +15,7 @@ var metrics []metric
 
 func newMetric(kind prometheus.ValueType, name, help string, labels []string) metric {
 	name = "relay_" + name
-	m := metric{name, help, labels, kind, prometheus.NewDesc(name, help, labels, nil)}
+	m := metric{name: name, help: help, labels: labels, kind: kind, desc: prometheus.NewDesc(name, help, labels, nil)}
 	metrics = append(metrics, m)
 	return m
 }

@@ -85,7 +85,8 @@ func (p *poll) recordReport() (wantsReport bool, err error) {
 	if err := fsm.CheckIdent(c.Serial); err != nil {
 		return false, admin.BadQuery("report %v", err)
 	}
-	if c.Every, err = time.ParseDuration(q.Get("every")); err != nil || c.Every < httpapi.MinHeartbeat || c.Every > httpapi.MaxHeartbeat {
+	c.Every, err = time.ParseDuration(q.Get("every"))
+	if err != nil || c.Every < httpapi.MinHeartbeat || c.Every > httpapi.MaxHeartbeat {
 		return false, admin.BadQuery("every=%.40q: want a duration from %v to %v", q.Get("every"), httpapi.MinHeartbeat, httpapi.MaxHeartbeat)
 	}
 	c.Proven = r.Authorize(httpapi.RightNode, c.NodeID) == nil

@@ -48,7 +48,8 @@ func (s *Server) newPoll(r *admin.Request) (*poll, error) {
 		return nil, err
 	}
 	p := &poll{server: s, r: r, query: q}
-	if p.index, p.wait, err = waitQuery(q); err != nil {
+	p.index, p.wait, err = waitQuery(q)
+	if err != nil {
 		return nil, err
 	}
 	isFollower := q.Has("site") || p.index > 0 || p.wait > 0

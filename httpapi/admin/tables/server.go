@@ -94,11 +94,13 @@ func (s *Server) clusters(w http.ResponseWriter, r *admin.Request) error {
 		return err
 	}
 	consistent, err := r.Flag("consistent")
-	if err == nil && consistent && !s.cfg.Static {
-		err = s.cfg.Network.Confirm(r.Context())
-	}
 	if err != nil {
 		return err
+	}
+	if consistent && !s.cfg.Static {
+		if err := s.cfg.Network.Confirm(r.Context()); err != nil {
+			return err
+		}
 	}
 	endRun, err := p.recordRun()
 	if err != nil {

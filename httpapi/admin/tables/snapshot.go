@@ -157,8 +157,9 @@ func (s *snapshots) current(from Network, maxAge time.Duration) ([]*snapshot, er
 	if s.nodeNames != nil {
 		next.named = sync.OnceValue(func() map[string]namedCluster { return nameClusters(table.Clusters, s.nodeNames()) })
 	}
+	s.checked = time.Now()
 	older := s.recent
-	if s.checked = time.Now(); len(older) > 0 && older[0].whole == next.whole && older[0].grants == next.grants {
+	if len(older) > 0 && older[0].whole == next.whole && older[0].grants == next.grants {
 		if older[0].changed == changed && older[0].Index == next.Index {
 			return older, nil // otherwise each waiting poll would keep its own copy of the table alive
 		}

@@ -36,9 +36,10 @@ func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, erro
 		sc.collects = collectedBy(sc.caller)
 	}
 	needsNames := site != "" || r.Authorize(httpapi.RightRead, "") != nil
-	sc.sendsAll = err == nil && needsNames && r.Authorize(httpapi.RightDeliver, httpapi.EveryCluster) == nil
-	sc.isMember = err == nil && site == "" && r.Authorize(httpapi.RightMember, "") == nil
-	if sc.all = err == nil; !errors.Is(err, httpapi.ErrForbidden) {
+	sc.all = err == nil
+	sc.sendsAll = sc.all && needsNames && r.Authorize(httpapi.RightDeliver, httpapi.EveryCluster) == nil
+	sc.isMember = sc.all && site == "" && r.Authorize(httpapi.RightMember, "") == nil
+	if !errors.Is(err, httpapi.ErrForbidden) {
 		return sc, err
 	}
 	if site == "" {

@@ -100,7 +100,8 @@ func (a *API) Inputs(op map[string]any) []Input {
 	add := func(name, in string, schema, described map[string]any) {
 		description, _ := described["description"].(string)
 		isText := schema["type"] == "string" || object(schema["items"])["type"] == "string"
-		inputs = append(inputs, Input{name, in, isText, schema["format"] == "date-time", description})
+		isTime := schema["format"] == "date-time"
+		inputs = append(inputs, Input{Name: name, In: in, IsText: isText, IsTime: isTime, Description: description})
 	}
 	for _, p := range list(op["parameters"]) {
 		p := a.resolve(p)

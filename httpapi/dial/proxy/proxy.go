@@ -50,13 +50,13 @@ func Route(setting string) (dial.Route, error) {
 	}
 	return func(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
 		via, err := choose(address)
-		if via == nil && err == nil {
+		if err != nil {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+		}
+		if via == nil {
 			return d.Dial(ctx, address)
 		}
-		var conn net.Conn
-		if err == nil {
-			conn, err = connect(ctx, d, via, address)
-		}
+		conn, err := connect(ctx, d, via, address)
 		if err != nil {
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 		}
@@ -134,11 +134,7 @@ func request(conn net.Conn, user *url.Userinfo, address string) error {
 		password, _ := user.Password()
 		req.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password)))
 	}
-	err := req.Write(conn)
-	var resp *http.Response
-	if err == nil {
-		resp, err = http.ReadResponse(bufio.NewReader(io.LimitReader(byteReader{conn}, maxResponseBytes)), req)
-	}
+	resp, err := roundTrip(conn, req)
 	if err != nil {
 		return fmt.Errorf("did not respond to CONNECT: %.200s", dial.Cause(err))
 	}
@@ -153,6 +149,14 @@ func request(conn net.Conn, user *url.Userinfo, address string) error {
 		return fmt.Errorf("%w: it does not allow CONNECT to %s (HTTP %d)", ErrDenied, address, status)
 	}
 	return fmt.Errorf("cannot connect to %s (HTTP %d)", address, resp.StatusCode)
+}
+
+// roundTrip sends req and reads the header of the response, but no byte that follows it.
+func roundTrip(conn net.Conn, req *http.Request) (*http.Response, error) {
+	if err := req.Write(conn); err != nil {
+		return nil, err
+	}
+	return http.ReadResponse(bufio.NewReader(io.LimitReader(byteReader{conn}, maxResponseBytes)), req)
 }
 
 // byteReader reads one byte at a time. A buffer above it therefore takes no data from a destination that

@@ -72,7 +72,8 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 			t.preferred.Store(servers[at])
 			return conn, nil
 		}
-		if failure.add(server, err); ctx.Err() != nil {
+		failure.add(server, err)
+		if ctx.Err() != nil {
 			break
 		}
 	}

@@ -111,7 +111,8 @@ func (l *listing) refresh(ctx context.Context, maxAge time.Duration) {
 	got, err := l.client.Tunnels(ctx, version)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.fetchedAt = time.Now(); err != nil || got.Version != version {
+	l.fetchedAt = time.Now()
+	if err != nil || got.Version != version {
 		l.known = got
 	}
 }

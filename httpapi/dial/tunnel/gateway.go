@@ -117,7 +117,8 @@ func (g *Gateway) Park(life context.Context, w http.ResponseWriter, r *http.Requ
 	g.parked.add(p)
 	answer := p.answerPings(interval)
 	g.parked.remove(p)
-	if p.answer <- answer; answer != msgYes {
+	p.answer <- answer
+	if answer != msgYes {
 		p.close()
 	}
 	<-p.closed

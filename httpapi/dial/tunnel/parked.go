@@ -154,7 +154,8 @@ func (l *lot) add(p *parked) {
 		b = &bay{changed: make(chan struct{}), elsewhere: make(chan string)}
 		l.sites[p.node], l.version = b, 0
 	}
-	if b.conns = append(b.conns, p); len(b.conns) > maxParkedPerSite {
+	b.conns = append(b.conns, p)
+	if len(b.conns) > maxParkedPerSite {
 		b.conns[0].close()
 		b.conns = slices.Delete(b.conns, 0, 1)
 	}
@@ -243,7 +244,8 @@ func (l *lot) take(ctx context.Context, node string) (p *parked, waiting int, ex
 func (l *lot) awaitLocked(ctx context.Context, b *bay) (member string) {
 	changed, from := b.changed, b.taken
 	var search context.Context // the first caller starts the search, and the last caller stops it
-	if b.waiting++; b.waiting == 1 {
+	b.waiting++
+	if b.waiting == 1 {
 		search, b.stopSearch = context.WithCancel(context.Background())
 	}
 	l.mu.Unlock()
@@ -256,7 +258,8 @@ func (l *lot) awaitLocked(ctx context.Context, b *bay) (member string) {
 	case <-ctx.Done():
 	}
 	l.mu.Lock()
-	if b.waiting--; b.waiting == 0 {
+	b.waiting--
+	if b.waiting == 0 {
 		b.stopSearch()
 	}
 	return member
@@ -326,7 +329,8 @@ func (b *budget) acquire(address string) (release func(), err error) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.used--
-		if b.hosts[host]--; b.hosts[host] == 0 {
+		b.hosts[host]--
+		if b.hosts[host] == 0 {
 			delete(b.hosts, host)
 		}
 	}, nil

@@ -52,8 +52,8 @@ func (g *Gateway) resolve(address string) (destination, error) {
 	if !listed || isSite && c.Node != site {
 		return destination{}, fmt.Errorf("%w: the gateway's table has no collector at %.300q", httpapi.ErrNotFound, address)
 	}
-	to := destination{address: address, collector: c}
-	if to.revoked = table.IsRevoked(c.Token); isSite {
+	to := destination{address: address, collector: c, revoked: table.IsRevoked(c.Token)}
+	if isSite {
 		to.site = site
 	}
 	return to, nil
@@ -65,11 +65,7 @@ func (g *Gateway) Dial(ctx context.Context, d dial.Dialer, address string) (net.
 	if _, isSite := SiteOf(address); !isSite {
 		return d.Dial(ctx, address)
 	}
-	to, err := g.resolve(address)
-	var conn net.Conn
-	if err == nil {
-		conn, err = g.open(ctx, d, to, hop{})
-	}
+	conn, err := g.dialSite(ctx, d, address)
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
 		err = &gatewayError{causes: []string{describe(p)}, rejection: p} // no handshake has crossed a slow link
 	}
@@ -77,6 +73,14 @@ func (g *Gateway) Dial(ctx context.Context, d dial.Dialer, address string) (net.
 		return nil, dialError(err)
 	}
 	return conn, nil
+}
+
+func (g *Gateway) dialSite(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
+	to, err := g.resolve(address)
+	if err != nil {
+		return nil, err
+	}
+	return g.open(ctx, d, to, hop{})
 }
 
 // open connects to a destination. If h.local is set, it uses no other gateway.
@@ -192,12 +196,13 @@ func (g *Gateway) openClient(ctx context.Context, d dial.Dialer, to destination)
 	if errors.Is(err, httpapi.ErrTokenOver) || errors.Is(err, httpapi.ErrPlainOnly) {
 		return nil, err
 	}
-	var conn net.Conn
-	if err == nil {
-		conn, err = d.Dial(ctx, at)
+	const failure = "the gateway cannot connect to the collector" // the cause would tell the caller what runs at that address
+	if err != nil {
+		return nil, unreachable(failure)
 	}
-	if err != nil { // the cause would tell the caller what runs at that address
-		return nil, unreachable("the gateway cannot connect to the collector")
+	conn, err := d.Dial(ctx, at)
+	if err != nil {
+		return nil, unreachable(failure)
 	}
 	return conn, nil
 }

@@ -58,8 +58,10 @@ func (s *stream) Read(p []byte) (int, error) {
 			}
 			return 0, err
 		}
-		if s.left = int(binary.BigEndian.Uint16(header[:])); s.left == 0 {
-			if s.timing.Progress(); s.onProgress != nil {
+		s.left = int(binary.BigEndian.Uint16(header[:]))
+		if s.left == 0 {
+			s.timing.Progress()
+			if s.onProgress != nil {
 				s.onProgress()
 			}
 		}
@@ -125,15 +127,17 @@ func (r *relay) close() {
 // because the target's last response may still be on its way.
 func (r *relay) copyRequests() {
 	buf := make([]byte, requestBuffer)
-	var writeErr error
+	isTargetReading := true
 	for first := true; ; first = false {
 		n, err := r.caller.Read(buf)
 		if n == 0 || first && buf[0] != tlsHandshake {
 			return
 		}
-		if writeErr == nil {
+		if isTargetReading {
 			r.recordProgress()
-			_, writeErr = r.target.Write(buf[:n])
+			if _, err := r.target.Write(buf[:n]); err != nil {
+				isTargetReading = false
+			}
 		}
 		if err != nil {
 			return

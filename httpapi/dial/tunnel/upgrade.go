@@ -162,16 +162,24 @@ func switchProtocols(w http.ResponseWriter, roundTrip time.Duration) (net.Conn, 
 	}
 	listen.Uncount(conn)
 	if buffered.Reader.Buffered() > 0 {
-		err = errors.New("the caller did not wait for the response")
-	} else if err = conn.SetDeadline(time.Time{}); err == nil {
-		_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s: %dus\r\n\r\n",
-			protocol, headerRoundTrip, roundTrip.Microseconds())
+		dial.Abort(conn)
+		return nil, errors.New("the caller did not wait for the response")
 	}
-	if err != nil {
+	if err := confirmUpgrade(conn, roundTrip); err != nil {
 		dial.Abort(conn)
 		return nil, err
 	}
 	return conn, nil
+}
+
+// confirmUpgrade clears the deadlines of the HTTP server, and writes the response 101.
+func confirmUpgrade(conn net.Conn, roundTrip time.Duration) error {
+	if err := conn.SetDeadline(time.Time{}); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s: %dus\r\n\r\n",
+		protocol, headerRoundTrip, roundTrip.Microseconds())
+	return err
 }
 
 // maxRoundTrip limits a round trip that a peer reports.

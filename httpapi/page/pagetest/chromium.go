@@ -81,7 +81,8 @@ func (c *chromium) release(t *testing.T) {
 	t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.users--; c.users > 0 || c.end == nil {
+	c.users--
+	if c.users > 0 || c.end == nil {
 		return
 	}
 	c.end()

@@ -58,7 +58,8 @@ func (r *frameReader) Read(p []byte) (int, error) {
 	}
 	n, err := r.readData(p)
 	if r.insertAt > 0 {
-		if r.insertAt -= n; r.insertAt == 0 {
+		r.insertAt -= n
+		if r.insertAt == 0 {
 			r.inserted = r.secret
 		}
 	}

@@ -62,7 +62,8 @@ func (w *frameWriter) Write(p []byte) (sent int, err error) {
 			data = w.extractSecret(chunk)
 		}
 		w.appendData(data)
-		if _, w.err = w.to.Write(w.out); w.err == nil {
+		_, w.err = w.to.Write(w.out)
+		if w.err == nil {
 			sent += len(chunk)
 		}
 		w.out = w.out[:0]

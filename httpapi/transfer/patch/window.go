@@ -31,9 +31,11 @@ func (w *window) bytes(offset, n int64) []byte {
 	if offset < w.start || offset+n > w.start+int64(len(w.buf)) {
 		w.start = max(0, offset-lookBehind)
 		w.buf = w.buf[:min(int64(cap(w.buf)), w.Size-w.start)]
-		if w.err = w.canceled(); w.err == nil {
-			w.err = readAt(w.File, w.buf, w.start)
+		w.err = w.canceled()
+		if w.err != nil {
+			return nil
 		}
+		w.err = readAt(w.File, w.buf, w.start)
 		if w.err != nil {
 			return nil
 		}
