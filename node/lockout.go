@@ -46,7 +46,8 @@ func (n *Node) applyGuarded(next config.Config, order reloadOrder) (httpapi.Relo
 		return done, err
 	}
 	n.state.SetKeptKeys(kept)
-	if done.Lockout = lockout; kept.Reason != "" {
+	done.Lockout = lockout
+	if kept.Reason != "" {
 		done.KeptKeys = n.viewer().View().Text(message.Format("%s; %s", kept.ReasonText(), kept.RemedyText()))
 		done.Warnings = append(done.Warnings, done.KeptKeys)
 	}

@@ -33,7 +33,8 @@ func (n *Node) decideWait() {
 		_, err := os.Lstat(marker)
 		return err
 	})
-	switch n.wasMarked = len(marked) > 0; {
+	n.wasMarked = len(marked) > 0
+	switch {
 	case n.wasMarked:
 		n.network.WaitForNetwork(marked[0] + " shows that it has had one with other nodes")
 	case n.cfg.Network.BootstrapOnce:
@@ -126,8 +127,9 @@ func (m *markers) visit(cfg config.Config, timeout time.Duration, do func(marker
 		}
 		tasks[path] = task
 		wg.Go(func() {
-			var err error // belongs to the task until it has returned
-			if results[i] = fs.ErrNotExist; task.Run(timeout, func() { err = do(path) }) {
+			var err error               // belongs to the task until it has returned
+			results[i] = fs.ErrNotExist // if the disk does not respond
+			if task.Run(timeout, func() { err = do(path) }) {
 				results[i] = err
 			}
 		})

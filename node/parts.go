@@ -40,24 +40,28 @@ func (n *Node) openParts() (err error) {
 	if err := safepath.MkdirAll(dir, 0o750); err != nil {
 		return fmt.Errorf("data_dir: %w", err)
 	}
-	if n.lock, err = datadir.Lock(filepath.Join(dir, datadir.LockFile)); err != nil {
+	n.lock, err = datadir.Lock(filepath.Join(dir, datadir.LockFile))
+	if err != nil {
 		return spool.ErrorAt("data_dir", dir, err)
 	}
 	n.id, err = n.openIdentity()
 	if err != nil {
 		return err
 	}
-	if n.access, err = access.Open(n.accessConfig()); err != nil {
+	n.access, err = access.Open(n.accessConfig())
+	if err != nil {
 		return err
 	}
 	n.cfg = n.withRights(n.cfg)
 	n.inForce = n.cfg
 	nodeID := n.id.Get().NodeID // only now, because access.Open sets the id of a client node
 	outgoing := n.access.Outgoing()
-	if outgoing.Route, err = proxy.Route(string(n.cfg.Network.Proxy)); err != nil {
+	outgoing.Route, err = proxy.Route(string(n.cfg.Network.Proxy))
+	if err != nil {
 		return fmt.Errorf("network.proxy: %w", err)
 	}
-	if n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.access.Guard(), outgoing); err != nil {
+	n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.access.Guard(), outgoing)
+	if err != nil {
 		return err
 	}
 	n.logging.names.Store(n.network.Names())
@@ -74,26 +78,29 @@ func (n *Node) openParts() (err error) {
 		listen, toCollectors = n.gateway.Listen, n.gateway.ToCollectors()
 	}
 	usable := func() int64 { return diskguard.SpaceAt(dir).UsableBytes() }
-	if n.history, n.historyErr = history.Open(history.Config{
+	n.history, n.historyErr = history.Open(history.Config{
 		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: usable,
 		FirstStart: n.id.Get().Incarnation == 1, Logger: n.log, Observe: n.recordTransfers,
-	}); n.historyErr != nil {
+	})
+	if n.historyErr != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
 	n.network.OnSuccession(n.history.Succeed)
-	if n.mounts, err = diskguard.OpenMounts(dir); err != nil {
+	n.mounts, err = diskguard.OpenMounts(dir)
+	if err != nil {
 		return err
 	}
 	n.markDirectories()
 	n.own = disk.NewOwn(n.cfg.OwnPaths())
 	n.activity = status.NewRecorder()
-	if n.inboxes, err = receiving.New(n.life, receiving.Config{
+	n.inboxes, err = receiving.New(n.life, receiving.Config{
 		Machine: n.env.Machine, DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
 		OnMemberName:   n.network.Names().RecordSender,
 		OnOtherNetwork: n.recordOtherNetwork, Own: n.own, CheckDirectory: n.checkDirectory,
 		Pause: func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
@@ -123,7 +130,7 @@ func (n *Node) connectReporting() {
 		Sources: []status.Source{n.outboxes.Router, n.backups},
 	})
 	n.network.CompleteHealthWith(n.reporter.CompleteHealth)
-	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config, n.access, n.network})
+	n.network.ReportWith(siteSource{samples: n.reporter.Sampler(), config: n.config, access: n.access, network: n.network})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
 		NodeNames: n.network.Names().PresentNodes, KnownNames: n.network.Names().RecordedNodes, SenderAddress: n.inboxes.SenderAddress,

@@ -51,17 +51,17 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 		return fmt.Errorf("%w: the token was sent unencrypted and may have been intercepted; revoke it and use https://", httpapi.ErrNoToken)
 	}
 	token, err := c.callerToken(r, text)
-	isFromSite := isSiteRequest(token, right)
-	if err == nil {
-		from.caller = cmp.Or(token.Holder, "token "+token.ID)
-		open := openRequest{token: token.ID, isFromSite: isFromSite}
-		// A poll of the table also tests for this right, and must not count as a forbidden upload.
-		if right == httpapi.RightDeliver && slices.ContainsFunc(scopesFor(right, cluster), token.May) {
-			open.deliversTo = cluster
-		}
-		err = c.admitToken(r, open)
-	}
 	if err != nil {
+		return fmt.Errorf("%w: %w", httpapi.ErrNoToken, err)
+	}
+	from.caller = cmp.Or(token.Holder, "token "+token.ID)
+	isFromSite := isSiteRequest(token, right)
+	open := openRequest{token: token.ID, isFromSite: isFromSite}
+	// A poll of the table also tests for this right, and must not count as a forbidden upload.
+	if right == httpapi.RightDeliver && slices.ContainsFunc(scopesFor(right, cluster), token.May) {
+		open.deliversTo = cluster
+	}
+	if err := c.admitToken(r, open); err != nil {
 		return fmt.Errorf("%w: %w", httpapi.ErrNoToken, err)
 	}
 	if err := c.network.SiteErr(); err != nil && isFromSite {

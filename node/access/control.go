@@ -86,13 +86,16 @@ func Open(cfg Config) (_ *Control, err error) {
 		c.guard = c.newGuard(keyring.NewMember(security.Keys, hostsOf(cfg.Machine, cfg.HostNames)))
 		c.guard.UseCertificate(security.HTTPS.Certificate)
 	case security.Token != "":
-		if c.client, err = openClientCredentials(cfg); err != nil {
+		c.client, err = openClientCredentials(cfg)
+		if err != nil {
 			return nil, err
 		}
-		if c.revocations, err = openKnownRevocations(cfg); err != nil {
+		c.revocations, err = openKnownRevocations(cfg)
+		if err != nil {
 			return nil, err
 		}
-		if c.siteToken, err = openSiteLocalToken(cfg); err != nil {
+		c.siteToken, err = openSiteLocalToken(cfg)
+		if err != nil {
 			return nil, fmt.Errorf("data_dir: %w", err)
 		}
 		c.guard = c.newGuard(c.client.Identity)

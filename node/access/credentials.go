@@ -101,25 +101,39 @@ func openClientCredentials(c Config) (*clientCredentials, error) {
 		token:     string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no server has responded yet"),
 	}
 	cc.setFallback(string(c.Settings.Security.TokenInFile))
-	raw, err := os.ReadFile(path)
-	var saved clientFile
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		cc.key, cc.isNew = keyring.NewClientKey(), true
-		err = cc.save(keyring.Credentials{})
-	case err == nil:
-		if err = json.Unmarshal(raw, &saved); err == nil {
-			cc.key, err = keyring.ParseClientKey(saved.Key)
-		}
-	}
-	if err == nil {
-		err = cc.install(cc.token, saved.Credentials)
-	}
-	if err != nil {
+	if err := cc.loadOrCreate(path); err != nil {
 		return nil, fmt.Errorf("%s: %w; restore the file, or remove this node's collectors from the network and delete the file to start as a new node", path, err)
 	}
-	cc.issued = saved.Credentials
 	return cc, c.Identity.Become(cc.key.ID())
+}
+
+// loadOrCreate installs the private key and the certificate from the file at path. If the file does not exist, it
+// creates the file with a new private key.
+func (cc *clientCredentials) loadOrCreate(path string) error {
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		cc.key, cc.isNew = keyring.NewClientKey(), true
+		if err := cc.save(keyring.Credentials{}); err != nil {
+			return err
+		}
+		return cc.install(cc.token, keyring.Credentials{})
+	}
+	if err != nil {
+		return err
+	}
+	var saved clientFile
+	if err := json.Unmarshal(raw, &saved); err != nil {
+		return err
+	}
+	cc.key, err = keyring.ParseClientKey(saved.Key)
+	if err != nil {
+		return err
+	}
+	if err := cc.install(cc.token, saved.Credentials); err != nil {
+		return err
+	}
+	cc.issued = saved.Credentials
+	return nil
 }
 
 // save stores the key pair with its credentials. The caller must not hold mu, which every request needs.
@@ -181,38 +195,53 @@ func (cc *clientCredentials) certificateErr() error {
 
 // renew requests a certificate from a member, which may add the next token. After an error the node keeps both.
 func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) error {
+	got, err := cc.requestCertificate(ctx, server)
+	if err != nil {
+		cc.mu.Lock()
+		defer cc.mu.Unlock()
+		cc.renewErr = err
+		return err
+	}
+	if next := cmp.Or(got.Token, cc.unsaved); next != "" {
+		cc.saveToken(next)
+	}
+	if err := cc.installRenewal(got); err != nil {
+		return err
+	}
+	cc.hasLostChanges.Store(got.HasLostChanges)
+	server.Close() // its connections do not use the new certificate
+	if err := cc.save(got.Credentials); err != nil {
+		cc.log.Warn("cannot save the certificate for the next start", "err", err)
+	}
+	return nil
+}
+
+// requestCertificate returns a member's response. It fails if the response has a token that does not renew the current one.
+func (cc *clientCredentials) requestCertificate(ctx context.Context, server *httpapi.Client) (Certified, error) {
 	var got Certified
 	err := server.Certify(ctx, httpapi.CertificateRequest{Key: cc.key.Public(), NewKey: cc.wantsNewKey}, &got)
 	if _, rejected := errors.AsType[*httpapi.Problem](err); rejected {
 		cc.wantsNewKey = false // an older member rejects the field, and the node still needs its certificate
 	}
-	if err == nil && got.Token != "" {
-		err = keyring.CheckRenewal(cc.current.Load().text, got.Token)
+	if err != nil || got.Token == "" {
+		return got, err
 	}
-	next, issued := cmp.Or(got.Token, cc.unsaved), got.Credentials
-	if err == nil && next != "" {
-		cc.saveToken(next)
-	}
+	return got, keyring.CheckRenewal(cc.current.Load().text, got.Token)
+}
+
+// installRenewal switches to the certificate and the token of a member's response, and records the result in renewErr.
+func (cc *clientCredentials) installRenewal(got Certified) error {
 	cc.mu.Lock()
+	defer cc.mu.Unlock()
 	text := cc.token
 	if got.Token != "" && keyring.CheckRenewal(text, got.Token) == nil { // a reload may have replaced the token since
 		text = got.Token
 	}
-	if err == nil {
-		err = cc.install(text, issued)
+	cc.renewErr = cc.install(text, got.Credentials)
+	if cc.renewErr != nil {
+		return cc.renewErr
 	}
-	if cc.renewErr = err; err == nil {
-		cc.token, cc.issued = text, issued
-	}
-	cc.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	cc.hasLostChanges.Store(got.HasLostChanges)
-	server.Close() // its connections do not use the new certificate
-	if err := cc.save(issued); err != nil {
-		cc.log.Warn("cannot save the certificate for the next start", "err", err)
-	}
+	cc.token, cc.issued = text, got.Credentials
 	return nil
 }
 

@@ -84,10 +84,12 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 	if err := in.checkUnused(req.Name, members.Members); err != nil {
 		return out, err
 	}
-	if out.Servers, err = in.servers(req, members.Members); err != nil {
+	out.Servers, err = in.servers(req, members.Members)
+	if err != nil {
 		return out, err
 	}
-	if out.Warnings = in.warnings(req, out.Servers); req.DryRun {
+	out.Warnings = in.warnings(req, out.Servers)
+	if req.DryRun {
 		return out, nil
 	}
 	token, err := in.Tokens.NewToken(r.Context(), httpapi.TokenRequest{

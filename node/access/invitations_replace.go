@@ -20,14 +20,17 @@ func (in Invitations) inviteReplacement(r *admin.Request, req httpapi.Invitation
 	if err != nil {
 		return out, err
 	}
-	if out.Servers, err = in.servers(req, members.Members); err != nil { // before the old device is locked out
+	out.Servers, err = in.servers(req, members.Members) // before the old device is locked out
+	if err != nil {
 		return out, err
 	}
 	done, err := in.ReplaceSite(r, req.Name, httpapi.SiteReplacement{DryRun: req.DryRun})
 	if err != nil {
 		return out, err
 	}
-	if out.Warnings, out.Replaces = in.warnings(req, out.Servers), &done.Old; req.DryRun {
+	out.Warnings = in.warnings(req, out.Servers)
+	out.Replaces = &done.Old
+	if req.DryRun {
 		return out, nil
 	}
 	inv := siteInvitation{

@@ -124,7 +124,8 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 			token, out.Token = next, ring.SignAgain(next, next.Key)
 		}
 	}
-	if out.Credentials, err = ring.Issue(req.Key, token, time.Now()); err != nil {
+	out.Credentials, err = ring.Issue(req.Key, token, time.Now())
+	if err != nil {
 		return httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
 	}
 	return admin.WriteJSON(w, out)

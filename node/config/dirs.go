@@ -158,7 +158,8 @@ func (c Config) Directories() []Directory {
 	}
 	for i, u := range c.Uploaders {
 		path := fmt.Sprintf("uploaders[%d]", i)
-		if add(roleArchive, u.ListedArchive(), u.Subdirectories && u.Keep > 0, c.At(path+".after.archive", path+".after", path)); u.ListedArchive() != "" {
+		add(roleArchive, u.ListedArchive(), u.Subdirectories && u.Keep > 0, c.At(path+".after.archive", path+".after", path))
+		if u.ListedArchive() != "" {
 			dirs[len(dirs)-1].keep = u.Keep
 		}
 	}

@@ -77,7 +77,8 @@ func (c Config) checkExpect(ps *Problems) {
 }
 
 func (e Expectation) checkFiles(k checker) {
-	if k.missing("cluster", "set cluster to the cluster that receives the files"); e.Cluster != "" {
+	k.missing("cluster", "set cluster to the cluster that receives the files")
+	if e.Cluster != "" {
 		k.identifier("cluster", e.Cluster)
 	}
 	if e.Name != e.Cluster {

@@ -30,9 +30,9 @@ type InboxOption struct {
 // InboxOptions returns all options. An option must not name a path or a command.
 func InboxOptions() []InboxOption {
 	return []InboxOption{
-		{OptionReplace, "on_conflict: replace", "suffix", func(c *Collector) { c.OnConflict = "replace" }},
-		{OptionBySender, "by_sender: true", "false", func(c *Collector) { c.BySender = true }},
-		{OptionProcessed, "acknowledge: processed", "published", func(c *Collector) { c.Acknowledge = AcknowledgeProcessed }},
+		{Name: OptionReplace, Setting: "on_conflict: replace", Off: "suffix", apply: func(c *Collector) { c.OnConflict = "replace" }},
+		{Name: OptionBySender, Setting: "by_sender: true", Off: "false", apply: func(c *Collector) { c.BySender = true }},
+		{Name: OptionProcessed, Setting: "acknowledge: processed", Off: "published", apply: func(c *Collector) { c.Acknowledge = AcknowledgeProcessed }},
 	}
 }
 

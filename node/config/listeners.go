@@ -48,7 +48,8 @@ func (c Config) Listeners() []Listener {
 	for i, col := range c.Collectors {
 		if isHost(col.Address) && !c.Network.Tunnel {
 			path := fmt.Sprintf("collectors[%d]", i)
-			ls = append(ls, Listener{"the collector", col.Address, col.Port, c.At(path+".address", path+".port", path)})
+			at := c.At(path+".address", path+".port", path)
+			ls = append(ls, Listener{Role: "the collector", Host: col.Address, Port: col.Port, At: at})
 		}
 	}
 	return ls

@@ -47,20 +47,24 @@ type setting struct {
 
 func (c *Config) settings(o Overrides) []setting {
 	return []setting{
-		{"--name", "name", &c.Name, o.Name},
-		{"--data-dir", "data_dir", &c.DataDir, o.DataDir},
-		{"--http", "http", &c.HTTP, o.HTTP},
-		{"--raft", "raft", &c.Raft, o.Raft},
-		{"--gossip", "gossip", &c.Gossip, o.Gossip},
-		{"--advertise", "advertise", &c.Advertise, o.Advertise},
-		{"--join", "network.join", &c.Network.Join, o.Join},
-		{"--bootstrap-expect", "network.bootstrap_expect", &c.Network.BootstrapExpect, o.BootstrapExpect},
-		{"--key-file", "network.key_file", &c.Security.KeyFile, o.KeyFile},
-		{"--token-file", "network.token_file", &c.Security.TokenFile, o.TokenFile},
-		{"--https-cert", "https.cert", &c.Security.HTTPS.CertFile, o.HTTPSCert},
-		{"--https-key", "https.key", &c.Security.HTTPS.KeyFile, o.HTTPSKey},
-		{"--log-format", "log_format", &c.Log.Format, o.LogFormat},
-		{"--log-level", "log_level", &c.Log.Level, o.LogLevel},
+		{flag: "--name", path: "name", value: &c.Name, given: o.Name},
+		{flag: "--data-dir", path: "data_dir", value: &c.DataDir, given: o.DataDir},
+
+		{flag: "--http", path: "http", value: &c.HTTP, given: o.HTTP},
+		{flag: "--raft", path: "raft", value: &c.Raft, given: o.Raft},
+		{flag: "--gossip", path: "gossip", value: &c.Gossip, given: o.Gossip},
+		{flag: "--advertise", path: "advertise", value: &c.Advertise, given: o.Advertise},
+
+		{flag: "--join", path: "network.join", value: &c.Network.Join, given: o.Join},
+		{flag: "--bootstrap-expect", path: "network.bootstrap_expect", value: &c.Network.BootstrapExpect, given: o.BootstrapExpect},
+
+		{flag: "--key-file", path: "network.key_file", value: &c.Security.KeyFile, given: o.KeyFile},
+		{flag: "--token-file", path: "network.token_file", value: &c.Security.TokenFile, given: o.TokenFile},
+		{flag: "--https-cert", path: "https.cert", value: &c.Security.HTTPS.CertFile, given: o.HTTPSCert},
+		{flag: "--https-key", path: "https.key", value: &c.Security.HTTPS.KeyFile, given: o.HTTPSKey},
+
+		{flag: "--log-format", path: "log_format", value: &c.Log.Format, given: o.LogFormat},
+		{flag: "--log-level", path: "log_level", value: &c.Log.Level, given: o.LogLevel},
 	}
 }
 
@@ -249,7 +253,8 @@ func remedyImport(path string) message.Text {
 // loadTable reads the static file, if there is one, and completes the collectors from it.
 func (c *Config) loadTable() (ps Problems) {
 	if c.Network.Static != "" {
-		if c.Table, ps = loadStatic(c.Network.Static); len(ps) > 0 {
+		c.Table, ps = loadStatic(c.Network.Static)
+		if len(ps) > 0 {
 			c.Table = fsm.Table{}
 		}
 	}

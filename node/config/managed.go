@@ -60,7 +60,8 @@ func (u Unmet) Failed() bool { return u.Problem.Message != "" }
 func (f fileReader) managed(n ast.Node, path string) {
 	m := &f.c.Managed
 	if b, ok := n.(*ast.BoolNode); ok {
-		if m.Off = !b.Value; b.Value {
+		m.Off = !b.Value
+		if b.Value {
 			f.problems.add(f.at(n), "use managed: { base_dir: "+service.Paths().BaseDir+" }", "managed needs a base directory")
 		}
 		return

@@ -29,7 +29,14 @@ type Schema struct {
 
 // OutboxSchema describes outboxes and copied directories.
 func OutboxSchema() Schema {
-	return Schema{"uploaders", "an outbox", reflect.TypeFor[Uploader](), fileReader.uploaders, []string{"copy", "needs_record", "after"}, map[string]string{"keep": "after"}}
+	return Schema{
+		List:     "uploaders",
+		Noun:     "an outbox",
+		entry:    reflect.TypeFor[Uploader](),
+		read:     fileReader.uploaders,
+		reserved: []string{"copy", "needs_record", "after"},
+		parents:  map[string]string{"keep": "after"},
+	}
 }
 
 // SendSchema is [OutboxSchema] without the settings that need a copied directory.
@@ -47,17 +54,35 @@ func (s Schema) without(noun string, names ...string) Schema {
 
 // InboxSchema describes inboxes.
 func InboxSchema() Schema {
-	return Schema{"collectors", "an inbox", reflect.TypeFor[Collector](), fileReader.collectors, []string{"cluster"}, nil}
+	return Schema{
+		List:     "collectors",
+		Noun:     "an inbox",
+		entry:    reflect.TypeFor[Collector](),
+		read:     fileReader.collectors,
+		reserved: []string{"cluster"},
+	}
 }
 
 // WebhookSchema describes the entries of notify.
 func WebhookSchema() Schema {
-	return Schema{"notify", "a webhook", reflect.TypeFor[Webhook](), fileReader.notify, []string{"url", "url_file"}, nil}
+	return Schema{
+		List:     "notify",
+		Noun:     "a webhook",
+		entry:    reflect.TypeFor[Webhook](),
+		read:     fileReader.notify,
+		reserved: []string{"url", "url_file"},
+	}
 }
 
 // ExpectSchema describes the entries of expect.
 func ExpectSchema() Schema {
-	return Schema{"expect", "an expectation", reflect.TypeFor[Expectation](), fileReader.expect, []string{"cluster"}, nil}
+	return Schema{
+		List:     "expect",
+		Noun:     "an expectation",
+		entry:    reflect.TypeFor[Expectation](),
+		read:     fileReader.expect,
+		reserved: []string{"cluster"},
+	}
 }
 
 // simpleFields returns the fields of an entry that can be options.

@@ -46,7 +46,8 @@ func (c *Config) loadKeys() (ps Problems) {
 		return ps
 	}
 	var err error
-	if c.Security.Keys, err = keyring.ParseRing(string(text)); err != nil {
+	c.Security.Keys, err = keyring.ParseRing(string(text))
+	if err != nil {
 		reason, _ := message.Explain(err)
 		remedy := message.Format("copy the file from another member, or create the first network key with %s", keyring.NewKeyCommand())
 		ps.Add(c.At("network.key_file"), remedy, "network.key_file: %s: %s", path, reason)

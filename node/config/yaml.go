@@ -109,7 +109,8 @@ func (r *reader) tokenize(text string) (token.Tokens, bool) {
 		if strings.IndexByte("[{-?:!&", text[i]) < 0 {
 			continue
 		}
-		if openers++; openers == limit {
+		openers++
+		if openers == limit {
 			limit += min(limit, maxStep)
 			if tokens := lexer.Tokenize(text[:i]); !r.checkNesting(tokens[:max(0, len(tokens)-cutTokens)]) {
 				return nil, false

@@ -95,7 +95,8 @@ func (l *Log) find(ctx context.Context, q Query) (out Found) {
 			out.Gaps = addGap(out.Gaps, between(p.first, p.last, causeUnreadable+err.Error()))
 		}
 		out.addGaps(text, p.since)
-		if out.add(eventsOf(text, part, matches, q.Limit+1-len(out.Events)), q.Limit); out.More {
+		out.add(eventsOf(text, part, matches, q.Limit+1-len(out.Events)), q.Limit)
+		if out.More {
 			break
 		}
 		if ctx.Err() != nil && i > 0 && all[i-1].first.Before(p.first) {

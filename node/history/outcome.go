@@ -26,7 +26,8 @@ func (l *Log) Outcomes(ctx context.Context, events []Event) []Event {
 		if e.Kind == Delivered && e.Retained {
 			key := e.Entry()
 			s.seqs[seqOf(e.ID)] = true
-			if s.open[key] = append(s.open[key], i); since.IsZero() || e.At.Before(since) {
+			s.open[key] = append(s.open[key], i)
+			if since.IsZero() || e.At.Before(since) {
 				since = e.At
 			}
 		}

@@ -64,7 +64,8 @@ func (s *segments) path(number uint64) string {
 func openSegments(dir string, limit int64, freeBytes func() int64) (*segments, error) {
 	s := &segments{dir: dir, limit: limit, segmentLimit: min(limit/minSegments, maxSegment), freeBytes: freeBytes, bound: limit, spans: map[uint64]span{}}
 	var err error
-	if s.sorted, err = list(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	s.sorted, err = list(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("history: %w", err)
 	}
 	if len(s.sorted) > 0 {
@@ -123,17 +124,19 @@ func (s *segments) write(lines []byte, earliest, latest time.Time) error {
 	err := s.append(lines, earliest)
 	if all := s.all(); disk.IsFull(err) && len(all) > 1 && s.written >= all[0].size/2 {
 		s.written = 0
-		if err = s.removeOldest(); err == nil {
-			err = s.append(lines, earliest)
+		if err := s.removeOldest(); err != nil {
+			return err
 		}
+		err = s.append(lines, earliest)
 	}
-	if err == nil {
-		s.written += int64(len(lines))
-		if latest.After(s.latest) {
-			s.latest = latest
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	s.written += int64(len(lines))
+	if latest.After(s.latest) {
+		s.latest = latest
+	}
+	return nil
 }
 
 // append appends whole lines. It starts a new segment if the last one is full or has much later events.
@@ -144,14 +147,17 @@ func (s *segments) append(lines []byte, earliest time.Time) (err error) {
 		}
 	}
 	if s.last == nil {
-		if s.last, err = os.OpenFile(s.path(s.newest.number), os.O_WRONLY|os.O_APPEND, 0); err != nil {
+		s.last, err = os.OpenFile(s.path(s.newest.number), os.O_WRONLY|os.O_APPEND, 0)
+		if err != nil {
 			s.sealed = true
 			return err
 		}
 	}
 	n, err := s.last.Write(lines)
 	if err != nil && n > 0 {
-		if s.sealed = os.Truncate(s.last.Name(), s.newest.size) != nil; !s.sealed { // Windows cannot truncate in append mode
+		truncateErr := os.Truncate(s.last.Name(), s.newest.size) // by name, because Windows cannot truncate in append mode
+		s.sealed = truncateErr != nil
+		if truncateErr == nil {
 			n = 0
 		}
 	}

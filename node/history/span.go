@@ -89,7 +89,8 @@ func (s *segments) span(one segment) span {
 		return p
 	}
 	p = span{segment: one}
-	if p.err = p.readEnds(s.path(one.number)); p.err == nil {
+	p.err = p.readEnds(s.path(one.number))
+	if p.err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.spans[one.number] = p

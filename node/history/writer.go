@@ -17,7 +17,8 @@ const chunk = 64 << 10
 // start brings the files up to date at Open. lossCause is why the previous run may have lost events, or "".
 // Every write here may fail on a full disk. The next start then at worst reports a gap that does not exist.
 func (l *Log) start(lossCause string) {
-	if l.lastRun = lastTime(l.index()); lossCause != "" && !l.lastRun.IsZero() { // without a time, the history has no beginning yet
+	l.lastRun = lastTime(l.index())
+	if lossCause != "" && !l.lastRun.IsZero() { // without a time, the history has no beginning yet
 		l.reportGap(between(l.lastRun, time.Now(), lossCause))
 	}
 	isFirst := func(name string) bool { return name == firstMarker }
@@ -118,7 +119,8 @@ func (l *Log) writePending() bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.pending.Events -= g.Events; l.pending.Events == 0 { // otherwise further events were dropped meanwhile
+	l.pending.Events -= g.Events
+	if l.pending.Events == 0 { // otherwise further events were dropped meanwhile
 		l.pending = Gap{}
 	}
 	return true

@@ -42,8 +42,11 @@ func CheckCollector(conn net.Conn, cluster string, recorded func(token string) [
 		token.Scopes = strings.Fields(scopes)
 	} else if recorded == nil {
 		return nil
-	} else if token.Scopes = recorded(token.ID); token.Scopes == nil {
-		return nil
+	} else {
+		token.Scopes = recorded(token.ID)
+		if token.Scopes == nil {
+			return nil
+		}
 	}
 	if !token.MayCollect(cluster) {
 		return fmt.Errorf("%w: token %s lacks the scope %s%s", ErrScope, token.ID, ScopeCollect, cluster)

@@ -58,7 +58,8 @@ func (i *Identity) config(conn *peekedConn, members bool) *tls.Config {
 		if members {
 			return s.forMembers(tls.RequireAndVerifyClientCert, i.Now), nil
 		}
-		if conn.isFromNode = wantsNodeCertificate(hello); conn.isFromNode || s.ring == nil {
+		conn.isFromNode = wantsNodeCertificate(hello)
+		if conn.isFromNode || s.ring == nil {
 			return s.forMembers(tls.VerifyClientCertIfGiven, i.Now), nil
 		}
 		cert := i.certificateFor(hello, s)

@@ -75,7 +75,8 @@ func (i *Identity) client(conn net.Conn, serverName, name string) *tlsConn {
 		// crypto/tls can only verify the name that it sends. VerifyConnection takes its place.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(peer tls.ConnectionState) (err error) {
-			if dialed.chains, err = s.verifyServer(peer.PeerCertificates, name, i.Now()); err != nil {
+			dialed.chains, err = s.verifyServer(peer.PeerCertificates, name, i.Now())
+			if err != nil {
 				return &tls.CertificateVerificationError{UnverifiedCertificates: peer.PeerCertificates, Err: err}
 			}
 			return nil

@@ -64,7 +64,8 @@ func (p *portBlocks) next() (port int, ok bool) {
 		if err != nil {
 			return 0, false
 		}
-		if p.reserved = append(p.reserved, ln); len(p.reserved) > maxReserved {
+		p.reserved = append(p.reserved, ln)
+		if len(p.reserved) > maxReserved {
 			_ = p.reserved[0].Close()
 			p.reserved = p.reserved[1:]
 		}

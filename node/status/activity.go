@@ -120,10 +120,10 @@ func (r *Recorder) trafficLocked(now time.Time, spools []httpapi.Spool) map[rout
 	}
 	for _, sp := range spools {
 		if in := sp.Inbox; in != nil {
-			add(route{sp.Kind, sp.Name, in.Cluster, in.Collector}, amount{files: in.Published})
+			add(route{kind: sp.Kind, spool: sp.Name, cluster: in.Cluster, collector: in.Collector}, amount{files: in.Published})
 		}
 		for _, t := range sp.Targets {
-			add(route{sp.Kind, sp.Name, t.Cluster, t.Collector}, amount{t.Delivered, t.DeliveredBytes})
+			add(route{kind: sp.Kind, spool: sp.Name, cluster: t.Cluster, collector: t.Collector}, amount{t.Delivered, t.DeliveredBytes})
 		}
 	}
 	// A collector that leaves the table may return with its old total, so its counter is kept for a while.

@@ -74,7 +74,8 @@ func (r *Reporter) listed(s *Snapshot, issue health.Issue) httpapi.ListedProblem
 func (r *Reporter) summarize(view display.View, st *httpapi.Status, issues []health.Issue) {
 	worst := r.worst(issues)
 	st.SetCondition(worst.ForNode())
-	if st.Source = string(worst.Kind); worst.Kind == health.KindMember || worst.Kind == health.KindNetwork {
+	st.Source = string(worst.Kind)
+	if worst.Kind == health.KindMember || worst.Kind == health.KindNetwork {
 		st.Source = httpapi.SourceNode // the page of an older member would hide a source that it does not know
 	}
 	for _, issue := range issues {

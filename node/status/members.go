@@ -101,7 +101,8 @@ func availability(name string, cluster httpapi.Cluster, failing map[string]bool,
 			remedy = message.First(remedy, absenceRemedy(fsm.CollectorID(c.ID)))
 			continue
 		}
-		if reachable++; c.State == fsm.StateActive {
+		reachable++
+		if c.State == fsm.StateActive {
 			active++
 		}
 	}

@@ -40,7 +40,8 @@ func Parse(text string) (*File, error) {
 	if strings.Contains(text, "\r\n") {
 		f.newline = "\r\n"
 	}
-	if f.text = strings.ReplaceAll(text, "\r\n", "\n"); text != "" && !strings.HasSuffix(text, "\n") {
+	f.text = strings.ReplaceAll(text, "\r\n", "\n")
+	if text != "" && !strings.HasSuffix(text, "\n") {
 		f.text += "\n"
 	}
 	return f, nil

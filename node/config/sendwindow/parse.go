@@ -77,7 +77,8 @@ func parseEntry(text string) (ws []window, err error) {
 	}
 	for span := range strings.SplitSeq(times, ",") {
 		w := window{days: days, zone: zone, namesZone: len(fields) == 1}
-		if w.opens, w.closes, err = parseSpan(span); err != nil {
+		w.opens, w.closes, err = parseSpan(span)
+		if err != nil {
 			return nil, err
 		}
 		ws = append(ws, w)

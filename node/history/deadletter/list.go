@@ -92,7 +92,8 @@ func (p *pageBuilder) add(e entry) {
 	if !p.covers(e.id) {
 		return
 	}
-	if p.entries = append(p.entries, e); len(p.entries) > 2*p.limit+1 {
+	p.entries = append(p.entries, e)
+	if len(p.entries) > 2*p.limit+1 {
 		p.entries = firstEntries(p.entries, p.limit+1)
 		p.bound = new(p.entries[p.limit].id)
 	}

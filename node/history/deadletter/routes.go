@@ -34,7 +34,8 @@ func (l *Letters) serveList(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return httpapi.OrUnavailable(err)
 	}
-	if list.Time = now; len(list.Dead) > 0 && l.cfg.CollectorNames != nil {
+	list.Time = now
+	if len(list.Dead) > 0 && l.cfg.CollectorNames != nil {
 		view := display.Viewer{Names: l.cfg.CollectorNames}.View()
 		names := view.Names()
 		for i := range list.Dead {
@@ -65,7 +66,8 @@ func listQuery(r *admin.Request) (f httpapi.DeadFilter, after string, limit int,
 		case text != nil:
 			*text = value
 		case key == "before":
-			if f.Before, err = time.Parse(time.RFC3339, value); err != nil {
+			f.Before, err = time.Parse(time.RFC3339, value)
+			if err != nil {
 				return f, after, limit, admin.BadQuery("before=%.40q: want a time like 2026-07-01T12:00:00Z", value)
 			}
 		case key == "limit":
@@ -110,11 +112,11 @@ func serveOne(action string, change func(context.Context, httpapi.DeadFilter) (h
 	return func(w http.ResponseWriter, r *admin.Request) error {
 		id := r.PathValue("id")
 		done, err := change(r.Context(), httpapi.DeadFilter{IDs: []string{id}})
-		if err == nil && done.Files == 0 {
-			err = httpapi.ErrNotFound
-		}
 		if err != nil {
 			return fmt.Errorf("dead letter %q: %w", id, httpapi.OrUnavailable(err))
+		}
+		if done.Files == 0 {
+			return fmt.Errorf("dead letter %q: %w", id, httpapi.ErrNotFound)
 		}
 		r.ChangeLog().Info("dead letter changed by request", "change", action, "item", id)
 		w.WriteHeader(http.StatusNoContent)

@@ -95,7 +95,8 @@ func (s *Search) ClaimOfID(outbox string) (c Claim, ok bool) {
 		if id != s.Wanted.Name || in != outbox || at.IsZero() {
 			return
 		}
-		if c.Size = cmp.Or(c.Size, size); !ok || at.Before(c.At) {
+		c.Size = cmp.Or(c.Size, size)
+		if !ok || at.Before(c.At) {
 			c.Name, c.At, ok = name, at, true
 		}
 	}
@@ -116,7 +117,8 @@ func (s *Search) addEvents() {
 		step := s.stepOf(e)
 		claimed := step
 		claimed.ID = cmp.Or(e.FormerID, e.ID)
-		if s.AddClaim(claimed, e.Taken); e.FormerID != "" {
+		s.AddClaim(claimed, e.Taken)
+		if e.FormerID != "" {
 			s.markClaimed(step) // the new id is not a new claim
 		}
 		if !s.has(func(o httpapi.Step) bool { return o.ID == step.ID && o.Spool == step.Spool && overrides(o, e) }) {
@@ -134,7 +136,8 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 	step.Retained = e.Retained && e.Kind == history.Delivered
 	step.SavedBytes, step.Superseded = e.Saved, e.Superseded
 	step.TakenOver = e.TakenOver
-	if step.Repeated = e.Repeated; e.Kind == history.Received {
+	step.Repeated = e.Repeated
+	if e.Kind == history.Received {
 		step.Peer, step.PeerVerified, step.ClaimedHops = e.SenderName(s.names), e.Verified, e.UnverifiedHops(s.names)
 	}
 	return step

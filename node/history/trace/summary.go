@@ -40,7 +40,8 @@ func (t *Tracer) summarize(ctx context.Context, s *Search, found history.Found, 
 		}
 		out.Partial = err != nil || found.More || !found.Continue.IsZero()
 	}
-	if count(out, s); out.Total() < 2 {
+	count(out, s)
+	if out.Total() < 2 {
 		return nil
 	}
 	out.Partial = out.Partial || !t.cfg.History.Keeps() || found.Complete.After(out.Taken) ||

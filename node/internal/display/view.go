@@ -50,7 +50,8 @@ func (v View) Of(node string) View { return View{v.viewer, source{name: node}} }
 
 // OfSite is like Of for a site. The member's name for the site replaces the name that the site has reported.
 func (v View) OfSite(s httpapi.Site) View {
-	return View{v.viewer, source{s.Name, true, s.Managed == httpapi.ManagedAll || s.Managed == httpapi.ManagedToken, s.Revoked}}
+	isManaged := s.Managed == httpapi.ManagedAll || s.Managed == httpapi.ManagedToken
+	return View{v.viewer, source{name: s.Name, isSite: true, managed: isManaged, revoked: s.Revoked}}
 }
 
 // Names returns the names of the collectors.

@@ -100,11 +100,14 @@ func ReadIdentity(path string) (id Identity, err error) {
 	if err != nil {
 		return id, err
 	}
-	if err = json.Unmarshal(raw, &id); err == nil && id.NodeID == "" {
-		err = errors.New("no node id")
+	damaged := func(cause error) error {
+		return fmt.Errorf("%s is %w (%w): restore it, or move it away to become a new node", path, ErrDamaged, cause)
 	}
-	if err != nil {
-		return id, fmt.Errorf("%s is %w (%w): restore it, or move it away to become a new node", path, ErrDamaged, err)
+	if err := json.Unmarshal(raw, &id); err != nil {
+		return id, damaged(err)
+	}
+	if id.NodeID == "" {
+		return id, damaged(errors.New("no node id"))
 	}
 	return id, nil
 }

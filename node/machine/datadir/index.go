@@ -43,18 +43,25 @@ func OpenDeferredIndex[E comparable](file, key string, backlog *Backlog) (*Index
 	if err != nil {
 		return nil, err // it names the file
 	}
-	var doc map[string]json.RawMessage
-	err = json.Unmarshal(raw, &doc)
-	if err == nil && string(doc["version"]) != "1" {
-		err = fmt.Errorf("version %q is unknown", doc["version"])
-	}
-	if entries := doc[key]; err == nil && entries != nil {
-		err = json.Unmarshal(entries, &stored)
-	}
-	if err != nil {
+	if err := decodeIndex(raw, key, &stored); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return x, nil
+}
+
+// decodeIndex checks the version of an index file, and decodes its field key into entries.
+func decodeIndex[E any](raw []byte, key string, entries *map[string]E) error {
+	var doc map[string]json.RawMessage
+	if err := json.Unmarshal(raw, &doc); err != nil {
+		return err
+	}
+	if string(doc["version"]) != "1" {
+		return fmt.Errorf("version %q is unknown", doc["version"])
+	}
+	if doc[key] == nil {
+		return nil
+	}
+	return json.Unmarshal(doc[key], entries)
 }
 
 // File returns the path of the index file.

@@ -34,12 +34,12 @@ func CreateDir(path string, access Access) error {
 		return err
 	}
 	name, err := windows.UTF16PtrFromString(path)
-	if err == nil {
-		attributes := windows.SecurityAttributes{SecurityDescriptor: descriptor}
-		attributes.Length = uint32(unsafe.Sizeof(attributes))
-		err = windows.CreateDirectory(name, &attributes)
-	}
 	if err != nil {
+		return &fs.PathError{Op: "mkdir", Path: path, Err: err}
+	}
+	attributes := windows.SecurityAttributes{SecurityDescriptor: descriptor}
+	attributes.Length = uint32(unsafe.Sizeof(attributes))
+	if err := windows.CreateDirectory(name, &attributes); err != nil {
 		return &fs.PathError{Op: "mkdir", Path: path, Err: err}
 	}
 	return nil
@@ -95,9 +95,11 @@ func MakePrivate(path string) error {
 	}
 	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 	handle, err := windows.CreateFile(windows.StringToUTF16Ptr(path), windows.WRITE_DAC, share, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
-	if err == nil { // under Wine, SetNamedSecurityInfo would add the entries of the parent
-		err = errors.Join(windows.SetKernelObjectSecurity(handle, windows.DACL_SECURITY_INFORMATION, descriptor), windows.CloseHandle(handle))
+	if err != nil {
+		return &fs.PathError{Op: "set the ACL of", Path: path, Err: err}
 	}
+	// Under Wine, SetNamedSecurityInfo would add the entries of the parent.
+	err = errors.Join(windows.SetKernelObjectSecurity(handle, windows.DACL_SECURITY_INFORMATION, descriptor), windows.CloseHandle(handle))
 	if err != nil {
 		return &fs.PathError{Op: "set the ACL of", Path: path, Err: err}
 	}
@@ -107,9 +109,10 @@ func MakePrivate(path string) error {
 // readACL returns the owner of a path, and whether a matching account has any of the given rights.
 func readACL(path string, rights windows.ACCESS_MASK, matches func(*windows.SID) bool) (owner *windows.SID, isGranted bool, _ error) {
 	descriptor, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION|windows.DACL_SECURITY_INFORMATION)
-	if err == nil {
-		owner, _, err = descriptor.Owner()
+	if err != nil {
+		return nil, false, &fs.PathError{Op: "read the ACL of", Path: path, Err: err}
 	}
+	owner, _, err = descriptor.Owner()
 	if err != nil {
 		return nil, false, &fs.PathError{Op: "read the ACL of", Path: path, Err: err}
 	}

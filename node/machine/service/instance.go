@@ -164,10 +164,10 @@ func (d Definition) Try(ctx context.Context, s InstanceSettings, subdirectory st
 		err = errors.Join(err, safepath.RemoveAll(unitFile), safepath.RemoveAll(logFile))
 	}()
 	err = errors.Join(safepath.ReplaceFile(unitFile, []byte(text), 0o644, -1, -1), safepath.ReplaceFile(logFile, nil, 0o600, -1, -1))
-	if err == nil {
-		err = systemctl(ctx, "daemon-reload")
-	}
 	if err != nil {
+		return "", err
+	}
+	if err := systemctl(ctx, "daemon-reload"); err != nil {
 		return "", err
 	}
 	failure := systemctl(ctx, "start", trial.fullName())

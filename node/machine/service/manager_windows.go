@@ -32,9 +32,10 @@ func withService(rights uint32, use func(*mgr.Service) error) error {
 	}
 	defer func() { _ = windows.CloseServiceHandle(manager) }() // the handle is valid
 	handle, err := windows.OpenService(manager, windows.StringToUTF16Ptr(Name), rights|windows.SERVICE_QUERY_STATUS)
-	if err == nil {
-		err = errors.Join(use(&mgr.Service{Name: Name, Handle: handle}), windows.CloseServiceHandle(handle))
+	if err != nil {
+		return fmt.Errorf("service %s: %w", Name, err)
 	}
+	err = errors.Join(use(&mgr.Service{Name: Name, Handle: handle}), windows.CloseServiceHandle(handle))
 	if err != nil {
 		return fmt.Errorf("service %s: %w", Name, err)
 	}

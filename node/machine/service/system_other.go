@@ -38,9 +38,10 @@ func IsAdmin() bool { return os.Geteuid() == 0 }
 // UsersCanRead reports whether a file or directory is open to ordinary users other than its owner and its group.
 func UsersCanRead(path string) (bool, error) {
 	path, err := filepath.Abs(path)
-	if err == nil {
-		path, err = filepath.EvalSymlinks(path)
+	if err != nil {
+		return false, err
 	}
+	path, err = filepath.EvalSymlinks(path)
 	if err != nil {
 		return false, err
 	}

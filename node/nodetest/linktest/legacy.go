@@ -95,9 +95,10 @@ func (c *Collector) serveLegacy(t *testing.T, in *bufio.Reader, out io.Writer) b
 func readBody(text *textproto.Reader, header textproto.MIMEHeader) ([]byte, error) {
 	if header.Get("Transfer-Encoding") == "chunked" {
 		body, err := io.ReadAll(httputil.NewChunkedReader(text.R))
-		if err == nil {
-			_, err = text.ReadMIMEHeader()
+		if err != nil {
+			return body, err
 		}
+		_, err = text.ReadMIMEHeader() // the trailer
 		return body, err
 	}
 	size, _ := strconv.Atoi(header.Get("Content-Length")) // 0 if there is no body

@@ -13,7 +13,8 @@ type deadline struct {
 
 // set replaces the deadline, and wakes the waiters of changed when it expires.
 func (d *deadline) set(at time.Time, changed *sync.Cond) {
-	if d.at = at; d.timer != nil {
+	d.at = at
+	if d.timer != nil {
 		d.timer.Stop()
 	}
 	switch {

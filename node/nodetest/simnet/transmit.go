@@ -63,7 +63,8 @@ func (c *conn) resendLocked() {
 func (c *conn) transmitLocked() {
 	for len(c.queue) > 0 {
 		first := &c.queue[0]
-		if c.held = c.net.isCutLocked(c.local, c.remote); c.held {
+		c.held = c.net.isCutLocked(c.local, c.remote)
+		if c.held {
 			if first.kind == resetSegment { // TCP sends a reset only once
 				c.queue = nil
 			}

@@ -41,7 +41,8 @@ type Host struct {
 func openHost(address string) (*Host, error) {
 	h := &Host{Address: address}
 	err := inNamespace(func() error { return os.NewSyscallError("unshare", unix.Unshare(unix.CLONE_NEWNET)) }, func() (err error) {
-		if h.namespace, err = os.Open(threadNamespace); err != nil {
+		h.namespace, err = os.Open(threadNamespace)
+		if err != nil {
 			return err
 		}
 		h.device, err = openTUN()
@@ -135,24 +136,28 @@ func (h *Host) killProcesses() error {
 // inNamespace calls enter and then f on one thread, and moves the thread back to its namespace.
 func inNamespace(enter, f func() error) error {
 	result := make(chan error, 1)
-	go func() {
-		// If the thread cannot move back, it stays locked and exits with the goroutine.
-		runtime.LockOSThread()
-		home, err := os.Open(threadNamespace)
-		if err != nil {
-			result <- err
-			return
-		}
-		defer func() { _ = home.Close() }()
-		if err = enter(); err == nil {
-			err = f()
-		}
+	go func() { result <- visitNamespace(enter, f) }()
+	return <-result
+}
+
+// visitNamespace moves the goroutine's thread with enter, calls f, and moves the thread back. If the thread cannot move
+// back, it stays locked and exits with the goroutine.
+func visitNamespace(enter, f func() error) error {
+	runtime.LockOSThread()
+	home, err := os.Open(threadNamespace)
+	if err != nil {
+		return err
+	}
+	defer func() {
 		if setNamespace(home) == nil {
 			runtime.UnlockOSThread()
 		}
-		result <- err
+		_ = home.Close()
 	}()
-	return <-result
+	if err := enter(); err != nil {
+		return err
+	}
+	return f()
 }
 
 func setNamespace(namespace *os.File) error {

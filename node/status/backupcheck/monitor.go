@@ -92,10 +92,10 @@ func (m *Monitor) record(b httpapi.Backup) error {
 		b.Digests[kindKeys] = digestOfKeys(m.cfg.Keys())
 	}
 	raw, err := Encode(b)
-	if err == nil {
-		err = m.cfg.Backlog.Write(m.file, raw)
-	}
 	if err != nil {
+		return err
+	}
+	if err := m.cfg.Backlog.Write(m.file, raw); err != nil {
 		return err
 	}
 	m.mu.Lock()

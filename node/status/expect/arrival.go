@@ -50,7 +50,8 @@ func arrivalOf(d httpapi.Delivery) arrival {
 	}
 	a.content = fingerprintOf(0, [...]string{d.Cluster, d.Sender, d.Name, d.SHA256})
 	a.claim, a.earliest = fingerprintOf(a.content, history.ClaimOf(d.ID)), earlier(a.at, a.taken)
-	if a.version = a.claim; d.Modified != nil {
+	a.version = a.claim
+	if d.Modified != nil {
 		a.modified, a.version = *d.Modified, fingerprintOf(a.content, d.Modified.Unix())
 	}
 	if d.Modified != nil && (isFromOutbox || a.flagged) { // other senders repeat a file only with the flag

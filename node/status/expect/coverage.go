@@ -32,7 +32,9 @@ type coverage struct {
 // addPage records the gaps of a page that was requested at the time now, for the period from since. It returns
 // a failure if records are missing for a reason that has no period.
 func (c *coverage) addPage(member string, page httpapi.HistoryNode, since, now time.Time) (failure string) {
-	if c.responded, c.began = true, (time.Time{}); page.FromStart && page.Since != nil {
+	c.responded = true
+	c.began = time.Time{}
+	if page.FromStart && page.Since != nil {
 		c.began = *page.Since
 	}
 	if page.Gap == "" {

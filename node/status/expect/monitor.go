@@ -123,7 +123,8 @@ func (m *Monitor) evaluate(ctx context.Context, r *round, entries []*entry) {
 	if rest := m.restUntil.Sub(r.now); len(unsatisfied) == 0 || !isFirst && rest > 0 && rest <= maxRest {
 		return
 	}
-	if r.update(ctx, readers); ctx.Err() != nil {
+	r.update(ctx, readers)
+	if ctx.Err() != nil {
 		return
 	}
 	if !isFirst {
@@ -153,7 +154,8 @@ func (m *Monitor) Report(st *httpapi.Status, since func(health.Issue) health.Iss
 	for _, e := range m.entries {
 		result := e.current()
 		result.SetCondition(since(result.issue).Condition)
-		if st.Expectations = append(st.Expectations, result.Expectation); !result.issue.OK() {
+		st.Expectations = append(st.Expectations, result.Expectation)
+		if !result.issue.OK() {
 			issues = append(issues, result.issue)
 		}
 	}

@@ -48,13 +48,15 @@ func (t *tally) add(sender string, a arrival, now time.Time) {
 		t.files[sender] = files
 	}
 	atEarliest := a
-	if atEarliest.at = a.earliest; t.Every > 0 || a.at.Before(t.window.Opens) || !a.earliest.Before(t.window.Opens) {
+	atEarliest.at = a.earliest
+	if t.Every > 0 || a.at.Before(t.window.Opens) || !a.earliest.Before(t.window.Opens) {
 		files.counted = t.with(files.counted, atEarliest) // otherwise it would pass for a file before the window
 	}
 	if files.candidates[a.key()] != nil || !t.mayCount(files, a, now) {
 		return
 	}
-	if files.candidates[a.key()] = (&candidate{arrival: a}); len(files.candidates) > files.pruneAt {
+	files.candidates[a.key()] = &candidate{arrival: a}
+	if len(files.candidates) > files.pruneAt {
 		t.prune(files, now)
 	}
 }
@@ -135,7 +137,8 @@ func (t *tally) prospectOf(files senderFiles, known evidence, now time.Time, isS
 	if !isSatisfied(possible) {
 		return prospect{hasRepeats: isSatisfied(all)}
 	}
-	if p.needsSearch = isSatisfied(searchable); !p.doubt.exists() {
+	p.needsSearch = isSatisfied(searchable)
+	if !p.doubt.exists() {
 		p.doubt = known.failure
 	}
 	return p

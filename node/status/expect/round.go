@@ -62,7 +62,8 @@ func (r *round) update(ctx context.Context, all []*evaluation) {
 	var unsure []*evaluation
 	for _, e := range all {
 		e.pruneAll(r.now)
-		if e.verdict = e.judge(r.now, e.scope); e.verdict.needsSearch {
+		e.verdict = e.judge(r.now, e.scope)
+		if e.verdict.needsSearch {
 			unsure = append(unsure, e)
 		}
 	}
@@ -88,9 +89,12 @@ func (r *round) readNewRecords(ctx context.Context, all []*evaluation) {
 		since := r.now
 		for _, e := range all {
 			c, wasRead := e.read[m.NodeID]
-			needed := !wasRead || c.isWitness
-			if c.isWitness = slices.Contains(e.scope.witnesses, m.NodeID); needed || c.isWitness {
-				e.read[m.NodeID], readers, since = c, append(readers, e), earlier(since, e.unreadSince(c, r.now))
+			wasRequired := c.isWitness
+			c.isWitness = slices.Contains(e.scope.witnesses, m.NodeID)
+			if !wasRead || wasRequired || c.isWitness {
+				e.read[m.NodeID] = c
+				readers = append(readers, e)
+				since = earlier(since, e.unreadSince(c, r.now))
 			}
 		}
 		if len(readers) > 0 {

@@ -51,7 +51,9 @@ func (r rule) scopeOf(net surroundings) (s scope) {
 	}
 	var unrecorded doubt
 	for _, c := range net.table.Clusters[fsm.ClusterName(r.Cluster)].Collectors {
-		if s.hasCollector, collects[c.Node] = true, true; !isMember[c.Node] && !unrecorded.exists() {
+		s.hasCollector = true
+		collects[c.Node] = true
+		if !isMember[c.Node] && !unrecorded.exists() {
 			unrecorded = doubt{
 				reason: fmt.Sprintf("cluster %s has a collector that is not on a member, and no member records the files that sites send there", r.Cluster),
 				remedy: message.Of("collect the cluster only on members, or remove the entry from expect"),

@@ -76,7 +76,8 @@ func (r *round) searchFirstArrivals(ctx context.Context, all []*evaluation) {
 		gaps := gapsOfFormerCollectors(r.removals(e.Cluster), histories)
 		for _, h := range histories {
 			if c := e.read[h.NodeID]; c.isWitness {
-				if h.addGapsTo(&gaps); h.failure != "" {
+				h.addGapsTo(&gaps)
+				if h.failure != "" {
 					c.finish(h.Name, h.failure, r.now)
 					e.read[h.NodeID] = c
 				}

@@ -72,12 +72,12 @@ func (c *comparison) refresh(ctx context.Context, own httpapi.SharedSettings, ot
 	var wg sync.WaitGroup
 	for i, m := range others {
 		wg.Go(func() {
-			var failure string
-			if responses[i], failure = m.Settings(ctx); failure == "" {
-				return
-			}
-			var isKnown bool
-			if responses[i], isKnown = c.others[m.NodeID]; !isKnown || !isUnchanged {
+			settings, failure := m.Settings(ctx)
+			if failure == "" {
+				responses[i] = settings
+			} else if known, isKnown := c.others[m.NodeID]; isKnown && isUnchanged {
+				responses[i] = known
+			} else {
 				responses[i] = &own // a member that is down gets the new settings with its start
 			}
 		})

@@ -167,12 +167,15 @@ func (t *tally) judge(now time.Time, s scope) (v verdict) {
 			d = p.doubt
 		}
 		if d.exists() {
-			if v.unknown = append(v.unknown, from.name); !v.doubt.exists() {
+			v.unknown = append(v.unknown, from.name)
+			if !v.doubt.exists() {
 				v.doubt = d
 			}
 			continue
 		}
-		if v.missing, v.deadline = append(v.missing, from.name), later(v.deadline, deadline); p.hasRepeats {
+		v.missing = append(v.missing, from.name)
+		v.deadline = later(v.deadline, deadline)
+		if p.hasRepeats {
 			v.repeating = append(v.repeating, from.name)
 		}
 	}

@@ -48,7 +48,8 @@ func secretPattern(urls []*url.URL) *regexp.Regexp {
 	parts = slices.DeleteFunc(parts, func(part string) bool { return part == "" })
 	slices.SortFunc(parts, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // the first alternative wins
 	for i, part := range parts {
-		if parts[i] = regexp.QuoteMeta(strings.ToValidUTF8(part, "?")); len(part) < minEmbeddedBytes {
+		parts[i] = regexp.QuoteMeta(strings.ToValidUTF8(part, "?"))
+		if len(part) < minEmbeddedBytes {
 			parts[i] = `(?:\b|%2F|%3D)` + parts[i] + `\b`
 		}
 	}

@@ -148,7 +148,8 @@ func (t tracker) delivered(events []Event) {
 			continue
 		}
 		p := t[e.ID]
-		if p.phase, p.known = reported, true; e.Kind == string(health.KindSite) {
+		p.phase, p.known = reported, true
+		if e.Kind == string(health.KindSite) {
 			p.causes = append(p.causes, e.siteCause())
 		}
 	}

@@ -114,7 +114,8 @@ func (w *webhook) recordFailure(now time.Time, f *failure) {
 	w.nextAttempt = now.Add(max(w.backoff.Next(retry.Rejected), min(f.retryAfter, maxRetryAfter)))
 	c := spool.Waiting(spool.CodeWebhook, fmt.Sprintf("notifications do not reach the webhook %s: %v", w.name, f),
 		message.Format("check the URL of %s and that this machine can reach it; %s tries it, and %s retries at once", w.name, message.Run("notify test"), message.Run("reload")))
-	if c.Since = w.failingSince; f.permanent || now.Sub(c.Since) >= stuckAfter {
+	c.Since = w.failingSince
+	if f.permanent || now.Sub(c.Since) >= stuckAfter {
 		c.Status = spool.StatusStuck
 	}
 	w.issue.Store(new(w.issueOf(c)))

@@ -59,14 +59,17 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		isReceiver := receiverFilter(f.To, names)
 		for d := range mergeByTime(sources) {
 			isFiltered := oneIsEnough && d.RecordedBy != h.Name // by the server, which knows more names
-			if d.Receiver = receiverOf(d, names, collectors); !matches(d) || !isFiltered && !isReceiver(d) {
+			d.Receiver = receiverOf(d, names, collectors)
+			isWanted := matches(d) && (isFiltered || isReceiver(d))
+			if !isWanted {
 				continue
 			}
 			d.CollectorName = collectorNameOf(d, collectors)
 			for i, hop := range d.ClaimedHops {
 				d.ClaimedHops[i] = cmp.Or(names[hop], hop)
 			}
-			if d.Sender = cmp.Or(names[d.Sender], d.Sender); !yield(d) { // another node may know only the id
+			d.Sender = cmp.Or(names[d.Sender], d.Sender) // another node may know only the id
+			if !yield(d) {
 				return
 			}
 		}
@@ -125,7 +128,8 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 				}
 				return page, pages.admit(page)
 			})
-			if other.Lost = other.Lost && resp.err != nil; isSite {
+			other.Lost = other.Lost && resp.err != nil
+			if isSite {
 				attribute(&resp.value, other)
 			}
 			return resp.value, resp.failure()
@@ -172,10 +176,12 @@ func (h *History) ownPage(ctx context.Context, f httpapi.HistoryFilter, after st
 func attribute(page *httpapi.HistoryPage, site network.Other) {
 	for i := range page.Deliveries {
 		d := &page.Deliveries[i]
-		if d.CollectorName = ""; d.Receiver == page.Node.Name {
+		d.CollectorName = ""
+		d.RecordedBy = site.Name
+		if d.Receiver == page.Node.Name {
 			d.Receiver = site.Name
 		}
-		if d.RecordedBy = site.Name; d.Token == "" && d.Sender != "" && d.Sender == page.Node.Name {
+		if d.Token == "" && d.Sender != "" && d.Sender == page.Node.Name {
 			d.Sender = site.Name
 		}
 	}

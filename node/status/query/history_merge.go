@@ -55,11 +55,13 @@ func mergeByTime(sources []deliverySource) iter.Seq[httpapi.Delivery] {
 		var pairs pairing
 		for len(next) > 0 {
 			first := next[0]
-			if pairs.add(first.Delivery, first.index); !pairs.release(maxHeld, yield) {
+			pairs.add(first.Delivery, first.index)
+			if !pairs.release(maxHeld, yield) {
 				return
 			}
 			var ok bool
-			if first.Delivery, ok = first.source(); ok {
+			first.Delivery, ok = first.source()
+			if ok {
 				heap.Fix(&next, 0)
 			} else {
 				heap.Pop(&next)

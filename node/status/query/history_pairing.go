@@ -35,7 +35,8 @@ func (p *pairing) add(d httpapi.Delivery, source int) {
 	}
 	key, lacksOutcome := keyOf(d, p.publicationOf(d, source)), d.Retained && d.Outcome == ""
 	if p.listed.add(key) {
-		if p.held = append(p.held, heldDelivery{&d, key}); lacksOutcome {
+		p.held = append(p.held, heldDelivery{&d, key})
+		if lacksOutcome {
 			if p.waiting == nil {
 				p.waiting = map[deliveryKey]*httpapi.Delivery{}
 			}
@@ -59,10 +60,11 @@ func (p *pairing) publicationOf(d httpapi.Delivery, source int) (n int) {
 // release yields the held deliveries up to the first that waits, and further until at most limit are left. It
 // returns false if yield does.
 func (p *pairing) release(limit int, yield func(httpapi.Delivery) bool) bool {
-	for len(p.held) > limit || len(p.held) > 0 && p.waiting[p.held[0].key] == nil {
+	for len(p.held) > limit || (len(p.held) > 0 && p.waiting[p.held[0].key] == nil) {
 		first := p.held[0]
 		p.held[0], p.held = heldDelivery{}, p.held[1:]
-		if delete(p.waiting, first.key); !yield(*first.Delivery) {
+		delete(p.waiting, first.key)
+		if !yield(*first.Delivery) {
 			return false
 		}
 	}

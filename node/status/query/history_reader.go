@@ -121,7 +121,8 @@ func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) http
 		TakenOver: e.TakenOver,
 	}
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
-	if d.ReceiverID = e.Peer; names[e.Peer] != e.Peer {
+	d.ReceiverID = e.Peer
+	if names[e.Peer] != e.Peer {
 		d.Receiver = names[e.Peer]
 	}
 	if e.Kind == history.Received {

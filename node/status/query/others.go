@@ -35,7 +35,8 @@ func queryOthers[T any](ctx context.Context, n Network, query func(context.Conte
 		// The link to a server may be slow, and the server needs queryTimeout for the other nodes.
 		ctx := httpapi.WithResponseTime(ctx, queryTimeout+time.Second)
 		for i, o := range others {
-			if responses[i] = queryOne(ctx, o, query); responses[i].err == nil {
+			responses[i] = queryOne(ctx, o, query)
+			if responses[i].err == nil {
 				return responses[i : i+1], true
 			}
 		}

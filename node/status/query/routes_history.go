@@ -37,7 +37,8 @@ func historyQuery(r *admin.Request, others ...string) (f httpapi.HistoryFilter, 
 		f.Sites = strings.Split(q.Get("site"), ",")
 	}
 	for key, to := range map[string]*time.Time{"since": &f.Since, "until": &f.Until} {
-		if *to, err = time.Parse(time.RFC3339, q.Get(key)); err != nil && q.Has(key) {
+		*to, err = time.Parse(time.RFC3339, q.Get(key))
+		if err != nil && q.Has(key) {
 			return f, nil, admin.BadQuery("%s %.40q: want a time such as 2026-07-01T00:00:00Z, with a plus sign written as %%2B", key, q.Get(key))
 		}
 	}

@@ -23,7 +23,8 @@ func withSiteSpools(all []httpapi.NodeSpools, sites []httpapi.Site) []httpapi.No
 	all = slices.DeleteFunc(all, func(n httpapi.NodeSpools) bool { return isSite[n.NodeID] && n.Error != "" })
 	for _, s := range sites {
 		n := httpapi.NodeSpools{Name: s.Name, NodeID: s.NodeID, Spools: s.Spools, Site: &s}
-		if s.Spools = nil; s.Version == "" {
+		s.Spools = nil // n.Site must not repeat n.Spools
+		if s.Version == "" {
 			n.Error = "runs an older version that sends no reports; run the command on its host"
 		}
 		all = append(all, n)
@@ -64,7 +65,8 @@ func addSiteReports(t *httpapi.Trace, sites []httpapi.Site, named string) {
 	var first, others []httpapi.Site
 	isMentioned := mentionsOf(*t)
 	for _, s := range sites {
-		if s.Spools, s.Sends = nil, nil; s.NodeID == named {
+		s.Spools, s.Sends = nil, nil
+		if s.NodeID == named {
 			first = append(first, s)
 		} else if isMentioned(s) {
 			others = append(others, s)

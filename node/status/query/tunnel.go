@@ -76,8 +76,10 @@ func (o *Overview) traceSites(ctx context.Context, t *httpapi.Trace, q httpapi.T
 				continue
 			}
 			why := o.whyNotQueried(s, s.NodeID == first, queried)
-			if entries[s.NodeID] = (httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: why}); why == "" {
-				queried, next = queried+1, append(next, s)
+			entries[s.NodeID] = httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: why}
+			if why == "" {
+				queried++
+				next = append(next, s)
 			}
 		}
 		if len(next) == 0 {
@@ -123,13 +125,16 @@ func noTunnel(s httpapi.Site) string {
 func (o *Overview) traceSite(ctx context.Context, q httpapi.TraceQuery, site httpapi.Site) (node httpapi.TracedNode, _ httpapi.Trace) {
 	var resp response[httpapi.Trace]
 	c, err := o.cfg.SiteClient(site.NodeID)
-	if resp.err = err; err == nil {
+	if err != nil {
+		resp.err = err
+	} else {
 		resp.value, resp.err = c.Search(ctx, q)
 	}
 	if i := slices.IndexFunc(resp.value.Nodes, func(n httpapi.TracedNode) bool { return n.NodeID == site.NodeID }); i >= 0 {
 		node = resp.value.Nodes[i]
 	}
-	if node.Name, node.NodeID = site.Name, site.NodeID; resp.err != nil {
+	node.Name, node.NodeID = site.Name, site.NodeID
+	if resp.err != nil {
 		node.Error = resp.failure()
 	}
 	if errors.Is(resp.err, httpapi.ErrUnreachable) {
