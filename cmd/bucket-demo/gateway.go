@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -102,17 +101,12 @@ func (g *gateway) handler() http.Handler {
 // report handles POST /report. Status 201 means that the report is in the journal.
 func (g *gateway) report(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(5 * time.Second)) // drop stalled clients
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 16<<10))
-	var line bytes.Buffer
-	var report page.Report
-	if err == nil {
-		err = cmp.Or(json.Unmarshal(body, &report), report.Validate(), json.Compact(&line, body))
-	}
+	line, err := readReport(http.MaxBytesReader(w, r.Body, 16<<10))
 	if err != nil {
 		http.Error(w, "invalid report: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	err = g.put(line.Bytes())
+	err = g.put(line)
 	if g.putErrors.changed("reports", err) {
 		g.log.Warn("rejecting reports", "err", err)
 	}
@@ -121,6 +115,24 @@ func (g *gateway) report(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.WriteHeader(http.StatusCreated)
+}
+
+// readReport validates a report, and returns its JSON on one line.
+func readReport(r io.Reader) ([]byte, error) {
+	body, err := io.ReadAll(r)
+	if err != nil {
+		return nil, err
+	}
+	var report page.Report
+	if err := json.Unmarshal(body, &report); err != nil {
+		return nil, err
+	}
+	if err := report.Validate(); err != nil {
+		return nil, err
+	}
+	var line bytes.Buffer
+	err = json.Compact(&line, body)
+	return line.Bytes(), err
 }
 
 var errNoRelay = errors.New("no relay node is available")

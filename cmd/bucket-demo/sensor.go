@@ -143,8 +143,9 @@ func loadAverage() (load [3]float64, err error) {
 	default:
 		err = fmt.Errorf("cannot read the load average on %s; the sensor needs Linux or macOS", runtime.GOOS)
 	}
-	if err == nil {
-		_, err = fmt.Sscan(strings.Trim(string(text), "{ "), &load[0], &load[1], &load[2])
+	if err != nil {
+		return load, err
 	}
+	_, err = fmt.Sscan(strings.Trim(string(text), "{ "), &load[0], &load[1], &load[2])
 	return load, err
 }

@@ -54,10 +54,12 @@ The demo needs Linux or macOS, because the sensor reads the load average.`,
 		if l.shift < -9000 || l.shift > 50000 {
 			return usageError{fmt.Errorf("--shift %d: want -9000 to 50000", l.shift)}
 		}
-		if l.demo, err = os.Executable(); err != nil {
+		l.demo, err = os.Executable()
+		if err != nil {
 			return err
 		}
-		if l.relay, err = findRelay(l.relay, l.demo); err != nil {
+		l.relay, err = findRelay(l.relay, l.demo)
+		if err != nil {
 			return err
 		}
 		remove, err := l.chooseDir()

@@ -110,7 +110,8 @@ func (p *process) update(change func(*Process)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before := p.status.State
-	if change(&p.status); p.status.State != before {
+	change(&p.status)
+	if p.status.State != before {
 		p.status.Since = time.Now().UTC()
 	}
 	p.changed.Broadcast()

@@ -76,10 +76,13 @@ func (c *Comparison) Parse(flags *flag.FlagSet, args []string) error {
 	if c.jobs < 1 || c.window <= 0 || c.limit <= 0 {
 		err = errors.Join(err, errors.New("--jobs, --window and --limit must be positive"))
 	}
-	if err == nil && len(selectTools(c)) == 0 {
-		err = errors.Join(err, errors.New("the selected tools need --baseline"))
+	if err != nil {
+		return err
 	}
-	return err
+	if len(selectTools(c)) == 0 {
+		return errors.New("the selected tools need --baseline")
+	}
+	return nil
 }
 
 // Run prints the tables even if trials failed, and then returns their errors.

@@ -67,9 +67,10 @@ func startSyncthing(b *testbed) error {
 
 func (d *syncthingDevice) generateID(b *testbed) error {
 	err := b.RunLogged(d.Name, b.Command(d.Host, "syncthing", "generate", "--no-default-folder", "--skip-port-probing", "--home", b.Path(d.Name)))
-	if err == nil {
-		d.ID, err = b.Output(d.Name, b.Command(d.Host, "syncthing", "serve", "--device-id", "--home", b.Path(d.Name)))
+	if err != nil {
+		return err
 	}
+	d.ID, err = b.Output(d.Name, b.Command(d.Host, "syncthing", "serve", "--device-id", "--home", b.Path(d.Name)))
 	return err
 }
 

@@ -67,5 +67,10 @@ func formatCell(w *workload, runs []*trial) string {
 		bytes = append(bytes, t.result.bytes)
 		releases = append(releases, t.result.release)
 	}
-	return w.format(result{harness.Median(times), harness.Median(bytes), harness.Median(releases), runs[0].result.detail})
+	return w.format(result{
+		took:    harness.Median(times),
+		bytes:   harness.Median(bytes),
+		release: harness.Median(releases),
+		detail:  runs[0].result.detail,
+	})
 }

@@ -117,9 +117,10 @@ func (b *testbed) deliverEach(files []wan.File, interval time.Duration) ([]time.
 	var group errgroup.Group
 	for i := range files {
 		group.Go(func() (err error) {
-			if err = b.Sleep(time.Duration(i+1) * interval); err == nil {
-				latencies[i], err = b.deliverStaged(files[i : i+1])
+			if err := b.Sleep(time.Duration(i+1) * interval); err != nil {
+				return err
 			}
+			latencies[i], err = b.deliverStaged(files[i : i+1])
 			return err
 		})
 	}

@@ -27,16 +27,22 @@ func selectTools(c *Comparison) []*tool {
 	baseline := []harness.Program{{Title: "the baseline", Path: c.baseline}}
 	syncthing := []harness.Program{{Title: "Syncthing", Path: "syncthing"}}
 	all := []*tool{
-		{"relay", "**bucket-relay**", relayPair{program: c.Relay}.start, relay},
-		{"relay-tunnel", "**the same, with a tunnel**", relayPair{program: c.Relay, tunnel: true}.start, relay},
-		{"processed", "`acknowledge: processed`", relayPair{program: c.Relay, retains: true}.start, relay},
-		{"processed-tunnel", "`acknowledge: processed`, with a tunnel", relayPair{program: c.Relay, retains: true, tunnel: true}.start, relay},
-		{"baseline", "the baseline", relayPair{program: c.baseline}.start, baseline},
-		{"baseline-tunnel", "the baseline, with a tunnel", relayPair{program: c.baseline, tunnel: true}.start, baseline},
-		{"rsync", "`rsync -z` over ssh", func(b *testbed) error { return startRsync(b, "") }, harness.Rsync},
-		{"rsync-open", "the same, ssh kept open", func(b *testbed) error { return startRsync(b, keepSSHOpen) }, harness.Rsync},
-		{"rsync-bbr", "the same, with BBR", startRsyncWithBBR, harness.Rsync},
-		{"syncthing", "Syncthing", startSyncthing, syncthing},
+		{name: "relay", title: "**bucket-relay**", programs: relay, start: relayPair{program: c.Relay}.start},
+		{name: "relay-tunnel", title: "**the same, with a tunnel**", programs: relay, start: relayPair{program: c.Relay, tunnel: true}.start},
+		{name: "processed", title: "`acknowledge: processed`", programs: relay, start: relayPair{program: c.Relay, retains: true}.start},
+		{
+			name: "processed-tunnel", title: "`acknowledge: processed`, with a tunnel", programs: relay,
+			start: relayPair{program: c.Relay, retains: true, tunnel: true}.start,
+		},
+		{name: "baseline", title: "the baseline", programs: baseline, start: relayPair{program: c.baseline}.start},
+		{name: "baseline-tunnel", title: "the baseline, with a tunnel", programs: baseline, start: relayPair{program: c.baseline, tunnel: true}.start},
+		{name: "rsync", title: "`rsync -z` over ssh", programs: harness.Rsync, start: func(b *testbed) error { return startRsync(b, "") }},
+		{
+			name: "rsync-open", title: "the same, ssh kept open", programs: harness.Rsync,
+			start: func(b *testbed) error { return startRsync(b, keepSSHOpen) },
+		},
+		{name: "rsync-bbr", title: "the same, with BBR", programs: harness.Rsync, start: startRsyncWithBBR},
+		{name: "syncthing", title: "Syncthing", programs: syncthing, start: startSyncthing},
 	}
 	return slices.DeleteFunc(all, func(t *tool) bool {
 		lacksBinary := c.baseline == "" && strings.HasPrefix(t.name, "baseline")

@@ -23,13 +23,14 @@ func newVersion(title string, rows int, generate versionsFunc) *workload {
 		format: func(r result) string { return fmt.Sprintf("%.1f kB", r.bytes/1e3) },
 		measure: func(b *testbed) (result, error) {
 			first, second, err := generate(b, rows)
-			if err == nil {
-				err = b.replace(first)
+			if err != nil {
+				return result{}, err
 			}
-			if err == nil {
-				b.link.ResetCounts()
-				err = b.replace(second)
+			if err := b.replace(first); err != nil {
+				return result{}, err
 			}
+			b.link.ResetCounts()
+			err = b.replace(second)
 			return result{bytes: float64(b.link.Counts().Bytes())}, err
 		},
 	}
@@ -80,9 +81,11 @@ func databases(b *testbed, rows int) (first, second []byte, err error) {
 			update = fmt.Appendf(update, "update item set stock = stock + 1 where id = %d;\n", id)
 		}
 	}
-	if first, err = run(create); err == nil {
-		second, err = run(update)
+	first, err = run(create)
+	if err != nil {
+		return nil, nil, err
 	}
+	second, err = run(update)
 	return first, second, err
 }
 

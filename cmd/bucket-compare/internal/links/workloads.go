@@ -38,10 +38,10 @@ var backlogSizes = []struct {
 	profile                    wan.Profile
 	readings, logs, largeBytes int
 }{
-	{wan.Broadband(), 5000, 500, 100 << 20},
-	{wan.LTE(), 5000, 60, 6 << 20},
-	{wan.Satellite(), 2000, 20, 2 << 20},
-	{wan.GPRS(), 200, 2, 200 << 10},
+	{profile: wan.Broadband(), readings: 5000, logs: 500, largeBytes: 100 << 20},
+	{profile: wan.LTE(), readings: 5000, logs: 60, largeBytes: 6 << 20},
+	{profile: wan.Satellite(), readings: 2000, logs: 20, largeBytes: 2 << 20},
+	{profile: wan.GPRS(), readings: 200, logs: 2, largeBytes: 200 << 10},
 }
 
 func selectWorkloads(c *Comparison) []*workload {

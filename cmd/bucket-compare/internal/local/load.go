@@ -38,9 +38,9 @@ func (c *Comparison) loads() []load {
 	}
 	scaled := func(n float64) int { return max(int(math.Round(n*c.Scale)), 1) }
 	return []load{
-		{"small", c.Scale, scaled(10_000), 1 << 10},
-		{"medium", 0.3 * c.Scale, scaled(3_000), 100 << 10}, // bench has 10,000
-		{"large", float64(large) / benchLarge, 1, large},
+		{workload: "small", scale: c.Scale, files: scaled(10_000), bytes: 1 << 10},
+		{workload: "medium", scale: 0.3 * c.Scale, files: scaled(3_000), bytes: 100 << 10}, // bench has 10,000
+		{workload: "large", scale: float64(large) / benchLarge, files: 1, bytes: large},
 	}
 }
 

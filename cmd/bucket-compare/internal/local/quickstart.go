@@ -18,7 +18,8 @@ func quickStartTransfer(_ context.Context, t trial) (_ result, err error) {
 	outbox, invitation := t.Path("outbox"), t.Path("a.invite")
 	var member, site, raft, gossip string
 	for _, address := range []*string{&member, &site, &raft, &gossip} {
-		if *address, err = freeAddress(); err != nil {
+		*address, err = freeAddress()
+		if err != nil {
 			return result{}, err
 		}
 	}

@@ -75,21 +75,7 @@ func (a Archive) Encode() ([]byte, error) {
 	var out bytes.Buffer
 	compressed := gzip.NewWriter(&out)
 	w := tar.NewWriter(compressed)
-	add := func(name string, content []byte) {
-		if err == nil {
-			err = w.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(content)), ModTime: a.Saved})
-		}
-		if err == nil {
-			_, err = w.Write(content)
-		}
-	}
-	add(manifestName, manifest)
-	add(snapshotName, a.Snapshot)
-	for _, e := range a.Entries {
-		if e.Kind == KindFile {
-			add(e.archiveName(), e.content)
-		}
-	}
+	err = a.pack(w, manifest)
 	if err := errors.Join(err, w.Close(), compressed.Close()); err != nil {
 		return nil, err
 	}
@@ -97,14 +83,41 @@ func (a Archive) Encode() ([]byte, error) {
 	return out.Bytes(), err
 }
 
+// pack writes the manifest, the snapshot and the content of each file.
+func (a Archive) pack(w *tar.Writer, manifest []byte) error {
+	add := func(name string, content []byte) error {
+		if err := w.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(content)), ModTime: a.Saved}); err != nil {
+			return err
+		}
+		_, err := w.Write(content)
+		return err
+	}
+	if err := add(manifestName, manifest); err != nil {
+		return err
+	}
+	if err := add(snapshotName, a.Snapshot); err != nil {
+		return err
+	}
+	for _, e := range a.Entries {
+		if e.Kind != KindFile {
+			continue
+		}
+		if err := add(e.archiveName(), e.content); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Decode reads and verifies a whole archive.
 func Decode(r io.Reader) (a Archive, err error) {
+	const incomplete = "not a complete archive from 'bucket-relay backup save': %w"
 	files, err := unpack(r)
-	if err == nil {
-		err = json.Unmarshal(files[manifestName], &a.Manifest)
-	}
 	if err != nil {
-		return a, fmt.Errorf("not a complete archive from 'bucket-relay backup save': %w", err)
+		return a, fmt.Errorf(incomplete, err)
+	}
+	if err := json.Unmarshal(files[manifestName], &a.Manifest); err != nil {
+		return a, fmt.Errorf(incomplete, err)
 	}
 	if a.Version != formatVersion {
 		return a, fmt.Errorf("the backup has format %d, and this version reads format %d; install the version that saved it", a.Version, formatVersion)
@@ -169,7 +182,8 @@ func unpack(r io.Reader) (map[string][]byte, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		if files[header.Name], err = readLimited(content); err != nil {
+		files[header.Name], err = readLimited(content)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -114,7 +114,8 @@ func readEntry(path string, kind Kind) (Entry, error) {
 		case kind == KindFile && !info.Mode().IsRegular():
 			return fmt.Errorf("%s is not a regular file; move it away", path)
 		case kind == KindFile:
-			if e.content, err = readLimited(f); err != nil {
+			e.content, err = readLimited(f)
+			if err != nil {
 				return fmt.Errorf("read %s: %w", path, err)
 			}
 		}
@@ -131,7 +132,8 @@ func (c collector) addSpool(dir string) error {
 	}
 	c.skip[dir] = true
 	for e := c.entries[dir]; e.Path != ""; e = c.entries[filepath.Dir(e.Path)] {
-		if e.Mount, _ = mount.IsPoint(e.Path); e.Mount {
+		e.Mount, _ = mount.IsPoint(e.Path)
+		if e.Mount {
 			c.entries[e.Path] = e
 			break
 		}

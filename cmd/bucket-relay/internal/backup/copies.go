@@ -26,8 +26,9 @@ func (c collector) addCopies(cfg config.Config) (omitted []string, _ error) {
 		if err := c.add(u.Copy, KindParent); err != nil {
 			return nil, fmt.Errorf("%w; mount or restore the copied directory, or close it", err)
 		}
-		if marker := filepath.Join(u.Spool, copydir.MarkerPath); exists(marker) { // a member that is restored without the record then waits
-			if err := c.add(marker, KindFile); err != nil {
+		// This flag file makes a member wait if it is restored without the record.
+		if needsLogFlag := filepath.Join(u.Spool, copydir.MarkerPath); exists(needsLogFlag) {
+			if err := c.add(needsLogFlag, KindFile); err != nil {
 				return nil, err
 			}
 		}

@@ -15,8 +15,8 @@ func TestBackupHasTheRecordOfACopiedDirectoryButNoFiles(t *testing.T) {
 	data, copied := t.TempDir(), t.TempDir()
 	u := config.Uploader{Copy: copied, Spool: filepath.Join(data, config.CopiesDir, "1"), HasDefaultSpool: true}
 	record := filepath.Join(u.Spool, copydir.LogPath)
-	marker := filepath.Join(u.Spool, copydir.MarkerPath)
-	files := []string{record, marker, filepath.Join(u.Spool, ".relay/queues/q/a"), filepath.Join(copied, "a")}
+	needsLogFlag := filepath.Join(u.Spool, copydir.MarkerPath)
+	files := []string{record, needsLogFlag, filepath.Join(u.Spool, ".relay/queues/q/a"), filepath.Join(copied, "a")}
 	for _, path := range files {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
 			t.Fatal(err)
@@ -32,7 +32,7 @@ func TestBackupHasTheRecordOfACopiedDirectoryButNoFiles(t *testing.T) {
 			t.Fatalf("%d bytes: omitted %q, %v", size, a.OmittedRecords, err)
 		}
 		for _, path := range files {
-			if isSaved := a.entry(path).Path != ""; isSaved != (path == marker || (fits && path == record)) {
+			if isSaved := a.entry(path).Path != ""; isSaved != (path == needsLogFlag || (fits && path == record)) {
 				t.Errorf("%d bytes: %s is saved: %t", size, path, isSaved)
 			}
 		}

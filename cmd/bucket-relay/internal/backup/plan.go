@@ -35,9 +35,11 @@ type planner struct {
 // plan finds the entries to write, or all obstacles. It leaves the machine as it is.
 func (a Archive) plan(o Options) (_ plan, err error) {
 	p := planner{Archive: a, force: o.Force}
-	p.replaced, p.result = map[string]string{}, Result{Written: []string{}, Created: []string{}, Backups: []string{}}
+	p.replaced = map[string]string{}
+	p.result = Result{Written: []string{}, Created: []string{}, Backups: []string{}}
 	defer func() { err = errors.Join(err, p.trial.remove()) }()
-	if p.checkOccupant(); len(p.obstacles) > 0 {
+	p.checkOccupant()
+	if len(p.obstacles) > 0 {
 		return plan{}, p.err()
 	}
 	records, recordsErr := a.records()

@@ -18,7 +18,8 @@ func (a Archive) records() ([]Entry, error) {
 		return nil, err
 	}
 	latest := Entry{Path: filepath.Join(a.DataDir, datadir.BackupFile), Kind: KindFile, Permissions: a.NodePermissions()}
-	if latest.content, err = backupcheck.Encode(described); err != nil {
+	latest.content, err = backupcheck.Encode(described)
+	if err != nil {
 		return nil, err
 	}
 	sites := a.entry(filepath.Join(a.DataDir, datadir.SitesFile))

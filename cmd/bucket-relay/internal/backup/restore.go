@@ -137,8 +137,11 @@ func (a Archive) raftState(generation uint64) (entries []Entry, err error) {
 	}
 	owner, state := a.NodePermissions(), os.DirFS(dir)
 	err = fs.WalkDir(state, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
 		e := Entry{Path: filepath.Join(a.DataDir, datadir.RaftDir, name), Kind: KindDirectory, Permissions: Permissions{Mode: 0o700, User: owner.User, Group: owner.Group}}
-		if err == nil && !d.IsDir() {
+		if !d.IsDir() {
 			e.Kind, e.Mode = KindFile, 0o600
 			e.content, err = fs.ReadFile(state, name)
 		}

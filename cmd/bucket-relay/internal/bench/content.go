@@ -103,10 +103,13 @@ func (c content) check(dir string) error {
 		}
 	}
 	names, err := list(dir, -1)
-	if err == nil && len(names) > c.files {
-		err = fmt.Errorf("%w: %d files in %s were never sent", ErrContent, len(names)-c.files, dir)
+	if err != nil {
+		return err
 	}
-	return err
+	if len(names) > c.files {
+		return fmt.Errorf("%w: %d files in %s were never sent", ErrContent, len(names)-c.files, dir)
+	}
+	return nil
 }
 
 // checkFile verifies one file. got and want are read buffers of equal size.

@@ -30,10 +30,12 @@ type copier struct {
 // openCopier opens the source and target directories.
 func (m measurement) openCopier(source, target string) (c copier, err error) {
 	c.content = m.files
-	if c.src, err = disk.Open(source); err != nil {
+	c.src, err = disk.Open(source)
+	if err != nil {
 		return c, err
 	}
-	if c.dst, err = disk.Open(target); err != nil {
+	c.dst, err = disk.Open(target)
+	if err != nil {
 		return c, errors.Join(err, c.src.Close())
 	}
 	return c, nil

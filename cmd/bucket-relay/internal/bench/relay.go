@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,9 +129,8 @@ func (m measurement) runNodes(ctx context.Context, r *relay) (err error) {
 	ctx, stop := context.WithCancel(running)
 	defer func() {
 		stop()
-		if failed := nodes.Wait(); err == nil {
-			err = failed
-		}
+		nodesErr := nodes.Wait()
+		err = cmp.Or(err, nodesErr)
 	}()
 	took, begin := m.results(), time.Now()
 	if err := m.start(ctx, nodes, r, "collector", &took.Collector); err != nil {

@@ -51,7 +51,8 @@ func LocalCommand(cmd *cobra.Command, run func(context.Context, *Call) error) *c
 func NodeCommand(cmd *cobra.Command, run func(context.Context, *Call) error) *cobra.Command {
 	addNodeFlags(cmd)
 	return LocalCommand(cmd, func(ctx context.Context, c *Call) (err error) {
-		if c.Node, err = connect(ctx, cmd, c.Stderr); err != nil {
+		c.Node, err = connect(ctx, cmd, c.Stderr)
+		if err != nil {
 			return Usage(err)
 		}
 		defer c.Node.Close()

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -55,7 +54,7 @@ type Finding struct {
 func Findings(ps config.Problems) []Finding {
 	out := make([]Finding, len(ps))
 	for i, p := range ps {
-		out[i] = Finding{p.File, p.Line, p.Col, p.Message, p.Remedy}
+		out[i] = Finding{File: p.File, Line: p.Line, Column: p.Col, Message: p.Message, Remedy: p.Remedy}
 	}
 	return out
 }
@@ -75,10 +74,7 @@ func ConfigPathFlag(cmd *cobra.Command, usage string, creates bool) func() strin
 
 // InspectNode reads the node of this machine, for a command that changes it. path is the value of [ConfigPathFlag].
 func InspectNode(ctx context.Context, path string) (setup.Installed, error) {
-	path, err := setup.ExpandDir(path)
-	if err == nil {
-		path, err = filepath.Abs(path)
-	}
+	path, err := setup.AbsolutePath(path)
 	if err != nil {
 		return setup.Installed{}, Usage(err)
 	}

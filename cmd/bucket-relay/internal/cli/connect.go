@@ -61,7 +61,8 @@ func ConfiguredNodeCommand(cmd *cobra.Command, load func() (config.Config, error
 			printFallbackNote(c.Stderr, address)
 			address = FallbackAddr
 		}
-		if c.Node, err = connectWith(find, cmd, address); err != nil {
+		c.Node, err = connectWith(find, cmd, address)
+		if err != nil {
 			return Usage(err)
 		}
 		defer c.Node.Close()
@@ -83,9 +84,10 @@ func (c *Call) nameNodeOnChange(ctx context.Context) {
 
 func connectWith(find func() (httpapi.Access, error), cmd *cobra.Command, addr string) (*httpapi.Client, error) {
 	a, err := find()
-	if err == nil {
-		a.Route, err = ProxyRoute(cmd, "")
+	if err != nil {
+		return nil, err
 	}
+	a.Route, err = ProxyRoute(cmd, "")
 	if err != nil {
 		return nil, err
 	}

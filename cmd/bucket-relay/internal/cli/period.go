@@ -27,7 +27,8 @@ func PeriodFlags(cmd *cobra.Command, what string) func() (since, until time.Time
 		now := time.Now()
 		for flag, to := range map[string]*time.Time{"since": &since, "until": &until} {
 			if f := cmd.Flag(flag); f.Changed {
-				if *to, err = ParseTime(f.Value.String(), now); err != nil {
+				*to, err = ParseTime(f.Value.String(), now)
+				if err != nil {
 					return since, until, Usage(fmt.Errorf("--%s %q: %w", flag, f.Value, err))
 				}
 			}

@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
-// spoolMarkers are the files by which an outbox and an inbox of any node can be recognized.
-var spoolMarkers = []string{".relay/spool-id", ".relay/ledger-id"}
+// spoolIDFiles are the files by which an outbox and an inbox of any node can be recognized.
+var spoolIDFiles = []string{".relay/spool-id", ".relay/ledger-id"}
 
 // OutputFile returns standard output if it is a regular file, and otherwise nil.
 func (c *Call) OutputFile() *os.File {
@@ -52,14 +52,15 @@ func (c *Call) ProtectOutput(spools ...string) error {
 // directories in spools.
 func CheckSecretPath(path string, spools ...string) error {
 	dir, err := safepath.RealPath(filepath.Dir(path))
-	if err == nil {
-		dir, err = filepath.Abs(dir)
-	}
 	if err != nil {
 		return nil // the write reports a missing directory
 	}
+	dir, err = filepath.Abs(dir)
+	if err != nil {
+		return nil // the write reports a missing working directory
+	}
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if hasSpoolMarker(dir) || slices.ContainsFunc(spools, func(spool string) bool { return isSameDir(spool, dir) }) {
+		if hasSpoolIDFile(dir) || slices.ContainsFunc(spools, func(spool string) bool { return isSameDir(spool, dir) }) {
 			return fmt.Errorf("the output is a secret, and %s is an outbox or inbox, whose files go to other machines or programs; "+
 				"choose a file outside it, and encrypt that file before you send it; nothing was written", dir)
 		}
@@ -67,12 +68,12 @@ func CheckSecretPath(path string, spools ...string) error {
 	return nil
 }
 
-func hasSpoolMarker(dir string) bool {
+func hasSpoolIDFile(dir string) bool {
 	if _, err := os.Lstat(filepath.Join(dir, ".relay")); err != nil {
 		return false
 	}
-	return slices.ContainsFunc(spoolMarkers, func(marker string) bool {
-		_, err := os.Lstat(filepath.Join(dir, marker))
+	return slices.ContainsFunc(spoolIDFiles, func(name string) bool {
+		_, err := os.Lstat(filepath.Join(dir, name))
 		return err == nil || errors.Is(err, fs.ErrPermission) // only the node's user may enter .relay
 	})
 }

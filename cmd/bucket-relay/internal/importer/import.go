@@ -40,11 +40,7 @@ func Import(ctx context.Context, files []string) (Result, error) {
 	w := &writer{}
 	var errs []error
 	for _, file := range files {
-		p := program{File: file}
-		err := runProbe(ctx, request{File: file}, &p)
-		if err == nil && p.Kind == "" {
-			err = fmt.Errorf("%s is not a configuration of bucket-relay for Node.js: it does not export nexthop, spool, server or clusters", file)
-		}
+		p, err := loadProgram(ctx, file)
 		errs = append(errs, err)
 		w.programs = append(w.programs, p)
 	}
@@ -55,6 +51,18 @@ func Import(ctx context.Context, files []string) (Result, error) {
 		return Result{}, err
 	}
 	return w.result, nil
+}
+
+// loadProgram runs one file, and checks that it is a legacy configuration.
+func loadProgram(ctx context.Context, file string) (program, error) {
+	p := program{File: file}
+	if err := runProbe(ctx, request{File: file}, &p); err != nil {
+		return p, err
+	}
+	if p.Kind == "" {
+		return p, fmt.Errorf("%s is not a configuration of bucket-relay for Node.js: it does not export nexthop, spool, server or clusters", file)
+	}
+	return p, nil
 }
 
 // writer builds the Result.

@@ -63,7 +63,8 @@ func runProbe(ctx context.Context, req request, to any) error {
 		return errors.New("node is not in PATH: install Node.js (the package nodejs, or nodejs.org), or run the import on a machine that has it")
 	}
 	shown := req.File
-	if req.File, err = filepath.Abs(req.File); err != nil {
+	req.File, err = filepath.Abs(req.File)
+	if err != nil {
 		return err
 	}
 	input, err := json.Marshal(req)

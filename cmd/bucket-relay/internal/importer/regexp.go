@@ -23,18 +23,19 @@ var (
 // translate converts a JavaScript regular expression to Go syntax. Both match the same names, among
 // the single-line names that a legacy uploader can send. An error names the unsupported feature.
 func translate(source, flags string) (string, error) {
+	fail := func(err error) (string, error) { return "", fmt.Errorf("/%s/%s: %w", source, flags, err) }
+	if strings.Contains(flags, "v") {
+		return fail(errors.New("the flag v is not supported"))
+	}
 	out, err := translateTerms(source, flags)
+	if err != nil {
+		return fail(err)
+	}
 	if strings.Contains(flags, "i") {
 		out = "(?i)" + out
 	}
-	if strings.Contains(flags, "v") {
-		err = errors.New("the flag v is not supported")
-	}
-	if err == nil {
-		_, err = regexp.Compile(out)
-	}
-	if err != nil {
-		return "", fmt.Errorf("/%s/%s: %w", source, flags, err)
+	if _, err := regexp.Compile(out); err != nil {
+		return fail(err)
 	}
 	return out, nil
 }

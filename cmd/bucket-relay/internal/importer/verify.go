@@ -48,7 +48,8 @@ func verify(ctx context.Context, p program, r ruleSet) ([]test, error) {
 		if to := route(name); to != want {
 			return nil, fmt.Errorf("the functions route %q to %q, but the translated rules route it to %q", name, want, to)
 		}
-		if perCluster[want]++; perCluster[want] <= maxTestsPerCluster && len(tests) < maxTests {
+		perCluster[want]++
+		if perCluster[want] <= maxTestsPerCluster && len(tests) < maxTests {
 			tests = append(tests, test{name, want})
 		}
 	}

@@ -25,7 +25,7 @@ type testInbox struct {
 
 // inInbox returns a check that works in an inbox, which already has the file "prices" with the content "old".
 func inInbox(run func(testInbox) error) func(context.Context, trial) error {
-	return func(ctx context.Context, t trial) error {
+	return func(ctx context.Context, t trial) (err error) {
 		if checkFileSystem(ctx, t) != nil {
 			return skip("it needs an inbox")
 		}
@@ -34,10 +34,11 @@ func inInbox(run func(testInbox) error) func(context.Context, trial) error {
 			return err
 		}
 		in := testInbox{opened, t.dir}
-		if err = in.deliver("prices", "old"); err == nil {
-			err = run(in)
+		defer func() { err = errors.Join(err, in.Close()) }()
+		if err := in.deliver("prices", "old"); err != nil {
+			return err
 		}
-		return errors.Join(err, in.Close())
+		return run(in)
 	}
 }
 

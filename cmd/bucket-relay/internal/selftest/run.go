@@ -62,27 +62,28 @@ type skip string
 func (s skip) Error() string { return string(s) }
 
 var checks = []check{
-	{"file-system", checkFileSystem, "outboxes and inboxes can be on it", "the type of a real volume"},
-	{"directory-flush", checkFlush, "the system accepts the flush of a directory", "whether Windows flushes a directory"},
-	{"writer-detection", checkWriters, "a file counts as open until its writer closes it", ""},
-	{"safe-rename", checkSafeRename, "a file can get its name without replacing another file", ""},
-	{"outbox", checkOutbox, "an outbox takes a file, reads it and removes it", ""},
-	{"copy", checkCopy, "a file is copied, and stays in place", ""},
-	{"archive", checkArchive, "a sent file reaches the archive", ""},
-	{"open-file", inInbox(checkOpenFile), "an open file delays no other file, and gets its new version", ""},
-	{"read-only-file", inInbox(checkReadOnlyFile), "a read-only file gets its new version", "the read-only attribute"},
-	{"names", inInbox(checkNames), "each difficult name is stored exactly, or rejected", ""},
-	{"case-twins", inInbox(checkCaseTwins), "a name in another case replaces nothing", ""},
-	{"long-paths", inInbox(checkLongPath), "a path of 400 characters works", "the limits of paths"},
-	{"token-privacy", checkSecret, "ordinary users cannot read the token or network key", "ACLs"},
-	{"service", checkService, "it is installed, starts at boot, and runs", ""},
-	{"service-restart", checkRestart, "it is set to restart after a crash", "restarts after a crash"},
+	{name: "file-system", run: checkFileSystem, proves: "outboxes and inboxes can be on it", notWine: "the type of a real volume"},
+	{name: "directory-flush", run: checkFlush, proves: "the system accepts the flush of a directory", notWine: "whether Windows flushes a directory"},
+	{name: "writer-detection", run: checkWriters, proves: "a file counts as open until its writer closes it"},
+	{name: "safe-rename", run: checkSafeRename, proves: "a file can get its name without replacing another file"},
+	{name: "outbox", run: checkOutbox, proves: "an outbox takes a file, reads it and removes it"},
+	{name: "copy", run: checkCopy, proves: "a file is copied, and stays in place"},
+	{name: "archive", run: checkArchive, proves: "a sent file reaches the archive"},
+	{name: "open-file", run: inInbox(checkOpenFile), proves: "an open file delays no other file, and gets its new version"},
+	{name: "read-only-file", run: inInbox(checkReadOnlyFile), proves: "a read-only file gets its new version", notWine: "the read-only attribute"},
+	{name: "names", run: inInbox(checkNames), proves: "each difficult name is stored exactly, or rejected"},
+	{name: "case-twins", run: inInbox(checkCaseTwins), proves: "a name in another case replaces nothing"},
+	{name: "long-paths", run: inInbox(checkLongPath), proves: "a path of 400 characters works", notWine: "the limits of paths"},
+	{name: "token-privacy", run: checkSecret, proves: "ordinary users cannot read the token or network key", notWine: "ACLs"},
+	{name: "service", run: checkService, proves: "it is installed, starts at boot, and runs"},
+	{name: "service-restart", run: checkRestart, proves: "it is set to restart after a crash", notWine: "restarts after a crash"},
 }
 
 // Run performs all checks. An error means that they could not run, or that their directory could not be removed.
 // In the second case the report is complete.
 func Run(ctx context.Context, cfg Config) (_ Report, err error) {
-	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
+	cfg.Dir, err = filepath.Abs(cfg.Dir)
+	if err != nil {
 		return Report{}, err
 	}
 	fileSystem, err := cfg.FileSystemOf(cfg.Dir)
@@ -108,7 +109,10 @@ func Run(ctx context.Context, cfg Config) (_ Report, err error) {
 			return Report{}, err
 		}
 		result := c.resultOf(c.run(ctx, t), cfg.System)
-		report.Checks, report.OK = append(report.Checks, result), report.OK && result.Outcome != Fail
+		report.Checks = append(report.Checks, result)
+		if result.Outcome == Fail {
+			report.OK = false
+		}
 	}
 	report.Roles = rolesOf(report.Checks)
 	return report, nil

@@ -38,7 +38,8 @@ func openFile(ctx context.Context, path string, progress Progress) (*file, error
 		return nil, err
 	}
 	f, h := &file{File: open, stat: stat}, sha256.New()
-	if f.mtime, err = disk.ModTime(open); err != nil {
+	f.mtime, err = disk.ModTime(open)
+	if err != nil {
 		_ = f.Close() // read-only
 		return nil, err
 	}
@@ -64,10 +65,13 @@ func openNamed(path string) (*os.File, error) {
 // opened.
 func (f *file) unchanged() error {
 	now, err := f.Stat()
-	if err == nil && (now.Size() != f.stat.Size() || !now.ModTime().Equal(f.stat.ModTime())) {
-		err = errChanged
+	if err != nil {
+		return err
 	}
-	return err
+	if now.Size() != f.stat.Size() || !now.ModTime().Equal(f.stat.ModTime()) {
+		return errChanged
+	}
+	return nil
 }
 
 // withoutPath returns the cause of a file's error, for a message that already names the file.

@@ -104,7 +104,8 @@ func (w *waiter) transmitAgain(ctx context.Context, c lostCopy) error {
 		return err
 	}
 	c.holder, c.receipt = t.to(), receipt
-	if c.resends++; !receipt.Duplicate { // otherwise the collector still had the file
+	c.resends++
+	if !receipt.Duplicate { // otherwise the collector still had the file
 		c.receivedAt, c.duplicate = time.Now(), true
 	}
 	return nil

@@ -284,7 +284,8 @@ func (w *waiter) query(ctx context.Context, holder fsm.Collector, all []openCopy
 			}
 			continue
 		}
-		if w.recordQuery(ctx, holder.ID, err); err != nil {
+		w.recordQuery(ctx, holder.ID, err)
+		if err != nil {
 			break
 		}
 		for i, c := range copies {

@@ -33,13 +33,15 @@ func (a Alarm) Name() string { return cmp.Or(a.Options["name"], a.Subject) }
 // ParseAlarm parses SUBJECT[,OPTION]... The error does not quote the subject.
 func ParseAlarm(text string, schema config.Schema) (a Alarm, _ error) {
 	subject, options, hasOptions := strings.Cut(text, ",")
-	if a.Subject = subject; !hasOptions {
+	a.Subject = subject
+	if !hasOptions {
 		return a, nil
 	}
 	words, err := config.SplitOptions(options)
-	if err == nil {
-		a.Options, err = schema.Parse(words)
+	if err != nil {
+		return a, err
 	}
+	a.Options, err = schema.Parse(words)
 	return a, err
 }
 

@@ -80,8 +80,9 @@ func (p Plan) hasWritten(text string) bool {
 // WithExistingKey returns the plan with the network key of an earlier run that wrote the same
 // configuration. If there was no such run, or the key is missing or unreadable, the plan is unchanged.
 func (p Plan) WithExistingKey() Plan {
-	released := p
-	if released.FormsOnce = false; !p.IsConfigured() && released.IsConfigured() { // by a version before 0.7.0
+	released := p // the plan of a version before 0.7.0
+	released.FormsOnce = false
+	if !p.IsConfigured() && released.IsConfigured() {
 		p = released
 	}
 	if !p.IsMember() || !p.IsConfigured() {
@@ -132,7 +133,8 @@ func (p Plan) change() (c *Change, err error) {
 	text, _ := os.ReadFile(p.ConfigFile) // files reports an error
 	c = &Change{Installed: Installed{Config: config.Config{File: p.ConfigFile}, Owner: p.Owner, file: p.ConfigFile, text: string(text), isPlanned: true}}
 	c.beforeFiles = p.requestReset
-	if c.files, err = p.files(); err != nil || p.Existing == Renew {
+	c.files, err = p.files()
+	if err != nil || p.Existing == Renew {
 		return c, err
 	}
 	c.beforeFiles = func(in *installer) error {

@@ -17,14 +17,14 @@ import (
 
 // CopiedDir resolves a directory of this machine that the node will only read. It must exist.
 func CopiedDir(dir string) (string, error) {
-	dir, err := ExpandDir(dir)
-	if err == nil {
-		dir, err = ResolveDir(dir)
+	dir, err := expandAndResolve(dir)
+	if err != nil {
+		return dir, err
 	}
-	if err == nil && !exists(dir) {
-		err = fmt.Errorf("%s does not exist; mount it, or correct the path", dir)
+	if !exists(dir) {
+		return dir, fmt.Errorf("%s does not exist; mount it, or correct the path", dir)
 	}
-	return dir, err
+	return dir, nil
 }
 
 // copyEntry returns the settings of a new copied directory. The options follow the first two settings.

@@ -65,10 +65,7 @@ func CheckShareable(dir string) error {
 // isCallersHome reports whether ~ stands for a resolved directory. $HOME can differ from the user database, which
 // isHome consults.
 func isCallersHome(dir string) bool {
-	home, err := ExpandDir("~")
-	if err == nil {
-		home, err = ResolveDir(home)
-	}
+	home, err := expandAndResolve("~")
 	return err == nil && home == dir
 }
 

@@ -127,13 +127,13 @@ func (c *Change) writeDropIns(in *installer) error {
 	}
 	for _, f := range files {
 		old, err := readRegular(f.path)
-		if err == nil {
-			err = in.makeDir(filepath.Dir(f.path), 0o755, nil)
-		}
-		if err == nil {
-			err = putDropIn(f.path, f.text)
-		}
 		if err != nil {
+			return err
+		}
+		if err := in.makeDir(filepath.Dir(f.path), 0o755, nil); err != nil {
+			return err
+		}
+		if err := putDropIn(f.path, f.text); err != nil {
 			return err
 		}
 		in.undo = append(in.undo, func() error { return putDropIn(f.path, old) })

@@ -45,7 +45,8 @@ func (n Installed) Add(a Addition) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.repairs = true; a.Archive != nil && *a.Archive != "" {
+	c.repairs = true
+	if a.Archive != nil && *a.Archive != "" {
 		c.use(sharing{dir: *a.Archive}, true)
 	}
 	for _, s := range a.Send {
@@ -147,8 +148,15 @@ func (c *Change) changeOutbox(s Spool, old config.Uploader, a Addition) error {
 		old.Archive, old.Keep = "", 0
 	}
 	u := old
-	u.Subdirectories, u.Archive = *cmp.Or(a.Subdirectories, &old.Subdirectories), *cmp.Or(a.Archive, &old.Archive)
-	c.Outboxes = append(c.Outboxes, Opened{Spool{s.Cluster, u.Spool}, old.Name == "", u.Subdirectories, old.Subdirectories, u.Archive, false, false})
+	u.Subdirectories = *cmp.Or(a.Subdirectories, &old.Subdirectories)
+	u.Archive = *cmp.Or(a.Archive, &old.Archive)
+	c.Outboxes = append(c.Outboxes, Opened{
+		Spool:             Spool{s.Cluster, u.Spool},
+		IsNew:             old.Name == "",
+		Subdirectories:    u.Subdirectories,
+		HadSubdirectories: old.Subdirectories,
+		Archive:           u.Archive,
+	})
 	c.use(sharing{dir: cmp.Or(s.Path, u.Spool), files: true, subdirectories: u.Subdirectories}, s.Path != "")
 	var changes []edit.Setting
 	if u.Subdirectories != old.Subdirectories {
@@ -235,12 +243,14 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 	path := cmp.Or(s.Path, old.Spool, filepath.Join(a.Dir, config.InDir, s.Cluster))
 	var all, changes []edit.Setting
 	if !isNew && !isPath(old.Spool, path) {
-		changes, c.Moved = append(changes, setting("spool", scalar(path))), append(c.Moved, Spool{s.Cluster, old.Spool})
+		changes = append(changes, setting("spool", scalar(path)))
+		c.Moved = append(c.Moved, Spool{s.Cluster, old.Spool})
 	}
 	choose := func(name, on, off string, had, has bool) {
 		value := off
 		if has {
-			value, all = on, append(all, setting(name, on))
+			value = on
+			all = append(all, setting(name, on))
 		}
 		if has != had {
 			changes = append(changes, setting(name, value))
@@ -248,12 +258,19 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 	}
 	for _, o := range config.InboxOptions() {
 		name, on, _ := strings.Cut(o.Setting, ": ")
-		had := old.HasOption(o.Name) || isNew && slices.Contains(c.Token().Options[s.Cluster], o.Name)
-		choose(name, on, o.Off, had, slices.Contains(a.On[s.Cluster], o.Name) || had && !slices.Contains(a.Off[s.Cluster], o.Name))
+		had := old.HasOption(o.Name) || (isNew && slices.Contains(c.Token().Options[s.Cluster], o.Name))
+		keeps := had && !slices.Contains(a.Off[s.Cluster], o.Name)
+		choose(name, on, o.Off, had, keeps || slices.Contains(a.On[s.Cluster], o.Name))
 	}
 	choose("subdirectories", "true", "false", old.Subdirectories, subdirectories)
 	gainsTree := !old.Tree && a.options[config.OptionTree] == "true"
-	c.Inboxes = append(c.Inboxes, Opened{Spool{s.Cluster, path}, isNew, subdirectories, old.Subdirectories, "", false, gainsTree})
+	c.Inboxes = append(c.Inboxes, Opened{
+		Spool:             Spool{s.Cluster, path},
+		IsNew:             isNew,
+		Subdirectories:    subdirectories,
+		HadSubdirectories: old.Subdirectories,
+		GainsTree:         gainsTree,
+	})
 	hasDirectories := subdirectories || old.BySender || slices.Contains(a.On[s.Cluster], config.OptionBySender)
 	c.use(sharing{dir: path, isInbox: true, subdirectories: hasDirectories, isTree: old.Tree || gainsTree}, s.Path != "")
 	if old.Managed && len(changes) == 0 && !a.options.HasValues() {
@@ -309,13 +326,16 @@ func (c *Change) recordEntry(path string, options []edit.Setting) {
 // already closed is not an error.
 func (n Installed) Close(dirs ...string) (*Change, error) {
 	c, err := n.newChange()
-	for i := 0; err == nil && i < len(dirs); i++ {
-		if err = c.close(dirs[i]); err == nil {
-			err = c.validate()
-		}
-	}
 	if err != nil {
 		return nil, err
+	}
+	for _, dir := range dirs {
+		if err := c.close(dir); err != nil {
+			return nil, err
+		}
+		if err := c.validate(); err != nil {
+			return nil, err
+		}
 	}
 	for _, u := range c.Next.Uploaders {
 		if u.Managed && slices.ContainsFunc(dirs, func(dir string) bool { return isPath(u.Spool, dir) }) {

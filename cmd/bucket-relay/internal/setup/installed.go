@@ -40,15 +40,14 @@ type Installed struct {
 // An invalid configuration results in [config.Problems].
 func Inspect(path string, unit *service.Unit) (n Installed, err error) {
 	n.Unit = unit
-	if n.file, err = safepath.EvalSymlinks(path); err == nil {
-		n.text, err = readRegular(n.file)
-	}
-	if errors.Is(err, fs.ErrNotExist) || err == nil && HasOnlyComments(n.text) {
+	n.file, n.text, err = readThroughLinks(path)
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && HasOnlyComments(n.text)) {
 		return n, fmt.Errorf("%w: %s is missing or has no settings", ErrNotConfigured, path)
 	} else if err != nil {
 		return n, err
 	}
-	if n.Config, err = n.load(path, config.Draft{Text: n.text}); err != nil {
+	n.Config, err = n.load(path, config.Draft{Text: n.text})
+	if err != nil {
 		return n, err
 	}
 	if service.IsBuiltIn { // the service has no drop-in and no user
@@ -56,7 +55,8 @@ func Inspect(path string, unit *service.Unit) (n Installed, err error) {
 	}
 	if unit != nil {
 		n.dropIn = service.DropInFile
-		if n.Lost = preflight.FindLostUser(n.Config, unit); n.Lost != nil {
+		n.Lost = preflight.FindLostUser(n.Config, unit)
+		if n.Lost != nil {
 			n.Owner = n.Lost.User
 			return n, nil
 		}
@@ -66,11 +66,22 @@ func Inspect(path string, unit *service.Unit) (n Installed, err error) {
 	if path == ServiceConfig && os.Geteuid() == 0 && exists(service.DropInFile) { // systemd is not running, as in an image
 		n.dropIn = service.DropInFile
 	}
-	if n.Owner = n.processOwner(); n.Owner != nil && n.dataDirSetting() == "" && perm.OwnerOf(n.Config.DataDir).UID != n.Owner.UID {
+	n.Owner = n.processOwner()
+	if n.Owner != nil && n.dataDirSetting() == "" && perm.OwnerOf(n.Config.DataDir).UID != n.Owner.UID {
 		n.overrides.DataDir = new(Plan{Owner: n.Owner}.ProcessDataDir(Result{Config: n.Config}))
 		n.Config, err = n.load(path, config.Draft{Text: n.text})
 	}
 	return n, err
+}
+
+// readThroughLinks returns the file that a path leads to, and its content.
+func readThroughLinks(path string) (resolved, text string, err error) {
+	resolved, err = safepath.EvalSymlinks(path)
+	if err != nil {
+		return resolved, "", err
+	}
+	text, err = readRegular(resolved)
+	return resolved, text, err
 }
 
 // load reads a configuration in the node's environment. A node that is not the service presumably has the caller's.

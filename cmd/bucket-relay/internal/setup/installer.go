@@ -138,10 +138,11 @@ func (f file) replace(mode fs.FileMode, uid, gid int) error {
 	if !f.isSecret || !service.IsBuiltIn {
 		return safepath.ReplaceFile(f.path, f.content(), mode, uid, gid)
 	}
-	return safepath.ReplaceFileWith(f.path, nil, func(partial *os.File) (err error) {
-		if err = service.MakePrivate(partial.Name()); err == nil {
-			_, err = partial.Write(f.content())
+	return safepath.ReplaceFileWith(f.path, nil, func(partial *os.File) error {
+		if err := service.MakePrivate(partial.Name()); err != nil {
+			return err
 		}
+		_, err := partial.Write(f.content())
 		return err
 	})
 }

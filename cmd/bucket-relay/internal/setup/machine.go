@@ -40,16 +40,30 @@ func ExpandDir(dir string) (string, error) {
 	})
 }
 
+// AbsolutePath applies [ExpandDir] to a path, and makes the result absolute. It resolves no symbolic links.
+func AbsolutePath(path string) (string, error) {
+	path, err := ExpandDir(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(path)
+}
+
 // LocalDir resolves a directory of this machine.
 func LocalDir(dir string) (string, error) {
+	dir, err := expandAndResolve(dir)
+	if err != nil {
+		return dir, err
+	}
+	return dir, CheckShareable(dir)
+}
+
+func expandAndResolve(dir string) (string, error) {
 	dir, err := ExpandDir(dir)
-	if err == nil {
-		dir, err = ResolveDir(dir)
+	if err != nil {
+		return dir, err
 	}
-	if err == nil {
-		err = CheckShareable(dir)
-	}
-	return dir, err
+	return ResolveDir(dir)
 }
 
 // windowsPath matches the start of an absolute path on Windows.

@@ -180,7 +180,8 @@ func (c *Change) handOver(in *installer) error {
 
 func (in *installer) handOver(h perm.Handover, hasQueues bool) (err error) {
 	if hasQueues {
-		if h.Keep, err = in.shareLinked(h); err != nil {
+		h.Keep, err = in.shareLinked(h)
+		if err != nil {
 			return err
 		}
 	}

@@ -63,7 +63,8 @@ func (v *Value) parseOptions(text string, schema config.Schema) error {
 			others = append(others, word)
 		}
 	}
-	if v.Options, err = schema.Parse(others); err != nil {
+	v.Options, err = schema.Parse(others)
+	if err != nil {
 		return err
 	}
 	for _, o := range config.InboxOptions() {
@@ -154,7 +155,8 @@ func ParseSendChanges(values []string, keepsAll bool) (targets []string, options
 		if options == nil {
 			options = config.SendOptions{}
 		}
-		if options[v.Cluster], err = v.Options.Merged(options[v.Cluster]); err != nil {
+		options[v.Cluster], err = v.Options.Merged(options[v.Cluster])
+		if err != nil {
 			return nil, nil, fmt.Errorf("--send %s: %w", v.Cluster, err)
 		}
 	}

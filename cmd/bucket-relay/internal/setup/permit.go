@@ -36,13 +36,20 @@ func (p Plan) writePermit(in *installer) error {
 	if id.NetworkID != "" || datadir.HasPermit(dir) {
 		return nil
 	}
-	path := filepath.Join(dir, datadir.PermitFile)
-	err := in.makeDataDir(dir)
-	if uid, gid := in.owner.IDs(); err == nil {
-		err = safepath.ReplaceFile(path, nil, 0o640, uid, gid)
-	}
-	if err != nil {
+	if err := in.createPermit(dir); err != nil {
 		return fmt.Errorf("prepare the data directory, which --data-dir chooses: %w", err)
+	}
+	return nil
+}
+
+func (in *installer) createPermit(dataDir string) error {
+	if err := in.makeDataDir(dataDir); err != nil {
+		return err
+	}
+	path := filepath.Join(dataDir, datadir.PermitFile)
+	uid, gid := in.owner.IDs()
+	if err := safepath.ReplaceFile(path, nil, 0o640, uid, gid); err != nil {
+		return err
 	}
 	in.undo = append(in.undo, func() error { return safepath.Remove(path) })
 	return nil

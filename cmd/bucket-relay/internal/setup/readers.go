@@ -38,7 +38,8 @@ func (in *installer) replaceReader(path string, from, to *userdb.User) error {
 		if !isHandedOver || hasOwnGroup || a.Mode&0o070 == 0 {
 			return a
 		}
-		if a.GID = 0; a.UID == 0 {
+		a.GID = 0
+		if a.UID == 0 {
 			a = a.WithReader(to.UID)
 		}
 		return a

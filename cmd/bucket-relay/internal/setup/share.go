@@ -75,20 +75,23 @@ func (c *Change) shareDirs(in *installer) error {
 	}
 	if c.NewOwner != nil { // before the handover, so that default ACLs name the new user
 		for _, s := range c.handedDirs() {
-			s.files = s.files || s.isInbox && c.ownerKeepsDirs() // a person keeps the unread files, which each must read
+			s.files = s.files || (s.isInbox && c.ownerKeepsDirs()) // a person keeps the unread files, which each must read
 			if !s.isUnused {
 				c.use(s, false)
 			}
 		}
 	}
 	for _, s := range c.shared {
-		users, operator, isNew := []*userdb.User{in.owner}, userdb.Operator(), slices.Contains(in.result.Created, s.dir)
+		users := []*userdb.User{in.owner}
+		operator := userdb.Operator()
+		isNew := slices.Contains(in.result.Created, s.dir)
 		if isNew && perm.OwnerOf(s.dir).UID == in.owner.UID {
 			users = append(users, operator)
 		}
 		for _, o := range c.Outboxes {
 			if o.Archive == s.dir {
-				if s.subdirectories = s.subdirectories || o.Subdirectories; isNew {
+				s.subdirectories = s.subdirectories || o.Subdirectories
+				if isNew {
 					users = append(users, perm.OwnerOf(o.Path))
 				}
 			}
@@ -99,8 +102,12 @@ func (c *Change) shareDirs(in *installer) error {
 		}
 		for _, s.user = range slices.DeleteFunc(users, func(u *userdb.User) bool { return u == nil || u.UID == 0 }) {
 			// A new node can still choose another archive. repairAccess tests a configured directory.
-			isOptional := s.user == operator || s.user != in.owner && !c.isPlanned || s.isConfigured
-			if err := in.shareOrExplain(s); err != nil && (!isOptional || !errors.Is(err, errors.ErrUnsupported)) {
+			isOptional := s.user == operator || (s.user != in.owner && !c.isPlanned) || s.isConfigured
+			err := in.shareOrExplain(s)
+			if isOptional && errors.Is(err, errors.ErrUnsupported) {
+				continue
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -127,7 +134,8 @@ func (c *Change) repairAccess(ctx context.Context, in *installer) error {
 		if !slices.Contains(denied, s.dir) || c.Next.HasFault(s.dir) {
 			continue
 		}
-		if s.dir, err = LocalDir(s.dir); err != nil {
+		s.dir, err = LocalDir(s.dir)
+		if err != nil {
 			return err
 		}
 		if err := in.shareOrExplain(s); err != nil {

@@ -28,7 +28,8 @@ type Line struct {
 // output gets its first line after a few seconds.
 func NewLine(w io.Writer) *Line {
 	l := &Line{w: w}
-	if l.width, l.terminal = Width(w); !l.terminal {
+	l.width, l.terminal = Width(w)
+	if !l.terminal {
 		l.last = time.Now()
 	}
 	return l

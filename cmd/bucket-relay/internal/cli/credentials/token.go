@@ -59,12 +59,15 @@ func FindIn(dirs ...string) (httpapi.Access, error) {
 // It uses siteToken if it finds no other token. If alwaysTunnel is set, all connections pass through a gateway.
 func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster, siteToken string, alwaysTunnel bool) (httpapi.Access, error) {
 	text, identity, err := findIdentity(dataDirs())
-	if err == nil && text == "" && siteToken != "" {
-		text = siteToken
-		identity, _, err = keyring.FromToken(text)
-	}
 	if err != nil {
 		return httpapi.Access{}, err
+	}
+	if text == "" && siteToken != "" {
+		text = siteToken
+		identity, _, err = keyring.FromToken(text)
+		if err != nil {
+			return httpapi.Access{}, err
+		}
 	}
 	via, err := findGateways(ctx, member, alwaysTunnel)
 	if err != nil {
@@ -82,13 +85,7 @@ func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route
 	} else if text == "" {
 		return httpapi.Access{Route: route}, nil
 	}
-	key, got := keyring.NewClientKey(), keyring.Credentials{}
-	certErr := via.certify(ctx, member, toMembers, func(ctx context.Context, member *httpapi.Client) error {
-		return member.Certificate(ctx, key.Public(), &got)
-	})
-	if certErr == nil {
-		_, certErr = identity.UseToken(text, key, got)
-	}
+	certErr := obtainCertificate(ctx, via, member, toMembers, text, identity)
 	revoked := func(token string) bool {
 		table, _ := member.Clusters(ctx, 0, 0) // an unreachable member must not prevent sending
 		return slices.Contains(table.Revoked, token)
@@ -96,6 +93,20 @@ func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route
 	a := onlyCollectorsOf(cluster, ForToken(text, identity, certErr, revoked))
 	a.Route = route
 	return a, nil
+}
+
+// obtainCertificate asks a member for a certificate for a token, and gives the certificate to the token's identity.
+func obtainCertificate(ctx context.Context, via gateways, node *httpapi.Client, a httpapi.Access, token string, identity *keyring.Identity) error {
+	key := keyring.NewClientKey()
+	var issued keyring.Credentials
+	err := via.certify(ctx, node, a, func(ctx context.Context, member *httpapi.Client) error {
+		return member.Certificate(ctx, key.Public(), &issued)
+	})
+	if err != nil {
+		return err
+	}
+	_, err = identity.UseToken(token, key, issued)
+	return err
 }
 
 // onlyCollectorsOf rejects connections to client nodes whose token does not include the cluster.

@@ -60,7 +60,8 @@ func asUsage(err error) error {
 func JoinCollectors(known httpapi.Catalog, ids []string) string {
 	labels, separator := make([]string, len(ids)), " "
 	for i, id := range ids {
-		if labels[i] = known.Label(id); labels[i] != id { // names contain spaces
+		labels[i] = known.Label(id)
+		if labels[i] != id { // names contain spaces
 			separator = ", "
 		}
 	}

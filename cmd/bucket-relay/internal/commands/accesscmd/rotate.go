@@ -159,7 +159,8 @@ func (f *rotationFlags) change(ctx context.Context, c *cli.Call, plan func(rotat
 	}
 	out.Added, out.Removed = append(out.Added, p.Added...), append(out.Removed, p.Removed...)
 	if f.dryRun {
-		if out.Next = "run the command without --dry-run"; p.IsEmpty() {
+		out.Next = "run the command without --dry-run"
+		if p.IsEmpty() {
 			out.Next = next(node.State)
 		}
 		return cli.Show(c, out, nil, show)

@@ -31,12 +31,13 @@ func (r *restored) warnOfRepeats(ctx context.Context, cfg config.Config, draft c
 			continue
 		}
 		record, recordErr := draft.ReadFile(filepath.Join(u.Spool, copydir.LogPath))
-		_, markerErr := draft.ReadFile(filepath.Join(u.Spool, copydir.MarkerPath))
+		_, flagErr := draft.ReadFile(filepath.Join(u.Spool, copydir.MarkerPath))
+		hasNeedsLogFlag := flagErr == nil
 		switch {
 		case recordErr == nil:
 			r.warn("the copied directory %s will repeat the files that it delivered shortly before %s or later, without a duplicate flag; %s",
 				u.Copy, r.Saved.Local().Format(view.ExpiryLayout), listRepeats(ctx, setup.ExistingOf(cfg, u), record, r.Saved))
-		case markerErr == nil || u.NeedsRecord:
+		case hasNeedsLogFlag || u.NeedsRecord:
 			r.warn("the backup has no record of the copied directory %s, so none of its files are sent until you run %s", u.Copy, cli.Suggest("confirm", u.Copy))
 		default:
 			r.warn("the backup has no record of the copied directory %s, so all its files may repeat; to decide about them first, add `needs_record: true` to its entry", u.Copy)

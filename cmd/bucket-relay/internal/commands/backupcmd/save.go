@@ -105,10 +105,10 @@ func save(ctx context.Context, c *cli.Call, cfg config.Config) error {
 		return fmt.Errorf("nothing was saved: %w", err)
 	}
 	raw, err := archive.Encode()
-	if err == nil {
-		err = writeOutput(c, name, raw)
-	}
 	if err != nil {
+		return fmt.Errorf("nothing was saved: %w", err)
+	}
+	if err := writeOutput(c, name, raw); err != nil {
 		return fmt.Errorf("nothing was saved: %w", err)
 	}
 	for _, dir := range archive.OmittedRecords {

@@ -130,7 +130,8 @@ func (o *historyFlags) run(ctx context.Context, c *cli.Call) error {
 // filter checks the flags that select deliveries.
 func (o *historyFlags) filter(c *cli.Call) (f httpapi.HistoryFilter, err error) {
 	f = o.selected
-	if f.Since, f.Until, err = o.period(); err != nil {
+	f.Since, f.Until, err = o.period()
+	if err != nil {
 		return f, err
 	}
 	if c.Cmd.Flags().Changed("to") && f.To == "" { // an unset variable in a script would select too much

@@ -88,7 +88,8 @@ a file would be sent, use 'bucket-relay route'.`,
 		q := httpapi.TraceQuery{Name: filepath.ToSlash(c.Args[0]), Site: *site}
 		var err error
 		if *before != "" {
-			if q.Before, err = cli.ParseTime(*before, time.Now()); err != nil {
+			q.Before, err = cli.ParseTime(*before, time.Now())
+			if err != nil {
 				return cli.Usage(fmt.Errorf("--before %q: %w", *before, err))
 			}
 		}
@@ -191,7 +192,8 @@ func printTrace(w io.Writer, found httpapi.Trace, site string, wide bool) {
 		t.Add(at, s.Node, s.Name, describeStep(s, wide))
 		view.AddRemedy(t, s.Remedy)
 	}
-	if t.Print(w); len(steps) < len(found.Steps) {
+	t.Print(w)
+	if len(steps) < len(found.Steps) {
 		fmt.Fprintf(w, "%s not shown; add --wide, or --site NAME for one site\n", console.Count(len(found.Steps)-len(steps), "step is", "steps are"))
 	}
 }
@@ -265,7 +267,8 @@ func printFailedNodes(c *cli.Call, found httpapi.Trace) {
 		if n.Since != nil || slices.ContainsFunc(found.Steps, func(s httpapi.Step) bool { return s.Node == n.Name }) {
 			results = "incomplete results"
 		}
-		if failed++; failed <= maxFailedNodes {
+		failed++
+		if failed <= maxFailedNodes {
 			fmt.Fprintf(c.Stderr, "%s from %s: %s\n", results, console.Printable(n.Name), console.Printable(n.Error))
 		}
 	}

@@ -61,7 +61,8 @@ the token in the data directory. That token lasts about a month.`,
 			cfg.DataDir = local.DataDir
 		}
 		var err error
-		if cfg.DataDir, err = config.ExpandPath(cfg.DataDir, os.Getenv); err != nil {
+		cfg.DataDir, err = config.ExpandPath(cfg.DataDir, os.Getenv)
+		if err != nil {
 			return cli.Usage(fmt.Errorf("--data-dir: %w", err))
 		}
 		cfg.DryRun = !*yes

@@ -123,14 +123,17 @@ func (o *benchFlags) run(ctx context.Context, c *cli.Call) (err error) {
 	if o.ext4 != "" && o.xfs != "" {
 		return cli.Usage(errors.New("give --ext4 or --xfs, not both"))
 	}
-	if cfg.Workloads, err = bench.Pick(all, o.names, o.scale); err != nil {
+	cfg.Workloads, err = bench.Pick(all, o.names, o.scale)
+	if err != nil {
 		return cli.Usage(err)
 	}
-	size := o.ext4
-	if cfg.Image = "ext4"; o.xfs != "" {
-		cfg.Image, size = "xfs", o.xfs
+	image, size := "ext4", o.ext4
+	if o.xfs != "" {
+		image, size = "xfs", o.xfs
 	}
-	if cfg.ImageBytes, err = bench.ParseImageSize(size); err != nil {
+	cfg.Image = image
+	cfg.ImageBytes, err = bench.ParseImageSize(size)
+	if err != nil {
 		return cli.Usage(fmt.Errorf("--%s %q: %w", cfg.Image, size, err))
 	}
 	return measure(ctx, c, cfg, o.markdown)

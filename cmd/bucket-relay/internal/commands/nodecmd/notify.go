@@ -56,8 +56,10 @@ message with status 200 and an error in the body.`,
 		results, ok := make([]webhookResult, len(cfg.Notify)), true
 		for i, hook := range cfg.Notify {
 			results[i].Webhook = config.WebhookName(i)
-			if results[i].Response, err = notify.Try(ctx, hook, cfg.Name, string(cfg.Network.Proxy)); err != nil {
-				results[i].Error, ok = err.Error(), false
+			results[i].Response, err = notify.Try(ctx, hook, cfg.Name, string(cfg.Network.Proxy))
+			if err != nil {
+				results[i].Error = err.Error()
+				ok = false
 			}
 		}
 		return cli.FailUnless(ok, cli.Show(c, results, ctx.Err(), printWebhookResults))

@@ -76,7 +76,7 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 	}
 	r.Spool, r.DryRun = *o.outbox, true
 	found, err := c.Node.Resend(ctx, r, nil)
-	// Only the detail distinguishes the missing route of an older node from a missing o.outbox.
+	// Only the detail distinguishes the missing route of an older node from a missing outbox.
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound && strings.Contains(p.Detail, `"/v1/resend"`) {
 		return errors.New("the node runs an older version that cannot resend files; upgrade it, and its existing archive can then be resent")
 	}
@@ -97,8 +97,9 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 			return err
 		}
 	}
-	// An unarchived file that enters the archive from now on would fall outside the counted o.period.
-	if r.DryRun = false; found.Unarchived == 0 {
+	r.DryRun = false
+	// An unarchived file that enters the archive from now on would fall outside the counted period.
+	if found.Unarchived == 0 {
 		r.Until = found.Until
 	}
 	return resend(ctx, c, r, len(found.Problems))
@@ -107,7 +108,8 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 // request checks the flags that select files. recipient is the name of the collector in --to.
 func (o *resendFlags) request(ctx context.Context, c *cli.Call) (r httpapi.Resend, recipient string, err error) {
 	r = o.selected
-	if r.Since, r.Until, err = o.period(); err != nil {
+	r.Since, r.Until, err = o.period()
+	if err != nil {
 		return r, "", err
 	}
 	for _, flag := range []string{"match", "to"} { // an unset variable in a script would select too much
@@ -147,14 +149,12 @@ func resend(ctx context.Context, c *cli.Call, r httpapi.Resend, printed int) err
 		})
 	})
 	line.Erase()
-	if err == nil && done.Error != "" {
-		err = errors.New(done.Error)
-	}
 	for _, problem := range done.Problems[min(printed, len(done.Problems)):] {
 		fmt.Fprintln(c.Stderr, console.Printable(problem))
 	}
-	if err != nil {
-		return fmt.Errorf("stopped after at least %d of %d files, which stay queued: %w", done.Queued, done.Files, err)
+	if err != nil || done.Error != "" {
+		cause := cmp.Or(err, errors.New(done.Error))
+		return fmt.Errorf("stopped after at least %d of %d files, which stay queued: %w", done.Queued, done.Files, cause)
 	}
 	if done.Failed > 0 {
 		fmt.Fprintf(c.Stderr, "%s could not be queued\n", console.Count(done.Failed, "file", "files"))

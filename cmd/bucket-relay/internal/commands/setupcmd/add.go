@@ -159,10 +159,13 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 		}
 	}
 	out.flows.clusters = others.clusters
-	out.Sites, out.Next, out.Tested = append(out.Sites, rights...), append(out.Next, next...), tested
+	out.Sites = append(out.Sites, rights...)
+	out.Next = append(out.Next, next...)
+	out.Tested = tested
 	for _, o := range change.Outboxes {
 		if !f.dryRun && !o.IsCopied && (o.IsNew || o.Subdirectories != o.HadSubdirectories) {
-			noteUnreadable(c.Stderr, o.Path, o.Subdirectories, reader{change.User(), change.Unit != nil, change.ReadsAll(), out.Grants})
+			node := reader{user: change.User(), isService: change.Unit != nil, readsAll: change.ReadsAll(), grants: out.Grants}
+			noteUnreadable(c.Stderr, o.Path, o.Subdirectories, node)
 		}
 	}
 	if (len(f.copy) > 0 || f.readAll() != nil) && !f.dryRun {
@@ -184,7 +187,8 @@ func (f *addFlags) plan(ctx context.Context, c *cli.Call, alarms setup.Alarms) (
 	if len(f.sites) > 0 && node.IsSite() {
 		return nil, cli.Usage(errors.New("--site applies only on a member, and this machine is a site"))
 	}
-	if a.Dir, err = absolutePath(cmp.Or(f.dir, node.DefaultDir())); err != nil {
+	a.Dir, err = setup.AbsolutePath(cmp.Or(f.dir, node.DefaultDir()))
+	if err != nil {
 		return nil, cli.Usage(fmt.Errorf("--dir: %w", err))
 	}
 	a.Alarms = alarms
@@ -194,10 +198,10 @@ func (f *addFlags) plan(ctx context.Context, c *cli.Call, alarms setup.Alarms) (
 	}
 	if f.user != "" {
 		user, err := setup.LookupOwner(f.user)
-		if err == nil {
-			err = change.RunAs(user)
-		}
 		if err != nil {
+			return nil, cli.Usage(fmt.Errorf("--user: %w", err))
+		}
+		if err := change.RunAs(user); err != nil {
 			return nil, cli.Usage(fmt.Errorf("--user: %w", err))
 		}
 	}
@@ -222,7 +226,8 @@ func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error
 	case f.noArchive:
 		a.Archive = new("")
 	case f.archive != "":
-		if f.archive, err = setup.LocalDir(f.archive); err != nil {
+		f.archive, err = setup.LocalDir(f.archive)
+		if err != nil {
 			return a, fmt.Errorf("--archive: %w", err)
 		}
 		a.Archive = &f.archive

@@ -32,13 +32,7 @@ func (f alarmFlags) isEmpty() bool { return len(f.notify)+len(f.expect) == 0 }
 // parse returns the alarms of the flags. It reads the URL - from standard input.
 func (f alarmFlags) parse(ctx context.Context, c *cli.Call) (all setup.Alarms, _ error) {
 	for _, text := range f.notify {
-		a, err := setup.ParseAlarm(text, config.WebhookSchema())
-		if errors.Is(err, config.ErrUnknownOption) {
-			err = fmt.Errorf("%w\nWrite a comma in the URL as %%2C", err)
-		}
-		if err == nil && a.Subject == "-" {
-			a.Subject, err = readURL(ctx, c)
-		}
+		a, err := parseWebhook(ctx, c, text)
 		if err != nil {
 			return all, cli.Usage(fmt.Errorf("--notify: %w", err))
 		}
@@ -54,6 +48,21 @@ func (f alarmFlags) parse(ctx context.Context, c *cli.Call) (all setup.Alarms, _
 	return all, nil
 }
 
+// parseWebhook parses one value of --notify.
+func parseWebhook(ctx context.Context, c *cli.Call, text string) (setup.Alarm, error) {
+	a, err := setup.ParseAlarm(text, config.WebhookSchema())
+	if errors.Is(err, config.ErrUnknownOption) {
+		return a, fmt.Errorf("%w\nWrite a comma in the URL as %%2C", err)
+	}
+	if err != nil {
+		return a, err
+	}
+	if a.Subject == "-" {
+		a.Subject, err = readURL(ctx, c)
+	}
+	return a, err
+}
+
 // readURL asks for a webhook's URL on a terminal, and otherwise reads it from standard input.
 func readURL(ctx context.Context, c *cli.Call) (string, error) {
 	const maxBytes = 64 << 10
@@ -61,8 +70,9 @@ func readURL(ctx context.Context, c *cli.Call) (string, error) {
 	if errors.Is(err, cli.ErrNoAnswer) {
 		url, err = readAtMost(ctx, c.Stdin, maxBytes)
 	}
-	if url = strings.TrimSpace(url); err == nil && url == "" {
-		err = errors.New("standard input has no URL")
+	url = strings.TrimSpace(url)
+	if err == nil && url == "" {
+		return "", errors.New("standard input has no URL")
 	}
 	if a, parseErr := setup.ParseAlarm(url, config.WebhookSchema()); parseErr == nil && len(a.Options) > 0 {
 		return "", errors.New("standard input takes only the URL; give the options as in --notify -,silent_after=18h")

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -40,14 +39,6 @@ func addChangeFlags(cmd *cobra.Command) *changeFlags {
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	cli.VerboseFlag(cmd, verboseUsage)
 	return f
-}
-
-func absolutePath(path string) (string, error) {
-	path, err := setup.ExpandDir(path)
-	if err != nil {
-		return "", err
-	}
-	return filepath.Abs(path)
 }
 
 // inspect reads the node that the flags name.

@@ -56,7 +56,8 @@ that.`,
 		}
 		dirs := make([]string, len(c.Args))
 		for i, arg := range c.Args {
-			if dirs[i], err = absolutePath(arg); err != nil {
+			dirs[i], err = setup.AbsolutePath(arg)
+			if err != nil {
 				return cli.Usage(err)
 			}
 			if resolved, err := setup.ResolveDir(dirs[i]); err == nil { // an unusable directory can be closed too
@@ -83,7 +84,8 @@ that.`,
 		if err != nil {
 			return err
 		}
-		out.Closed, out.Next = true, append(out.Next, closingSteps(change, running.Spools)...)
+		out.Closed = true
+		out.Next = append(out.Next, closingSteps(change, running.Spools)...)
 		out.Next = append(out.Next, alarms.stepsForMembers(ctx, update.Node, change, "close")...)
 		return showChanged(c, out)
 	})

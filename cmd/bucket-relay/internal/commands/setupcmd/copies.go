@@ -52,7 +52,8 @@ func (f *spoolFlags) copies() ([]setup.Spool, error) {
 
 // planCopies gives the machine its copied directories. They replace the outboxes that only the invitation asks for.
 func (f *spoolFlags) planCopies(m *machine, inv *setup.Invitation) (err error) {
-	if m.choices.CopyDirs, err = f.copies(); err != nil {
+	m.choices.CopyDirs, err = f.copies()
+	if err != nil {
 		return cli.Usage(err)
 	}
 	isReplaced := func(cluster string) bool {

@@ -133,7 +133,8 @@ func resolveInvited(inv *setup.Invitation) (err error) {
 			if !filepath.IsAbs(s.Path) { // the path is for another operating system
 				return fmt.Errorf("the invitation's directory %q is not an absolute path on this machine; name another as %s=DIRECTORY in --send or --collect", s.Path, s.Cluster)
 			}
-			if dirs[i].Path, err = setup.LocalDir(s.Path); err != nil {
+			dirs[i].Path, err = setup.LocalDir(s.Path)
+			if err != nil {
 				return fmt.Errorf("the invitation's directory for the cluster %s: %w", s.Cluster, err)
 			}
 		}

@@ -56,7 +56,8 @@ can still pass through the parent directories.`,
 		}
 		dirs := make([]string, len(c.Args)-1)
 		for i, arg := range c.Args[1:] {
-			if dirs[i], err = setup.LocalDir(arg); err != nil {
+			dirs[i], err = setup.LocalDir(arg)
+			if err != nil {
 				return cli.Usage(err)
 			}
 		}

@@ -114,8 +114,11 @@ func planInit(ctx context.Context, c *cli.Call, spools *spoolFlags, network *net
 	}
 	if len(c.Args) > 0 {
 		inv.Name = c.Args[0]
-	} else if inv.Name, err = os.Hostname(); err != nil {
-		return p, cli.Usage(fmt.Errorf("give the node a name, because the host name is unknown: %w", err))
+	} else {
+		inv.Name, err = os.Hostname()
+		if err != nil {
+			return p, cli.Usage(fmt.Errorf("give the node a name, because the host name is unknown: %w", err))
+		}
 	}
 	if err := spools.addTo(&inv, setup.LocalDir); err != nil {
 		return p, err
@@ -126,7 +129,8 @@ func planInit(ctx context.Context, c *cli.Call, spools *spoolFlags, network *net
 	m.choices.Local, m.choices.Off = spools.options, spools.off
 	m.choices.Expect = network.expect
 	m.choices.IsKeyNew = network.keyFile == ""
-	if m.choices.Modes, err = network.clusterModes(inv.Collect); err != nil {
+	m.choices.Modes, err = network.clusterModes(inv.Collect)
+	if err != nil {
 		return p, cli.Usage(err)
 	}
 	if p, err = m.plan(ctx, inv, false); err != nil {

@@ -113,7 +113,8 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 	case !o.member && !o.replace && len(o.spools.scopes()) == 0:
 		return cli.Usage(errors.New("give --send CLUSTER or --collect CLUSTER for a site, --replace for a site's new device, or --member for a member"))
 	}
-	if inv.Servers, err = serverURLs(o.servers); err != nil {
+	inv.Servers, err = serverURLs(o.servers)
+	if err != nil {
 		return cli.Usage(err)
 	}
 	sendOptions, err := o.takeSendOptions()
@@ -232,7 +233,8 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 	describeInvitation(c, inv, req, token)
 	fmt.Fprintf(c.Details(), "note: to cancel the invitation, run %s\n", c.Suggest("token", "revoke", token.ID))
 	printJoinCommands(ctx, c, inv)
-	return cli.Show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires, nil}, nil, printInvited)
+	out := invited{Invitation: inv.Text(), Name: inv.Name, Servers: inv.Servers, TokenID: token.ID, Expires: token.Expires}
+	return cli.Show(c, out, nil, printInvited)
 }
 
 // chooseSiteServers sets the servers of a site's invitation, unless --server has named them.

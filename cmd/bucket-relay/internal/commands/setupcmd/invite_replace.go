@@ -71,9 +71,11 @@ func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, m
 	if result.Token == nil {
 		return fmt.Errorf("the member at %s returned no token; repeat the command", c.Node.Addr())
 	}
-	inv.Name, inv.Token, inv.Subdirectories = name, result.Token.Text, result.Request.Subdirectories
+	inv.Name, inv.Token = name, result.Token.Text
+	inv.Subdirectories = result.Request.Subdirectories
 	inv.Options = result.Request.Options
-	inv.Send, inv.Collect = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeSend)), setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeCollect))
+	inv.Send = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeSend))
+	inv.Collect = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeCollect))
 	chooseSiteServers(c, &inv, members)
 	describeInvitation(c, inv, result.Request, *result.Token)
 	if len(result.Old.Tokens) > 0 {
@@ -88,7 +90,15 @@ func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, m
 			c.Suggest("token", "revoke", result.Token.ID))
 	}
 	fmt.Fprintln(c.Stderr, "keep the invitation secret, and pass it to 'sudo bucket-relay join --start' on the new device; on a device that is already configured, use 'join --renew'")
-	return cli.Show(c, invited{inv.Text(), inv.Name, inv.Servers, result.Token.ID, result.Token.Expires, &result.Old}, nil, printInvited)
+	out := invited{
+		Invitation: inv.Text(),
+		Name:       inv.Name,
+		Servers:    inv.Servers,
+		TokenID:    result.Token.ID,
+		Expires:    result.Token.Expires,
+		Replaces:   &result.Old,
+	}
+	return cli.Show(c, out, nil, printInvited)
 }
 
 // explainReplacement distinguishes an unknown site from a member that lacks the route.

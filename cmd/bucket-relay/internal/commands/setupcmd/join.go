@@ -148,7 +148,8 @@ func (m *machine) verify(ctx context.Context, c *cli.Call, p *setup.Plan) (err e
 	if p.Existing == setup.Renew {
 		hint = renewHint(*p)
 	}
-	if p.Servers, p.Proxy, err = p.Route(); err != nil || m.offline {
+	p.Servers, p.Proxy, err = p.Route()
+	if err != nil || m.offline {
 		return err
 	}
 	p.Servers, err = m.verifyServers(ctx, c, *p, hint)
@@ -215,13 +216,13 @@ func readInvitation(ctx context.Context, c *cli.Call) (setup.Invitation, error) 
 		fmt.Fprintln(c.Stderr, "Paste the invitation, and then press Enter"+message.BySystem(" and Ctrl-D.", ", Ctrl-Z and Enter."))
 	}
 	text, err := readAtMost(ctx, in, setup.MaxBytes)
-	if err == nil && strings.TrimSpace(text) == "" {
+	if err != nil {
+		return setup.Invitation{}, fmt.Errorf("%s: %w", source, err)
+	}
+	if strings.TrimSpace(text) == "" {
 		return setup.Invitation{}, fmt.Errorf("%s is empty; create an invitation with '%sbucket-relay invite' on a member", source, service.Sudo)
 	}
-	var inv setup.Invitation
-	if err == nil {
-		inv, err = setup.Parse(text)
-	}
+	inv, err := setup.Parse(text)
 	if err != nil {
 		return inv, fmt.Errorf("%s: %w", source, err)
 	}

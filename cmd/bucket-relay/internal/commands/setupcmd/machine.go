@@ -94,8 +94,12 @@ func machineFlags(cmd *cobra.Command) *machine {
 func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (p setup.Plan, err error) {
 	p = m.choices
 	p.ReadAll = m.readAll()
-	p.Invitation, p.ConfigFile, p.Tunnel, p.Starts = inv, m.config(), tunnel, m.start
-	p.IsDirChosen, p.Dir = p.Dir != "", cmp.Or(p.Dir, setup.DefaultDir(p.ConfigFile))
+	p.Invitation = inv
+	p.ConfigFile = m.config()
+	p.Tunnel = tunnel
+	p.Starts = m.start
+	p.IsDirChosen = p.Dir != ""
+	p.Dir = cmp.Or(p.Dir, setup.DefaultDir(p.ConfigFile))
 	if m.force || p.NewIdentity {
 		p.Existing = setup.Replace
 	}
@@ -107,37 +111,50 @@ func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (
 	}
 	if p.Archive != "" && len(p.Send) == 0 {
 		return p, cli.Usage(errors.New("--archive needs an outbox; add --send"))
-	} else if p.Archive != "" {
-		if p.Archive, err = setup.LocalDir(p.Archive); err != nil {
+	}
+	if p.Archive != "" {
+		p.Archive, err = setup.LocalDir(p.Archive)
+		if err != nil {
 			return p, cli.Usage(fmt.Errorf("--archive: %w", err))
 		}
 	}
 	for _, path := range []*string{&p.ConfigFile, &p.Dir, &p.DataDir} {
-		if *path, err = config.ExpandPath(*path, os.Getenv); err == nil && *path != "" {
-			*path, err = filepath.Abs(*path)
-		}
+		*path, err = expandOptionalPath(*path)
 		if err != nil {
 			return p, cli.Usage(err)
 		}
 	}
 	if config.IsWindowsService(p.ConfigFile) {
-		p.ConfigFile, m.useService = setup.ServiceConfig, m.start
+		p.ConfigFile = setup.ServiceConfig
+		m.useService = m.start
 	}
 	if err := setup.CheckServiceAccess(p.ConfigFile); err != nil {
 		return p, err
 	}
-	if p.Owner, err = setup.LookupOwner(m.user); err != nil {
+	p.Owner, err = setup.LookupOwner(m.user)
+	if err != nil {
 		return p, cli.Usage(fmt.Errorf("--user: %w", err))
 	}
 	if p.ConfigFile == setup.ServiceConfig && p.Owner != nil {
 		m.useService = launch.PlanService(ctx, &p, m.user != "", m.start)
 	}
-	if p.Advertise == "" && (inv.IsMember() || !tunnel && len(inv.Collect) > 0) {
-		if p.Advertise, err = os.Hostname(); err != nil {
+	acceptsConnections := inv.IsMember() || (!tunnel && len(inv.Collect) > 0)
+	if p.Advertise == "" && acceptsConnections {
+		p.Advertise, err = os.Hostname()
+		if err != nil {
 			return p, cli.Usage(fmt.Errorf("give --advertise, because the host name is unknown: %w", err))
 		}
 	}
 	return p, nil
+}
+
+// expandOptionalPath expands a path with the process's own environment, and makes it absolute. An empty path stays empty.
+func expandOptionalPath(path string) (string, error) {
+	path, err := config.ExpandPath(path, os.Getenv)
+	if err != nil || path == "" {
+		return path, err
+	}
+	return filepath.Abs(path)
 }
 
 // checkMachine rejects a machine that already has another configuration or another node, and an inbox on a share.
@@ -207,7 +224,8 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	var startErr error
 	if m.start { // before the warnings, because systemd adjusts the data directory's owner
 		how := launch.Options{UseService: m.useService, Offline: m.offline}
-		if running, startErr = launch.Start(ctx, p, result, how); startErr == nil && running.Condition.Status == spool.StatusStuck {
+		running, startErr = launch.Start(ctx, p, result, how)
+		if startErr == nil && running.Condition.Status == spool.StatusStuck {
 			fmt.Fprintf(c.Stderr, "warning: %s; %s\n", console.Printable(running.Condition.Reason), console.Printable(running.Condition.Remedy))
 		}
 		if startErr == nil && running.Ready {
@@ -220,7 +238,8 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	out.Next, out.optional = nextSteps(p, result, running)
 	if p.Existing != setup.Renew {
 		for _, s := range p.SendDirs {
-			noteUnreadable(c.Stderr, s.Path, p.Local.Send.Subdirectories(s, p.Subdirectories), reader{p.Owner, p.DropIn != "", p.ReadsAll(), result.Grants})
+			node := reader{user: p.Owner, isService: p.DropIn != "", readsAll: p.ReadsAll(), grants: result.Grants}
+			noteUnreadable(c.Stderr, s.Path, p.Local.Send.Subdirectories(s, p.Subdirectories), node)
 		}
 	}
 	return cmp.Or(cli.Show(c, out, nil, printConfigured), startErr)

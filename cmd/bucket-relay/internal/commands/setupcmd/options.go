@@ -41,13 +41,16 @@ func listOptions(flag string, schema config.Schema) string {
 
 // takeOptions removes the options from the values of the flags. The invitation gets the options that a token can carry.
 func (f *spoolFlags) takeOptions(inv *setup.Invitation, resolve func(string) (string, error)) (err error) {
-	if f.options.Send, err = f.cutOptions("--send", f.send, config.SendSchema(), resolve); err != nil {
+	f.options.Send, err = f.cutOptions("--send", f.send, config.SendSchema(), resolve)
+	if err != nil {
 		return err
 	}
-	if f.options.Copy, err = f.cutOptions("--copy", f.copy, config.CopySchema(), setup.CopiedDir); err != nil {
+	f.options.Copy, err = f.cutOptions("--copy", f.copy, config.CopySchema(), setup.CopiedDir)
+	if err != nil {
 		return err
 	}
-	if f.options.Collect, err = f.cutOptions("--collect", f.collect, config.InboxSchema(), resolve); err != nil {
+	f.options.Collect, err = f.cutOptions("--collect", f.collect, config.InboxSchema(), resolve)
+	if err != nil {
 		return err
 	}
 	inv.Options = inv.Options.Edited(f.on, nil)
@@ -66,12 +69,14 @@ func (f *spoolFlags) cutOptions(flag string, values []string, schema config.Sche
 			return nil, err
 		}
 		values[i] = v.Target
-		f.on, f.off = f.on.Edited(config.OptionsByCluster{v.Cluster: v.On}, nil), f.off.Edited(config.OptionsByCluster{v.Cluster: v.Off}, nil)
+		f.on = f.on.Edited(config.OptionsByCluster{v.Cluster: v.On}, nil)
+		f.off = f.off.Edited(config.OptionsByCluster{v.Cluster: v.Off}, nil)
 		s := setup.Spool{Cluster: v.Cluster}
 		if _, dir, hasDir := strings.Cut(v.Target, "="); hasDir {
 			s.Path, _ = resolve(dir) // addSpools reports the error
 		}
-		if all[s], err = all[s].Merged(v.Options); err != nil {
+		all[s], err = all[s].Merged(v.Options)
+		if err != nil {
 			return nil, fmt.Errorf("%s %s: %w", flag, v.Cluster, err)
 		}
 	}

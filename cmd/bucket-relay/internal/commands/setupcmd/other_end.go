@@ -91,7 +91,8 @@ func (e *otherEnd) query(ctx context.Context, node *httpapi.Client) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	table, _ := node.Clusters(ctx, 0, 0)
-	if e.clusters = table.Clusters; e.change.IsSite() {
+	e.clusters = table.Clusters
+	if e.change.IsSite() {
 		return
 	}
 	members, _ := node.Members(ctx)
@@ -100,7 +101,8 @@ func (e *otherEnd) query(ctx context.Context, node *httpapi.Client) {
 	}
 	list, _ := node.Sites(ctx)
 	for _, site := range list.Sites {
-		if e.names[site.NodeID] = site.Name; site.Rights != nil && !site.Revoked {
+		e.names[site.NodeID] = site.Name
+		if site.Rights != nil && !site.Revoked {
 			e.sites = append(e.sites, site)
 		}
 	}

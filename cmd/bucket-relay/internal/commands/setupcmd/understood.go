@@ -3,7 +3,6 @@ package setupcmd
 import (
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -62,10 +61,7 @@ func noteSchedule(w io.Writer, u config.Uploader, now time.Time) {
 func (f *spoolFlags) noteResolvedLinks(w io.Writer) {
 	for _, value := range slices.Concat(f.send, f.copy, f.collect) {
 		_, typed, hasDir := strings.Cut(value, "=")
-		path, err := setup.ExpandDir(typed)
-		if err == nil {
-			path, err = filepath.Abs(path)
-		}
+		path, err := setup.AbsolutePath(typed)
 		if !hasDir || err != nil {
 			continue
 		}

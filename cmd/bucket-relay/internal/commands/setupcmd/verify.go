@@ -25,7 +25,8 @@ func (m *machine) verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, 
 	if err != nil {
 		return nil, err
 	}
-	if access.Route, err = proxy.Route(p.Proxy); err != nil {
+	access.Route, err = proxy.Route(p.Proxy)
+	if err != nil {
 		return nil, cli.Usage(fmt.Errorf("--proxy: %w", err))
 	}
 	fmt.Fprintf(c.Details(), "verifying %s\n", strings.Join(p.Servers, ", "))

@@ -86,7 +86,8 @@ func (t *fetchReporter) progress(v remote.Version, bytes int64) {
 	if t.shown != v.Name && time.Since(t.shownAt) < time.Second {
 		return
 	}
-	if t.shown, t.shownAt = v.Name, time.Now(); bytes >= v.Size {
+	t.shown, t.shownAt = v.Name, time.Now()
+	if bytes >= v.Size {
 		t.shownAt = time.Time{}
 		t.line.Erase()
 		return
@@ -98,7 +99,8 @@ func (t *fetchReporter) progress(v remote.Version, bytes int64) {
 
 // finish prints the summary. It omits it if an error has ended the run before anything happened.
 func (t *fetchReporter) finish(s fetch.Summary, err error) {
-	if t.line.Erase(); err != nil && s == (fetch.Summary{}) {
+	t.line.Erase()
+	if err != nil && s == (fetch.Summary{}) {
 		return
 	}
 	fetched, removed := "fetched", "removed from the server"

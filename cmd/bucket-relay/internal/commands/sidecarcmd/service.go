@@ -140,7 +140,8 @@ func (s *serviceFlags) run(ctx context.Context, c *cli.Call, j job) error {
 	if err != nil {
 		return err
 	}
-	if result.StopCommand = stopCommand(command, identity); isInstalled {
+	result.StopCommand = stopCommand(command, identity)
+	if isInstalled {
 		result.Action = "changed"
 	} else {
 		result.Notes = append(result.Notes, j.describe(all, identity[0])...)
@@ -154,7 +155,8 @@ func (s *serviceFlags) install(ctx context.Context, c *cli.Call, j job, i servic
 		return none, err
 	}
 	p := instance.NewPlan(i, definition)
-	if p.Variables, err = s.variables(); err != nil {
+	p.Variables, err = s.variables()
+	if err != nil {
 		return none, cli.Usage(err)
 	}
 	first, last, err := j.complete(p)

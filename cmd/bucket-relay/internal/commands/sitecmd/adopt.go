@@ -69,11 +69,14 @@ a collector misses the files that are sent before it has registered again.`,
 		if errors.Is(err, httpapi.ErrMethod) { // it takes "adopt" for the name of a site
 			return fmt.Errorf("the member at %s runs an older version that cannot adopt sites; upgrade it", c.Node.Addr())
 		}
-		if err == nil && snap != nil && !changesNetwork(result) { // a restore would undo all later changes
+		if err != nil {
+			return err
+		}
+		if snap != nil && !changesNetwork(result) { // a restore would undo all later changes
 			return fmt.Errorf("this member already belongs to the network of %s, so nothing was changed; "+
 				"omit --snapshot to adopt further sites, or run %s to return to the snapshot's state", *file, c.Suggest("snapshot", "restore", *file))
 		}
-		if err == nil && *yes {
+		if *yes {
 			result, err = restore.AdoptSites(ctx, c.Node, restore.WithoutRevoked(req, result, saved), snap, result.Forms)
 		}
 		if err := cli.Show(c, result, err, func(w io.Writer, result httpapi.AdoptedSites) { printAdoption(c, w, result, saved) }); err != nil {

@@ -60,7 +60,8 @@ func printAddresses(w io.Writer, list httpapi.SiteList) {
 		if s.Token == "" || s.Revoked {
 			continue
 		}
-		if all++; len(s.Redundancy.Missing) == 0 {
+		all++
+		if len(s.Redundancy.Missing) == 0 {
 			have++
 		}
 	}

@@ -113,10 +113,12 @@ func addRightsFlags(cmd *cobra.Command) *rightsFlags {
 func (f *rightsFlags) change(cmd *cobra.Command) (httpapi.SiteChange, error) {
 	change := httpapi.SiteChange{StopSend: f.noSend, StopCollect: f.noCollect, Renew: f.renew}
 	var err error
-	if change.Send, change.SendOptions, err = setup.ParseSendChanges(f.send, false); err != nil {
+	change.Send, change.SendOptions, err = setup.ParseSendChanges(f.send, false)
+	if err != nil {
 		return change, err
 	}
-	if change.Collect, change.Options, change.StopOptions, err = setup.ParseOptionChanges(f.collect); err != nil {
+	change.Collect, change.Options, change.StopOptions, err = setup.ParseOptionChanges(f.collect)
+	if err != nil {
 		return change, err
 	}
 	if cmd.Flags().Changed("subdirectories") {

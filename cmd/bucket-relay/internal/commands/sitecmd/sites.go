@@ -117,10 +117,10 @@ first. The files that are queued for the site's collectors are not lost; see
 		name := c.Args[0]
 		lost := lookup.CollectorsOfNode(ctx, c.Node, name)
 		before, err := fetchSites(ctx, c.Node)
-		if err == nil {
-			err = c.Node.RemoveSite(ctx, name, *force)
-		}
 		if err != nil {
+			return err
+		}
+		if err := c.Node.RemoveSite(ctx, name, *force); err != nil {
 			return err
 		}
 		view.WarnOfRemovedCollectors(c, c.Stderr, lost)

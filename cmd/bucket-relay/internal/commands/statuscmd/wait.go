@@ -56,11 +56,7 @@ unreachable inbox, a pause and a closed send window only prolong the wait.`,
 			return cli.Usage(errors.New("--timeout must not be negative"))
 		}
 		w := &waiting{Call: c, line: console.NewLine(c.Stderr), shown: map[string]bool{}, earlier: map[string]httpapi.Account{}}
-		state, err := w.follow(ctx, *timeout)
-		w.line.Erase()
-		if err == nil {
-			err = judgeWait(state, *strict)
-		}
+		state, err := w.run(ctx, *timeout, *strict)
 		result := waitResult{OK: err == nil, Directories: append([]httpapi.WaitedDirectory{}, state.Directories...)}
 		if err != nil {
 			result.Error = cli.Explain(err)
@@ -88,8 +84,18 @@ type waiting struct {
 	earlier map[string]httpapi.Account
 }
 
+// run returns the last state of the wait. The error is nil if that state counts as a success.
+func (w *waiting) run(ctx context.Context, timeout time.Duration, isStrict bool) (httpapi.Waited, error) {
+	state, err := w.follow(ctx, timeout)
+	w.line.Erase()
+	if err != nil {
+		return state, err
+	}
+	return state, checkDelivered(state, isStrict)
+}
+
 // follow returns the last state of the wait. The error is nil if the node has ended the wait.
-func (w *waiting) follow(ctx context.Context, timeout time.Duration) (state httpapi.Waited, err error) {
+func (w *waiting) follow(ctx context.Context, timeout time.Duration) (httpapi.Waited, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if timeout > 0 {
@@ -97,13 +103,10 @@ func (w *waiting) follow(ctx context.Context, timeout time.Duration) (state http
 	}
 	silence := time.AfterFunc(maxSilence, func() { cancel(errSilent) })
 	defer silence.Stop()
-	spools, err := w.Node.Spools(ctx)
-	if err == nil {
-		state, err = w.Node.Wait(ctx, httpapi.Wait{Directories: directoriesOf(w.Args, spools.Spools)}, func(state httpapi.Waited) {
-			silence.Reset(maxSilence)
-			w.showProgress(ctx, state)
-		})
-	}
+	state, err := w.request(ctx, func(state httpapi.Waited) {
+		silence.Reset(maxSilence)
+		w.showProgress(ctx, state)
+	})
 	switch {
 	case err == nil:
 		return state, nil
@@ -115,6 +118,15 @@ func (w *waiting) follow(ctx context.Context, timeout time.Duration) (state http
 		return state, errors.New("the node has stopped or the connection has broken; run the command again when the node is back")
 	}
 	return state, err
+}
+
+// request asks the node to wait for the directories that the arguments name.
+func (w *waiting) request(ctx context.Context, progress func(httpapi.Waited)) (httpapi.Waited, error) {
+	spools, err := w.Node.Spools(ctx)
+	if err != nil {
+		return httpapi.Waited{}, err
+	}
+	return w.Node.Wait(ctx, httpapi.Wait{Directories: directoriesOf(w.Args, spools.Spools)}, progress)
 }
 
 // directoriesOf replaces each argument that leads to one of the node's directories with the node's path for it.
@@ -227,8 +239,8 @@ func (w *waiting) showOnce(dir string, p httpapi.ListedProblem) {
 	}
 }
 
-// judgeWait returns the error for the last state of a wait.
-func judgeWait(state httpapi.Waited, isStrict bool) error {
+// checkDelivered returns the error for the last state of a wait.
+func checkDelivered(state httpapi.Waited, isStrict bool) error {
 	for _, d := range state.Directories {
 		if d.Outcome == httpapi.WaitFailed {
 			return fmt.Errorf("%s is not delivered: %s", d.Path, cmp.Or(d.Reason, "some files have failed"))

@@ -26,7 +26,8 @@ func (p *Plan) InheritAWS() (err error) {
 	p.inherit(IsAWSVariable)
 	for _, name := range []string{"AWS_CA_BUNDLE", "AWS_WEB_IDENTITY_TOKEN_FILE"} { // other programs renew these files
 		if path := p.Variables[name]; path != "" {
-			if p.Variables[name], err = p.Require(path); err != nil {
+			p.Variables[name], err = p.Require(path)
+			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
 		}

@@ -38,10 +38,10 @@ func (p *Plan) Install(ctx context.Context, checkFlags []string, isWorking func(
 		return err
 	}
 	undo, err := p.takeJournals()
-	if err == nil {
-		err = p.try(ctx, withArgs(options, slices.Concat(checkFlags, p.Args)))
-	}
 	if err != nil {
+		return errors.Join(err, undo())
+	}
+	if err := p.try(ctx, withArgs(options, slices.Concat(checkFlags, p.Args))); err != nil {
 		return errors.Join(err, undo())
 	}
 	ctx = context.WithoutCancel(ctx) // an interrupt must not separate the files from the restart
@@ -138,16 +138,17 @@ func (p *Plan) write(dir, options string) error {
 // hold files of the operator or the command. It is safe to repeat after an error.
 func Remove(ctx context.Context, i service.Instance) (kept []string, _ error) {
 	options, err := readOptions(i)
-	if err == nil {
-		err = i.Disable(ctx)
-	}
-	if err == nil {
-		err = errors.Join(safepath.RemoveAll(i.DropInFile()), safepath.RemoveAll(filepath.Join(i.Dir(), trialDir)), removeOwnFiles(i.Dir(), nil))
-	}
-	if err == nil {
-		err = removeLinks(i.Dir(), i.Home())
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := i.Disable(ctx); err != nil {
+		return nil, err
+	}
+	err = errors.Join(safepath.RemoveAll(i.DropInFile()), safepath.RemoveAll(filepath.Join(i.Dir(), trialDir)), removeOwnFiles(i.Dir(), nil))
+	if err != nil {
+		return nil, err
+	}
+	if err := removeLinks(i.Dir(), i.Home()); err != nil {
 		return nil, err
 	}
 	if rest := withoutArgs(options); strings.TrimSpace(rest) != "" {

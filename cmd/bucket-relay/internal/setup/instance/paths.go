@@ -114,9 +114,10 @@ func (p *Plan) mayWrite(path string) (may bool) {
 func (p *Plan) OpenCommand(command []string) ([]string, error) {
 	p.Settings.RunsCommand = true
 	program, err := exec.LookPath(command[0])
-	if err == nil {
-		program, err = p.Open(program)
+	if err != nil {
+		return nil, err
 	}
+	program, err = p.Open(program)
 	if err != nil {
 		return nil, err
 	}

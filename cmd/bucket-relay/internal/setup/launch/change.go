@@ -50,14 +50,17 @@ func PlanUpdate(ctx context.Context, change *setup.Change) (*Update, error) {
 		return u, nil
 	}
 	isRunning, reaches, err := u.manager.Reaches(ctx, change.Next.WritableDirs())
-	if isRunning && (restart || u.Node == nil || !reaches) {
-		u.Action = Restart
-	} else if err == nil && u.Node != nil && change.NewOwner != nil {
-		err = errors.New("the node was started without systemd, and must be stopped before its user changes")
-	}
 	if err != nil {
 		u.Close()
 		return nil, err
+	}
+	if isRunning && (restart || u.Node == nil || !reaches) {
+		u.Action = Restart
+		return u, nil
+	}
+	if u.Node != nil && change.NewOwner != nil {
+		u.Close()
+		return nil, errors.New("the node was started without systemd, and must be stopped before its user changes")
 	}
 	return u, nil
 }
@@ -107,16 +110,23 @@ func (u *Update) Apply(ctx context.Context, explain func(error) error) (_ []setu
 	} else if err != nil {
 		return nil, fmt.Errorf("the configuration was changed, but the node has not confirmed it: %w", err)
 	}
-	if len(u.change.Moved) > 0 && u.change.Unit != nil && u.inboxesAreOpen(ctx) {
-		if err = u.change.FinishMoves(); err == nil {
-			err = u.manager.Refresh(ctx)
-		}
-	}
+	movesErr := u.finishMoves(ctx) // access is withdrawn even after this error
 	withdrawn, withdrawErr := u.change.Withdraw()
 	if withdrawErr != nil {
 		withdrawErr = fmt.Errorf("the change was made, but some access remains: %w\nRemove the cause, and run 'sudo bucket-relay grant --remove USER DIRECTORY'", withdrawErr)
 	}
-	return append(result.Grants, withdrawn...), errors.Join(err, withdrawErr)
+	return append(result.Grants, withdrawn...), errors.Join(movesErr, withdrawErr)
+}
+
+// finishMoves takes the previous paths of moved inboxes out of the service's drop-ins, if the inboxes are open.
+func (u *Update) finishMoves(ctx context.Context) error {
+	if len(u.change.Moved) == 0 || u.change.Unit == nil || !u.inboxesAreOpen(ctx) {
+		return nil
+	}
+	if err := u.change.FinishMoves(); err != nil {
+		return err
+	}
+	return u.manager.Refresh(ctx)
 }
 
 // checkRestart returns an error if a restart would drop a network key that is in use. Only the running node still has

@@ -11,10 +11,14 @@ import (
 // PlanService chooses the user of a node with the service's configuration, and whether the unit runs it.
 func PlanService(ctx context.Context, p *setup.Plan, isUserChosen, starts bool) (useService bool) {
 	hasUnit := service.Local().IsInstalled(ctx)
-	if p.IsUserChosen = isUserChosen; !isUserChosen {
+	p.IsUserChosen = isUserChosen
+	if !isUserChosen {
 		p.Owner = p.DefaultOwner(hasUnit)
 	}
-	if _, err := os.Stat(service.UnitDir); err == nil && p.Owner.Name == service.User || hasUnit && (starts || !isUserChosen || hasDropIn()) {
+	_, err := os.Stat(service.UnitDir)
+	suitsUnit := err == nil && p.Owner.Name == service.User // even if systemd is not running
+	usesUnit := hasUnit && (starts || !isUserChosen || hasDropIn())
+	if suitsUnit || usesUnit {
 		p.DropIn = service.DropInFile
 	}
 	return starts && hasUnit

@@ -104,7 +104,6 @@ func (s *Started) await(ctx context.Context, o Options, query func() (progress, 
 				s.Ready, s.Condition = status.Ready, status.Condition()
 				return s, nil
 			}
-			err = errors.New(status.Reason)
 		}
 		if err := stopped(); err != nil {
 			return nil, err
@@ -114,7 +113,8 @@ func (s *Started) await(ctx context.Context, o Options, query func() (progress, 
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return s, fmt.Errorf("interrupted; %w", ErrNotReady)
 			}
-			return s, fmt.Errorf("%w: %w\nThe node retries by itself, so you need not repeat this command", ErrNotReady, err)
+			cause := cmp.Or(err, errors.New(status.Reason))
+			return s, fmt.Errorf("%w: %w\nThe node retries by itself, so you need not repeat this command", ErrNotReady, cause)
 		case <-time.After(backoff.Next(retry.Poll)):
 		}
 	}
@@ -226,12 +226,13 @@ func connectLocal(ctx context.Context, address, dataDir string, hasKey bool) (*h
 		return nil, httpapi.Status{}, err
 	}
 	status, err := client.Status(ctx)
-	if id, _ := datadir.ReadIdentity(filepath.Join(dataDir, datadir.IdentityFile)); err == nil && string(id.NodeID) != status.NodeID {
-		err = fmt.Errorf("another node, %s, listens on %s", status.Name, address)
-	}
 	if err != nil {
 		client.Close()
 		return nil, status, err
+	}
+	if id, _ := datadir.ReadIdentity(filepath.Join(dataDir, datadir.IdentityFile)); string(id.NodeID) != status.NodeID {
+		client.Close()
+		return nil, status, fmt.Errorf("another node, %s, listens on %s", status.Name, address)
 	}
 	return client, status, nil
 }

@@ -50,10 +50,12 @@ func Open(ctx context.Context, installed setup.Installed) (*Node, error) {
 	}
 	n := &Node{installed: installed, State: State{Path: cfg.Security.KeyFile, IsStatic: cfg.Kind() == config.KindStatic}}
 	var err error
-	if n.original, err = safepath.ReadFile(n.Path); err != nil {
+	n.original, err = safepath.ReadFile(n.Path)
+	if err != nil {
 		return nil, err
 	}
-	if n.File, err = Parse(n.Path, n.original); err != nil {
+	n.File, err = Parse(n.Path, n.original)
+	if err != nil {
 		return nil, err
 	}
 	n.client, _, err = launch.Connect(ctx, installed)
@@ -97,18 +99,21 @@ func (n *Node) query(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if n.Running = status.Keys; len(n.Running) == 0 {
+	n.Running = status.Keys
+	if len(n.Running) == 0 {
 		return errors.New("the running node reports no network key, because it has started without one or is an older version; restart it first")
 	}
 	if n.IsStatic {
 		return nil
 	}
-	if n.Members, err = n.client.Members(ctx); err != nil {
+	n.Members, err = n.client.Members(ctx)
+	if err != nil {
 		return err
 	}
 	n.Dependents, err = n.client.KeyDependents(ctx)
 	if errors.Is(err, httpapi.ErrNotInNetwork) { // the node may need the new network key to join
-		n.Dependents.TokensError, err = "this node has not joined its network yet", nil
+		n.Dependents.TokensError = "this node has not joined its network yet"
+		return nil
 	}
 	return err
 }

@@ -32,7 +32,8 @@ func (s State) PlanAdd(keys []keyring.Key, force bool) (Plan, error) {
 	for _, k := range keys {
 		id := k.ID().String()
 		isInFile := s.File.Ring().Has(id)
-		if !isInFile || s.Running != nil && !slices.Contains(s.Running, id) {
+		needsReload := s.Running != nil && !slices.Contains(s.Running, id)
+		if !isInFile || needsReload {
 			p.Added = append(p.Added, id)
 		}
 		if isInFile {
@@ -44,7 +45,8 @@ func (s State) PlanAdd(keys []keyring.Key, force bool) (Plan, error) {
 				return Plan{}, fmt.Errorf("%w; nothing was changed; --yes adds it anyway", err)
 			}
 		}
-		if p.changesFile = true; isOld {
+		p.changesFile = true
+		if isOld {
 			p.file = p.file.Prepend(k)
 		} else {
 			p.file = p.file.Append(k)
