@@ -9,7 +9,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the generated part of openapi.yaml")
 
-const schemasMarker = "    # The remaining schemas are generated from the Go types by 'go generate ./httpapi'. Do not edit them."
+const schemasHeading = "    # The remaining schemas are generated from the Go types by 'go generate ./httpapi'. Do not edit them."
 
 func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	// Schema names are released, because generated clients use them as type names.
@@ -34,5 +34,5 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wiretest.WantGenerated(t, "openapi.yaml", schemasMarker, schemas, *update)
+	wiretest.WantGenerated(t, "openapi.yaml", schemasHeading, schemas, *update)
 }

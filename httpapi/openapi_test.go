@@ -81,7 +81,7 @@ func TestOpenAPISuitsClientGenerators(t *testing.T) {
 // type.
 func TestOpenAPIHasNoOtherHandWrittenTypes(t *testing.T) {
 	t.Parallel()
-	_, generated, _ := strings.Cut(OpenAPI, schemasMarker)
+	_, generated, _ := strings.Cut(OpenAPI, schemasHeading)
 	allowed := []string{"OriginalRemoved", "Credentials", "PublicKey", "Receipt"}
 	for name, schema := range document().Schemas() {
 		s, _ := schema.(map[string]any)

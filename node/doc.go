@@ -18,6 +18,13 @@
 // order. It contains no file formats or rules of the replicated state. Each part supplies its own handlers
 // for the admin API, and admin.go combines them.
 //
+// # Terms
+//
+// The network flag is the empty file .relay/in-network in an outbox or inbox. It shows that this member has had a
+// network with other nodes, even after its data directory is lost.
+//
+// The permit is an empty file that init leaves in the data directory. It lets the member form a new network.
+//
 // # Stability
 //
 // These names keep working in every later release:

@@ -62,8 +62,8 @@ type Node struct {
 
 	historyErr error // why the history could not be opened, or nil
 
-	markers   markers // used by Open, then by markLoop, then by Close
-	wasMarked bool    // the member has started without a network, and has found a marker
+	networkFlags   networkFlags // used by Open, then by networkFlagLoop, then by Close
+	hadNetworkFlag bool         // the member has started without a network, and has found a networkFlag
 
 	// The parts, in the order of their construction.
 	state    *status.State
@@ -191,7 +191,7 @@ func (n *Node) startLoops() {
 	n.loops.Go(n.outboxes.Router.PauseLoop)
 	if n.cfg.Kind() == config.KindMember {
 		n.loops.Go(n.expectLoop)
-		n.loops.Go(n.markLoop)
+		n.loops.Go(n.networkFlagLoop)
 		n.loops.Go(n.restoreLoop)
 	}
 	n.loops.Go(func() { n.access.TokenLoop(n.life) })
@@ -297,7 +297,7 @@ func (n *Node) closeAll(timeout time.Duration, afterOutboxes func()) error {
 		errs = append(errs, n.admin.Close(ctx))
 	}
 	if n.outboxes != nil {
-		n.unmarkAfterLeaving()
+		n.removeFlagsAfterLeaving()
 		errs = append(errs, n.network.Forget())
 	}
 	if n.lock != nil {

@@ -18,10 +18,11 @@ import (
 )
 
 // This file keeps a member that has lost its data directory from forming a second network. The evidence of the first
-// network must be outside that directory: it is the setting network.bootstrap_once, or a marker in an outbox or inbox.
+// network must be outside that directory: it is the setting network.bootstrap_once, or a flag file in an outbox or
+// inbox.
 
-// networkMarker is an empty file in the outboxes and inboxes of a member whose network involves other nodes.
-const networkMarker = ".relay/in-network"
+// networkFlag is an empty file in the outboxes and inboxes of a member whose network involves other nodes.
+const networkFlag = ".relay/in-network"
 
 // decideWait makes a member without a network wait if it has had one. The permit from init overrides all evidence,
 // because a new network may reuse old directories.
@@ -29,14 +30,14 @@ func (n *Node) decideWait() {
 	if n.cfg.Kind() != config.KindMember || n.id.Get().NetworkID != "" || datadir.HasPermit(n.cfg.DataDir) {
 		return
 	}
-	marked, _ := n.markers.visit(n.cfg, diskguard.OpenWait, func(marker string) error {
-		_, err := os.Lstat(marker)
+	found, _ := n.networkFlags.visit(n.cfg, diskguard.OpenWait, func(path string) error {
+		_, err := os.Lstat(path)
 		return err
 	})
-	n.wasMarked = len(marked) > 0
+	n.hadNetworkFlag = len(found) > 0
 	switch {
-	case n.wasMarked:
-		n.network.WaitForNetwork(marked[0] + " shows that it has had one with other nodes")
+	case n.hadNetworkFlag:
+		n.network.WaitForNetwork(found[0] + " shows that it has had one with other nodes")
 	case n.cfg.Network.BootstrapOnce:
 		n.network.WaitForNetwork("network.bootstrap_once forbids a second one")
 	}
@@ -50,12 +51,12 @@ func (n *Node) waiting(m *network.Member) *fleet.Waiting {
 	hold := func() ([]string, error) {
 		return n.outboxes.Router.Hold("sites adopt", "the table may still lack inboxes")
 	}
-	return &fleet.Waiting{HadOtherNodes: n.wasMarked, HoldOutboxes: hold, Form: m.FormAlone}
+	return &fleet.Waiting{HadOtherNodes: n.hadNetworkFlag, HoldOutboxes: hold, Form: m.FormAlone}
 }
 
-// markLoop removes the permit once the member has a network, and marks its directories while that network involves
-// other nodes. It repeats both, because a disk may fail or be replaced, and a reload may add a directory.
-func (n *Node) markLoop() {
+// networkFlagLoop removes the permit once the member has a network, and creates the flag files while that network
+// involves other nodes. It repeats both, because a disk may fail or be replaced, and a reload may add a directory.
+func (n *Node) networkFlagLoop() {
 	var removing diskguard.Task
 	var failure string
 	ticker := time.NewTicker(checkInterval)
@@ -68,7 +69,7 @@ func (n *Node) markLoop() {
 		}
 		if hasOthers {
 			changed = nil // a busy table must not cause a check of every directory
-			if _, err := n.markers.visit(n.config(), diskguard.CheckWait, createMarker); err == nil {
+			if _, err := n.networkFlags.visit(n.config(), diskguard.CheckWait, createFlag); err == nil {
 				failure = ""
 			} else if err.Error() != failure {
 				failure = err.Error()
@@ -90,52 +91,53 @@ func (n *Node) removePermit() {
 	}
 }
 
-// unmarkAfterLeaving removes the markers of a node that has left its network.
-func (n *Node) unmarkAfterLeaving() {
+// removeFlagsAfterLeaving removes the flag files of a node that has left its network.
+func (n *Node) removeFlagsAfterLeaving() {
 	if !n.network.HasLeft() {
 		return
 	}
-	if _, err := n.markers.visit(n.config(), diskguard.CheckWait, safepath.Remove); err != nil {
+	if _, err := n.networkFlags.visit(n.config(), diskguard.CheckWait, safepath.Remove); err != nil {
 		n.log.Warn("cannot remove a marker; at its next start, this node would wait for the network that it has left", "err", err, "remedy", "remove the file")
 	}
 }
 
-// createMarker durably creates a marker. It returns fs.ErrNotExist if the outbox or inbox has never been opened.
-func createMarker(marker string) error {
-	if _, err := os.Lstat(marker); !errors.Is(err, fs.ErrNotExist) {
+// createFlag durably creates a flag file. It returns fs.ErrNotExist if the outbox or inbox has never been opened.
+func createFlag(path string) error {
+	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return safepath.ReplaceFile(marker, nil, 0o644, -1, -1)
+	return safepath.ReplaceFile(path, nil, 0o644, -1, -1)
 }
 
-// markers reaches the markers without waiting for a hung disk. The zero value is ready to use. Only one goroutine may
-// use it at a time.
-type markers struct {
-	tasks map[string]*diskguard.Task // by the path of the marker
+// networkFlags reaches the flag files without waiting for a hung disk. The zero value is ready to use. Only one
+// goroutine may use it at a time.
+type networkFlags struct {
+	tasks map[string]*diskguard.Task // by the path of the flag file
 }
 
-// visit calls do for the marker of each outbox and inbox, and returns the paths for which it has succeeded. It ignores
-// fs.ErrNotExist, and a disk that does not respond within timeout.
-func (m *markers) visit(cfg config.Config, timeout time.Duration, do func(marker string) error) (succeeded []string, _ error) {
-	paths := markerPaths(cfg)
+// visit calls do for the flag file of each outbox and inbox, and returns the paths for which it has succeeded. It
+// ignores fs.ErrNotExist, and a disk that does not respond within timeout.
+func (f *networkFlags) visit(cfg config.Config, timeout time.Duration, do func(path string) error) (succeeded []string, _ error) {
+	paths := networkFlagPaths(cfg)
 	tasks, results := map[string]*diskguard.Task{}, make([]error, len(paths))
 	var wg sync.WaitGroup
 	for i, path := range paths {
-		task := m.tasks[path]
+		task := f.tasks[path]
 		if task == nil {
 			task = new(diskguard.Task)
 		}
 		tasks[path] = task
 		wg.Go(func() {
-			var err error               // belongs to the task until it has returned
-			results[i] = fs.ErrNotExist // if the disk does not respond
+			var err error // belongs to the task until it has returned
 			if task.Run(timeout, func() { err = do(path) }) {
 				results[i] = err
+			} else {
+				results[i] = fs.ErrNotExist // the disk does not respond
 			}
 		})
 	}
 	wg.Wait()
-	m.tasks = tasks
+	f.tasks = tasks
 	for i, err := range results {
 		if err == nil {
 			succeeded = append(succeeded, paths[i])
@@ -144,13 +146,13 @@ func (m *markers) visit(cfg config.Config, timeout time.Duration, do func(marker
 	return succeeded, errors.Join(slices.DeleteFunc(results, func(err error) bool { return errors.Is(err, fs.ErrNotExist) })...)
 }
 
-// markerPaths returns the paths of the markers, sorted and without duplicates. An inbox may also be an outbox.
-func markerPaths(cfg config.Config) (paths []string) {
+// networkFlagPaths returns the paths of the flag files, sorted and without duplicates. An inbox may also be an outbox.
+func networkFlagPaths(cfg config.Config) (paths []string) {
 	for _, u := range cfg.Uploaders {
-		paths = append(paths, filepath.Join(u.Spool, networkMarker))
+		paths = append(paths, filepath.Join(u.Spool, networkFlag))
 	}
 	for _, c := range cfg.Collectors {
-		paths = append(paths, filepath.Join(c.Spool, networkMarker))
+		paths = append(paths, filepath.Join(c.Spool, networkFlag))
 	}
 	slices.Sort(paths)
 	return slices.Compact(paths)

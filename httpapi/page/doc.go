@@ -18,4 +18,11 @@
 // The demo's page imports the style sheet and the modules flow.js and chart.js from this package.
 //
 // Subpackage pagetest drives a browser for the tests of both pages.
+//
+// # Terms
+//
+// A survey is the state of the whole network at one moment, as the members have reported it.
+//
+// A [Lane] is one row of the diagram: a cluster between its senders and its inboxes. Each sender or inbox in that
+// row is an [End].
 package page

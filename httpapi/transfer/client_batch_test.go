@@ -105,7 +105,7 @@ func TestBatchSendsRepeatedWatermarksOnce(t *testing.T) {
 		all[2].Settled = []spool.Watermark{{Epoch: 2, Seq: 6}}
 		var got []string
 		to := serveBatches(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
-			got = append(got, formatMarks(m.Settled))
+			got = append(got, formatWatermarks(m.Settled))
 			return validResult(i, m, name, body)
 		})
 		if _, err := newTestClient(t).PutBatch(t.Context(), to, all); err != nil {

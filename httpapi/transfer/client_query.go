@@ -86,7 +86,7 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 	req := c.newRequest(http.MethodHead, to, "settled")
 	last := marks[len(marks)-1]
 	req.Header.Set(headerKey, formatKey(spool.ID{Spool: outbox, Epoch: last.Epoch, Seq: last.Seq}.String()))
-	req.Header.Set(headerSettled, formatMarks(marks))
+	req.Header.Set(headerSettled, formatWatermarks(marks))
 	limited, cancel := dial.WithResponseTimeout(ctx, firstByteTimeout)
 	defer cancel()
 	resp, err := roundTrip(c.pooled, req.WithContext(limited))

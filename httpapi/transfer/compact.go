@@ -146,7 +146,7 @@ func (w *compactWriter) appendRecord(o link.Offer) {
 	}
 	if len(o.Settled) > 0 {
 		b[flagsAt] |= flagSettled
-		b = appendString(b, formatMarks(o.Settled))
+		b = appendString(b, formatWatermarks(o.Settled))
 	}
 	if isValidMTime(o.MTime) {
 		b[flagsAt] |= flagMTime

@@ -180,7 +180,7 @@ func (r *compactReader) validateRecord(o *link.Offer, settled string) (err error
 		return invalid("list of hops")
 	}
 	if settled != "" {
-		o.Settled, err = parseMarks(settled)
+		o.Settled, err = parseWatermarks(settled)
 		if err != nil {
 			return invalid("list of watermarks")
 		}

@@ -141,4 +141,12 @@
 //
 // Bodies are never compressed. On a slow link, package compress compresses the whole connection. A
 // collector adds "Relay-Slow-Link: ?1" to a response if the request's body arrived slowly.
+//
+// # Terms
+//
+// An exchange is one request that carries files, as the sender sees it. A try is the use of one connection by an
+// exchange. An exchange has several tries if a reused connection breaks.
+//
+// A scoped key is an idempotency key in the form that the inbox records. The collector derives it for each
+// request (see keySpace), so that no sender reaches the files of another.
 package transfer

@@ -92,7 +92,7 @@ func (o offerHeaders) each(add func(name, value string)) {
 		add(headerPossibleDuplicate, formatBool(true))
 	}
 	if len(o.Settled) > 0 {
-		add(headerSettled, formatMarks(o.Settled))
+		add(headerSettled, formatWatermarks(o.Settled))
 	}
 	if o.Digest != nil {
 		add(headerDigest, formatDigest(*o.Digest))
@@ -118,7 +118,7 @@ func parseOffer(h http.Header) (offerHeaders, error) {
 	p.read(headerExecutable, func(s string) (err error) { o.Executable, err = parseBool(s); return })
 	p.read(headerHops, func(s string) (err error) { o.Hops, err = parseHops(s); return })
 	p.read(headerPossibleDuplicate, func(s string) (err error) { o.PossibleDuplicate, err = parseBool(s); return })
-	p.read(headerSettled, func(s string) (err error) { o.Settled, err = parseMarks(s); return })
+	p.read(headerSettled, func(s string) (err error) { o.Settled, err = parseWatermarks(s); return })
 	if p.err == nil && o.Settled != nil && o.Key == "" {
 		p.err = fmt.Errorf("%w: %s needs %s", httpapi.ErrBadHeader, headerSettled, headerKey)
 	}
@@ -301,8 +301,8 @@ func parseTo(s string) (network, collector string, err error) {
 	return network, collector, errors.Join(fsm.CheckIdent(network), fsm.CheckIdent(collector))
 }
 
-// formatMarks writes <epoch, 16 hex digits>=<seq, hex>, separated by commas.
-func formatMarks(marks []spool.Watermark) string {
+// formatWatermarks writes <epoch, 16 hex digits>=<seq, hex>, separated by commas.
+func formatWatermarks(marks []spool.Watermark) string {
 	texts := make([]string, len(marks))
 	for i, m := range marks {
 		texts[i] = fmt.Sprintf("%016x=%x", m.Epoch, m.Seq)
@@ -310,8 +310,8 @@ func formatMarks(marks []spool.Watermark) string {
 	return strings.Join(texts, ", ")
 }
 
-// parseMarks is the inverse of formatMarks and accepts only its exact spelling.
-func parseMarks(s string) ([]spool.Watermark, error) {
+// parseWatermarks is the inverse of formatWatermarks and accepts only its exact spelling.
+func parseWatermarks(s string) ([]spool.Watermark, error) {
 	var marks []spool.Watermark
 	for field := range strings.SplitSeq(s, ",") {
 		epoch, seq, _ := strings.Cut(strings.Trim(field, " \t"), "=")

@@ -36,4 +36,11 @@
 //
 // A gap is a line of kind "missed" with the period in "at" and "until", followed by a line of kind
 // "resumed". Unreadable lines, and segments that are missing or too short, are gaps too.
+//
+// # Terms
+//
+// A flag file is an empty file whose existence records a fact. The files "first" and "running-…" are flag files.
+//
+// A segment is sealed when nothing may be appended to it, for example because a failed write has left half a line.
+// The next event then begins a new segment.
 package history

@@ -43,7 +43,7 @@ type Config struct {
 type Log struct {
 	files   *segments     // modified only by the writer
 	keep    time.Duration // how long events are kept; 0 for no limit
-	running string        // the marker of this run
+	running string        // the flag file of this run
 	lines   []byte        // the writer's reusable buffer
 	lastRun time.Time     // where the history ended at Open, or zero; used only by the writer
 	log     *slog.Logger
@@ -93,7 +93,7 @@ func Open(cfg Config) (*Log, error) {
 		files: files, keep: cfg.Keep, running: runningPrefix + boot, log: cfg.Logger, observe: cfg.Observe,
 		batches: make(chan batch, maxBatches), finding: make(chan struct{}, 1), stopped: make(chan struct{}),
 	}
-	l.isFirst.Store(files.count() == 0 && cfg.FirstStart || files.count() > 0 && slices.Contains(files.markers(), firstMarker))
+	l.isFirst.Store(files.count() == 0 && cfg.FirstStart || files.count() > 0 && slices.Contains(files.flags(), firstFlag))
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	go l.writeLoop()
 	l.await(batch{prepare: func() []Event {

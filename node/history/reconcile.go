@@ -35,7 +35,7 @@ func (l *Log) Reconcile(last Event, unconfirmed []Event) {
 func (l *Log) Succeed() {
 	if l != nil && l.isFirst.Swap(false) {
 		l.enqueue(batch{prepare: func() []Event {
-			if err := l.files.removeMarkers(func(name string) bool { return name == firstMarker }); err != nil {
+			if err := l.files.removeFlags(func(name string) bool { return name == firstFlag }); err != nil {
 				l.log.Warn("cannot update the file history; check the disk of data_dir", "err", err)
 			}
 			return nil

@@ -106,7 +106,7 @@ func removeAll(dir string) error {
 		return nil
 	}
 	s := segments{dir: dir}
-	errs := []error{err, s.removeMarkers(func(string) bool { return true })}
+	errs := []error{err, s.removeFlags(func(string) bool { return true })}
 	for _, one := range all {
 		errs = append(errs, os.Remove(s.path(one.number)))
 	}

@@ -21,16 +21,16 @@ func (l *Log) start(lossCause string) {
 	if lossCause != "" && !l.lastRun.IsZero() { // without a time, the history has no beginning yet
 		l.reportGap(between(l.lastRun, time.Now(), lossCause))
 	}
-	isFirst := func(name string) bool { return name == firstMarker }
+	isFirst := func(name string) bool { return name == firstFlag }
 	if l.isFirst.Load() {
-		_ = l.files.mark(firstMarker)
+		_ = l.files.createFlag(firstFlag)
 	} else {
-		_ = l.files.removeMarkers(isFirst)
+		_ = l.files.removeFlags(isFirst)
 	}
-	_ = errors.Join(l.files.mark(l.running), l.files.trim(0, l.files.limit))
+	_ = errors.Join(l.files.createFlag(l.running), l.files.trim(0, l.files.limit))
 	l.expire()
 	if l.writePending() && l.files.sync() == nil {
-		_ = l.files.removeMarkers(func(name string) bool { return !isFirst(name) && name != l.running })
+		_ = l.files.removeFlags(func(name string) bool { return !isFirst(name) && name != l.running })
 	}
 }
 
@@ -41,12 +41,12 @@ func (l *Log) reportGap(g Gap) {
 	l.addPending(g)
 }
 
-// finish ends a run. It leaves a marker unless everything is on stable storage.
+// finish ends a run. It leaves a flag file unless everything is on stable storage.
 func (l *Log) finish() error {
 	if !l.writePending() {
-		_ = safepath.Rename(filepath.Join(l.files.dir, l.running), filepath.Join(l.files.dir, droppedMarker)) // Reconcile finds the gap too
+		_ = safepath.Rename(filepath.Join(l.files.dir, l.running), filepath.Join(l.files.dir, droppedFlag)) // Reconcile finds the gap too
 	} else if l.files.sync() == nil {
-		_ = l.files.removeMarkers(func(name string) bool { return name != firstMarker }) // a marker that stays can only cause a false gap
+		_ = l.files.removeFlags(func(name string) bool { return name != firstFlag }) // a flag file that stays can only cause a false gap
 	}
 	return l.files.close()
 }

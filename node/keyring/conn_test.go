@@ -17,7 +17,7 @@ import (
 )
 
 func TestThreatErrorsOmitTextOfUnverifiedCertificate(t *testing.T) {
-	const marker = "untrusted"
+	const untrusted = "untrusted"
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -27,15 +27,15 @@ func TestThreatErrorsOmitTextOfUnverifiedCertificate(t *testing.T) {
 		edit func(*x509.Certificate)
 		want error
 	}{
-		"other name":        {func(c *x509.Certificate) { c.DNSNames = []string{marker + clientName} }, errOtherNode},
-		"name of a host":    {func(c *x509.Certificate) { c.DNSNames = []string{marker + ".example"} }, errOldMember},
-		"foreign authority": {func(c *x509.Certificate) { c.Subject.CommonName = marker }, ErrForeignTLS},
+		"other name":        {func(c *x509.Certificate) { c.DNSNames = []string{untrusted + clientName} }, errOtherNode},
+		"name of a host":    {func(c *x509.Certificate) { c.DNSNames = []string{untrusted + ".example"} }, errOldMember},
+		"foreign authority": {func(c *x509.Certificate) { c.Subject.CommonName = untrusted }, ErrForeignTLS},
 		"unknown authority": {func(*x509.Certificate) {}, ErrOtherKey},
 		"expired":           {func(c *x509.Certificate) { c.NotAfter = validFrom.Add(time.Hour) }, ErrCertificateExpired},
-		"malformed":         {func(c *x509.Certificate) { c.URIs = []*url.URL{{Scheme: "x", Host: marker + ".."}} }, errBadCertificate},
+		"malformed":         {func(c *x509.Certificate) { c.URIs = []*url.URL{{Scheme: "x", Host: untrusted + ".."}} }, errBadCertificate},
 	} {
 		t.Run(name, func(t *testing.T) {
-			template := &x509.Certificate{Subject: pkix.Name{CommonName: caPrefix + marker}, DNSNames: []string{memberName}, NotBefore: validFrom, NotAfter: validUntil}
+			template := &x509.Certificate{Subject: pkix.Name{CommonName: caPrefix + untrusted}, DNSNames: []string{memberName}, NotBefore: validFrom, NotAfter: validUntil}
 			c.edit(template)
 			raw, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 			if err != nil {
@@ -59,7 +59,7 @@ func TestThreatErrorsOmitTextOfUnverifiedCertificate(t *testing.T) {
 			_, err = member.Dial(t.Context(), address, memberName, false, func(ctx context.Context) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "tcp", address)
 			})
-			if !errors.Is(err, c.want) || strings.Contains(err.Error(), marker) {
+			if !errors.Is(err, c.want) || strings.Contains(err.Error(), untrusted) {
 				t.Errorf("Dial returned %v, want %v without text from the certificate", err, c.want)
 			}
 		})

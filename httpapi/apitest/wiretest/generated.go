@@ -8,21 +8,21 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// WantGenerated checks that file ends with the line marker followed by want. If update is set, it
+// WantGenerated checks that file ends with a heading line, followed by want. If update is set, it
 // rewrites that part of the file instead.
-func WantGenerated(t *testing.T, file, marker, want string, update bool) {
+func WantGenerated(t *testing.T, file, heading, want string, update bool) {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	head, got, found := strings.Cut(strings.ReplaceAll(string(text), "\r\n", "\n"), marker+"\n")
+	head, got, found := strings.Cut(strings.ReplaceAll(string(text), "\r\n", "\n"), heading+"\n")
 	switch {
 	case !found:
-		t.Fatalf("%s lacks the line %q", file, marker)
+		t.Fatalf("%s lacks the line %q", file, heading)
 	case got == want:
 	case update:
-		if err := os.WriteFile(file, []byte(head+marker+"\n"+want), 0o644); err != nil {
+		if err := os.WriteFile(file, []byte(head+heading+"\n"+want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	default:

@@ -26,4 +26,11 @@
 // A connected tunnel carries the caller's bytes unchanged. The other direction has frames: a length
 // of two bytes, big-endian, and that many bytes. An empty frame reports that the caller's bytes are
 // still arriving at the far end.
+//
+// # Terms
+//
+// A parked connection is an idle connection that a site has opened to a gateway, and that waits for a caller. A
+// gateway keeps all of its parked connections in its lot, which has one bay for each site.
+//
+// A listing is a gateway's copy of the list of the sites that have a tunnel to another member.
 package tunnel

@@ -48,7 +48,7 @@ type GatewayConfig struct {
 type Gateway struct {
 	cfg            GatewayConfig
 	parked         lot
-	others         directory
+	others         siteFinder
 	sites, callers budget
 
 	life context.Context // ends with Close
@@ -61,7 +61,7 @@ type Gateway struct {
 // NewGateway returns a Gateway. The caller must close it.
 func NewGateway(cfg GatewayConfig) *Gateway {
 	g := &Gateway{
-		cfg: cfg, others: directory{access: cfg.Access},
+		cfg: cfg, others: siteFinder{access: cfg.Access},
 		sites: budget{total: maxTunnels, perHost: maxTunnelsPerHost}, callers: budget{total: maxTunnels, perHost: maxTunnelsPerHost},
 	}
 	g.parked.findElsewhere = g.findElsewhere

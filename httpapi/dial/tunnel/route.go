@@ -196,7 +196,7 @@ func (g *Gateway) openClient(ctx context.Context, d dial.Dialer, to destination)
 	if errors.Is(err, httpapi.ErrTokenOver) || errors.Is(err, httpapi.ErrPlainOnly) {
 		return nil, err
 	}
-	const failure = "the gateway cannot connect to the collector" // the cause would tell the caller what runs at that address
+	const failure = "the gateway cannot connect to the collector" // the cause would show the caller what runs at that address
 	if err != nil {
 		return nil, unreachable(failure)
 	}

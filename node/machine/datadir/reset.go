@@ -154,16 +154,16 @@ func OpenInherited(dir string) (*Index[bool], error) {
 	return ids, nil
 }
 
-// NameMarker is the path in an outbox or inbox of a file with the name of the node that last opened it. The marker shows
+// NameMarker is the path in an outbox or inbox of a file with the name of the node that last opened it. The file shows
 // whose directory it was after the data directory and the configuration are gone.
 const NameMarker = ".relay/node-name"
 
 // MarkedName returns the name in the [NameMarker] of an outbox or inbox, or "" if it is unknown.
 func MarkedName(path string) string {
-	marker := filepath.Join(path, NameMarker)
-	if info, err := os.Lstat(marker); err != nil || !info.Mode().IsRegular() || info.Size() > sector {
+	flagFile := filepath.Join(path, NameMarker)
+	if info, err := os.Lstat(flagFile); err != nil || !info.Mode().IsRegular() || info.Size() > sector {
 		return ""
 	}
-	raw, _ := safepath.ReadFile(marker)
+	raw, _ := safepath.ReadFile(flagFile)
 	return strings.TrimSpace(string(raw))
 }

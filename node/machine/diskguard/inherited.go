@@ -30,8 +30,8 @@ func (m *Mounts) RenewInherited(path string, idAt, renew func(path string) (spoo
 // MarkWith makes [Mounts.Record] write the [datadir.NameMarker]. Call it before any directory is opened.
 func (m *Mounts) MarkWith(nodeName string) { m.nodeName = nodeName }
 
-// writeNameMarker ignores errors, because a full disk must not keep a directory closed. The next start retries.
-func (m *Mounts) writeNameMarker(path string) {
+// writeNameFlag ignores errors, because a full disk must not keep a directory closed. The next start retries.
+func (m *Mounts) writeNameFlag(path string) {
 	if m.nodeName != "" && datadir.MarkedName(path) != m.nodeName {
 		_ = safepath.ReplaceFile(filepath.Join(path, datadir.NameMarker), []byte(m.nodeName+"\n"), 0o644, -1, -1)
 	}

@@ -70,7 +70,7 @@ func (m *Mounts) Record(path, id string) {
 	d := datadir.Directory{Mount: point, HostMount: m.host.MountPoint(path), ID: id, Origin: stored(origin)}
 	TakeConfirmation(path)
 	if id != "" {
-		m.writeNameMarker(path)
+		m.writeNameFlag(path)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -79,7 +79,7 @@ type arrivals struct {
 }
 
 // with returns the summary that includes the first arrival of a file.
-func (t *tally) with(s arrivals, a arrival) arrivals {
+func (t *ruleTracker) with(s arrivals, a arrival) arrivals {
 	switch {
 	case t.Every > 0:
 		s.latest = later(s.latest, a.at)
@@ -102,7 +102,7 @@ func (t *tally) with(s arrivals, a arrival) arrivals {
 // A file that arrives after the window is late. It ends the problem, but does not count for the next window,
 // even if it arrives there: either it was picked up before its own window closed, or it was picked up between
 // the windows while a file was overdue.
-func (t *tally) isSatisfied(s arrivals, start time.Time, noPrevious bool) bool {
+func (t *ruleTracker) isSatisfied(s arrivals, start time.Time, noPrevious bool) bool {
 	if t.Every > 0 {
 		return !s.latest.Before(start)
 	}

@@ -18,15 +18,15 @@ type doubt struct {
 
 func (d doubt) exists() bool { return d.reason != "" }
 
-// coverage says how much of one member's history a tally has.
+// coverage says how much of one member's history a ruleTracker has.
 type coverage struct {
-	until     time.Time // when the last complete reading began; zero if there was none
-	failure   doubt     // why the last reading failed
-	gapUntil  time.Time // the end of the latest gap; zero if there is none
-	gap       doubt     // describes that gap
-	began     time.Time // the member's first start, if its history reaches back that far
-	isWitness bool      // the member was a witness at the last reading
-	responded bool      // a page was added, so began is known
+	until      time.Time // when the last complete reading began; zero if there was none
+	failure    doubt     // why the last reading failed
+	gapUntil   time.Time // the end of the latest gap; zero if there is none
+	gap        doubt     // describes that gap
+	began      time.Time // the member's first start, if its history reaches back that far
+	isRequired bool      // the member was required at the last reading
+	responded  bool      // a page was added, so began is known
 }
 
 // addPage records the gaps of a page that was requested at the time now, for the period from since. It returns
@@ -85,7 +85,7 @@ func (c *coverage) finish(member, failure string, now time.Time) {
 	c.failure.remedy = message.Format("start or repair %s; %s shows whether its history can be read", member, message.RunOnMember("history"))
 }
 
-// evidence is the coverage that all witnesses have in common.
+// evidence is the coverage that all required members have in common.
 type evidence coverage
 
 // hasGapAfter reports whether records from the given time on may be missing.
@@ -94,9 +94,9 @@ func (e evidence) hasGapAfter(start time.Time) bool {
 }
 
 // coverageOf combines the coverage of the members with the given node ids.
-func (t *tally) coverageOf(witnesses []string, now time.Time) evidence {
+func (t *ruleTracker) coverageOf(required []string, now time.Time) evidence {
 	all := evidence{until: now}
-	for i, id := range witnesses {
+	for i, id := range required {
 		c := t.read[id]
 		if c.failure.exists() && (!all.failure.exists() || c.until.Before(all.until)) {
 			all.until, all.failure = c.until, c.failure
@@ -112,7 +112,7 @@ func (t *tally) coverageOf(witnesses []string, now time.Time) evidence {
 }
 
 // networkBegan returns the first start of the oldest member, or zero if that is unknown.
-func (t *tally) networkBegan() (began time.Time) {
+func (t *ruleTracker) networkBegan() (began time.Time) {
 	for _, c := range t.read {
 		if c.began.IsZero() {
 			return time.Time{}

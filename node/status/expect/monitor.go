@@ -40,9 +40,9 @@ type Monitor struct {
 
 // entry is one rule with its latest result.
 type entry struct {
-	*tally // used only by Observe, except for its immutable rule
-	added  time.Time
-	result *result // nil until the rule is evaluated
+	*ruleTracker // used only by Observe, except for its immutable rule
+	added        time.Time
+	result       *result // nil until the rule is evaluated
 }
 
 func (e *entry) current() result {
@@ -67,7 +67,7 @@ func (m *Monitor) Configure(expect []config.Expectation, hooks []config.Webhook)
 	defer m.mu.Unlock()
 	next := make([]*entry, len(expect))
 	for i, e := range expect {
-		next[i] = &entry{tally: newTally(newRule(e)), added: time.Now()}
+		next[i] = &entry{ruleTracker: newRuleTracker(newRule(e)), added: time.Now()}
 		switch old := slices.IndexFunc(m.entries, func(old *entry) bool { return old.Name == e.Name }); {
 		case old < 0:
 		case reflect.DeepEqual(m.entries[old].Expectation, e):
@@ -110,7 +110,7 @@ func (m *Monitor) evaluate(ctx context.Context, r *round, entries []*entry) {
 	var readers []*evaluation
 	unsatisfied, isFirst := map[*entry]*evaluation{}, false
 	for _, e := range entries {
-		one := r.begin(e.tally)
+		one := r.begin(e.ruleTracker)
 		if one.verdict.isOK() {
 			m.setResult(e, one, r.now)
 		} else {

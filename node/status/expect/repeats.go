@@ -12,10 +12,10 @@ import (
 // files are new. If its own time would count for more, it also becomes a candidate. The histories are searched for
 // earlier records of the candidates only if a verdict depends on them.
 
-// keptCandidates bounds the memory that a backlog or a large refill takes. See [tally.prune].
+// keptCandidates bounds the memory that a backlog or a large refill takes. See [ruleTracker.prune].
 const keptCandidates = 20
 
-// senderFiles has what a tally knows about the files of one sender.
+// senderFiles has what a ruleTracker knows about the files of one sender.
 type senderFiles struct {
 	counted    arrivals
 	candidates map[recordKey]*candidate
@@ -38,7 +38,7 @@ type candidate struct {
 }
 
 // add records a delivery that matches the rule.
-func (t *tally) add(sender string, a arrival, now time.Time) {
+func (t *ruleTracker) add(sender string, a arrival, now time.Time) {
 	if a = a.dated(); a.at.Before(t.lookback(now)) { // another rule needs older records
 		return
 	}
@@ -62,13 +62,13 @@ func (t *tally) add(sender string, a arrival, now time.Time) {
 }
 
 // mayCount reports whether a first arrival could help to satisfy its sender, now or later.
-func (t *tally) mayCount(files *senderFiles, a arrival, now time.Time) bool {
+func (t *ruleTracker) mayCount(files *senderFiles, a arrival, now time.Time) bool {
 	return t.with(files.counted, a) != files.counted && (t.Every == 0 || !a.at.Before(t.start(now)))
 }
 
 // prune removes the candidates that can no longer count. Of the candidates that would have the same effect, it keeps
 // the newest files and the last arrivals, keptCandidates of each. The others are presumed to be repeats.
-func (t *tally) prune(files *senderFiles, now time.Time) {
+func (t *ruleTracker) prune(files *senderFiles, now time.Time) {
 	maps.DeleteFunc(files.candidates, func(_ recordKey, c *candidate) bool { return !t.mayCount(files, c.arrival, now) })
 	if len(files.candidates) > keptCandidates {
 		byEffect := map[arrivals][]*candidate{}
@@ -99,15 +99,16 @@ func lastArrivalFirst(a, b *candidate) int {
 }
 
 // pruneAll prunes the candidates of all senders.
-func (t *tally) pruneAll(now time.Time) {
+func (t *ruleTracker) pruneAll(now time.Time) {
 	for _, files := range t.files {
 		t.prune(files, now)
 	}
 }
 
-// awaitsWitness reports whether the search for a candidate must wait, because a witness cannot be read. A file
-// without the flag waits only as long as a restart takes, so that the other collectors can satisfy a rule.
-func (c *candidate) awaitsWitness(known evidence, now time.Time) bool {
+// awaitsRequiredMember reports whether the search for a candidate must wait, because a required member cannot be
+// read. A file without the duplicate flag waits only as long as a restart takes, so that the other collectors can
+// satisfy a rule.
+func (c *candidate) awaitsRequiredMember(known evidence, now time.Time) bool {
 	return known.failure.exists() && (c.flagged || now.Sub(known.failure.failingSince) < failureGrace)
 }
 
@@ -118,7 +119,7 @@ type prospect struct {
 	hasRepeats  bool  // only repeats would satisfy it
 }
 
-func (t *tally) prospectOf(files senderFiles, known evidence, now time.Time, isSatisfied func(arrivals) bool) (p prospect) {
+func (t *ruleTracker) prospectOf(files senderFiles, known evidence, now time.Time, isSatisfied func(arrivals) bool) (p prospect) {
 	searchable, possible, all := files.counted, files.counted, files.counted
 	for _, c := range files.candidates {
 		all = t.with(all, c.arrival)
@@ -129,7 +130,7 @@ func (t *tally) prospectOf(files senderFiles, known evidence, now time.Time, isS
 			}
 		case c.searched:
 			continue
-		case !c.awaitsWitness(known, now):
+		case !c.awaitsRequiredMember(known, now):
 			searchable = t.with(searchable, c.arrival)
 		}
 		possible = t.with(possible, c.arrival)

@@ -45,7 +45,7 @@ func (r rule) result(e httpapi.Expectation, c spool.Condition, deadline time.Tim
 }
 
 // report describes a verdict.
-func (t *tally) report(v verdict, s scope, now time.Time) result {
+func (t *ruleTracker) report(v verdict, s scope, now time.Time) result {
 	e := httpapi.Expectation{State: httpapi.ExpectOK, Senders: v.senders, Missing: v.missing, Unknown: v.unknown}
 	var c spool.Condition
 	switch {
@@ -78,7 +78,7 @@ func (t *tally) report(v verdict, s scope, now time.Time) result {
 }
 
 // permitCommand returns the command that lets the expected senders send to the cluster.
-func (t *tally) permitCommand() message.Command {
+func (t *ruleTracker) permitCommand() message.Command {
 	var sites []message.Subject
 	for _, pattern := range t.From {
 		sites = append(sites, message.Site(pattern))
@@ -86,7 +86,7 @@ func (t *tally) permitCommand() message.Command {
 	return message.RunOnMember("sites set", sites...).With("--send", message.Cluster(t.Cluster))
 }
 
-func (t *tally) missingCondition(v verdict, s scope) spool.Condition {
+func (t *ruleTracker) missingCondition(v verdict, s scope) spool.Condition {
 	reason := "no " + t.arrival() + fromList(v.missing, v.senders)
 	if len(v.repeating) > 0 {
 		reason += "; only files that had arrived before came again" + fromList(v.repeating, v.senders)
@@ -112,7 +112,7 @@ func (t *tally) missingCondition(v verdict, s scope) spool.Condition {
 }
 
 // arrival describes the expected event, as in "file sales*.csv arrived in cluster sales in the last 15m".
-func (t *tally) arrival() string {
+func (t *ruleTracker) arrival() string {
 	period := "in the last " + shortDuration(t.Every)
 	if t.Every == 0 {
 		period = "for the window that closed at " + t.window.Closes.Format("2006-01-02 15:04 MST")

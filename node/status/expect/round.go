@@ -25,12 +25,12 @@ type round struct {
 	now   time.Time
 	names map[string]string // of members and sites, by node id
 
-	mu sync.Mutex // guards the tallies while members are read concurrently
+	mu sync.Mutex // guards the ruleTrackers while members are read concurrently
 }
 
 // evaluation is the part of a round that concerns one rule.
 type evaluation struct {
-	*tally
+	*ruleTracker
 	scope   scope
 	verdict verdict
 }
@@ -48,9 +48,9 @@ func newRound(net surroundings) *round {
 
 // begin judges a rule by what has been read before. Further deliveries cannot make a file overdue, so a verdict
 // that is ok needs no reading.
-func (r *round) begin(t *tally) *evaluation {
+func (r *round) begin(t *ruleTracker) *evaluation {
 	t.advance(r.now)
-	e := &evaluation{tally: t, scope: t.scopeOf(r.surroundings)}
+	e := &evaluation{ruleTracker: t, scope: t.scopeOf(r.surroundings)}
 	e.verdict = t.judge(r.now, e.scope)
 	return e
 }
@@ -76,8 +76,8 @@ func (r *round) update(ctx context.Context, all []*evaluation) {
 	}
 }
 
-// readNewRecords adds the records that each rule's witnesses have made since its last reading. A rule also gets the
-// records of the other members once, because a collector may have moved away from them.
+// readNewRecords adds the records that each rule's required members have made since its last reading. A rule also
+// gets the records of the other members once, because a collector may have moved away from them.
 func (r *round) readNewRecords(ctx context.Context, all []*evaluation) {
 	var wg sync.WaitGroup
 	for _, e := range all {
@@ -89,9 +89,9 @@ func (r *round) readNewRecords(ctx context.Context, all []*evaluation) {
 		since := r.now
 		for _, e := range all {
 			c, wasRead := e.read[m.NodeID]
-			wasRequired := c.isWitness
-			c.isWitness = slices.Contains(e.scope.witnesses, m.NodeID)
-			if !wasRead || wasRequired || c.isWitness {
+			wasRequired := c.isRequired
+			c.isRequired = slices.Contains(e.scope.required, m.NodeID)
+			if !wasRead || wasRequired || c.isRequired {
 				e.read[m.NodeID] = c
 				readers = append(readers, e)
 				since = earlier(since, e.unreadSince(c, r.now))

@@ -35,8 +35,8 @@ type sender struct {
 // scope says whom a rule concerns.
 type scope struct {
 	senders []sender // sorted by name
-	// witnesses has the node ids of the members whose history must be complete to prove that a file is missing.
-	witnesses    []string
+	// required has the node ids of the members whose history must be complete to prove that a file is missing.
+	required     []string
 	hasCollector bool
 	// hasBarredSites is set if from matches a site that may not send to the cluster.
 	hasBarredSites bool
@@ -65,8 +65,10 @@ func (r rule) scopeOf(net surroundings) (s scope) {
 		if isSender {
 			s.senders = append(s.senders, sender{name: m.Name})
 		}
-		if collects[m.NodeID] || !s.hasCollector || unrecorded.exists() && (isSender || len(r.From) == 0) {
-			s.witnesses = append(s.witnesses, m.NodeID)
+		maySend := isSender || len(r.From) == 0
+		mayHaveOnlyRecord := unrecorded.exists() && maySend // of a file for a collector that is not on a member
+		if collects[m.NodeID] || !s.hasCollector || mayHaveOnlyRecord {
+			s.required = append(s.required, m.NodeID)
 		}
 	}
 	if len(r.From) > 0 {

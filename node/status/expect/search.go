@@ -75,7 +75,7 @@ func (r *round) searchFirstArrivals(ctx context.Context, all []*evaluation) {
 	for _, e := range all {
 		gaps := gapsOfFormerCollectors(r.removals(e.Cluster), histories)
 		for _, h := range histories {
-			if c := e.read[h.NodeID]; c.isWitness {
+			if c := e.read[h.NodeID]; c.isRequired {
 				h.addGapsTo(&gaps)
 				if h.failure != "" {
 					c.finish(h.Name, h.failure, r.now)
@@ -83,7 +83,7 @@ func (r *round) searchFirstArrivals(ctx context.Context, all []*evaluation) {
 				}
 			}
 		}
-		e.countFirstArrivals(first, gaps, e.coverageOf(e.scope.witnesses, r.now), r.now)
+		e.countFirstArrivals(first, gaps, e.coverageOf(e.scope.required, r.now), r.now)
 	}
 }
 
@@ -111,10 +111,10 @@ func gapsOfFormerCollectors(removals map[string]time.Time, histories []searchedH
 
 // countFirstArrivals ends the search for the candidates. If an earlier record may be lost, a file still counts
 // unless it is flagged. Otherwise a producer of files with old modification times could never satisfy a rule.
-func (t *tally) countFirstArrivals(first firstArrivals, gaps coverage, known evidence, now time.Time) {
+func (t *ruleTracker) countFirstArrivals(first firstArrivals, gaps coverage, known evidence, now time.Time) {
 	for _, files := range t.files {
 		for _, c := range files.candidates {
-			if c.searched || c.awaitsWitness(known, now) {
+			if c.searched || c.awaitsRequiredMember(known, now) {
 				continue
 			}
 			if a := first.of(c.arrival); a.flagged && gaps.gapUntil.After(a.earliest) && !a.at.Before(t.start(now)) {

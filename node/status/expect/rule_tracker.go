@@ -51,8 +51,8 @@ func (r rule) senderOf(d httpapi.Delivery) (sender string, ok bool) {
 	return d.Sender, r.matches(d.Sender)
 }
 
-// tally has what the members' histories say about one rule. It has no clock and does no I/O.
-type tally struct {
+// ruleTracker has what the members' histories say about one rule. It has no clock and does no I/O.
+type ruleTracker struct {
 	rule
 	previous, window sendwindow.Period // the last two windows that have closed
 	nextClose        time.Time
@@ -60,17 +60,17 @@ type tally struct {
 	read             map[string]coverage     // by the member's node id
 }
 
-func newTally(r rule) *tally {
-	return &tally{rule: r, files: map[string]*senderFiles{}, read: map[string]coverage{}}
+func newRuleTracker(r rule) *ruleTracker {
+	return &ruleTracker{rule: r, files: map[string]*senderFiles{}, read: map[string]coverage{}}
 }
 
-// advance forgets what no longer matters at the given time. A tally starts afresh when a window closes, so
+// advance forgets what no longer matters at the given time. A ruleTracker starts afresh when a window closes, so
 // that its verdicts depend only on the histories.
-func (t *tally) advance(now time.Time) {
+func (t *ruleTracker) advance(now time.Time) {
 	if t.Every > 0 {
 		oldest := t.lookback(now)
 		for _, c := range t.read { // a verdict may be as old as the last complete reading
-			if c.isWitness && t.lookback(c.until).Before(oldest) {
+			if c.isRequired && t.lookback(c.until).Before(oldest) {
 				oldest = t.lookback(c.until)
 			}
 		}
@@ -86,7 +86,7 @@ func (t *tally) advance(now time.Time) {
 }
 
 // start returns the beginning of the period in which each sender must have delivered a file.
-func (t *tally) start(now time.Time) time.Time {
+func (t *ruleTracker) start(now time.Time) time.Time {
 	if t.Every > 0 {
 		return now.Add(-t.Every)
 	}
@@ -94,7 +94,7 @@ func (t *tally) start(now time.Time) time.Time {
 }
 
 // lookback returns the time of the oldest delivery that can affect a verdict or its deadline.
-func (t *tally) lookback(now time.Time) time.Time {
+func (t *ruleTracker) lookback(now time.Time) time.Time {
 	if t.Every > 0 {
 		return now.Add(-2 * t.Every)
 	}
@@ -102,7 +102,7 @@ func (t *tally) lookback(now time.Time) time.Time {
 }
 
 // unreadSince returns the time from which the rule needs the records of a member with the given coverage.
-func (t *tally) unreadSince(c coverage, now time.Time) time.Time {
+func (t *ruleTracker) unreadSince(c coverage, now time.Time) time.Time {
 	if c.until.After(now) { // the clock was set back
 		return t.lookback(now)
 	}
@@ -111,9 +111,9 @@ func (t *tally) unreadSince(c coverage, now time.Time) time.Time {
 
 // isDueSoon reports whether a rule that is satisfied should share a reading. Rules with every would otherwise each
 // read the same period at their own times.
-func (t *tally) isDueSoon(now time.Time) bool {
+func (t *ruleTracker) isDueSoon(now time.Time) bool {
 	for _, c := range t.read {
-		if t.Every > 0 && c.isWitness && now.Sub(c.until) >= t.Every/2 {
+		if t.Every > 0 && c.isRequired && now.Sub(c.until) >= t.Every/2 {
 			return true
 		}
 	}
@@ -121,7 +121,7 @@ func (t *tally) isDueSoon(now time.Time) bool {
 }
 
 // keepMembers forgets the coverage of all other members.
-func (t *tally) keepMembers(members []query.Member) {
+func (t *ruleTracker) keepMembers(members []query.Member) {
 	maps.DeleteFunc(t.read, func(id string, _ coverage) bool {
 		return !slices.ContainsFunc(members, func(m query.Member) bool { return m.NodeID == id })
 	})
@@ -140,8 +140,8 @@ type verdict struct {
 func (v verdict) isOK() bool { return len(v.missing)+len(v.unknown) == 0 }
 
 // judge returns the verdict at the time now.
-func (t *tally) judge(now time.Time, s scope) (v verdict) {
-	start, known := t.start(now), t.coverageOf(s.witnesses, now)
+func (t *ruleTracker) judge(now time.Time, s scope) (v verdict) {
+	start, known := t.start(now), t.coverageOf(s.required, now)
 	for _, from := range s.senders {
 		joined := from.joined
 		if from.name == anySender {
@@ -183,7 +183,7 @@ func (t *tally) judge(now time.Time, s scope) (v verdict) {
 }
 
 // doubtAbout returns why the histories may lack a sender's file, or the zero doubt.
-func (t *tally) doubtAbout(from sender, known evidence, deadline, now time.Time) doubt {
+func (t *ruleTracker) doubtAbout(from sender, known evidence, deadline, now time.Time) doubt {
 	start := t.start(now)
 	switch {
 	case from.unrecorded.exists():

@@ -18,9 +18,9 @@ const (
 	listTimeout = 2 * time.Second
 )
 
-// directory finds the members at which a site has a tunnel. It asks the members only when their known
+// siteFinder finds the members at which a site has a tunnel. It asks the members only when their known
 // lists lack the site, so an idle network causes no requests. It is safe for concurrent use.
-type directory struct {
+type siteFinder struct {
 	access httpapi.Access
 
 	mu       sync.Mutex
@@ -40,8 +40,8 @@ type listing struct {
 
 // search calls try with each member that lists the site, until try returns true. It first uses the
 // known lists, and then fetches the lists that are old.
-func (d *directory) search(ctx context.Context, members []string, node string, try func(member string) bool) {
-	listings, tried := d.listingsOf(members), map[string]bool{}
+func (f *siteFinder) search(ctx context.Context, members []string, node string, try func(member string) bool) {
+	listings, tried := f.listingsOf(members), map[string]bool{}
 	succeeds := func(member string) bool {
 		if tried[member] || !listings[member].has(node) {
 			return false
@@ -69,23 +69,23 @@ func (d *directory) search(ctx context.Context, members []string, node string, t
 }
 
 // listingsOf returns the listing of each member, and forgets all others.
-func (d *directory) listingsOf(members []string) map[string]*listing {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (f *siteFinder) listingsOf(members []string) map[string]*listing {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	current := make(map[string]*listing, len(members))
 	for _, member := range members {
-		if l := d.listings[member]; l != nil {
+		if l := f.listings[member]; l != nil {
 			current[member] = l
-		} else if client, err := httpapi.NewPeerClient(d.access, member); err == nil { // gossip has validated the address
+		} else if client, err := httpapi.NewPeerClient(f.access, member); err == nil { // gossip has validated the address
 			current[member] = &listing{client: client, asking: make(chan struct{}, maxAsking)}
 		}
 	}
-	for member, l := range d.listings {
+	for member, l := range f.listings {
 		if current[member] == nil {
 			l.close()
 		}
 	}
-	d.listings = current
+	f.listings = current
 	return current
 }
 

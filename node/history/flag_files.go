@@ -10,12 +10,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
-// Markers are empty files, which usually fit on a full disk. The package comment lists them.
+// Flag files are empty files, which usually fit on a full disk. The package comment lists them.
 const (
-	firstMarker   = "first"
+	firstFlag     = "first"
 	runningPrefix = "running-"
-	// droppedMarker replaces the marker of a run that stopped before it could record a gap.
-	droppedMarker = runningPrefix + "dropped"
+	// droppedFlag replaces the flag file of a run that stopped before it could record a gap.
+	droppedFlag = runningPrefix + "dropped"
 )
 
 // bootID returns a text that changes when the machine restarts, or "" if the system has none.
@@ -24,28 +24,28 @@ func bootID() string {
 	return strings.TrimSpace(string(id))
 }
 
-func (s *segments) mark(name string) error {
+func (s *segments) createFlag(name string) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(s.dir, name), nil, 0o600)
 }
 
-// markers returns the names of the markers that exist.
-func (s *segments) markers() (names []string) {
+// flags returns the names of the flag files that exist.
+func (s *segments) flags() (names []string) {
 	entries, _ := os.ReadDir(s.dir) // Open has listed the directory, or it does not exist yet
 	for _, e := range entries {
-		if e.Name() == firstMarker || strings.HasPrefix(e.Name(), runningPrefix) {
+		if e.Name() == firstFlag || strings.HasPrefix(e.Name(), runningPrefix) {
 			names = append(names, e.Name())
 		}
 	}
 	return names
 }
 
-// removeMarkers removes the markers that match.
-func (s *segments) removeMarkers(match func(name string) bool) error {
+// removeFlags removes the flag files that match.
+func (s *segments) removeFlags(match func(name string) bool) error {
 	var errs []error
-	for _, name := range s.markers() {
+	for _, name := range s.flags() {
 		if !match(name) {
 			continue
 		}
@@ -59,11 +59,11 @@ func (s *segments) removeMarkers(match func(name string) bool) error {
 // lossOfLastRun returns why the previous run may have lost its last events, or "" if it cannot have. A
 // killed process loses nothing that it has written, unless the machine has restarted since.
 func (s *segments) lossOfLastRun(boot string) (cause string) {
-	for _, name := range s.markers() {
+	for _, name := range s.flags() {
 		switch {
-		case name == droppedMarker:
+		case name == droppedFlag:
 			return causeDropped
-		case name != firstMarker && (boot == "" || name != runningPrefix+boot):
+		case name != firstFlag && (boot == "" || name != runningPrefix+boot):
 			cause = causePowerCut
 		}
 	}
