@@ -11,4 +11,13 @@
 //	files/PATH      the content of each file in the manifest
 //
 // Subpackage restore returns a network to the state in a snapshot, and lets a new member continue a lost network.
+//
+// # Terms
+//
+// An obstacle is a reason why a restore cannot work on this machine. A restore lists all obstacles before it changes
+// anything. The trial finds some of them, by writing the entries under temporary names and removing them again.
+//
+// The occupant is a node that already has its state in the data directory that a restore writes to.
+//
+// The record of a copied directory is the log of package copydir, which lists the files that were sent or skipped.
 package backup

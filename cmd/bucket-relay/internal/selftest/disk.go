@@ -13,14 +13,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func checkFileSystem(_ context.Context, t trial) error {
+func checkFileSystem(_ context.Context, t testbed) error {
 	if err := t.fileSystem.CheckSpool(); err != nil || t.fileSystem.IsLocal() {
 		return err
 	}
 	return fmt.Errorf("an inbox cannot be on %s; put it on a local disk, and see the other roles below", t.fileSystem.Name)
 }
 
-func checkSafeRename(_ context.Context, t trial) (err error) {
+func checkSafeRename(_ context.Context, t testbed) (err error) {
 	d, err := t.OpenDir(t.dir)
 	if err != nil {
 		return err
@@ -41,7 +41,7 @@ func checkSafeRename(_ context.Context, t trial) (err error) {
 	return nil
 }
 
-func checkFlush(_ context.Context, t trial) error {
+func checkFlush(_ context.Context, t testbed) error {
 	d, err := t.OpenDir(t.dir)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func checkFlush(_ context.Context, t trial) error {
 	return errors.Join(disk.ReplaceFile(d, "file", []byte("content"), 0o600), d.Close())
 }
 
-func checkWriters(_ context.Context, t trial) (err error) {
+func checkWriters(_ context.Context, t testbed) (err error) {
 	d, err := t.OpenDir(t.dir)
 	if err != nil {
 		return err

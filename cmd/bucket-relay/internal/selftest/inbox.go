@@ -24,8 +24,8 @@ type testInbox struct {
 }
 
 // inInbox returns a check that works in an inbox, which already has the file "prices" with the content "old".
-func inInbox(run func(testInbox) error) func(context.Context, trial) error {
-	return func(ctx context.Context, t trial) (err error) {
+func inInbox(run func(testInbox) error) func(context.Context, testbed) error {
+	return func(ctx context.Context, t testbed) (err error) {
 		if checkFileSystem(ctx, t) != nil {
 			return skip("it needs an inbox")
 		}

@@ -44,13 +44,13 @@ func DefaultConfig(version string) Config {
 // check is one line of the report. run returns nil for a pass, a skip if it has no result, and otherwise the failure.
 type check struct {
 	name    string
-	run     func(context.Context, trial) error
+	run     func(context.Context, testbed) error
 	proves  string // the reason of a pass
 	notWine string // what Wine cannot show, if anything
 }
 
-// trial is the environment of one check.
-type trial struct {
+// testbed is the environment of one check.
+type testbed struct {
 	Config
 	dir        string // empty at the start
 	fileSystem disk.FileSystem
@@ -104,7 +104,7 @@ func Run(ctx context.Context, cfg Config) (_ Report, err error) {
 
 	report := Report{Version: cfg.Version, System: cfg.System, Dir: cfg.Dir, FileSystem: fileSystem.Name, OK: true, Manual: manualTests}
 	for _, c := range checks {
-		t := trial{cfg, filepath.Join(own, c.name), fileSystem}
+		t := testbed{cfg, filepath.Join(own, c.name), fileSystem}
 		if err := errors.Join(ctx.Err(), safepath.Mkdir(t.dir, 0o700)); err != nil {
 			return Report{}, err
 		}

@@ -30,21 +30,21 @@ var samplePool = outbox.QueueName("selftest", "")
 
 func admit(intake.File) intake.File { return intake.File{To: []intake.Recipient{{Queue: samplePool}}} }
 
-func checkOutbox(ctx context.Context, t trial) error {
+func checkOutbox(ctx context.Context, t testbed) error {
 	if err := t.fileSystem.CheckSpool(); err != nil {
 		return err
 	}
 	return t.moveSample(ctx, t.dir, "")
 }
 
-func checkArchive(ctx context.Context, t trial) error {
+func checkArchive(ctx context.Context, t testbed) error {
 	if err := t.inLocalDir(func(dir string) error { return t.moveSample(ctx, dir, t.dir) }); err != nil {
 		return err
 	}
 	return wantFile(t.dir, sampleName, sampleContent)
 }
 
-func checkCopy(ctx context.Context, t trial) error {
+func checkCopy(ctx context.Context, t testbed) error {
 	if err := t.inLocalDir(func(dir string) error { return t.copySample(ctx, dir) }); err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func checkCopy(ctx context.Context, t trial) error {
 }
 
 // inLocalDir calls use with a new directory that stands for the node's own disk.
-func (t trial) inLocalDir(use func(dir string) error) error {
+func (t testbed) inLocalDir(use func(dir string) error) error {
 	parent := filepath.Dir(t.dir)
 	if t.fileSystem.Kind != disk.Local || t.fileSystem.CheckSpool() != nil {
 		parent = os.TempDir()
@@ -65,7 +65,7 @@ func (t trial) inLocalDir(use func(dir string) error) error {
 }
 
 // readiness avoids the usual waits, because the sample file is known to be complete.
-func (t trial) readiness() intake.Config {
+func (t testbed) readiness() intake.Config {
 	if !t.fileSystem.IsLocal() { // an SMB client keeps a closed file open for some seconds
 		return intake.Config{Ready: intake.Rename}
 	}
@@ -73,7 +73,7 @@ func (t trial) readiness() intake.Config {
 }
 
 // moveSample sends a file through an outbox in dir. archive may be "".
-func (t trial) moveSample(ctx context.Context, dir, archive string) error {
+func (t testbed) moveSample(ctx context.Context, dir, archive string) error {
 	if err := writeSample(dir); err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (t trial) moveSample(ctx context.Context, dir, archive string) error {
 }
 
 // copySample copies a file from the check's directory through an outbox in stateDir.
-func (t trial) copySample(ctx context.Context, stateDir string) error {
+func (t testbed) copySample(ctx context.Context, stateDir string) error {
 	if err := writeSample(t.dir); err != nil {
 		return err
 	}

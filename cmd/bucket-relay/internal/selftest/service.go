@@ -12,7 +12,7 @@ import (
 
 const errNoService skip = "the service is not installed"
 
-func checkSecret(_ context.Context, t trial) error {
+func checkSecret(_ context.Context, t testbed) error {
 	var result error = skip("there is no token or network key in " + t.ConfigDir)
 	for _, name := range []string{"token", "network.key"} {
 		path := filepath.Join(t.ConfigDir, name)
@@ -31,7 +31,7 @@ func checkSecret(_ context.Context, t trial) error {
 	return result
 }
 
-func checkService(ctx context.Context, t trial) error {
+func checkService(ctx context.Context, t testbed) error {
 	switch state, err := t.Service(ctx); {
 	case err != nil:
 		return err
@@ -45,7 +45,7 @@ func checkService(ctx context.Context, t trial) error {
 	return nil
 }
 
-func checkRestart(ctx context.Context, t trial) error {
+func checkRestart(ctx context.Context, t testbed) error {
 	switch state, err := t.Service(ctx); {
 	case err != nil:
 		return err

@@ -6,4 +6,9 @@
 // exits are not retried.
 //
 // [Sender.Wait] then waits until the consumers have processed the files, and sends lost files again.
+//
+// # Terms
+//
+// A copy is a file at one collector, and that collector is the copy's holder. A copy is open until the wait has an
+// outcome for it. It is lost if its holder may no longer have it.
 package send

@@ -20,4 +20,17 @@
 //
 // The package opens no connections and starts no node. Subpackage launch does both for init and join.
 // Subpackage instance installs each and fetch as services, and rotation changes the file of network keys.
+//
+// # Terms
+//
+// A drop-in is a file that adds settings to a systemd unit, such as 50-setup.conf above.
+//
+// The permit is a flag file in the data directory, may-bootstrap. It lets the first member form a new network, and the
+// member then removes it.
+//
+// The record of a copied directory is the log of package copydir, which lists the files that were sent or skipped.
+//
+// A managed outbox or inbox has no entry in the configuration. A site derives it from its token.
+//
+// The centre is the member from which an operator manages the sites.
 package setup

@@ -17,8 +17,8 @@ const (
 	imageLedger    = "22222222-2222-4222-8222-222222222222"
 	imageUnmounted = "33333333-3333-4333-8333-333333333333"
 
-	imageOutboxMarker = "srv/out/tracking/" + datadir.NameMarker
-	imageInboxMarker  = "srv/in/truck-17/" + datadir.NameMarker
+	imageOutboxNameFile = "srv/out/tracking/" + datadir.NameMarker
+	imageInboxNameFile  = "srv/in/truck-17/" + datadir.NameMarker
 )
 
 // mustMakeImage returns a machine on which the site truck-17 has run, without the given paths.
@@ -31,8 +31,8 @@ func mustMakeImage(t *testing.T, removed ...string) (dir string) {
 		"data/ledgers.json":                `{"version": 1, "ledgers": {"` + imageLedger + `": "a", "` + imageUnmounted + `": "b"}}`,
 		"srv/out/tracking/.relay/spool-id": imageOutbox + "\n",
 		"srv/in/truck-17/.relay/ledger-id": "bucket-relay ledger 1 " + imageLedger + "\n",
-		imageOutboxMarker:                  "truck-17\n",
-		imageInboxMarker:                   "truck-17\n",
+		imageOutboxNameFile:                "truck-17\n",
+		imageInboxNameFile:                 "truck-17\n",
 	} {
 		path = filepath.Join(dir, path)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -75,7 +75,7 @@ func TestJoinInheritsIdentitiesOnlyUnderTheSameName(t *testing.T) {
 		"whole image":                  {nil, Replace, true, all},
 		"no configuration":             {[]string{"etc"}, Replace, true, all},
 		"no configuration or identity": {[]string{"etc", "data/node.json"}, Refuse, true, all},
-		"only a configuration":         {[]string{"data", "etc/token", imageOutboxMarker, imageInboxMarker}, Replace, false, all[:2]},
+		"only a configuration":         {[]string{"data", "etc/token", imageOutboxNameFile, imageInboxNameFile}, Replace, false, all[:2]},
 		"only directories":             {[]string{"etc", "data"}, Refuse, false, all[:2]},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestJoinInheritsIdentitiesOnlyUnderTheSameName(t *testing.T) {
 }
 
 func TestJoinReportsDirectoriesOfAnUnknownNode(t *testing.T) {
-	p := joinPlan(mustMakeImage(t, "etc", "data", imageOutboxMarker, imageInboxMarker), "truck-18", Refuse)
+	p := joinPlan(mustMakeImage(t, "etc", "data", imageOutboxNameFile, imageInboxNameFile), "truck-18", Refuse)
 	if s := mustApply(t, p).Succession; len(s.Unknown) != 2 || s.IsNewNode() {
 		t.Errorf("got %+v", s)
 	}

@@ -47,7 +47,7 @@ func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
 // cluster. The function "resolve" checks and normalizes a directory.
 func (f *spoolFlags) addTo(inv *setup.Invitation, resolve func(string) (string, error)) error {
 	inv.Subdirectories = inv.Subdirectories || f.subdirectories
-	if err := f.takeOptions(inv, resolve); err != nil {
+	if err := f.extractOptions(inv, resolve); err != nil {
 		return cli.Usage(err)
 	}
 	if err := addSpools(&inv.Send, &inv.SendDirs, f.send, resolve); err != nil {

@@ -117,7 +117,7 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return cli.Usage(err)
 	}
-	sendOptions, err := o.takeSendOptions()
+	sendOptions, err := o.extractSendOptions()
 	if err != nil {
 		return cli.Usage(err)
 	}
@@ -153,9 +153,9 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 	})
 }
 
-// takeSendOptions removes the options from the values of --send, and returns them. It rejects all options that an
+// extractSendOptions removes the options from the values of --send, and returns them. It rejects all options that an
 // invitation cannot carry.
-func (o *inviteFlags) takeSendOptions() (options config.SendOptions, err error) {
+func (o *inviteFlags) extractSendOptions() (options config.SendOptions, err error) {
 	if _, _, off, err := setup.ParseOptionChanges(o.spools.collect); err != nil {
 		return nil, err
 	} else if len(off) > 0 {

@@ -39,8 +39,8 @@ func listOptions(flag string, schema config.Schema) string {
 	return text + strings.TrimSuffix(line, ",")
 }
 
-// takeOptions removes the options from the values of the flags. The invitation gets the options that a token can carry.
-func (f *spoolFlags) takeOptions(inv *setup.Invitation, resolve func(string) (string, error)) (err error) {
+// extractOptions removes the options from the values of the flags. The invitation gets the options that a token can carry.
+func (f *spoolFlags) extractOptions(inv *setup.Invitation, resolve func(string) (string, error)) (err error) {
 	f.options.Send, err = f.cutOptions("--send", f.send, config.SendSchema(), resolve)
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (f *spoolFlags) takeOptions(inv *setup.Invitation, resolve func(string) (st
 	return nil
 }
 
-// cutOptions is takeOptions for the values of one flag.
+// cutOptions is extractOptions for the values of one flag.
 func (f *spoolFlags) cutOptions(flag string, values []string, schema config.Schema, resolve func(string) (string, error)) (setup.SpoolOptions, error) {
 	all := setup.SpoolOptions{}
 	for i, text := range values {

@@ -15,8 +15,8 @@ import (
 // kindCopy is the kind of a copied directory in the output of status.
 const kindCopy httpapi.Kind = "copy"
 
-// directory is an outbox, a copied directory or an inbox in the output of status.
-type directory struct {
+// directoryStatus is an outbox, a copied directory or an inbox in the output of status.
+type directoryStatus struct {
 	Kind         httpapi.Kind      `json:"kind"`
 	Name         string            `json:"name"` // as in spools
 	Path         string            `json:"path"`
@@ -31,8 +31,8 @@ type directory struct {
 	spool httpapi.Spool
 }
 
-func newDirectory(s httpapi.Spool) directory {
-	d := directory{Kind: s.Kind, Name: s.Name, Path: s.Path, Status: s.Status, Options: s.Options, Clusters: s.Clusters, Account: s.Account, LeftOut: s.LeftOut, spool: s}
+func newDirectoryStatus(s httpapi.Spool) directoryStatus {
+	d := directoryStatus{Kind: s.Kind, Name: s.Name, Path: s.Path, Status: s.Status, Options: s.Options, Clusters: s.Clusters, Account: s.Account, LeftOut: s.LeftOut, spool: s}
 	if s.Copy != nil {
 		d.Kind, d.Path = kindCopy, s.Copy.Path
 	}
@@ -49,7 +49,7 @@ func newDirectory(s httpapi.Spool) directory {
 	return d
 }
 
-func (d directory) print(out lines) {
+func (d directoryStatus) print(out lines) {
 	text := d.Path
 	switch {
 	case len(d.Clusters) == 0:
@@ -72,7 +72,7 @@ func (d directory) print(out lines) {
 }
 
 // printWaiting explains the files to go that are not queued yet. If their wait is a problem, the list of problems has it.
-func (d directory) printWaiting(out lines) {
+func (d directoryStatus) printWaiting(out lines) {
 	if d.Account == nil { // an older node does not say which of these files are left out
 		return
 	}
@@ -86,7 +86,7 @@ func (d directory) printWaiting(out lines) {
 // maxNamed limits the clusters of a directory, and the inboxes of a cluster, that status names.
 const maxNamed = 3
 
-func (d directory) destinations() string {
+func (d directoryStatus) destinations() string {
 	var names []string
 	for _, cluster := range d.Clusters[:min(len(d.Clusters), maxNamed)] {
 		names = append(names, d.inboxesOf(cluster))
@@ -99,7 +99,7 @@ func (d directory) destinations() string {
 }
 
 // inboxesOf names the inboxes of a cluster. It counts them if they are many, or if one has only an id.
-func (d directory) inboxesOf(cluster string) string {
+func (d directoryStatus) inboxesOf(cluster string) string {
 	var names []string
 	for _, t := range d.spool.Targets {
 		if t.Cluster == cluster {
@@ -115,7 +115,7 @@ func (d directory) inboxesOf(cluster string) string {
 	return strings.Join(names, ", ")
 }
 
-func (d directory) progress() string {
+func (d directoryStatus) progress() string {
 	s := d.spool
 	switch {
 	case s.Account != nil:
@@ -129,7 +129,7 @@ func (d directory) progress() string {
 		console.Count(s.Queued+s.InFlight, "file", "files"), console.Count(s.Dead, "dead letter", "dead letters"))
 }
 
-func (d directory) arrivals() string {
+func (d directoryStatus) arrivals() string {
 	s := d.spool
 	if s.Inbox == nil || s.State != "" {
 		return "not open"

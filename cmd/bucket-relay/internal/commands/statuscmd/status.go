@@ -93,7 +93,7 @@ does not respond causes a warning.`,
 // statusReport is the output of status. A list is nil if it is unknown.
 type statusReport struct {
 	httpapi.Status
-	Directories []directory             `json:"directories,omitzero"`
+	Directories []directoryStatus       `json:"directories,omitzero"`
 	Problems    []httpapi.ListedProblem `json:"problems,omitzero"`
 }
 
@@ -111,9 +111,9 @@ func completeStatus(ctx context.Context, c *cli.Call, status httpapi.Status) sta
 		fmt.Fprintln(c.Stderr, "warning: cannot list the directories: "+cli.Explain(err))
 		return r
 	}
-	r.Directories = []directory{}
+	r.Directories = []directoryStatus{}
 	for _, s := range view.InDisplayOrder(spools.Spools) {
-		r.Directories = append(r.Directories, newDirectory(s))
+		r.Directories = append(r.Directories, newDirectoryStatus(s))
 	}
 	return r
 }
@@ -167,7 +167,7 @@ func (r statusReport) printNode(out lines) {
 	out.add("status", view.ConditionText(condition))
 	out.add("remedy", r.Remedy)
 	out.remedies.Refer(r.worstProblem())
-	out.add("sites", r.troubledSites())
+	out.add("sites", r.sitesWithProblems())
 	out.add("role", roleText(r.Role))
 	out.add("leader", r.Leader)
 	out.add("node id", r.NodeID)

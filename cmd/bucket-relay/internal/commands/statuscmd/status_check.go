@@ -118,7 +118,7 @@ func checkNode(ctx context.Context, node *httpapi.Client, warnAfter time.Duratio
 		return checkUnknown, checked{}, err
 	}
 	backlog := newCheckedBacklog(httpapi.BacklogOf(spools.Spools, queues.Queues), status.Name, warnAfter)
-	state, result := judge(status.Name, list.Problems, backlog)
+	state, result := classify(status.Name, list.Problems, backlog)
 	return state, result, nil
 }
 
@@ -139,14 +139,14 @@ func checkAll(ctx context.Context, node *httpapi.Client, warnAfter time.Duration
 		}
 		sum = sum.Plus(n.Backlog)
 	}
-	state, result := judge("the network", list.Problems, newCheckedBacklog(sum, oldestAt, warnAfter))
+	state, result := classify("the network", list.Problems, newCheckedBacklog(sum, oldestAt, warnAfter))
 	result.Nodes = list.Nodes
 	return state, result, nil
 }
 
-// judge returns the state for the highest severity in a list. The only other input is the age of the oldest file,
+// classify returns the state for the highest severity in a list. The only other input is the age of the oldest file,
 // because the caller chooses its limit. scope names what the list covers.
-func judge(scope string, problems []httpapi.ListedProblem, b checkedBacklog) (checkState, checked) {
+func classify(scope string, problems []httpapi.ListedProblem, b checkedBacklog) (checkState, checked) {
 	result := checked{Backlog: &b, Problems: problems, others: problems}
 	var worst httpapi.ListedProblem
 	if len(problems) > 0 {

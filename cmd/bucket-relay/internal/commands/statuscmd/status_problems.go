@@ -33,8 +33,8 @@ func (r statusReport) worstProblem() httpapi.ListedProblem {
 	return httpapi.ListedProblem{Remedy: r.Remedy}
 }
 
-// troubledSites returns the line "sites", or "". Scripts compare the whole line "status", so that line cannot have the note.
-func (r statusReport) troubledSites() string {
+// sitesWithProblems returns the line "sites", or "". Scripts compare the whole line "status", so that line cannot have the note.
+func (r statusReport) sitesWithProblems() string {
 	names := map[string]bool{}
 	for _, p := range r.Problems {
 		if p.Kind == httpapi.SourceSite {

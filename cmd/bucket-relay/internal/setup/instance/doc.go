@@ -13,4 +13,8 @@
 //	/var/lib/bucket-relay-each/<name>/   the command's HOME, with links to the files in the instance's directory
 //
 // All other files and lines belong to the operator, and survive a change and a removal.
+//
+// # Terms
+//
+// The trial is the run in the temporary unit, which precedes each installation or change.
 package instance

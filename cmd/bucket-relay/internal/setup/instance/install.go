@@ -37,7 +37,7 @@ func (p *Plan) Install(ctx context.Context, checkFlags []string, isWorking func(
 	if err != nil {
 		return err
 	}
-	undo, err := p.takeJournals()
+	undo, err := p.handOverJournals()
 	if err != nil {
 		return errors.Join(err, undo())
 	}
@@ -56,9 +56,9 @@ func (p *Plan) Install(ctx context.Context, checkFlags []string, isWorking func(
 	return fmt.Errorf("the service %s is installed, but has stopped:\n%s", p.Unit(), p.Log(ctx))
 }
 
-// takeJournals gives root's files in the journals to the service's user. Links and special files keep their owner,
+// handOverJournals gives root's files in the journals to the service's user. Links and special files keep their owner,
 // because they may stand for something outside the journal. undo is never nil.
-func (p *Plan) takeJournals() (undo func() error, err error) {
+func (p *Plan) handOverJournals() (undo func() error, err error) {
 	var steps []func() error
 	for _, path := range p.Journals {
 		wasRoots := perm.OwnerOf(path).UID == 0 // otherwise undoing would also take the service's own files

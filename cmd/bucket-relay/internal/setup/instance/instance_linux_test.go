@@ -141,7 +141,7 @@ func TestServiceGetsOnlyTheJournalsOwnFiles(t *testing.T) {
 	err := errors.Join(os.MkdirAll("each/try", 0o700), os.WriteFile("each/id", nil, 0o600), os.WriteFile("other", nil, 0o600),
 		os.Link("other", "each/linked"), os.Symlink("../other", "each/symlink"), syscall.Mkfifo("each/pipe", 0o600))
 	p.Journals = []string{dir + "/each"}
-	if _, failure := p.takeJournals(); err != nil || failure != nil {
+	if _, failure := p.handOverJournals(); err != nil || failure != nil {
 		t.Fatal(err, failure)
 	}
 	for name, want := range map[string]int{"each": heir, "each/try": heir, "each/id": heir, "other": caller, "each/symlink": caller, "each/pipe": caller} {
