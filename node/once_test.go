@@ -88,7 +88,7 @@ func TestMemberWithoutItsDataWaitsForTheOthers(t *testing.T) {
 		evidence string
 	}{
 		"from init":  {true, []string{"in/.relay", "out/.relay"}, "network.bootstrap_once"},
-		"by markers": {false, nil, networkMarker},
+		"by flag files": {false, nil, networkFlag},
 	} {
 		simnet.Run(t, name, func(t *testing.T) {
 			w, hub := newHubWorld(t, c.once)
@@ -127,7 +127,7 @@ func TestSolitaryMemberFormsAnotherNetwork(t *testing.T) {
 	})
 }
 
-func TestPermitOverridesMarkers(t *testing.T) {
+func TestPermitOverridesFlagFiles(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		w, hub := newHubWorld(t, true)
@@ -140,22 +140,22 @@ func TestPermitOverridesMarkers(t *testing.T) {
 	})
 }
 
-func TestLeavingRemovesTheMarkers(t *testing.T) {
+func TestLeavingRemovesTheFlagFiles(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		w, _ := newHubWorld(t, false)
 		n2 := w.joinHub("n2")
 		time.Sleep(2 * checkInterval)
-		markers := func() []string {
-			found, _ := filepath.Glob(filepath.Join(n2.dir, "*", networkMarker))
+		flagFiles := func() []string {
+			found, _ := filepath.Glob(filepath.Join(n2.dir, "*", networkFlag))
 			return found
 		}
-		if len(markers()) != 2 {
-			t.Fatalf("markers: %v", markers())
+		if len(flagFiles()) != 2 {
+			t.Fatalf("flag files: %v", flagFiles())
 		}
 		w.must(n2.network.Leave(t.Context()))
-		if n2.stop(); len(markers()) > 0 {
-			t.Errorf("markers after leaving: %v", markers())
+		if n2.stop(); len(flagFiles()) > 0 {
+			t.Errorf("flag files after leaving: %v", flagFiles())
 		}
 	})
 }
@@ -251,22 +251,22 @@ func TestAdoptionWithoutOtherNodesPausesNothing(t *testing.T) {
 	})
 }
 
-func TestHungDiskDoesNotHideOtherMarkers(t *testing.T) {
+func TestHungDiskDoesNotHideOtherFlagFiles(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		hung := make(chan struct{})
 		defer close(hung)
 		cfg := config.Config{Uploaders: []config.Uploader{{Spool: "hung"}, {Spool: "marked"}, {Spool: "new"}}}
-		found, err := new(markers).visit(cfg, diskguard.OpenWait, func(marker string) error {
+		found, err := new(networkFlags).visit(cfg, diskguard.OpenWait, func(flagFile string) error {
 			switch {
-			case strings.HasPrefix(marker, "hung"):
+			case strings.HasPrefix(flagFile, "hung"):
 				<-hung
-			case strings.HasPrefix(marker, "new"):
+			case strings.HasPrefix(flagFile, "new"):
 				return fs.ErrNotExist
 			}
 			return nil
 		})
-		if want := []string{filepath.Join("marked", networkMarker)}; err != nil || !slices.Equal(found, want) {
+		if want := []string{filepath.Join("marked", networkFlag)}; err != nil || !slices.Equal(found, want) {
 			t.Errorf("got %v, %v, want %v", found, err, want)
 		}
 	})

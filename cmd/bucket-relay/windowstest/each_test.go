@@ -125,17 +125,17 @@ func TestEachEndsTheWholeProcessTree(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			started := filepath.Join(sharedPC.TempDir(t), "started")
-			marker := sharedPC.Path(started) // an argument of both descendants
+			argument := sharedPC.Path(started) // of both descendants
 			e := startEach(t, "cmd /c "+sharedPC.SleepCommand(started), []string{"a.csv"}, append(c.flags, "--tries", "1", "--", "import", "{}")...)
 			await(t, "the command's descendants", func() (bool, string) {
 				_, err := os.Stat(started)
-				found := descendants(t, marker)
+				found := descendants(t, argument)
 				hasTimedOut := strings.Contains(e.process.Output(), "--timeout") // on a busy machine
 				return (err == nil && len(found) == 2) || hasTimedOut, fmt.Sprintf("%q, %v\n%s", found, err, e.process.Output())
 			})
 			c.end(e)
 			await(t, "the end of the descendants", func() (bool, string) {
-				found := descendants(t, marker)
+				found := descendants(t, argument)
 				return len(found) == 0, fmt.Sprintf("%q", found)
 			})
 		})
