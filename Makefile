@@ -34,12 +34,16 @@ build: ## build the static binaries bin/bucket-relay and bin/bucket-demo
 test: ## run the quick tier of the tests; an ordinary user and Go are enough
 	@$(TESTENV) $(TESTS) quick summary -- $(TESTFLAGS)
 
+.PHONY: test-standard
+test-standard: ## run the standard tier, which includes the quick tier; an ordinary user and Go are enough
+	@$(TESTENV) $(TESTS) standard summary -- $(TESTFLAGS)
+
 .PHONY: test-all
 test-all: ## run every test that an ordinary user can, in its full form; needs an idle machine
-	@$(TESTENV) .ci/with-programs $(TESTS) quick measured full $(if $(shell type -P $${CC:-gcc}),race) summary -- $(TESTFLAGS)
+	@$(TESTENV) .ci/with-programs $(TESTS) standard measured full $(if $(shell type -P $${CC:-gcc}),race) summary -- $(TESTFLAGS)
 
 .PHONY: race
-race: ## run the quick and full tiers under the race detector, in random order (needs a C compiler)
+race: ## run the standard and full tiers under the race detector, in random order (needs a C compiler)
 	@$(TESTENV) $(TESTS) race -- $(TESTFLAGS)
 
 .PHONY: lint

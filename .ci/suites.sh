@@ -1,12 +1,13 @@
 # The suites of .ci/run. The function suite_NAME runs the suite NAME.
 
-gate=(lint test api system quick-start race-core alerts)
+gate=(lint test standard api system quick-start race-core alerts)
 # The gate's suites system, quick-start and race-core are parts of root, full, packages and race.
-all=(lint test api alerts measured root full packages containers wine shares race arm-vet fuzz)
+all=(lint test standard api alerts measured root full packages containers wine shares race arm-vet fuzz)
 
 declare -A about=(
   [lint]="the linters and the house rules"
   [test]="make test as an ordinary user"
+  [standard]="make test-standard as an ordinary user"
   [api]="the stable Go API against every release"
   [system]="power cuts, full disks, the data of every release, a mixed network, and the compose demo"
   [quick-start]="the README and the tutorials of the pipeline and the admin API on hosts with systemd, and a user's links"
@@ -38,12 +39,24 @@ suite_shares() { make shares; }
 suite_arm-vet() { GOARCH=arm GOARM=6 go vet ./...; }
 suite_fuzz() { make fuzz FUZZRUNS=20000x; }
 
-# suite_test runs the README's `make test` as an ordinary user, in a copy of the work tree. Root would
-# bypass the permission checks that some tests provoke. The user keeps its own build cache between runs.
-suite_test() {
-  local home=/var/cache/bucket-relay-ci modules status=0
-  modules=$(go env GOMODCACHE)
+user_home=/var/cache/bucket-relay-ci
+
+suite_test() { as_user 'go clean -testcache && make test'; }
+
+# After the suite test, Go does not repeat a package that has just passed in the same form.
+suite_standard() {
+  local status=0
   rm -rf dist/tests # the results of the other suites describe older sources
+  as_user 'make test-standard' || status=$?
+  install -D -m 644 "$user_home/work/dist/tests/standard.json" dist/tests/standard.json
+  return "$status"
+}
+
+# as_user COMMAND runs a shell command as an ordinary user, in a copy of the work tree. Root would bypass
+# the permission checks that some tests provoke. The user keeps its own build cache between runs.
+as_user() {
+  local home=$user_home modules
+  modules=$(go env GOMODCACHE)
   install -d -m 755 "$home" "$home/modules"
   rm -rf "$home/work"
   install -d -o nobody -g nogroup "$home/cache" "$home/work"
@@ -53,9 +66,7 @@ suite_test() {
   unshare --mount sh -c 'mount --bind -o ro "$0" "$1" && shift && exec "$@"' "$modules" "$home/modules" \
     setpriv --reuid nobody --regid nogroup --clear-groups \
     env -i -C "$home/work" PATH="$(go env GOROOT)/bin:/usr/bin:/bin" HOME="$home/cache" GOMODCACHE="$home/modules" GOPROXY=off \
-    sh -c 'go clean -testcache && make test' || status=$?
-  install -D -m 644 "$home/work/dist/tests/quick.json" dist/tests/quick.json
-  return "$status"
+    sh -c "$1"
 }
 
 suite_system() {
@@ -65,20 +76,20 @@ suite_system() {
 }
 
 suite_measured() {
-  need_quick_results
+  need_standard_results
   .ci/with-programs go run ./.ci/tests measured
 }
 
 suite_full() {
-  need_quick_results
+  need_standard_results
   with_containers .ci/with-programs go run ./.ci/tests full
 }
 
-# need_quick_results runs the suite test unless its results are current. They say which tests remain.
-need_quick_results() {
-  local results=dist/tests/quick.json
+# need_standard_results runs the suite standard unless its results are current. They say which tests remain.
+need_standard_results() {
+  local results=dist/tests/standard.json
   if [[ ! -e $results || $(find . -name '*_test.go' -newer $results -print -quit) ]]; then
-    suite_test
+    suite_standard
   fi
 }
 

@@ -151,6 +151,7 @@ func (r *accountRig) checkAccount() {
 }
 
 func TestAccountAndWaitAgreeWithTheInboxes(t *testing.T) {
+	tier.Quick(t, "Copied files")
 	t.Parallel()
 	for seed := range tier.Sample[uint64](t, 2, 16) {
 		simnet.Run(t, fmt.Sprint(seed), func(t *testing.T) {

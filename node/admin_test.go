@@ -12,10 +12,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A route whose owner supplies no handler would respond as if it did not exist.
 func TestEveryRouteHasAHandlerOnAMember(t *testing.T) {
+	tier.Quick(t)
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "relay.yaml")

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -169,6 +170,7 @@ func stall(m *disk.Monitor) (release func()) {
 }
 
 func TestHungDiskStopsOnlyItsSpool(t *testing.T) {
+	tier.Quick(t, "Isolation")
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		r := newTwoRelays(t)

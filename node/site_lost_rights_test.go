@@ -312,6 +312,7 @@ func TestAnyMemberAdoptsTheRightsOfASiteThatIsOff(t *testing.T) {
 }
 
 func TestSiteRemembersARevocationThatARestoreHasLost(t *testing.T) {
+	tier.Quick(t, "Security")
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		s := mustBackUpShop(t, "8760h")

@@ -12,6 +12,7 @@ import (
 )
 
 func TestFilesFlowWhileTheLeaderIsCutOff(t *testing.T) {
+	tier.Quick(t, "Independence from the control plane")
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
@@ -64,6 +65,7 @@ func TestNetworkResumesAfterAWeekWithoutPower(t *testing.T) {
 }
 
 func TestFilesArriveOnceThroughRandomFaults(t *testing.T) {
+	tier.Quick(t, "No loss", "No duplicates")
 	t.Parallel()
 	for seed := range tier.Sample[uint64](t, 1, 4) {
 		simnet.Run(t, fmt.Sprint(seed), func(t *testing.T) {

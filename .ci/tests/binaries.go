@@ -11,17 +11,30 @@ import (
 	"runtime"
 )
 
-// buildBinaries builds the programs that tests in several packages and passes start. It returns the
-// environment variables that name them.
-func (r *runner) buildBinaries(ctx context.Context) (env []string, err error) {
+// binary is a build of bucket-relay that tests in several packages and passes start.
+type binary struct {
+	variable string // of the environment; it names the file for the tests
+	name     string
+	tags     string
+}
+
+// binariesOf returns the binaries that the tests of a pass start. The tag crashpoints compiles most packages a
+// second time, so no quick test uses it.
+func binariesOf(p pass) []binary {
+	plain := binary{variable: "BUCKET_RELAY_BINARY", name: "bucket-relay"}
+	if p == quickPass {
+		return []binary{plain}
+	}
+	return []binary{plain, {variable: "BUCKET_RELAY_CRASHING_BINARY", name: "bucket-relay-crashing", tags: "crashpoints"}}
+}
+
+// buildBinaries builds the binaries of a pass. It returns the environment variables that name them.
+func (r *runner) buildBinaries(ctx context.Context, p pass) (env []string, err error) {
 	const command = "./cmd/bucket-relay"
 	if _, err := os.Stat(filepath.Join(r.root, command)); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	for _, b := range []struct{ variable, name, tags string }{
-		{"BUCKET_RELAY_BINARY", "bucket-relay", ""},
-		{"BUCKET_RELAY_CRASHING_BINARY", "bucket-relay-crashing", "crashpoints"},
-	} {
+	for _, b := range binariesOf(p) {
 		if os.Getenv(b.variable) != "" {
 			continue
 		}

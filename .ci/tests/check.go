@@ -84,6 +84,9 @@ func (rec *record) gapsOf(t sourceTest) []gap {
 
 // check fails unless every test has passed in its full form.
 func (r *runner) check(rec *record) error {
+	if rec.passes[standardPass] == nil {
+		return errNoStandardPass
+	}
 	var incomplete, elsewhere int
 	for _, t := range r.tests {
 		gaps := rec.gapsOf(t)
@@ -108,7 +111,7 @@ func (r *runner) check(rec *record) error {
 // checkGate fails unless the gate pass has completed each of its tests. Otherwise a missing program would
 // shorten the gate in silence.
 func (r *runner) checkGate(results *passResults) error {
-	rec := &record{passes: map[pass]*passResults{quickPass: newPassResults(), gatePass: results}}
+	rec := &record{passes: map[pass]*passResults{gatePass: results}}
 	var errs []error
 	for _, t := range r.tests {
 		if !t.inGate {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // execute runs the commands of a pass, prints their progress and saves their events.
@@ -79,7 +81,8 @@ func (r *runner) failure(p pass, results *passResults, cause error) error {
 		race = "go test -race -cpu 1"
 	)
 	prefix := map[pass]string{
-		quickPass:    "go test",
+		quickPass:    tier.QuickVar + "=1 go test",
+		standardPass: "go test",
 		fullPass:     full,
 		measuredPass: full,
 		gatePass:     root,

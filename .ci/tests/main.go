@@ -5,14 +5,15 @@
 //
 // These steps are passes. Each saves the output of go test -json in dist/tests/STEP.json.
 //
-//	quick     runs all tests in the quick tier, and deletes earlier results
+//	quick     runs the quick tier, and deletes earlier results
+//	standard  runs the quick and standard tiers, as go test does, and deletes earlier results
 //	gate      runs the tests that call tier.Gate, in their full form; it fails if one is skipped
-//	full      runs each test that the quick pass skipped or sampled, in its full form
+//	full      runs each test that the standard pass skipped or sampled, in its full form
 //	measured  runs the measured tier, one package at a time
 //	root      runs the tests in files with the build tag root
 //	wine      runs the tests in files with the build tag wine
 //	shares    runs the tests in files with the build tag shares
-//	race      runs the quick and full tiers under the race detector, sampled and in random order
+//	race      runs the quick, standard and full tiers under the race detector, sampled and in random order
 //	race-core does the same for the concurrent core only
 //
 // These steps read the saved results, and run no test.
@@ -50,7 +51,7 @@ func main() {
 	}
 }
 
-const usage = "the steps are quick, gate, full, measured, root, wine, shares, race, race-core, summary, slowest, passed and check"
+const usage = "the steps are quick, standard, gate, full, measured, root, wine, shares, race, race-core, summary, slowest, passed and check"
 
 var filterFlag = regexp.MustCompile(`^--?(test\.)?(run|skip)(=|$)`)
 
@@ -58,13 +59,13 @@ func run(ctx context.Context, r *runner, steps []string) (err error) {
 	if len(steps) == 0 {
 		return errors.New("no step given; " + usage)
 	}
-	// Later passes select their tests by what the quick pass has seen, and with a -run of their own.
+	// These passes select their tests with a -run of their own.
 	selects := func(step string) bool {
-		return slices.Contains([]pass{gatePass, fullPass, measuredPass, rootPass, winePass, sharesPass}, pass(step))
+		return slices.Contains([]pass{quickPass, gatePass, fullPass, measuredPass, rootPass, winePass, sharesPass}, pass(step))
 	}
 	if slices.ContainsFunc(steps, selects) && slices.ContainsFunc(r.flags, filterFlag.MatchString) {
-		return errors.New("-run and -skip work only with make test and make race; to run some tests in full, " +
-			"use BUCKET_RELAY_FULL=1 .ci/with-programs go test -run PATTERN PACKAGE")
+		return errors.New("-run and -skip work only with make test-standard and make race; to run some tests, " +
+			"use go test -run PATTERN PACKAGE; for their full form, use BUCKET_RELAY_FULL=1 .ci/with-programs go test -run PATTERN PACKAGE")
 	}
 	if r.tests, err = findTests(r.root); err != nil {
 		return err

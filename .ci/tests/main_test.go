@@ -93,16 +93,16 @@ func TestEachTestRunsOnceInItsFullForm(t *testing.T) {
 	tier.Full(t)
 	m := newModule(t)
 	m.writeTests(`
-		func TestQuick(t *testing.T) { ran(t) }
+		func TestPlain(t *testing.T) { ran(t) }
 		func TestSweep(t *testing.T) { t.Run("part", func(t *testing.T) { ran(t, tier.Sample(t, 7, 1)) }) }
 		func TestSlow(t *testing.T) { tier.Full(t); ran(t) }
 		func TestSlowPart(t *testing.T) { t.Run("part", func(t *testing.T) { tier.Full(t); ran(t) }) }
 		func TestSlowTimed(t *testing.T) { tier.Measured(t); ran(t) }
 		func TestListed(t *testing.T) { t.Log("earlier"); t.Skip("` + listedReasons()[0] + `") }`)
 
-	m.want("quick summary", true, "ok m/a", "2 tests passed.",
+	m.want("standard summary", true, "ok m/a", "2 tests passed.",
 		"2 in the full tier make test-all", "1 in the measured tier make test-all", "1 ran only a sample make test-all")
-	m.wantRan("TestQuick[] TestSweep/part[7]")
+	m.wantRan("TestPlain[] TestSweep/part[7]")
 	m.want("check", false, "TestSweep ran only sampled", "TestSlow was skipped", "TestSlowPart/part was skipped", "4 tests did not pass")
 
 	m.want("full", true)
@@ -112,7 +112,7 @@ func TestEachTestRunsOnceInItsFullForm(t *testing.T) {
 	m.want("measured check passed slowest", true, "All 6 tests", "# measured pass ok m/a", "full m/a TestSweep")
 	m.wantRan("TestSlowTimed[]")
 
-	m.want("quick check", false, "4 tests did not pass") // the other passes are out of date
+	m.want("standard check", false, "4 tests did not pass") // the other passes are out of date
 }
 
 func TestCheckFindsForgottenTests(t *testing.T) {
@@ -122,7 +122,7 @@ func TestCheckFindsForgottenTests(t *testing.T) {
 		func TestSkipped(t *testing.T) { t.Run("part", func(t *testing.T) { t.Skip("needs a tool") }) }
 		func TestSilent(t *testing.T) { t.SkipNow() }
 		func TestLate(t *testing.T) { tier.Full(t); tier.Measured(t) }
-		func TestOnlyInQuick(t *testing.T) {
+		func TestOnlyInStandard(t *testing.T) {
 			t.Run("first", func(t *testing.T) { tier.Full(t) })
 			t.Run("second", func(t *testing.T) { if os.Getenv(tier.FullVar) != "" { t.Skip("not as root") } })
 		}`)
@@ -130,7 +130,7 @@ func TestCheckFindsForgottenTests(t *testing.T) {
 	m.write("a/tag_test.go", "//go:build roto\n\n"+test+"Misspelled(*testing.T) {}")
 	m.write("a/root_test.go", "//go:build root\n\n"+test+"Root(*testing.T) {}")
 	m.write("a/_ignored_test.go", test+"Ignored(*testing.T) {}")
-	m.want("quick full measured summary check", false, "1 in the root tier sudo make root",
+	m.want("standard full measured summary check", false, "1 in the root tier sudo make root",
 		"1 skipped needs a tool (m/a TestSkipped/part)", `TestSkipped/part was skipped: "needs a tool"`,
 		`TestSilent was skipped: ""`, "TestLate declares the measured tier too late",
 		"TestMisspelled did not run", "TestRoot did not run", "TestIgnored did not run", "6 tests did not pass")
@@ -139,11 +139,11 @@ func TestCheckFindsForgottenTests(t *testing.T) {
 func TestTaggedTestsRunOnlyInTheirOwnPass(t *testing.T) {
 	tier.Full(t)
 	m := newModule(t)
-	m.writeTests(`func TestQuick(t *testing.T) { ran(t) }`)
+	m.writeTests(`func TestPlain(t *testing.T) { ran(t) }`)
 	m.write("a/wine_test.go", "//go:build wine\n\npackage a\nimport \"testing\"\nfunc TestWine(t *testing.T) { ran(t) }")
 	m.write("a/shares_test.go", "//go:build shares\n\npackage a\nimport \"testing\"\nfunc TestShare(t *testing.T) { ran(t) }")
-	m.want("quick full summary check", false, "1 in the wine tier sudo make windows", "1 in the shares tier sudo make shares", "TestWine did not run")
-	m.wantRan("TestQuick[]")
+	m.want("standard full summary check", false, "1 in the wine tier sudo make windows", "1 in the shares tier sudo make shares", "TestWine did not run")
+	m.wantRan("TestPlain[]")
 	m.want("wine check", false, "TestShare did not run")
 	m.wantRan("TestWine[]")
 	m.want("shares check", true, "All 3 tests")
@@ -159,7 +159,7 @@ func TestGateRunsOnlyItsTestsAndAcceptsNoSkip(t *testing.T) {
 		import ("testing"; "m/tier")
 		func TestRoot(t *testing.T) { ran(t) }
 		func TestRootInGate(t *testing.T) { tier.Gate(t); ran(t) }`)
-	m.want("quick gate summary", true, "2 tests passed.", "1 in the full tier", "1 in the root tier")
+	m.want("standard gate summary", true, "2 tests passed.", "1 in the full tier", "1 in the root tier")
 	m.wantRan("TestInGate[1] TestRootInGate[]")
 
 	m.writeTests(`
@@ -175,7 +175,7 @@ func TestFailuresShowOnlyTheirOwnOutput(t *testing.T) {
 		func TestBad(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("wrong result"); t.Log("long log") }) }
 		func TestDies(t *testing.T) { t.Log("last words"); os.Exit(3) }`)
 	m.write("b/b_test.go", "package b\nimport \"testing\"\nfunc TestBroken(*testing.T) { misspelled() }")
-	output := m.want("quick", false, "wrong result", "--- FAIL: TestBad/part", "last words", "FAIL m/a",
+	output := m.want("standard", false, "wrong result", "--- FAIL: TestBad/part", "last words", "FAIL m/a",
 		"undefined: misspelled", "go test -run '^TestBad$' ./a # a_test.go:11: wrong result")
 	if strings.Contains(output, "chatter") {
 		t.Errorf("the output has the log of a test that passed: %s", output)
@@ -185,7 +185,7 @@ func TestFailuresShowOnlyTheirOwnOutput(t *testing.T) {
 
 func TestFullPassRejectsAFilter(t *testing.T) {
 	r := &runner{root: t.TempDir(), flags: []string{"-skip", "TestSlow"}}
-	if err := run(t.Context(), r, []string{"quick", "full"}); err == nil || !strings.Contains(err.Error(), "-run and -skip") {
+	if err := run(t.Context(), r, []string{"standard", "full"}); err == nil || !strings.Contains(err.Error(), "-run and -skip") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -195,11 +195,11 @@ func TestSuccessNeedsATestAndNoFailure(t *testing.T) {
 	m.writeTests(`
 		func TestMain(m *testing.M) { m.Run(); os.Exit(0) }
 		func TestBad(t *testing.T) { t.Error("wrong result") }`)
-	m.want("quick", false, "go test -run '^TestBad$' ./a")
+	m.want("standard", false, "go test -run '^TestBad$' ./a")
 	m.writeTests(`
 		func TestMain(m *testing.M) {}
 		func TestGood(t *testing.T) {}`)
-	m.want("quick", false, "no test ran")
+	m.want("standard", false, "no test ran")
 }
 
 func TestExamplesCountAsTests(t *testing.T) {
@@ -211,5 +211,5 @@ func TestExamplesCountAsTests(t *testing.T) {
 			// Output: shown
 		}
 		func Example_unchecked() {}`)
-	m.want("quick summary check", false, "1 test passed.", "Example_unchecked did not run", "1 test did not pass")
+	m.want("standard summary check", false, "1 test passed.", "Example_unchecked did not run", "1 test did not pass")
 }

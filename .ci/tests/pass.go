@@ -21,6 +21,7 @@ type pass string
 
 const (
 	quickPass    pass = "quick"
+	standardPass pass = "standard"
 	gatePass     pass = "gate"
 	fullPass     pass = "full"
 	measuredPass pass = "measured"
@@ -31,7 +32,7 @@ const (
 	coreRacePass pass = "race-core"
 )
 
-var allPasses = []pass{quickPass, gatePass, fullPass, measuredPass, rootPass, winePass, sharesPass, coreRacePass, racePass}
+var allPasses = []pass{quickPass, standardPass, gatePass, fullPass, measuredPass, rootPass, winePass, sharesPass, coreRacePass, racePass}
 
 // detectsRaces reports whether p runs under the race detector.
 func (p pass) detectsRaces() bool { return p == racePass || p == coreRacePass }
@@ -68,7 +69,7 @@ func (r *runner) runPass(ctx context.Context, p pass) error {
 	if p == rootPass && os.Geteuid() != 0 {
 		return errors.New("the root tier mounts file systems and creates network namespaces; run it as root")
 	}
-	if p == quickPass { // the results of the other passes describe older sources
+	if p == quickPass || p == standardPass { // the results of the other passes describe older sources
 		for _, other := range allPasses {
 			if err := os.RemoveAll(resultsFile(r.dir, other)); err != nil {
 				return fmt.Errorf("delete the earlier results: %w", err)
@@ -80,7 +81,7 @@ func (r *runner) runPass(ctx context.Context, p pass) error {
 		return err
 	}
 	if !p.detectsRaces() { // its tests build their own binaries, with the detector
-		env, err := r.buildBinaries(ctx)
+		env, err := r.buildBinaries(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -90,10 +91,21 @@ func (r *runner) runPass(ctx context.Context, p pass) error {
 }
 
 func (r *runner) plan(p pass) (plan, error) {
-	everything := plan{env: []string{tier.FullVar + "="}, flags: []string{"-p", strconv.Itoa(packagesAtOnce())}, commands: [][]string{r.packages()}, workers: 1}
+	everything := plan{
+		env:      []string{tier.FullVar + "=", tier.QuickVar + "="},
+		flags:    []string{"-p", strconv.Itoa(packagesAtOnce())},
+		commands: [][]string{r.packages()},
+		workers:  1,
+	}
 	selected := plan{env: []string{tier.FullVar + "=1"}, flags: []string{"-count=1"}, workers: 1}
 	switch p {
 	case quickPass:
+		quick := everything
+		quick.env = []string{tier.FullVar + "=", tier.QuickVar + "=1"}
+		quick.commands = r.quickCommands()
+		quick.workers = 2 // one runs the whole packages
+		return quick, nil
+	case standardPass:
 		return everything, nil
 	case racePass, coreRacePass:
 		if p == coreRacePass {
@@ -127,7 +139,10 @@ func (r *runner) plan(p pass) (plan, error) {
 	if err != nil {
 		return plan{}, err
 	}
-	rec.passes = map[pass]*passResults{quickPass: rec.passes[quickPass]} // a repeated pass runs the same tests
+	if rec.passes[standardPass] == nil {
+		return plan{}, errNoStandardPass
+	}
+	rec.passes = map[pass]*passResults{standardPass: rec.passes[standardPass]} // a repeated pass runs the same tests
 	selected.commands = selectTests(r.tests, func(t sourceTest) bool {
 		return t.constraint == everyBuild && len(rec.gapsOf(t)) > 0 && (rec.tierOf(t) == tier.MeasuredTier) == (p == measuredPass)
 	})

@@ -13,6 +13,9 @@ import (
 
 // summary says how many tests have not run in their full form, and how to run them.
 func (r *runner) summary(rec *record) error {
+	if results := rec.passes[quickPass]; results != nil {
+		return r.quickSummary(results)
+	}
 	complete, leftOut := 0, map[string][]testID{} // by the rest of the line
 	for _, t := range r.tests {
 		if gaps := rec.gapsOf(t); len(gaps) > 0 {
@@ -64,32 +67,41 @@ func (rec *record) describeGap(t sourceTest, g gap) string {
 // slowestCount is the number of packages, and of tests, that slowest lists.
 const slowestCount = 15
 
+// timing is the duration of a package or a test in one pass.
+type timing struct {
+	seconds float64
+	pass    pass
+	name    string
+}
+
 // slowest lists the slowest packages and tests of all passes.
 func (r *runner) slowest(rec *record) error {
-	type row struct {
-		seconds float64
-		pass    pass
-		name    string
-	}
-	var packages, tests []row
+	var packages, tests []timing
 	for p, results := range rec.passes {
-		for pkg, seconds := range results.packages {
-			packages = append(packages, row{seconds, p, shortName(pkg)})
-		}
+		packages = append(packages, packageTimes(p, results)...)
 		for id, res := range results.tests {
-			tests = append(tests, row{res.seconds, p, id.String()})
+			tests = append(tests, timing{res.seconds, p, id.String()})
 		}
 	}
-	list := func(title string, rows []row) {
-		slices.SortFunc(rows, func(a, b row) int { return cmp.Or(cmp.Compare(b.seconds, a.seconds), cmp.Compare(a.name, b.name)) })
-		fmt.Fprintf(r.out, "\nThe slowest %s:\n", title)
-		for _, row := range rows[:min(len(rows), slowestCount)] {
-			fmt.Fprintf(r.out, "%5.0fs  %-8s  %s\n", row.seconds, row.pass, row.name)
-		}
-	}
-	list("packages", packages)
-	list("tests", tests)
+	r.listSlowest("packages", packages, slowestCount)
+	r.listSlowest("tests", tests, slowestCount)
 	return nil
+}
+
+func packageTimes(p pass, results *passResults) (times []timing) {
+	for pkg, seconds := range results.packages {
+		times = append(times, timing{seconds, p, shortName(pkg)})
+	}
+	return times
+}
+
+// listSlowest prints the n longest times.
+func (r *runner) listSlowest(title string, times []timing, n int) {
+	slices.SortFunc(times, func(a, b timing) int { return cmp.Or(cmp.Compare(b.seconds, a.seconds), cmp.Compare(a.name, b.name)) })
+	fmt.Fprintf(r.out, "\nThe slowest %s:\n", title)
+	for _, t := range times[:min(len(times), n)] {
+		fmt.Fprintf(r.out, "%5.0fs  %-8s  %s\n", t.seconds, t.pass, t.name)
+	}
 }
 
 func count(n int, noun string) string {

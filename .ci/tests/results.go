@@ -92,7 +92,7 @@ func (p *passResults) add(e event) {
 	top, _, isSubtest := strings.Cut(e.Test, "/")
 	id, running := testID{e.Package, top}, testID{e.Package, e.Test}
 	if p.tests[id] == nil {
-		p.tests[id] = &result{tier: tier.QuickTier, passed: map[string]bool{}, skipped: map[string]string{}}
+		p.tests[id] = &result{tier: tier.StandardTier, passed: map[string]bool{}, skipped: map[string]string{}}
 	}
 	res := p.tests[id]
 	switch e.Action {
@@ -146,11 +146,14 @@ func loadRecord(dir string) (*record, error) {
 		}
 		rec.passes[p] = results
 	}
-	if rec.passes[quickPass] == nil {
-		return nil, fmt.Errorf("%s has no results of the quick pass; run make test first", dir)
+	if len(rec.passes) == 0 {
+		return nil, fmt.Errorf("%s has no results; run make test-standard first", dir)
 	}
 	return rec, nil
 }
+
+// errNoStandardPass is returned by a step that must know what the standard pass has skipped or sampled.
+var errNoStandardPass = errors.New("there are no results of the standard pass; run make test-standard first")
 
 // resultsOf returns the results of a test, in the order of the passes. The race passes do not count,
 // because they run only samples.
@@ -163,7 +166,7 @@ func (rec *record) resultsOf(id testID) (all []*result) {
 	return all
 }
 
-// tierOf returns the tier that a test has declared.
+// tierOf returns the tier that a test has declared. A quick test counts as standard.
 func (rec *record) tierOf(t sourceTest) tier.Name {
 	switch t.constraint {
 	case rootBuild:
@@ -173,8 +176,8 @@ func (rec *record) tierOf(t sourceTest) tier.Name {
 	case sharesBuild:
 		return tier.SharesTier
 	}
-	if res := rec.passes[quickPass].tests[t.testID]; res != nil {
-		return res.tier
+	if standard := rec.passes[standardPass]; standard != nil && standard.tests[t.testID] != nil {
+		return standard.tests[t.testID].tier
 	}
-	return tier.QuickTier
+	return tier.StandardTier
 }

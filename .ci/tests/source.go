@@ -48,7 +48,9 @@ type sourceTest struct {
 	testID
 	dir        string // relative to the root, as an argument for go test
 	constraint constraint
-	inGate     bool // the test calls tier.Gate
+	inGate     bool     // the test calls tier.Gate
+	callsQuick bool     // the test calls tier.Quick
+	guarantees []string // the arguments of that call
 }
 
 var (
@@ -96,8 +98,7 @@ func testsInFile(file string) ([]sourceTest, error) {
 	var tests []sourceTest
 	for _, decl := range parsed.Decls {
 		if f, ok := decl.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name != "TestMain" && testName.MatchString(f.Name.Name) {
-			inGate := slices.ContainsFunc(f.Body.List, callsGate)
-			tests = append(tests, sourceTest{testID: testID{name: f.Name.Name}, inGate: inGate})
+			tests = append(tests, describeTest(f))
 		}
 	}
 	// go test only compiles an example without an output comment, so the step check reports it.
@@ -107,9 +108,33 @@ func testsInFile(file string) ([]sourceTest, error) {
 	return tests, nil
 }
 
-func callsGate(s ast.Stmt) bool {
-	call, ok := s.(*ast.ExprStmt)
-	return ok && strings.HasPrefix(types.ExprString(call.X), "tier.Gate(")
+// describeTest returns the name of a test function, and what the function declares in the source.
+func describeTest(f *ast.FuncDecl) sourceTest {
+	t := sourceTest{testID: testID{name: f.Name.Name}, inGate: findCall(f, "tier.Gate") != nil}
+	quick := findCall(f, "tier.Quick")
+	if quick == nil {
+		return t
+	}
+	t.callsQuick = true
+	for _, arg := range quick.Args[1:] {
+		t.guarantees = append(t.guarantees, strings.Trim(types.ExprString(arg), `"`))
+	}
+	return t
+}
+
+// findCall returns the statement of f that calls the named function with arguments, or nil.
+func findCall(f *ast.FuncDecl, name string) *ast.CallExpr {
+	for _, s := range f.Body.List {
+		statement, ok := s.(*ast.ExprStmt)
+		if !ok {
+			continue
+		}
+		call, ok := statement.X.(*ast.CallExpr)
+		if ok && types.ExprString(call.Fun) == name && len(call.Args) > 0 {
+			return call
+		}
+	}
+	return nil
 }
 
 func constraintOf(file string) constraint {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A vocabulary is a set of words that commands print, and the place where the manual defines them.
@@ -61,6 +62,7 @@ func columnsIn(dir string) vocabulary {
 
 // The manual must define every state, role, column and code that the source code declares.
 func TestGlossaryDefinesPrintedWords(t *testing.T) {
+	tier.Quick(t)
 	t.Parallel()
 	for _, v := range vocabularies {
 		defined := definedWords(t, v.sections...)

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 var (
@@ -33,6 +35,7 @@ var notCommands = []string{
 }
 
 func TestManualQuotesOnlyExistingCommandsAndFlags(t *testing.T) {
+	tier.Quick(t)
 	pages, err := filepath.Glob("../../deploy/manual/*/*.md")
 	if err != nil {
 		t.Fatal(err)

@@ -27,6 +27,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/node/status/notify"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -86,6 +87,7 @@ func TestCodeWithoutAnAlarmStatesWhy(t *testing.T) {
 
 // Each code is tried as waiting and as stuck. The kinds of subjects take turns, and each kind also gets every severity.
 func TestEveryProblemReachesEveryConsumer(t *testing.T) {
+	tier.Quick(t, "No silent failure")
 	t.Parallel()
 	var kinds []health.Kind
 	for _, kind := range declaredConstants(t, "../../node/health", "Kind") {

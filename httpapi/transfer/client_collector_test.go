@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -63,6 +64,7 @@ func TestClientDeliversBatchesToCollector(t *testing.T) {
 }
 
 func TestClientResumesAtCollector(t *testing.T) {
+	tier.Quick(t, "Any link")
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		in := newFakeInbox(t)

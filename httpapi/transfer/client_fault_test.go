@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -315,6 +316,7 @@ func (c slowConn) Write(p []byte) (sent int, _ error) {
 // start only then, regardless of when the timer fires. That also holds for a request that is retried
 // because its first connection was closed.
 func TestSlowNetworkDoesNotTimeOut(t *testing.T) {
+	tier.Quick(t, "Any link")
 	t.Parallel()
 	for size := 2 * expectAbove; size <= 4*expectAbove; size += 8 << 10 {
 		first, o := offerOf("a", bytesOf(1)), offerOf("b", bytesOf(size))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 func hour(n int) time.Time { return noon.Add(time.Duration(n) * time.Hour) }
@@ -111,6 +112,7 @@ func TestSegmentWithoutHeaderIsListed(t *testing.T) {
 }
 
 func TestOnlyARestartOfTheMachineLeavesAGap(t *testing.T) {
+	tier.Quick(t, "A true record")
 	dir := t.TempDir()
 	l, _ := mustOpen(t, dir, 1<<20)
 	l.Record([]Event{received(0), received(2)})

@@ -86,7 +86,7 @@ func TestBackupReplacesAWaitingMember(t *testing.T) {
 	w.site("shop", hub.invitedToken("shop", "--collect", "prices"), []*node{hub}, in).startReady()
 	hub.awaitOutput([]string{"collectors"}, "shop")
 	network, archive := hub.networkID(), hub.saveBackup()
-	hub.awaitMarker(prices.dir)
+	hub.awaitNetworkFlag(prices.dir)
 	hub.kill()
 	wantRestore(t, "already holds a node", archive)
 

@@ -66,8 +66,8 @@ var halves = scenario{
 	},
 }
 
-// doneFile relays files that the producer marks as complete with a .done file. A lost marker would
-// leave its file in the outbox forever, and an orphaned marker would stay there too.
+// doneFile relays files that the producer marks as complete with a .done file. A lost .done file would
+// leave its file in the outbox forever, and an orphaned .done file would stay there too.
 var doneFile = scenario{
 	build: func(r *crashRun) { r.pair("ready: done-file") },
 	wave: func(r *crashRun) {

@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // This is the main job. A site exchanges files with three members while the leader is killed. Another member
 // takes over the table, the other collectors take over the files of mode one, and the killed member receives
 // the files of mode all after its restart. Every file arrives once.
 func TestFilesSurviveTheLossOfTheLeaderAndItsCollectors(t *testing.T) {
+	tier.Quick(t, "No loss")
 	t.Parallel()
 	w := newWorld(t)
 	var members []*node

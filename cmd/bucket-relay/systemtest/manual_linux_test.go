@@ -167,6 +167,7 @@ func documents(t *testing.T) []string {
 // Every relative link in the README, the manual and the design documents must point to an existing
 // file and heading.
 func TestManualLinksResolve(t *testing.T) {
+	tier.Quick(t)
 	tier.NoRace(t)
 	t.Parallel()
 	link, heading := regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`), regexp.MustCompile(`(?m)^#+ (.*)$`)

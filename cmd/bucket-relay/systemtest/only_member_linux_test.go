@@ -25,8 +25,8 @@ func (n *node) networkID() string {
 	return status.NetworkID
 }
 
-// awaitMarker waits until the member has marked a directory, so that it waits for its network after a wipe.
-func (n *node) awaitMarker(dir string) {
+// awaitNetworkFlag waits until the member has marked a directory, so that it waits for its network after a wipe.
+func (n *node) awaitNetworkFlag(dir string) {
 	n.w.t.Helper()
 	nodetest.Within(n.w.t, waitLimit, n.name+" to mark "+dir, func() (bool, string) {
 		_, err := os.Stat(filepath.Join(dir, ".relay", "in-network"))
@@ -72,7 +72,7 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 			prices.put("queued")
 			hub.awaitOutput([]string{"queue", "ls", "--json"}, `"files": 1`)
 
-			hub.awaitMarker(prices.dir)
+			hub.awaitNetworkFlag(prices.dir)
 			hub.kill()
 			hub.wipe()
 			w.emptyDir(orders.dir)
@@ -155,7 +155,7 @@ func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	out.put("before")
 	in.awaitFile("before")
 
-	hub.awaitMarker(in.dir)
+	hub.awaitNetworkFlag(in.dir)
 	hub.kill()
 	hub.wipe()
 	hub.start()
@@ -169,7 +169,7 @@ func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	hub.awaitSite("shop", "recorded", func(s httpapi.Site) bool { return s.Rights != nil })
 }
 
-// The member that was reset has neither network.join nor a directory with a marker, so it forms a second network.
+// The member that was reset has neither network.join nor a directory with the flag file, so it forms a second network.
 func TestResetMemberCannotAdoptTheSitesOfARunningNetwork(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -74,6 +74,7 @@ func deliverInOrder(t *testing.T, collectorBin string) {
 }
 
 func TestOrderedOutboxDeliversInOrder(t *testing.T) {
+	tier.Quick(t, "Order on request")
 	t.Parallel()
 	deliverInOrder(t, "")
 }

@@ -61,7 +61,7 @@ func (r *powerCutRun) begin() {
 			r.t.Fatal(err)
 		}
 	}
-	r.producer = &durableProducer{outbox: r.out.dir, tmp: tmp, samples: newSamples(71), marker: r.marked}
+	r.producer = &durableProducer{outbox: r.out.dir, tmp: tmp, samples: newSamples(71), writesDone: r.marked}
 	for _, n := range []*node{r.down, r.up} {
 		if n == r.owner {
 			n.startReady(r.crashEnv)
@@ -84,7 +84,7 @@ func syncPath(path string) error {
 type durableProducer struct {
 	outbox, tmp string
 	samples     *samples
-	marker      bool // make <name>.done too
+	writesDone  bool // make <name>.done too
 
 	mu       sync.Mutex
 	produced []string // names
@@ -108,7 +108,7 @@ func (p *durableProducer) drop(n, size int) error {
 		if err := os.Rename(tmp, filepath.Join(p.outbox, name)); err != nil {
 			return err
 		}
-		if p.marker {
+		if p.writesDone {
 			if err := os.WriteFile(filepath.Join(p.outbox, name+".done"), nil, 0o600); err != nil {
 				return err
 			}

@@ -45,7 +45,7 @@ var powerCutCases = map[string]powerCutCase{
 	"U0.claim-renamed": {owner: "up", wave: small},
 	"U1.claimed":       {owner: "up", wave: small},
 	"U1.body-moved":    {owner: "up", build: withSecond, wave: small},
-	"U1.done-marker":   {owner: "up", build: withMarkers, wave: small},
+	"U1.done-marker":   {owner: "up", build: withDoneFiles, wave: small},
 	"U4.before-remove": {owner: "up", wave: small},
 	"U6.removed":       {owner: "up", wave: small},
 	"U6.body-removed":  {owner: "up", build: withSecond, wave: small},
@@ -167,7 +167,7 @@ func rewrite(r *powerCutRun) {
 	r.down.awaitReady()
 }
 
-func withMarkers(r *powerCutRun) {
+func withDoneFiles(r *powerCutRun) {
 	r.out.options = append(r.out.options, "ready: done-file")
 	r.marked = true
 }

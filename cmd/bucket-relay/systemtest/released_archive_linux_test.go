@@ -27,7 +27,7 @@ const maxReleasedArchive = 300 << 10
 // archivedByAll maps patterns to the minimum number of matching files in every archive.
 var archivedByAll = map[string]int{
 	"out-out/*.json":                         110, // not claimed
-	"out-marked/.relay/done/*":               1,   // a marker whose file is being claimed
+	"out-marked/.relay/done/*":               1,   // a .done file whose file is being claimed
 	"out-marked/*":                           3,
 	"taken-a1/*":                             80,
 	"taken-o1/one-*":                         1, // the responses were lost
@@ -289,7 +289,7 @@ func (r *releasedRelay) makeCutRetry(t *testing.T, strict *node) {
 }
 
 // makeMarked leaves four files in the done-file outbox. Two are claimed, and one of them still has
-// its marker. The third is marked as complete, and the fourth is not.
+// its .done file. The third is marked as complete, and the fourth is not.
 func (r *releasedRelay) makeMarked() {
 	n := r.node("marked", r.marked)
 	n.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")

@@ -136,6 +136,7 @@ func awaitPending(t *testing.T, readers []recipient) {
 // The current version starts on outboxes that a release left with every kind of pending file. Each
 // collector must get its pending files once, and none that it already had.
 func TestReleasedOutboxIsDelivered(t *testing.T) {
+	tier.Quick(t)
 	tier.Gate(t)
 	forReleases(t, sampleReleases(t), func(t *testing.T, rel release) {
 		r := openReleasedRelay(newRaceWorld(t), rel)

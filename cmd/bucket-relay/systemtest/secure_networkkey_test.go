@@ -93,6 +93,7 @@ func (n *node) awaitListed(ids ...string) {
 }
 
 func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
+	tier.Quick(t, "Security")
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)

@@ -21,6 +21,7 @@ import (
 
 // The test runs all write patterns at once.
 func TestNoHalfWrittenFileIsClaimed(t *testing.T) {
+	tier.Quick(t, "Whole files")
 	t.Parallel()
 	w := newWorld(t)
 	out, in, tmpDir := w.outbox("out", "c", "settle: 50ms"), w.inbox("in", "c"), w.mkdir("away")
@@ -174,7 +175,7 @@ func TestOtherReadyModes(t *testing.T) {
 			}
 			wg.Wait()
 			r.await(waitLimit, s.made())
-			out.awaitEmpty(waitLimit) // markers too
+			out.awaitEmpty(waitLimit) // the .done files too
 			r.check(s.made())
 		})
 	}

@@ -1,13 +1,14 @@
-// Package tier lets a test declare when it runs. A test that declares nothing is quick.
+// Package tier lets a test declare when it runs. A test that declares nothing is in the standard tier.
 //
-//	quick     runs in plain go test and in make test, as any user and on a busy machine
+//	quick     is the part of the standard tier that make test runs; see [Quick]
+//	standard  runs in plain go test, as any user and on a busy machine
 //	full      is slow, or needs a program other than Go; see [Full]. It may also skip itself without root
 //	measured  enforces a limit on time or cost, and needs an idle machine; see [Measured]
 //	root      mounts file systems or creates network namespaces; its file has the build tag root
 //	wine      runs Windows programs under Wine; its file has the build tag wine
 //	shares    needs real SMB, NFS or FAT, in a virtual machine; its file has the build tag shares
 //
-// CI's gate runs the quick tier, and the tests of the full and root tiers that call [Gate].
+// CI's gate runs the standard tier, and the tests of the full and root tiers that call [Gate].
 //
 // BUCKET_RELAY_FULL=1 selects a full run, which enables the full and measured tiers and replaces each [Sample]
 // by its full form.
@@ -27,6 +28,9 @@ import (
 // FullVar is the environment variable that selects a full run if it is 1.
 const FullVar = "BUCKET_RELAY_FULL"
 
+// QuickVar is the environment variable that selects a quick run if it is 1. The command make test sets it.
+const QuickVar = "BUCKET_RELAY_QUICK"
+
 // The keys of the attributes that this package records.
 const (
 	TierKey    = "tier"    // the value is a [Name]
@@ -38,7 +42,7 @@ type Name string
 
 // The tiers.
 const (
-	QuickTier    Name = "quick"
+	StandardTier Name = "standard"
 	FullTier     Name = "full"
 	MeasuredTier Name = "measured"
 	RootTier     Name = "root"
@@ -47,6 +51,25 @@ const (
 )
 
 func isFullRun() bool { return os.Getenv(FullVar) == "1" }
+
+// Quick adds a test of the standard tier to the quick tier. The tests of the core packages, which .ci/tests/quick.go
+// lists, are quick without this call.
+//
+// The further arguments name the guarantees that the test protects. Each is a heading of the manual's page
+// guarantees.md, and every heading needs a quick test. The program .ci/tests finds the call in the source, so the
+// call must be a statement of the test function.
+func Quick(t testing.TB, guarantees ...string) {}
+
+// IsQuickRun reports whether make test runs t, for a sweep that takes fewer steps in that case. It then records
+// that t ran only a sample.
+func IsQuickRun(t testing.TB) bool {
+	t.Helper()
+	if isFullRun() || os.Getenv(QuickVar) != "1" {
+		return false
+	}
+	t.Attr(SampledKey, "true")
+	return true
+}
 
 // Full skips t except in a full run. The race detector also runs t, unless it calls [NoRace].
 func Full(t testing.TB) {
@@ -76,15 +99,15 @@ func declare(t testing.TB, tier Name, runs bool, remedy string) {
 	}
 }
 
-// Sample returns full in a full run. Otherwise it returns quick, and records that t ran only a sample.
+// Sample returns full in a full run. Otherwise it returns sample, and records that t ran only a sample.
 // The values are typically a number of seeds, or the distance between the steps of a fault sweep.
-func Sample[T any](t testing.TB, quick, full T) T {
+func Sample[T any](t testing.TB, sample, full T) T {
 	t.Helper()
 	if isFullRun() {
 		return full
 	}
 	t.Attr(SampledKey, "true")
-	return quick
+	return sample
 }
 
 // IsRoot reports whether root runs t, for a test that checks more in that case. Outside a full run it also
