@@ -136,8 +136,11 @@ func (c *Copier) awaitsFirstCopy(e entry, r record) bool {
 
 // markMissed reports a file that was deleted too early. The caller stores the record.
 func (c *Copier) markMissed(name string, r *record) {
-	r.IsMissed, r.AbsentAt = true, uint32(time.Now().Unix())
-	if c.missed.N, c.missed.Sample = c.missed.N+1, name; c.missed.N <= maxLoggedMissed {
+	r.IsMissed = true
+	r.AbsentAt = uint32(time.Now().Unix())
+	c.missed.N++
+	c.missed.Sample = name
+	if c.missed.N <= maxLoggedMissed {
 		c.cfg.Logger.Warn("a file was deleted or renamed before it could be copied", "name", name,
 			"remedy", "if it was a temporary file, match it with `exclude`; otherwise restore it, and keep files for longer, or raise copy_buffer")
 	}

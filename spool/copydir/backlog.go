@@ -22,11 +22,16 @@ type backlog struct {
 }
 
 func (b *backlog) add(size int64, at time.Time) {
-	b.Files, b.Bytes, b.Oldest = b.Files+1, b.Bytes+size, cmp.Or(b.Oldest, at)
+	b.Files++
+	b.Bytes += size
+	b.Oldest = cmp.Or(b.Oldest, at)
 }
 
 func (b *backlog) remove(size int64, at time.Time) {
-	if b.Files, b.Bytes, b.Oldest = b.Files-1, b.Bytes-size, at; b.Files <= 0 {
+	b.Files--
+	b.Bytes -= size
+	b.Oldest = at
+	if b.Files <= 0 {
 		b.Backlog = Backlog{}
 	}
 }

@@ -39,7 +39,8 @@ type Existing struct {
 func Survey(ctx context.Context, in Existing) (files int, bytes int64, err error) {
 	err = in.each(ctx, func(v remote.Version) error {
 		if in.sends(v.Name) {
-			files, bytes = files+1, bytes+v.Size
+			files++
+			bytes += v.Size
 		}
 		return nil
 	})
@@ -51,9 +52,10 @@ func SendExisting(w io.Writer) error { return writeLine(w, &transaction{Format: 
 
 func writeLine(w io.Writer, t *transaction) error {
 	text, err := json.Marshal(t)
-	if err == nil {
-		_, err = w.Write(sidecar.AppendLine(nil, string(text)))
+	if err != nil {
+		return err
 	}
+	_, err = w.Write(sidecar.AppendLine(nil, string(text)))
 	return err
 }
 
@@ -75,7 +77,8 @@ func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 		etag, err := strconv.ParseUint(v.ETag, 16, 64)
 		t.Entries = append(t.Entries, entry{Seq: t.Head, Name: v.Name, At: time.Now().UnixMilli(), Lane: laneSkipped})
 		t.addRecord(record{Key: sumOf(v.Name), Digest: provisionalDigest(v), Stamp: stamp(etag), Size: v.Size, Version: t.Head, IsSkipped: true})
-		if t.Head++; err != nil || len(t.Entries) < batchFiles {
+		t.Head++
+		if err != nil || len(t.Entries) < batchFiles {
 			return err
 		}
 		return flush()

@@ -101,7 +101,14 @@ type ledger struct {
 }
 
 func newLedger(dir disk.Dir) *ledger {
-	return &ledger{dir: dir, withheld: map[string][]withheld{}, feeds: map[feedID]*feed{}, awaited: map[feedID]*feed{}, head: 1, changed: map[sum]struct{}{}}
+	return &ledger{
+		dir:      dir,
+		feeds:    map[feedID]*feed{},
+		awaited:  map[feedID]*feed{},
+		withheld: map[string][]withheld{},
+		head:     1,
+		changed:  map[sum]struct{}{},
+	}
 }
 
 // openLedger loads or creates the log. It replaces the file with a copy, because the last line may be torn, or exist only
@@ -140,7 +147,8 @@ func (l *ledger) load(old io.Reader, next *logFile) error {
 }
 
 func (l *ledger) apply(t *transaction) {
-	l.head, l.outbox = max(l.head, t.Head), cmp.Or(t.Outbox, l.outbox)
+	l.head = max(l.head, t.Head)
+	l.outbox = cmp.Or(t.Outbox, l.outbox)
 	l.setUp = cmp.Or(t.SetUp, l.setUp)
 	for _, e := range t.Entries {
 		l.loadedUntil = max(l.loadedUntil, e.At)
@@ -148,7 +156,7 @@ func (l *ledger) apply(t *transaction) {
 	for owed, records := range t.Records {
 		for _, stored := range records {
 			r := stored.record
-			r.setExceptions(exceptions{owed, stored.Unaccepted, stored.IsExecutable})
+			r.setExceptions(exceptions{owed: owed, Unaccepted: stored.Unaccepted, IsExecutable: stored.IsExecutable})
 			l.records.put(r)
 			l.records.markKey(r.Key, 0, isDiscarded)
 		}
@@ -175,7 +183,8 @@ func (l *ledger) storeFeed(f *feed) {
 	if f.Lane == laneAwaited {
 		feeds = l.awaited
 	}
-	if feeds[f.feedID] = f; f.IsEnded {
+	feeds[f.feedID] = f
+	if f.IsEnded {
 		delete(feeds, f.feedID)
 	}
 }
@@ -215,7 +224,8 @@ func (l *ledger) setDiscarded(key sum, is bool) {
 
 // addEntry returns the seq of the new entry.
 func (l *ledger) addEntry(e entry) uint64 {
-	e.Seq, e.At = l.head, time.Now().UnixMilli()
+	e.Seq = l.head
+	e.At = time.Now().UnixMilli()
 	l.head++
 	l.pending.Entries = append(l.pending.Entries, e)
 	return e.Seq
@@ -289,7 +299,8 @@ func (l *ledger) compact(ctx context.Context) error {
 			} else if !l.awaitsRepeat(e) {
 				return nil
 			}
-			if t.Entries = append(t.Entries, e); len(t.Entries) < batchFiles {
+			t.Entries = append(t.Entries, e)
+			if len(t.Entries) < batchFiles {
 				return nil
 			}
 			defer func() { t = transaction{} }()
@@ -297,10 +308,12 @@ func (l *ledger) compact(ctx context.Context) error {
 		})
 		return errors.Join(err, next.append(&t), l.close()) // Windows cannot replace an open file
 	})
-	if err == nil {
-		l.log, l.compacted = next, next.items
+	if err != nil {
+		return err
 	}
-	return err
+	l.log = next
+	l.compacted = next.items
+	return nil
 }
 
 func (l *ledger) awaitsRepeat(e entry) bool {

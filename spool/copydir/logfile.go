@@ -36,13 +36,12 @@ func replaceLog(dir disk.Dir, fill func(*logFile) error) (_ *logFile, err error)
 		return nil, err
 	}
 	l := &logFile{dir: dir}
-	if l.file, err = dir.Create(fresh, 0o640); err != nil {
+	l.file, err = dir.Create(fresh, 0o640)
+	if err != nil {
 		return nil, err
 	}
-	if err = fill(l); err == nil {
-		err = l.file.Sync()
-	}
-	if err := cmp.Or(err, l.file.Close()); err != nil {
+	fillErr := l.fillDurably(fill)
+	if err := cmp.Or(fillErr, l.file.Close()); err != nil {
 		_ = dir.Remove(fresh) // or the next attempt does
 		return nil, err
 	}
@@ -54,6 +53,13 @@ func replaceLog(dir disk.Dir, fill func(*logFile) error) (_ *logFile, err error)
 	}
 	l.file, err = dir.Append(logName)
 	return l, err
+}
+
+func (l *logFile) fillDurably(fill func(*logFile) error) error {
+	if err := fill(l); err != nil {
+		return err
+	}
+	return l.file.Sync()
 }
 
 func (l *logFile) append(t *transaction) error {
@@ -70,7 +76,8 @@ func (l *logFile) appendText(t *transaction, text string) error {
 	if n := len(t.Entries); n > 0 {
 		l.index = append(l.index, logLine{t.Entries[n-1].Seq, l.size, int64(len(line))})
 	}
-	l.size, l.items = l.size+int64(len(line)), l.items+t.items()
+	l.size += int64(len(line))
+	l.items += t.items()
 	_, err := l.file.Write(line)
 	return err
 }

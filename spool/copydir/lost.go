@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	markerName = "needs-log"
-	// MarkerPath is the path in an outbox of an empty file that distinguishes a lost log from a first start.
-	MarkerPath = stateName + "/" + markerName
+	needsLogFlag = "needs-log"
+	// MarkerPath is the path in an outbox of the flag file that distinguishes a lost log from a first start.
+	MarkerPath = stateName + "/" + needsLogFlag
 )
 
 // ErrLogLost is the [Status.Err] of a copier that cannot know which files were sent or skipped. It continues when the log
@@ -26,24 +26,24 @@ func RequireLog(outbox disk.Dir) error {
 	}
 	_, err = state.Stat(logName)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = writeMarker(state)
+		err = writeNeedsLogFlag(state)
 	}
 	return errors.Join(err, state.Close())
 }
 
-func writeMarker(state disk.Dir) error {
-	if _, err := state.Stat(markerName); !errors.Is(err, fs.ErrNotExist) {
+func writeNeedsLogFlag(state disk.Dir) error {
+	if _, err := state.Stat(needsLogFlag); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return disk.ReplaceFile(state, markerName, nil, 0o640)
+	return disk.ReplaceFile(state, needsLogFlag, nil, 0o640)
 }
 
-// checkLog returns ErrLogLost if the state directory has the marker but no log.
+// checkLog returns ErrLogLost if the state directory has the flag file needs-log but no log.
 func checkLog(state disk.Dir) error {
 	if _, err := state.Stat(logName); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	switch _, err := state.Stat(markerName); {
+	switch _, err := state.Stat(needsLogFlag); {
 	case err == nil:
 		return ErrLogLost
 	case errors.Is(err, fs.ErrNotExist):

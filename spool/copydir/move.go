@@ -40,15 +40,7 @@ func MoveOutbox(ctx context.Context, open func(string) (disk.Dir, error), path s
 		return err
 	}
 	for _, old := range former {
-		from, err := open(old)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		var isFound bool
-		if err == nil {
-			isFound, err = moveFrom(ctx, from, to)
-			err = errors.Join(err, from.Close())
-		}
+		isFound, err := moveFromPath(ctx, open, old, to)
 		if err != nil {
 			return fmt.Errorf("move the staging area from %s: %w", old, err)
 		}
@@ -57,6 +49,19 @@ func MoveOutbox(ctx context.Context, open func(string) (disk.Dir, error), path s
 		}
 	}
 	return finishMove(to)
+}
+
+// moveFromPath is moveFrom for a former outbox that may not exist.
+func moveFromPath(ctx context.Context, open func(string) (disk.Dir, error), path string, to disk.Dir) (isFound bool, _ error) {
+	from, err := open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	isFound, err = moveFrom(ctx, from, to)
+	return isFound, errors.Join(err, from.Close())
 }
 
 // moveFrom performs the missing steps up to M3, if from has the record or has had it.
@@ -102,14 +107,18 @@ func copyOutbox(ctx context.Context, from, to disk.Dir) error {
 	if err != nil {
 		return err
 	}
-	err = copyLocked(ctx, from, moving, stateName)
-	if err == nil {
-		err = copyLocked(ctx, from, moving, queuesName)
-	}
+	err = copyStateAndQueues(ctx, from, moving)
 	if err := errors.Join(err, moving.Sync(), moving.Close()); err != nil {
 		return errors.Join(err, removeTree(to, movingName))
 	}
 	return cmp.Or(to.Rename(movingName, to, movedName), to.Sync())
+}
+
+func copyStateAndQueues(ctx context.Context, from, to disk.Dir) error {
+	if err := copyLocked(ctx, from, to, stateName); err != nil {
+		return err
+	}
+	return copyLocked(ctx, from, to, queuesName)
 }
 
 // copyLocked copies a state directory that no process uses. An outbox that was never open lacks .relay.

@@ -162,14 +162,16 @@ func (s *recordSet) put(r record) {
 	s.countLocked(&r, 1)
 	switch {
 	case found && r.Version == 0:
-		*bucket, s.count = slices.Delete(*bucket, i, i+1), s.count-1
+		*bucket = slices.Delete(*bucket, i, i+1)
+		s.count--
 	case found:
 		(*bucket)[i] = r
 	case r.Version != 0:
 		if n := len(*bucket); n == cap(*bucket) { // Insert would double the capacity
 			*bucket = append(make([]record, 0, n+n/8+1), *bucket...)
 		}
-		*bucket, s.count = slices.Insert(*bucket, i, r), s.count+1
+		*bucket = slices.Insert(*bucket, i, r)
+		s.count++
 	}
 }
 

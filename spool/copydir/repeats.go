@@ -45,11 +45,11 @@ func Repeats(ctx context.Context, in Existing, log []byte, saved time.Time) (nam
 func eachTransaction(log []byte, visit func(*transaction)) error {
 	_, _, err := sidecar.ReadLines(bytes.NewReader(log), func(text string) error {
 		var t transaction
-		err := json.Unmarshal([]byte(text), &t)
-		if err == nil {
-			visit(&t)
+		if err := json.Unmarshal([]byte(text), &t); err != nil {
+			return err
 		}
-		return err
+		visit(&t)
+		return nil
 	})
 	return err
 }

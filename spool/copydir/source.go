@@ -22,7 +22,7 @@ const (
 	minCloneSize = 64 << 10
 )
 
-var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+var readBuffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
 // Source reads a directory tree. It implements [remote.Reader], and usually leaves out hidden names. The ETag of a version
 // covers its size and its exact times.
@@ -56,7 +56,8 @@ func (s Source) List(ctx context.Context, enter func(dir string) bool, page func
 		case errors.Is(err, fs.ErrNotExist), disk.IsOwn(err):
 			return nil
 		case e.Type.IsDir():
-			listed.Kind, listed.Problem, partial = remote.Unlisted, rejection(intake.UnreadableDir.Text), remote.ErrPartial
+			listed.Kind, listed.Problem = remote.Unlisted, rejection(intake.UnreadableDir.Text)
+			partial = remote.ErrPartial
 		case err != nil:
 			listed.Kind, listed.Problem = remote.Irregular, rejection(disk.RootCauseText(err))
 		case !st.Mode.IsRegular():
@@ -64,7 +65,8 @@ func (s Source) List(ctx context.Context, enter func(dir string) bool, page func
 		default:
 			listed.Version = versionOf(e.Name, st)
 		}
-		if entries = append(entries, listed); len(entries) < pageSize {
+		entries = append(entries, listed)
+		if len(entries) < pageSize {
 			return ctx.Err()
 		}
 		defer func() { entries = entries[:0] }()
@@ -101,8 +103,8 @@ func (s Source) read(ctx context.Context, v remote.Version, have *io.SectionRead
 	if have != nil {
 		offset = have.Size()
 	}
-	buffer := buffers.Get().(*[bufferSize]byte)
-	defer buffers.Put(buffer)
+	buffer := readBuffers.Get().(*[bufferSize]byte)
+	defer readBuffers.Put(buffer)
 	for size := f.Opened().Size; offset < size; {
 		n, err := f.ReadAt(buffer[:min(bufferSize, size-offset)], offset)
 		if err != nil {

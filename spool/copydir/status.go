@@ -137,7 +137,8 @@ func (c *Copier) Status() Status {
 		if time.Since(since) < RestlessTime {
 			continue
 		}
-		if v.Restless.N++; v.Restless.N == 1 || name < v.Restless.Sample {
+		v.Restless.N++
+		if v.Restless.N == 1 || name < v.Restless.Sample {
 			v.Restless.Sample, v.Restless.Oldest = name, since
 		}
 	}

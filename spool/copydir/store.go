@@ -57,7 +57,7 @@ func (c *Copier) recover() (err error) {
 		return err
 	}
 	c.ledger, c.routes, c.usage, c.backlog.isStale = l, nil, map[string]*usage{}, true
-	if err := writeMarker(c.store.Parent); err != nil { // after the log, so that an interrupted first start is no loss
+	if err := writeNeedsLogFlag(c.store.Parent); err != nil { // after the log, so that an interrupted first start is no loss
 		return err
 	}
 	if _, err := c.clearStage(); err != nil {
