@@ -1,11 +1,13 @@
 package copydir
 
 import (
+	"cmp"
 	"context"
-	"maps"
+	"log/slog"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 const (
@@ -18,115 +20,97 @@ const (
 	maxLoggedMissed = 1000
 )
 
-// recordAbsences applies a complete pass to the records. A directory that is empty, or partly unreadable or
-// unmounted, proves no deletion.
-func (c *Copier) recordAbsences(ctx context.Context, pass passResult) error {
-	isPartial := (pass.hasUnreadDir && c.cfg.Intake.Subdirectories) || len(c.dir.mounts.missing) > 0
-	now, isTrusted := time.Now(), pass.entries > 0 && !isPartial
+// absences records which files have left the copied directory.
+type absences struct {
+	ledger *ledger
+	dir    *sourceDir
+	missed *missedFiles
+	torn   tornFiles
+	onGone func(*record) // is called before the record's flags change
+}
+
+// applyPass applies a complete pass to the records.
+func (a *absences) applyPass(ctx context.Context, pass passResult) error {
+	now, isTrusted := time.Now(), a.dir.provesDeletions(pass)
 	if isTrusted {
-		if err := c.findMissed(ctx); err != nil {
+		if err := a.findMissed(ctx); err != nil {
 			return err
 		}
 	}
-	if err := c.reviewMissed(ctx); err != nil {
+	if err := a.missed.review(ctx, a.ledger, a.dir.excludes); err != nil {
 		return err
 	}
 	var expired []sum
-	c.missed.N = 0
-	maps.DeleteFunc(c.torn, func(name string, _ time.Time) bool {
-		r := c.ledger.records.get(sumOf(name))
-		return r == nil || !r.is(isListed)
-	})
-	for r := range c.ledger.records.all {
+	a.missed.count.N = 0
+	a.torn.forgetUnlisted(&a.ledger.records)
+	for r := range a.ledger.records.all {
 		wasListed, absence := r.is(isListed), now.Sub(time.Unix(int64(r.AbsentAt), 0))
 		if wasListed {
-			c.ledger.records.mark(r, 0, isListed)
+			a.ledger.records.mark(r, 0, isListed)
 		} else {
-			c.markGone(r)
+			a.markGone(r)
 		}
 		mayBeRecreated := !r.is(isCurrent) && !r.IsMissed // isRecreated still needs the absence
 		switch {
 		case wasListed && r.AbsentAt != 0 && !mayBeRecreated:
 			returned := *r
-			returned.AbsentAt, returned.IsMissed = 0, false
-			c.ledger.setRecord(returned)
+			returned.clearAbsence()
+			a.ledger.setRecord(returned)
 		case r.IsMissed && absence < missedTime:
-			c.missed.N++
+			a.missed.count.N++
 		case wasListed || !isTrusted:
 		case r.AbsentAt == 0:
 			absent := *r
 			absent.AbsentAt = uint32(now.Unix())
-			c.ledger.setRecord(absent)
+			a.ledger.setRecord(absent)
 		case absence >= keepAbsent && !r.IsSkipped: // a skipped file may be in a part of the tree that is not copied yet
 			expired = append(expired, r.Key)
 		}
-		if err := c.ledger.commitIfLarge(); err != nil {
+		if err := a.ledger.commitIfLarge(); err != nil {
 			return err
 		}
 	}
-	for _, key := range expired[min(len(expired), maxAbsent):] {
-		c.ledger.setRecord(record{Key: key})
-		if err := c.ledger.commitIfLarge(); err != nil {
+	return a.forget(expired[min(len(expired), maxAbsent):])
+}
+
+// forget removes records, and commits.
+func (a *absences) forget(keys []sum) error {
+	for _, key := range keys {
+		a.ledger.setRecord(record{Key: key})
+		if err := a.ledger.commitIfLarge(); err != nil {
 			return err
 		}
 	}
-	return c.ledger.commit()
+	return a.ledger.commit()
 }
 
 // findMissed records the files that have vanished since the last pass, although a target has yet to get them.
-func (c *Copier) findMissed(ctx context.Context) error {
-	from, firstDue := c.ledger.head, c.ledger.firstCursor()
+func (a *absences) findMissed(ctx context.Context) error {
+	from, firstDue := a.ledger.head, a.ledger.firstCursor()
 	hasVanished := func(r *record) bool { return !r.is(isListed) && r.AbsentAt == 0 }
-	for r := range c.ledger.records.all {
+	for r := range a.ledger.records.all {
 		if mayBeDue := r.Version >= firstDue || !r.owed().isEmpty(); mayBeDue && hasVanished(r) {
 			from = min(from, r.Version)
 		}
 	}
-	return c.ledger.eachCurrent(ctx, from, func(e entry, r record) error {
-		isWantedFile := !c.cfg.excludes(e.Name) && !spool.IsDirectory(e.Name) // a directory is no longer listed once it has files
-		if !hasVanished(&r) || !isWantedFile || !c.awaitsFirstCopy(e, r) {
+	return a.ledger.eachCurrent(ctx, from, func(e entry, r record) error {
+		isWantedFile := !a.dir.excludes(e.Name) && !spool.IsDirectory(e.Name) // a directory is no longer listed once it has files
+		if !hasVanished(&r) || !isWantedFile || !a.awaitsFirstCopy(e, r) {
 			return nil
 		}
-		st, err := c.dir.Tree.Stat(e.Name)
+		st, err := a.dir.Tree.Stat(e.Name)
 		if hasReturned := err == nil && st.Mode.IsRegular(); hasReturned || ctx.Err() != nil {
 			return ctx.Err()
 		}
-		c.markMissed(e.Name, &r)
-		c.ledger.setRecord(r)
-		return c.ledger.commitIfLarge()
+		a.missed.add(e.Name, &r)
+		a.ledger.setRecord(r)
+		return a.ledger.commitIfLarge()
 	})
-}
-
-// reviewMissed examines the missed files of an earlier run. It finds an example, and ends the report of the files that
-// the configuration now excludes.
-func (c *Copier) reviewMissed(ctx context.Context) error {
-	if c.hasReviewedMissed {
-		return nil
-	}
-	from := c.ledger.head
-	for r := range c.ledger.records.all {
-		if r.IsMissed {
-			from = min(from, r.Version)
-		}
-	}
-	err := c.ledger.eachCurrent(ctx, from, func(e entry, r record) error {
-		switch {
-		case !r.IsMissed:
-		case c.cfg.excludes(e.Name):
-			r.IsMissed = false
-			c.ledger.setRecord(r)
-		case time.Since(time.Unix(int64(r.AbsentAt), 0)) < missedTime:
-			c.missed.Sample = e.Name
-		}
-		return c.ledger.commitIfLarge()
-	})
-	c.hasReviewedMissed = err == nil
-	return err
 }
 
 // awaitsFirstCopy reports whether a version is owed, or due for another reason than a refill or a resend.
-func (c *Copier) awaitsFirstCopy(e entry, r record) bool {
-	for _, f := range c.ledger.feeds {
+func (a *absences) awaitsFirstCopy(e entry, r record) bool {
+	for _, f := range a.ledger.feeds {
 		if f.Lane.isPermanent() && f.wants(e, nil) {
 			return true
 		}
@@ -134,14 +118,63 @@ func (c *Copier) awaitsFirstCopy(e entry, r record) bool {
 	return !r.owed().isEmpty()
 }
 
-// markMissed reports a file that was deleted too early. The caller stores the record.
-func (c *Copier) markMissed(name string, r *record) {
+// recordVanished is called for a file that a read has not found. The caller stores the record.
+func (a *absences) recordVanished(e entry, r *record, isFirstCopy bool) {
+	r.AbsentAt = cmp.Or(r.AbsentAt, uint32(time.Now().Unix()))
+	a.markGone(a.ledger.recordOf(e))
+	if isFirstCopy && !r.IsMissed && !r.isDirectory() {
+		a.missed.add(e.Name, r)
+	}
+}
+
+// markGone records in memory that a file is no longer in the directory.
+func (a *absences) markGone(r *record) {
+	a.onGone(r)
+	a.ledger.records.mark(r, 0, isCurrent|isWithFinder|isListed)
+}
+
+// missedFiles reports the files that were deleted before they could be copied.
+type missedFiles struct {
+	logger     *slog.Logger
+	count      intake.Count // each pass counts again
+	isReviewed bool
+}
+
+// add reports a file. The caller stores the record.
+func (m *missedFiles) add(name string, r *record) {
 	r.IsMissed = true
 	r.AbsentAt = uint32(time.Now().Unix())
-	c.missed.N++
-	c.missed.Sample = name
-	if c.missed.N <= maxLoggedMissed {
-		c.cfg.Logger.Warn("a file was deleted or renamed before it could be copied", "name", name,
+	m.count.N++
+	m.count.Sample = name
+	if m.count.N <= maxLoggedMissed {
+		m.logger.Warn("a file was deleted or renamed before it could be copied", "name", name,
 			"remedy", "if it was a temporary file, match it with `exclude`; otherwise restore it, and keep files for longer, or raise copy_buffer")
 	}
+}
+
+// review examines the missed files of an earlier run, once. It finds an example, and ends the report of the files that
+// the configuration now excludes.
+func (m *missedFiles) review(ctx context.Context, l *ledger, excludes func(name string) bool) error {
+	if m.isReviewed {
+		return nil
+	}
+	from := l.head
+	for r := range l.records.all {
+		if r.IsMissed {
+			from = min(from, r.Version)
+		}
+	}
+	err := l.eachCurrent(ctx, from, func(e entry, r record) error {
+		switch {
+		case !r.IsMissed:
+		case excludes(e.Name):
+			r.IsMissed = false
+			l.setRecord(r)
+		case time.Since(time.Unix(int64(r.AbsentAt), 0)) < missedTime:
+			m.count.Sample = e.Name
+		}
+		return l.commitIfLarge()
+	})
+	m.isReviewed = err == nil
+	return err
 }

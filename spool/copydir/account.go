@@ -2,7 +2,6 @@ package copydir
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -158,7 +157,8 @@ func (c *Copies) listDiscarded() map[sum][]int64 {
 	return sizes
 }
 
-// account combines the records with the copies. It is safe for concurrent use.
+// account combines the records with the copies. It is safe for concurrent use, and holds both mutexes so that a file
+// that moves between them is counted once. The totals change with each record, so a status needs no walk and no step.
 func (s *recordSet) account(copies *Copies) Account {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,41 +179,4 @@ func (s *recordSet) account(copies *Copies) Account {
 		}
 	}
 	return a
-}
-
-// recordDiscarded durably flags the versions whose copies were discarded. A copy of another size was an earlier version.
-func (c *Copier) recordDiscarded(discarded map[sum][]int64) error {
-	for key, sizes := range discarded {
-		if r := c.ledger.records.get(key); r != nil && slices.ContainsFunc(sizes, r.mayHaveSize) {
-			c.ledger.setDiscarded(key, true)
-		}
-		if err := c.ledger.commitIfLarge(); err != nil {
-			return err
-		}
-	}
-	if err := c.ledger.commit(); err != nil {
-		return err
-	}
-	for key, sizes := range discarded {
-		c.cfg.Copies.update(key, func(h *heldCopies) { h.discarded = h.discarded[len(sizes):] })
-	}
-	return nil
-}
-
-// mayHaveSize accepts 0, because the size of a vanished copy is unknown.
-func (r record) mayHaveSize(size int64) bool { return size == r.Size || size == 0 }
-
-// saveDiscarded is finishDiscards for a copier that stops. It loads the log again, because a step may have been interrupted.
-func (c *Copier) saveDiscarded() {
-	if len(c.cfg.Copies.listDiscarded()) == 0 || checkLog(c.store.Parent) != nil {
-		return
-	}
-	var err error
-	c.ledger, err = openLedger(c.store.Parent)
-	if err == nil {
-		err = errors.Join(c.finishDiscards(), c.ledger.close())
-	}
-	if err != nil {
-		c.cfg.Logger.Warn("cannot record which copies were dropped, so their files may count as delivered", "err", err, "remedy", "resend them if they are needed")
-	}
 }

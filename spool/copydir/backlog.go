@@ -36,27 +36,29 @@ func (b *backlog) remove(size int64, at time.Time) {
 	}
 }
 
-// isDue reports whether any target has yet to get an entry.
-func (c *Copier) isDue(e entry, pools func() []string) bool {
-	for _, f := range c.ledger.feeds {
-		if f.Lane != laneSkipped && f.wants(e, pools) {
-			return true
-		}
+// invalidate makes the next recount read the log.
+func (b *backlog) invalidate() { b.isStale = true }
+
+// invalidateAfterPass is invalidate for a change that is too frequent to read the log each time.
+func (b *backlog) invalidateAfterPass() { b.hasSuperseded = true }
+
+func (b *backlog) endPass() {
+	if b.hasSuperseded {
+		b.invalidate()
 	}
-	return false
 }
 
-// countBacklog counts the backlog again if it is stale, or if that needs no reading.
-func (c *Copier) countBacklog(ctx context.Context) error {
-	first := c.ledger.firstCursor()
-	if !c.backlog.isStale && first < c.ledger.head {
+// recount counts the backlog again if it is stale, or if that needs no reading. It also corrects the flag isDue of the records.
+func (b *backlog) recount(ctx context.Context, l *ledger, isWanted func(entry, record) bool) error {
+	first := l.firstCursor()
+	if !b.isStale && first < l.head {
 		return nil
 	}
-	c.backlog = backlog{}
-	records := &c.ledger.records
-	err := c.ledger.eachCurrent(ctx, first, func(e entry, r record) error {
-		if c.isDue(e, c.lazyPools(e, r)) {
-			c.backlog.add(r.Size, time.UnixMilli(e.At))
+	*b = backlog{}
+	records := &l.records
+	err := l.eachCurrent(ctx, first, func(e entry, r record) error {
+		if isWanted(e, r) {
+			b.add(r.Size, time.UnixMilli(e.At))
 			records.markKey(r.Key, isDue|isRecounted, 0)
 		}
 		return nil
@@ -76,16 +78,16 @@ func (c *Copier) countBacklog(ctx context.Context) error {
 
 // markQueued clears isDue for the versions whose entries all feeds have taken. While files are repeated, a version may have
 // another entry, so the next count decides.
-func (c *Copier) markQueued(taken []entry) {
+func (b *backlog) markQueued(l *ledger, taken []entry) {
 	hasRepeats := slices.ContainsFunc(taken, func(e entry) bool { return e.Lane == laneRepeat })
-	for id := range c.ledger.feeds {
+	for id := range l.feeds {
 		hasRepeats = hasRepeats || id.Lane == laneRepeat
 	}
 	if hasRepeats {
-		c.backlog.hasSuperseded = true
+		b.invalidateAfterPass()
 		return
 	}
 	for _, e := range taken {
-		c.ledger.records.mark(c.ledger.recordOf(e), 0, isDue)
+		l.records.mark(l.recordOf(e), 0, isDue)
 	}
 }

@@ -3,78 +3,51 @@ package copydir
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"errors"
-	"maps"
 	"slices"
 	"time"
-
-	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/retry"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 const (
 	// A batch ends at batchBytes or batchRecipients, so that sending starts early and memory is bounded.
 	batchBytes      = 32 << 20
 	batchRecipients = 1 << 16
-	// minSyncAll is the number of entries from which a batch shares one sync of the file system.
-	minSyncAll = 16
-	// maxScanWait is how long a batch waits for a program that has opened its staged files, such as a virus scanner.
-	maxScanWait = time.Minute
 )
 
-var errNotQueued = errors.New("cannot move copies into their queues; the node's log has the cause")
-
-// batch performs the steps P2 to P4 for consecutive entries.
+// batch moves feeds over consecutive entries, and decides which targets get a copy of each file. Its staging makes the
+// copies.
 type batch struct {
-	*Copier
-	id          string // distinguishes its staged files from the files of a recorded batch
-	free        disk.Space
-	syncsAll    bool
-	files       []outbox.Staged
-	staged      map[targetSet][]string
+	ledger         *ledger
+	feeds          *feedSet
+	dir            *sourceDir
+	buffers        *buffers
+	backlog        *backlog
+	reads          *largeReads
+	takeover       *takeover
+	outcomes       *readOutcomes
+	staging        *staging
+	endsCheckpoint func(entry) bool
+
 	served      map[*feed]bool // the feeds that have taken an entry
 	waiting     map[*feed]bool // the feeds that have stopped at an entry
 	taken       []entry        // no feed wants them any more
-	hasWithheld bool
-	overtaken   map[string]withheld // by file; they are queued before the staged files
-	obsolete    []string            // withheld files that no target needs
-	bytes       int64
-	recipients  int
+	hashedBytes int64          // of the files that were read only for their digests
+	takers      []*feed        // the memory that each turn reuses
 }
 
-// advanceFeeds gives each due feed one batch. Feeds at nearby entries share it, so a broadcast reads a file once.
-func (c *Copier) advanceFeeds(ctx context.Context) error {
-	if err := c.updateUsage(false); err != nil {
-		return err
-	}
-	for due := c.dueFeeds(); len(due) > 0; {
-		c.advanceCheckpoints()
-		b := &batch{Copier: c, id: rand.Text()[:13], free: c.space(), staged: map[targetSet][]string{}, served: map[*feed]bool{}}
-		b.overtaken = map[string]withheld{}
-		b.waiting = map[*feed]bool{}
-		reached, err := b.fill(ctx, due)
-		if err != nil {
-			return err
-		}
-		if err := b.queue(ctx); err != nil {
-			return err
-		}
-		c.markQueued(b.taken)
-		if b.hasWithheld {
-			c.publish(nil)
-		}
-		c.publishProgress() // the outbox now counts the batch
-		due = due[reached:]
-	}
-	return nil
+// turn is one entry of a batch, with the responses of the feeds.
+type turn struct {
+	entry  entry
+	record record // zero if a later version has superseded the entry
+	pools  func() []string
+
+	takers      []*feed  // the feeds that have taken the entry for a target that lacks the version
+	recipients  []string // the targets of the takers that accept the name; only they get a copy
+	hasVerdict  bool     // a feed has taken the entry without a copy, as the result of an inquiry
+	needsDigest bool     // the feed of the skipped files has taken the entry, and the file must be read
 }
 
-// fill stages the entries from the cursor of the first feed on, and returns how many of the feeds it has reached.
+// fill takes the entries from the cursor of the first feed on, and returns how many of the feeds it has reached. due is
+// sorted by cursor.
 func (b *batch) fill(ctx context.Context, due []*feed) (reached int, err error) {
 	entries, err := b.ledger.log.entriesFrom(due[0].Cursor)
 	if err != nil {
@@ -83,7 +56,8 @@ func (b *batch) fill(ctx context.Context, due []*feed) (reached int, err error) 
 	if len(entries) == 0 { // a compaction has removed the last entries
 		entries = []entry{{Seq: b.ledger.head - 1}}
 	}
-	b.syncsAll = len(entries) >= minSyncAll && b.canSyncAll()
+	b.staging.expect(len(entries))
+	b.takers = make([]*feed, 0, len(due))
 	for _, e := range entries {
 		for reached < len(due) && due[reached].Cursor <= e.Seq {
 			reached++
@@ -91,217 +65,145 @@ func (b *batch) fill(ctx context.Context, due []*feed) (reached int, err error) 
 		if err := b.take(ctx, e, due[:reached]); err != nil {
 			return 0, err
 		}
-		if b.bytes >= batchBytes || b.recipients >= batchRecipients || b.endsCheckpoint(e) {
+		if b.isFull() || b.endsCheckpoint(e) {
 			break
 		}
 	}
-	for _, f := range due[:reached] {
+	b.storeCursors(due[:reached])
+	return reached, nil
+}
+
+func (b *batch) isFull() bool {
+	return b.hashedBytes+b.staging.bytes >= batchBytes || b.staging.recipients >= batchRecipients
+}
+
+// storeCursors adds the feeds to the transaction of step P3.
+func (b *batch) storeCursors(feeds []*feed) {
+	for _, f := range feeds {
 		if f.Cursor == b.ledger.head && !f.Lane.isPermanent() {
 			b.ledger.endFeed(f)
 		} else if b.served[f] { // the others can skip the same entries again after a restart
 			b.ledger.setFeed(f)
 		}
 	}
-	return reached, nil
 }
 
 // take moves the feeds past an entry, except for the feeds that want it and must wait.
 func (b *batch) take(ctx context.Context, e entry, feeds []*feed) error {
 	r := *cmp.Or(b.ledger.recordOf(e), &record{})
-	pools := b.lazyPools(e, r)
-	var passed, targets []string // only the targets get a copy
-	var renaming []string        // the targets that may publish it as NAME~2
-	var needsDigest, isFirstCopy, isSettled bool
+	t := &turn{entry: e, record: r, pools: b.feeds.lazyPools(e, r), takers: b.takers}
+
+	// 1. Each feed passes the entry, takes it, or stops before it.
 	for _, f := range feeds {
-		if b.waiting[f] {
-			continue
-		}
-		if r.Version == 0 || !f.wants(e, pools) {
-			f.Cursor = e.Seq + 1
-			continue
-		}
-		if len(targets) == 0 {
-			e.sendsBit = b.sendsBit(f.Target, r)
-		}
-		v, canTake := b.verdictOn(f, e, r)
-		needsCopy := !v.isSame && v.err == nil
-		if canTake && needsCopy {
-			canTake = b.prepare(ctx, f, e, r)
-		}
-		if !canTake {
-			b.waiting[f] = true
-			continue
-		}
-		b.served[f] = true
-		f.Cursor = e.Seq + 1
-		if f.Lane == laneSkipped {
-			needsDigest = b.needsDigest(e, r)
-			continue
-		}
-		if !needsCopy {
-			r = b.settle(f, e, r, v)
-			isSettled = true
-			continue
-		}
-		passed = append(passed, f.Target)
-		if b.mayRename(f, e, r) {
-			renaming = append(renaming, f.Target)
-		}
-		if b.acceptsName(f.Target, e.Name) {
-			targets = append(targets, f.Target)
-			isFirstCopy = isFirstCopy || f.Lane != laneRefill
-		}
+		b.offer(ctx, t, f)
 	}
-	b.recordUnaccepted(e.Name, &r, passed, renaming)
-	if isTaken := len(passed) > 0 || isSettled; isTaken && !b.isDue(e, pools) {
+
+	// 2. The record lists the targets that have taken the entry but cannot get it completely.
+	b.recordUnaccepted(t)
+
+	// 3. The entry leaves the backlog when the last feed that wants it has taken it.
+	isTaken := len(t.takers) > 0 || t.hasVerdict
+	if isTaken && !b.ledger.isDue(e, t.pools) {
 		b.backlog.remove(r.Size, time.UnixMilli(e.At))
 		b.taken = append(b.taken, e)
 	}
+
+	// 4. The file is read at most once, however many feeds have taken it.
 	switch {
-	case len(targets) > 0:
-		defer b.endReadsOf(e)
-		return b.copy(ctx, e, r, targets, isFirstCopy)
-	case needsDigest:
-		b.bytes += r.Size
-		if read, err := b.digestOf(ctx, e, r); err == nil { // otherwise the provisional digest stays
-			r.Digest, r.IsRead = read.digest, true
-			b.ledger.setRecord(r)
-		}
+	case len(t.recipients) > 0:
+		defer b.reads.endFinished(e)
+		return b.staging.add(ctx, t.entry, t.record, t.recipients, b.isFirstCopy(t))
+	case t.needsDigest:
+		b.recordDigest(ctx, t.entry, t.record)
 	}
 	return ctx.Err()
 }
 
-// needsDigest reports whether a skipped file must be read. An excluded file keeps its provisional digest.
-func (b *batch) needsDigest(e entry, r record) bool { return !r.IsRead && !b.cfg.excludes(e.Name) }
+// offer lets one feed respond to an entry. A feed that stops ignores the rest of the batch, so it keeps its order.
+func (b *batch) offer(ctx context.Context, t *turn, f *feed) {
+	if b.waiting[f] {
+		return
+	}
+	if isSuperseded := t.record.Version == 0; isSuperseded || !f.wants(t.entry, t.pools) {
+		f.Cursor = t.entry.Seq + 1
+		return
+	}
+	if len(t.recipients) == 0 { // the first recipient decides the mode of the copy
+		t.entry.sendsBit = b.feeds.sendsBit(f.Target, t.record)
+	}
+	v, canTake := b.takeover.verdictOn(f, t.entry, t.record)
+	if canTake && v.needsCopy() {
+		canTake = b.prepare(ctx, f, t.entry, t.record)
+	}
+	if !canTake {
+		b.waiting[f] = true
+		return
+	}
 
-// prepare reports whether a feed can take an entry that it wants. Otherwise the feed waits for space or for a read.
-func (b *batch) prepare(ctx context.Context, f *feed, e entry, r record) bool {
+	b.served[f] = true
+	f.Cursor = t.entry.Seq + 1
 	switch {
-	case f.Lane == laneSkipped && !b.needsDigest(e, r), !b.acceptsName(f.Target, e.Name):
+	case f.Lane == laneSkipped:
+		t.needsDigest = b.needsDigest(t.entry, t.record)
+	case !v.needsCopy():
+		t.record = b.outcomes.applyVerdict(f, t.entry, t.record, v)
+		t.hasVerdict = true
+	default:
+		t.takers = append(t.takers, f)
+		if b.feeds.acceptsName(f.Target, t.entry.Name) {
+			t.recipients = append(t.recipients, f.Target)
+		}
+	}
+}
+
+// prepare reports whether a feed can take an entry that it wants. Otherwise it makes the feed wait for space or for a read.
+func (b *batch) prepare(ctx context.Context, f *feed, e entry, r record) bool {
+	isSkipped := f.Lane == laneSkipped
+	switch {
+	case isSkipped && !b.needsDigest(e, r), !b.feeds.acceptsName(f.Target, e.Name): // the feed reads nothing
 		return true
-	case e.sendsBit != b.sendsBit(f.Target, r): // the next batch makes a copy with the other mode
+	case e.sendsBit != b.feeds.sendsBit(f.Target, r): // the next batch makes a copy with the other mode
 		return false
-	case f.Lane != laneSkipped && !b.hasReserved(f, e) && !b.accepts(f, b.free, r.Size):
-		f.isFull, f.nextSize = true, r.Size
+	case !isSkipped && !b.reads.hasReserved(f, e) && !b.buffers.hasRoom(f, b.staging.free, r.Size):
+		f.isFull = true
+		f.nextSize = r.Size
 		return false
 	case r.Size > batchBytes:
-		return b.requestRead(ctx, f, e, r)
+		return b.reads.request(ctx, f, e, r)
 	}
 	return true
 }
 
-// copy stages a file for its targets, or records that it is owed to them.
-func (b *batch) copy(ctx context.Context, e entry, r record, targets []string, isFirstCopy bool) error {
-	name := stagedName(b.id, e, r)
-	b.publishStaging(e.Name)
-	read, err := b.stage(ctx, name, e, r)
-	if err != nil {
-		if !b.postpone(e.Name, time.UnixMilli(e.At), err) {
-			return err
+func (b *batch) recordUnaccepted(t *turn) {
+	var targets, renaming []string
+	for _, f := range t.takers {
+		targets = append(targets, f.Target)
+		if b.feeds.mayRename(f, t.entry, t.record) {
+			renaming = append(renaming, f.Target)
 		}
-		b.owe(e, r, targets, isFirstCopy, err)
-		return disk.RemoveIfExists(b.store.Stage, name)
 	}
-	delete(b.torn, e.Name)
-	if !r.IsRead {
-		r.Digest, r.IsRead = read.digest, true
-		b.ledger.setRecord(r)
+	if isLacking := b.feeds.recordUnaccepted(t.entry.Name, &t.record, targets, renaming); isLacking {
+		b.dir.sampleUnaccepted(t.entry.Name)
 	}
-	targets = targetSet{}.with(targets).list()
-	for _, target := range targets {
-		b.usage[target].add(r.Size)
-	}
-	now, err := b.withhold(name, e, r, read, targets)
-	if err != nil {
-		return err
-	}
-	if set := (targetSet{}).with(now); !set.isEmpty() {
-		b.files = append(b.files, stagedFor(name, e.Name, set))
-		b.staged[set] = append(b.staged[set], name)
-		b.recordQueued(r.Key)
-	}
-	b.bytes, b.recipients = b.bytes+r.Size, b.recipients+len(targets)
-	b.free.FreeBytes, b.free.FreeInodes = b.free.FreeBytes-max(r.Size, minCost), b.free.FreeInodes-1
-	return nil
 }
 
-// owe records that some targets have passed a file that could not be read, and returns the changed record.
-func (b *batch) owe(e entry, r record, targets []string, isFirstCopy bool, err error) record {
-	if errors.Is(err, remote.ErrGone) {
-		r.AbsentAt = cmp.Or(r.AbsentAt, uint32(time.Now().Unix()))
-		b.markGone(b.ledger.recordOf(e))
-		if isFirstCopy && !r.IsMissed && !r.isDirectory() {
-			b.markMissed(e.Name, &r)
-		}
+// isFirstCopy reports whether some recipient needs the file for another reason than a refill.
+func (b *batch) isFirstCopy(t *turn) bool {
+	return slices.ContainsFunc(t.takers, func(f *feed) bool {
+		return f.Lane != laneRefill && b.feeds.acceptsName(f.Target, t.entry.Name)
+	})
+}
+
+// needsDigest reports whether a skipped file must be read. An excluded file keeps its provisional digest.
+func (b *batch) needsDigest(e entry, r record) bool { return !r.IsRead && !b.dir.excludes(e.Name) }
+
+// recordDigest reads a skipped file without copying it. After an error, the provisional digest stays.
+func (b *batch) recordDigest(ctx context.Context, e entry, r record) {
+	b.hashedBytes += r.Size
+	read, err := b.reads.digestOf(ctx, e, r)
+	if err != nil {
+		return
 	}
-	r.owe(targets)
+	r.Digest, r.IsRead = read.digest, true
 	b.ledger.setRecord(r)
-	return r
-}
-
-func stagedFor(entry, name string, targets targetSet) outbox.Staged {
-	file := outbox.Staged{Entry: entry, Name: name}
-	for _, target := range targets.list() {
-		file.To = append(file.To, intake.Recipient{Queue: target, Fixed: target != poolOf(target)})
-	}
-	return file
-}
-
-// queue completes step P2, and performs P3 and P4.
-func (b *batch) queue(ctx context.Context) error {
-	if len(b.files) == 0 && !b.hasWithheld {
-		return b.ledger.commit()
-	}
-	if b.syncsAll {
-		if err := b.store.Stage.SyncAll(); err != nil {
-			return err
-		}
-	}
-	if b.hasWithheld {
-		if err := b.store.withheld.Sync(); err != nil {
-			return err
-		}
-	}
-	if err := b.store.Stage.Sync(); err != nil { // a recorded name without its file would count as queued
-		return err
-	}
-	disk.Crash(disk.PointCopyStaged)
-	b.ledger.staged, b.ledger.pending.Staged = b.staged, b.staged
-	if err := b.ledger.commit(); err != nil {
-		return err
-	}
-	disk.Crash(disk.PointCopyRecorded)
-	overtaken := slices.SortedFunc(maps.Values(b.overtaken), func(x, y withheld) int { return cmp.Compare(x.Version, y.Version) })
-	if err := b.queueWithheld(ctx, overtaken); err != nil {
-		return err
-	}
-	if err := b.enqueue(ctx, b.store.Stage, b.files); err != nil {
-		return err
-	}
-	for _, name := range b.obsolete {
-		if err := b.store.withheld.Remove(name); err != nil {
-			return err
-		}
-	}
-	disk.Crash(disk.PointCopyQueued)
-	left, err := b.clearStage()
-	if err == nil && left > 0 {
-		return errNotQueued
-	}
-	return err
-}
-
-// enqueue performs step P4. It waits for the files that are in use, because a scanner would hold their next copies as long.
-func (c *Copier) enqueue(ctx context.Context, from disk.Dir, files []outbox.Staged) error {
-	stage := disk.NewTree(from)
-	var backoff retry.Backoff
-	for end := time.Now().Add(maxScanWait); ; sidecar.Sleep(ctx, backoff.Next(retry.Poll)) {
-		if err := c.cfg.Enqueue(disk.WithLongNames(from), files); err != nil {
-			return err
-		}
-		files = slices.DeleteFunc(files, func(f outbox.Staged) bool { return !stage.IsInUse(f.Entry) })
-		if len(files) == 0 || ctx.Err() != nil || time.Now().After(end) {
-			return nil
-		}
-	}
 }

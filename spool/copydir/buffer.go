@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 const (
@@ -26,10 +27,14 @@ type usage struct {
 	measured time.Time // zero before the first measurement
 }
 
-func (u *usage) add(size int64) { u.bytes, u.files = u.bytes+max(size, minCost), u.files+1 }
+func (u *usage) add(size int64) {
+	u.bytes += max(size, minCost)
+	u.files++
+}
 
 func (u *usage) remove(size int64) {
-	u.bytes, u.files = max(0, u.bytes-max(size, minCost)), max(0, u.files-1)
+	u.bytes = max(0, u.bytes-max(size, minCost))
+	u.files = max(0, u.files-1)
 }
 
 // isOutdated reports whether enough files have left to pay for a measurement.
@@ -38,51 +43,72 @@ func (u *usage) isOutdated(held int) bool {
 	return left > 0 && (left >= u.files/4 || time.Since(u.measured) >= measurePause)
 }
 
-// updateUsage measures the targets that are new or may have space again, and releases their feeds. Otherwise a usage
+// buffers limits the space that the copies for each target take in the outbox.
+type buffers struct {
+	limit       int64 // in bytes
+	outbox      *outbox.Outbox
+	feeds       map[feedID]*feed          // the ledger's map
+	pausedSizes func() map[string][]int64 // of the withheld copies, by target
+
+	usage map[string]*usage // by target; update adds the target of each feed
+}
+
+// update measures the targets that are new or may have room again, and releases their feeds. Otherwise a usage
 // only grows, unless withEmptied is set.
-func (c *Copier) updateUsage(withEmptied bool) error {
-	held, space := c.cfg.Outbox.CountHeld(), c.space()
-	paused := c.pausedSizes()
-	for _, f := range c.ledger.feeds {
-		u := c.usage[f.Target]
+func (b *buffers) update(freeSpace func() disk.Space, withEmptied bool) error {
+	held, space := b.countHeld(), freeSpace()
+	paused := b.pausedSizes()
+	for _, f := range b.feeds {
+		u := b.usage[f.Target]
 		isEmptied := withEmptied && held[f.Target] == 0
-		if matters := f.isFull || f.isUnlisted || isEmptied; u == nil || (matters && u.isOutdated(held[f.Target]+len(paused[f.Target]))) {
-			u = &usage{measured: time.Now()}
-			if err := c.cfg.Outbox.EachHeld(f.Target, u.add); err != nil {
+		matters := f.isFull || f.isUnlisted || isEmptied
+		if u == nil || (matters && u.isOutdated(held[f.Target]+len(paused[f.Target]))) {
+			if err := b.measure(f.Target, paused[f.Target]); err != nil {
 				return err
 			}
-			for _, size := range paused[f.Target] {
-				u.add(size)
-			}
-			c.usage[f.Target] = u
 		}
 	}
-	for _, f := range c.ledger.feeds {
-		f.isFull = f.isFull && !c.accepts(f, space, f.nextSize)
+	for _, f := range b.feeds {
+		f.isFull = f.isFull && !b.hasRoom(f, space, f.nextSize)
 	}
 	return nil
 }
 
-// pausedSizes returns the sizes of the withheld copies by target. Markers do not count, or they could shut out their data.
-func (c *Copier) pausedSizes() map[string][]int64 {
-	sizes := map[string][]int64{}
-	for name, copies := range c.ledger.withheld {
-		if c.cfg.isMarker(name) {
-			continue
-		}
-		for _, w := range copies {
-			for _, target := range w.To.list() {
-				sizes[target] = append(sizes[target], w.Size)
-			}
-		}
+func (b *buffers) measure(target string, pausedSizes []int64) error {
+	u := &usage{measured: time.Now()}
+	if err := b.outbox.EachHeld(target, u.add); err != nil {
+		return err
 	}
-	return sizes
+	for _, size := range pausedSizes {
+		u.add(size)
+	}
+	b.usage[target] = u
+	return nil
 }
 
-// accepts reports whether a feed may take a file. Urgent files have a second buffer. A file that does not fit on the disk waits
+// countHeld returns the number of files that the outbox has for each target.
+func (b *buffers) countHeld() map[string]int { return b.outbox.CountHeld() }
+
+func (b *buffers) usageOf(target string) usage { return *b.usage[target] }
+
+// add counts a new copy for its targets.
+func (b *buffers) add(targets []string, size int64) {
+	for _, target := range targets {
+		b.usage[target].add(size)
+	}
+}
+
+// remove undoes add for a copy that will not be queued.
+func (b *buffers) remove(targets []string, size int64) {
+	for _, target := range targets {
+		b.usage[target].remove(size)
+	}
+}
+
+// hasRoom reports whether a feed may take a file. Urgent files have a second buffer. A file that does not fit on the disk waits
 // for the target's other files to leave.
-func (c *Copier) accepts(f *feed, space disk.Space, size int64) bool {
-	limit, used := c.cfg.BufferBytes, c.usage[f.Target].bytes
+func (b *buffers) hasRoom(f *feed, space disk.Space, size int64) bool {
+	limit, used := b.limit, b.usage[f.Target].bytes
 	if space.FreeBytes < space.TotalBytes/scarceShare {
 		limit /= scarceShare
 	}
@@ -93,34 +119,29 @@ func (c *Copier) accepts(f *feed, space disk.Space, size int64) bool {
 	return used == 0 || (used < limit && !mayFitLater)
 }
 
-func (c *Copier) mayHaveSpace() bool {
-	held, paused := c.cfg.Outbox.CountHeld(), c.pausedSizes()
-	return slices.ContainsFunc(c.fullTargets(), func(target string) bool { return c.usage[target].isOutdated(held[target] + len(paused[target])) })
+// mayHaveRoom reports whether update would measure a full buffer again.
+func (b *buffers) mayHaveRoom() bool {
+	held, paused := b.countHeld(), b.pausedSizes()
+	return slices.ContainsFunc(b.fullTargets(), func(target string) bool {
+		return b.usage[target].isOutdated(held[target] + len(paused[target]))
+	})
 }
 
 // isFull reports whether new files wait for the buffer of a target.
-func (c *Copier) isFull(target string) bool {
+func (b *buffers) isFull(target string) bool {
 	return slices.ContainsFunc(permanentLanes(), func(l lane) bool {
-		f := c.ledger.feeds[feedID{target, l}]
+		f := b.feeds[feedID{target, l}]
 		return f != nil && f.isFull
 	})
 }
 
-func (c *Copier) fullTargets() (targets []string) {
-	for _, f := range c.ledger.feeds {
+func (b *buffers) fullTargets() (targets []string) {
+	for _, f := range b.feeds {
 		if f.isFull {
 			targets = append(targets, f.Target)
 		}
 	}
 	return targets
-}
-
-func (c *Copier) space() disk.Space {
-	space, _ := c.store.Stage.Space() // if it is unknown, only the buffers limit the copies
-	for _, l := range c.reads {
-		space.FreeBytes -= l.unwritten
-	}
-	return space
 }
 
 // fits leaves twice the reserve, so that an inbox on the same disk keeps working.

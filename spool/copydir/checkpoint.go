@@ -2,7 +2,7 @@ package copydir
 
 import (
 	"slices"
-	"time"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -11,8 +11,10 @@ import (
 // Checkpoint follows the files that the directory has at one moment, until each is queued for all its targets or left
 // out. A file that changes before then is followed in its new version.
 type Checkpoint struct {
-	copier *Copier
-	state  CheckpointState // guarded by Copier.mu
+	onClose func(*Checkpoint)
+
+	mu    sync.Mutex // guards state; only Run changes it, and reads it without the mutex
+	state CheckpointState
 
 	// Run owns the remaining fields.
 	finder   *intake.Finder
@@ -33,67 +35,30 @@ type CheckpointState struct {
 	Barrier *outbox.Barrier
 }
 
-// NewCheckpoint requests a pass. The caller must close the result.
-func (c *Copier) NewCheckpoint() *Checkpoint {
-	p := &Checkpoint{copier: c}
-	c.ask(func(r *requests) { r.checkpoints = append(slices.Clone(r.checkpoints), p) })
-	return p
-}
-
 // State never waits for a disk.
 func (p *Checkpoint) State() CheckpointState {
-	p.copier.mu.Lock()
-	defer p.copier.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	return p.state
 }
 
 // Close ends the checkpoint and its barrier.
-func (p *Checkpoint) Close() {
-	p.copier.ask(func(r *requests) {
-		r.checkpoints = slices.DeleteFunc(slices.Clone(r.checkpoints), func(other *Checkpoint) bool { return other == p })
-	})
+func (p *Checkpoint) Close() { p.onClose(p) }
+
+func (p *Checkpoint) setState(next CheckpointState) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state = next
 }
 
-// awaits reports whether a version must be queued before the checkpoint is reached.
-func (p *Checkpoint) awaits(r *record) bool {
-	if !r.isUnqueued() || !r.is(isCurrent|isWithFinder) {
-		return false
-	}
-	return p.head == 0 || r.Version < p.head || p.changed[r.Key] == r.Version
-}
-
-// awaitsWithheld is awaits for a copy that is not queued yet.
-func (p *Checkpoint) awaitsWithheld(w withheld) bool {
-	if !p.copier.cfg.isMarker(w.Name) {
-		return w.Version < p.unpaused
-	}
-	return w.Version < p.head || p.changed[sumOf(w.Name)] == w.Version
-}
-
-// endPauses lets the present step queue the versions that are known so far.
-func (p *Checkpoint) endPauses() {
-	p.unpaused = p.copier.ledger.head
-	p.copier.release.notBefore = time.Time{}
-}
-
-// isAwaited reports whether a checkpoint has ended the pause of a version.
-func (c *Copier) isAwaited(w withheld) bool {
-	return slices.ContainsFunc(c.checkpoints, func(p *Checkpoint) bool { return w.Version < p.unpaused })
-}
-
-// followCheckpoints closes the checkpoints that have ended, and starts the others in the present finder.
-func (c *Copier) followCheckpoints(open []*Checkpoint) {
-	for _, p := range c.checkpoints {
-		if !slices.Contains(open, p) {
-			p.stop()
-		}
-	}
-	c.checkpoints = open
-	for _, p := range open {
-		if p.finder != c.dir.finder {
-			p.restart()
-		}
-	}
+// start makes a new pass of a finder decide which files are awaited.
+func (p *Checkpoint) start(finder *intake.Finder) {
+	p.stop()
+	p.finder = finder
+	p.found = finder.NewCheckpoint()
+	p.head = 0
+	p.isCopied = false
+	p.changed = map[sum]uint64{}
 }
 
 // stop discards the progress, but not the losses.
@@ -108,17 +73,30 @@ func (p *Checkpoint) stop() {
 	}
 }
 
-func (p *Checkpoint) setState(next CheckpointState) {
-	p.copier.mu.Lock()
-	defer p.copier.mu.Unlock()
-	p.state = next
+// update follows the finder and the records. It reports whether the pass has listed the files, and whether the versions
+// that are known so far have just lost their pauses.
+func (p *Checkpoint) update(l *ledger) (isScanned, hasEndedPauses bool) {
+	isScanned, isFound := p.found.State()
+	if isFound && p.head == 0 {
+		p.head = l.head
+	}
+	wasCopied := p.isCopied
+	if isFound && !wasCopied {
+		p.isCopied = !p.awaitsAny(&l.records)
+	}
+	hasEndedPauses = isScanned != p.state.IsScanned || p.isCopied != wasCopied // a flush does not wait for the second case
+	if hasEndedPauses {
+		p.unpaused = l.head
+	}
+	return isScanned, hasEndedPauses
 }
 
-// restartCheckpoints is called when recorded files become due again.
-func (c *Copier) restartCheckpoints() {
-	for _, p := range c.checkpoints {
-		p.restart()
+// awaits reports whether a version must be queued before the checkpoint is reached.
+func (p *Checkpoint) awaits(r *record) bool {
+	if !r.isUnqueued() || !r.is(isCurrent|isWithFinder) {
+		return false
 	}
+	return p.head == 0 || r.Version < p.head || p.changed[r.Key] == r.Version
 }
 
 // awaitsAny reports whether a version has yet to be queued. It searches the records only when the last such version is done.
@@ -136,63 +114,92 @@ func (p *Checkpoint) awaitsAny(records *recordSet) bool {
 	return newest.Version != 0
 }
 
-// restart makes a new pass decide which files are awaited.
-func (p *Checkpoint) restart() {
-	p.stop()
-	p.finder = p.copier.dir.finder
-	p.found = p.finder.NewCheckpoint()
-	p.head = 0
-	p.isCopied = false
-	p.changed = map[sum]uint64{}
+// awaitsWithheld is awaitsAny for the copies that are not queued yet.
+func (p *Checkpoint) awaitsWithheld(all []withheldCopy, isMarker func(name string) bool) bool {
+	return slices.ContainsFunc(all, func(w withheldCopy) bool {
+		if !isMarker(w.Name) {
+			return w.Version < p.unpaused
+		}
+		return w.Version < p.head || p.changed[sumOf(w.Name)] == w.Version
+	})
 }
 
-// advanceCheckpoints runs before each batch and after the last, so that no later file is queued ahead of a barrier.
-func (c *Copier) advanceCheckpoints() {
-	for _, p := range c.checkpoints {
+// checkpoints has the open checkpoints of a copier, and passes them the events that concern them.
+type checkpoints struct {
+	outbox       *outbox.Outbox
+	isMarker     func(name string) bool
+	onUnpause    func() // lets the present step queue withheld copies
+	beforeChange func() // the reader of a state needs a status that is at least as new
+
+	open []*Checkpoint
+}
+
+// follow stops the checkpoints that are no longer open, and starts the others in the present finder.
+func (c *checkpoints) follow(open []*Checkpoint, finder *intake.Finder) {
+	for _, p := range c.open {
+		if !slices.Contains(open, p) {
+			p.stop()
+		}
+	}
+	c.open = open
+	for _, p := range open {
+		if p.finder != finder {
+			p.start(finder)
+		}
+	}
+}
+
+// restart is called after follow, when recorded files become due again.
+func (c *checkpoints) restart() {
+	for _, p := range c.open {
+		p.start(p.finder)
+	}
+}
+
+// advance runs before each batch and after the last, so that no later file is queued ahead of a barrier.
+func (c *checkpoints) advance(l *ledger) {
+	for _, p := range c.open {
+		isScanned, hasEndedPauses := p.update(l)
+		if hasEndedPauses {
+			c.onUnpause()
+		}
 		next := p.state
-		isScanned, isFound := p.found.State()
 		next.IsScanned = isScanned
-		if isFound && p.head == 0 {
-			p.head = c.ledger.head
-		}
-		wasCopied := p.isCopied
-		if isFound && !wasCopied {
-			p.isCopied = !p.awaitsAny(&c.ledger.records)
-		}
-		if isScanned != p.state.IsScanned || p.isCopied != wasCopied { // a flush does not wait for the second case
-			p.endPauses()
-		}
-		if p.isCopied && next.Barrier == nil && !slices.ContainsFunc(c.ledger.allWithheld(), p.awaitsWithheld) {
-			next.Barrier = c.cfg.Outbox.NewBarrier()
+		if p.isCopied && next.Barrier == nil && !p.awaitsWithheld(l.allWithheld(), c.isMarker) {
+			next.Barrier = c.outbox.NewBarrier()
 		}
 		if next != p.state {
-			c.publish(nil) // the reader of the state needs a status that is at least as new
+			c.beforeChange()
 			p.setState(next)
 		}
 	}
 }
 
-// endsCheckpoint reports whether an entry is the last that a checkpoint awaits.
-func (c *Copier) endsCheckpoint(e entry) bool {
-	return slices.ContainsFunc(c.checkpoints, func(p *Checkpoint) bool { return p.head == e.Seq+1 })
+// hasEndedPause reports whether a checkpoint has ended the pause of a version.
+func (c *checkpoints) hasEndedPause(version uint64) bool {
+	return slices.ContainsFunc(c.open, func(p *Checkpoint) bool { return version < p.unpaused })
 }
 
-// followVersion lets the checkpoints await the successor of a version that was never queued.
-func (c *Copier) followVersion(old *record, next uint64) {
-	for _, p := range c.checkpoints {
-		if p.head != 0 && p.awaits(old) {
+// endsAt reports whether an entry is the last that a checkpoint awaits.
+func (c *checkpoints) endsAt(e entry) bool {
+	return slices.ContainsFunc(c.open, func(p *Checkpoint) bool { return p.head == e.Seq+1 })
+}
+
+// followVersion lets the checkpoints await the version that follows a version that was never queued.
+func (c *checkpoints) followVersion(old record, next uint64) {
+	for _, p := range c.open {
+		if p.head != 0 && p.awaits(&old) {
 			p.changed[old.Key] = next
 		}
 	}
 }
 
-// markGone records that a file is no longer in the directory.
-func (c *Copier) markGone(r *record) {
-	for _, p := range c.checkpoints {
+// countLoss is called for a file that is no longer in the directory.
+func (c *checkpoints) countLoss(r *record) {
+	for _, p := range c.open {
 		isFollowing := p.state.IsScanned && p.state.Barrier == nil
 		if isFollowing && p.awaits(r) && !r.isDirectory() {
 			p.setState(CheckpointState{IsScanned: true, Lost: p.state.Lost + 1})
 		}
 	}
-	c.ledger.records.mark(r, 0, isCurrent|isWithFinder|isListed)
 }

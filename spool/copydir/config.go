@@ -51,3 +51,16 @@ func (c *Config) excludes(name string) bool {
 	needsTree := !c.Intake.Tree && spool.AcceptanceFor(name) == spool.AcceptsTree
 	return isTooDeep || needsTree || c.Intake.Excludes(name, false)
 }
+
+func (c *Config) isMarker(name string) bool { return c.SendLast.Matches(name, "") }
+
+// scope names the settings that make a pass cover more of the tree.
+func (c *Config) scope() string {
+	if c.Intake.Tree {
+		return "tree"
+	}
+	if c.Intake.Subdirectories {
+		return "subdirectories"
+	}
+	return "top"
+}

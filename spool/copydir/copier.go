@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +17,9 @@ import (
 )
 
 // Copier sends the files of one directory. Its methods are safe for concurrent use, and only Run accesses a disk.
+//
+// It takes requests from other goroutines, calls its parts in the order of a step, and shows the result. The parts make
+// the decisions; parts.go connects them.
 type Copier struct {
 	cfg     Config
 	monitor disk.Monitor // of the copied directory
@@ -24,31 +27,31 @@ type Copier struct {
 	calls   chan func() // run between two steps
 	stopped chan struct{}
 
-	inquirers sync.WaitGroup
-	hashing   chan struct{} // semaphore
-
 	mu    sync.Mutex // guards the next two fields
 	asked requests
 	view  view
 
-	// Run owns the remaining fields.
-	store        *store            // nil until it is locked
-	ledger       *ledger           // nil until recovery, and after an error
-	dir          *directory        // nil while the copied directory cannot be used
-	routes       *Routes           // as applied to the feeds
-	usage        map[string]*usage // by target
-	backlog      backlog
-	checkpoints  []*Checkpoint
-	reads        map[lane]*largeRead
-	inquiries    map[*feed]*inquiry
-	changing     map[sum]changes
-	markers      markerState
-	release      releaseState
-	missed       intake.Count
-	torn         map[string]time.Time // since when each file has changed during every read
-	checkedModes map[fs.FileMode]bool // see checkStagedMode
+	// Run owns the remaining fields. These parts last for the whole run.
+	checkpoints checkpoints
+	inquiries   *inquiries
+	backlog     backlog
+	history     changeHistory
+	passes      markerPasses
+	lastRelease releaseCheck
+	missed      missedFiles
+	torn        tornFiles
+	store       *store // nil until it is locked
+	mounts      mountGuard
 
-	hasReviewedMissed bool
+	// These parts are nil until recovery, and after an error of the outbox's disk.
+	ledger   *ledger
+	feeds    *feedSet
+	buffers  *buffers
+	withheld *withheldSet
+
+	// These parts are nil while the copied directory cannot be used.
+	dir      *sourceDir
+	pipeline *pipeline
 }
 
 // requests holds the input of the next step.
@@ -63,23 +66,78 @@ type requests struct {
 // New returns a Copier, which does nothing until Run is called.
 func New(cfg Config, routes Routes) *Copier {
 	cfg.Intake = cfg.Intake.Defaults()
-	return &Copier{
-		checkedModes: map[fs.FileMode]bool{},
-		cfg:          cfg, wake: make(chan struct{}, 1), calls: make(chan func()), stopped: make(chan struct{}),
-		asked: requests{routes: &routes, inboxes: map[string]Inbox{}, accepts: map[string]spool.Acceptance{}}, torn: map[string]time.Time{},
-		inquiries: map[*feed]*inquiry{}, hashing: make(chan struct{}, maxHashing),
-		reads: map[lane]*largeRead{}, changing: map[sum]changes{}, markers: markerState{needsPass: map[string]int{}},
+	c := &Copier{
+		cfg:     cfg,
+		wake:    make(chan struct{}, 1),
+		calls:   make(chan func()),
+		stopped: make(chan struct{}),
+		asked:   requests{routes: &routes, inboxes: map[string]Inbox{}, accepts: map[string]spool.Acceptance{}},
+		history: changeHistory{},
+		passes:  markerPasses{needed: map[string]int{}},
+		missed:  missedFiles{logger: cfg.Logger},
+		torn:    tornFiles{},
 	}
+	c.checkpoints = checkpoints{
+		outbox:       cfg.Outbox,
+		isMarker:     c.cfg.isMarker,
+		onUnpause:    c.lastRelease.allowNow,
+		beforeChange: func() { c.showStatus(nil) },
+	}
+	c.inquiries = &inquiries{
+		takeOver:      cfg.TakeOver,
+		openSource:    c.openSource,
+		checksWriters: cfg.Intake.Ready.ChecksWriters(),
+		onChange:      c.signal,
+		hashing:       make(chan struct{}, maxHashing),
+		byFeed:        map[*feed]*inquiry{},
+	}
+	return c
 }
 
 // SetRoutes replaces the routes. New rules apply to the versions that are found afterwards.
 func (c *Copier) SetRoutes(routes Routes) { c.ask(func(r *requests) { r.routes = &routes }) }
+
+// SetInbox states that a target is an inbox that replaces files. The target gets the current files that it lacks: those from
+// before it joined, or all of them if the id has changed or the rollbacks have increased. The zero Inbox states
+// that the target does not replace files.
+func (c *Copier) SetInbox(target string, in Inbox) {
+	c.ask(func(r *requests) { r.inboxes[target] = in })
+}
+
+// SetAcceptance states what the inbox of a queue accepts. In a tree, a new target waits for the first call.
+func (c *Copier) SetAcceptance(queue string, accepts spool.Acceptance) {
+	c.ask(func(r *requests) { r.accepts[queue] = accepts })
+}
 
 // ScanOnSchedule requests a pass over the directory. A large directory skips some requests; see scanPausePerFile.
 func (c *Copier) ScanOnSchedule() { c.ask(func(r *requests) { r.scan = true }) }
 
 // Scan requests a pass that is not skipped. [Status.IsUpToDate] reports its end.
 func (c *Copier) Scan() { c.ask(func(r *requests) { r.forceScan = true }) }
+
+// NewCheckpoint requests a pass. The caller must close the result.
+func (c *Copier) NewCheckpoint() *Checkpoint {
+	p := &Checkpoint{onClose: c.removeCheckpoint}
+	c.ask(func(r *requests) { r.checkpoints = append(slices.Clone(r.checkpoints), p) })
+	return p
+}
+
+func (c *Copier) removeCheckpoint(p *Checkpoint) {
+	c.ask(func(r *requests) {
+		r.checkpoints = slices.DeleteFunc(slices.Clone(r.checkpoints), func(other *Checkpoint) bool { return other == p })
+	})
+}
+
+// Resend durably adds files to the backlog again, including skipped files. After an error, it may have added some of them.
+func (c *Copier) Resend(ctx context.Context, req Resend) error {
+	return c.call(ctx, func() error {
+		err := c.feeds.resend(ctx, req, c.cfg.excludes)
+		if err != nil {
+			c.reset(err)
+		}
+		return err
+	})
+}
 
 // Monitor returns the monitor of the operations on the copied directory.
 func (c *Copier) Monitor() *disk.Monitor { return &c.monitor }
@@ -114,7 +172,7 @@ func (c *Copier) takeRequests() requests {
 // only when it responds again, and changes nothing then. Run may be called once.
 func (c *Copier) Run(ctx context.Context) {
 	defer close(c.stopped)
-	defer c.inquirers.Wait()
+	defer c.inquiries.wait()
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		more, err := c.step(ctx)
@@ -126,7 +184,7 @@ func (c *Copier) Run(ctx context.Context) {
 		}
 		if err != nil {
 			c.reset(err)
-			c.publish(err)
+			c.showStatus(err)
 			policy := retry.Work
 			if errors.Is(err, ErrLogLost) { // the check is cheap, and an operator waits for it
 				policy = retry.Control
@@ -134,7 +192,7 @@ func (c *Copier) Run(ctx context.Context) {
 			sidecar.Sleep(ctx, backoff.Next(policy))
 			continue
 		}
-		c.publish(nil)
+		c.showStatus(nil)
 		if !more && c.dir.finder.Stats().Waiting[intake.Settling].N == 0 {
 			backoff.Reset() // no earlier, because the steps after a recovery may lead to the same error
 		}
@@ -157,34 +215,23 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
-	if err := c.finishDiscards(); err != nil {
+	if err := c.cfg.Copies.finishDiscards(c.store.Parent, c.ledger); err != nil {
 		return false, err
 	}
 	if err := c.openDirectory(); err != nil || ctx.Err() != nil {
 		return false, cmp.Or(ctx.Err(), error(SourceError{err}))
 	}
 	defer c.dir.release()
-	defer func() { c.dir.finder.ScheduleWake(c.release.next) }()
-	asked := c.takeRequests()
-	c.followCheckpoints(asked.checkpoints)
-	c.dir.schedule(asked, asked.routes != c.routes)
-	if err := c.updateFeeds(ctx, asked); err != nil {
+	defer func() { c.dir.finder.ScheduleWake(c.lastRelease.next) }()
+
+	if err := c.applyRequests(ctx); err != nil {
 		return false, err
 	}
-	if err := c.countBacklog(ctx); err != nil { // the first step must not read a large file with an empty count
+	more, err = c.findVersions(ctx)
+	if err != nil {
 		return false, err
 	}
-	if more, err = c.discover(ctx); err != nil {
-		return false, err
-	}
-	if err := c.advanceReads(ctx); err != nil {
-		return false, err
-	}
-	c.collectInquiries()
-	if err := c.advanceFeeds(ctx); err != nil {
-		return false, err
-	}
-	if err := c.startInquiries(ctx); err != nil {
+	if err := c.copyVersions(ctx); err != nil {
 		return false, err
 	}
 	if c.ledger.isBloated() {
@@ -192,16 +239,100 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
-	if err := c.countBacklog(ctx); err != nil {
+	if err := c.backlog.recount(ctx, c.ledger, c.feeds.isDue); err != nil {
 		return false, err
 	}
-	c.advanceCheckpoints()
-	if err := c.releaseDue(ctx); err != nil {
+	c.checkpoints.advance(c.ledger)
+	if err := c.pipeline.releaser.releaseDue(ctx); err != nil {
 		return false, err
 	}
-	c.advanceCheckpoints() // a checkpoint may have ended a pause
-	isReading := len(c.reads)+len(c.dir.compared) > 0
-	return more || isReading || len(c.dueFeeds()) > 0, nil
+	c.checkpoints.advance(c.ledger) // a checkpoint may have ended a pause
+	return more || c.pipeline.reads.isBusy() || len(c.dueFeeds()) > 0, nil
+}
+
+// applyRequests brings the checkpoints, the finder and the feeds up to date with the calls of other goroutines.
+func (c *Copier) applyRequests(ctx context.Context) error {
+	asked := c.takeRequests()
+	c.checkpoints.follow(asked.checkpoints, c.dir.finder)
+	c.dir.schedule(asked, asked.routes != c.feeds.routes)
+	if err := c.pipeline.updater.update(ctx, asked); err != nil {
+		return err
+	}
+	return c.backlog.recount(ctx, c.ledger, c.feeds.isDue) // the first step must not read a large file with an empty count
+}
+
+// findVersions performs step P1, and tells the parts if that has ended a pass.
+func (c *Copier) findVersions(ctx context.Context) (more bool, err error) {
+	more, err = c.pipeline.scanner.discover(ctx)
+	if err != nil {
+		return false, err
+	}
+	pass := c.dir.takeEndedPass()
+	if pass == nil {
+		return more, nil
+	}
+	c.backlog.endPass()
+	c.passes.endPass()
+	c.history.forgetQuiet(&c.ledger.records)
+	c.ledger.recordSetUp(c.cfg.scope(), *pass)
+	c.dir.forgetFinished()
+	absenceErr := c.pipeline.absences.applyPass(ctx, *pass)
+	originErr := c.dir.updateOrigin(c.mounts, *pass)
+	return more, cmp.Or(absenceErr, originErr)
+}
+
+// copyVersions advances the feeds, and the reads and inquiries for which feeds wait.
+func (c *Copier) copyVersions(ctx context.Context) error {
+	p := c.pipeline
+	if err := p.reads.advance(ctx, p.scanner.admit); err != nil {
+		return err
+	}
+	p.takeover.collect()
+	if err := c.advanceFeeds(ctx); err != nil {
+		return err
+	}
+	return p.takeover.ask(ctx)
+}
+
+// advanceFeeds gives each due feed one batch. Feeds at nearby entries share it, so a broadcast reads a file once.
+func (c *Copier) advanceFeeds(ctx context.Context) error {
+	if err := c.buffers.update(c.pipeline.reads.freeSpace, false); err != nil {
+		return err
+	}
+	for due := c.dueFeeds(); len(due) > 0; {
+		c.checkpoints.advance(c.ledger)
+		b, staged := c.newBatch()
+		reached, err := b.fill(ctx, due)
+		if err != nil {
+			return err
+		}
+		if err := staged.queue(ctx); err != nil {
+			return err
+		}
+		c.backlog.markQueued(c.ledger, b.taken)
+		if staged.hasWithheld() {
+			c.showStatus(nil)
+		}
+		c.showProgress() // the outbox now counts the batch
+		due = due[reached:]
+	}
+	return nil
+}
+
+// dueFeeds returns no feed while the directory is empty, because its files may only be unmounted.
+func (c *Copier) dueFeeds() []*feed {
+	if c.dir.isEmpty {
+		return nil
+	}
+	return c.feeds.due()
+}
+
+// queuePaused ends the pauses of withheld versions. It is for a copier that will not see their next versions soon.
+func (c *Copier) queuePaused(ctx context.Context) error {
+	if c.ledger == nil {
+		return nil
+	}
+	return c.withheld.queuePaused(ctx)
 }
 
 // await returns when the next step may have work. It serves at most one call.
@@ -212,12 +343,12 @@ func (c *Copier) await(ctx context.Context, more bool) {
 	var backoff retry.Backoff
 	for {
 		var poll <-chan time.Time
-		if len(c.fullTargets()) > 0 {
+		if len(c.buffers.fullTargets()) > 0 {
 			poll = time.After(backoff.Next(retry.Poll))
 		}
 		select {
 		case <-poll:
-			if !c.mayHaveSpace() {
+			if !c.buffers.mayHaveRoom() {
 				continue
 			}
 		case call := <-c.calls:
@@ -254,8 +385,14 @@ func (c *Copier) call(ctx context.Context, work func() error) error {
 // reset makes the next step begin with a pass. Unless the cause is in the copied directory, it also recovers as after a crash.
 func (c *Copier) reset(cause error) {
 	c.closeDirectory()
-	if _, isSource := errors.AsType[SourceError](cause); !isSource && c.ledger != nil {
-		_ = c.ledger.close() // recovery trusts no unsynced line
-		c.ledger = nil
+	if _, isSource := errors.AsType[SourceError](cause); !isSource {
+		c.closeLedger()
+	}
+}
+
+// saveDiscarded is finishDiscards for a copier that stops.
+func (c *Copier) saveDiscarded() {
+	if err := c.cfg.Copies.finishLastDiscards(c.store.Parent); err != nil {
+		c.cfg.Logger.Warn("cannot record which copies were dropped, so their files may count as delivered", "err", err, "remedy", "resend them if they are needed")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,14 +15,17 @@ import (
 
 // A copy that is missing from the outbox counts as delivered. A drop therefore has these steps:
 //
-//	D1 create a note in discards/, sync
+//	D1 create a flag file in discards/, sync
 //	D2 remove the copy
-//	D3 flag the record in the log, sync; this may precede D2
-//	D4 remove the note, sync
+//	D3 set isDiscarded in the log, sync; this may precede D2
+//	D4 remove the flag file, sync
+//
+// The drop cannot wait for D3, because the copier may hang in the copied directory. A crash between D1 and D2 shows a file
+// as discarded that is still sent. On a full disk, the outbox continues without D1.
 
 const discardsName = "discards"
 
-func discardNote(key sum, size int64) string { return fmt.Sprintf("%d.%x", size, key[:]) }
+func discardFlag(key sum, size int64) string { return fmt.Sprintf("%d.%x", size, key[:]) }
 
 // PrepareDiscard implements outbox.Observer. It performs D1.
 func (c *Copies) PrepareDiscard(dir disk.Dir, items []outbox.Item) error {
@@ -30,31 +34,27 @@ func (c *Copies) PrepareDiscard(dir disk.Dir, items []outbox.Item) error {
 		return err
 	}
 	defer func() { _ = state.Close() }() // DurableSub syncs it
-	notes, err := sidecar.DurableSub(state, discardsName)
+	discards, err := sidecar.DurableSub(state, discardsName)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = notes.Close() }() // it is synced below
+	defer func() { _ = discards.Close() }() // it is synced below
 	for _, it := range items {
-		note, err := notes.Create(discardNote(sumOf(it.Name), it.Size), 0o640)
-		if err == nil {
-			err = note.Close()
-		}
-		if err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := createEmpty(discards, discardFlag(sumOf(it.Name), it.Size)); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		c.Discarded(it.Name, it.Size) // even if D2 fails, so that the note does not outlive its version
+		c.Discarded(it.Name, it.Size) // even if D2 fails, so that the flag file does not outlive its version
 	}
-	return notes.Sync()
+	return discards.Sync()
 }
 
 // loadDiscards continues the drops that a crash has interrupted.
-func (c *Copier) loadDiscards() error {
-	return c.withDiscardNotes(func(notes disk.Dir) error {
-		return disk.Each(notes, func(e disk.Entry) error {
+func (c *Copies) loadDiscards(state disk.Dir) error {
+	return inSub(state, discardsName, func(discards disk.Dir) error {
+		return disk.Each(discards, func(e disk.Entry) error {
 			digits, _, _ := strings.Cut(e.Name, ".")
 			if size, err := strconv.ParseInt(digits, 10, 64); err == nil {
-				c.cfg.Copies.update(keyOfStaged(e.Name), func(h *heldCopies) { h.discarded = append(h.discarded, size) })
+				c.update(keyOfStaged(e.Name), func(h *heldCopies) { h.discarded = append(h.discarded, size) })
 			}
 			return nil
 		})
@@ -62,31 +62,61 @@ func (c *Copier) loadDiscards() error {
 }
 
 // finishDiscards performs D3 and D4.
-func (c *Copier) finishDiscards() error {
-	discarded := c.cfg.Copies.listDiscarded()
-	if err := c.recordDiscarded(discarded); err != nil || len(discarded) == 0 {
+func (c *Copies) finishDiscards(state disk.Dir, l *ledger) error {
+	discarded := c.listDiscarded()
+	if err := c.recordDiscarded(l, discarded); err != nil || len(discarded) == 0 {
 		return err
 	}
-	return c.withDiscardNotes(func(notes disk.Dir) error {
+	return inSub(state, discardsName, func(discards disk.Dir) error {
 		for key, sizes := range discarded {
 			for _, size := range sizes {
-				if err := disk.RemoveIfExists(notes, discardNote(key, size)); err != nil {
+				if err := disk.RemoveIfExists(discards, discardFlag(key, size)); err != nil {
 					return err
 				}
 			}
 		}
-		return notes.Sync()
+		return discards.Sync()
 	})
 }
 
-// withDiscardNotes calls use unless no copy was ever dropped.
-func (c *Copier) withDiscardNotes(use func(notes disk.Dir) error) error {
-	notes, err := c.store.Parent.Sub(discardsName, false)
-	if errors.Is(err, fs.ErrNotExist) {
+// finishLastDiscards is finishDiscards after the last step. It loads the log again, because that step may have been interrupted.
+func (c *Copies) finishLastDiscards(state disk.Dir) error {
+	if len(c.listDiscarded()) == 0 || checkLog(state) != nil {
 		return nil
 	}
+	l, err := openLedger(state)
 	if err != nil {
 		return err
 	}
-	return errors.Join(use(notes), notes.Close())
+	return errors.Join(c.finishDiscards(state, l), l.close())
+}
+
+// recordDiscarded performs D3. A copy of another size was an earlier version.
+func (c *Copies) recordDiscarded(l *ledger, discarded map[sum][]int64) error {
+	for key, sizes := range discarded {
+		if r := l.records.get(key); r != nil && slices.ContainsFunc(sizes, r.mayHaveSize) {
+			l.setDiscarded(key, true)
+		}
+		if err := l.commitIfLarge(); err != nil {
+			return err
+		}
+	}
+	if err := l.commit(); err != nil {
+		return err
+	}
+	for key, sizes := range discarded {
+		c.update(key, func(h *heldCopies) { h.discarded = h.discarded[len(sizes):] })
+	}
+	return nil
+}
+
+// mayHaveSize accepts 0, because the size of a vanished copy is unknown.
+func (r record) mayHaveSize(size int64) bool { return size == r.Size || size == 0 }
+
+func createEmpty(dir disk.Dir, name string) error {
+	f, err := dir.Create(name, 0o640)
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }

@@ -15,6 +15,11 @@ type Dropped struct {
 
 func (d Dropped) isExpired() bool { return time.Since(d.At) >= missedTime }
 
+func (l *ledger) addDropped(d Dropped) {
+	l.storeDropped(d)
+	l.pending.Dropped = append(l.pending.Dropped, d)
+}
+
 // storeDropped merges the lanes of a target. It replaces the slice, which a Status may share.
 func (l *ledger) storeDropped(d Dropped) {
 	all := slices.DeleteFunc(slices.Clone(l.dropped), Dropped.isExpired)

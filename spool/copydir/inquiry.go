@@ -3,6 +3,7 @@ package copydir
 import (
 	"context"
 	"crypto/sha256"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -53,10 +54,60 @@ type verdict struct {
 	err     error // from reading the original
 }
 
+func (v verdict) needsCopy() bool { return !v.isSame && v.err == nil }
+
 func (q *inquiry) isDone() bool { return q.isAnswered.Load() && q.gathering.Err() != nil }
 
-// runTogether starts inquiries that are done at the same time, apart from the inquiries that fail or are slow.
-func (c *Copier) runTogether(ctx context.Context, all map[*feed]*inquiry) {
+// inquiries runs each inquiry in a goroutine, so that a slow target delays no step. These goroutines use neither the
+// ledger nor the finder.
+type inquiries struct {
+	takeOver      func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)
+	openSource    func() (disk.Dir, error)
+	checksWriters bool
+	onChange      func()        // an inquiry is done, or has a new error
+	hashing       chan struct{} // semaphore
+	wg            sync.WaitGroup
+
+	byFeed map[*feed]*inquiry // Run owns it
+}
+
+// of returns the inquiry of a feed, or nil.
+func (s *inquiries) of(f *feed) *inquiry { return s.byFeed[f] }
+
+// all yields the inquiries. The caller may end them meanwhile.
+func (s *inquiries) all() iter.Seq2[*feed, *inquiry] { return maps.All(s.byFeed) }
+
+// end cancels the inquiry of a feed, if it has one, and releases the feed.
+func (s *inquiries) end(f *feed) {
+	if q := s.byFeed[f]; q != nil {
+		q.cancel()
+	}
+	delete(s.byFeed, f)
+	f.awaitsInbox = false
+}
+
+func (s *inquiries) endAll() {
+	for f := range s.byFeed {
+		s.end(f)
+	}
+}
+
+// wait returns when all goroutines have ended.
+func (s *inquiries) wait() { s.wg.Wait() }
+
+// failures returns [Status.Uncompared].
+func (s *inquiries) failures() map[string]Failure {
+	failed := map[string]Failure{}
+	for f, q := range s.byFeed {
+		if failure := q.failure.Load(); failure != nil {
+			failed[f.Target] = *failure
+		}
+	}
+	return failed
+}
+
+// startTogether starts inquiries that are done at the same time, apart from the inquiries that fail or are slow.
+func (s *inquiries) startTogether(ctx context.Context, all map[*feed]*inquiry) {
 	gathering, endGathering := context.WithTimeout(ctx, gatherTime)
 	var firstAttempts sync.WaitGroup
 	firstAttempts.Add(len(all))
@@ -64,50 +115,50 @@ func (c *Copier) runTogether(ctx context.Context, all map[*feed]*inquiry) {
 		ctx, cancel := context.WithCancel(ctx)
 		q.cancel = cancel
 		q.gathering = gathering
-		c.inquiries[f] = q
-		c.inquirers.Go(func() { c.inquiryLoop(ctx, q, sync.OnceFunc(firstAttempts.Done)) })
+		s.byFeed[f] = q
+		s.wg.Go(func() { s.inquiryLoop(ctx, q, sync.OnceFunc(firstAttempts.Done)) })
 	}
-	c.inquirers.Go(func() {
+	s.wg.Go(func() {
 		firstAttempts.Wait()
 		endGathering()
 	})
 }
 
-func (c *Copier) inquiryLoop(ctx context.Context, q *inquiry, attempted func()) {
+func (s *inquiries) inquiryLoop(ctx context.Context, q *inquiry, attempted func()) {
 	defer attempted()
 	var backoff retry.Backoff
 	for began := time.Now(); ctx.Err() == nil; {
-		err := c.inquire(ctx, q)
+		err := s.inquire(ctx, q)
 		q.isAnswered.Store(err == nil)
 		attempted()
 		if err == nil {
 			q.failure.Store(nil)
 			<-q.gathering.Done()
-			c.signal()
+			s.onChange()
 			return
 		}
-		previous := q.failure.Swap(&Failure{err, began})
+		previous := q.failure.Swap(&Failure{Err: err, Since: began})
 		if previous == nil || previous.Err.Error() != err.Error() {
-			c.signal()
+			s.onChange()
 		}
 		sidecar.Sleep(ctx, backoff.Next(retry.Rejected))
 	}
 }
 
 // inquire asks by name and size, and then by digest for the files that match. A retry reads no file again.
-func (c *Copier) inquire(ctx context.Context, q *inquiry) error {
+func (s *inquiries) inquire(ctx context.Context, q *inquiry) error {
 	if q.isProbe {
-		matches, err := c.cfg.TakeOver(ctx, q.target, nil)
+		matches, err := s.takeOver(ctx, q.target, nil)
 		q.isFresh = matches.IsFresh
 		return err
 	}
 	for open := slices.Sorted(maps.Keys(q.verdicts)); len(open) > 0; {
 		var err error
-		open, err = c.askTarget(ctx, q, open)
+		open, err = s.askTarget(ctx, q, open)
 		if err != nil {
 			return err
 		}
-		if err := c.hashOriginals(ctx, q, open); err != nil {
+		if err := s.hashOriginals(ctx, q, open); err != nil {
 			return err
 		}
 	}
@@ -115,13 +166,13 @@ func (c *Copier) inquire(ctx context.Context, q *inquiry) error {
 }
 
 // askTarget asks about the undecided files among seqs, and returns the files that need a digest.
-func (c *Copier) askTarget(ctx context.Context, q *inquiry, seqs []uint64) (unhashed []uint64, _ error) {
-	seqs = slices.DeleteFunc(seqs, func(seq uint64) bool { return q.verdicts[seq].isSame || q.verdicts[seq].err != nil })
+func (s *inquiries) askTarget(ctx context.Context, q *inquiry, seqs []uint64) (unhashed []uint64, _ error) {
+	seqs = slices.DeleteFunc(seqs, func(seq uint64) bool { return !q.verdicts[seq].needsCopy() })
 	files := make([]spool.Candidate, len(seqs))
 	for i, seq := range seqs {
 		files[i] = q.verdicts[seq].file
 	}
-	matches, err := c.cfg.TakeOver(ctx, q.target, files)
+	matches, err := s.takeOver(ctx, q.target, files)
 	if err != nil {
 		return nil, err
 	}
@@ -136,22 +187,22 @@ func (c *Copier) askTarget(ctx context.Context, q *inquiry, seqs []uint64) (unha
 	return unhashed, nil
 }
 
-func (c *Copier) hashOriginals(ctx context.Context, q *inquiry, seqs []uint64) error {
+func (s *inquiries) hashOriginals(ctx context.Context, q *inquiry, seqs []uint64) error {
 	if len(seqs) == 0 {
 		return nil
 	}
 	select {
-	case c.hashing <- struct{}{}:
-		defer func() { <-c.hashing }()
+	case s.hashing <- struct{}{}:
+		defer func() { <-s.hashing }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	dir, err := c.monitor.Wrap(c.cfg.OpenSource)(c.cfg.Dir)
+	dir, err := s.openSource()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = dir.Close() }() // it was only read
-	source := Source{Tree: disk.NewTree(dir), ChecksWriters: c.cfg.Intake.Ready.ChecksWriters()}
+	source := Source{Tree: disk.NewTree(dir), ChecksWriters: s.checksWriters}
 	for _, seq := range seqs {
 		v, digest := q.verdicts[seq], sha256.New()
 		v.err = source.Read(ctx, v.version, nil, digest)

@@ -48,24 +48,22 @@ func (l *largeRead) start(read func(pause func() bool) (content, error)) {
 	})
 }
 
-// requestRead reports whether a feed may take a large entry, because it has been read. Otherwise the feed waits.
-func (b *batch) requestRead(ctx context.Context, f *feed, e entry, r record) (isRead bool) {
-	l := b.reads[f.Lane]
+// largeReads has the running and the finished reads of large files.
+type largeReads struct {
+	ledger *ledger
+	feeds  *feedSet
+	dir    *sourceDir
+	store  *store
+	writer *copyWriter
+
+	byLane map[lane]*largeRead
+}
+
+// request reports whether a feed may take a large entry, because it has been read. Otherwise it makes the feed wait.
+func (s *largeReads) request(ctx context.Context, f *feed, e entry, r record) (isRead bool) {
+	l := s.byLane[f.Lane]
 	if l == nil {
-		l = &largeRead{entry: e}
-		if f.Lane != laneSkipped {
-			l.copyName = largePrefix + string(f.Lane) + ".copy" // Windows drops a final dot
-		}
-		c := b.Copier
-		l.start(func(pause func() bool) (content, error) {
-			if l.copyName == "" {
-				return c.read(ctx, r.versionOf(e), &stagedWriter{pause: pause})
-			}
-			to := copyTarget{dir: c.store.Parent, name: l.copyName, free: c.space(), syncs: true, pause: pause}
-			l.unwritten = r.Size
-			return c.writeCopy(ctx, e, r, to)
-		})
-		b.reads[f.Lane] = l
+		l = s.startEntry(ctx, f.Lane, e, r)
 	}
 	isThisEntry := l.entry.Seq == e.Seq && l.entry.sendsBit == e.sendsBit
 	if isThisEntry && !slices.Contains(l.feeds, f) {
@@ -75,16 +73,33 @@ func (b *batch) requestRead(ctx context.Context, f *feed, e entry, r record) (is
 	return !f.awaitsRead
 }
 
+func (s *largeReads) startEntry(ctx context.Context, lane lane, e entry, r record) *largeRead {
+	l := &largeRead{entry: e}
+	if lane != laneSkipped {
+		l.copyName = largePrefix + string(lane) + ".copy" // Windows drops a final dot
+	}
+	l.start(func(pause func() bool) (content, error) {
+		if l.copyName == "" {
+			return s.dir.readInto(ctx, r.versionOf(e), &stagedWriter{pause: pause})
+		}
+		to := copyPlace{dir: s.store.Parent, name: l.copyName, free: s.freeSpace(), syncs: true, pause: pause}
+		l.unwritten = r.Size
+		return s.writer.write(ctx, e, r, to)
+	})
+	s.byLane[lane] = l
+	return l
+}
+
 // hasReserved reports whether a large file has been read for a feed. The feed then takes it even if small files have
 // filled the buffer meanwhile.
-func (c *Copier) hasReserved(f *feed, e entry) bool {
-	l := c.reads[f.Lane]
+func (s *largeReads) hasReserved(f *feed, e entry) bool {
+	l := s.byLane[f.Lane]
 	return l != nil && l.entry.Seq == e.Seq && slices.Contains(l.feeds, f)
 }
 
-// finishedRead returns the complete read of an entry, with or without a copy. It returns nil for a small file.
-func (c *Copier) finishedRead(e entry, hasCopy bool) *largeRead {
-	for _, l := range c.reads {
+// finished returns the complete read of an entry, with or without a copy. It returns nil for a small file.
+func (s *largeReads) finished(e entry, hasCopy bool) *largeRead {
+	for _, l := range s.byLane {
 		isSuitable := hasCopy == (l.copyName != "") && (!hasCopy || l.entry.sendsBit == e.sendsBit)
 		if l.isDone && l.entry.Seq == e.Seq && isSuitable {
 			return l
@@ -93,26 +108,32 @@ func (c *Copier) finishedRead(e entry, hasCopy bool) *largeRead {
 	return nil
 }
 
-// compare returns the digest of a ready file. For a large file, it returns errComparing until advanceReads has read it.
-func (c *Copier) compare(ctx context.Context, f *intake.File) (content, error) {
-	if f.Stat.Size <= batchBytes {
-		return c.read(ctx, versionOf(f.Name, f.Stat), &stagedWriter{})
-	}
-	if l := c.reads[laneCompared]; l != nil && l.isDone && l.file == f {
+// digestOf returns the digest of a recorded version without copying it. A small file is read at once.
+func (s *largeReads) digestOf(ctx context.Context, e entry, r record) (content, error) {
+	if l := s.finished(e, false); l != nil {
 		return l.content, l.err
 	}
-	if waiting := c.dir.compared[f.Name]; waiting == nil || !waiting.Stat.Same(f.Stat) {
-		c.dir.compared[f.Name] = f
+	return s.dir.readInto(ctx, r.versionOf(e), &stagedWriter{})
+}
+
+// compare returns the digest of a ready file. For a large file, it returns errComparing until advance has read it.
+func (s *largeReads) compare(ctx context.Context, f *intake.File) (content, error) {
+	if f.Stat.Size <= batchBytes {
+		return s.dir.readInto(ctx, versionOf(f.Name, f.Stat), &stagedWriter{})
 	}
+	if l := s.byLane[laneCompared]; l != nil && l.isDone && l.file == f {
+		return l.content, l.err
+	}
+	s.dir.awaitComparison(f)
 	return content{}, errComparing
 }
 
-// advanceReads reads one slice of each large file that is still needed.
-func (c *Copier) advanceReads(ctx context.Context) error {
-	c.startComparison(ctx)
-	for lane, l := range c.reads {
-		if !c.needs(l) {
-			c.endRead(lane)
+// advance reads one slice of each large file that is still needed. It calls admit for a file that compare can now answer.
+func (s *largeReads) advance(ctx context.Context, admit func(context.Context, *intake.File) error) error {
+	s.startComparison(ctx)
+	for lane, l := range s.byLane {
+		if !s.isNeeded(l) {
+			s.end(lane)
 			continue
 		}
 		l.resume()
@@ -121,67 +142,91 @@ func (c *Copier) advanceReads(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case l.isDone && lane == laneCompared:
-			l.file.To = c.routes.Route(*l.file).To // the rules may have changed meanwhile
+			l.file.To = s.feeds.route(*l.file).To // the rules may have changed meanwhile
 			if len(l.file.To) == 0 {
 				l.err = remote.ErrChanged
 			}
-			if err := cmp.Or(c.admitReady(ctx, l.file), c.ledger.commit()); err != nil {
+			admitErr := admit(ctx, l.file)
+			if err := cmp.Or(admitErr, s.ledger.commit()); err != nil {
 				return err
 			}
 		case l.isDone:
-			c.wakeFeeds(lane)
+			s.wakeFeeds(lane)
 		}
 	}
 	return nil
 }
 
-func (c *Copier) startComparison(ctx context.Context) {
-	for _, f := range c.dir.compared {
-		if c.reads[laneCompared] != nil {
+// startComparison begins to read one of the files that compare has postponed.
+func (s *largeReads) startComparison(ctx context.Context) {
+	for _, f := range s.dir.compared {
+		if s.byLane[laneCompared] != nil {
 			return
 		}
 		l := &largeRead{file: f}
 		l.start(func(pause func() bool) (content, error) {
-			return c.read(ctx, versionOf(f.Name, f.Stat), &stagedWriter{pause: pause})
+			return s.dir.readInto(ctx, versionOf(f.Name, f.Stat), &stagedWriter{pause: pause})
 		})
-		c.reads[laneCompared] = l
+		s.byLane[laneCompared] = l
 	}
 }
 
-// needs reports whether a read concerns the present version of its file, and its result is still awaited.
-func (c *Copier) needs(l *largeRead) bool {
+// isNeeded reports whether a read concerns the present version of its file, and its result is still awaited.
+func (s *largeReads) isNeeded(l *largeRead) bool {
 	if l.file != nil {
-		return c.dir.compared[l.file.Name] == l.file
+		return s.dir.compared[l.file.Name] == l.file
 	}
-	r := c.ledger.recordOf(l.entry)
+	r := s.ledger.recordOf(l.entry)
 	isWaiting := func(f *feed) bool {
-		isActive := c.ledger.feeds[f.feedID] == f && !f.isUnlisted
-		return isActive && f.Cursor <= l.entry.Seq && c.sendsBit(f.Target, *r) == l.entry.sendsBit
+		return s.ledger.isActive(f) && f.Cursor <= l.entry.Seq && s.feeds.sendsBit(f.Target, *r) == l.entry.sendsBit
 	}
-	return r != nil && !c.dir.isEmpty && slices.ContainsFunc(l.feeds, isWaiting)
+	return r != nil && !s.dir.isEmpty && slices.ContainsFunc(l.feeds, isWaiting)
 }
 
-func (c *Copier) endRead(lane lane) {
-	l := c.reads[lane]
+// isBusy reports whether advance has work.
+func (s *largeReads) isBusy() bool { return len(s.byLane)+len(s.dir.compared) > 0 }
+
+func (s *largeReads) isCopying(e entry) bool {
+	l := s.byLane[e.Lane]
+	return l != nil && l.copyName != "" && l.entry.Seq == e.Seq
+}
+
+// freeSpace returns the space that the outbox's disk will have when the running copies are complete.
+func (s *largeReads) freeSpace() disk.Space {
+	space, _ := s.store.Stage.Space() // if it is unknown, only the buffers limit the copies
+	for _, l := range s.byLane {
+		space.FreeBytes -= l.unwritten
+	}
+	return space
+}
+
+func (s *largeReads) end(lane lane) {
+	l := s.byLane[lane]
 	l.stop()
 	if l.copyName != "" {
-		_ = disk.RemoveIfExists(c.store.Parent, l.copyName) // or the next recovery does
+		_ = disk.RemoveIfExists(s.store.Parent, l.copyName) // or the next recovery does
 	}
-	delete(c.reads, lane)
-	c.wakeFeeds(lane)
+	delete(s.byLane, lane)
+	s.wakeFeeds(lane)
 }
 
-// endReadsOf ends the complete reads of an entry that a batch has taken.
-func (c *Copier) endReadsOf(e entry) {
-	for lane, l := range c.reads {
+// endFinished ends the complete reads of an entry that a batch has taken.
+func (s *largeReads) endFinished(e entry) {
+	for lane, l := range s.byLane {
 		if l.isDone && l.entry.Seq == e.Seq {
-			c.endRead(lane)
+			s.end(lane)
 		}
 	}
 }
 
-func (c *Copier) wakeFeeds(lane lane) {
-	for _, f := range c.ledger.feeds {
+func (s *largeReads) endAll() {
+	for lane := range s.byLane {
+		s.end(lane)
+	}
+}
+
+func (s *largeReads) wakeFeeds(lane lane) {
+	for _, f := range s.ledger.feeds {
 		if f.Lane == lane {
 			f.awaitsRead = false
 		}
@@ -196,9 +241,4 @@ func removeLargeCopies(state disk.Dir) error {
 		}
 		return state.Remove(e.Name)
 	})
-}
-
-func (c *Copier) isBeingRead(e entry) bool {
-	l := c.reads[e.Lane]
-	return l != nil && l.copyName != "" && l.entry.Seq == e.Seq
 }

@@ -55,7 +55,7 @@ type transaction struct {
 	Records   map[targetSet][]storedRecord `json:"records,omitempty"` // by record.owed
 	Feeds     []*feed                      `json:"feeds,omitempty"`
 	Dropped   []Dropped                    `json:"dropped,omitempty"`
-	Withheld  []withheld                   `json:"withheld,omitempty"`
+	Withheld  []withheldCopy               `json:"withheld,omitempty"`
 	Discarded []sum                        `json:"discarded,omitempty"` // the keys of the Records that have isDiscarded
 	Staged    map[targetSet][]string       `json:"staged,omitempty"`    // the names in stage/, by their targets
 }
@@ -88,7 +88,7 @@ type ledger struct {
 	feeds    map[feedID]*feed
 	awaited  map[feedID]*feed // the feeds of laneAwaited, which never advance and have no backlog
 	dropped  []Dropped
-	withheld map[string][]withheld // by name
+	withheld map[string][]withheldCopy // by name
 	outbox   string
 	head     uint64                 // the seq of the next entry
 	staged   map[targetSet][]string // of the last batch
@@ -105,7 +105,7 @@ func newLedger(dir disk.Dir) *ledger {
 		dir:      dir,
 		feeds:    map[feedID]*feed{},
 		awaited:  map[feedID]*feed{},
-		withheld: map[string][]withheld{},
+		withheld: map[string][]withheldCopy{},
 		head:     1,
 		changed:  map[sum]struct{}{},
 	}
@@ -199,6 +199,30 @@ func (l *ledger) endFeed(f *feed) {
 	l.setFeed(f)
 }
 
+// mainFeed returns the feed of a target in laneNormal, which also stores what is known about the target. It may be nil.
+func (l *ledger) mainFeed(target string) *feed { return l.feeds[feedID{target, laneNormal}] }
+
+// isActive reports whether a feed has neither ended nor been replaced, and the routes have its target.
+func (l *ledger) isActive(f *feed) bool { return l.feeds[f.feedID] == f && !f.isUnlisted }
+
+// isDue reports whether any target has yet to get an entry. pools is as for feed.wants.
+func (l *ledger) isDue(e entry, pools func() []string) bool {
+	for _, f := range l.feeds {
+		if f.Lane != laneSkipped && f.wants(e, pools) {
+			return true
+		}
+	}
+	return false
+}
+
+// rewindFeeds returns each feed to the last cursor at which its queue was empty.
+func (l *ledger) rewindFeeds() {
+	for _, f := range l.feeds {
+		f.Cursor = f.Settled
+		l.setFeed(f)
+	}
+}
+
 // firstCursor returns the seq below which all feeds are done.
 func (l *ledger) firstCursor() uint64 {
 	first := l.head
@@ -220,6 +244,41 @@ func (l *ledger) setDiscarded(key sum, is bool) {
 	}
 	l.records.markKey(key, set, isDiscarded)
 	l.changed[key] = struct{}{}
+}
+
+func (l *ledger) setOutbox(id string) {
+	l.outbox = id
+	l.pending.Outbox = id
+}
+
+func (l *ledger) setStaged(names map[targetSet][]string) {
+	l.staged = names
+	l.pending.Staged = names
+}
+
+func (l *ledger) setWithheld(w withheldCopy) {
+	l.storeWithheld(w)
+	l.pending.Withheld = append(l.pending.Withheld, w)
+}
+
+// storeWithheld keeps the copies of each name in the order of their versions.
+func (l *ledger) storeWithheld(w withheldCopy) {
+	all := slices.DeleteFunc(slices.Clone(l.withheld[w.Name]), func(other withheldCopy) bool { return other.File == w.File })
+	if !w.To.isEmpty() {
+		all = append(all, w)
+	}
+	slices.SortStableFunc(all, byVersion)
+	l.withheld[w.Name] = all
+	if len(all) == 0 {
+		delete(l.withheld, w.Name)
+	}
+}
+
+// allWithheld returns the copies in the order of their versions.
+func (l *ledger) allWithheld() []withheldCopy {
+	all := slices.Concat(slices.Collect(maps.Values(l.withheld))...)
+	slices.SortFunc(all, byVersion)
+	return all
 }
 
 // addEntry returns the seq of the new entry.

@@ -38,64 +38,72 @@ func (s submounts) isUnmounted(name string) bool {
 	return slices.ContainsFunc(s.missing, func(point string) bool { return strings.HasPrefix(name+"/", point+"/") })
 }
 
+// mountGuard remembers where the copied directory and its subdirectories were mounted, and recognizes a missing mount.
+// It reads the mount table, which cannot hang.
+type mountGuard struct {
+	cfg   *Config
+	state disk.Dir // has its files
+}
+
 // checkMount records the directory's mount point, and fails if the path now leads underneath that mount. Files there are
 // not the producer's, and could replace newer versions.
-func (c *Copier) checkMount() error {
-	stored, err := c.loadPoints(mountName)
+func (g mountGuard) checkMount() error {
+	stored, err := g.load(mountName)
 	if err != nil {
 		return err
 	}
-	was, now := cmp.Or(stored...), c.cfg.MountPoint(c.cfg.Dir)
+	was, now := cmp.Or(stored...), g.cfg.MountPoint(g.cfg.Dir)
 	if now == "" || now == was {
 		return nil
 	}
 	if below, err := filepath.Rel(now, was); err == nil && filepath.IsLocal(below) {
 		return &spool.RemedyError{
 			Err:    fmt.Errorf("no file system is mounted at %s", was),
-			Remedy: message.Format("mount it, and copying continues; if the files have moved to the present disk, delete %s", filepath.Join(c.store.Parent.Path(), mountName)),
+			Remedy: message.Format("mount it, and copying continues; if the files have moved to the present disk, delete %s", filepath.Join(g.state.Path(), mountName)),
 		}
 	}
-	return c.savePoints(mountName, now)
+	return g.save(mountName, now)
 }
 
 // checkOrigin records where a directory with files is stored. An empty directory in the same place was emptied by its
 // owner. Elsewhere it may be a bare mount point that checkMount cannot recognize, as in a container. The first pass
 // has no earlier place to compare with.
-func (c *Copier) checkOrigin(pass passResult) error {
-	if c.dir.isAtOrigin {
-		return nil
-	}
-	stored, err := c.loadPoints(originName)
+func (g mountGuard) checkOrigin(pass passResult) (isAtOrigin bool, _ error) {
+	stored, err := g.load(originName)
 	if err != nil {
-		return err
+		return false, err
 	}
-	now := c.cfg.Origin(c.cfg.Dir)
-	c.dir.isAtOrigin = slices.Contains(stored, now)
-	mayBeBare := pass.entries == 0 && len(stored) > 0
-	if c.dir.isAtOrigin || mayBeBare {
-		return nil
+	now := g.cfg.Origin(g.cfg.Dir)
+	if slices.Contains(stored, now) {
+		return true, nil
 	}
-	c.dir.isAtOrigin = true
-	return c.savePoints(originName, now)
+	if mayBeBare := pass.entries == 0 && len(stored) > 0; mayBeBare {
+		return false, nil
+	}
+	return true, g.save(originName, now)
 }
 
 // checkSubmounts records the mounts below the directory, and finds the recorded mounts that are missing.
-func (c *Copier) checkSubmounts(top disk.Dir) (s submounts, _ error) {
-	if !c.cfg.Intake.Subdirectories {
+func (g mountGuard) checkSubmounts(top disk.Dir) (s submounts, _ error) {
+	if !g.cfg.Intake.Subdirectories {
 		return s, nil
 	}
-	stored, err := c.loadPoints(submountsName)
+	stored, err := g.load(submountsName)
 	if err != nil {
 		return s, err
 	}
-	mounted := c.cfg.MountsBelow(c.cfg.Dir)
+	mounted := g.cfg.MountsBelow(g.cfg.Dir)
 	expected := slices.DeleteFunc(slices.Concat(stored, mounted), func(point string) bool {
-		return c.cfg.Intake.Hides(point) || c.cfg.Intake.Excludes(point, true)
+		return g.cfg.Intake.Hides(point) || g.cfg.Intake.Excludes(point, true)
 	})
 	slices.Sort(expected)
 	expected = slices.Compact(expected)
 	for _, point := range expected {
-		if slices.Contains(mounted, point) || c.automounts(top, point) {
+		isMounted := slices.Contains(mounted, point)
+		if !isMounted {
+			isMounted = g.automount(top, point)
+		}
+		if isMounted {
 			s.present = append(s.present, point)
 		} else {
 			s.missing = append(s.missing, point)
@@ -104,32 +112,32 @@ func (c *Copier) checkSubmounts(top disk.Dir) (s submounts, _ error) {
 	if slices.Equal(stored, expected) {
 		return s, nil
 	}
-	return s, c.savePoints(submountsName, expected...)
+	return s, g.save(submountsName, expected...)
 }
 
-// automounts opens a mount point, and reports whether that has restored a mount that had expired.
-func (c *Copier) automounts(top disk.Dir, point string) bool {
+// automount opens a mount point, and reports whether that has restored a mount that had expired.
+func (g mountGuard) automount(top disk.Dir, point string) bool {
 	dir, err := disk.NewTree(top).OpenDir(point)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = dir.Close() }() // it was not read
-	return slices.Contains(c.cfg.MountsBelow(c.cfg.Dir), point)
+	return slices.Contains(g.cfg.MountsBelow(g.cfg.Dir), point)
 }
 
-// loadPoints returns the mount points in a file, or none if they belong to another copied directory.
-func (c *Copier) loadPoints(file string) ([]string, error) {
-	stored, err := disk.ReadSmall(c.store.Parent, file, 1<<20)
+// load returns the mount points in a file, or none if they belong to another copied directory.
+func (g mountGuard) load(file string) ([]string, error) {
+	stored, err := disk.ReadSmall(g.state, file, 1<<20)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if fields := strings.Split(string(stored), "\x00"); fields[0] == c.cfg.Dir {
+	if fields := strings.Split(string(stored), "\x00"); fields[0] == g.cfg.Dir {
 		return fields[1:], nil
 	}
 	return nil, nil
 }
 
-func (c *Copier) savePoints(file string, points ...string) error {
-	text := strings.Join(append([]string{c.cfg.Dir}, points...), "\x00")
-	return disk.ReplaceFile(c.store.Parent, file, []byte(text), 0o640)
+func (g mountGuard) save(file string, points ...string) error {
+	text := strings.Join(append([]string{g.cfg.Dir}, points...), "\x00")
+	return disk.ReplaceFile(g.state, file, []byte(text), 0o640)
 }

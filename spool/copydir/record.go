@@ -77,6 +77,15 @@ func (s *targetSet) UnmarshalText(text []byte) error {
 	return nil
 }
 
+// without returns the targets in all that are not in omitted.
+func without(all, omitted []string) []string {
+	omitted = slices.Sorted(slices.Values(omitted))
+	return slices.DeleteFunc(slices.Clone(all), func(target string) bool {
+		_, isOmitted := slices.BinarySearch(omitted, target)
+		return isOmitted
+	})
+}
+
 // record describes the latest version of a name. It has a fixed size, because all records are in memory.
 type record struct {
 	Key sum `json:"key"` // of the name
@@ -116,6 +125,15 @@ func (r record) isUnqueued() bool { return r.is(isDue) || !r.owed().isEmpty() }
 
 // isUnsent reports whether a version has left the backlog without a copy. A refill does not need deleted files.
 func (r record) isUnsent() bool { return !r.owed().isEmpty() && (r.AbsentAt == 0 || r.IsMissed) }
+
+// isUntouched reports whether a version has been neither read nor skipped, so that no target has it.
+func (r record) isUntouched() bool { return !r.IsRead && !r.IsSkipped }
+
+// clearAbsence is called for a file that is in the directory again.
+func (r *record) clearAbsence() {
+	r.AbsentAt = 0
+	r.IsMissed = false
+}
 
 // provisionalDigest recognizes a skipped file after a chmod or a restore, until its content has been read.
 func provisionalDigest(v remote.Version) sum { return sumOf(fmt.Sprint(v.Size, v.ModTime.Unix())) }
@@ -204,6 +222,27 @@ func (s *recordSet) countLocked(r *record, sign int) {
 	if r.is(isDue) {
 		s.due += sign
 	}
+}
+
+// hasCurrent reports whether the present version of a file has a record. It is safe for concurrent use.
+func (s *recordSet) hasCurrent(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.get(sumOf(name))
+	return r != nil && r.is(isCurrent)
+}
+
+// unacceptingTargets returns the union of record.unaccepted, sorted. It is safe for concurrent use.
+func (s *recordSet) unacceptingTargets() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var all targetSet
+	for set, records := range s.unaccepted {
+		if records > 0 {
+			all = all.with(set.list())
+		}
+	}
+	return all.list()
 }
 
 // all yields the records. The caller must not add or remove any.

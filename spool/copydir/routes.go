@@ -24,6 +24,17 @@ type Routes struct {
 	Granted map[Grant][]string
 }
 
+// Grant is the right of a site to collect a cluster.
+type Grant struct{ Cluster, Site string }
+
+func (g Grant) feedID() feedID { return feedID{g.Cluster + " " + g.Site, laneAwaited} }
+
+// Inbox describes an inbox that replaces files.
+type Inbox struct {
+	ID        string // changes with its disk; an older node states only a prefix
+	Rollbacks int64  // from its [spool.Tally]
+}
+
 // Route is Admit for a file that may be a working file.
 func (r *Routes) Route(f intake.File) intake.File {
 	if isAllowed := r.Final != nil && r.Final.MatchString(f.Name); isScratch(f.Name) && !isAllowed {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"strings"
 	"sync"
 	"time"
 
@@ -144,6 +145,18 @@ func (s Source) checkUnchanged(v remote.Version, w io.Writer) error {
 		staged.end(f)
 	}
 	return nil
+}
+
+// checkDirectory is Read for a directory, which may have got files since it was found.
+func (s Source) checkDirectory(name string) error {
+	dir, err := s.Tree.OpenDir(strings.TrimSuffix(name, "/"))
+	if errors.Is(err, spool.ErrUnsafe) {
+		return remote.ErrGone
+	}
+	if err != nil {
+		return readError(err)
+	}
+	return dir.Close()
 }
 
 func (s Source) open(v remote.Version) (disk.File, error) {

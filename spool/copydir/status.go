@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -57,21 +56,19 @@ type view struct {
 	staging  string // the file that the running step copies; may be ""
 }
 
-func (c *Copier) publish(err error) {
-	v := view{Status: Status{Err: err, Backlog: c.backlog.Backlog, Missed: c.missed}, torn: maps.Clone(c.torn)}
+// showStatus replaces the view.
+func (c *Copier) showStatus(err error) {
+	v := view{Status: Status{Err: err, Backlog: c.backlog.Backlog, Missed: c.missed.count}, torn: maps.Clone(c.torn)}
 	if c.ledger != nil {
-		v.Recorded, v.Full = c.ledger.records.count, c.fullTargets()
-		v.Dropped, v.Unsent = c.ledger.dropped, c.ledger.records.unsent
-		v.withheld = c.countWithheld()
-		v.Uncompared = c.failedInquiries()
-		hasTable := c.routes != nil && len(c.routes.Targets) > 0
-		for _, f := range c.ledger.feeds {
-			if !f.isUnlisted && f.Cursor < c.ledger.head && c.acceptanceOf(f.Target) == spool.AcceptsUnknown {
-				v.Unasked = append(v.Unasked, f.Target)
-			}
-			if hasTable && f.isUnlisted && f.Cursor < c.ledger.head && v.Backlog.Files > 0 {
-				v.Unlisted = append(v.Unlisted, f.Target)
-			}
+		v.Recorded = c.ledger.records.count
+		v.Unsent = c.ledger.records.unsent
+		v.Dropped = c.ledger.dropped
+		v.Full = c.buffers.fullTargets()
+		v.withheld = c.withheld.count(c.lastRelease.reasons)
+		v.Uncompared = c.inquiries.failures()
+		v.Unasked, v.Unlisted = c.feeds.stalledTargets()
+		if v.Backlog.Files <= 0 {
+			v.Unlisted = nil
 		}
 	}
 	if c.dir != nil {
@@ -86,8 +83,8 @@ func (c *Copier) publish(err error) {
 	c.view = v
 }
 
-// publishProgress updates the counts during a step, which lasts as long as its reads.
-func (c *Copier) publishProgress() {
+// showProgress updates the counts during a step, which lasts as long as its reads.
+func (c *Copier) showProgress() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.view.finder, c.view.records = c.dir.finder, c.dir.records
@@ -96,7 +93,7 @@ func (c *Copier) publishProgress() {
 	c.view.staging = ""
 }
 
-func (c *Copier) publishStaging(name string) {
+func (c *Copier) showStaging(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.view.staging = name
@@ -164,12 +161,12 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 			switch {
 			case len(found) >= limit || !matches(e.Name) || found[e.Name].Text != "":
 			case c.ledger.withheld[e.Name] != nil:
-				found[e.Name] = c.withheldReason(e.Name)
-			case c.isBeingRead(e):
+				found[e.Name] = c.withheld.reasonOf(e.Name, c.lastRelease.reasons)
+			case c.pipeline.reads.isCopying(e):
 				found[e.Name] = intake.Reading
 			case r.IsMissed:
 				found[e.Name] = reasonMissed
-			case c.isDue(e, c.lazyPools(e, r)):
+			case c.feeds.isDue(e, r):
 				found[e.Name] = reasonBacklog
 			case r.is(isDiscarded):
 				found[e.Name] = reasonDiscarded
@@ -190,11 +187,5 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 // IsRecorded reports whether the present version of a file has a record. It never waits for a disk.
 func (c *Copier) IsRecorded(name string) bool {
 	records := c.currentView().records
-	if records == nil {
-		return false
-	}
-	records.mu.Lock()
-	defer records.mu.Unlock()
-	r := records.get(sumOf(name))
-	return r != nil && r.is(isCurrent)
+	return records != nil && records.hasCurrent(name)
 }

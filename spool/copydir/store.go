@@ -3,9 +3,11 @@ package copydir
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -13,9 +15,12 @@ import (
 // store is the locked state directory in an outbox.
 type store struct {
 	*sidecar.Outbox
-	withheld   disk.Dir
-	lock       *os.File
-	canSyncAll *bool // nil until it is tested
+	withheld  disk.Dir
+	lock      *os.File
+	outboxDir string
+
+	hasSyncAll   *bool // nil until it is tested
+	checkedModes map[fs.FileMode]bool
 }
 
 func openStore(open func(string) (disk.Dir, error), outboxDir string) (*store, error) {
@@ -31,69 +36,63 @@ func openStore(open func(string) (disk.Dir, error), outboxDir string) (*store, e
 	if err != nil {
 		return nil, errors.Join(err, dirs.Close(), disk.Unlock(lock))
 	}
-	return &store{Outbox: dirs, withheld: withheld, lock: lock}, nil
+	return &store{Outbox: dirs, withheld: withheld, lock: lock, outboxDir: outboxDir, checkedModes: map[fs.FileMode]bool{}}, nil
 }
 
 func (s *store) close() error { return errors.Join(s.withheld.Close(), s.Close(), disk.Unlock(s.lock)) }
 
-// recover loads the ledger, and clears up after an interrupted batch.
-func (c *Copier) recover() (err error) {
-	if c.store == nil {
-		if c.store, err = openStore(c.cfg.OpenOutbox, c.cfg.Outbox.Dir()); err != nil {
-			return err
-		}
+// canSyncAll reports whether one sync can make all staged files durable. The first call tries it.
+func (s *store) canSyncAll() bool {
+	if s.hasSyncAll == nil {
+		s.hasSyncAll = new(s.Stage.SyncAll() == nil)
 	}
-	if err := checkLog(c.store.Parent); err != nil {
-		return err
+	return *s.hasSyncAll
+}
+
+// checkMode rejects a file system that gives all files the same mode. It examines one copy of each mode.
+func (s *store) checkMode(staged disk.File, mode fs.FileMode) error {
+	if s.checkedModes[mode] {
+		return nil
 	}
-	if err := c.cfg.Enqueue(c.store.Stage, nil); err != nil { // completes an unfinished claim
-		return err
-	}
-	if err := c.store.SyncDirs(); err != nil {
-		return err
-	}
-	l, err := openLedger(c.store.Parent)
+	st, err := staged.Stat()
 	if err != nil {
 		return err
 	}
-	c.ledger, c.routes, c.usage, c.backlog.isStale = l, nil, map[string]*usage{}, true
-	if err := writeNeedsLogFlag(c.store.Parent); err != nil { // after the log, so that an interrupted first start is no loss
-		return err
+	if spool.IsExecutable(st.Mode) != spool.IsExecutable(mode) {
+		return fmt.Errorf("`tree` needs the executable bit, which the file system of %s does not store; move the staging area to another disk", s.outboxDir)
 	}
-	if _, err := c.clearStage(); err != nil {
-		return err
-	}
-	if err := errors.Join(removeLargeCopies(c.store.Parent), c.recoverWithheld(), c.loadDiscards()); err != nil {
-		return err
-	}
-	c.recoverSetUp()
-	return c.bindToOutbox()
+	s.checkedModes[mode] = true
+	return nil
 }
 
 // clearStage removes the staged files and returns their number. The files that step P3 has recorded become owed first.
-func (c *Copier) clearStage() (int, error) {
+func (s *store) clearStage(l *ledger) (int, error) {
 	left := map[string]bool{}
-	if err := disk.Each(c.store.Stage, func(e disk.Entry) error { left[e.Name] = true; return nil }); err != nil || len(left) == 0 {
+	err := disk.Each(s.Stage, func(e disk.Entry) error {
+		left[e.Name] = true
+		return nil
+	})
+	if err != nil || len(left) == 0 {
 		return 0, err
 	}
-	for targets, names := range c.ledger.staged {
+	for targets, names := range l.staged {
 		for _, name := range names {
-			if r := c.ledger.records.get(keyOfStaged(name)); r != nil && left[name] {
+			if r := l.records.get(keyOfStaged(name)); r != nil && left[name] {
 				next := *r
 				next.owe(targets.list())
-				c.ledger.setRecord(next)
+				l.setRecord(next)
 			}
 		}
 	}
-	if err := c.ledger.commit(); err != nil {
+	if err := l.commit(); err != nil {
 		return 0, err
 	}
 	for name := range left {
-		if err := c.store.Stage.Remove(name); err != nil {
+		if err := s.Stage.Remove(name); err != nil {
 			return 0, err
 		}
 	}
-	return len(left), c.store.Stage.Sync() // a name that returned after a power cut would be owed again
+	return len(left), s.Stage.Sync() // a name that returned after a power cut would be owed again
 }
 
 func stagedName(batch string, e entry, r record) string {

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"io/fs"
-	"maps"
 	"slices"
 	"time"
 
@@ -17,15 +16,13 @@ import (
 
 // A withheld copy is complete and durable, but not queued yet. It is a marker that waits for its data (markers.go), or a
 // version that a later version may replace (changing.go). The original may vanish meanwhile without a loss.
+//
+// A batch withholds copies (withholding.go), the withheldSet stores them, and the releaser ends their wait (release.go).
 
-const (
-	withheldName = "withheld"
-	// releaseShare limits the checks of withheld copies to this fraction of the time, because they list the queues.
-	releaseShare = 20
-)
+const withheldName = "withheld"
 
-// withheld describes a file in withheld/. If the log lists a file that is missing, the file was queued.
-type withheld struct {
+// withheldCopy describes a file in withheld/. If the log lists a file that is missing, the file was queued.
+type withheldCopy struct {
 	File    string    `json:"file"`
 	Name    string    `json:"name"`
 	Version uint64    `json:"version"`
@@ -35,178 +32,85 @@ type withheld struct {
 	To      targetSet `json:"to"` // empty when the copy has ended
 }
 
-// storeWithheld keeps the copies of each name in the order of their versions.
-func (l *ledger) storeWithheld(w withheld) {
-	all := slices.DeleteFunc(slices.Clone(l.withheld[w.Name]), func(other withheld) bool { return other.File == w.File })
-	if !w.To.isEmpty() {
-		all = append(all, w)
-	}
-	slices.SortStableFunc(all, func(a, b withheld) int { return cmp.Compare(a.Version, b.Version) })
-	l.withheld[w.Name] = all
-	if len(all) == 0 {
-		delete(l.withheld, w.Name)
-	}
+func byVersion(a, b withheldCopy) int { return cmp.Compare(a.Version, b.Version) }
+
+// withheldSet keeps the directory withheld/, the log and the account in agreement.
+type withheldSet struct {
+	dir      disk.Dir
+	ledger   *ledger
+	copies   *Copies
+	history  changeHistory
+	passes   *markerPasses
+	enqueue  enqueueFunc
+	isMarker func(name string) bool
 }
 
-// allWithheld returns the copies in the order of their versions.
-func (l *ledger) allWithheld() []withheld {
-	all := slices.Concat(slices.Collect(maps.Values(l.withheld))...)
-	slices.SortFunc(all, func(a, b withheld) int { return cmp.Compare(a.Version, b.Version) })
-	return all
-}
-
-// setWithheld changes the targets of a copy.
-func (c *Copier) setWithheld(w withheld, to []string) {
-	w.To = targetSet{}.with(to)
-	c.ledger.storeWithheld(w)
-	c.ledger.pending.Withheld = append(c.ledger.pending.Withheld, w)
-	c.cfg.Copies.setWithheld(sumOf(w.Name), len(c.ledger.withheld[w.Name]) > 0)
-}
-
-// recoverWithheld ends the copies that were queued, and removes the files that the log does not list.
-func (c *Copier) recoverWithheld() error {
-	dir, isUnlisted := c.store.withheld, map[string]bool{}
-	err := disk.Each(dir, func(e disk.Entry) error {
+// recover ends the copies that were queued, and removes the files that the log does not list.
+func (s *withheldSet) recover() error {
+	isUnlisted := map[string]bool{}
+	err := disk.Each(s.dir, func(e disk.Entry) error {
 		isUnlisted[e.Name] = true
 		return nil
 	})
-	if err := cmp.Or(err, dir.Sync()); err != nil {
+	if err := cmp.Or(err, s.dir.Sync()); err != nil {
 		return err
 	}
-	c.cfg.Copies.clearWithheld()
-	for _, w := range c.ledger.allWithheld() {
-		c.cfg.Copies.setWithheld(sumOf(w.Name), true)
+	s.copies.clearWithheld()
+	for _, w := range s.ledger.allWithheld() {
+		s.copies.setWithheld(sumOf(w.Name), true)
 		if !isUnlisted[w.File] {
-			c.setWithheld(w, nil)
+			s.setTargets(w, nil)
 		}
 		delete(isUnlisted, w.File)
 	}
 	for name := range isUnlisted {
-		if err := dir.Remove(name); err != nil {
+		if err := s.dir.Remove(name); err != nil {
 			return err
 		}
 	}
-	return c.ledger.commit()
+	return s.ledger.commit()
 }
 
-// withhold keeps a staged file from some of its targets, and returns the other targets.
-func (b *batch) withhold(staged string, e entry, r record, read content, targets []string) (now []string, _ error) {
-	later := targets
-	if b.cfg.isMarker(e.Name) {
-		b.markers.awaitPass(staged, b.dir)
-		isSameVersion := func(w withheld) bool { return w.Version == r.Version } // as after a refill
-		if earlier := b.ledger.withheld[e.Name]; slices.ContainsFunc(earlier, isSameVersion) {
-			defer b.supersede(earlier[slices.IndexFunc(earlier, isSameVersion):], read, targets)
-		}
-	} else {
-		later = b.pausedTargets(e, r, read, targets)
-		defer b.supersede(b.ledger.withheld[e.Name], read, targets) // afterwards, so that the account always has a copy
-	}
-	now = without(targets, later)
-	switch {
-	case len(later) == 0:
-		return now, nil
-	case len(now) == 0:
-		if err := b.store.Stage.Rename(staged, b.store.withheld, staged); err != nil {
-			return nil, err
-		}
-	default:
-		if err := b.store.Stage.Link(staged, b.store.withheld, staged); err != nil {
-			return targets, nil // without hard links, no version is skipped
-		}
-	}
-	b.setWithheld(withheld{File: staged, Name: e.Name, Version: r.Version, Size: r.Size, Digest: read.digest, At: time.Now()}, later)
-	b.hasWithheld = true
-	return now, nil
+// copiesOf returns the copies of a name in the order of their versions. Later changes do not affect the result.
+func (s *withheldSet) copiesOf(name string) []withheldCopy { return s.ledger.withheld[name] }
+
+// setTargets adds a copy or changes its targets. Without targets, the copy ends.
+func (s *withheldSet) setTargets(w withheldCopy, to []string) {
+	w.To = targetSet{}.with(to)
+	s.ledger.setWithheld(w)
+	s.copies.setWithheld(sumOf(w.Name), len(s.copiesOf(w.Name)) > 0)
 }
 
-// releaseDue queues the withheld copies whose wait has ended, and sets the time of the next check.
-func (c *Copier) releaseDue(ctx context.Context) error {
-	began := time.Now()
-	if len(c.ledger.withheld) == 0 {
-		c.release = releaseState{}
-		return nil
-	}
-	if began.Before(c.release.notBefore) {
-		c.release.next = c.release.notBefore
-		return nil
-	}
-	all := c.ledger.allWithheld()
-	holds, err := c.findHolds(ctx, all)
-	if err != nil {
-		return err
-	}
-	c.release = releaseState{notBefore: time.Now().Add(min(releaseShare*time.Since(began), measurePause)), reasons: map[string]intake.Reason{}}
-	var due []withheld
-	for _, w := range all {
-		free := slices.DeleteFunc(w.To.list(), func(target string) bool {
-			why := c.holdReason(w, target, holds)
-			if why.Text != "" {
-				c.release.reasons[w.Name] = why
-			}
-			return why.Text != ""
-		})
-		if part, ok := c.split(w, free); ok {
-			due = append(due, part)
-		}
-	}
-	if len(due) == 0 {
-		return nil
-	}
-	if err := c.store.withheld.Sync(); err != nil {
-		return err
-	}
-	if err := c.ledger.commit(); err != nil {
-		return err
-	}
-	return c.queueWithheld(ctx, due)
-}
-
-// releaseState is the result of the last check of the withheld copies.
-type releaseState struct {
-	notBefore time.Time
-	next      time.Time                // when a check is due even if nothing happens; zero if never
-	reasons   map[string]intake.Reason // by name; replaced at each check
-}
-
-// holdReason returns why a target cannot get a copy yet. The reason is zero if it can.
-func (c *Copier) holdReason(w withheld, target string, holds holds) intake.Reason {
-	if c.cfg.isMarker(w.Name) {
-		return c.markerReason(w, target, holds)
-	}
-	end := c.changing[sumOf(w.Name)].pauseEnd()
-	switch {
-	case c.isAwaited(w):
-	case holds.queued[targetPath{target, w.Name}]:
-		return reasonBehindVersion
-	case c.isFull(target), c.routes.Urgent != nil && c.routes.Urgent(w.Name): // a pause would delay what must not wait
-	case time.Now().Before(end):
-		if c.release.next.IsZero() || end.Before(c.release.next) {
-			c.release.next = end
-		}
-		return reasonPaused
-	}
-	return intake.Reason{}
-}
+// awaitPass makes a marker wait for a pass that begins after now.
+func (s *withheldSet) awaitPass(file string, finder *intake.Finder) { s.passes.await(file, finder) }
 
 // split returns a copy for exactly the given targets of w. Without hard links, all targets wait for the last.
-func (c *Copier) split(w withheld, targets []string) (part withheld, ok bool) {
+func (s *withheldSet) split(w withheldCopy, targets []string) (part withheldCopy, ok bool) {
 	others := without(w.To.list(), targets)
 	if len(targets) == 0 || len(others) == 0 {
 		return w, len(targets) > 0
 	}
 	part = w
-	part.File, part.To = rand.Text(), targetSet{}.with(targets)
-	if err := c.store.withheld.Link(w.File, c.store.withheld, part.File); err != nil {
+	part.File = rand.Text()
+	part.To = targetSet{}.with(targets)
+	if err := s.dir.Link(w.File, s.dir, part.File); err != nil {
 		return w, false
 	}
-	c.setWithheld(part, targets)
-	c.setWithheld(w, others)
+	s.setTargets(part, targets)
+	s.setTargets(w, others)
 	return part, true
 }
 
-// queueWithheld moves committed copies into their queues.
-func (c *Copier) queueWithheld(ctx context.Context, due []withheld) error {
+// commit makes the results of split durable, the files before the log.
+func (s *withheldSet) commit() error {
+	if err := s.dir.Sync(); err != nil {
+		return err
+	}
+	return s.ledger.commit()
+}
+
+// queue moves committed copies into their queues.
+func (s *withheldSet) queue(ctx context.Context, due []withheldCopy) error {
 	if len(due) == 0 {
 		return nil
 	}
@@ -214,69 +118,76 @@ func (c *Copier) queueWithheld(ctx context.Context, due []withheld) error {
 	for i, w := range due {
 		files[i] = stagedFor(w.File, w.Name, w.To)
 	}
-	if err := c.enqueue(ctx, c.store.withheld, files); err != nil {
+	if err := enqueueAll(ctx, s.enqueue, s.dir, files); err != nil {
 		return err
 	}
 	for _, w := range due {
-		if _, err := c.store.withheld.Stat(w.File); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := s.dir.Stat(w.File); !errors.Is(err, fs.ErrNotExist) {
 			return cmp.Or(err, errNotQueued)
 		}
-		c.setWithheld(w, nil)
-		c.recordQueued(sumOf(w.Name))
-		delete(c.markers.needsPass, w.File)
+		s.setTargets(w, nil)
+		s.history.recordQueued(sumOf(w.Name))
+		s.passes.forget(w.File)
 	}
-	return c.ledger.commit()
+	return s.ledger.commit()
 }
 
-// queuePaused queues all withheld copies except the markers. It is for a copier that will not see their next versions soon.
-func (c *Copier) queuePaused(ctx context.Context) error {
-	if c.ledger == nil {
-		return nil
-	}
-	return c.queueWithheld(ctx, slices.DeleteFunc(c.ledger.allWithheld(), func(w withheld) bool { return c.cfg.isMarker(w.Name) }))
+// queuePaused queues all copies except the markers.
+func (s *withheldSet) queuePaused(ctx context.Context) error {
+	paused := slices.DeleteFunc(s.ledger.allWithheld(), func(w withheldCopy) bool { return s.isMarker(w.Name) })
+	return s.queue(ctx, paused)
 }
 
-// bequeathWithheld is the part of retire for the withheld copies. The heirs have joined at the given seq. A marker that
-// they do not inherit is dropped with the target's backlog.
-func (c *Copier) bequeathWithheld(target string, heirs []string, joined uint64) {
-	for _, w := range c.ledger.allWithheld() {
-		others, isMarker := without(w.To.list(), []string{target}), c.cfg.isMarker(w.Name)
+// handOver gives the copies of a retired target to its successors. A marker that they do not inherit is dropped with the
+// target's backlog.
+func (s *withheldSet) handOver(target string, next successors, finder *intake.Finder) {
+	for _, w := range s.ledger.allWithheld() {
+		others, isMarker := without(w.To.list(), []string{target}), s.isMarker(w.Name)
 		switch {
 		case len(others) == len(w.To.list()):
-		case len(heirs) > 0 && w.Version < joined:
-			c.setWithheld(w, slices.Concat(others, heirs))
+		case next.inherit(w.Version):
+			s.setTargets(w, slices.Concat(others, next.targets))
 		case isMarker:
-			if len(heirs) == 0 {
-				c.cfg.Copies.Discarded(w.Name, w.Size)
+			if len(next.targets) == 0 {
+				s.copies.Discarded(w.Name, w.Size)
 			}
-			c.setWithheld(w, others) // the next recovery removes a file without targets
+			s.setTargets(w, others) // the next recovery removes a file without targets
 		}
 		if isMarker {
-			c.markers.awaitPass(w.File, c.dir) // only a pass finds the files that are routed again
+			s.awaitPass(w.File, finder) // only a pass finds the files that are routed again
 		}
 	}
 }
 
-func without(all, omitted []string) []string {
-	omitted = slices.Sorted(slices.Values(omitted))
-	return slices.DeleteFunc(slices.Clone(all), func(target string) bool {
-		_, isOmitted := slices.BinarySearch(omitted, target)
-		return isOmitted
-	})
-}
-
-func (c *Copier) withheldReason(name string) intake.Reason {
-	if c.cfg.isMarker(name) {
-		return cmp.Or(c.release.reasons[name], reasonMarkerScan)
+// pausedSizes returns the sizes of the copies by target. Markers do not count, or they could shut out their data.
+func (s *withheldSet) pausedSizes() map[string][]int64 {
+	sizes := map[string][]int64{}
+	for name, copies := range s.ledger.withheld {
+		if s.isMarker(name) {
+			continue
+		}
+		for _, w := range copies {
+			for _, target := range w.To.list() {
+				sizes[target] = append(sizes[target], w.Size)
+			}
+		}
 	}
-	return cmp.Or(c.release.reasons[name], reasonPaused)
+	return sizes
 }
 
-// countWithheld counts the names by the code of their reasons. The text is the reason of the example.
-func (c *Copier) countWithheld() map[intake.Reason]intake.Count {
+// reasonOf returns why a name is withheld. reasons has the results of the last check, which may predate the copy.
+func (s *withheldSet) reasonOf(name string, reasons map[string]intake.Reason) intake.Reason {
+	if s.isMarker(name) {
+		return cmp.Or(reasons[name], reasonMarkerScan)
+	}
+	return cmp.Or(reasons[name], reasonPaused)
+}
+
+// count counts the names by the code of their reasons. The text is the reason of the example.
+func (s *withheldSet) count(reasons map[string]intake.Reason) map[intake.Reason]intake.Count {
 	byCode := map[intake.Code]intake.Count{}
-	for name, copies := range c.ledger.withheld {
-		code, count := c.withheldReason(name).Code, intake.Count{N: 1, Sample: name}
+	for name, copies := range s.ledger.withheld {
+		code, count := s.reasonOf(name, reasons).Code, intake.Count{N: 1, Sample: name}
 		if code == codeMarkerBlocked { // the other waits are normal, or a queue reports them
 			count.Oldest = copies[0].At
 		}
@@ -284,7 +195,7 @@ func (c *Copier) countWithheld() map[intake.Reason]intake.Count {
 	}
 	counts := map[intake.Reason]intake.Count{}
 	for _, count := range byCode {
-		counts[c.withheldReason(count.Sample)] = count
+		counts[s.reasonOf(count.Sample, reasons)] = count
 	}
 	return counts
 }

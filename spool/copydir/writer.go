@@ -3,8 +3,8 @@ package copydir
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"hash"
+	"io/fs"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -74,34 +74,23 @@ func (r record) versionOf(e entry) remote.Version {
 	return remote.Version{Name: e.Name, ETag: r.Stamp.String()}
 }
 
-func (c *Copier) read(ctx context.Context, v remote.Version, w *stagedWriter) (content, error) {
-	w.digest = sha256.New()
-	err := c.dir.Read(ctx, v, nil, w)
-	return content{sum(w.digest.Sum(nil)), w.prefix}, cmp.Or(ctx.Err(), err)
-}
-
-// stage copies the recorded version of a file into stage/. After an error, the caller removes the copy.
-func (b *batch) stage(ctx context.Context, name string, e entry, r record) (content, error) {
-	l := b.finishedRead(e, true)
-	switch {
-	case l == nil:
-		return b.writeCopy(ctx, e, r, copyTarget{dir: b.store.Stage, name: name, free: b.free, syncs: !b.syncsAll})
-	case l.err != nil:
-		return content{}, l.err
+// stagedMode returns the mode of a copy. The queues have no other record of the executable bit.
+func (e entry) stagedMode() fs.FileMode {
+	if e.sendsBit {
+		return 0o740
 	}
-	return l.content, b.store.Parent.Rename(l.copyName, b.store.Stage, name)
+	return 0o640
 }
 
-// digestOf reads the recorded version of a file without copying it.
-func (b *batch) digestOf(ctx context.Context, e entry, r record) (content, error) {
-	if l := b.finishedRead(e, false); l != nil {
-		return l.content, l.err
-	}
-	return b.read(ctx, r.versionOf(e), &stagedWriter{})
+// copyWriter copies recorded versions from the copied directory to the outbox's disk.
+type copyWriter struct {
+	dir       *sourceDir
+	history   changeHistory
+	checkMode func(staged disk.File, mode fs.FileMode) error // only for a tree
 }
 
-// copyTarget says where and how a copy is written.
-type copyTarget struct {
+// copyPlace says where and how a copy is written.
+type copyPlace struct {
 	dir   disk.Dir
 	name  string
 	free  disk.Space
@@ -109,24 +98,27 @@ type copyTarget struct {
 	pause func() bool
 }
 
-func (c *Copier) writeCopy(ctx context.Context, e entry, r record, to copyTarget) (read content, err error) {
-	if c.cfg.excludes(e.Name) || c.dir.mounts.isUnmounted(e.Name) {
+// write fails with remote.ErrChanged unless the file is the recorded version from the start of the read to its end.
+func (c *copyWriter) write(ctx context.Context, e entry, r record, to copyPlace) (read content, err error) {
+	if c.dir.isLeftOut(e.Name) {
 		return read, errExcluded
 	}
 	if !fits(to.free, r.Size) {
 		return read, errNoSpace
 	}
-	w := &stagedWriter{pause: to.pause, prefixSize: c.changing[r.Key].previousSize}
+	w := &stagedWriter{pause: to.pause, prefixSize: c.history[r.Key].previousSize}
 	w.modified = time.UnixMilli(e.At) // for a directory
 	w.file, err = to.dir.Create(to.name, disk.CopyMode(e.stagedMode()))
 	if err != nil {
 		return read, err
 	}
 	defer func() { err = cmp.Or(w.file.Close(), err) }()
-	if err := c.checkStagedMode(w.file, e); err != nil {
-		return read, err
+	if c.dir.IsTree {
+		if err := c.checkMode(w.file, e.stagedMode()); err != nil {
+			return read, err
+		}
 	}
-	read, err = c.read(ctx, r.versionOf(e), w)
+	read, err = c.dir.readInto(ctx, r.versionOf(e), w)
 	if err != nil {
 		return read, err
 	}
@@ -142,12 +134,4 @@ func (c *Copier) writeCopy(ctx context.Context, e entry, r record, to copyTarget
 		return read, err
 	}
 	return read, w.file.Sync()
-}
-
-// canSyncAll reports whether one sync can make all staged files durable.
-func (c *Copier) canSyncAll() bool {
-	if c.store.canSyncAll == nil {
-		c.store.canSyncAll = new(c.store.Stage.SyncAll() == nil)
-	}
-	return *c.store.canSyncAll
 }

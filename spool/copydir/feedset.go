@@ -1,0 +1,189 @@
+package copydir
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// feedSet joins the routes with the ledger's feeds, and knows what each target gets. tree.go has the rules for trees.
+type feedSet struct {
+	ledger  *ledger
+	backlog *backlog
+	isTree  bool
+
+	routes *Routes // as applied to the feeds; nil before the first call of setRoutes
+}
+
+// setRoutes gives each new target its feeds, and records which targets have left. The caller commits.
+func (s *feedSet) setRoutes(routes *Routes) {
+	if s.routes == routes {
+		return
+	}
+	s.routes = routes
+	l, isTarget := s.ledger, map[string]bool{}
+	now := feed{Cursor: l.head} // Joined stays 0 for the first targets, for which the operator has skipped any earlier files
+	for id := range l.feeds {
+		if id.Lane.isPermanent() {
+			now.Joined = l.head
+		}
+	}
+	starts := s.updateAwaited(now)
+	for _, targets := range routes.Targets {
+		for _, target := range targets {
+			isTarget[target] = true
+			s.addMissingFeeds(target, cmp.Or(starts[target], &now))
+		}
+	}
+	for _, f := range l.feeds {
+		isRepeatable := f.Lane == laneRepeat && routes.Listed[f.Target]
+		f.isUnlisted = !isTarget[f.Target] && !isRepeatable && f.Lane != laneSkipped
+		if hasTable := len(routes.Listed) > 0; hasTable && f.isUnlisted && f.Left == 0 {
+			f.Left = l.head
+			l.setFeed(f)
+		} else if !f.isUnlisted && f.Left != 0 {
+			f.Left = 0
+			l.setFeed(f)
+		}
+	}
+}
+
+func (s *feedSet) addMissingFeeds(target string, start *feed) {
+	for _, lane := range permanentLanes() {
+		id := feedID{target, lane}
+		isNeeded := lane.base() != laneUrgent || s.routes.Urgent != nil
+		if isNeeded && s.ledger.feeds[id] == nil {
+			s.ledger.setFeed(&feed{feedID: id, Cursor: start.Cursor, Settled: start.Cursor, Joined: start.Joined})
+		}
+	}
+}
+
+// updateAwaited records the start now for each site that has a right but no inbox. For the inboxes that have opened since
+// an earlier call, it returns the recorded start. The caller creates their feeds in the same transaction.
+//
+// An offline site thus gets the same files as an online site. The start is no backlog, because the site may never open an
+// inbox. Only members know the rights of other sites.
+func (s *feedSet) updateAwaited(now feed) (starts map[string]*feed) {
+	if len(s.routes.Listed) == 0 && len(s.routes.Granted) == 0 { // the table is not known yet
+		return nil
+	}
+	l, isAwaited := s.ledger, map[feedID]bool{}
+	starts = map[string]*feed{}
+	for grant, queues := range s.routes.Granted {
+		id := grant.feedID()
+		isAwaited[id] = len(queues) == 0
+		switch start := l.awaited[id]; {
+		case start == nil && isAwaited[id]:
+			l.setFeed(&feed{feedID: id, Cursor: now.Cursor, Joined: now.Joined})
+		case start != nil && !isAwaited[id]:
+			for _, queue := range queues {
+				starts[queue] = start
+			}
+			s.backlog.invalidate()
+		}
+	}
+	for id, start := range l.awaited {
+		if !isAwaited[id] {
+			l.endFeed(start)
+		}
+	}
+	return starts
+}
+
+// repeat makes a recorded version due again for the targets in e.To.
+func (s *feedSet) repeat(e entry, r record) {
+	if len(e.To) == 0 {
+		return
+	}
+	e.Lane = laneRepeat
+	e.Repeats = r.Version
+	seq := s.ledger.addEntry(e)
+	s.backlog.add(r.Size, time.Now())
+	s.ledger.records.markKey(r.Key, isDue, 0)
+	for _, target := range e.To {
+		if id := (feedID{target, laneRepeat}); s.ledger.feeds[id] == nil {
+			s.ledger.setFeed(&feed{feedID: id, Cursor: seq, Settled: seq, isUnlisted: !s.routes.Listed[target]})
+		}
+	}
+}
+
+// due returns the feeds that can advance, sorted by cursor.
+func (s *feedSet) due() (due []*feed) {
+	for _, f := range s.ledger.feeds {
+		if s.acceptanceOf(f.Target) == spool.AcceptsUnknown {
+			continue
+		}
+		isWaiting := f.isFull || f.awaitsRead || f.awaitsInbox
+		if f.Cursor < s.ledger.head && !f.isUnlisted && !isWaiting {
+			due = append(due, f)
+		}
+	}
+	slices.SortFunc(due, func(a, b *feed) int {
+		return cmp.Or(cmp.Compare(a.Cursor, b.Cursor), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Lane, b.Lane))
+	})
+	return due
+}
+
+// stalledTargets returns the targets of the feeds that have entries left and wait for SetAcceptance, or that the routes lack.
+func (s *feedSet) stalledTargets() (unasked, unlisted []string) {
+	hasTable := s.routes != nil && len(s.routes.Targets) > 0
+	for _, f := range s.ledger.feeds {
+		switch {
+		case f.Cursor >= s.ledger.head:
+		case !f.isUnlisted && s.acceptanceOf(f.Target) == spool.AcceptsUnknown:
+			unasked = append(unasked, f.Target)
+		case f.isUnlisted && hasTable:
+			unlisted = append(unlisted, f.Target)
+		}
+	}
+	return unasked, unlisted
+}
+
+func (s *feedSet) route(f intake.File) intake.File { return s.routes.Route(f) }
+
+func (s *feedSet) isUrgent(name string) bool { return s.routes.Urgent != nil && s.routes.Urgent(name) }
+
+func (s *feedSet) targetsOf(pools []string) (targets []string) {
+	for _, pool := range pools {
+		targets = append(targets, s.routes.Targets[pool]...)
+	}
+	return targets
+}
+
+// lazyPools returns the argument for feed.wants. Only a refill calls it, so the rules rarely run.
+func (s *feedSet) lazyPools(e entry, r record) func() []string {
+	return sync.OnceValue(func() []string { return s.routes.poolsOf(e, r.Size) })
+}
+
+// isDue reports whether any target has yet to get an entry.
+func (s *feedSet) isDue(e entry, r record) bool { return s.ledger.isDue(e, s.lazyPools(e, r)) }
+
+// replaces reports whether a target is an inbox that replaces files. Until it responds, the log decides.
+func (s *feedSet) replaces(target string) bool {
+	f := s.ledger.mainFeed(target)
+	return f != nil && f.Inbox != "" && !f.KeepsVersions
+}
+
+// probedFeed returns the feed that stores whether the target of f is fresh. It returns nil if f never asks its target.
+func (s *feedSet) probedFeed(f *feed) *feed {
+	switch {
+	case f.Lane == laneRefill: // the inbox may have a new disk
+		return f
+	case f.Lane != f.Lane.base(), f.Lane == laneRepeat:
+		return s.ledger.mainFeed(f.Target)
+	}
+	return nil
+}
+
+// mayExist reports whether another program may have copied an entry to the target of a feed.
+func (s *feedSet) mayExist(f *feed, e entry) bool {
+	if f.Lane == laneRepeat && !e.Follows {
+		return false
+	}
+	probed := s.probedFeed(f)
+	return probed != nil && !probed.IsFresh
+}

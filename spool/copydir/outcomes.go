@@ -1,0 +1,105 @@
+package copydir
+
+import (
+	"errors"
+	"maps"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
+)
+
+// readOutcomes applies the result of reading a file to its record and to the finder.
+type readOutcomes struct {
+	ledger    *ledger
+	dir       *sourceDir
+	absences  *absences
+	torn      tornFiles
+	outboxDir string
+}
+
+// recordRead stores the digest of a version that has been read completely, and returns the changed record.
+func (o *readOutcomes) recordRead(name string, r record, digest sum) record {
+	o.torn.forget(name)
+	if !r.IsRead {
+		r.Digest, r.IsRead = digest, true
+		o.ledger.setRecord(r)
+	}
+	return r
+}
+
+// recordUnchanged is called for a file that is still its recorded version.
+func (o *readOutcomes) recordUnchanged(name string) { o.torn.forget(name) }
+
+// postpone hands a file that could not be read back to the finder. It reports false if the error concerns all files.
+func (o *readOutcomes) postpone(name string, since time.Time, err error) bool {
+	unreadable, isUnreadable := errors.AsType[unreadableError](err)
+	switch {
+	case errors.Is(err, errExcluded): // the finder returns the file when it is included or mounted again
+		return true
+	case isUnreadable:
+		o.dir.finder.Leave(name, unreadable.reason(), since)
+	case errors.Is(err, errNoSpace):
+		o.dir.finder.Leave(name, intake.Reason{
+			Code:   intake.CodeNoSpace,
+			Text:   errNoSpace.Error(),
+			Remedy: "free space on the disk of " + o.outboxDir + ", or match the files with `exclude`",
+		}, since)
+	case errors.Is(err, remote.ErrChanged):
+		o.torn.add(name)
+		o.dir.finder.Recheck(name)
+	case errors.Is(err, remote.ErrGone):
+		o.dir.finder.Recheck(name)
+	default:
+		return false
+	}
+	if r := o.ledger.records.get(sumOf(name)); r != nil && r.is(isCurrent) {
+		o.ledger.records.mark(r, isWithFinder, isCurrent)
+	}
+	return true
+}
+
+// owe records that some targets have passed a file that could not be read, and returns the changed record.
+func (o *readOutcomes) owe(e entry, r record, targets []string, isFirstCopy bool, err error) record {
+	if errors.Is(err, remote.ErrGone) {
+		o.absences.recordVanished(e, &r, isFirstCopy)
+	}
+	r.owe(targets)
+	o.ledger.setRecord(r)
+	return r
+}
+
+// applyVerdict applies a verdict that needs no copy, and returns the changed record.
+func (o *readOutcomes) applyVerdict(f *feed, e entry, r record, v verdict) record {
+	digest := sum(v.file.SHA256[:])
+	if v.isSame && r.IsRead && r.Digest != digest {
+		v.err = remote.ErrChanged
+	}
+	if v.err != nil {
+		o.postpone(e.Name, time.UnixMilli(e.At), v.err) // Source.Read has only errors of one file
+		return o.owe(e, r, []string{f.Target}, f.Lane != laneRefill, v.err)
+	}
+	return o.recordRead(e.Name, r, digest)
+}
+
+// maxTorn bounds tornFiles.
+const maxTorn = 1024
+
+// tornFiles says since when each file has changed during every read. [Status.Restless] reports these files.
+type tornFiles map[string]time.Time
+
+func (t tornFiles) add(name string) {
+	if t[name].IsZero() && len(t) < maxTorn {
+		t[name] = time.Now()
+	}
+}
+
+func (t tornFiles) forget(name string) { delete(t, name) }
+
+// forgetUnlisted drops the files that the last pass has not seen.
+func (t tornFiles) forgetUnlisted(records *recordSet) {
+	maps.DeleteFunc(t, func(name string, _ time.Time) bool {
+		r := records.get(sumOf(name))
+		return r == nil || !r.is(isListed)
+	})
+}

@@ -1,0 +1,199 @@
+package copydir
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// creationTime is the longest time that a program is expected to need for creating an empty file.
+const creationTime = 500 * time.Millisecond
+
+// scanner performs step P1: it takes the complete files from the finder, and adds an entry for each new version.
+type scanner struct {
+	cfg        *Config
+	ledger     *ledger
+	dir        *sourceDir
+	feeds      *feedSet
+	reads      *largeReads
+	outcomes   *readOutcomes
+	history    changeHistory
+	backlog    *backlog
+	onVersion  func(old record, next uint64) // is called for each new version
+	onProgress func()
+}
+
+// discover records the next ready files, and reports whether the finder has more work.
+func (s *scanner) discover(ctx context.Context) (more bool, err error) {
+	ready, more, err := s.dir.find(ctx, s.feeds.route)
+	if err != nil {
+		return false, err
+	}
+	s.onProgress()
+	for _, f := range ready {
+		if err := s.admit(ctx, f); err != nil {
+			return false, err
+		}
+	}
+	if err := s.ledger.commit(); err != nil {
+		return false, err
+	}
+	if len(ready) > 0 {
+		disk.Crash(disk.PointCopyListed)
+	}
+	return more, nil
+}
+
+// admit takes a ready file over from the finder, unless it must be read first or cannot be read.
+func (s *scanner) admit(ctx context.Context, f *intake.File) error {
+	err := s.examine(ctx, f)
+	if errors.Is(err, errComparing) {
+		return nil
+	}
+	s.dir.endComparison(f.Name)
+	if err == nil {
+		s.onProgress() // before the finder drops the file, so that it stays counted
+		s.dir.finder.Claimed(f)
+		return nil
+	}
+	if isPostponed := s.outcomes.postpone(f.Name, f.Stat.Changed(), err); isPostponed {
+		return nil
+	}
+	return err
+}
+
+// examine compares a ready file with its record, and adds the entry that it needs.
+func (s *scanner) examine(ctx context.Context, f *intake.File) error {
+	key := sumOf(f.Name)
+	old := *cmp.Or(s.ledger.records.get(key), &record{})
+	isSame, err := s.hasContent(ctx, f, old)
+	if err != nil {
+		return err
+	}
+	found := isCurrent
+	if s.dir.isInPass() {
+		found |= isListed
+	}
+	if isSame {
+		s.confirmVersion(f, old, found)
+	} else {
+		s.addVersion(f, key, old, found)
+	}
+	return nil
+}
+
+// addVersion adds the entry and the record of a new version. old is zero for a new name.
+func (s *scanner) addVersion(f *intake.File, key sum, old record, found recordFlags) {
+	e := entry{Name: f.Name, To: queuesOf(f.To), Lane: s.laneOf(f, old), IsLater: s.cfg.Intake.Tree && old.IsRead}
+	seq := s.ledger.addEntry(e)
+	r := record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: seq, flags: found | isDue}
+	r.setExecutable(s.dir.isExecutable(f.Stat))
+	s.history.recordChange(old)
+	s.onVersion(old, seq)
+	s.ledger.setRecord(r)
+	s.backlog.add(f.Stat.Size, time.Now())
+	if old.Version != 0 {
+		s.backlog.invalidateAfterPass()
+	}
+}
+
+// confirmVersion updates the record of an unchanged file, and repeats the version for the targets that still need it.
+func (s *scanner) confirmVersion(f *intake.File, old record, found recordFlags) {
+	s.outcomes.recordUnchanged(f.Name)
+	next := old
+	next.Stamp = stampOf(f.Stat)
+	next.clearOwed()
+	next.clearAbsence()
+	needBit := s.followMode(f, &next)
+	due := old.owed().with(needBit)
+	if next != old {
+		s.feeds.repeat(entry{Name: f.Name, To: due.list()}, old)
+		s.ledger.setRecord(next)
+	}
+	s.ledger.records.markKey(old.Key, found, isWithFinder)
+}
+
+// hasContent reports whether a file is still the recorded version. It reads an owed file in any case, so that a lasting
+// failure adds no entries.
+func (s *scanner) hasContent(ctx context.Context, f *intake.File, r record) (bool, error) {
+	if r.Version == 0 || r.Size != f.Stat.Size || s.isRecreated(f, r) {
+		return false, nil
+	}
+	v, isOwed := versionOf(f.Name, f.Stat), !r.owed().isEmpty()
+	if isOwed && !fits(s.reads.freeSpace(), r.Size) {
+		return false, errNoSpace
+	}
+	if r.IsRead || isOwed {
+		if read, err := s.reads.compare(ctx, f); err != nil || r.IsRead {
+			return read.digest == r.Digest, err
+		}
+	}
+	if r.IsSkipped {
+		return r.Digest == provisionalDigest(v), nil
+	}
+	return !isOwed && r.Stamp == stampOf(f.Stat), nil // no target has the version, so a new entry duplicates nothing
+}
+
+// isRecreated reports whether a marker or an empty file is new although its content may be the same. A change of its
+// mode or owner does not count.
+func (s *scanner) isRecreated(f *intake.File, r record) bool {
+	isMarker := s.cfg.isMarker(f.Name)
+	if (!isMarker && f.Stat.Size > 0) || r.Stamp == stampOf(f.Stat) {
+		return false
+	}
+	isLastChange := func(at time.Time) bool { return f.Stat.Changed().Sub(at).Abs() < creationTime }
+	isRewritten := isMarker && isLastChange(f.Stat.MTime)
+	return r.AbsentAt != 0 || isRewritten || isLastChange(s.dir.createdAt(f))
+}
+
+// laneOf returns the lane of a new version.
+func (s *scanner) laneOf(f *intake.File, old record) lane {
+	l := laneNormal
+	if s.feeds.isUrgent(f.Name) {
+		l = laneUrgent
+	} else if f.Stat.Size > batchBytes {
+		l = laneLarge
+	}
+	if s.existedAtSetUp(f, old) {
+		return l.forExisting()
+	}
+	return l
+}
+
+// existedAtSetUp reports whether a new version is the first of a file that is older than the set-up. A later change of
+// its mode does not count, because that is how an operator makes a file readable.
+func (s *scanner) existedAtSetUp(f *intake.File, old record) bool {
+	at := s.ledger.setUp.At
+	switch {
+	case old.IsRead, old.IsSkipped, spool.IsDirectory(f.Name):
+		return false
+	case s.ledger.setUp.Scope != s.cfg.scope(), !f.Stat.Changed().After(at):
+		return true
+	}
+	return !f.Stat.MTime.After(at) && !s.dir.createdAt(f).After(at)
+}
+
+// followMode applies a change of only the executable bit to a record, and returns the targets that need the file again.
+// The version stays the same, because the other targets would get a duplicate.
+func (s *scanner) followMode(f *intake.File, r *record) []string {
+	if r.isExecutable() == s.dir.isExecutable(f.Stat) {
+		return nil
+	}
+	r.setExecutable(!r.isExecutable())
+	if r.IsSkipped {
+		return nil
+	}
+	targets := s.feeds.targetsOf(queuesOf(f.To))
+	if isLacking := s.feeds.recordUnaccepted(f.Name, r, targets, nil); isLacking {
+		s.dir.sampleUnaccepted(f.Name)
+	}
+	return slices.DeleteFunc(targets, func(target string) bool {
+		return !s.cfg.Intake.Tree || s.feeds.acceptanceOf(target) < spool.AcceptsTree
+	})
+}

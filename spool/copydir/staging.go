@@ -1,0 +1,176 @@
+package copydir
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+const (
+	// minSyncAll is the number of entries from which a batch shares one sync of the file system.
+	minSyncAll = 16
+	// maxScanWait is how long a batch waits for a program that has opened its staged files, such as a virus scanner.
+	maxScanWait = time.Minute
+)
+
+var errNotQueued = errors.New("cannot move copies into their queues; the node's log has the cause")
+
+// staging performs the steps P2 to P4 for the files of one batch.
+type staging struct {
+	ledger      *ledger
+	store       *store
+	buffers     *buffers
+	writer      *copyWriter
+	reads       *largeReads
+	outcomes    *readOutcomes
+	withholding *withholding
+	enqueue     enqueueFunc
+	onFile      func(name string) // is called before a file is read
+
+	id         string     // distinguishes its staged files from the files of a recorded batch
+	free       disk.Space // what the copies so far have left
+	syncsAll   bool
+	files      []outbox.Staged
+	names      map[targetSet][]string // of files, as the log stores them
+	bytes      int64
+	recipients int
+}
+
+// expect chooses how the copies of a batch with the given number of entries are synced.
+func (s *staging) expect(entries int) {
+	if entries >= minSyncAll {
+		s.syncsAll = s.store.canSyncAll()
+	}
+}
+
+// add stages a file for its targets, or records that it is owed to them.
+func (s *staging) add(ctx context.Context, e entry, r record, targets []string, isFirstCopy bool) error {
+	name := stagedName(s.id, e, r)
+	s.onFile(e.Name)
+	read, err := s.write(ctx, name, e, r)
+	if err != nil {
+		if isPostponed := s.outcomes.postpone(e.Name, time.UnixMilli(e.At), err); !isPostponed {
+			return err
+		}
+		s.outcomes.owe(e, r, targets, isFirstCopy, err)
+		return disk.RemoveIfExists(s.store.Stage, name)
+	}
+	r = s.outcomes.recordRead(e.Name, r, read.digest)
+	targets = targetSet{}.with(targets).list()
+	s.buffers.add(targets, r.Size)
+	now, err := s.withholding.withhold(name, e, r, read, targets)
+	if err != nil {
+		return err
+	}
+	if set := (targetSet{}).with(now); !set.isEmpty() {
+		s.files = append(s.files, stagedFor(name, e.Name, set))
+		s.names[set] = append(s.names[set], name)
+	}
+	s.bytes += r.Size
+	s.recipients += len(targets)
+	s.free.FreeBytes -= max(r.Size, minCost)
+	s.free.FreeInodes--
+	return nil
+}
+
+// write puts the recorded version of a file into stage/. After an error, the caller removes the copy.
+func (s *staging) write(ctx context.Context, name string, e entry, r record) (content, error) {
+	large := s.reads.finished(e, true)
+	switch {
+	case large == nil:
+		return s.writer.write(ctx, e, r, copyPlace{dir: s.store.Stage, name: name, free: s.free, syncs: !s.syncsAll})
+	case large.err != nil:
+		return content{}, large.err
+	}
+	return large.content, s.store.Parent.Rename(large.copyName, s.store.Stage, name)
+}
+
+func (s *staging) hasWithheld() bool { return s.withholding.hasCopies }
+
+// queue completes step P2, and performs P3 and P4.
+func (s *staging) queue(ctx context.Context) error {
+	if len(s.files) == 0 && !s.hasWithheld() {
+		return s.ledger.commit()
+	}
+	if err := s.sync(); err != nil {
+		return err
+	}
+	disk.Crash(disk.PointCopyStaged)
+
+	s.ledger.setStaged(s.names)
+	if err := s.ledger.commit(); err != nil {
+		return err
+	}
+	disk.Crash(disk.PointCopyRecorded)
+
+	if err := s.withholding.queueOvertaken(ctx); err != nil {
+		return err
+	}
+	if err := enqueueAll(ctx, s.enqueue, s.store.Stage, s.files); err != nil {
+		return err
+	}
+	if err := s.withholding.removeObsolete(); err != nil {
+		return err
+	}
+	disk.Crash(disk.PointCopyQueued)
+
+	left, err := s.store.clearStage(s.ledger)
+	if err != nil {
+		return err
+	}
+	if left > 0 {
+		return errNotQueued
+	}
+	return nil
+}
+
+// sync makes the copies and their names durable. A recorded name without its file would count as queued.
+func (s *staging) sync() error {
+	if s.syncsAll {
+		if err := s.store.Stage.SyncAll(); err != nil {
+			return err
+		}
+	}
+	if s.hasWithheld() {
+		if err := s.store.withheld.Sync(); err != nil {
+			return err
+		}
+	}
+	return s.store.Stage.Sync()
+}
+
+// enqueueFunc is [Config.Enqueue].
+type enqueueFunc func(from disk.Dir, files []outbox.Staged) error
+
+// enqueueAll performs step P4. It waits for the files that are in use, because a virus scanner would hold their next
+// copies as long.
+func enqueueAll(ctx context.Context, enqueue enqueueFunc, from disk.Dir, files []outbox.Staged) error {
+	stage := disk.NewTree(from)
+	var backoff retry.Backoff
+	end := time.Now().Add(maxScanWait)
+	for {
+		if err := enqueue(disk.WithLongNames(from), files); err != nil {
+			return err
+		}
+		files = slices.DeleteFunc(files, func(f outbox.Staged) bool { return !stage.IsInUse(f.Entry) })
+		if len(files) == 0 || ctx.Err() != nil || time.Now().After(end) {
+			return nil
+		}
+		sidecar.Sleep(ctx, backoff.Next(retry.Poll))
+	}
+}
+
+func stagedFor(entry, name string, targets targetSet) outbox.Staged {
+	file := outbox.Staged{Entry: entry, Name: name}
+	for _, target := range targets.list() {
+		file.To = append(file.To, intake.Recipient{Queue: target, Fixed: target != poolOf(target)})
+	}
+	return file
+}
