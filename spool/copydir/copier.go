@@ -261,7 +261,7 @@ func (c *Copier) applyRequests(ctx context.Context) error {
 	return c.backlog.recount(ctx, c.ledger, c.feeds.isDue) // the first step must not read a large file with an empty count
 }
 
-// findVersions performs step P1, and tells the parts if that has ended a pass.
+// findVersions performs step P1, and updates the parts if that has ended a pass.
 func (c *Copier) findVersions(ctx context.Context) (more bool, err error) {
 	more, err = c.pipeline.scanner.discover(ctx)
 	if err != nil {

@@ -1,14 +1,38 @@
 // Package copydir sends the files of a directory that it only reads, each version once and whole. A [Copier] runs beside
 // an outbox and fills its queues. [Survey] and [SkipExisting] serve the set-up commands.
 //
-// Package intake finds the complete files, and [Source] reads them. Each new version becomes an entry of a log. A target
-// is the queue of one inbox, or a cluster whose inboxes share the files. A feed is a target's cursor in the log, and
-// advances while the target has buffer space. The backlog therefore stays in the copied directory.
+// Package intake finds the complete files, and [Source] reads them. Each new version becomes an entry of a log. Each
+// target has cursors in the log, which advance while the target has buffer space. The backlog therefore stays in the
+// copied directory. DESIGN.md follows one file; to read the code, start at Copier.step, and see parts.go for the parts.
+//
+// # Terms
+//
+// A target is the queue of one inbox, or the pool of a cluster: the queue whose files any of its inboxes may take.
+//
+// An entry says that a version of a file is due, and its seq is its position in the log. A record describes the latest
+// version of a name. The ledger is the log with its state in memory. Messages call the log "the record of copied files".
+//
+// A lane is a class of entries that must not wait behind the other classes, such as large files. A feed is the cursor of
+// one target in one lane. A feed is settled up to a cursor at which the target's queue was empty.
+//
+// A pass is one listing of the whole directory by the finder. A step is one turn of the copier's loop. A batch is the
+// consecutive entries whose copies share their syncs.
+//
+// A stamp is a hash of a file's size and times. A read is torn if the file changes during the read.
+//
+// A version is owed to a target whose feed has passed it without a copy. It is skipped if the operator chose at set-up not
+// to send it, missed if it was deleted before it was copied, and discarded if its copy left the outbox without a receipt.
+//
+// A marker is a file that matches the setting send_last. A withheld copy is complete but not queued yet, because it is a
+// marker or because its file keeps changing.
+//
+// A refill sends all current files to an inbox that replaces files and lacks them. In a takeover, an inquiry asks a target
+// which files it already has from another program, and yields a verdict for each file. A fresh target has no such files.
 //
 // # Steps
 //
-//	P1 append an entry for each new version, sync                      discover.go
-//	P2 copy the next files of some feeds into stage/, sync             batch.go
+//	P1 append an entry for each new version, sync                      scanner.go
+//	P2 copy the next files of some feeds into stage/, sync             batch.go, staging.go
 //	P3 append the feeds' new cursors and the staged names, sync
 //	P4 move the staged files into their queues
 //
@@ -18,13 +42,13 @@
 // # On disk
 //
 //	<outbox>/.copy/
-//	  discards/  <size>.<hash of the name>, empty: a dropped copy that the log may not show yet
+//	  discards/  <size>.<hash of the name>, flag files: a dropped copy that the log may not show yet
 //	  large.*    the copy of a large file that is being read
 //	  lock
 //	  log        one transaction on each line: <CRC-32C> <JSON>; the first line is {"format":1}
 //	  mount      the copied directory and its mount point, separated by a NUL
 //	  mounts     the copied directory and the mount points below it, separated by NULs
-//	  needs-log  empty; if it exists, a missing log is lost
+//	  needs-log  a flag file; if it exists, a missing log is lost
 //	  origin     the copied directory and where it was stored when it last had files, separated by a NUL
 //	  stage/     <batch>.<seq>.<hash of the name>
 //	  tallies    JSON: what each inbox has confirmed; see storedTallies

@@ -12,6 +12,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
+// The node moves a whole outbox before it opens the new one. Draining the old outbox would need every inbox to be online,
+// and moving only the log would repeat or lose the queued files.
+//
 // An outbox moves to another disk in these steps. It keeps its id, so an inbox recognizes a file that was in flight.
 //
 //	M1 copy .relay and .copy into <new>/.moving, sync

@@ -182,7 +182,7 @@ func readError(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return remote.ErrGone
-	case errors.Is(err, io.EOF), errors.Is(err, spool.ErrInUse): // a program that excludes readers counts as a writer
+	case errors.Is(err, io.EOF), errors.Is(err, spool.ErrInUse): // on Windows, a program that excludes readers counts as a writer
 		return remote.ErrChanged
 	}
 	return unreadableError{rejection(disk.RootCauseText(err)), err}

@@ -16,6 +16,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
+// The tallies reveal an inbox that has returned to a snapshot; see "Refills" in DESIGN.md.
+//
+// The inbox compares the sender's tally with its own before it counts, in the transaction of the new files. Neither later
+// files nor a lost response can therefore hide the gap. Watermarks would not do, because the next delivery raises them past
+// the lost files. Each outbox has its own tally, so other senders cannot hide the gap either. An id for each start of the
+// inbox would miss a snapshot that includes the memory.
+//
+// The count of rollbacks continues from the sender's count, so a second return to the same snapshot counts too. The inbox
+// states only durable tallies, so a kill or a power cut starts no refill, and a query writes nothing. If the sender is
+// killed, its first query restores any unsaved tally.
+
 const (
 	talliesName     = "tallies"
 	talliesFormat   = 1
