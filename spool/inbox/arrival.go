@@ -113,11 +113,12 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if err := in.index.acquire(k); err != nil {
 		return nil, err
 	}
-	var s *staging
-	if err = in.checkAdmissible(k, a); err == nil {
-		a.PossibleDuplicate = a.PossibleDuplicate || in.mayHaveFromOtherSender(k, a)
-		s, err = stage(k, a)
+	if err := in.checkAdmissible(k, a); err != nil {
+		in.index.release(k)
+		return nil, err
 	}
+	a.PossibleDuplicate = a.PossibleDuplicate || in.mayHaveFromOtherSender(k, a)
+	s, err := stage(k, a)
 	if err != nil {
 		in.index.release(k)
 		return nil, err
@@ -146,8 +147,11 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 		return err
 	}
 	name := in.layout.pathOf(a)
-	if err := in.layout.checkWindowsPath(name); err != nil || in.cfg.OnConflict == ConflictSuffix {
+	if err := in.layout.checkWindowsPath(name); err != nil {
 		return err
+	}
+	if in.cfg.OnConflict == ConflictSuffix { // a conflict only changes the name
+		return nil
 	}
 	if spool.IsDirectory(name) { // S6 detects a conflict, and there is no content to save
 		return nil
@@ -209,8 +213,17 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 	if err := in.parts.ensureSpace(a.Size - p.size); err != nil {
 		return nil, err
 	}
-	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), n: p.size, resumed: true, checked: p.size, flush: backgroundSync{size: p.size},
-		syncfsFailures: in.syncer.syncfsFailures.Load()}
+	s := &staging{
+		in:             in,
+		row:            row{key: k},
+		arrival:        a,
+		hash:           sha256.New(),
+		n:              p.size,
+		resumed:        true,
+		checked:        p.size,
+		flush:          backgroundSync{size: p.size},
+		syncfsFailures: in.syncer.syncfsFailures.Load(),
+	}
 	if err := s.openKept(); err != nil {
 		return nil, err
 	}
@@ -232,7 +245,8 @@ func (in *Inbox) findScoped(k itemKey, bare string) (row, rowState, error) {
 	if hasScope := k.kind == keyForeign && k != foreignKey(bare); !hasScope {
 		return r, rowNone, nil
 	}
-	if r, state, err = in.find(foreignKey(bare)); !r.ownerUnknown {
+	r, state, err = in.find(foreignKey(bare))
+	if !r.ownerUnknown {
 		return row{}, rowNone, err
 	}
 	return r, state, err

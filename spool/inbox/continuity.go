@@ -68,11 +68,13 @@ func (in *Inbox) checkContinuity(wasAway bool) error {
 		return nil
 	}
 	var w ledgerWrite
-	if w.location, err = binary.Append(nil, binary.BigEndian, now); err != nil {
+	w.location, err = binary.Append(nil, binary.BigEndian, now)
+	if err != nil {
 		return err
 	}
 	if cause != "" {
-		if w.forget, err = in.unaccountedFiles(); err != nil {
+		w.forget, err = in.unaccountedFiles()
+		if err != nil {
 			return fmt.Errorf("%s, and its files cannot be checked: %w", cause, err)
 		}
 	}
@@ -80,11 +82,14 @@ func (in *Inbox) checkContinuity(wasAway bool) error {
 	if len(w.forget) == 0 && disk.IsFull(err) {
 		return nil // a full disk does not prevent the start, and the next start records the location
 	}
-	if err == nil && len(w.forget) > 0 {
+	if err != nil {
+		return err
+	}
+	if len(w.forget) > 0 {
 		in.log.Warn("files are missing from the inbox and may not have been processed; senders that retain them deliver them again as possible duplicates",
 			"files", len(w.forget), "cause", cause)
 	}
-	return err
+	return nil
 }
 
 // currentLocation omits the directory's inode number if the next mount may change it. That is so in an overlay

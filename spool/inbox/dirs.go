@@ -66,16 +66,19 @@ func openDirs(path string, open func(string) (disk.Dir, error), followLink bool)
 		return d, err
 	}
 	d.hasWindowsNames = disk.HasWindowsNames(root)
-	if d.wasLink = disk.IsLink(path); d.wasLink && !followLink {
+	d.wasLink = disk.IsLink(path)
+	if d.wasLink && !followLink {
 		return d, disk.ErrLink
 	}
-	if d.relay, err = d.root.Sub(relayDir, true); err != nil {
+	d.relay, err = d.root.Sub(relayDir, true)
+	if err != nil {
 		return d, err
 	}
 	if err = checkNotWorldWritable(d.relay, d.fileSystem); err != nil {
 		return d, err
 	}
-	if d.lock, err = disk.LockFile(filepath.Join(path, relayDir), "lock"); err != nil {
+	d.lock, err = disk.LockFile(filepath.Join(path, relayDir), "lock")
+	if err != nil {
 		return d, err
 	}
 	d.dead, err = d.relay.Sub(deadDir, true)
@@ -100,18 +103,19 @@ func CheckFileSystem(path string) error {
 // openStage opens or creates stage/ and reports whether it existed. stage/ is created after the
 // ledger, so stage/ without a ledger means that a ledger was lost. On return, all entries of .relay
 // are durable. The entry for .relay in the inbox directory is synced later, by recover.
-func (d *dirs) openStage() (was bool, err error) {
+func (d *dirs) openStage() (existed bool, err error) {
 	d.stage, err = d.relay.Sub(stageDir, false)
-	if was = err == nil; errors.Is(err, fs.ErrNotExist) {
+	existed = err == nil
+	if errors.Is(err, fs.ErrNotExist) {
 		d.stage, err = d.relay.Sub(stageDir, true)
 	}
 	if err != nil {
-		return was, err
+		return existed, err
 	}
 	if err := d.relay.Sync(); err != nil {
-		return was, err
+		return existed, err
 	}
-	return was, d.checkSameFileSystem()
+	return existed, d.checkSameFileSystem()
 }
 
 // checkNotWorldWritable rejects a world-writable directory. Files placed there would be published
@@ -166,19 +170,7 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	st, err := f.Stat()
-	chmod = st.Mode.Perm() != mode.Perm()
-	if err == nil && (chmod || gid >= 0) {
-		if err = f.SetOwner(mode, gid); err != nil {
-			err = fmt.Errorf("set file mode %#o and group %d: %w", mode, gid, err)
-		}
-	}
-	if err == nil {
-		_, err = f.Write([]byte("probe\n"))
-	}
-	if err == nil {
-		err = f.Sync()
-	}
+	chmod, err = writeProbe(f, mode, gid)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return false, err
 	}
@@ -189,6 +181,25 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 		return false, err
 	}
 	return chmod, d.stage.Sync()
+}
+
+// writeProbe gives the test file its mode, group and content, and syncs it. It reports whether the file was created
+// with another mode.
+func writeProbe(f disk.File, mode fs.FileMode, gid int) (chmod bool, err error) {
+	st, err := f.Stat()
+	if err != nil {
+		return false, err
+	}
+	chmod = st.Mode.Perm() != mode.Perm()
+	if chmod || gid >= 0 {
+		if err := f.SetOwner(mode, gid); err != nil {
+			return false, fmt.Errorf("set file mode %#o and group %d: %w", mode, gid, err)
+		}
+	}
+	if _, err := f.Write([]byte("probe\n")); err != nil {
+		return false, err
+	}
+	return chmod, f.Sync()
 }
 
 // stageMode returns the mode of an incomplete file. The inbox must be able to reopen the file and

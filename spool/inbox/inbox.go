@@ -194,8 +194,11 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if former != nil {
 		wasAway = former.phase == stopped // otherwise it had this ledger; see openNext
 	}
-	if err := in.checkContinuity(wasAway); err != nil || former == nil {
+	if err := in.checkContinuity(wasAway); err != nil {
 		return err
+	}
+	if former == nil {
+		return nil
 	}
 	return in.numbers.save(in.ledger.Load())
 }

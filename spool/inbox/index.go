@@ -134,17 +134,25 @@ func (x *index) recordBegin(k itemKey) {
 }
 
 func (x *index) addEpochLocked(k itemKey) {
-	if k.kind == keyItem {
-		x.epochs[k.epoch()] = x.epochs[k.epoch()]
-		x.addAliasLocked(k.epoch())
+	if k.kind != keyItem {
+		return
 	}
+	e := k.epoch()
+	if _, known := x.epochs[e]; !known {
+		x.epochs[e] = epoch{}
+	}
+	x.addAliasLocked(e)
 }
 
 // maxAliases limits the lookups for one file, which other senders could otherwise multiply.
 const maxAliases = 8
 
 func (x *index) addAliasLocked(e epochKey) {
-	if known := x.aliases[e.epoch]; isAlias(e.spool) && len(known) < maxAliases && !slices.Contains(known, e.spool) {
+	if !isAlias(e.spool) {
+		return
+	}
+	known := x.aliases[e.epoch]
+	if len(known) < maxAliases && !slices.Contains(known, e.spool) {
 		x.aliases[e.epoch] = append(known, e.spool)
 	}
 }

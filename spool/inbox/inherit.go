@@ -48,7 +48,8 @@ func (d *dirs) inheritanceChanged() bool {
 // for a published one, so both directories durably have all files before they are exchanged. reopen reports
 // that d.stage may be the former directory, even after an error.
 func (d *dirs) exchangeStage() (reopen bool, err error) {
-	if d.inheritance, err = disk.InheritanceOf(d.root); err != nil {
+	d.inheritance, err = disk.InheritanceOf(d.root)
+	if err != nil {
 		return false, err
 	}
 	if has, err := disk.InheritanceOf(d.stage); err != nil || has == d.inheritance {

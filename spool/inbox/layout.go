@@ -62,12 +62,12 @@ func (l layout) checkSenderPath(a spool.Arrival) error {
 	if !l.cfg.BySender {
 		return nil
 	}
-	err := spool.CheckName(l.senderDir(a.From))
-	if err == nil {
-		err = l.checkPath(l.pathOf(a))
+	const format = "%w, including the directory that `by_sender` adds"
+	if err := spool.CheckName(l.senderDir(a.From)); err != nil {
+		return fmt.Errorf(format, err)
 	}
-	if err != nil {
-		return fmt.Errorf("%w, including the directory that `by_sender` adds", err)
+	if err := l.checkPath(l.pathOf(a)); err != nil {
+		return fmt.Errorf(format, err)
 	}
 	return nil
 }

@@ -132,6 +132,15 @@ func putMeta(tx *bbolt.Tx, key, value []byte) error {
 	return tx.Bucket(bucketMeta).Put(key, value)
 }
 
+// putInOptionalBucket stores a value in a bucket that is created with its first entry.
+func putInOptionalBucket(tx *bbolt.Tx, name, key, value []byte) error {
+	bucket, err := tx.CreateBucketIfNotExists(name)
+	if err != nil {
+		return err
+	}
+	return bucket.Put(key, value)
+}
+
 // deliver performs S9. It keeps no row for a plain upload, which cannot be looked up again, or for
 // an item that has been settled meanwhile.
 func deliver(tx *bbolt.Tx, r row) error {
@@ -260,28 +269,41 @@ func getRow(tx *bbolt.Tx, bucket []byte, k itemKey) (row, bool, error) {
 // find looks up an item. It ignores a row that has expired by now.
 func (l *ledger) find(k itemKey, now time.Time) (r row, state rowState, err error) {
 	err = l.db.View(func(tx *bbolt.Tx) error {
-		var ok bool
-		if r, ok, err = getRow(tx, bucketPrepared, k); ok || err != nil {
-			state = rowPrepared
-			return err
-		}
-		if r, ok, err = getRow(tx, bucketDelivered, k); ok && (r.expires.IsZero() || r.expires.After(now)) {
-			state = rowDelivered
-		}
-		if state == rowNone && err == nil && k.kind == keyItem {
-			// One transaction stores a watermark and drops its rows, so both must be read in one
-			// transaction too. The index is updated only after the commit.
-			var seq uint64
-			if seq, ok, err = getWatermark(tx, k.epoch()); ok && k.id().Seq <= seq {
-				state = rowSettled
-			}
-		}
+		r, state, err = findRow(tx, k, now)
 		return err
 	})
 	if err != nil {
 		return row{}, rowNone, fmt.Errorf("ledger: %w", err)
 	}
 	return r, state, nil
+}
+
+func findRow(tx *bbolt.Tx, k itemKey, now time.Time) (row, rowState, error) {
+	r, ok, err := getRow(tx, bucketPrepared, k)
+	if err != nil {
+		return row{}, rowNone, err
+	}
+	if ok {
+		return r, rowPrepared, nil
+	}
+	r, ok, err = getRow(tx, bucketDelivered, k)
+	if err != nil {
+		return row{}, rowNone, err
+	}
+	isCurrent := r.expires.IsZero() || r.expires.After(now)
+	if ok && isCurrent {
+		return r, rowDelivered, nil
+	}
+	if k.kind != keyItem {
+		return r, rowNone, nil
+	}
+	// One transaction stores a watermark and drops its rows, so both must be read in one
+	// transaction too. The index is updated only after the commit.
+	seq, ok, err := getWatermark(tx, k.epoch())
+	if ok && k.id().Seq <= seq {
+		return r, rowSettled, nil
+	}
+	return r, rowNone, err
 }
 
 // prepared returns the PREPARED rows. They belong to the last groups, so there are at most a few

@@ -210,7 +210,8 @@ func guardedOpen(relay disk.Dir, name string, flags int, o *bbolt.Options, damag
 		return g.file, err
 	}
 	err := g.guard(func() (err error) {
-		if g.bolt, err = bbolt.Open(name, 0o600, o); err != nil {
+		g.bolt, err = bbolt.Open(name, 0o600, o)
+		if err != nil {
 			return boltError(relay, err)
 		}
 		return nil
@@ -291,9 +292,10 @@ func readAll(tx *bbolt.Tx) (id spool.SpoolID, rows int, err error) {
 
 func checkRow(k, v []byte) error {
 	key, err := parseLedgerKey(k)
-	if err == nil {
-		_, err = decodeRow(key, v)
+	if err != nil {
+		return err
 	}
+	_, err = decodeRow(key, v)
 	return err
 }
 

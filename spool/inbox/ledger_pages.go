@@ -48,7 +48,12 @@ func readMeta(f io.ReaderAt, offset uint64) (boltMeta, bool) {
 	}
 	sum := fnv.New64a()
 	_, _ = sum.Write(b[:56]) // a hash never fails
-	m := boltMeta{uint64(native.Uint32(b[8:])), native.Uint64(b[16:]), native.Uint64(b[40:]), native.Uint64(b[48:])}
+	m := boltMeta{
+		pageBytes:   uint64(native.Uint32(b[8:])),
+		root:        native.Uint64(b[16:]),
+		pages:       native.Uint64(b[40:]),
+		transaction: native.Uint64(b[48:]),
+	}
 	return m, native.Uint32(b) == boltMagic && native.Uint64(b[56:]) == sum.Sum64() && m.pageBytes >= minPageBytes
 }
 
@@ -189,7 +194,8 @@ func parsePage(page []byte) ([]pageElement, error) {
 		e, at := &elements[i], uint64(1+i)*boltHeaderBytes
 		field := func(n uint64) uint64 { return uint64(native.Uint32(page[at+4*n:])) }
 		kind, offset, keyBytes, valueBytes := field(0), field(1), field(2), field(3)
-		if e.isBranch = flags == boltBranchPage; e.isBranch {
+		e.isBranch = flags == boltBranchPage
+		if e.isBranch {
 			kind, offset, keyBytes, valueBytes = 0, field(0), field(1), 0
 			e.child = native.Uint64(page[at+8:])
 		}

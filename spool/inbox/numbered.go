@@ -129,14 +129,18 @@ func highestNumber(d disk.Dir, depth int) (highest uint64, err error) {
 // highestNumberBelow is highestNumber for a subdirectory. The subdirectory belongs to the consumer,
 // so it may vanish or be unreadable.
 func highestNumberBelow(parent disk.Dir, name string, depth int) (uint64, error) {
-	var highest uint64
 	d, err := parent.Sub(name, false)
-	if err == nil {
-		highest, err = highestNumber(d, depth)
-		err = errors.Join(err, d.Close())
+	if err != nil {
+		return 0, ignoreInaccessible(err)
 	}
+	highest, err := highestNumber(d, depth)
+	return highest, ignoreInaccessible(errors.Join(err, d.Close()))
+}
+
+// ignoreInaccessible returns nil if err means that a directory is gone or unreadable, and otherwise err.
+func ignoreInaccessible(err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		err = nil
+		return nil
 	}
-	return highest, err
+	return err
 }

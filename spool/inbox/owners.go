@@ -129,11 +129,7 @@ func readOwners(tx *bbolt.Tx) map[spool.SpoolID]owner {
 
 func storeOwners(tx *bbolt.Tx, all map[spool.SpoolID]owner) error {
 	for id, one := range all {
-		bucket, err := tx.CreateBucketIfNotExists(bucketOwners)
-		if err == nil {
-			err = bucket.Put(id[:], one.encode(id))
-		}
-		if err != nil {
+		if err := putInOptionalBucket(tx, bucketOwners, id[:], one.encode(id)); err != nil {
 			return fmt.Errorf("store the owner of outbox %s: %w", id, err)
 		}
 	}

@@ -86,10 +86,7 @@ func (ps *partStore) sync(k itemKey, trim bool) error {
 		return err
 	}
 	if trim {
-		var st disk.Stat
-		if st, err = f.Stat(); err == nil {
-			err = f.Truncate(st.Size)
-		}
+		err = freePreallocated(f)
 	}
 	// The previous process may have died after a failed sync. Linux then keeps the unwritten bytes
 	// in its cache, and this sync succeeds although the disk lacks them. Evicting the file from the
@@ -98,6 +95,15 @@ func (ps *partStore) sync(k itemKey, trim bool) error {
 		ps.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
 	}
 	return err
+}
+
+// freePreallocated frees the space that a file has beyond its content.
+func freePreallocated(f disk.File) error {
+	st, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return f.Truncate(st.Size)
 }
 
 // ensureSpace returns ErrFull if a file of n bytes does not fit, even after abandoned and small parts
@@ -210,13 +216,19 @@ func (s *staging) drop() error {
 // too short, or that is complete and already has a read-only mode.
 func (s *staging) openKept() error {
 	f, err := s.in.dirs.stage.Append(s.row.key.stageName())
-	if err == nil {
-		if err = readKept(f, s.n, s.hash); err == nil {
-			s.f = f
-			return nil
-		}
-		_ = f.Close()
+	if err != nil {
+		return s.failResume(err)
 	}
+	if err := readKept(f, s.n, s.hash); err != nil {
+		_ = f.Close()
+		return s.failResume(err)
+	}
+	s.f = f
+	return nil
+}
+
+// failResume returns the error for a part that cannot be opened or read. It removes a part that no retry could use.
+func (s *staging) failResume(err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, fs.ErrPermission) {
 		return errors.Join(s.in.parts.remove(s.row.key), &spool.OffsetError{Have: 0})
 	}

@@ -210,10 +210,13 @@ func (in *Inbox) readJournal(taken []Taken) ([]spool.Processing, error) {
 		return nil, nil
 	}
 	states, err := in.cfg.Journal(in.dirs.root, taken)
-	if err == nil && len(states) != len(taken) {
-		err = fmt.Errorf("the consumer's journal returned %d states for %d files", len(states), len(taken))
+	if err != nil {
+		return nil, err
 	}
-	return states, err
+	if len(states) != len(taken) {
+		return nil, fmt.Errorf("the consumer's journal returned %d states for %d files", len(states), len(taken))
+	}
+	return states, nil
 }
 
 // noJournal is the Journal of a consumer that keeps no records.

@@ -49,7 +49,9 @@ func decodeProvenance(b []byte) (p Provenance) {
 	if len(b) < fixed || b[0] != provenanceFlag {
 		return p
 	}
-	p.At, p.PossibleDuplicate, p.Sender.Proof = time.UnixMicro(int64(binary.BigEndian.Uint64(b[1:]))), b[9] == 1, spool.Proof(b[10])
+	p.At = time.UnixMicro(int64(binary.BigEndian.Uint64(b[1:])))
+	p.PossibleDuplicate = b[9] == 1
+	p.Sender.Proof = spool.Proof(b[10])
 	if _, ok := cutTexts(b[fixed:], &p.Sender.Token, &p.Sender.Name, &p.Sender.Node, &p.Hops); !ok {
 		return Provenance{}
 	}

@@ -94,20 +94,25 @@ func (p *publisher) flushWatermarks() {
 }
 
 // forgetKeys durably deletes the rows of published items, between two groups.
-func (p *publisher) forgetKeys(keys []itemKey) (err error) {
+func (p *publisher) forgetKeys(keys []itemKey) error {
 	p.workMu.Lock()
 	defer p.workMu.Unlock()
 	if err := p.in.index.unavailableErr(); err != nil {
 		return err
 	}
-	if err = p.commit(nil); err == nil { // S9 of the last group would otherwise restore its rows
-		err = p.write(ledgerWrite{forget: keys})
-	}
-	if err != nil {
+	if err := p.deleteRows(keys); err != nil {
 		p.fail(err)
 		return fmt.Errorf("%w: %w", spool.ErrIO, err)
 	}
 	return nil
+}
+
+// deleteRows deletes the rows of published items. The caller holds workMu.
+func (p *publisher) deleteRows(keys []itemKey) error {
+	if err := p.commit(nil); err != nil { // S9 of the last group would otherwise restore its rows
+		return err
+	}
+	return p.write(ledgerWrite{forget: keys})
 }
 
 // dequeue removes up to maxGroupFiles waiting items and returns them as the next group. It takes more

@@ -102,10 +102,13 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	in.publisher.published = nil
 	for _, s := range failed {
 		_, state, err := in.find(s.row.key)
-		if err == nil && state == rowNone && !in.index.isInFlight(s.row.key) {
-			err = in.parts.keepOrRemove(s.row.key)
-		}
 		if err != nil {
+			return nil, err
+		}
+		if state != rowNone || in.index.isInFlight(s.row.key) {
+			continue
+		}
+		if err := in.parts.keepOrRemove(s.row.key); err != nil {
 			return nil, err
 		}
 	}

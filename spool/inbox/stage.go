@@ -100,21 +100,20 @@ func (b *backgroundSync) isDue(size int64, direct bool) bool {
 // create performs S1: it creates an empty file in stage/.
 func (s *staging) create() error {
 	in := s.in
-	create := func() (err error) {
-		s.f, err = in.dirs.stage.Create(s.row.key.stageName(), stageMode(in.cfg.FileMode))
-		return err
-	}
-	err := create()
+	name, mode := s.row.key.stageName(), stageMode(in.cfg.FileMode)
+	f, err := in.dirs.stage.Create(name, mode)
 	if errors.Is(err, fs.ErrExist) {
 		// The file remains from an earlier attempt. It is safe to remove: the caller owns the item
 		// key and has checked that there is no row.
-		if err = in.parts.remove(s.row.key); err == nil {
-			err = create()
+		if err := in.parts.remove(s.row.key); err != nil {
+			return diskError(err)
 		}
+		f, err = in.dirs.stage.Create(name, mode)
 	}
 	if err != nil {
 		return diskError(err)
 	}
+	s.f = f
 	in.index.recordBegin(s.row.key)
 	disk.Crash(disk.PointStageCreated)
 	return nil
@@ -211,17 +210,24 @@ func (s *staging) syncInBackground() error {
 	}
 	s.flush = backgroundSync{size: s.n, done: make(chan error, 1)}
 	s.in.index.enterGoroutine()
-	go func(f disk.File, named bool, done chan<- error) { // waited for by awaitFlush and by Close
+	go func(f disk.File, nameDurable bool, done chan<- error) { // waited for by awaitFlush and by Close
 		defer s.in.index.leave()
-		err := f.Sync()
-		if err == nil && !named { // the directory entry must be durable too
-			err = s.in.dirs.stage.Sync()
-		}
-		if err == nil {
-			disk.Crash(disk.PointPartialKept)
-		}
-		done <- err
+		done <- syncForResume(s.in.dirs.stage, f, nameDurable)
 	}(s.f, s.nameDurable, s.flush.done)
+	return nil
+}
+
+// syncForResume makes the bytes of an incomplete stage file durable, and its entry in stage/ unless nameDurable is set.
+func syncForResume(stage disk.Dir, f disk.File, nameDurable bool) error {
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	if !nameDurable {
+		if err := stage.Sync(); err != nil {
+			return err
+		}
+	}
+	disk.Crash(disk.PointPartialKept)
 	return nil
 }
 
@@ -287,7 +293,9 @@ func (s *staging) setAttributes() error {
 	if err := s.writeTag(); err != nil {
 		return err
 	}
-	if mode := s.in.layout.modeOf(s.arrival); s.in.chmod || s.in.gid >= 0 || mode != s.in.cfg.FileMode {
+	mode := s.in.layout.modeOf(s.arrival)
+	needsMode := s.in.chmod || mode != s.in.cfg.FileMode
+	if needsMode || s.in.gid >= 0 {
 		if err := s.f.SetOwner(mode, s.in.gid); err != nil {
 			return err
 		}
@@ -308,9 +316,7 @@ func (s *staging) sync() error {
 			return diskError(err)
 		}
 	}
-	s.in.syncer.slots <- struct{}{}
-	err := s.f.Sync()
-	<-s.in.syncer.slots
+	err := s.in.syncer.syncFile(s.f)
 	if err := s.recordSync(err); err != nil {
 		return err
 	}

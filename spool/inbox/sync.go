@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 const (
@@ -73,6 +75,14 @@ func (y *syncer) sync(group []*staging) {
 		wg.Go(func() { s.rejection = s.sync() })
 	}
 	wg.Wait()
+}
+
+// syncFile syncs one file. It waits while maxConcurrentSyncs other files are being synced.
+func (y *syncer) syncFile(f disk.File) error {
+	y.slots <- struct{}{}
+	err := f.Sync()
+	<-y.slots
+	return err
 }
 
 // syncTogether performs S3 and S4 for a group with one syncfs(2), which other groups may share. It

@@ -26,9 +26,15 @@ type tallies struct {
 // Tally returns the tally of an outbox, which covers every receipt so far. The result ok is false unless the inbox
 // replaces files and was opened. Tally does not access the disk.
 func (in *Inbox) Tally(outbox spool.SpoolID) (_ spool.Tally, ok bool) {
-	in.tallies.mu.Lock()
-	defer in.tallies.mu.Unlock()
-	return in.tallies.byOutbox[outbox], in.cfg.OnConflict == ConflictReplace && in.tallies.byOutbox != nil
+	tally, isLoaded := in.tallies.of(outbox)
+	return tally, isLoaded && in.cfg.OnConflict == ConflictReplace
+}
+
+// of returns the tally of an outbox, and reports whether the tallies were loaded from the ledger.
+func (t *tallies) of(outbox spool.SpoolID) (_ spool.Tally, isLoaded bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byOutbox[outbox], t.byOutbox != nil
 }
 
 // after returns the tallies that change with a group.
@@ -86,11 +92,7 @@ func (t *tallies) load(l *ledger) error {
 
 func storeTallies(tx *bbolt.Tx, all map[spool.SpoolID]spool.Tally) error {
 	for outbox, tally := range all {
-		bucket, err := tx.CreateBucketIfNotExists(bucketTallies)
-		if err == nil {
-			err = bucket.Put(outbox[:], encodeTally(outbox[:], tally))
-		}
-		if err != nil {
+		if err := putInOptionalBucket(tx, bucketTallies, outbox[:], encodeTally(outbox[:], tally)); err != nil {
 			return fmt.Errorf("store the tally of outbox %s: %w", outbox, err)
 		}
 	}
