@@ -27,23 +27,33 @@ func (m *Maker) openDirs(create bool) (dir, stage disk.Dir, err error) {
 	if dir, err = m.cfg.open(m.cfg.Dir); err != nil {
 		return nil, nil, err
 	}
-	state, err := dir.Sub(stateDir, create)
-	if err == nil {
-		stage, err = state.Sub(m.stageName(), create)
-		if err == nil && create {
-			err = state.Sync() // makes the stage's directory entry durable
-		}
-		err = errors.Join(err, state.Close())
-	}
-	if err != nil {
+	if stage, err = m.openStageIn(dir, create); err != nil {
 		return nil, nil, errors.Join(err, dir.Close())
 	}
 	return dir, stage, nil
 }
 
+// openStageIn opens the stage below dir. If create is set, it creates the missing directories.
+func (m *Maker) openStageIn(dir disk.Dir, create bool) (stage disk.Dir, err error) {
+	state, err := dir.Sub(stateDir, create)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, state.Close()) }()
+	stage, err = state.Sub(m.stageName(), create)
+	if err != nil {
+		return nil, err
+	}
+	if !create {
+		return stage, nil
+	}
+	return stage, state.Sync() // makes the stage's directory entry durable
+}
+
 // openStage locks the stage and recovers its content.
 func (m *Maker) openStage() (err error) {
-	if m.cfg.Dir, err = filepath.Abs(m.cfg.Dir); err != nil { // independent of later changes of the working directory
+	m.cfg.Dir, err = filepath.Abs(m.cfg.Dir) // independent of later changes of the working directory
+	if err != nil {
 		return err
 	}
 	dir, stage, err := m.openDirs(true)
@@ -51,7 +61,8 @@ func (m *Maker) openStage() (err error) {
 		return err
 	}
 	defer func() { _, _ = dir.Close(), stage.Close() }()
-	if m.lock, err = disk.LockFile(stage.Path(), lockName); errors.Is(err, spool.ErrLocked) {
+	m.lock, err = disk.LockFile(stage.Path(), lockName)
+	if errors.Is(err, spool.ErrLocked) {
 		return ErrLocked
 	}
 	if err != nil {
@@ -83,8 +94,9 @@ func (m *Maker) openStage() (err error) {
 	if err != nil {
 		return err
 	}
-	for _, m.seq = range slices.Sorted(maps.Keys(found)) {
-		if err := m.requeue(stage, found[m.seq]); err != nil {
+	for _, seq := range slices.Sorted(maps.Keys(found)) {
+		m.seq = seq // new slices continue after the highest
+		if err := m.requeue(stage, found[seq]); err != nil {
 			return err
 		}
 	}
@@ -99,7 +111,8 @@ func (m *Maker) requeue(stage disk.Dir, s *slice) error {
 		if err != nil {
 			return err
 		}
-		if s.entries, s.damaged = readJournal(data); s.damaged {
+		s.entries, s.damaged = readJournal(data)
+		if s.damaged {
 			m.cfg.OnError(fmt.Errorf("%w: kept as %s; recovered the %d entries before the damage",
 				ErrJournal, filepath.Join(stage.Path(), s.file(suffixDamaged)), len(s.entries)))
 		}

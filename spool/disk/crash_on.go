@@ -39,7 +39,8 @@ func Crash(p CrashPoint) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.left--; t.left > 0 {
+	t.left--
+	if t.left > 0 {
 		return
 	}
 	fmt.Fprintf(os.Stderr, "crash point %s reached\n", p)

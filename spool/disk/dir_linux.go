@@ -128,11 +128,12 @@ func (d *osDir) Symlink(target, name string) error {
 
 func (d *osDir) SetLinkTime(name string, mtime time.Time) error {
 	at, err := unix.TimeToTimespec(mtime)
-	if err == nil {
-		err = retry(func() error {
-			return unix.UtimesNanoAt(d.fd(), name, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW)
-		})
+	if err != nil {
+		return d.fail("utimens", name, err)
 	}
+	err = retry(func() error {
+		return unix.UtimesNanoAt(d.fd(), name, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW)
+	})
 	if err != nil {
 		return d.fail("utimens", name, err)
 	}

@@ -27,23 +27,27 @@ const listAccess = windows.FILE_LIST_DIRECTORY | windows.FILE_TRAVERSE
 
 // Open opens a directory by path. It follows symbolic links, because the operator chose the path.
 func Open(path string) (Dir, error) {
-	name, err := ExtendedPath(path)
-	var h windows.Handle
-	if err == nil {
-		h, err = windows.CreateFile(name, listAccess|windows.FILE_READ_ATTRIBUTES, shareAll, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
-	}
+	h, err := openForListing(path)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: translate(err)}
 	}
 	d := &osDir{os.NewFile(uintptr(h), path), path}
 	st, err := d.Self()
-	if err == nil && !st.Mode.IsDir() {
-		err = d.fail("open", "", windows.ERROR_DIRECTORY)
-	}
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
+	if !st.Mode.IsDir() {
+		return nil, errors.Join(d.fail("open", "", windows.ERROR_DIRECTORY), d.Close())
+	}
 	return FromNTFS(d), nil
+}
+
+func openForListing(path string) (windows.Handle, error) {
+	name, err := ExtendedPath(path)
+	if err != nil {
+		return windows.InvalidHandle, err
+	}
+	return windows.CreateFile(name, listAccess|windows.FILE_READ_ATTRIBUTES, shareAll, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
 }
 
 // ExtendedPath returns the form of a directory's path that may exceed 260 characters. It appends the names unchanged.
@@ -237,12 +241,12 @@ func (d *osDir) Space() (Space, error) { return SpaceAt(d.path) }
 
 // SpaceAt returns the space of the volume that holds the directory at path, within the quota of the process's user.
 func SpaceAt(path string) (Space, error) {
-	var free, total uint64
 	name, err := ExtendedPath(path, "")
-	if err == nil {
-		err = windows.GetDiskFreeSpaceEx(name, &free, &total, nil)
-	}
 	if err != nil {
+		return Space{}, &fs.PathError{Op: "GetDiskFreeSpaceEx", Path: path, Err: err}
+	}
+	var free, total uint64
+	if err := windows.GetDiskFreeSpaceEx(name, &free, &total, nil); err != nil {
 		return Space{}, &fs.PathError{Op: "GetDiskFreeSpaceEx", Path: path, Err: err}
 	}
 	return Space{FreeBytes: int64(free), TotalBytes: int64(total)}, nil

@@ -66,11 +66,12 @@ func (d *osDir) openFile(op, name string, flags int, mode fs.FileMode) (File, er
 	if flags&unix.O_CREAT != 0 {
 		return f, nil
 	}
-	if f.opened, err = f.Stat(); err == nil && !f.opened.Mode.IsRegular() {
-		err = d.fail(op, name, spool.ErrNotRegular)
-	}
+	f.opened, err = f.Stat()
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
+	}
+	if !f.opened.Mode.IsRegular() {
+		return nil, errors.Join(d.fail(op, name, spool.ErrNotRegular), f.Close())
 	}
 	if flags&unix.O_APPEND != 0 {
 		f.off = f.opened.Size
@@ -124,11 +125,14 @@ func (f *osFile) readAt(p []byte, off int64) (n int, err error) {
 	}
 	err = f.use("read", func(fd int) error {
 		k, err := unix.Pread(fd, p, off)
-		if err == nil && k == 0 {
-			err = io.EOF
+		if err != nil {
+			return f.dir.explainConflict(fd, err, unix.EACCES)
 		}
-		n = max(k, 0)
-		return f.dir.explainConflict(fd, err, unix.EACCES)
+		if k == 0 {
+			return io.EOF
+		}
+		n = k
+		return nil
 	})
 	return n, err
 }
@@ -184,18 +188,23 @@ func (f *osFile) Close() error {
 
 // Write writes all of p after the previous write, or at the end of a file opened by Append.
 func (f *osFile) Write(p []byte) (n int, err error) {
-	for n < len(p) && err == nil {
+	for n < len(p) {
 		var k int
 		err = f.use("write", func(fd int) (err error) {
 			k, err = f.pwrite(fd, p[n:])
 			return err
 		})
-		if err == nil && k <= 0 {
-			err = f.fail("write", io.ErrShortWrite)
+		written := max(k, 0) // a failed system call returns -1
+		n += written
+		f.off += int64(written)
+		if err != nil {
+			return n, err
 		}
-		n, f.off = n+max(k, 0), f.off+int64(max(k, 0))
+		if written == 0 {
+			return n, f.fail("write", io.ErrShortWrite)
+		}
 	}
-	return n, err
+	return n, nil
 }
 
 func (f *osFile) Sync() error { return f.use("sync", unix.Fsync) }

@@ -101,11 +101,18 @@ func (f osFile) ReadAt(p []byte, offset int64) (int, error) {
 
 // Truncate keeps the next write from leaving a gap.
 func (f osFile) Truncate(size int64) error {
-	at, err := f.Seek(0, io.SeekCurrent)
-	if err == nil {
-		_, err = f.Seek(min(at, size), io.SeekStart)
-	}
+	err := f.limitOffset(size)
 	return errors.Join(err, f.File.Truncate(size))
+}
+
+// limitOffset moves the file's offset back to limit if the offset is beyond it.
+func (f osFile) limitOffset(limit int64) error {
+	at, err := f.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return err
+	}
+	_, err = f.Seek(min(at, limit), io.SeekStart)
+	return err
 }
 
 func (f osFile) Stat() (st Stat, err error) {

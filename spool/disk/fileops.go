@@ -43,11 +43,10 @@ func CreateFile(d Dir, name string, text []byte, mode fs.FileMode) error {
 
 // writeAll writes to a file, syncs it and closes it.
 func writeAll(f File, text []byte) error {
-	_, err := f.Write(text)
-	if err == nil {
-		err = f.Sync()
+	if _, err := f.Write(text); err != nil {
+		return errors.Join(err, f.Close())
 	}
-	return errors.Join(err, f.Close())
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // ReadSmall reads a whole file of at most limit bytes.
@@ -58,10 +57,13 @@ func ReadSmall(d Dir, name string, limit int64) ([]byte, error) {
 	}
 	defer func() { _ = f.Close() }()
 	text, err := io.ReadAll(io.LimitReader(f, limit+1))
-	if err == nil && int64(len(text)) > limit {
-		err = fmt.Errorf("%s is larger than %d bytes", name, limit)
+	if err != nil {
+		return text, err
 	}
-	return text, err
+	if int64(len(text)) > limit {
+		return text, fmt.Errorf("%s is larger than %d bytes", name, limit)
+	}
+	return text, nil
 }
 
 // DescribeType describes the type of a file for a message, such as "is a directory". It returns "" for

@@ -16,12 +16,12 @@ func fileSystemOf(path string) (FileSystem, error) {
 	if _, err := os.Stat(path); err != nil {
 		return FileSystem{}, err
 	}
-	var root [windows.MAX_LONG_PATH]uint16
 	name, err := windows.UTF16PtrFromString(path)
-	if err == nil {
-		err = windows.GetVolumePathName(name, &root[0], uint32(len(root)))
-	}
 	if err != nil {
+		return FileSystem{}, &fs.PathError{Op: "GetVolumePathName", Path: path, Err: err}
+	}
+	var root [windows.MAX_LONG_PATH]uint16
+	if err := windows.GetVolumePathName(name, &root[0], uint32(len(root))); err != nil {
 		return FileSystem{}, &fs.PathError{Op: "GetVolumePathName", Path: path, Err: err}
 	}
 	if windows.GetDriveType(&root[0]) == windows.DRIVE_REMOTE {

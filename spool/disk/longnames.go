@@ -157,14 +157,15 @@ func (d *longDir) add(name string, create func(stored string) error) error {
 	d.mu.Lock()
 	delete(d.released, hash)
 	d.mu.Unlock()
-	err := ReplaceFile(d.Dir, recordPrefix+hash, []byte(name), 0o640)
-	if err == nil {
-		err = create(storedName(name))
-	}
-	if err != nil {
+	if err := ReplaceFile(d.Dir, recordPrefix+hash, []byte(name), 0o640); err != nil {
 		d.release(hash)
+		return err
 	}
-	return err
+	if err := create(storedName(name)); err != nil {
+		d.release(hash)
+		return err
+	}
+	return nil
 }
 
 func (d *longDir) releaseName(name string) {
@@ -204,9 +205,10 @@ func (d *longDir) dropRecord(hash string, removal int) {
 // isOrphan reports whether a record is known to have no file.
 func (d *longDir) isOrphan(hash string) bool {
 	name, err := d.readRecord(hash)
-	if err == nil {
-		_, err = d.Stat(name)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
 	}
+	_, err = d.Stat(name)
 	return errors.Is(err, fs.ErrNotExist)
 }
 
@@ -214,10 +216,14 @@ var errNameRecord = errors.New("name record does not match its hash")
 
 func (d *longDir) readRecord(hash string) (string, error) {
 	text, err := ReadSmall(d.Dir, recordPrefix+hash, maxLongBytes)
-	if err == nil && hashName(string(text)) != hash {
-		err = errNameRecord
+	name := string(text)
+	if err != nil {
+		return name, err
 	}
-	return string(text), err
+	if hashName(name) != hash {
+		return name, errNameRecord
+	}
+	return name, nil
 }
 
 // longLister returns full names and hides name records.

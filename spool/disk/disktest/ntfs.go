@@ -148,10 +148,13 @@ func (d *ntfsDir) ListedName(name string) (listed string, err error) {
 		}
 		return nil
 	})
-	if err == nil && listed == "" {
-		err = d.fail(name, fs.ErrNotExist)
+	if err != nil {
+		return listed, err
 	}
-	return listed, err
+	if listed == "" {
+		return "", d.fail(name, fs.ErrNotExist)
+	}
+	return listed, nil
 }
 
 // resolve returns the name of the real entry, which may be missing. It fails if another program has one of the uses.
@@ -173,10 +176,14 @@ func (d *ntfsDir) resolve(name string, conflicts Use) (string, disk.Stat, error)
 // resolveForChange is like resolve, and also fails for a read-only file.
 func (d *ntfsDir) resolveForChange(name string, conflicts Use) (string, error) {
 	listed, st, err := d.resolve(name, conflicts)
-	if isReadOnly := st.Mode != 0 && st.Mode.IsRegular() && st.Mode&0o200 == 0; err == nil && isReadOnly {
-		err = d.fail(name, fs.ErrPermission)
+	if err != nil {
+		return listed, err
 	}
-	return listed, err
+	isReadOnly := st.Mode != 0 && st.Mode.IsRegular() && st.Mode&0o200 == 0
+	if isReadOnly {
+		return listed, d.fail(name, fs.ErrPermission)
+	}
+	return listed, nil
 }
 
 func (d *ntfsDir) openFile(name string, mode openMode, open func(string) (disk.File, error)) (disk.File, error) {
@@ -264,10 +271,13 @@ func (d *ntfsDir) target(to disk.Dir) *ntfsDir {
 
 func (d *ntfsDir) resolveSource(name string) (string, error) {
 	name, st, err := d.resolve(name, DeniesDeletion)
-	if err == nil && st.Mode.IsDir() && d.n.hasOpenFileBelow(filepath.Join(d.Path(), name)) {
-		err = d.fail(name, fs.ErrPermission)
+	if err != nil {
+		return name, err
 	}
-	return name, err
+	if st.Mode.IsDir() && d.n.hasOpenFileBelow(filepath.Join(d.Path(), name)) {
+		return name, d.fail(name, fs.ErrPermission)
+	}
+	return name, nil
 }
 
 func (d *ntfsDir) Rename(name string, to disk.Dir, newName string) error {

@@ -32,7 +32,9 @@ func probe(paths []string, lookUp func(string) error) map[string]error {
 	for range paths {
 		select {
 		case r := <-results:
-			if failed[r.path] = r.err; r.err == nil {
+			if r.err != nil {
+				failed[r.path] = r.err
+			} else {
 				delete(failed, r.path)
 			}
 		case <-timeout:

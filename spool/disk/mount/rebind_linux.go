@@ -96,11 +96,11 @@ func inSandbox(proc *os.File, run func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // the thread ends with this goroutine
-		err := enterSandbox(proc)
-		if err == nil {
-			err = run()
+		if err := enterSandbox(proc); err != nil {
+			done <- err
+			return
 		}
-		done <- err
+		done <- run()
 	}()
 	return <-done
 }

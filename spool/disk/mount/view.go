@@ -74,27 +74,38 @@ func (v *View) load() (first, now tables, _ error) {
 		return v.first, v.now, nil
 	}
 	v.read = time.Time{}
-	host, own, err := v.readSettled()
-	if err == nil {
-		now.host, err = parseTable(host)
-	}
-	if err == nil {
-		now.own, err = parseTable(own)
-	}
+	now, err := v.readTablesLocked()
 	if err != nil {
 		return first, now, fmt.Errorf("read the mount table: %w", err)
 	}
-	if v.now, v.read = now, time.Now(); v.first.host == nil {
+	v.now = now
+	v.read = time.Now()
+	if v.first.host == nil {
 		v.first = now
 	}
 	return v.first, now, nil
+}
+
+// readTablesLocked reads and parses the host's table and the process's own.
+func (v *View) readTablesLocked() (now tables, _ error) {
+	host, own, err := v.readSettled()
+	if err != nil {
+		return now, err
+	}
+	now.host, err = parseTable(host)
+	if err != nil {
+		return now, err
+	}
+	now.own, err = parseTable(own)
+	return now, err
 }
 
 // readSettled reads the tables again if they have changed meanwhile. A table takes several system calls to
 // read, so a change can make it inconsistent. A change during the last read stays signaled for the next call.
 func (v *View) readSettled() (host, own string, err error) {
 	for reads := 1; ; reads++ {
-		if host, own, err = v.source.Read(); err != nil || reads == maxReads || !v.source.Changed() {
+		host, own, err = v.source.Read()
+		if err != nil || reads == maxReads || !v.source.Changed() {
 			return host, own, err
 		}
 	}

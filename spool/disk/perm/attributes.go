@@ -49,7 +49,11 @@ type Attributes struct {
 func AttributesOf(f *os.File, info fs.FileInfo) (a Attributes, err error) {
 	a.Mode = info.Mode()
 	a.UID, a.GID = IDs(info)
-	if a.Access, err = ReadACL(f, Access); err == nil && info.IsDir() {
+	a.Access, err = ReadACL(f, Access)
+	if err != nil {
+		return a, err
+	}
+	if info.IsDir() {
 		a.Default, err = ReadACL(f, Default)
 	}
 	return a, err

@@ -85,11 +85,14 @@ func (h Handover) walk(visit func(*os.File, fs.FileInfo) error) error {
 
 func walkOpen(f *os.File, visit func(*os.File, fs.FileInfo) error) error {
 	info, err := f.Stat()
-	if err == nil {
-		err = visit(f, info)
-	}
-	if err != nil || !info.IsDir() {
+	if err != nil {
 		return err
+	}
+	if err := visit(f, info); err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		return nil
 	}
 	dir, err := safepath.OpenIn(f, ".", os.O_RDONLY, 0)
 	if err != nil {
@@ -100,15 +103,21 @@ func walkOpen(f *os.File, visit func(*os.File, fs.FileInfo) error) error {
 		return err
 	}
 	for _, name := range names {
-		entry, err := safepath.OpenIn(f, name, openEntry, 0)
-		if err == nil {
-			err = errors.Join(walkOpen(entry, visit), entry.Close())
-		}
+		err := walkEntry(f, name, visit)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a consumer may have taken it
 			return err
 		}
 	}
 	return nil
+}
+
+// walkEntry is walkOpen for an entry of an open directory.
+func walkEntry(dir *os.File, name string, visit func(*os.File, fs.FileInfo) error) error {
+	entry, err := safepath.OpenIn(dir, name, openEntry, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(walkOpen(entry, visit), entry.Close())
 }
 
 // ChownDir gives a directory to a user if it belongs to the user "from".

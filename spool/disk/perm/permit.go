@@ -90,12 +90,15 @@ func Erase(dir *os.File, name string, kind Kind, user *userdb.User) (Edit, error
 func edit(dir *os.File, name string, kind Kind, change func(old, access ACL, _ fs.FileInfo) (ACL, []*userdb.User)) (done Edit, _ error) {
 	err := withEntry(dir, name, func(f *os.File, info fs.FileInfo) error {
 		access, err := ReadAccess(f, info.Mode())
-		old := access
-		if err == nil && kind == Default {
-			old, err = ReadACL(f, Default)
-		}
 		if err != nil {
 			return err
+		}
+		old := access
+		if kind == Default {
+			old, err = ReadACL(f, Default)
+			if err != nil {
+				return err
+			}
 		}
 		changed, gained := change(old, access, info)
 		if maps.Equal(changed, old) {

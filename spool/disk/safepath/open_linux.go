@@ -91,11 +91,7 @@ func (w *walk) openPath(dir directory, path string, flag int) (int, error) {
 
 // openEntry opens one component, which may be a link.
 func (w *walk) openEntry(dir directory, name string, flag int) (int, error) {
-	fd, openErr := w.openat(dir, name, flag|unix.O_NOFOLLOW)
-	if openErr == nil && flag == onlyPath && isLink(fd) { // this flag alone opens a link itself
-		release(fd)
-		fd, openErr = -1, unix.ELOOP
-	}
+	fd, openErr := w.openUnlessLink(dir, name, flag)
 	mayBeLink := errors.Is(openErr, unix.ELOOP) || errors.Is(openErr, unix.ENOTDIR)
 	if !mayBeLink || flag&unix.O_NOFOLLOW != 0 {
 		return fd, openErr
@@ -117,6 +113,19 @@ func (w *walk) openEntry(dir directory, name string, flag int) (int, error) {
 		return -1, err
 	}
 	return w.follow(l, flag)
+}
+
+// openUnlessLink opens one component. A link results in ELOOP or ENOTDIR.
+func (w *walk) openUnlessLink(dir directory, name string, flag int) (int, error) {
+	fd, err := w.openat(dir, name, flag|unix.O_NOFOLLOW)
+	if err != nil {
+		return -1, err
+	}
+	if flag == onlyPath && isLink(fd) { // this flag alone opens a link itself
+		release(fd)
+		return -1, unix.ELOOP
+	}
+	return fd, nil
 }
 
 // follow applies the rule to a link, and opens its target.

@@ -51,6 +51,14 @@ func syncOpen(f *os.File) error {
 	if info, err := f.Stat(); err != nil || !info.IsDir() {
 		return errors.Join(err, f.Sync())
 	}
+	if err := flushDir(f); err != nil {
+		return &fs.PathError{Op: "sync", Path: f.Name(), Err: err}
+	}
+	return nil
+}
+
+// flushDir flushes an open directory through a second handle.
+func flushDir(f *os.File) error {
 	itself := windows.OBJECT_ATTRIBUTES{RootDirectory: windows.Handle(f.Fd()), ObjectName: &windows.NTUnicodeString{}}
 	itself.Length = uint32(unsafe.Sizeof(itself))
 	const shareAll = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
@@ -58,14 +66,12 @@ func syncOpen(f *os.File) error {
 	err := windows.NtCreateFile(&h, windows.FILE_WRITE_DATA|windows.SYNCHRONIZE, &itself, &windows.IO_STATUS_BLOCK{}, nil, 0,
 		shareAll, windows.FILE_OPEN, windows.FILE_DIRECTORY_FILE|windows.FILE_SYNCHRONOUS_IO_NONALERT, 0, 0)
 	if status, ok := errors.AsType[windows.NTStatus](err); ok {
-		err = status.Errno()
-	} else if err == nil {
-		err = errors.Join(windows.FlushFileBuffers(h), windows.CloseHandle(h))
+		return status.Errno()
 	}
 	if err != nil {
-		return &fs.PathError{Op: "sync", Path: f.Name(), Err: err}
+		return err
 	}
-	return nil
+	return errors.Join(windows.FlushFileBuffers(h), windows.CloseHandle(h))
 }
 
 // outlastReaders repeats a rename or removal while a reader or a virus scanner may have the file open. Windows reports

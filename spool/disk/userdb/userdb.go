@@ -132,17 +132,23 @@ func getent(database, name string, minFields int) ([]string, error) {
 		return nil, ErrUnknown
 	}
 	line, err := query("getent", database, name)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitNotFound || errors.Is(err, exec.ErrNotFound) {
+	exit, hasExited := errors.AsType[*exec.ExitError](err)
+	hasNoEntry := hasExited && exit.ExitCode() == exitNotFound
+	if hasNoEntry || errors.Is(err, exec.ErrNotFound) {
 		return nil, ErrUnknown
 	}
-	fields := strings.Split(line, ":")
-	if err == nil && len(fields) < minFields {
-		err = errors.New("incomplete entry")
-	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot be looked up (getent %s: %w); check the name service", database, err)
+		return nil, getentError(database, err)
+	}
+	fields := strings.Split(line, ":")
+	if len(fields) < minFields {
+		return nil, getentError(database, errors.New("incomplete entry"))
 	}
 	return fields, nil
+}
+
+func getentError(database string, cause error) error {
+	return fmt.Errorf("cannot be looked up (getent %s: %w); check the name service", database, cause)
 }
 
 // query returns the first line that a program prints.
