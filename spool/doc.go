@@ -15,12 +15,23 @@
 //	spool/retry     the delays of every retry loop
 //	spool/longlock  a lock whose holder may wait for a timeout or the network
 //
+// # Terms
+//
 // An item is a file together with its id and metadata. The id consists of the UUID of the outbox,
 // an epoch and a sequence number (seq). The epoch is a random 64-bit number that is chosen each
 // time the outbox is opened, and seq increases within the epoch. The text form of an id is
 // <uuid>.<epoch, 16 hex digits>.<seq, hex>.
 //
-// An item is settled when its sender has finished with it and will never send it again.
+// An item is settled when its sender has finished with it and will never send it again. A
+// watermark is a sender's statement that all items of an epoch up to some seq are settled.
+//
+// The tag of a published file is an extended attribute that says where the file came from; see
+// [SenderTag]. Its hops are the nodes that the file has passed through.
+//
+// A tally is the count of the files that an inbox has received from one outbox. Both ends store it, so
+// the sender notices an inbox that was restored from a snapshot.
+//
+// A flag file is a small or empty file whose existence records a fact, such as a setting of an inbox.
 //
 // # Stability
 //

@@ -151,9 +151,8 @@ func CutFlatName(name string) (path string, ok bool) {
 // nothing will ever be claimed again.
 const Closed = math.MaxUint64
 
-// Watermark is a watermark. It states that all items of an epoch up to and including Seq are settled:
-// their receipts have arrived and their claims are durably removed. A receiver may drop its records
-// of those items.
+// Watermark states that all items of an epoch up to and including Seq are settled: their receipts
+// have arrived and their claims are durably removed. A receiver may drop its records of those items.
 type Watermark struct {
 	Epoch uint64
 	Seq   uint64

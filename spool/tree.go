@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// TreeMarker exists in the .relay directory of an inbox that accepts a tree.
+// TreeMarker is the name of a flag file in the directory .relay of an inbox that accepts a tree.
 const TreeMarker = "tree"
 
 // Acceptance says which entries an inbox accepts. Each level includes the lower levels. The log of a copied directory

@@ -7,10 +7,12 @@
 // file. If a write fails, the Maker keeps the entries and retries. With [Config.Journal], entries
 // also survive SIGKILL, and each entry appears in exactly one file.
 //
+// The package does not inspect or compress entries, and never removes a published file.
+//
+// # Terms
+//
 // A slot is the number of a time slice within its day. The stage is a private directory in which a
 // Maker prepares its files.
-//
-// The package does not inspect or compress entries, and never removes a published file.
 //
 // # Layout
 //

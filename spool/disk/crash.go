@@ -7,16 +7,16 @@ type CrashPoint string
 // The crash points of an outbox (U) and an inbox (C, S), in the order of the steps. Package inbox
 // defines the steps S1–S9. Each crash point comes right after its step. In the comments below, a
 // row is a file's record in the inbox's ledger, and a group is a set of files that the inbox
-// publishes together. Package outbox explains markers and shared/.
+// publishes together. Package outbox explains queue links and shared/.
 const (
-	PointClaimRenamed  CrashPoint = "U0.claim-renamed"  // renamed into its queue, or marked there, not yet synced
+	PointClaimRenamed  CrashPoint = "U0.claim-renamed"  // renamed into its queue, or linked there, not yet synced
 	PointClaimed       CrashPoint = "U1.claimed"        // claim durable, nothing offered
-	PointBodyMoved     CrashPoint = "U1.body-moved"     // markers durable, file moved to shared/, not yet synced
+	PointBodyMoved     CrashPoint = "U1.body-moved"     // queue links durable, file moved to shared/, not yet synced
 	PointMoved         CrashPoint = "U1.moved"          // renamed to a new id, maybe in another queue, not yet synced
-	PointDoneMarker    CrashPoint = "U1.done-marker"    // claimed, its .done marker still there
+	PointDoneMarker    CrashPoint = "U1.done-marker"    // claimed, its .done file still there
 	PointBeforeRemove  CrashPoint = "U4.before-remove"  // all receipts in, claim still there
 	PointRemoved       CrashPoint = "U6.removed"        // removed from its queue, not yet synced
-	PointBodyRemoved   CrashPoint = "U6.body-removed"   // removed from shared/, durably; the last marker still there
+	PointBodyRemoved   CrashPoint = "U6.body-removed"   // removed from shared/, durably; the last queue link still there
 	PointArchived      CrashPoint = "U6.archived"       // copy or link in the archive durable, claim still there
 	PointDeadReason    CrashPoint = "U7.dead-reason"    // reason written, file not yet moved to dead/
 	PointDeadMoved     CrashPoint = "U7.dead-moved"     // file in dead/, not yet synced

@@ -19,4 +19,13 @@
 //	disktest  simulates errors, kills and power cuts for tests
 //
 // The package does not depend on the names, ids or layout of a spool.
+//
+// # Terms
+//
+// A node's own files are its configuration, secrets and state, which no outbox may send and no inbox may replace.
+//
+// A crash point is a named place between two durable steps, at which a test can kill the process.
+//
+// A name record is a hidden file that holds the full name of an entry whose name is too long for the file
+// system; see [WithLongNames].
 package disk

@@ -182,7 +182,7 @@ func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
 		in.health.uploads.record(k, err)
 		return nil, err
 	}
-	if err := s.reserve(); err != nil {
+	if err := s.preallocate(); err != nil {
 		in.health.uploads.record(k, err)
 		return nil, errors.Join(err, s.drop())
 	}
@@ -227,7 +227,7 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 	if err := s.openKept(); err != nil {
 		return nil, err
 	}
-	if err := s.reserve(); err != nil {
+	if err := s.preallocate(); err != nil {
 		return nil, errors.Join(err, s.f.Close())
 	}
 	return s, nil
@@ -313,9 +313,9 @@ func (in *Inbox) Progress(key string) (spool.Progress, error) {
 // Settle records a sender's watermarks without blocking. With the next group, the inbox drops the
 // rows and parts of the items up to each watermark. From then on it returns *SettledError for them.
 // Settle ignores watermarks of unknown epochs and watermarks below the current one.
-func (in *Inbox) Settle(id spool.SpoolID, marks []spool.Watermark) {
-	for _, m := range marks {
-		in.index.acknowledge(epochKey{spool: id, epoch: m.Epoch}, m.Seq)
+func (in *Inbox) Settle(id spool.SpoolID, watermarks []spool.Watermark) {
+	for _, w := range watermarks {
+		in.index.addWatermark(epochKey{spool: id, epoch: w.Epoch}, w.Seq)
 	}
 }
 
@@ -336,21 +336,21 @@ func (in *Inbox) OutboxID(id spool.SpoolID, from spool.Sender, bind bool) (spool
 	if in.ledger.Load() == nil {
 		return id, cmp.Or(in.index.unavailableErr(), spool.ErrUnavailable)
 	}
-	holder := in.owners.resolve(id, sender, bind)
-	if holder == sender.name {
+	ownerName := in.owners.resolve(id, sender, bind)
+	if ownerName == sender.name {
 		return id, nil
 	}
 	if in.owners.isWarningDue(in.cfg.seams.now()) {
 		in.log.Warn("a sender uses the outbox id of another sender; their files are recorded separately",
-			"outbox_id", id, "sender", sender.name, "owner", holder,
+			"outbox_id", id, "sender", sender.name, "owner", ownerName,
 			"remedy", "if the outbox was copied, give the sender a new outbox directory once its queues are empty; otherwise check both senders")
 	}
 	return aliasOf(id, sender.name), nil
 }
 
 // mayHaveFromOtherSender reports whether the inbox may have published an item while its outbox belonged to another
-// name. Such an item is flagged and published again, because a receipt would reveal the other sender's outcome.
-// Only the owner's watermarks count, so no other sender can have the owner's new files flagged.
+// name. Such an item is published again as a possible duplicate, because a receipt would reveal the other sender's
+// outcome. Only the owner's watermarks count, so no other sender can turn the owner's new files into possible duplicates.
 func (in *Inbox) mayHaveFromOtherSender(k itemKey, a spool.Arrival) bool {
 	if k.kind != keyItem {
 		return false

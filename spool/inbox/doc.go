@@ -2,7 +2,8 @@
 // published once and never partially, and its receipt stays valid through kill -9 and power
 // cuts. An [Inbox] receives a file as a [spool.Staging] and returns a [spool.Receipt].
 //
-// The package does not depend on the network or on clusters.
+// The package does not depend on the network or on clusters. DESIGN.md follows one file through the
+// inbox, and explains each step.
 //
 // # Files
 //
@@ -38,19 +39,31 @@
 //
 // # Terms
 //
+// Package spool defines item, epoch, seq, settled, watermark, tag, tally and flag file.
+//
 // The consumer is the program that takes files from the inbox. The ledger is the database that
-// records published items, with one row for each. A stage file is a file in stage/, which holds the
-// content of an upload until it is published. A part is the stage file of an interrupted upload,
-// kept so that the sender can resume.
+// records published items, with one row for each. A row is PREPARED from just before its file is
+// renamed into the inbox, and becomes DELIVERED after that. A sweep deletes the rows that a
+// watermark covers.
+//
+// A stage file is a file in stage/, which holds the content of an upload until it is published. A
+// part is the stage file of an interrupted upload, kept so that the sender can resume. The probe is
+// a short-lived file with which the inbox tests its disk.
 //
 // An item key identifies an upload. It is the id that an outbox gave the item, or "foreign" if the
 // sender chose another idempotency key, or "plain" if the sender supplied none.
 //
-// A group is a set of items that are published together and share one ledger transaction. The reserve
-// is the free disk space that uploads may not use; see [Config.ReserveBytes].
+// The owner of an outbox id is the sender that first used it. An alias is the id that the inbox
+// records instead when another sender uses that outbox id.
+//
+// A group is a set of items that are published together and share one ledger transaction. A chain is
+// a run of items in a group that must be published in order. An item is in doubt if a disk error has
+// left it unknown whether the item is published. The reserve is the free disk space that uploads may
+// not use; see [Config.ReserveBytes].
 //
 // With [Config.AcknowledgeProcessed], a sender retains each file after its receipt and asks for its state.
-// The tag of such a file has its [spool.TrackingID], which is derived from the item key.
+// The tag of such a file has its [spool.TrackingID], which is derived from the item key. An inbox is
+// continuous while its directory and its ledger are not copies, and the collector has used no other inbox.
 //
 // # On disk
 //
@@ -61,11 +74,11 @@
 //	  .relay/
 //	    lock                       flock held by the process that has the inbox open
 //	    ledger-id                  "bucket-relay ledger 1 <uuid>\n"
-//	    numbered                   empty; exists if Config.Numbered is set
-//	    by-sender                  empty; exists if Config.BySender is set
-//	    tree                       empty; exists if Config.Tree is set
-//	    acknowledge-processed      empty; exists if Config.AcknowledgeProcessed is set
-//	    in-network                 empty; belongs to package node
+//	    numbered                   flag file; exists if Config.Numbered is set
+//	    by-sender                  flag file; exists if Config.BySender is set
+//	    tree                       flag file; exists if Config.Tree is set
+//	    acknowledge-processed      flag file; exists if Config.AcknowledgeProcessed is set
+//	    in-network                 flag file; belongs to package node
 //	    node-name                  the node that last opened the inbox; belongs to package node
 //	    previous-ledger.<hex>      the ledger of another node; see RenewLedger
 //	    ledger.db                  the record of published items (bbolt)

@@ -159,7 +159,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if err != nil {
 		return err
 	}
-	if err := in.layout.writeMarkers(); err != nil {
+	if err := in.layout.writeFlagFiles(); err != nil {
 		return err
 	}
 	dead, err := in.dirs.countDead()

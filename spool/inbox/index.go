@@ -265,8 +265,8 @@ func (x *index) state(k itemKey) (state rowState, known bool) {
 	return rowNone, seq > e.highestSeq
 }
 
-// acknowledge records a watermark for the next group. It ignores watermarks of unknown epochs.
-func (x *index) acknowledge(e epochKey, seq uint64) {
+// addWatermark records a watermark for the next group. It ignores watermarks of unknown epochs.
+func (x *index) addWatermark(e epochKey, seq uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if have, known := x.epochs[e]; known && seq > max(have.watermark, x.watermarks[e]) {
@@ -288,10 +288,10 @@ func (x *index) hasWatermarks() bool {
 func (x *index) takeWatermarks() map[epochKey]uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	marks := x.watermarks
-	maps.DeleteFunc(marks, func(e epochKey, seq uint64) bool { return seq <= x.epochs[e].watermark })
+	pending := x.watermarks
+	maps.DeleteFunc(pending, func(e epochKey, seq uint64) bool { return seq <= x.epochs[e].watermark })
 	x.watermarks = map[epochKey]uint64{}
-	return marks
+	return pending
 }
 
 // recordPrepare is called before a group's rows are committed. It removes the group's items from

@@ -14,9 +14,9 @@ import (
 func TestWatermarkNeverDecreases(t *testing.T) {
 	x, e := newIndex(), epochKey{spool: testSpool, epoch: 7}
 	x.load(map[epochKey]epoch{e: {watermark: 10}})
-	x.acknowledge(e, 100)
+	x.addWatermark(e, 100)
 	w := ledgerWrite{watermarks: x.takeWatermarks()}
-	x.acknowledge(e, 50)
+	x.addWatermark(e, 50)
 	x.recordCommit(w)
 	want(t, "watermarks to commit", len(x.takeWatermarks()), 0)
 	want(t, "settled", x.isSettled(idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: 99})), true)

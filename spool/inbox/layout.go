@@ -109,21 +109,21 @@ func (l layout) checkWindowsPath(wanted string) error {
 	return nil
 }
 
-// trackingMarker exists in .relay if the inbox acknowledges processed files. Package each reads it.
-const trackingMarker = "acknowledge-processed"
+// trackingFlag is the flag file in .relay of an inbox that acknowledges processed files. Package each reads it.
+const trackingFlag = "acknowledge-processed"
 
-// writeMarkers creates or removes the markers from which a consumer learns how the inbox names and
+// writeFlagFiles creates or removes the flag files from which a consumer learns how the inbox names and
 // tracks its files. Every start repeats this, so the change need not be durable.
-func (l layout) writeMarkers() error {
+func (l layout) writeFlagFiles() error {
 	return errors.Join(
-		setMarker(l.dirs.relay, spool.NumberedMarker, l.cfg.Numbered),
-		setMarker(l.dirs.relay, spool.BySenderMarker, l.cfg.BySender),
-		setMarker(l.dirs.relay, spool.TreeMarker, l.cfg.Tree),
-		setMarker(l.dirs.relay, trackingMarker, l.cfg.AcknowledgeProcessed),
+		setFlagFile(l.dirs.relay, spool.NumberedMarker, l.cfg.Numbered),
+		setFlagFile(l.dirs.relay, spool.BySenderMarker, l.cfg.BySender),
+		setFlagFile(l.dirs.relay, spool.TreeMarker, l.cfg.Tree),
+		setFlagFile(l.dirs.relay, trackingFlag, l.cfg.AcknowledgeProcessed),
 	)
 }
 
-func setMarker(relay disk.Dir, name string, wanted bool) error {
+func setFlagFile(relay disk.Dir, name string, wanted bool) error {
 	_, err := relay.Stat(name)
 	switch {
 	case err == nil && !wanted:

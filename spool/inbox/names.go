@@ -248,7 +248,7 @@ func (n *renamer) renameOne(r row) (unpublished bool, err error) {
 	stage, root := n.in.dirs.stage, n.in.dirs.root
 	replace := n.in.cfg.OnConflict == ConflictReplace
 	if replace {
-		if err := n.in.layout.checkWindowsPath(r.publishedAs); err != nil { // an earlier file of the group may be its twin
+		if err := n.in.layout.checkWindowsPath(r.publishedAs); err != nil { // an earlier file of the group may differ only in case
 			return true, err
 		}
 		if err := n.in.tags.checkVersion(r); err != nil {

@@ -134,14 +134,14 @@ func TestNumberedInboxSkipsANumberInUseAndRejectsALongName(t *testing.T) {
 	wantErr(t, "243 bytes", err, spool.ErrName)
 }
 
-func TestMarkerSaysWhetherTheInboxIsNumbered(t *testing.T) {
+func TestFlagFileSaysWhetherTheInboxIsNumbered(t *testing.T) {
 	dir := t.TempDir()
 	for _, is := range []bool{false, true, true, false} {
 		if err := mustInbox(t, dir, func(c *Config) { c.Numbered = is }).Close(); err != nil {
 			t.Fatal(err)
 		}
 		_, err := os.Stat(filepath.Join(dir, relayDir, spool.NumberedMarker))
-		want(t, "the marker exists", err == nil, is)
+		want(t, "the flag file exists", err == nil, is)
 	}
 }
 

@@ -27,8 +27,9 @@ type Provenance struct {
 	MTime time.Time
 }
 
-// provenanceFlag precedes the provenance in a row. It differs from the flags that earlier versions read.
-const provenanceFlag = 3
+// provenanceByte precedes the provenance in a row. It differs from scopeAware and inOrderByte, which earlier
+// versions read.
+const provenanceByte = 3
 
 // appendTo appends the provenance to a row, unless it is zero. The package comment has the layout.
 func (p Provenance) appendTo(b []byte) []byte {
@@ -39,14 +40,14 @@ func (p Provenance) appendTo(b []byte) []byte {
 	if p.PossibleDuplicate {
 		duplicate = 1
 	}
-	b = append(binary.BigEndian.AppendUint64(append(b, provenanceFlag), uint64(p.At.UnixMicro())), duplicate, byte(p.Sender.Proof))
+	b = append(binary.BigEndian.AppendUint64(append(b, provenanceByte), uint64(p.At.UnixMicro())), duplicate, byte(p.Sender.Proof))
 	return appendTexts(b, p.Sender.Token, p.Sender.Name, p.Sender.Node, p.Hops)
 }
 
 // decodeProvenance decodes the end of a row. The result is zero if the row has no provenance.
 func decodeProvenance(b []byte) (p Provenance) {
 	const fixed = 1 + 8 + 1 + 1
-	if len(b) < fixed || b[0] != provenanceFlag {
+	if len(b) < fixed || b[0] != provenanceByte {
 		return p
 	}
 	p.At = time.UnixMicro(int64(binary.BigEndian.Uint64(b[1:])))

@@ -296,7 +296,7 @@ func (p *publisher) moveGroup(names *renamer, group []*staging) error {
 		return err
 	}
 	if len(done) > 0 {
-		if err := p.acknowledge(done, now); err != nil {
+		if err := p.issueReceipts(done, now); err != nil {
 			return err
 		}
 	}
@@ -316,8 +316,8 @@ func (p *publisher) moveGroup(names *renamer, group []*staging) error {
 	return nil
 }
 
-// acknowledge performs S7 and S8 for items that were renamed at the given time.
-func (p *publisher) acknowledge(done []*staging, at time.Time) error {
+// issueReceipts performs S7 and S8 for items that were renamed at the given time.
+func (p *publisher) issueReceipts(done []*staging, at time.Time) error {
 	in := p.in
 	disk.Crash(disk.PointPublished)
 	// S7: until the inbox is synced, a power cut may undo the renames.

@@ -178,9 +178,9 @@ type row struct {
 	superseded bool       // the inbox has kept a newer version instead; not stored
 }
 
-// inOrderFlag marks the row of an item from an outbox as inOrder. It is the byte after the texts,
+// inOrderByte marks the row of an item from an outbox as inOrder. It is the byte after the texts,
 // which versions up to 0.3.0 do not read.
-const inOrderFlag = 2
+const inOrderByte = 2
 
 // scopeAware marks the row of a foreign key as written by a version that distinguishes senders. It
 // is the byte after the texts. Versions up to 0.3.0 neither write nor read it, so a row without
@@ -225,7 +225,7 @@ func (r row) encode() []byte {
 		b = append(b, scopeAware)
 	}
 	if r.inOrder {
-		b = append(b, inOrderFlag)
+		b = append(b, inOrderByte)
 	}
 	b = r.provenance.appendTo(b)
 	return binary.BigEndian.AppendUint32(b, rowSum(r.key, b))
@@ -274,8 +274,8 @@ func decodeRow(k itemKey, b []byte) (row, error) {
 		return row{}, fmt.Errorf("%w: %s: invalid field lengths", errCorruptRow, k)
 	}
 	r.ownerUnknown = k.kind == keyForeign && firstByte(rest) != scopeAware
-	r.inOrder = k.kind == keyItem && firstByte(rest) == inOrderFlag
-	if flag := firstByte(rest); flag == scopeAware || flag == inOrderFlag {
+	r.inOrder = k.kind == keyItem && firstByte(rest) == inOrderByte
+	if next := firstByte(rest); next == scopeAware || next == inOrderByte {
 		rest = rest[1:]
 	}
 	r.provenance = decodeProvenance(rest)

@@ -119,10 +119,9 @@ func (s *staging) create() error {
 	return nil
 }
 
-// reserve preallocates the space for a large file, so that a full disk is detected before the
-// transfer. It is unrelated to Config.ReserveBytes. It also turns on direct I/O if the file is
-// large enough.
-func (s *staging) reserve() error {
+// preallocate allocates the space for a large file, so that a full disk is detected before the
+// transfer. It also turns on direct I/O if the file is large enough.
+func (s *staging) preallocate() error {
 	if s.arrival.Size <= largeFile {
 		return nil
 	}

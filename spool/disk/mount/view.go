@@ -88,7 +88,7 @@ func (v *View) load() (first, now tables, _ error) {
 
 // readTablesLocked reads and parses the host's table and the process's own.
 func (v *View) readTablesLocked() (now tables, _ error) {
-	host, own, err := v.readSettled()
+	host, own, err := v.readStable()
 	if err != nil {
 		return now, err
 	}
@@ -100,9 +100,9 @@ func (v *View) readTablesLocked() (now tables, _ error) {
 	return now, err
 }
 
-// readSettled reads the tables again if they have changed meanwhile. A table takes several system calls to
+// readStable reads the tables again if they have changed meanwhile. A table takes several system calls to
 // read, so a change can make it inconsistent. A change during the last read stays signaled for the next call.
-func (v *View) readSettled() (host, own string, err error) {
+func (v *View) readStable() (host, own string, err error) {
 	for reads := 1; ; reads++ {
 		host, own, err = v.source.Read()
 		if err != nil || reads == maxReads || !v.source.Changed() {

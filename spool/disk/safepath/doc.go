@@ -2,8 +2,7 @@
 //
 //	A symbolic link never gives its maker access that the maker lacks.
 //
-// The makers of a link are its owner and all users who can write to its holder, which is the directory that contains
-// it. Those users can rename any link into that place. A link is followed only if each maker is one of these:
+// A link is followed only if each of its makers (see Terms) is one of these:
 //
 //   - root, or the user of this process unless the process [ReadsAll]
 //   - the owner of the target
@@ -24,4 +23,9 @@
 //
 // The rule applies to every process on Linux, and to no other system. Hard links are left to the kernel's
 // fs.protected_hardlinks.
+//
+// # Terms
+//
+// The holder of a link is the directory that contains it. The makers of a link are its owner and all users who can write
+// to its holder, because those users can rename any link into that place.
 package safepath

@@ -154,7 +154,7 @@ func openParent(path string) (parent int, name string, err error) {
 		return -1, "", unix.ENOENT
 	}
 	path = filepath.Clean(path)
-	parent, err = new(walk).openPath(directory{fd: unix.AT_FDCWD}, filepath.Dir(path), onlyPath|onlyDirectory)
+	parent, err = new(walk).openPath(dirHandle{fd: unix.AT_FDCWD}, filepath.Dir(path), onlyPath|onlyDirectory)
 	return parent, filepath.Base(path), err
 }
 

@@ -21,9 +21,9 @@ const (
 
 // OpenIn is [OpenFile] for a path relative to an open directory. A nil dir is the working directory.
 func OpenIn(dir *os.File, path string, flag int, perm fs.FileMode) (*os.File, error) {
-	start := directory{fd: unix.AT_FDCWD}
+	start := dirHandle{fd: unix.AT_FDCWD}
 	if dir != nil {
-		start = directory{int(dir.Fd()), dir.Name()}
+		start = dirHandle{int(dir.Fd()), dir.Name()}
 		defer runtime.KeepAlive(dir)
 	}
 	w := walk{perm: uint32(perm.Perm())}
@@ -55,13 +55,13 @@ func OpenBelow(dir *os.File, name string, flag int, perm fs.FileMode) (*os.File,
 	return OpenBelow(sub, rest, flag, perm)
 }
 
-// directory is an open directory. Its path is used only in messages.
-type directory struct {
+// dirHandle is the descriptor of an open directory. Its path is used only in messages.
+type dirHandle struct {
 	fd   int
 	path string
 }
 
-func (d directory) join(path string) string {
+func (d dirHandle) join(path string) string {
 	if d.path == "" || filepath.IsAbs(path) {
 		return path
 	}
@@ -75,7 +75,7 @@ type walk struct {
 }
 
 // openPath opens the parent of a path, and then the last component in it.
-func (w *walk) openPath(dir directory, path string, flag int) (int, error) {
+func (w *walk) openPath(dir dirHandle, path string, flag int) (int, error) {
 	parent, name := filepath.Split(path)
 	if parent == "" || path == "/" {
 		return w.openEntry(dir, path, flag)
@@ -86,11 +86,11 @@ func (w *walk) openPath(dir directory, path string, flag int) (int, error) {
 		return -1, err
 	}
 	defer release(fd)
-	return w.openEntry(directory{fd, dir.join(parent)}, cmp.Or(name, "."), flag)
+	return w.openEntry(dirHandle{fd, dir.join(parent)}, cmp.Or(name, "."), flag)
 }
 
 // openEntry opens one component, which may be a link.
-func (w *walk) openEntry(dir directory, name string, flag int) (int, error) {
+func (w *walk) openEntry(dir dirHandle, name string, flag int) (int, error) {
 	fd, openErr := w.openUnlessLink(dir, name, flag)
 	mayBeLink := errors.Is(openErr, unix.ELOOP) || errors.Is(openErr, unix.ENOTDIR)
 	if !mayBeLink || flag&unix.O_NOFOLLOW != 0 {
@@ -116,7 +116,7 @@ func (w *walk) openEntry(dir directory, name string, flag int) (int, error) {
 }
 
 // openUnlessLink opens one component. A link results in ELOOP or ENOTDIR.
-func (w *walk) openUnlessLink(dir directory, name string, flag int) (int, error) {
+func (w *walk) openUnlessLink(dir dirHandle, name string, flag int) (int, error) {
 	fd, err := w.openat(dir, name, flag|unix.O_NOFOLLOW)
 	if err != nil {
 		return -1, err
@@ -178,7 +178,7 @@ func (w *walk) openTarget(l link, flag int) (int, error) {
 }
 
 // openat leaves the resolution of a path to the kernel.
-func (w *walk) openat(dir directory, path string, flag int) (fd int, _ error) {
+func (w *walk) openat(dir dirHandle, path string, flag int) (fd int, _ error) {
 	err := uninterrupted(func() (err error) {
 		fd, err = unix.Openat(dir.fd, path, flag|unix.O_CLOEXEC, w.perm)
 		return err

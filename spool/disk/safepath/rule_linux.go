@@ -16,7 +16,7 @@ import (
 
 // link is a symbolic link that a walk has reached.
 type link struct {
-	dir          directory
+	dir          dirHandle
 	name, target string
 	owner        uint32
 	holder       file // the same directory as dir
@@ -25,7 +25,7 @@ type link struct {
 
 // readLink describes the link that is open as fd. The owner and the target come from that descriptor, so they belong to
 // the same link.
-func readLink(dir directory, name string, fd int) (link, error) {
+func readLink(dir dirHandle, name string, fd int) (link, error) {
 	self, err := describe(fd)
 	if err != nil {
 		return link{}, err

@@ -37,7 +37,7 @@ func TestWalkResolvesPermittedPathsLikeTheKernel(t *testing.T) {
 	for _, path := range []string{"", ".", "/", "//", top, "a//b/", "a/file/", "a/file/x", "relative", "relative/", "relative/..", "absolute/file", "chain",
 		"loop", "dangling", "missing/x", fmt.Sprint("/proc/self/fd/", r.Fd())} {
 		for _, flag := range []int{unix.O_RDONLY, onlyPath, onlyDirectory, unix.O_NOFOLLOW} {
-			if got, want := describe(new(walk).openPath(directory{fd: unix.AT_FDCWD}, path, flag)), describe(unix.Open(path, flag, 0)); got != want {
+			if got, want := describe(new(walk).openPath(dirHandle{fd: unix.AT_FDCWD}, path, flag)), describe(unix.Open(path, flag, 0)); got != want {
 				t.Errorf("%q with flag %#o: got %s, want %s", path, flag, got, want)
 			}
 		}
