@@ -350,7 +350,8 @@ func (in *Inbox) OutboxID(id spool.SpoolID, from spool.Sender, bind bool) (spool
 
 // mayHaveFromOtherSender reports whether the inbox may have published an item while its outbox belonged to another
 // name. Such an item is published again as a possible duplicate, because a receipt would reveal the other sender's
-// outcome. Only the owner's watermarks count, so no other sender can turn the owner's new files into possible duplicates.
+// outcome. Only the owner's watermarks count, so no other sender can turn the owner's new files into possible
+// duplicates.
 func (in *Inbox) mayHaveFromOtherSender(k itemKey, a spool.Arrival) bool {
 	if k.kind != keyItem {
 		return false

@@ -16,6 +16,12 @@ import (
 // A file's absence proves that it was processed only while the inbox is continuous: the ledger and the
 // directory are the originals, and the collector has used no other ledger meanwhile. After a break in
 // continuity, the inbox forgets the absent files, unless they were already processed at its last Close.
+//
+// The ledger stores the identities of the directory and of ledger.db. They include the inode's generation, because inode
+// numbers are reused. They exclude the device number and the ctime, which a reboot or chown -R changes. A ledger without
+// identities counts as continuous.
+//
+// The senders deliver the forgotten files again, out of order. Restoring the order would duplicate the later files.
 
 // The ledger's meta keys for continuity. The package comment describes their values.
 var (

@@ -317,6 +317,9 @@ func (d *dirs) checkSize(size int64) error {
 
 // nameError is diskError for an operation on a name that a sender has chosen. It returns spool.ErrName if FAT rejects
 // the name, or if the name leads to the node's own files.
+//
+// Only the rename shows whether the character set of a FAT mount can store a name. The rejection must be final. A disk
+// error would be retried, and such files would fill the sender's queue.
 func (d *dirs) nameError(err error) error {
 	if disk.IsOwn(err) {
 		return fmt.Errorf("%w: in this inbox, the name leads to the node's own configuration, secrets or state; rename the file", spool.ErrName)

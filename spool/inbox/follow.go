@@ -26,6 +26,10 @@ import (
 // published twice. With [Config.AcknowledgeProcessed] it imports only the watermarks, so that senders
 // deliver their retained files again. After an error, no inbox accepts files; call Follow again.
 //
+// If a symbolic link has replaced the directory, only a restart follows the link, as for outboxes and archives. A link
+// that existed at startup may be pointed elsewhere. On Linux, every link must also pass the rule of package safepath.
+// On other systems, the restart is the only protection against a user who can write to the parent directory.
+//
 // Follow also reopens the inbox if its directory has a new setgid group or default ACL.
 //
 // The caller must close the inbox that Follow returned last.

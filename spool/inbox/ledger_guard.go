@@ -13,6 +13,8 @@ import (
 // guardedDB is a bbolt database whose transactions return an error if the file is damaged while it
 // is open. bbolt panics on a damaged page, and reading its memory map faults if the disk fails.
 // After the first such error, every transaction returns it. Safe for concurrent use.
+//
+// A failed commit in a damaged ledger still ends the process, because bbolt then walks the pages in its own goroutine.
 type guardedDB struct {
 	bolt *bbolt.DB
 	file *os.File

@@ -40,6 +40,10 @@ func hasDuplicateNames(group []*staging) bool {
 
 // choose sets the name under which a row is published. Most names are free, so it normally does not
 // look at the inbox, and the rename detects a conflict. It does look if n.checkFirst is set.
+//
+// On Windows, a file that another program has open cannot be replaced. That delays only its own new version: the content
+// is kept as a part, and the sender gets ErrInUse (in-use). Its retries then resume at the end of the file.
+//
 // Errors: ErrName, ErrNameTaken, ErrInUse, ErrIO.
 func (n *renamer) choose(r *row) error {
 	if n.in.cfg.Numbered {

@@ -17,6 +17,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
+// An outbox id belongs to the sender that first used it, so that no other sender can settle or replace its files. The
+// binding is to the sender's name, which survives the renewal and the replacement of its credentials. The stored node id
+// recognizes a renamed site.
+//
+// Any other sender gets an alias. Rejecting that sender instead would stop copied outboxes, and would let a site lock
+// another site out by using its id first. A file that is repeated under an alias keeps its file id.
+//
+// Bindings never expire, so only an upload creates one. A crash before the next transaction loses a new binding.
+
 // bucketOwners is created with its first entry. Versions up to 0.5.0 ignore it.
 var bucketOwners = []byte("owners")
 

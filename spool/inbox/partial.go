@@ -107,7 +107,8 @@ func freePreallocated(f disk.File) error {
 }
 
 // ensureSpace returns ErrFull if a file of n bytes does not fit, even after abandoned and small parts
-// are removed.
+// are removed. A settled part normally goes when its watermark is committed with the next file, but
+// a full disk may have no space for that file.
 func (ps *partStore) ensureSpace(n int64) error {
 	shortage := spaceShortage(ps.dirs.stage, ps.cfg.ReserveBytes, n)
 	if shortage == "" {

@@ -163,7 +163,8 @@ func (in *Inbox) findPublished(key string) (row, rowState, error) {
 		return r, state, err
 	}
 	// The file may still be in stage/, and may get another name or be rejected. Between two groups,
-	// however, every PREPARED row of an available inbox belongs to a published file.
+	// however, every PREPARED row of an available inbox belongs to a published file. Acquiring the
+	// item key instead of waiting would make a concurrent upload fail.
 	in.publisher.workMu.Lock()
 	defer in.publisher.workMu.Unlock()
 	if err := in.index.unavailableErr(); err != nil {

@@ -69,7 +69,9 @@ func (r *row) publishedAt(at time.Time) {
 
 func (r row) publication() Publication { return Publication{r.receipt(false), r.provenance} }
 
-// metaLast is the entry of the meta bucket with the last publication that became DELIVERED.
+// metaLast is the entry of the meta bucket with the last publication that became DELIVERED. It reveals gaps in
+// the node's history, which is never synced for a delivery: the node reports a gap if the history lacks this
+// publication at a start.
 var metaLast = []byte("last")
 
 // storeLast stores the last of the rows, which are in the order in which they were reported.

@@ -27,7 +27,15 @@ type tagStore struct {
 	lastKey []byte // where changesFor continues its search for obsolete tags; guarded by publisher.workMu
 }
 
-// tagOf returns the tag of a file. See spool.SenderTag for its format.
+// tagOf returns the tag of a file. See spool.SenderTag for its format. The tag moves with the file and needs no sync of
+// its own, which is why it also carries the sender's name.
+//
+// With AcknowledgeProcessed, the tag exceeds the 52 free bytes of an ext4 inode, so the file takes a second block:
+//
+//	go test -run '^$' -bench TrackedBatch ./spool/inbox
+//
+// A shorter id would not make the tag fit, because earlier releases must be able to read the other lines. Other inboxes
+// put no file id into the tag, because that block would make batches of small files take a quarter longer.
 func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	tag := a.Hops
 	if t.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
@@ -106,7 +114,8 @@ func (t *tagStore) isObsolete(k tagKey) bool {
 	return st.Ino != k.inode
 }
 
-// writeTag sets the tag of the stage file. The sync of the content makes the tag durable.
+// writeTag sets the tag of the stage file. The sync of the content makes the tag durable. With AcknowledgeProcessed, a
+// file whose tag cannot be written is rejected, because package each could not record its failure.
 func (s *staging) writeTag() error {
 	a := s.arrival
 	a.Digest = &s.row.digest // the sender need not announce it
@@ -132,8 +141,9 @@ func (s *staging) writeTag() error {
 	return err
 }
 
-// fileID derives the id that all copies of an item share. It leaves out the epoch, which differs at a
-// stand-in. The name and the digest keep two items apart that have the same seq in different epochs.
+// fileID derives the id that all copies of an item share. It leaves out the epoch, which differs when
+// the sender fails over to another collector. That collector thus derives the same id without a new field
+// on the wire. The name and the digest keep two items apart that have the same seq in different epochs.
 // The derivation must never change, because collectors of different versions must agree. For the same
 // reason it ignores an alias, which only this inbox uses.
 func (k itemKey) fileID(a spool.Arrival) spool.FileID {

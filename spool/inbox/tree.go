@@ -39,6 +39,10 @@ func (l layout) modeOf(a spool.Arrival) fs.FileMode {
 }
 
 // createDirectory begins S6 for a directory. An existing directory stays as it is.
+//
+// An empty directory is an item without content, so it shares the ledger, the receipts and the recovery of files. It is
+// created in place, because the rename of a staged directory would replace an existing directory or fail. The inbox
+// never removes a directory, because the consumer may be about to use it.
 func (n *renamer) createDirectory(name string) error {
 	if err := n.in.layout.checkWindowsPath(name); err != nil {
 		return err

@@ -33,7 +33,9 @@ type Unread struct {
 // ReaderTime is how long files may wait for a consumer that keeps up.
 const ReaderTime = time.Hour
 
-// Behind reports whether a consumer that used to keep up has fallen behind.
+// Behind reports whether a consumer that used to keep up has fallen behind. An inbox without such a consumer is never
+// behind, because it may be an archive or be read once a day. The node does not report an inbox with [Config.Tree] at
+// all, because its files are meant to stay.
 func (u Unread) Behind(now time.Time) bool {
 	stoppedKeepingUp := !u.KeptUp.IsZero() && now.Sub(u.KeptUp) >= ReaderTime
 	hasOverdueFile := u.Files > 0 && now.Sub(u.Oldest) >= ReaderTime
@@ -98,7 +100,9 @@ type unreadScanner struct {
 
 // step counts the files in the inbox incrementally, because their number is unbounded. It
 // continues the current scan, or starts one if the directory has changed. 200,000 files take about
-// ten calls, and a million about fifty.
+// ten calls, which is about a minute, and a million about fifty:
+//
+//	go test -run '^$' -bench Unread ./spool/inbox
 func (s *unreadScanner) step() {
 	r := &s.scan
 	var err error

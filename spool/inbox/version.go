@@ -11,6 +11,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
+// Under ConflictReplace, an older version of a file never replaces a newer one, although arrivals can be reordered. The
+// comparison uses the tags of the two files, because the ledger forgets settled items and a consumer may change the
+// modification time.
+//
+// The versions of one outbox are ordered by spool.Position. The id cannot order them, because a move, a retry or a
+// resend gives an old version a new id. A sender that states no positions gets spool.ErrNewer (newer-there) if its id
+// and its time disagree, and keeps the file.
+//
+// Different outboxes share only the clock. The modification time decides and not the time of the claim, because a
+// stopped member claims its files late. The modification time counts as no later than the claim and the arrival, so one
+// wrong time cannot block later versions.
+//
+// A superseded version gets a row and a receipt, as if it had arrived just before the newer one. Ordered queues,
+// retained files and older senders therefore need no further outcome.
+
 // errSuperseded is returned for a staged file that gets a receipt but does not replace the newer version.
 var errSuperseded = errors.New("the inbox has a newer version")
 
