@@ -93,7 +93,7 @@ func TestUploadAgesOnlyWithoutProgress(t *testing.T) {
 				t.Errorf("got %+v, %v; want %s", a, err, want)
 			}
 		}
-		r := &runner{store: s, failed: newFailedUploads(), status: &status{}}
+		r := &runner{store: s, failed: newFailedFiles(), status: &status{}}
 		r.cfg.To = scriptedDestination{deliver: func(f *remote.File) error {
 			for offset := range f.Size {
 				if _, err := f.Content.ReadAt(make([]byte, 1), offset); err != nil {

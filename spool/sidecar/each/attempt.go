@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
@@ -47,12 +46,12 @@ type Result struct {
 	failure       *remote.Failure // why an attempt or a check has failed, or nil
 	lastLine      string          // of a failed command
 	changed       *Dead           // the dead letter, if the command has changed its input
-	isUndecided   bool            // the decision was isUndecided
+	isUndecided   bool            // see verdictUndecided
 	isCheck       bool            // the result of Destination.Check, not of an attempt
 	droppedEmpty  bool            // the input and the output were empty, and nothing was published
 	isSystemEntry bool            // the output is in an outbox, which may leave it out
 	timedOut      bool            // an upload has exceeded Config.Timeout
-	isSettling    bool            // counted in runner.settling
+	isSettling    bool            // the upload has succeeded, and is counted in runner.settling
 	blockErr      error           // a cause that blocks all files, or nil
 	blocker       sidecar.Blocker // describes blockErr without the command's output
 }
@@ -60,222 +59,199 @@ type Result struct {
 // slowCommandTime is how long a command may run before the runner reports it.
 const slowCommandTime = 15 * time.Minute
 
-// decision is what the end of a command means for its file.
-type decision int
+// verdict is what the end of a command or an upload means for its file. It is decided before the file is moved, whereas
+// an Outcome says where the file has ended up.
+type verdict int
 
 const (
-	isDone        decision = iota
-	isRejected             // exit code 65 or an unsafe name: the file becomes a dead letter at once
-	hasFailed              // uses up an attempt
-	isTempFailure          // exit code 75: uses up no attempt
-	isBlocked              // uses up no attempt; other files would fail too, so all wait
-	isUndecided            // the server or the file may be at fault; uses up no attempt, and other files continue
+	verdictDone        verdict = iota // the file needs no further attempt
+	verdictRejected                   // exit code 65 or an unsafe name: the file becomes a dead letter at once
+	verdictFailed                     // uses up an attempt
+	verdictTempFailure                // exit code 75: uses up no attempt
+	verdictBlocked                    // uses up no attempt; other files would fail too, so all wait
+	verdictUndecided                  // the server or the file may be at fault; uses up no attempt, and other files continue
 )
 
-// classify maps the end of a command to a decision.
-func classify(e commandResult) decision {
+// classify maps the end of a command to a verdict.
+func classify(end commandResult) verdict {
 	switch {
-	case errors.Is(e.err, errUnsafeName):
-		return isRejected
-	case !e.ran, e.outputFailed, e.code == exitNotExecutable, e.code == exitNotFound:
-		return isBlocked
-	case e.err == nil:
-		return isDone
-	case e.code == exitBadData:
-		return isRejected
-	case e.code == exitTempFail:
-		return isTempFailure
+	case errors.Is(end.err, errUnsafeName):
+		return verdictRejected
+	case !end.ran, end.outputFailed, end.code == exitNotExecutable, end.code == exitNotFound:
+		return verdictBlocked
+	case end.err == nil:
+		return verdictDone
+	case end.code == exitBadData:
+		return verdictRejected
+	case end.code == exitTempFail:
+		return verdictTempFailure
 	}
-	return hasFailed
+	return verdictFailed
 }
 
-// attempt runs the command for a file and then moves or removes the file. A failure after r.ctx has
+// attempt runs the command for a file or uploads the file, and then moves or removes it. A failure after r.ctx has
 // ended does not count as an attempt, because the shutdown may have caused it.
-func (r *runner) attempt(t *input) Result {
-	defer r.store.release(t)
-	defer releaseGroup(r.markerOf(t))
-	t.task = r.tracker.Begin(t.path, r.cfg.Timeout)
-	defer t.task.End()
-	res, began, log := Result{Name: t.path, Attempt: t.try}, time.Now(), &outputLog{}
-	var v decision
-	var e commandResult
+func (r *runner) attempt(in *input) Result {
+	defer r.store.release(in)
+	defer releaseGroup(r.attemptVarOf(in))
+	in.task = r.tracker.Begin(in.path, r.cfg.Timeout)
+	defer in.task.End()
+	began := time.Now()
+	res := Result{Name: in.path, Attempt: in.try}
+	log := &commandLog{}
+	var v verdict
+	var end commandResult
 	var settled bool
 	if r.cfg.To == nil {
-		v, e = r.runFor(t, log, &res)
-		res.failure = r.commandFailure(e, log)
+		v, end = r.runFor(in, log, &res)
+		res.failure = r.commandFailure(end, log)
 	} else {
 		var fingerprint string
-		v, e, fingerprint = r.send(t, &res)
-		defer func() { r.finishSending(fingerprint, settled, res.Outcome, e.cause) }()
+		v, end, fingerprint = r.send(in, &res)
+		defer func() { r.finishSending(fingerprint, settled, res.Outcome, end.cause) }()
 		// The next upload need not wait for the removal of this input. With --parallel 1 it does, so that
 		// the results stay in order.
-		if res.isSettling = v == isDone && r.cfg.Parallel > 1; res.isSettling {
+		if v == verdictDone && r.cfg.Parallel > 1 {
+			res.isSettling = true
 			r.settling.Add(1)
 			r.finder.Signal()
 		}
 	}
-	if res.TookS = time.Since(began).Seconds(); e.err != nil {
-		res.Why = e.err.Error()
-		if res.lastLine = log.lastLine(); res.lastLine != "" {
-			res.Why += ": " + res.lastLine
-		}
-		if r.hasHitSandbox(log) { // a dead letter has no remedy
-			res.Why += "; " + sandboxRemedy
-		}
+	res.TookS = time.Since(began).Seconds()
+	if end.err != nil {
+		res.lastLine = log.lastLine()
+		res.Why = r.explainFailure(end.err, res.lastLine, log)
 	}
 	// A supervisor that stops the service signals the command and the runner at the same time. If a
 	// signal ended the command, wait briefly for the runner's own signal, so that the attempt does
 	// not count.
-	if e.code < 0 || e.code > 128 {
+	if end.code < 0 || end.code > 128 { // a shell reports signal n as 128+n
 		sidecar.Sleep(r.ctx, r.cfg.seams.exitTimeout/10)
 	}
-	if v != isDone && v != isRejected && r.ctx.Err() != nil {
+	if v != verdictDone && v != verdictRejected && r.ctx.Err() != nil {
 		res.Outcome = PutBack
 	}
-	if v != isDone && e.ran && !r.endProcesses(t.dir, t.try, workName(t.path)) {
-		res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
-		return res
+	if v != verdictDone && end.ran {
+		if hasEnded := r.endProcesses(in.dir, in.try, workName(in.path)); !hasEnded {
+			res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
+			return res
+		}
 	}
-	settled = r.settle(t, v, e, log, &res)
+	settled = r.settle(in, v, end, log, &res)
 	return res
 }
 
+// explainFailure returns Result.Why for a failed attempt.
+func (r *runner) explainFailure(cause error, lastLine string, log *commandLog) string {
+	why := cause.Error()
+	if lastLine != "" {
+		why += ": " + lastLine
+	}
+	if r.hasHitSandbox(log) { // a dead letter has no separate field for a remedy
+		why += "; " + sandboxRemedy
+	}
+	return why
+}
+
 // runFor runs the command for a file and publishes what it writes.
-func (r *runner) runFor(t *input, log *outputLog, res *Result) (decision, commandResult) {
+func (r *runner) runFor(in *input, log *commandLog, res *Result) (verdict, commandResult) {
 	defer time.AfterFunc(slowCommandTime, func() {
-		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", t.path, slowCommandTime))
+		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", in.path, slowCommandTime))
 	}).Stop()
-	out, err := r.begin(t)
+	out, err := r.begin(in)
 	if errors.Is(err, spool.ErrName) {
-		return isRejected, commandResult{err: err}
+		return verdictRejected, commandResult{err: err}
 	}
 	if err != nil {
-		return isBlocked, commandResult{err: err}
+		return verdictBlocked, commandResult{err: err}
 	}
-	isEmpty := out != nil && t.isEmpty() // the command may change its input
-	e := r.runWith(t, out, log)
-	v := classify(e)
+	wasInputEmpty := out != nil && in.isEmpty() // the command may change its input
+	end := r.runWith(in, out, log)
+	v := classify(end)
 	if out == nil {
-		return v, e
+		return v, end
 	}
-	if v == isDone {
-		out.keepEmpty = isEmpty && r.cfg.KeepEmpty
-		if res.PublishedAs, err = r.deliver(t, out); err != nil {
-			v, e.err = isBlocked, fmt.Errorf("cannot store the command's output: %w", err)
+	if v == verdictDone {
+		if err := r.finishOutput(in, out, wasInputEmpty, res); err != nil {
+			v = verdictBlocked
+			end.err = fmt.Errorf("cannot store the command's output: %w", err)
 		}
-		res.isSystemEntry = sidecar.IsSystemEntry(res.PublishedAs, false) && out.isOutbox()
-		res.droppedEmpty = err == nil && isEmpty && out.bytes == 0 && !r.cfg.KeepEmpty
 	}
 	if err := out.close(); err != nil { // the next attempt or start removes an incomplete output
 		r.reportError(err)
 	}
-	return v, e
+	return v, end
 }
 
-// begin makes an attempt durable before it starts, and creates the file for its output.
-func (r *runner) begin(t *input) (*output, error) {
-	if err := t.saveTag(); err != nil {
+// finishOutput publishes the output of a successful command, or removes it if it is empty. See Config.KeepEmpty for
+// the exception.
+func (r *runner) finishOutput(in *input, out *output, wasInputEmpty bool, res *Result) (err error) {
+	keepsEmpty := wasInputEmpty && r.cfg.KeepEmpty
+	if out.size == 0 && !keepsEmpty {
+		err = out.removePart()
+		res.droppedEmpty = err == nil && wasInputEmpty
+	} else {
+		res.PublishedAs, err = r.publishOutput(in, out)
+	}
+	res.isSystemEntry = sidecar.IsSystemEntry(res.PublishedAs, false) && out.isInNodeOutbox()
+	return err
+}
+
+// begin makes an attempt durable before it starts, and creates its output. The output is nil without Config.Out.
+func (r *runner) begin(in *input) (*output, error) {
+	if err := in.saveTag(); err != nil {
 		return nil, err
 	}
-	if err := t.saveChecksum(); err != nil {
+	if err := in.saveChecksum(); err != nil {
 		return nil, err
 	}
-	if err := t.dir.Sync(); err != nil || r.cfg.Out == "" {
+	if err := in.dir.Sync(); err != nil {
 		return nil, err
 	}
-	out, err := openOut(r.cfg.Out, r.store.id, r.cfg.seams.open)
-	if err != nil {
-		return nil, err
+	if r.cfg.Out == "" {
+		return nil, nil
 	}
-	out.ordered, out.witnessMu, out.whileInUse = r.cfg.Ordered, &r.store.witnessMu, r.whileInUse
-	if err := out.begin(t); err != nil {
-		return nil, errors.Join(err, out.close())
-	}
-	return out, nil
+	return r.createOutput(in)
 }
 
 // runWith runs the command and sends its standard output to out, or to cfg.Stdout if out is nil.
-func (r *runner) runWith(t *input, out *output, log *outputLog) commandResult {
+func (r *runner) runWith(in *input, out *output, log *commandLog) commandResult {
 	stderr := &streamWriter{log: log, to: r.cfg.Stderr, isStderr: true}
 	if out != nil {
-		return r.run(t, out, stderr).withWriteError(out.failed)
+		return r.run(in, out, stderr).withWriteError(out.writeErr)
 	}
 	stdout := &streamWriter{log: log, to: r.cfg.Stdout}
-	e := r.run(t, stdout, stderr)
-	if errors.Is(e.err, errOutputLeftOpen) {
-		e.err = nil // the command itself succeeded, and all of its own output was copied
+	end := r.run(in, stdout, stderr)
+	if errors.Is(end.err, errOutputLeftOpen) {
+		end.err = nil // the command itself succeeded, and all of its own output was copied
 	}
-	if e.err == nil && stdout.failed == nil && stdout.written && r.cfg.SyncStdout != nil {
+	hasResult := end.err == nil && stdout.failed == nil && stdout.written
+	if hasResult && r.cfg.SyncStdout != nil {
 		stdout.failed = r.cfg.SyncStdout()
 	}
-	return e.withWriteError(stdout.failed)
+	return end.withWriteError(stdout.failed)
 }
 
-// deliver publishes the output of a successful command. Once the output is complete and durable,
-// the command never runs again for this input. The remaining steps are therefore retried until they
-// succeed. If the runner stops first, the next start finishes them.
-func (r *runner) deliver(t *input, out *output) (as string, err error) {
-	if err := out.tagFor(t); err != nil {
-		return "", err
+// settle removes the input after a success, or else moves it to its next place. It then clears the work directory. It
+// returns false if the input is still there, and the next start then recovers the work directory.
+func (r *runner) settle(in *input, v verdict, end commandResult, log *commandLog, res *Result) bool {
+	var hasLeft bool
+	if v == verdictDone {
+		res.Outcome = Done
+		hasLeft = r.removeDoneInput(in)
+	} else {
+		hasLeft = r.moveFailedInput(in, v, end, log, res)
 	}
-	some, err := out.complete()
-	if err != nil || !some {
-		return "", err
-	}
-	t.successNote = out.note()
-	t.closeOriginal()
-	if !r.retryUntilDone(func() error { return r.store.recordSuccess(t) }) || !r.retryUntilDone(t.removeInputDurably) {
-		return "", nil
-	}
-	r.retryUntilDone(func() error {
-		name, err := out.publish()
-		if name != "" {
-			as = name
-		}
-		if mount.IsUnreachable(err) && r.store.hasStage(r.cfg.Out, r.cfg.seams.open) {
-			out.reopen(r.store.id, r.cfg.seams.open)
-		}
-		return err
-	})
-	if t.trackingID() != "" {
-		r.chain.follow(out)
-	}
-	return as, nil
-}
-
-// settle moves or removes the input according to the decision, and clears the work directory. It
-// returns false if the input is still there.
-func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, res *Result) bool {
-	if v != isDone && !r.retryUntilDone(t.restore) {
+	if !hasLeft {
 		return false
 	}
-	blockErr, move := errors.New(res.Why), r.chooseMove(t, v, e, log, res)
-	t.closeOriginal()
-	remove := t.removeInput
-	if r.cfg.To != nil { // otherwise a power cut could repeat the file without its record
-		remove = t.removeWorkDirDurably
-	} else if r.cfg.Ordered { // otherwise a power cut could repeat the file after its successors
-		remove = t.removeInputDurably
-	}
-	if move == nil && !r.retryUntilDone(func() error { return r.store.recordSuccess(t) }) {
-		return false
-	}
-	if move == nil && !r.retryUntilDone(remove) || move != nil && !r.moveInput(t, move, res) {
-		return false // the next start recovers the work directory
-	}
-	if res.changed != nil {
-		res.changed.ID = t.deadID
-	}
-	if v == isBlocked && (res.Outcome == Retry || res.changed != nil) {
-		res.blockErr, res.blocker = blockErr, r.attemptBlocker(e)
-	}
-	r.retryUntilDone(t.removeSavedChecksum)
+	r.retryUntilDone(in.removeSavedChecksum)
 	r.retryUntilDone(func() (err error) {
 		var kept string
-		if res.Outcome == Done || res.Outcome == Gone {
-			kept, err = r.store.sweep(t.dir, workName(t.path))
+		if res.Outcome == Done || res.Outcome == Gone { // no input exists from which the leftovers could be created again
+			kept, err = r.store.clearEntry(in.dir, workName(in.path))
 		} else {
-			kept, err = r.store.discard(t)
+			kept, err = r.store.deleteWorkDir(in)
 		}
 		res.Leftovers = cmp.Or(kept, res.Leftovers)
 		return err
@@ -283,46 +259,81 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 	return true
 }
 
-// chooseMove sets the outcome of an attempt. It returns the function that moves the input, or nil after a success.
-func (r *runner) chooseMove(t *input, v decision, e commandResult, log *outputLog, res *Result) func() error {
-	setAside := func(why Why) func() error {
+// removeDoneInput records the success of an input and removes it. publishOutput may have done both already. It returns
+// false if the runner stops first.
+func (r *runner) removeDoneInput(in *input) bool {
+	in.closeOriginal()
+	if !r.retryUntilDone(func() error { return r.store.recordSuccess(in) }) {
+		return false
+	}
+	switch {
+	case r.cfg.To != nil: // without a sync, a power cut could repeat the file without its record in sent/log
+		return r.retryUntilDone(in.removeWorkDirDurably)
+	case r.cfg.Ordered: // without a sync, a power cut could repeat the file after its successors
+		return r.retryUntilDone(in.removeInputDurably)
+	}
+	return r.retryUntilDone(in.removeInput)
+}
+
+// moveFailedInput restores an input if necessary, and moves it to later/, to dead/ or back to the inbox. It returns
+// false if the input stays in its work directory.
+func (r *runner) moveFailedInput(in *input, v verdict, end commandResult, log *commandLog, res *Result) bool {
+	if !r.retryUntilDone(in.restore) {
+		return false
+	}
+	cause := res.Why // chooseMove may reword it
+	move := r.chooseMove(in, v, end, log, res)
+	in.closeOriginal()
+	if !r.moveInput(in, move, res) {
+		return false
+	}
+	if res.changed != nil {
+		res.changed.ID = in.deadID
+	}
+	if v == verdictBlocked && (res.Outcome == Retry || res.changed != nil) {
+		res.blockErr = errors.New(cause)
+		res.blocker = r.attemptBlocker(end)
+	}
+	return true
+}
+
+// chooseMove sets the outcome of an unsuccessful attempt, and returns the function that moves the input.
+func (r *runner) chooseMove(in *input, v verdict, end commandResult, log *commandLog, res *Result) func() error {
+	makeDeadLetter := func(why Why) func() error {
 		res.Outcome, res.Why = DeadLettered, why.Reason
-		return func() error { return r.store.setAside(t, why, log.text()) }
+		return func() error { return r.store.makeDeadLetter(in, why, log.text()) }
 	}
-	if v == isDone {
-		res.Outcome = Done
-		return nil
+	if end.ran && in.hasChanged() {
+		res.changed = &Dead{Name: in.path, Why: r.whyChanged(in, v, res.Why)}
+		return makeDeadLetter(res.changed.Why)
 	}
-	if e.ran && t.hasChanged() {
-		res.changed = &Dead{Name: t.path, Why: r.whyChanged(t, v, res.Why)}
-		return setAside(res.changed.Why)
-	}
-	if t.wasReplaced {
+	if in.wasReplaced {
 		res.Why = "the command changed its input, which has been restored; " + res.Why
 	}
-	isLastTry := t.try >= r.cfg.Tries && !t.isEarly()
+	isLastTry := in.try >= r.cfg.Tries && !in.isEarly()
 	switch {
-	case res.Outcome == PutBack && t.isEarly():
-		return func() error { return r.store.postpone(t, t.regularSlot) }
+	case res.Outcome == PutBack && in.isEarly():
+		return func() error { return r.store.postpone(in, in.regularSlot) }
 	case res.Outcome == PutBack:
-		return func() error { return r.store.putBack(t) }
-	case v == isRejected, v == hasFailed && isLastTry:
-		return setAside(Why{Code: codeOf(e), Reason: res.Why, Tries: t.try})
+		return func() error { return r.store.putBack(in) }
+	case v == verdictRejected, v == verdictFailed && isLastTry:
+		return makeDeadLetter(Why{Code: codeOf(end), Reason: res.Why, Tries: in.try})
 	}
-	to, pause := r.nextTry(t, v)
+	to, pause := r.nextTry(in, v)
 	res.Outcome, res.NextS = Retry, pause.Seconds()
-	return func() error { return r.store.postpone(t, to) }
+	return func() error { return r.store.postpone(in, to) }
 }
 
 // moveInput calls the function move until it succeeds. If the command has removed an untracked input, the
 // outcome becomes Gone. It returns false if the input stays in its work directory, where the next
 // open recovers it.
-func (r *runner) moveInput(t *input, move func() error, res *Result) (moved bool) {
+func (r *runner) moveInput(in *input, move func() error, res *Result) (moved bool) {
 	tried := false
 	r.retryUntilDone(func() error {
-		err := t.checkInput()
+		err := in.checkInput()
 		if errors.Is(err, fs.ErrNotExist) {
-			if moved = true; !tried { // otherwise an earlier move failed after its rename
+			moved = true
+			if !tried { // otherwise an earlier move failed after its rename
 				res.Outcome = Gone
 			}
 			return nil
@@ -330,8 +341,10 @@ func (r *runner) moveInput(t *input, move func() error, res *Result) (moved bool
 		if err != nil {
 			return err
 		}
-		tried, err = true, move()
-		if moved = err == nil; errors.Is(err, fs.ErrNotExist) {
+		tried = true
+		err = move()
+		moved = err == nil
+		if errors.Is(err, fs.ErrNotExist) {
 			r.reportError(err) // a journal directory was removed, so the runner is about to reopen
 			return nil
 		}
@@ -346,38 +359,38 @@ func (r *runner) moveInput(t *input, move func() error, res *Result) (moved bool
 const maxTempFailWaits = 6
 
 // nextTry returns the slot and the backoff for a file's next attempt.
-func (r *runner) nextTry(t *input, v decision) (slot, time.Duration) {
-	if t.isEarly() && (v == hasFailed || v == isTempFailure) {
-		return t.regularSlot, max(0, time.Until(time.Unix(t.regularSlot.due, 0)))
+func (r *runner) nextTry(in *input, v verdict) (slot, time.Duration) {
+	if in.isEarly() && (v == verdictFailed || v == verdictTempFailure) {
+		return in.regularSlot, max(0, time.Until(time.Unix(in.regularSlot.due, 0)))
 	}
-	tries, waits := t.try, t.waits+1
+	tries, waits := in.try, in.waits+1
 	pause := r.cfg.seams.backoff(waits)
 	switch v {
-	case isTempFailure:
-		tries, waits = t.try-1, min(waits, max(t.waits, maxTempFailWaits))
+	case verdictTempFailure:
+		tries, waits = in.try-1, min(waits, max(in.waits, maxTempFailWaits))
 		pause = r.cfg.seams.backoff(waits)
-	case isBlocked, isUndecided: // pauseAll limits the rate of attempts, so the shortest backoff is enough
-		tries, waits = t.try-1, t.waits
+	case verdictBlocked, verdictUndecided: // pauseAll limits the rate of attempts, so the shortest backoff is enough
+		tries, waits = in.try-1, in.waits
 		pause = r.cfg.seams.backoff(1)
 	}
 	return slotAfter(pause, tries, waits), pause
 }
 
 // codeOf returns the Why.Code for a failed command.
-func codeOf(e commandResult) string {
+func codeOf(end commandResult) string {
 	switch {
-	case e.timeout:
+	case end.timeout:
 		return "timeout"
-	case e.cause != "":
-		return string(e.cause)
-	case errors.Is(e.err, errOutputLeftOpen):
+	case end.cause != "":
+		return string(end.cause)
+	case errors.Is(end.err, errOutputLeftOpen):
 		return "output-open"
-	case errors.Is(e.err, errUnsafeName), errors.Is(e.err, spool.ErrName):
+	case errors.Is(end.err, errUnsafeName), errors.Is(end.err, spool.ErrName):
 		return "unsafe-name"
-	case e.code < 0:
+	case end.code < 0:
 		return "signal"
 	}
-	return fmt.Sprint("exit-", e.code)
+	return fmt.Sprint("exit-", end.code)
 }
 
 // retryUntilDone repeats a disk operation until it succeeds. It returns false if the runner stops
@@ -386,14 +399,16 @@ func (r *runner) retryUntilDone(do func() error) bool {
 	var blocker sidecar.Blocker
 	defer r.status.set(&blocker, sidecar.Blocker{})
 	var pauses retry.Backoff
-	for isHeld := false; ; {
+	hasLentWorker := false
+	for {
 		err := do()
 		if err == nil {
 			return true
 		}
-		if errors.Is(err, spool.ErrInUse) && !isHeld {
-			isHeld = true
-			defer r.lendWorker()()
+		if errors.Is(err, spool.ErrInUse) && !hasLentWorker {
+			hasLentWorker = true
+			takeBack := r.lendWorker()
+			defer takeBack()
 		}
 		r.status.set(&blocker, sidecar.BlockerOf(err))
 		r.reportError(err)

@@ -61,17 +61,17 @@ type backoffQueue struct {
 	// inherited has the slots of an earlier runner. They are due at once, because the command may have been repaired.
 	// They accept no further file, so each file gets one early attempt.
 	inherited map[slot]bool
-	// heldUntil has the Unix time of the next visit for each slot with a file that another program holds open.
-	heldUntil map[slot]int64
+	// inUseUntil has the Unix time of the next visit for each slot with a file that another program holds open.
+	inUseUntil map[slot]int64
 
-	open    *disk.Tree   // the slot that claimDue is emptying, or nil
-	slot    slot         // the name of open
-	entries []disk.Entry // the next entries of open
-	hasHeld bool         // an entry of open was in use
+	open         *disk.Tree   // the slot that claimDue is emptying, or nil
+	slot         slot         // the name of open
+	entries      []disk.Entry // the next entries of open
+	hasFileInUse bool         // an entry of open was in use
 }
 
 func (l *backoffQueue) load() error {
-	l.slots, l.inherited, l.heldUntil = map[slot]bool{}, map[slot]bool{}, map[slot]int64{}
+	l.slots, l.inherited, l.inUseUntil = map[slot]bool{}, map[slot]bool{}, map[slot]int64{}
 	return disk.Each(l.dir, func(e disk.Entry) error {
 		if s, ok := parseSlot(e.Name); ok {
 			l.slots[s], l.inherited[s] = true, true
@@ -89,8 +89,9 @@ func (l *backoffQueue) next(now time.Time) (first slot, firstDue int64, ok bool)
 		if l.inherited[s] {
 			due = min(due, now.Unix())
 		}
-		due = max(due, l.heldUntil[s])
-		if !ok || cmp.Or(cmp.Compare(due, firstDue), cmp.Compare(s.due, first.due)) < 0 {
+		due = max(due, l.inUseUntil[s])
+		isEarlier := due < firstDue || (due == firstDue && s.due < first.due)
+		if !ok || isEarlier {
 			first, firstDue, ok = s, due, true
 		}
 	}
@@ -118,26 +119,31 @@ func (l *backoffQueue) move(from disk.Dir, name, path string, s slot) error {
 			return err
 		}
 		d := disk.NewTree(dir)
-		if !l.slots[s] {
-			if err = l.dir.Sync(); err == nil {
-				l.slots[s] = true
-			}
-		}
-		if err == nil {
-			err = d.Put(from, name, slotPath(path), false)
-		}
-		if err == nil {
-			err = d.Sync()
-		}
-		if err = errors.Join(err, d.Close()); !errors.Is(err, fs.ErrExist) && !errors.Is(err, spool.ErrUnsafe) {
+		err = errors.Join(l.putLocked(from, name, path, s, d), d.Close())
+		isNameTaken := errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrUnsafe)
+		if !isNameTaken {
 			return err
 		}
 	}
 }
 
+// putLocked durably moves a file into slotDir, the directory of slot s. It first makes a new slot durable.
+func (l *backoffQueue) putLocked(from disk.Dir, name, path string, s slot, slotDir *disk.Tree) error {
+	if !l.slots[s] {
+		if err := l.dir.Sync(); err != nil {
+			return err
+		}
+		l.slots[s] = true
+	}
+	if err := slotDir.Put(from, name, slotPath(path), false); err != nil {
+		return err
+	}
+	return slotDir.Sync()
+}
+
 // claimDue starts the next attempt of a file that is due. It returns nil if no file is due. It
-// calls the function sweep to clear entries that hold no input.
-func (l *backoffQueue) claimDue(s *store, now time.Time, sweep func(parent disk.Dir, name string) error) (*input, error) {
+// calls the function clearEntry to clear entries that hold no input.
+func (l *backoffQueue) claimDue(s *store, now time.Time, clearEntry func(parent disk.Dir, name string) error) (*input, error) {
 	for {
 		if len(l.entries) == 0 {
 			if ok, err := l.read(now); err != nil || !ok {
@@ -146,45 +152,54 @@ func (l *backoffQueue) claimDue(s *store, now time.Time, sweep func(parent disk.
 		}
 		e := l.entries[0]
 		l.entries = l.entries[1:]
-		name, path, err := l.resolve(e, sweep)
-		var t *input
-		if err == nil {
-			t, err = s.claim(l.open, name, path, l.slot.tries+1, l.slot.waits)
-		}
-		if errors.Is(err, fs.ErrExist) { // another file with this path has an attempt
-			err = l.move(l.open, name, path, slot{now.Unix() + 1, l.slot.tries, l.slot.waits})
-		}
-		if t != nil {
-			if l.slot.due > now.Unix() && !clockWentBack(l.slot, now) {
-				t.regularSlot = l.slot
+		in, err := l.claimEntry(s, e, now, clearEntry)
+		if in != nil {
+			if l.slot.due > now.Unix() && !clockWentBack(l.slot, now) { // an early attempt
+				in.regularSlot = l.slot
 			}
 			// The move should be durable before the emptied slot is removed. If this sync fails,
 			// the attempt repeats it and reports the error.
-			_ = t.dir.Sync()
-			return t, nil
+			_ = in.dir.Sync()
+			return in, nil
 		}
 		if errors.Is(err, spool.ErrInUse) {
-			l.hasHeld = true
+			l.hasFileInUse = true
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 	}
 }
 
+// claimEntry starts the next attempt of the file in an entry of the open slot. If another file with the same path has
+// an attempt, claimEntry postpones the file by a second and returns nil.
+func (l *backoffQueue) claimEntry(s *store, e disk.Entry, now time.Time, clearEntry func(parent disk.Dir, name string) error) (*input, error) {
+	name, path, err := l.resolve(e, clearEntry)
+	if err != nil {
+		return nil, err
+	}
+	in, err := s.claim(l.open, name, path, l.slot.tries+1, l.slot.waits)
+	if errors.Is(err, fs.ErrExist) {
+		return nil, l.move(l.open, name, path, slot{due: now.Unix() + 1, tries: l.slot.tries, waits: l.slot.waits})
+	}
+	return in, err
+}
+
 // resolve returns the location and the inbox path of the input in an entry of the open slot. If the
-// entry holds no input, resolve passes it to the function sweep and returns fs.ErrNotExist.
-func (l *backoffQueue) resolve(e disk.Entry, sweep func(parent disk.Dir, name string) error) (name, path string, err error) {
+// entry holds no input, resolve passes it to the function clearEntry and returns fs.ErrNotExist.
+func (l *backoffQueue) resolve(e disk.Entry, clearEntry func(parent disk.Dir, name string) error) (name, path string, err error) {
 	if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() {
 		return e.Name, path, nil
 	}
 	l.mu.Lock() // waits for backoffQueue.move, whose new directories are empty at first
 	defer l.mu.Unlock()
 	if e.Type.IsDir() {
-		if path, err = findInput(l.open, e.Name); path != "" || err != nil && !disk.IsNotPermitted(err) {
+		path, err = findInput(l.open, e.Name)
+		hasFailedToRead := err != nil && !disk.IsNotPermitted(err)
+		if path != "" || hasFailedToRead {
 			return workPath(path), path, err
 		}
 	}
-	return "", "", cmp.Or(sweep(l.open, e.Name), fs.ErrNotExist)
+	return "", "", cmp.Or(clearEntry(l.open, e.Name), fs.ErrNotExist)
 }
 
 // cutSlotName returns the inbox path of a regular file in a slot.
@@ -200,14 +215,16 @@ const slotBatchNames = 256
 
 // read reads the next entries of a slot that is due, and removes empty slots.
 func (l *backoffQueue) read(now time.Time) (found bool, err error) {
-	if l.hasHeld { // the listing would return the same files again
-		l.hasHeld, l.heldUntil[l.slot] = false, now.Unix()+1
+	if l.hasFileInUse { // the listing would return the same files again
+		l.hasFileInUse = false
+		l.inUseUntil[l.slot] = now.Unix() + 1
 		return false, l.closeOpen()
 	}
 	for {
 		if l.open == nil {
 			first, due, ok := l.next(now)
-			if !ok || due > now.Unix() && !clockWentBack(first, now) {
+			isDue := due <= now.Unix() || clockWentBack(first, now)
+			if !ok || !isDue {
 				return false, nil
 			}
 			dir, err := l.dir.Sub(first.String(), false)
@@ -225,7 +242,8 @@ func (l *backoffQueue) read(now time.Time) (found bool, err error) {
 		if err = errors.Join(err, list.Close()); err != nil && !errors.Is(err, io.EOF) {
 			return false, err
 		}
-		if l.entries = entries; len(entries) > 0 {
+		l.entries = entries
+		if len(entries) > 0 {
 			return true, nil
 		}
 		if err := l.closeOpen(); err != nil {
@@ -249,7 +267,7 @@ func (l *backoffQueue) drop(s slot) {
 	if err := l.dir.RemoveSub(s.String()); !errors.Is(err, fs.ErrExist) {
 		delete(l.slots, s)
 		delete(l.inherited, s)
-		delete(l.heldUntil, s)
+		delete(l.inUseUntil, s)
 	}
 }
 

@@ -41,26 +41,27 @@ type Skipped struct {
 }
 
 func (s *Skipped) add(name string) {
-	if s.Entries++; s.Entries == 1 || name < s.Example {
+	s.Entries++
+	if s.Entries == 1 || name < s.Example {
 		s.Example = name
 	}
 }
 
-// publishOrderStatus writes the file blocked after a change, and reports new skipped entries.
-func (r *runner) publishOrderStatus() {
+// writeOrderStatus writes the file blocked after a change, and reports new skipped entries.
+func (r *runner) writeOrderStatus() {
 	s := r.ordered.status()
 	if s.Skipped.Entries > 0 {
 		r.reportOnce(fmt.Sprintf("skipping entries that are not numbered files (example: %q); move them out of the inbox, "+
 			"or process them without --ordered", s.Skipped.Example), "not numbered")
 	}
-	if r.published != nil && *r.published == s {
+	if r.orderStatus != nil && *r.orderStatus == s {
 		return
 	}
 	if err := sidecar.WriteReport(r.store.each, blockedFile, s); err != nil {
 		r.reportOnce("cannot report the blocked keys to the node: "+err.Error(), blockedFile)
 		return
 	}
-	r.published = &s
+	r.orderStatus = &s
 }
 
 // One of these lines starts the file ordered. The pattern of Config.Key follows it.
@@ -75,21 +76,26 @@ func readOrder(each disk.Dir) (ordered bool, by order, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, by, nil
 	}
-	if by.pattern, by.bySender = strings.CutPrefix(string(text), senderOrderMagic); by.bySender {
-		return true, by, err
+	if err != nil {
+		return false, by, err
 	}
-	by.pattern, ordered = strings.CutPrefix(string(text), orderMagic)
-	if err == nil && !ordered {
-		err = fmt.Errorf("%s/%s has a format that this version of bucket-relay does not support: %.60q", each.Path(), orderedFile, text)
+	if pattern, ok := strings.CutPrefix(string(text), senderOrderMagic); ok {
+		return true, order{pattern: pattern, bySender: true}, nil
 	}
-	return ordered, by, err
+	if pattern, ok := strings.CutPrefix(string(text), orderMagic); ok {
+		return true, order{pattern: pattern}, nil
+	}
+	return false, by, fmt.Errorf("%s/%s has a format that this version of bucket-relay does not support: %.60q", each.Path(), orderedFile, text)
 }
 
 // recordOrder durably records whether this runner is ordered, and erases the last runner's status.
 func (s *store) recordOrder(cfg Config) error {
 	was, by, err := readOrder(s.each)
-	if err = errors.Join(err, disk.RemoveIfExists(s.each, blockedFile)); err != nil || was == cfg.Ordered && by == cfg.order() {
+	if err := errors.Join(err, disk.RemoveIfExists(s.each, blockedFile)); err != nil {
 		return err
+	}
+	if was == cfg.Ordered && by == cfg.order() {
+		return nil
 	}
 	if cfg.BySender {
 		return disk.ReplaceFile(s.each, orderedFile, []byte(senderOrderMagic+cfg.Key), 0o640)
@@ -110,7 +116,7 @@ type Front struct {
 // reflects the journal at the time of the call, and finds nothing unless the last runner was ordered.
 func Fronts(ctx context.Context, inbox string) (find func(name string) Front, err error) {
 	var keys keyRule
-	h := newHolds()
+	h := newFailedByKey()
 	find = func(name string) Front {
 		if f, ok := parseWaiting(inbox, keys, name); ok {
 			if first, isDead := h.first(f.key); first.number < f.number {
@@ -126,13 +132,16 @@ func Fronts(ctx context.Context, inbox string) (find func(name string) Front, er
 	if err != nil {
 		return find, err
 	}
+	defer func() { err = errors.Join(err, d.close()) }()
 	ordered, by, err := readOrder(d.each)
-	if err == nil && ordered {
-		if keys, err = by.compile(); err == nil {
-			err = errors.Join(eachLaterFile(d.each, keys, h.addLater), eachDeadFile(ctx, inbox, d.dead, keys, h.addDead))
-		}
+	if err != nil || !ordered {
+		return find, err
 	}
-	return find, errors.Join(err, d.close())
+	keys, err = by.compile()
+	if err != nil {
+		return find, err
+	}
+	return find, errors.Join(eachLaterFile(d.each, keys, h.addLater), eachDeadFile(ctx, inbox, d.dead, keys, h.addDead))
 }
 
 // parseWaiting returns the number and the ordering key of a file in the inbox. ok is false if they are unknown.

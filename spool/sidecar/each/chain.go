@@ -61,7 +61,7 @@ type chain struct {
 // followed is an output that has not left its outbox.
 type followed struct {
 	id    spool.TrackingID
-	note  note
+	note  note      // of its input; the detail is the path of the staging directory
 	since time.Time // when its note was written
 }
 
@@ -111,7 +111,7 @@ func (c *chain) followMove(notes map[string]note, outbox string) error {
 		if !n.hasOutput() || n.detail == path {
 			continue
 		}
-		_, err := stage.Stat(sentName(spool.TrackingID(name)))
+		_, err := stage.Stat(linkName(spool.TrackingID(name)))
 		if errors.Is(err, fs.ErrNotExist) { // --out names another outbox now
 			continue
 		}
@@ -127,8 +127,8 @@ func (c *chain) followMove(notes map[string]note, outbox string) error {
 
 // follow records a published output of a tracked input. It reports to the operator and the node if the output is not protected.
 func (c *chain) follow(o *output) {
-	if o.id != "" {
-		c.add(o.id, o.note(), time.Now())
+	if o.followedID != "" {
+		c.add(o.followedID, o.note(), time.Now())
 	}
 	c.update(func(s *ChainStatus) {
 		if s.Unprotected != o.unprotected && o.unprotected != "" {
@@ -142,13 +142,14 @@ func (c *chain) follow(o *output) {
 func (c *chain) update(change func(*ChainStatus)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hasFailed := c.status != c.written
-	if change(&c.status); c.status == c.written {
+	lastWriteFailed := c.status != c.written
+	change(&c.status)
+	if c.status == c.written {
 		return
 	}
 	if err := sidecar.WriteReport(c.store.each, chainFile, c.status); err == nil {
 		c.written = c.status
-	} else if !hasFailed {
+	} else if !lastWriteFailed {
 		c.reportError(fmt.Errorf("cannot report the state of the outputs to the node: %w", err))
 	}
 }
@@ -163,12 +164,14 @@ func (c *chain) followLoop(ctx context.Context) {
 		case <-c.added:
 		}
 		for hasMore := true; hasMore; {
-			if sidecar.Sleep(ctx, c.seams.second); ctx.Err() != nil {
+			sidecar.Sleep(ctx, c.seams.second)
+			if ctx.Err() != nil {
 				return
 			}
 			c.reportWaiting() // first, because the disk of the outbox may hang
 			var err error
-			if hasMore, err = c.checkSome(ctx); err != nil && disk.RootCauseText(err) != lastError {
+			hasMore, err = c.checkSome(ctx)
+			if err != nil && disk.RootCauseText(err) != lastError {
 				lastError = disk.RootCauseText(err)
 				c.reportError(fmt.Errorf("cannot check whether outputs have left the outbox, so senders retain their inputs: %w", err))
 			}
@@ -205,10 +208,11 @@ func (c *chain) check(batch []followed) (waiting []followed, err error) {
 	var left []followed
 	for _, f := range batch {
 		state, checkErr := stages.stateOf(f.note.detail, f.id)
-		isCurrent := true
-		if checkErr == nil {
-			isCurrent, checkErr = c.updateNote(&f, state)
+		if checkErr != nil {
+			waiting, err = append(waiting, f), checkErr
+			continue
 		}
+		isCurrent, checkErr := c.updateNote(&f, state)
 		switch {
 		case checkErr != nil:
 			waiting, err = append(waiting, f), checkErr
@@ -225,7 +229,7 @@ func (c *chain) check(batch []followed) (waiting []followed, err error) {
 		return append(waiting, left...), err
 	}
 	for _, f := range left {
-		if removeErr := removeIfLastName(stages.get(f.note.detail).dir, sentName(f.id)); removeErr != nil {
+		if removeErr := removeIfLastName(stages.get(f.note.detail).dir, linkName(f.id)); removeErr != nil {
 			waiting, err = append(waiting, f), removeErr
 		}
 	}
@@ -239,11 +243,14 @@ func (c *chain) updateNote(f *followed, state outputState) (isCurrent bool, err 
 		return true, nil
 	}
 	n, err := readNote(c.store.notes, string(f.id))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && (!n.hasOutput() || n.detail != f.note.detail) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return true, err
+	}
+	if !n.hasOutput() || n.detail != f.note.detail {
+		return false, nil
 	}
 	if state == outputLost {
 		return true, c.recordLoss(f, n)
@@ -269,7 +276,8 @@ func (c *chain) updateNote(f *followed, state outputState) (isCurrent bool, err 
 
 // recordLoss turns the input of a lost output into a dead letter. n is its current note.
 func (c *chain) recordLoss(f *followed, n note) error {
-	if f.note.kind = noteLost; n.kind != noteLost {
+	f.note.kind = noteLost
+	if n.kind != noteLost {
 		n.kind = noteLost
 		if err := writeNote(c.store.notes, string(f.id), n); err != nil {
 			return err

@@ -66,7 +66,7 @@ func TestOutputInheritsThePossibleDuplicateFlag(t *testing.T) {
 			t.Errorf("%s: tag %q, %v", name, tag, err)
 		}
 	}
-	if links := glob(w.out, stageDir, "*", "*"+sentSuffix); len(links) != 2 {
+	if links := glob(w.out, stageDir, "*", "*"+linkSuffix); len(links) != 2 {
 		t.Errorf("links: %q", links)
 	}
 }
@@ -146,13 +146,13 @@ func TestCheckOfManyLinksIsBoundedUnlessOutputsLeave(t *testing.T) {
 	}}}
 	for i := range outputs {
 		id, n := spool.NewTrackingID(fmt.Append(nil, i)), note{noteOutput, w.out, "a"}
-		mustSucceed(t, os.Link(w.beside("output"), filepath.Join(w.out, sentName(id))), writeNote(s.notes, string(id), n))
+		mustSucceed(t, os.Link(w.beside("output"), filepath.Join(w.out, linkName(id))), writeNote(s.notes, string(id), n))
 		c.add(id, n, time.Now())
 	}
 	if hasMore, err := c.checkSome(t.Context()); !hasMore || err != nil || reads > chainBatchLinks+1 {
 		t.Errorf("%d reads, %t, %v", reads, hasMore, err)
 	}
-	for _, link := range glob(w.out, "*"+sentSuffix) {
+	for _, link := range glob(w.out, "*"+linkSuffix) {
 		mustSucceed(t, os.Remove(link), os.WriteFile(link, nil, 0o644))
 	}
 	if hasMore, err := c.checkSome(t.Context()); hasMore || err != nil || len(glob(w.inJournal(notesDir, "*"))) > 0 {

@@ -67,24 +67,26 @@ func checksumOf(f disk.File, isSample bool) (checksum, error) {
 
 // matches reports whether a file still has the checksum. A file that cannot be read does not match.
 func (c checksum) matches(f disk.File) bool {
-	now, err := checksumOf(f, strings.Count(string(c), "-") == 2)
+	isSample := strings.Count(string(c), "-") == 2
+	now, err := checksumOf(f, isSample)
 	return err == nil && now == c
 }
 
-// saveChecksum records the input that saveTag has opened. The next Sync of t.dir makes that durable.
-func (t *input) saveChecksum() error {
-	if t.original == nil {
+// saveChecksum records the input that saveTag has opened. The next Sync of in.dir makes that durable.
+func (in *input) saveChecksum() error {
+	if in.original == nil {
 		return nil
 	}
 	if !keepsInputOpen {
-		defer t.closeOriginal()
+		defer in.closeOriginal()
 	}
-	sum, err := takeChecksum(t.original)
+	sum, err := takeChecksum(in.original)
 	if err != nil {
 		return nil // the command cannot read the file either
 	}
-	t.checksum, t.savedChecksum = sum, fmt.Sprintf("%s%s.%s.%s", savedChecksumPrefix, workName(t.path), spool.FileIDOf(t.tag), sum)
-	f, err := t.dir.Create(t.savedChecksum, 0o640)
+	in.checksum = sum
+	in.savedChecksum = fmt.Sprintf("%s%s.%s.%s", savedChecksumPrefix, workName(in.path), spool.FileIDOf(in.tag), sum)
+	f, err := in.dir.Create(in.savedChecksum, 0o640)
 	if err != nil {
 		return err
 	}
@@ -92,25 +94,26 @@ func (t *input) saveChecksum() error {
 }
 
 // removeSavedChecksum must be called after the input has left its work directory, not before.
-func (t *input) removeSavedChecksum() error {
-	if t.savedChecksum == "" {
+func (in *input) removeSavedChecksum() error {
+	if in.savedChecksum == "" {
 		return nil
 	}
-	return disk.RemoveIfExists(t.dir, t.savedChecksum)
+	return disk.RemoveIfExists(in.dir, in.savedChecksum)
 }
 
 // recoverChecksum returns its checksum and its file id to the input of an interrupted attempt. An upload, an
 // attempt of version 0.5.0 and a command that had not started have saved none.
-func (t *input) recoverChecksum() error {
-	err := disk.Each(t.dir, func(e disk.Entry) error {
-		rest, ok := strings.CutPrefix(e.Name, savedChecksumPrefix+workName(t.path)+".")
+func (in *input) recoverChecksum() error {
+	err := disk.Each(in.dir, func(e disk.Entry) error {
+		rest, ok := strings.CutPrefix(e.Name, savedChecksumPrefix+workName(in.path)+".")
 		if !ok {
 			return nil
 		}
 		id, sum, _ := strings.Cut(rest, ".")
-		if t.checksum = checksum(sum); !t.isUnreadable {
-			t.tag = withFileID(t.tag, spool.FileID(id))
-			t.restoreTag()
+		in.checksum = checksum(sum)
+		if !in.isUnreadable {
+			in.tag = withFileID(in.tag, spool.FileID(id))
+			in.restoreTag()
 		}
 		return fs.SkipAll
 	})
@@ -121,18 +124,18 @@ func (t *input) recoverChecksum() error {
 }
 
 // hasChanged reports whether the input differs from the file that its command received. It returns false
-// if the input is gone. An input that t.original refers to must have been restored.
-func (t *input) hasChanged() bool {
-	if t.checksum == "" || errors.Is(t.checkInput(), fs.ErrNotExist) {
+// if the input is gone. An input that in.original refers to must have been restored.
+func (in *input) hasChanged() bool {
+	if in.checksum == "" || errors.Is(in.checkInput(), fs.ErrNotExist) {
 		return false
 	}
-	if t.original != nil { // readable even if the command has removed all permissions
-		return !t.checksum.matches(t.original)
+	if in.original != nil { // readable even if the command has removed all permissions
+		return !in.checksum.matches(in.original)
 	}
-	f, err := t.dir.Open(t.name)
+	f, err := in.dir.Open(in.name)
 	if err != nil {
 		return true
 	}
 	defer func() { _ = f.Close() }() // opened for reading
-	return !t.checksum.matches(f)
+	return !in.checksum.matches(f)
 }

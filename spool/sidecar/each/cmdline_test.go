@@ -45,8 +45,8 @@ func TestNameThatCmdWouldChangeIsRejected(t *testing.T) {
 		if errors.Is(err, errUnsafeName) != c.isRejected {
 			t.Errorf("%+v: got %v", c, err)
 		}
-		if e := (commandResult{err: err}); c.isRejected && (classify(e) != isRejected || codeOf(e) != "unsafe-name") {
-			t.Errorf("%+v: decision %d with code %s, want a dead letter at once", c, classify(e), codeOf(e))
+		if e := (commandResult{err: err}); c.isRejected && (classify(e) != verdictRejected || codeOf(e) != "unsafe-name") {
+			t.Errorf("%+v: verdict %d with code %s, want a dead letter at once", c, classify(e), codeOf(e))
 		}
 	}
 }

@@ -44,15 +44,15 @@ type commandResult struct {
 
 // withWriteError records that the output could not be written, unless err is nil. That error replaces
 // the command's own, which it may have caused.
-func (e commandResult) withWriteError(err error) commandResult {
+func (end commandResult) withWriteError(err error) commandResult {
 	if err == nil {
-		return e
+		return end
 	}
-	return commandResult{ran: e.ran, outputFailed: true, err: fmt.Errorf("cannot write the command's output: %w", err)}
+	return commandResult{ran: end.ran, outputFailed: true, err: fmt.Errorf("cannot write the command's output: %w", err)}
 }
 
 // run runs the command for a file until it exits, times out or r.kill ends.
-func (r *runner) run(t *input, stdout, stderr io.Writer) commandResult {
+func (r *runner) run(in *input, stdout, stderr io.Writer) commandResult {
 	// On Linux a command is killed when the thread that started it ends, and Go may end any idle
 	// thread (golang/go#27505).
 	runtime.LockOSThread()
@@ -63,7 +63,7 @@ func (r *runner) run(t *input, stdout, stderr io.Writer) commandResult {
 		limited, cancel = context.WithTimeout(r.kill, r.cfg.Timeout)
 		defer cancel()
 	}
-	cmd, opened, err := r.command(limited, t)
+	cmd, opened, err := r.command(limited, in)
 	defer func() {
 		for _, f := range opened {
 			_ = f.Close() // opened for reading
@@ -72,40 +72,41 @@ func (r *runner) run(t *input, stdout, stderr io.Writer) commandResult {
 	if err != nil {
 		return commandResult{err: err}
 	}
-	err = r.execute(cmd, r.markerOf(t), stdout, stderr)
+	err = r.execute(cmd, r.attemptVarOf(in), stdout, stderr)
 	if cmd.Process == nil {
 		return commandResult{err: err, startFailed: true}
 	}
 	if err != nil {
-		killGroup(cmd.Process, r.markerOf(t))
-		t.restoreTag()
+		killGroup(cmd.Process, r.attemptVarOf(in))
+		in.restoreTag()
 	}
-	e := commandResult{code: cmd.ProcessState.ExitCode(), ran: true, err: err}
+	end := commandResult{code: cmd.ProcessState.ExitCode(), ran: true, err: err}
 	switch {
 	case errors.Is(err, errOutputLeftOpen):
 	case err != nil && limited.Err() != nil && r.kill.Err() == nil:
-		e.err, e.timeout = fmt.Errorf("command %s did not finish within --timeout %s", filepath.Base(r.cfg.Command[0]), r.cfg.Timeout), true
-	case e.code > 0:
-		e.err = fmt.Errorf("exit code %d", e.code)
+		end.timeout = true
+		end.err = fmt.Errorf("command %s did not finish within --timeout %s", filepath.Base(r.cfg.Command[0]), r.cfg.Timeout)
+	case end.code > 0:
+		end.err = fmt.Errorf("exit code %d", end.code)
 	}
-	return e
+	return end
 }
 
 // command prepares the command for a file. The caller closes the opened files, also after an error.
-func (r *runner) command(ctx context.Context, t *input) (cmd *exec.Cmd, opened []*os.File, err error) {
-	path := filepath.Join(t.dir.Path(), t.name)
+func (r *runner) command(ctx context.Context, in *input) (cmd *exec.Cmd, opened []*os.File, err error) {
+	path := filepath.Join(in.dir.Path(), in.name)
 	args := make([]string, len(r.cfg.Command))
 	for i, arg := range r.cfg.Command {
 		args[i] = strings.ReplaceAll(arg, "{}", path)
 	}
 	cmd = exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "RELAY_NAME="+publicName(t.path, r.cfg.Ordered), fmt.Sprint("RELAY_ATTEMPT=", t.try), r.markerOf(t),
-		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(t.tag), "RELAY_SENDER="+r.cfg.senderOf(t.tag, t.path), "RELAY_FILE_ID="+string(spool.FileIDOf(t.tag)))
+	cmd.Env = append(os.Environ(), "RELAY_NAME="+publicName(in.path, r.cfg.Ordered), fmt.Sprint("RELAY_ATTEMPT=", in.try), r.attemptVarOf(in),
+		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(in.tag), "RELAY_SENDER="+r.cfg.senderOf(in.tag, in.path), "RELAY_FILE_ID="+string(spool.FileIDOf(in.tag)))
 	if err := prepare(cmd, r.cfg.Command, path); err != nil {
 		return nil, nil, err
 	}
 	cmd.WaitDelay = r.cfg.seams.exitTimeout // between SIGTERM and SIGKILL
-	lock, err := lockWork(filepath.Join(t.dir.Path(), workName(t.path)))
+	lock, err := lockWork(filepath.Join(in.dir.Path(), workName(in.path)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -114,11 +115,12 @@ func (r *runner) command(ctx context.Context, t *input) (cmd *exec.Cmd, opened [
 		opened = append(opened, lock)
 	}
 	if !strings.Contains(strings.Join(r.cfg.Command, "\x00"), "{}") {
-		in, err := safepath.Open(path)
+		stdin, err := safepath.Open(path)
 		if err != nil {
 			return nil, opened, err
 		}
-		cmd.Stdin, opened = in, append(opened, in)
+		cmd.Stdin = stdin
+		opened = append(opened, stdin)
 	}
 	return cmd, opened, nil
 }
@@ -132,7 +134,7 @@ func possibleDuplicate(tag string) string {
 }
 
 // execute runs a command and copies its output. cmd.Process stays nil if the command did not start.
-func (r *runner) execute(cmd *exec.Cmd, marker string, stdout, stderr io.Writer) error {
+func (r *runner) execute(cmd *exec.Cmd, attemptVar string, stdout, stderr io.Writer) error {
 	timeout := r.cfg.seams.exitTimeout
 	out, err := openPipe(stdout)
 	if err != nil {
@@ -144,20 +146,20 @@ func (r *runner) execute(cmd *exec.Cmd, marker string, stdout, stderr io.Writer)
 		return err
 	}
 	cmd.Stdout, cmd.Stderr = out.w, diagnostics.w
-	if err = r.children.start(cmd, marker); err == nil {
-		err = r.children.wait(cmd)
-	}
-	closed := make(chan bool)
-	go func() { closed <- diagnostics.finish(timeout) }()
-	if outClosed := out.finish(timeout); !<-closed || !outClosed {
+	err = r.children.run(cmd, attemptVar)
+	finished := make(chan bool)
+	go func() { finished <- diagnostics.finish(timeout) }() // both pipes share one timeout
+	isStdoutClosed := out.finish(timeout)
+	isStderrClosed := <-finished
+	if !isStdoutClosed || !isStderrClosed {
 		return cmp.Or(err, errOutputLeftOpen)
 	}
 	return err
 }
 
-// outputLog keeps the beginning and the end of a command's output. It is safe for concurrent use by
+// commandLog keeps the beginning and the end of a command's output. It is safe for concurrent use by
 // the writers of both streams.
-type outputLog struct {
+type commandLog struct {
 	mu          sync.Mutex
 	first, last []byte // the beginning and the end; the latter holds up to twice keptBytes
 	omitted     int64  // bytes omitted between first and last
@@ -166,54 +168,54 @@ type outputLog struct {
 
 const keptBytes = 32 << 10
 
-func (t *outputLog) add(p []byte, isStderr bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (l *commandLog) add(p []byte, isStderr bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if isStderr {
-		t.stderrEnd = append(t.stderrEnd, p...)
-		t.stderrEnd = t.stderrEnd[max(0, len(t.stderrEnd)-maxLastLineBytes):]
+		l.stderrEnd = append(l.stderrEnd, p...)
+		l.stderrEnd = l.stderrEnd[max(0, len(l.stderrEnd)-maxLastLineBytes):]
 	}
-	n := min(keptBytes-len(t.first), len(p))
-	t.first = append(t.first, p[:n]...)
-	t.last = append(t.last, p[n:]...)
-	if excess := len(t.last) - keptBytes; excess > keptBytes {
-		t.omitted += int64(excess)
-		t.last = append([]byte(nil), t.last[excess:]...)
+	n := min(keptBytes-len(l.first), len(p))
+	l.first = append(l.first, p[:n]...)
+	l.last = append(l.last, p[n:]...)
+	if excess := len(l.last) - keptBytes; excess > keptBytes {
+		l.omitted += int64(excess)
+		l.last = append([]byte(nil), l.last[excess:]...)
 	}
 }
 
 // text returns the retained output.
-func (t *outputLog) text() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	last, omitted := t.last, t.omitted
+func (l *commandLog) text() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last, omitted := l.last, l.omitted
 	if excess := len(last) - keptBytes; excess > 0 {
 		last, omitted = last[excess:], omitted+int64(excess)
 	}
 	if omitted > 0 {
-		return fmt.Sprintf("%s\n[%d bytes are left out]\n%s", t.first, omitted, last)
+		return fmt.Sprintf("%s\n[%d bytes are left out]\n%s", l.first, omitted, last)
 	}
-	return string(t.first) + string(last)
+	return string(l.first) + string(last)
 }
 
 // maxLastLineBytes is the maximum length in bytes of the output line that is quoted in a reason.
 const maxLastLineBytes = 200
 
 // lastLine returns the last line of the standard error or, if that is empty, of the output.
-func (t *outputLog) lastLine() string {
-	text := t.text()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	line := strings.TrimSpace(string(t.stderrEnd))
+func (l *commandLog) lastLine() string {
+	text := l.text()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	line := strings.TrimSpace(string(l.stderrEnd))
 	if line == "" {
 		line = strings.TrimSpace(text[max(0, len(text)-maxLastLineBytes):])
 	}
 	return strings.ToValidUTF8(line[strings.LastIndexByte(line, '\n')+1:], "?")
 }
 
-// streamWriter records one output stream of a command in an outputLog and forwards it.
+// streamWriter records one output stream of a command in an commandLog and forwards it.
 type streamWriter struct {
-	log      *outputLog
+	log      *commandLog
 	to       io.Writer // may be nil
 	isStderr bool
 	written  bool

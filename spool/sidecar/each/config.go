@@ -98,15 +98,18 @@ func (s Service) restart() string {
 	return "run `" + s.RestartCommand + "`"
 }
 
+// opener opens a directory. Tests replace it, and [Config.Share] wraps it.
+type opener = func(path string) (disk.Dir, error)
+
 // seams holds the dependencies and timings that tests replace.
 type seams struct {
-	open          func(path string) (disk.Dir, error) // nil: mount.View.Open
-	backoff       func(waits int) time.Duration       // nil: backoffFor
-	second        time.Duration                       // the unit of pauses and settle times; 0: one second
-	exitTimeout   time.Duration                       // 0: exitTimeout
-	checkInterval time.Duration                       // 0: checkInterval
-	lookahead     int                                 // 0: lookaheadFiles
-	bounds        intake.Bounds                       // zero: intake.DefaultBounds
+	open          opener                        // nil: mount.View.Open
+	backoff       func(waits int) time.Duration // nil: backoffFor
+	second        time.Duration                 // the unit of pauses and settle times; 0: one second
+	exitTimeout   time.Duration                 // 0: exitTimeout
+	checkInterval time.Duration                 // 0: checkInterval
+	lookahead     int                           // 0: lookaheadFiles
+	bounds        intake.Bounds                 // zero: intake.DefaultBounds
 }
 
 // scaled converts a pause to the seams' unit.
@@ -182,13 +185,17 @@ func (c Config) resolve() (Config, error) {
 			return c, err
 		}
 	}
-	if c.Inbox, err = filepath.Abs(c.Inbox); err != nil {
+	c.Inbox, err = filepath.Abs(c.Inbox)
+	if err != nil {
 		return c, err
 	}
 	c.senderDirectories = hasSenderDirectories(c.Inbox)
-	c.Subdirectories = c.Subdirectories || c.senderDirectories && !c.Ordered
+	if c.senderDirectories && !c.Ordered {
+		c.Subdirectories = true
+	}
 	if c.Out != "" {
-		if c.Out, err = filepath.Abs(c.Out); err != nil {
+		c.Out, err = filepath.Abs(c.Out)
+		if err != nil {
 			return c, err
 		}
 		if c.Out == c.Inbox {

@@ -50,13 +50,14 @@ func label(path string) string {
 // entry returns the name of the dead letter in dead/.
 func (d Dead) entry() string { return d.ID.FileName(label(d.Name)) }
 
-// The files beside a dead letter have one of these infixes between the ID and the label.
+// The attachments of a dead letter are the files with its reason and with what its command printed. Their names have
+// one of these infixes between the ID and the label.
 const (
 	reasonInfix = "-why."
 	outputInfix = "-out."
 )
 
-func sidecarName(id spool.ID, infix, name string) string {
+func attachmentName(id spool.ID, infix, name string) string {
 	return strings.TrimSuffix(id.FileName(""), ".") + infix + spool.FlatName(label(name))
 }
 
@@ -65,33 +66,33 @@ const (
 	maxReasonBytes = 1 << 16 // exceeds the size of any reason as JSON
 )
 
-// setAside turns an input into a dead letter and stores what its command printed. The reason file
+// makeDeadLetter turns an input into a dead letter and stores what its command printed. The reason file
 // is made durable before the input is moved. A crash can therefore leave a reason without a file,
-// which removeOrphanedSidecars removes.
-func (s *store) setAside(t *input, why Why, printed string) error {
+// which removeOrphanedAttachments removes.
+func (s *store) makeDeadLetter(in *input, why Why, printed string) error {
 	why.At = time.Now().UTC()
 	why.Output = strings.ToValidUTF8(printed[max(0, len(printed)-maxOutputBytes):], "?")
-	if err := s.writeNoteOf(t, note{kind: noteFailed, detail: why.Code}); err != nil {
+	if err := s.writeNoteOf(in, note{kind: noteFailed, detail: why.Code}); err != nil {
 		return err
 	}
 	id := spool.ID{Spool: s.id, Seq: uint64(why.At.UnixMicro())}
 	for ; ; id.Seq++ {
 		if len(printed) > maxOutputBytes {
-			if err := disk.ReplaceFile(s.dead, sidecarName(id, outputInfix, t.path), []byte(printed), 0o640); err != nil {
+			if err := disk.ReplaceFile(s.dead, attachmentName(id, outputInfix, in.path), []byte(printed), 0o640); err != nil {
 				return err
 			}
 		}
-		if err := writeWhy(s.dead, id, t.path, why); err != nil {
+		if err := writeWhy(s.dead, id, in.path, why); err != nil {
 			return err
 		}
-		err := t.dir.RenameNew(t.name, s.dead, id.FileName(label(t.path)))
+		err := in.dir.RenameNew(in.name, s.dead, id.FileName(label(in.path)))
 		if errors.Is(err, fs.ErrExist) {
 			continue
 		}
 		if err != nil {
-			return errors.Join(err, removeSidecars(s.dead, id, t.path))
+			return errors.Join(err, removeAttachments(s.dead, id, in.path))
 		}
-		t.deadID = id
+		in.deadID = id
 		return s.dead.Sync()
 	}
 }
@@ -105,12 +106,12 @@ func writeWhy(dead disk.Dir, id spool.ID, path string, why Why) error {
 	if err != nil {
 		return err
 	}
-	return disk.ReplaceFile(dead, sidecarName(id, reasonInfix, path), append(text, '\n'), 0o640)
+	return disk.ReplaceFile(dead, attachmentName(id, reasonInfix, path), append(text, '\n'), 0o640)
 }
 
-// removeSidecars removes the reason and the output of a dead letter that no longer exists.
-func removeSidecars(dead disk.Dir, id spool.ID, name string) error {
-	return errors.Join(disk.RemoveIfExists(dead, sidecarName(id, reasonInfix, name)), disk.RemoveIfExists(dead, sidecarName(id, outputInfix, name)))
+// removeAttachments removes the reason and the output of a dead letter that no longer exists.
+func removeAttachments(dead disk.Dir, id spool.ID, name string) error {
+	return errors.Join(disk.RemoveIfExists(dead, attachmentName(id, reasonInfix, name)), disk.RemoveIfExists(dead, attachmentName(id, outputInfix, name)))
 }
 
 // DeadLetters gives access to the dead letters of an inbox. The zero value has no dead letters. It
@@ -129,15 +130,15 @@ type DeadLetters struct {
 	openDir func(path string) (disk.Dir, error) // nil: disk.Open
 }
 
-// asideDirs are the directories that a DeadLetters value works in.
-type asideDirs struct {
+// journalDirs are the open directories of a journal that a runner may be using: the inbox, .relay/each and dead/.
+type journalDirs struct {
 	root       *disk.Tree
 	each, dead disk.Dir
 	id         spool.SpoolID
 }
 
 // open returns fs.ErrNotExist when no command ever ran for the inbox.
-func (a DeadLetters) open() (d asideDirs, err error) {
+func (a DeadLetters) open() (d journalDirs, err error) {
 	if a.openDir == nil {
 		a.openDir = disk.Open
 	}
@@ -146,24 +147,31 @@ func (a DeadLetters) open() (d asideDirs, err error) {
 		return d, err
 	}
 	d.root = disk.NewTree(root)
-	relay, err := d.root.Sub(relayDir, false)
-	if err == nil {
-		d.each, err = relay.Sub(journalDir, false)
-		err = errors.Join(err, relay.Close())
+	if err := d.openBelowRoot(); err != nil {
+		return d, errors.Join(err, d.close())
 	}
-	if err == nil {
-		d.id, _, err = readID(d.each)
-	}
-	if err == nil {
-		d.dead, err = d.each.Sub(deadDir, false)
-	}
-	if err != nil {
-		err = errors.Join(err, d.close())
-	}
-	return d, err
+	return d, nil
 }
 
-func (d asideDirs) close() error {
+// openBelowRoot sets the fields other than root. The caller closes d, also after an error.
+func (d *journalDirs) openBelowRoot() error {
+	relay, err := d.root.Sub(relayDir, false)
+	if err != nil {
+		return err
+	}
+	d.each, err = relay.Sub(journalDir, false)
+	if err := errors.Join(err, relay.Close()); err != nil {
+		return err
+	}
+	d.id, _, err = readID(d.each)
+	if err != nil {
+		return err
+	}
+	d.dead, err = d.each.Sub(deadDir, false)
+	return err
+}
+
+func (d journalDirs) close() error {
 	var errs []error
 	for _, one := range []disk.Dir{d.dead, d.each} {
 		if one != nil {
@@ -178,10 +186,10 @@ func (d asideDirs) close() error {
 
 // Each calls visit for every dead letter, in unspecified order. It stops if visit returns an error.
 func (a DeadLetters) Each(ctx context.Context, visit func(Dead) error) error {
-	return a.walk(ctx, func(_ asideDirs, one Dead) error { return visit(one) })
+	return a.walk(ctx, func(_ journalDirs, one Dead) error { return visit(one) })
 }
 
-func (a DeadLetters) walk(ctx context.Context, visit func(asideDirs, Dead) error) error {
+func (a DeadLetters) walk(ctx context.Context, visit func(journalDirs, Dead) error) error {
 	d, err := a.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -220,14 +228,18 @@ func (a DeadLetters) walk(ctx context.Context, visit func(asideDirs, Dead) error
 
 // readWhy returns the reason of a dead letter, or a Why that says why the reason cannot be read.
 func readWhy(dead disk.Dir, id spool.ID, label string) (why Why) {
-	text, err := disk.ReadSmall(dead, sidecarName(id, reasonInfix, label), maxReasonBytes)
-	if err == nil {
-		err = json.Unmarshal(text, &why)
-	}
+	text, err := disk.ReadSmall(dead, attachmentName(id, reasonInfix, label), maxReasonBytes)
 	if err != nil {
-		return Why{Reason: "cannot read the reason file: " + disk.RootCauseText(err)}
+		return unreadableWhy(err)
+	}
+	if err := json.Unmarshal(text, &why); err != nil {
+		return unreadableWhy(err)
 	}
 	return why
+}
+
+func unreadableWhy(err error) Why {
+	return Why{Reason: "cannot read the reason file: " + disk.RootCauseText(err)}
 }
 
 func (a DeadLetters) selects(id spool.ID, label string) bool {
@@ -242,23 +254,23 @@ func (a DeadLetters) selects(id spool.ID, label string) bool {
 func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
 	lost := map[spool.TrackingID]Dead{}
 	var changed []Dead
-	isLocal := func(one Dead) bool {
-		if one.Code == codeInputChanged {
-			if match(one) {
-				changed = append(changed, one)
-			}
+	// selectOrCollect selects a matching dead letter for the move to the inbox. It collects a lost or changed file instead.
+	selectOrCollect := func(one Dead) bool {
+		if !match(one) {
 			return false
 		}
-		if one.lost == "" || isSubstitute(one.lost) {
-			return match(one)
+		if one.Code == codeInputChanged {
+			changed = append(changed, one)
+			return false
 		}
-		if match(one) {
+		if isRequestable(one.lost) {
 			lost[one.lost] = one
+			return false
 		}
-		return false
+		return true
 	}
-	err := a.change(ctx, isLocal, notePending, func(d asideDirs, one Dead) error {
-		if one.lost != "" {
+	err := a.change(ctx, selectOrCollect, notePending, func(d journalDirs, one Dead) error {
+		if one.lost != "" { // a placeholder with a substitute id
 			return fmt.Errorf("retry %s: %w", one.Name, errUnknownSender)
 		}
 		_, err := sidecar.MoveFree(d.dead, one.entry(), d.root, one.Name, nil)
@@ -278,13 +290,13 @@ func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
 
 // Remove deletes the matching dead letters. A sender that retains such a file learns that it was discarded.
 func (a DeadLetters) Remove(ctx context.Context, match func(Dead) bool) error {
-	return a.change(ctx, match, noteDiscarded, func(d asideDirs, one Dead) error {
+	return a.change(ctx, match, noteDiscarded, func(d journalDirs, one Dead) error {
 		return removeTree(d.dead, one.entry()) // in format version 1, a dead letter can be a directory
 	})
 }
 
 // withNote gives a tracked dead letter a note of the given kind and then calls do. If do fails, the note is restored.
-func (d asideDirs) withNote(one Dead, kind noteKind, do func(asideDirs, Dead) error) error {
+func (d journalDirs) withNote(one Dead, kind noteKind, do func(journalDirs, Dead) error) error {
 	tag, _ := readTagOrPlaceholder(d.dead, one.entry()) // the runner corrects the note of an unreadable dead letter
 	name := string(spool.TrackingIDOf(tag))
 	if name == "" {
@@ -309,10 +321,10 @@ func (d asideDirs) withNote(one Dead, kind noteKind, do func(asideDirs, Dead) er
 }
 
 // change calls do for each matching dead letter, whose note gets the given kind. It continues after a failure.
-func (a DeadLetters) change(ctx context.Context, match func(Dead) bool, kind noteKind, do func(asideDirs, Dead) error) error {
+func (a DeadLetters) change(ctx context.Context, match func(Dead) bool, kind noteKind, do func(journalDirs, Dead) error) error {
 	var failed []error
 	var gone []Dead // only ID and Name are set
-	err := a.walk(ctx, func(d asideDirs, one Dead) error {
+	err := a.walk(ctx, func(d journalDirs, one Dead) error {
 		if !match(one) {
 			return nil
 		}
@@ -338,15 +350,15 @@ func (a DeadLetters) commitRemovals(gone []Dead) error {
 	}
 	errs := []error{d.root.Sync(), d.dead.Sync()}
 	for _, one := range gone {
-		errs = append(errs, removeSidecars(d.dead, one.ID, one.Name))
+		errs = append(errs, removeAttachments(d.dead, one.ID, one.Name))
 	}
 	return errors.Join(append(errs, d.close())...)
 }
 
-// removeOrphanedSidecars removes the orphaned reasons, outputs and temporary files that a crash left.
-func (s *store) removeOrphanedSidecars() error {
+// removeOrphanedAttachments removes the orphaned reasons, outputs and temporary files that a crash left.
+func (s *store) removeOrphanedAttachments() error {
 	return disk.Each(s.dead, func(e disk.Entry) error {
-		file := sidecarOwner(e.Name)
+		file := attachmentOwner(e.Name)
 		if file == "" && !strings.HasPrefix(e.Name, disk.NewPrefix) {
 			return nil
 		}
@@ -357,9 +369,9 @@ func (s *store) removeOrphanedSidecars() error {
 	})
 }
 
-// sidecarOwner returns the dead letter that a reason or output file belongs to, or "" for any other
+// attachmentOwner returns the dead letter that a reason or output file belongs to, or "" for any other
 // entry.
-func sidecarOwner(entry string) string {
+func attachmentOwner(entry string) string {
 	if _, _, _, isFile := spool.CutFileName(entry); isFile { // a dead letter, even if its name contains an infix
 		return ""
 	}

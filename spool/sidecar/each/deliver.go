@@ -32,68 +32,74 @@ const (
 
 // send is the attempt of a runner that has a destination. It returns the fingerprint of the file,
 // which stays locked until finishSending.
-func (r *runner) send(t *input, res *Result) (v decision, e commandResult, fingerprint string) {
+func (r *runner) send(in *input, res *Result) (v verdict, end commandResult, fingerprint string) {
 	ctx := r.kill
 	if r.cfg.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.cfg.Timeout)
 		defer cancel()
 	}
-	acceptsOthers := r.failed.acceptedSinceRejection(ctx, t.path, r.cfg.To)
-	fingerprint, err := r.deliverFile(ctx, t, res)
-	e = commandResult{err: err, cause: remote.CauseOf(err)}
+	acceptsOthers := r.failed.acceptedSinceRejection(ctx, in.path, r.cfg.To)
+	fingerprint, err := r.deliverFile(ctx, in, res)
+	end = commandResult{err: err, cause: remote.CauseOf(err)}
 	res.failure, _ = errors.AsType[*remote.Failure](err)
 	switch {
 	case err == nil:
-		return isDone, e, fingerprint
-	case e.cause == remote.Rejected || e.cause == remote.InDoubt: // even after a timeout, a file in doubt must not be repeated
-		return isRejected, e, fingerprint
+		return verdictDone, end, fingerprint
+	case end.cause == remote.Rejected || end.cause == remote.InDoubt: // even after a timeout, a file in doubt must not be repeated
+		return verdictRejected, end, fingerprint
 	case ctx.Err() != nil && r.kill.Err() == nil:
 		res.timedOut = true
 		res.failure = &remote.Failure{Reason: fmt.Sprintf("the upload did not finish within --timeout %s", r.cfg.Timeout), Remedy: "check the server and the link, or raise --timeout"}
-		return hasFailed, commandResult{err: errors.New(res.failure.Reason), timeout: true}, fingerprint
+		return verdictFailed, commandResult{err: errors.New(res.failure.Reason), timeout: true}, fingerprint
 	case mayConcernFile(err) && acceptsOthers && res.failure.MayBeDelivered:
-		e.cause = remote.InDoubt
-		return isRejected, e, fingerprint
+		end.cause = remote.InDoubt
+		return verdictRejected, end, fingerprint
 	case mayConcernFile(err) && acceptsOthers:
-		e.cause = remote.Rejected
-		return hasFailed, e, fingerprint
+		end.cause = remote.Rejected
+		return verdictFailed, end, fingerprint
 	case mayConcernFile(err):
 		res.isUndecided = true
-		return isUndecided, e, fingerprint
-	case e.cause == remote.Busy:
-		return isTempFailure, e, fingerprint
-	case e.cause == remote.Conflict || e.cause == remote.Damaged || e.cause == unreadable:
-		return hasFailed, e, fingerprint
+		return verdictUndecided, end, fingerprint
+	case end.cause == remote.Busy:
+		return verdictTempFailure, end, fingerprint
+	case end.cause == remote.Conflict || end.cause == remote.Damaged || end.cause == unreadable:
+		return verdictFailed, end, fingerprint
 	}
-	return isBlocked, e, fingerprint
+	return verdictBlocked, end, fingerprint
 }
 
 // unreadable is the cause for an input that cannot be read. It uses up an attempt.
 const unreadable remote.Cause = "unreadable"
 
-func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (fingerprint string, err error) {
+func unreadableFailure(err error) error {
+	return &remote.Failure{Cause: unreadable, Reason: "cannot read the file: " + disk.RootCauseText(err), Remedy: "check its permissions and the disk of the inbox"}
+}
+
+// deliverFile reads an input, locks its fingerprint, and uploads it. The fingerprint is "" if it is not locked.
+func (r *runner) deliverFile(ctx context.Context, in *input, res *Result) (fingerprint string, err error) {
 	// The claim must be durable before the input is removed. An upload cannot crash the machine, so it
 	// need not wait for that.
 	claimed := make(chan error)
-	go func() { claimed <- t.dir.Sync() }()
+	go func() { claimed <- in.dir.Sync() }()
 	defer func() { err = cmp.Or(err, <-claimed) }()
-	in, err := t.dir.Open(t.name)
-	var f *remote.File
-	if err == nil {
-		defer func() { _ = in.Close() }() // opened for reading
-		t.setTag(in.Tag())
-		f, err = describe(ctx, t.path, advancingFile{in, t.task})
-	}
+	content, err := in.dir.Open(in.name)
 	if err != nil {
-		return "", &remote.Failure{Cause: unreadable, Reason: "cannot read the file: " + disk.RootCauseText(err), Remedy: "check its permissions and the disk of the inbox"}
+		return "", unreadableFailure(err)
 	}
-	f.Name = publicName(t.path, r.cfg.Ordered)
+	defer func() { _ = content.Close() }() // opened for reading
+	in.setTag(content.Tag())
+	f, err := describe(ctx, in.path, advancingFile{content, in.task})
+	if err != nil {
+		return "", unreadableFailure(err)
+	}
+	f.Name = publicName(in.path, r.cfg.Ordered)
 	r.store.sent.lock(f.Fingerprint)
-	if f.Progress, err = r.store.sent.load(f.Fingerprint); err != nil {
+	f.Progress, err = r.store.sent.load(f.Fingerprint)
+	if err != nil {
 		return f.Fingerprint, err
 	}
-	f.Saver = func(p remote.Progress) error { return r.store.sent.save(f.Fingerprint, t.path, p) }
+	f.Saver = func(p remote.Progress) error { return r.store.sent.save(f.Fingerprint, in.path, p) }
 	res.PublishedAs, err = r.deliverWithQuickTries(ctx, f)
 	return f.Fingerprint, err
 }
@@ -105,12 +111,16 @@ func (r *runner) deliverWithQuickTries(ctx context.Context, f *remote.File) (as 
 	defer r.status.set(&blocker, sidecar.Blocker{})
 	var pauses retry.Backoff
 	for try := 1; ; try++ {
-		began, resumes := time.Now(), f.Progress != remote.Progress{}
-		if as, err = r.cfg.To.Deliver(ctx, f); err == nil && !resumes { // a resumed delivery may have written nothing
+		began := time.Now()
+		resumes := f.Progress != remote.Progress{}
+		as, err = r.cfg.To.Deliver(ctx, f)
+		if err == nil && !resumes { // a resumed delivery may have written nothing
 			r.failed.recordAccepted(began)
 		}
 		cause := remote.CauseOf(err)
-		if !cause.IsTransient() || mayConcernFile(err) || try == quickTries || ctx.Err() != nil || r.ctx.Err() != nil {
+		mayPassSoon := cause.IsTransient() && !mayConcernFile(err)
+		isStopping := ctx.Err() != nil || r.ctx.Err() != nil
+		if !mayPassSoon || isStopping || try == quickTries {
 			return as, err
 		}
 		if cause != remote.Busy {
@@ -128,7 +138,8 @@ func (r *runner) finishSending(fingerprint string, settled bool, outcome Outcome
 		return
 	}
 	defer r.store.sent.unlock(fingerprint)
-	if settled && (outcome == Done || outcome == DeadLettered && cause == remote.InDoubt) {
+	isInDoubt := outcome == DeadLettered && cause == remote.InDoubt
+	if settled && (outcome == Done || isInDoubt) {
 		r.retryUntilDone(func() error { return r.store.sent.remove(fingerprint) })
 	}
 }
@@ -147,9 +158,9 @@ func (f advancingFile) ReadAt(p []byte, offset int64) (int, error) {
 var hashBuffers = sync.Pool{New: func() any { return new([128 << 10]byte) }}
 
 // describe reads a file once to compute its digests and its fingerprint.
-func describe(ctx context.Context, path string, in disk.File) (*remote.File, error) {
-	st := in.Opened()
-	f := &remote.File{Size: st.Size, Content: in, PartBytes: minPartBytes}
+func describe(ctx context.Context, path string, content disk.File) (*remote.File, error) {
+	st := content.Opened()
+	f := &remote.File{Size: st.Size, Content: content, PartBytes: minPartBytes}
 	for f.PartBytes*maxParts < f.Size {
 		f.PartBytes *= 2
 	}
@@ -187,21 +198,26 @@ const (
 	checked      checkState = iota // also the state of a runner without a destination
 	neverChecked                   // no check has succeeded yet
 	checkNeeded                    // a delivery has blocked all files or timed out
-	checkFailed
+	checkFailed                    // a check or a login has failed, after an earlier check had succeeded
 )
 
 // checkDestination checks the destination while no attempt runs. The first successful check also
 // removes the records whose files no longer exist.
 func (r *runner) checkDestination(first bool) Result {
-	err := r.cfg.To.Check(r.ctx)
-	if err == nil && first {
-		err = r.removeOrphanedRecords()
+	if err := r.cfg.To.Check(r.ctx); err != nil {
+		return failedCheck(err)
 	}
-	if err != nil {
-		failure, _ := errors.AsType[*remote.Failure](err)
-		return Result{isCheck: true, blockErr: err, blocker: sidecar.BlockerOf(err), failure: failure}
+	if first {
+		if err := r.removeOrphanedRecords(); err != nil {
+			return failedCheck(err)
+		}
 	}
 	return Result{isCheck: true}
+}
+
+func failedCheck(err error) Result {
+	failure, _ := errors.AsType[*remote.Failure](err)
+	return Result{isCheck: true, blockErr: err, blocker: sidecar.BlockerOf(err), failure: failure}
 }
 
 // recordCheck pauses all files after a failed check. A successful check ends the pause only if a check

@@ -4,31 +4,49 @@
 //
 // A file leaves the inbox by a rename that is durable before its command starts, so a crash never
 // forgets an attempt. The command's standard output can be published in an outbox exactly once,
-// however often the command ran. run.go has the main loop, and attempt.go runs one attempt.
-// checksum.go detects a command that changes its input. process.go ends an attempt's processes,
-// workdir.go manages its directory, and output.go publishes its output. On Windows, cmdline.go quotes its command line,
-// and inuse.go waits for a file that another program holds.
-// share.go keeps the outputs off the bare mount point of a share.
-// backoff.go schedules retries, dead.go stores dead letters, and recover.go recovers
-// after a crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
-// and blocked.go reports the ones that wait.
+// however often the command ran. The package itself does not use a node or the network, and does not
+// interpret file contents.
+//
+// # Terms
+//
+// The runner is the process that calls Run, and the journal is its directory .relay/each. An input is a file that the
+// runner has taken from the inbox. Each attempt gives the command its input in a work directory, and leftovers are
+// files that the command has created there. A slot is a directory of inputs that are retried at the same time. An early
+// attempt is the extra retry that each waiting input gets when the runner starts.
+//
+// An output is what a command writes to its standard output, if [Config.Out] is set. It is written in the staging
+// directory, a hidden directory of the outbox, and published by a rename into the outbox itself.
+//
+// A tag is the extended attribute in which an inbox records a file's sender and ids. A file is tracked if its tag has a
+// tracking id: its sender retains it, and queries its state until it is processed. A note is a small file in the
+// journal from which that query is answered. A placeholder is the dead letter of a tracked file whose content is lost.
+// A refill is a second delivery of an input that its command has changed.
+//
+// A chain is a route on which an output travels on from the outbox. The runner follows the output of a tracked input:
+// it keeps the input pending until the output has left the outbox. It sees that from the link count of the output link,
+// a second name of the output in the staging directory. The witness is a pair of links in that directory, which proves
+// that link counts are valid. An output that cannot be followed is unprotected.
+//
+// # Files
+//
+// run.go has the main loop, and attempt.go runs one attempt. checksum.go detects a command that changes its input.
+// process.go ends an attempt's processes, and workdir.go manages its directory. output.go publishes its output, and
+// share.go keeps the outputs off the bare mount point of a share. On Windows, cmdline.go quotes the command line, and
+// inuse.go waits for a file that another program holds.
+//
+// backoff.go schedules retries, and dead.go stores dead letters. recover.go recovers the inputs after a crash, and
+// staging.go the outputs. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run, and
+// blocked.go reports the ones that wait.
 //
 // A [remote.Destination] takes the place of the command. deliver.go calls it, and sent.go and sentlog.go store its progress.
 // failed.go decides whether a rejection is due to the file or the server, and login.go waits after a rejected login.
 // The packages remote/s3 and remote/sftp implement it.
 //
-// A tracked file has a tracking id in its tag, because its sender may retain it until it is processed.
-// [States] returns the state of such a file to a node. notes.go stores the states, reconcile.go repairs them, and
+// [States] returns the state of a tracked file to a node. notes.go stores the states, reconcile.go repairs them, and
 // tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
 // waiting.go reports why an output does not leave, and foreign.go frees the outputs of another or a lost inbox.
 // lost.go turns a file that only its sender still has into a dead letter, and refill.go gets a changed file from its sender.
 // substitute.go tracks a file that has lost its tag.
-//
-// The package itself does not use a node or the network, and does not interpret file contents.
-//
-// The runner is the process that calls Run, and the journal is its directory .relay/each. An input
-// is a file that the runner has taken from the inbox. Leftovers are files that a command has
-// created beside its input.
 //
 // # On disk
 //
@@ -57,12 +75,12 @@
 //	  notes/<hash>                an input with this path had a tag that could not be read; it is pending
 //	  leftovers/<time>/           files that a command left beside its input
 //
-//	<outbox>/.each/<uuid>/
+//	<outbox>/.each/<uuid>/        the staging directory; <uuid> is the ID of the journal
 //	  <n>.<name>.part             the output of the n-th attempt so far
 //	  <n>.<name>.whole            the complete, durable output; the input is done
-//	  <tracking id>.sent          a hard link to the output of a tracked input, until the output has left;
+//	  <tracking id>.sent          the output link: a hard link to a followed output, until the output has left;
 //	                              the runner of another inbox may then replace it with an empty file
-//	  .witness-1, .witness-2      one symbolic link with two names, which proves that link counts are valid
+//	  .witness-1, .witness-2      the witness: one symbolic link with two names
 //
 // <path> is the file's path in the inbox, and <hash> is the first half of the path's SHA-256 in
 // hexadecimal. <name> is the [spool.FlatName] of a path of up to 200 bytes. A longer path is never

@@ -21,9 +21,9 @@ const (
 	// all files to pause. That many attempts then follow each pause. It keeps a server that rejects
 	// everything from receiving the whole backlog, and lets a good file pass a run of bad ones.
 	outageFiles = 32
-	// maxFailedUploads bounds the memory for failed uploads. A further file is not reported, and uses up
+	// maxFailedFiles bounds the memory for failed uploads. A further file is not reported, and uses up
 	// no attempt for a rejection until another file is removed.
-	maxFailedUploads = 1 << 16
+	maxFailedFiles = 1 << 16
 	// maxRetryTextBytes bounds each text of a RetryStatus, so that it fits in sidecar.ReportBytes when escaped.
 	maxRetryTextBytes = 420
 )
@@ -46,40 +46,40 @@ type RetryStatus struct {
 }
 
 // commandFailure describes a failed command without its output. It returns nil after a success.
-func (r *runner) commandFailure(e commandResult, log *outputLog) *remote.Failure {
-	if e.err == nil {
+func (r *runner) commandFailure(end commandResult, log *commandLog) *remote.Failure {
+	if end.err == nil {
 		return nil
 	}
 	if r.hasHitSandbox(log) {
-		return &remote.Failure{Reason: e.err.Error(), Remedy: sandboxRemedy}
+		return &remote.Failure{Reason: end.err.Error(), Remedy: sandboxRemedy}
 	}
-	return &remote.Failure{Reason: e.err.Error(), Remedy: fmt.Sprintf("fix the cause, which %s shows; to retry at once, %s", r.cfg.Service.log(), r.cfg.Service.restart())}
+	return &remote.Failure{Reason: end.err.Error(), Remedy: fmt.Sprintf("fix the cause, which %s shows; to retry at once, %s", r.cfg.Service.log(), r.cfg.Service.restart())}
 }
 
 const sandboxRemedy = "to let the service write there, repeat `each --start` with `--allow DIRECTORY`"
 
 // hasHitSandbox reports whether the command of a service has printed the error that the service's sandbox causes.
-func (r *runner) hasHitSandbox(log *outputLog) bool {
+func (r *runner) hasHitSandbox(log *commandLog) bool {
 	return r.cfg.Service != Service{} && strings.Contains(strings.ToLower(log.text()), "read-only file system")
 }
 
-// failedUploads tracks the files that wait for another attempt. For uploads, it collects the evidence on whether a
+// failedFiles tracks the files that wait for another attempt. For uploads, it collects the evidence on whether a
 // rejection is due to the file or the server. The file is at fault if the server rejects it, then
 // accepts another file, and then rejects it again. It is safe for concurrent use.
-type failedUploads struct {
+type failedFiles struct {
 	probing sync.Mutex // held during a probe, and locked before mu
 
 	mu       sync.Mutex               // guards what follows
-	byAge    list.List                // of *failedUpload, the oldest first
+	byAge    list.List                // of *failedFile, the oldest first
 	files    map[string]*list.Element // by path
 	accepted time.Time                // when the latest upload that the server has accepted began
 	// rejections and rejectedFiles count the undecided rejections since then, and their files.
 	rejections, rejectedFiles int
 }
 
-func newFailedUploads() *failedUploads { return &failedUploads{files: map[string]*list.Element{}} }
+func newFailedFiles() *failedFiles { return &failedFiles{files: map[string]*list.Element{}} }
 
-type failedUpload struct {
+type failedFile struct {
 	path       string
 	since      time.Time
 	failure    *remote.Failure
@@ -98,7 +98,7 @@ const (
 
 // recordAccepted records that the server has accepted an upload. Only its start counts, because a server
 // that has begun to reject everything may still finish the running uploads.
-func (u *failedUploads) recordAccepted(began time.Time) {
+func (u *failedFiles) recordAccepted(began time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if began.After(u.accepted) {
@@ -109,7 +109,7 @@ func (u *failedUploads) recordAccepted(began time.Time) {
 // acceptedSinceRejection reports whether the server has rejected the file and has accepted another one
 // since. If no other file has been accepted, it probes the server. The caller must ask before the upload:
 // a server that recovers just after a rejection would otherwise put the blame on the file.
-func (u *failedUploads) acceptedSinceRejection(ctx context.Context, path string, to remote.Destination) bool {
+func (u *failedFiles) acceptedSinceRejection(ctx context.Context, path string, to remote.Destination) bool {
 	wasRejected, hasEvidence := u.evidence(path)
 	prober, canProbe := to.(remote.Prober)
 	if !wasRejected || hasEvidence || !canProbe {
@@ -128,39 +128,41 @@ func (u *failedUploads) acceptedSinceRejection(ctx context.Context, path string,
 	return true
 }
 
-func (u *failedUploads) evidence(path string) (wasRejected, acceptedSince bool) {
+func (u *failedFiles) evidence(path string) (wasRejected, acceptedSince bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	var at time.Time
 	if e := u.files[path]; e != nil {
-		at = e.Value.(*failedUpload).rejectedAt
+		at = e.Value.(*failedFile).rejectedAt
 	}
 	return !at.IsZero(), !at.IsZero() && u.accepted.After(at)
 }
 
 // isRepeat returns Result.IsRepeat for a result that is not recorded yet.
-func (u *failedUploads) isRepeat(res Result) bool {
+func (u *failedFiles) isRepeat(res Result) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	e := u.files[res.Name]
-	return res.isUndecided && e != nil && e.Value.(*failedUpload).failure.Reason == res.failure.Reason
+	return res.isUndecided && e != nil && e.Value.(*failedFile).failure.Reason == res.failure.Reason
 }
 
 // record records the result of an upload. The suspicion applies only to an undecided result.
-func (u *failedUploads) record(res Result) (s suspicion, changed bool) {
+func (u *failedFiles) record(res Result) (s suspicion, changed bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if res.Outcome != Retry || res.failure == nil {
 		e := u.files[res.Name]
 		if e != nil {
-			delete(u.files, u.byAge.Remove(e).(*failedUpload).path)
+			delete(u.files, u.byAge.Remove(e).(*failedFile).path)
 		}
 		return s, e != nil
 	}
 	f := u.entryLocked(res.Name)
 	last := *f
 	f.lastLine = res.lastLine
-	if f.failure, f.rejectedAt = res.failure, (time.Time{}); res.failure.MayConcernFile {
+	f.failure = res.failure
+	f.rejectedAt = time.Time{}
+	if res.failure.MayConcernFile {
 		f.rejectedAt = time.Now()
 	}
 	if !res.isUndecided {
@@ -171,14 +173,16 @@ func (u *failedUploads) record(res Result) (s suspicion, changed bool) {
 	} else {
 		u.rejectedFiles++
 	}
-	if u.rejections++; u.rejectedFiles >= outageFiles && u.rejections >= outageFiles {
-		s, u.rejections = rejectsAll, 0
+	u.rejections++
+	if u.rejectedFiles >= outageFiles && u.rejections >= outageFiles {
+		s = rejectsAll
+		u.rejections = 0
 	}
 	return s, true
 }
 
 // forgetAll forgets the files, and reports whether there were any.
-func (u *failedUploads) forgetAll() (changed bool) {
+func (u *failedFiles) forgetAll() (changed bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	changed = len(u.files) > 0
@@ -187,33 +191,33 @@ func (u *failedUploads) forgetAll() (changed bool) {
 	return changed
 }
 
-func (u *failedUploads) status() RetryStatus {
+func (u *failedFiles) status() RetryStatus {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.files) == 0 {
 		return RetryStatus{}
 	}
-	f := u.byAge.Front().Value.(*failedUpload)
+	f := u.byAge.Front().Value.(*failedFile)
 	return RetryStatus{
 		Files: len(u.files), Oldest: sidecar.Truncate(f.path, maxRetryTextBytes), Since: f.since.Unix(), LastLine: f.lastLine,
 		Reason: sidecar.Truncate(f.failure.Reason, maxRetryTextBytes), Remedy: sidecar.Truncate(f.failure.Remedy, maxRetryTextBytes),
 	}
 }
 
-// entryLocked returns the entry of a file, which it adds unless maxFailedUploads is reached.
-func (u *failedUploads) entryLocked(path string) *failedUpload {
+// entryLocked returns the entry of a file, which it adds unless maxFailedFiles is reached.
+func (u *failedFiles) entryLocked(path string) *failedFile {
 	if e := u.files[path]; e != nil {
-		return e.Value.(*failedUpload)
+		return e.Value.(*failedFile)
 	}
-	f := &failedUpload{path: path, since: time.Now(), failure: failedBeforeStart}
-	if len(u.files) < maxFailedUploads {
+	f := &failedFile{path: path, since: time.Now(), failure: failedBeforeStart}
+	if len(u.files) < maxFailedFiles {
 		u.files[path] = u.byAge.PushBack(f)
 	}
 	return f
 }
 
 // add adds files that an earlier process has put in backoff. They first failed at the given times.
-func (u *failedUploads) add(since map[string]time.Time) {
+func (u *failedFiles) add(since map[string]time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	oldestFirst := func(a, b string) int { return cmp.Or(since[a].Compare(since[b]), cmp.Compare(a, b)) }
@@ -235,14 +239,14 @@ func (r *runner) openRetryStatus() error {
 	err := eachAttemptDir(r.store.each, func(sub disk.Dir, s slot) error {
 		first := r.firstFailure(s)
 		return disk.Each(sub, func(e disk.Entry) error {
-			if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() && len(since) < maxFailedUploads {
+			if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() && len(since) < maxFailedFiles {
 				since[path] = first
 			}
 			return nil
 		})
 	})
 	r.failed.add(since)
-	r.publishRetryStatus()
+	r.writeRetryStatus()
 	return err
 }
 
@@ -258,7 +262,7 @@ func (r *runner) firstFailure(s slot) time.Time {
 	return first
 }
 
-func (r *runner) publishRetryStatus() {
+func (r *runner) writeRetryStatus() {
 	s := r.failed.status()
 	if s.Files > 0 && r.cfg.To == nil {
 		s.IsCommand, s.LogCommand = true, r.cfg.Service.LogCommand
@@ -272,7 +276,7 @@ func (r *runner) publishRetryStatus() {
 func (r *runner) recordAttempt(res Result) suspicion {
 	s, changed := r.failed.record(res)
 	if changed {
-		r.publishRetryStatus()
+		r.writeRetryStatus()
 	}
 	return s
 }

@@ -17,8 +17,8 @@ var conflictSuffix = regexp.MustCompile(`~[0-9]+([./]|$)`)
 // fileID returns the id in the input's tag. If the tag has none, it derives an id from what all copies of a
 // file have in common: the first hop, the name at the sender, the modification time and the content.
 // The derivation must never change, because runners of different versions must agree.
-func (t *input) fileID(f disk.File) spool.FileID {
-	if id := spool.FileIDOf(t.tag); id != "" {
+func (in *input) fileID(f disk.File) spool.FileID {
+	if id := spool.FileIDOf(in.tag); id != "" {
 		return id
 	}
 	st := f.Opened()
@@ -26,21 +26,21 @@ func (t *input) fileID(f disk.File) spool.FileID {
 	if err != nil {
 		return spool.NewFileID([]byte(rand.Text())) // a shared id would make the consumer skip a file
 	}
-	name := t.path
-	origin, _, _ := strings.Cut(spool.HopsOf(t.tag), ",")
+	name := in.path
+	origin, _, _ := strings.Cut(spool.HopsOf(in.tag), ",")
 	// An upload without hops may have the time of its arrival. Only its published name then
 	// distinguishes it from a simultaneous upload of the same content.
 	if origin != "" {
-		name = t.nameAtSender()
+		name = in.nameAtSender()
 	}
 	return spool.NewFileID(fmt.Appendf(nil, "%s\n%s\n%d\n%s", origin, name, st.MTime.UnixNano(), sum))
 }
 
 // nameAtSender returns the input's path without the number and the suffixes that an inbox may have added.
-func (t *input) nameAtSender() string {
-	dir, base := path.Split(t.path)
+func (in *input) nameAtSender() string {
+	dir, base := path.Split(in.path)
 	if _, name, ok := spool.SplitNumberedName(base); ok {
-		if _, err := t.inbox.Stat(relayDir + "/" + spool.NumberedMarker); err == nil {
+		if _, err := in.inbox.Stat(relayDir + "/" + spool.NumberedMarker); err == nil {
 			base = name
 		}
 	}

@@ -44,7 +44,8 @@ const AbandonedRemedy = "start `bucket-relay each` for that inbox; if the inbox 
 func (c *chain) cleanLoop(ctx context.Context, outbox string) {
 	var lastError string
 	for pause := c.seams.checkInterval; ; {
-		if sidecar.Sleep(ctx, pause); ctx.Err() != nil {
+		sidecar.Sleep(ctx, pause)
+		if ctx.Err() != nil {
 			return
 		}
 		began := time.Now()
@@ -85,7 +86,8 @@ func (c *chain) clean(ctx context.Context, outbox string, now time.Time) (abando
 			}
 			s := foreignStage{dir: dir, now: now, grace: c.seams.scaled(ownerGrace), emptyName: disk.NewPrefix + c.store.id.String()}
 			failed = cmp.Or(failed, errors.Join(s.clean(ctx), dir.Close()))
-			if abandoned.Files += s.abandoned; s.abandoned > 0 {
+			if s.abandoned > 0 {
+				abandoned.Files += s.abandoned
 				abandoned.Dir = sidecar.Truncate(dir.Path(), maxChainPathBytes)
 			}
 			return ctx.Err()
@@ -110,7 +112,8 @@ type foreignStage struct {
 
 func (s *foreignStage) clean(ctx context.Context) (err error) {
 	// The witness is read first. An owner that renews it has removed the links that prove nothing.
-	if s.hasWitness, err = hasWitness(s.dir); err != nil {
+	s.hasWitness, err = hasWitness(s.dir)
+	if err != nil {
 		return err
 	}
 	var failed error
@@ -132,13 +135,14 @@ func (s *foreignStage) cleanEntry(e disk.Entry) error {
 		return err
 	}
 	age := s.now.Sub(st.Changed()) // the removal of another name sets the change time
-	isLastLink := strings.HasSuffix(e.Name, sentSuffix) && st.Links == 1
+	isLastLink := strings.HasSuffix(e.Name, linkSuffix) && st.Links == 1
+	holdsContent := isLastLink && st.Size > 0 // otherwise an earlier pass may have emptied it
 	switch {
-	case strings.HasSuffix(e.Name, wholeSuffix), isLastLink && st.Size > 0 && !s.hasWitness:
+	case strings.HasSuffix(e.Name, wholeSuffix), holdsContent && !s.hasWitness: // it may not have been delivered
 		if age >= sidecar.StuckAfter {
 			s.abandoned++
 		}
-	case isLastLink && st.Size > 0 && age >= s.grace:
+	case holdsContent && age >= s.grace: // it has left the outbox
 		return s.empty(e.Name)
 	case age >= foreignExpiry && (isLastLink || strings.HasSuffix(e.Name, partSuffix)):
 		return s.dir.Remove(e.Name)

@@ -9,8 +9,8 @@ import (
 // On Windows and SMB, a file that another program holds open can be neither moved nor removed. Only that file waits: a new
 // file stays in the inbox, a file in backoff stays in its slot, and an attempt gives its worker to the next file.
 
-// maxHeldAttempts limits the attempts that wait for their files without occupying a worker.
-const maxHeldAttempts = 1000
+// maxInUseAttempts limits the attempts that wait for their files without occupying a worker.
+const maxInUseAttempts = 1000
 
 // whileInUse repeats an operation of an attempt for as long as it fails with spool.ErrInUse, or until the runner stops.
 func (r *runner) whileInUse(do func() error) (err error) {
@@ -25,9 +25,9 @@ func (r *runner) whileInUse(do func() error) (err error) {
 
 // lendWorker lets another attempt start in place of the caller's, until the caller calls the result.
 func (r *runner) lendWorker() (takeBack func()) {
-	r.held.Add(1)
+	r.waitingInUse.Add(1)
 	if r.finder != nil { // the wait for a share precedes it
 		r.finder.Signal()
 	}
-	return func() { r.held.Add(-1) }
+	return func() { r.waitingInUse.Add(-1) }
 }

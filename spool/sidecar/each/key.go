@@ -25,7 +25,8 @@ type keyRule struct {
 }
 
 func (o order) compile() (k keyRule, err error) {
-	if k.bySender = o.bySender; o.pattern != "" {
+	k.bySender = o.bySender
+	if o.pattern != "" {
 		k.pattern, err = regexp.Compile(o.pattern)
 	}
 	return k, err
@@ -51,9 +52,11 @@ func (k keyRule) parse(name, sender string) (f numberedFile, ok bool) {
 func (k keyRule) read(dir disk.Dir, entry, name string) (f numberedFile, ok bool, err error) {
 	var tag string
 	if isNumbered(name) && k.bySender {
-		if tag, err = readTagOrPlaceholder(dir, entry); errors.Is(err, fs.ErrNotExist) {
+		tag, err = readTagOrPlaceholder(dir, entry)
+		if errors.Is(err, fs.ErrNotExist) {
 			return f, false, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return f, false, fmt.Errorf("read the sender of %s: %w", name, err)
 		}
 	}

@@ -9,11 +9,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The output of a tracked input keeps a second name in the staging directory. An outbox only renames a
-// file until its last collector has it, so a link count of 1 shows that the output has left.
+// The sender of a tracked input should retain it until the input's output has left the outbox. To see that moment, the
+// runner gives the output a second name in the staging directory, the output link. An outbox only renames a file until
+// its last collector has it, and then removes it. So the link count is at least 2 while the output waits, and 1 after
+// it has left. This file creates and reads output links, and chain.go checks them periodically.
 
 const (
-	sentSuffix = ".sent" // follows the input's tracking id in the name of the link
+	linkSuffix = ".sent" // follows the input's tracking id in the name of the output link
 	// The witness is a symbolic link with these two names. It proves that the file system counts links,
 	// and that the outbox is not a copy in which every name has become a separate file.
 	witnessName       = ".witness-1"
@@ -29,23 +31,25 @@ const (
 	lacksTagging = "the file system of --out lacks extended attributes"
 )
 
-func sentName(id spool.TrackingID) string { return string(id) + sentSuffix }
+func linkName(id spool.TrackingID) string { return string(id) + linkSuffix }
 
-// tagFor tags the incomplete output of a tracked input. The tag passes on the possible-duplicate flag. If
-// the output can be followed, the tag also has the tracking id, which makes an archive copy the file.
-func (o *output) tagFor(t *input) (err error) {
-	id := t.trackingID()
-	if id == "" || o.isDropped() {
+// tagFor decides whether the output of a tracked input is followed, and tags the .part file accordingly. The tag of a
+// followed output has the tracking id. Recovery reads the id from there, and an outbox that archives such a file copies
+// it, so that the link count still drops. The tag also passes on that the input is a possible duplicate.
+func (o *output) tagFor(in *input) (err error) {
+	id := in.trackingID()
+	if id == "" {
 		return nil
 	}
-	if o.unprotected, err = o.checkLinks(); err != nil {
+	o.unprotected, err = o.checkLinks()
+	if err != nil {
 		return err
 	}
 	var tag string
 	if o.unprotected == "" {
 		tag = spool.TrackingTag + string(id)
 	}
-	if spool.PossibleDuplicate(t.tag) {
+	if spool.PossibleDuplicate(in.tag) {
 		tag += spool.DuplicateTag
 	}
 	if tag == "" {
@@ -54,15 +58,16 @@ func (o *output) tagFor(t *input) (err error) {
 	if err := o.part.SetTag(tag); err != nil {
 		return err
 	}
-	if o.id = spool.TrackingIDOf(o.part.Tag()); o.id == "" && o.unprotected == "" {
+	o.followedID = spool.TrackingIDOf(o.part.Tag()) // SetTag does nothing if the file system cannot store tags
+	if o.followedID == "" && o.unprotected == "" {
 		o.unprotected = lacksTagging
 	}
 	return nil
 }
 
-// checkLinks returns the reason why link counts cannot show that an output has left, or "".
+// checkLinks returns the reason why link counts cannot show that an output has left, or "". It creates a missing witness.
 func (o *output) checkLinks() (reason string, err error) {
-	switch _, err := o.Root.Stat(queuesPath); {
+	switch _, err := o.outbox.Root.Stat(queuesPath); {
 	case errors.Is(err, fs.ErrNotExist):
 		return notAnOutbox, nil
 	case err != nil && !disk.IsNotPermitted(err): // a node may keep other users out of its directory
@@ -70,17 +75,17 @@ func (o *output) checkLinks() (reason string, err error) {
 	}
 	o.witnessMu.Lock()
 	defer o.witnessMu.Unlock()
-	if ok, err := hasWitness(o.Stage); ok || err != nil {
+	if ok, err := hasWitness(o.outbox.Stage); ok || err != nil {
 		return "", err
 	}
-	err = renewWitness(o.Stage)
+	err = renewWitness(o.outbox.Stage)
 	if disk.IsUnsupported(err) { // an outbox copies shared files on such a file system
 		return lacksLinks, nil
 	}
 	if err != nil {
 		return "", err
 	}
-	if ok, err := hasWitness(o.Stage); ok || err != nil {
+	if ok, err := hasWitness(o.outbox.Stage); ok || err != nil {
 		return "", err
 	}
 	return lacksLinks, nil
@@ -98,92 +103,98 @@ func hasWitness(stage disk.Dir) (bool, error) {
 // new witness would make their outputs look delivered. These outputs then count as lost.
 func renewWitness(stage disk.Dir) error {
 	err := disk.Each(stage, func(e disk.Entry) error {
-		if !strings.HasSuffix(e.Name, sentSuffix) {
+		if !strings.HasSuffix(e.Name, linkSuffix) {
 			return nil
 		}
 		return removeIfLastName(stage, e.Name)
 	})
-	if err == nil {
-		err = errors.Join(disk.RemoveIfExists(stage, witnessName), disk.RemoveIfExists(stage, secondWitnessName), stage.Sync())
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = stage.Symlink("witness", witnessName)
+	if err := errors.Join(disk.RemoveIfExists(stage, witnessName), disk.RemoveIfExists(stage, secondWitnessName), stage.Sync()); err != nil {
+		return err
 	}
-	if err == nil {
-		err = stage.Link(witnessName, stage, secondWitnessName)
+	if err := stage.Symlink("witness", witnessName); err != nil {
+		return err
 	}
-	return err
+	return stage.Link(witnessName, stage, secondWitnessName)
 }
 
 // removeIfLastName removes a link unless its file has another name. Removing such a link would alter the
 // change time of a file in the outbox, and the outbox would take the file for modified.
 func removeIfLastName(stage disk.Dir, name string) error {
 	st, err := stage.Stat(name)
-	if err == nil && st.Links == 1 {
-		err = stage.Remove(name)
-	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return err
+	if err != nil || st.Links != 1 {
+		return err
+	}
+	return disk.RemoveIfExists(stage, name)
 }
 
-// link gives a complete output its second name, if the output is followed. The next Sync of Stage makes
+// link creates the output link of a .whole file, if the output is followed. The next sync of the staging directory makes
 // the link durable.
 func (o *output) link() error {
-	if o.id == "" {
+	if o.followedID == "" {
 		return nil
 	}
-	err := o.Stage.Link(o.name+wholeSuffix, o.Stage, sentName(o.id))
+	stage, name := o.outbox.Stage, linkName(o.followedID)
+	err := stage.Link(o.wholeName(), stage, name)
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	// The link is from an interrupted attempt, or the inbox has published the file a second time.
-	whole, err := o.Stage.Stat(o.name + wholeSuffix)
+	whole, err := stage.Stat(o.wholeName())
 	if err != nil {
 		return err
 	}
-	if old, err := o.Stage.Stat(sentName(o.id)); err == nil && old.Ino == whole.Ino {
+	if old, err := stage.Stat(name); err == nil && old.Ino == whole.Ino {
 		return nil
 	}
-	if err := disk.RemoveIfExists(o.Stage, sentName(o.id)); err != nil {
+	if err := disk.RemoveIfExists(stage, name); err != nil {
 		return err
 	}
-	return o.Stage.Link(o.name+wholeSuffix, o.Stage, sentName(o.id))
+	return stage.Link(o.wholeName(), stage, name)
 }
 
 // note returns the note for the input of a complete output. It is zero unless the output is followed.
 func (o *output) note() note {
-	if o.id == "" {
+	if o.followedID == "" {
 		return note{}
 	}
-	return note{noteOutput, o.Stage.Path(), publicName(o.path, o.ordered)}
+	return note{kind: noteOutput, detail: o.outbox.Stage.Path(), path: o.targetPath()}
 }
 
 // recoverNote completes the link of a complete output and the note of its input.
-func (s *store) recoverNote(t *input, o *output) error {
-	tag, err := readTag(o.Stage, o.name+wholeSuffix)
+func (s *store) recoverNote(in *input, o *output) error {
+	tag, err := readTag(o.outbox.Stage, o.wholeName())
 	if err != nil {
 		return err
 	}
-	if err := t.recoverTag(); err != nil {
+	if err := in.recoverTag(); err != nil {
 		return err
 	}
-	if o.id = spool.TrackingIDOf(tag); o.id != "" {
-		if err := errors.Join(o.link(), o.Stage.Sync()); err != nil {
+	o.followedID = spool.TrackingIDOf(tag)
+	if o.followedID != "" {
+		if err := errors.Join(o.link(), o.outbox.Stage.Sync()); err != nil {
 			return err
 		}
-		t.tag, t.successNote = tag, o.note() // the input may be gone
+		in.tag = tag // the input may be gone, but the output has the same tracking id
+		in.successNote = o.note()
 	}
-	return s.recordSuccess(t)
+	return s.recordSuccess(in)
 }
 
 // removeStaleLink removes a link that no note refers to. A crash leaves such a link after its note was
 // removed, or before its output was complete.
 func (s *store) removeStaleLink(stage disk.Dir, name string) error {
-	n, err := readNote(s.notes, strings.TrimSuffix(name, sentSuffix))
-	if n.hasOutput() || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	n, err := readNote(s.notes, strings.TrimSuffix(name, linkSuffix))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+	if n.hasOutput() {
+		return nil
 	}
 	return removeIfLastName(stage, name)
 }
@@ -227,18 +238,22 @@ func (s *stageDirs) get(path string) stageDirState {
 	return d
 }
 
+// stateOf reads the output link for a tracking id in the staging directory at path.
 func (s *stageDirs) stateOf(path string, id spool.TrackingID) (outputState, error) {
-	d := s.get(path)
-	var st disk.Stat
-	if d.err == nil {
-		st, d.err = d.dir.Stat(sentName(id))
-	}
-	switch {
-	case errors.Is(d.err, fs.ErrNotExist):
+	stage := s.get(path)
+	if errors.Is(stage.err, fs.ErrNotExist) {
 		return outputLost, nil
-	case d.err != nil || st.Links > 1:
-		return outputWaiting, d.err
-	case !d.hasWitness:
+	}
+	if stage.err != nil {
+		return outputWaiting, stage.err
+	}
+	link, err := stage.dir.Stat(linkName(id))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return outputLost, nil
+	case err != nil || link.Links > 1:
+		return outputWaiting, err
+	case !stage.hasWitness:
 		return outputLost, nil
 	}
 	return outputLeft, nil

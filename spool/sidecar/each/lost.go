@@ -62,7 +62,7 @@ func (s *store) removePlaceholder(id spool.TrackingID, path string) error {
 	if err := errors.Join(disk.RemoveIfExists(s.dead, d.entry()), s.dead.Sync()); err != nil {
 		return err
 	}
-	return removeSidecars(s.dead, d.ID, path)
+	return removeAttachments(s.dead, d.ID, path)
 }
 
 // savedTag is a saved tag that recovery has found without its input.
@@ -83,7 +83,8 @@ func (r *runner) recoverSavedTags() error {
 			return nil
 		}
 		path, tag, err := readSavedTag(d, e.Name)
-		all, missing[spool.TrackingIDOf(tag)] = append(all, savedTag{d, n, e.Name, path, tag}), true
+		all = append(all, savedTag{dir: d, try: n, entry: e.Name, path: path, tag: tag})
+		missing[spool.TrackingIDOf(tag)] = true
 		return err
 	})
 	if err != nil || len(all) == 0 {
@@ -109,19 +110,22 @@ func (r *runner) recoverSavedTags() error {
 func (s *store) excludeWaiting(ids map[spool.TrackingID]bool) error {
 	visit := func(d disk.Dir, name string) error {
 		tag, _ := readTag(d, name) // an unreadable file at worst causes a needless placeholder
-		if delete(ids, spool.TrackingIDOf(tag)); len(ids) == 0 {
+		delete(ids, spool.TrackingIDOf(tag))
+		if len(ids) == 0 {
 			return fs.SkipAll
 		}
 		return nil
 	}
-	err := eachFile(s.later.dir, visit)
-	if err == nil {
-		err = eachFile(s.root, visit)
+	for _, dir := range []disk.Dir{s.later.dir, s.root} {
+		err := eachFile(dir, visit)
+		if errors.Is(err, fs.SkipAll) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
 	}
-	if errors.Is(err, fs.SkipAll) {
-		return nil
-	}
-	return err
+	return nil
 }
 
 // recordLostInput durably turns an input that only its sender still has into a dead letter.
@@ -177,10 +181,10 @@ func (a DeadLetters) requestAgain(lost map[spool.TrackingID]Dead) error {
 		}
 		return nil
 	})
-	if err == nil {
-		err = a.Forget(ids)
-	}
 	if err != nil {
+		return err
+	}
+	if err := a.Forget(ids); err != nil {
 		return err
 	}
 	var gone []Dead

@@ -155,7 +155,7 @@ func TestOutputsOfAnotherInboxAreFreedAndItsChainStillEnds(t *testing.T) {
 	successor.cfg.Out, successor.cfg.seams.checkInterval = w.out, time.Millisecond
 	stop := successor.start()
 	w.deliverOutput("a")
-	link := glob(w.out, stageDir, "*", sentName(a.ID))[0]
+	link := glob(w.out, stageDir, "*", linkName(a.ID))[0]
 	nodetest.Eventually(t, "the space", func() (bool, string) {
 		st, err := os.Stat(link)
 		return err == nil && st.Size() == 0, fmt.Sprint(err, successor.errorLog())
@@ -184,10 +184,10 @@ func TestForeignOutputIsDeletedOnlyIfItHasLeft(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t, "")
-			out, err := openOut(w.out, spool.NewSpoolID(), disk.Open)
+			out, err := openOutbox(w.out, spool.NewSpoolID(), disk.Open)
 			mustSucceed(t, err)
 			stage := out.Stage.Path()
-			mustSucceed(t, renewWitness(out.Stage), out.close())
+			mustSucceed(t, renewWitness(out.Stage), out.Close())
 			for _, file := range all {
 				mustSucceed(t, os.WriteFile(filepath.Join(stage, strings.TrimSuffix(file, "=x")), []byte("x"), 0o644))
 			}

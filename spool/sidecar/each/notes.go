@@ -58,16 +58,23 @@ func writeNote(notes disk.Dir, name string, n note) error {
 		return disk.ReplaceFile(notes, name, []byte(text+"\n"), 0o644)
 	}
 	st, err := notes.Stat(name)
-	if err == nil && st.Size > 0 {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return createPendingNote(notes, name)
+	case err != nil:
+		return err
+	case st.Size > 0:
 		return disk.ReplaceFile(notes, name, nil, 0o644)
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		var f disk.File
-		if f, err = notes.Create(name, 0o644); err == nil {
-			err = f.Close()
-		}
-	}
+	return notes.Sync() // the note is pending already, but may not be durable
+}
+
+func createPendingNote(notes disk.Dir, name string) error {
+	f, err := notes.Create(name, 0o644)
 	if err != nil {
+		return err
+	}
+	if err := f.Close(); err != nil {
 		return err
 	}
 	return notes.Sync()
@@ -75,50 +82,61 @@ func writeNote(notes disk.Dir, name string, n note) error {
 
 // writeNoteOf writes the note of an input that is about to leave try/ without success. It then durably
 // removes the saved tag, because recovery takes a saved tag without its input for a lost file.
-func (s *store) writeNoteOf(t *input, n note) error {
-	if t.identify(); t.isUnreadable { // the input may have a tracking id, so the note is named after its path
-		return writeNote(s.notes, workName(t.path), note{})
+func (s *store) writeNoteOf(in *input, n note) error {
+	in.identify()
+	if in.isUnreadable { // the input may have a tracking id, so the note is named after its path
+		return writeNote(s.notes, workName(in.path), note{})
 	}
-	t.restoreTag() // stores a substitute id or a new file id
-	if err := writeNote(s.notes, string(t.trackingID()), n); err != nil || t.trackingID() == "" {
+	in.restoreTag() // stores a substitute id or a new file id
+	if in.trackingID() == "" {
+		return nil
+	}
+	if err := writeNote(s.notes, string(in.trackingID()), n); err != nil {
 		return err
 	}
-	if err := t.removeSavedTag(); err != nil {
+	if err := in.removeSavedTag(); err != nil {
 		return err
 	}
-	return t.dir.Sync() // also if a killed runner has removed the tag
+	return in.dir.Sync() // also if a killed runner has removed the tag
 }
 
 // recordSuccess updates the note of an input that is done, and then removes its saved tag. It must
 // succeed before the input is removed, and may be called again.
-func (s *store) recordSuccess(t *input) error {
-	if t.trackingID() == "" || t.isRecordedDone {
+func (s *store) recordSuccess(in *input) error {
+	if in.trackingID() == "" || in.isRecordedDone {
 		return nil
 	}
-	s.removeDiscardedSubstitute(t.path)
-	err := s.replaceNoteOf(t)
-	if err == nil {
-		err = t.removeSavedTag()
+	s.removeDiscardedSubstitute(in.path)
+	if err := s.replaceNoteOf(in); err != nil {
+		return err
+	}
+	if err := in.removeSavedTag(); err != nil {
+		return err
 	}
 	// A command may have removed its input durably. The saved tag must not return after a power cut then.
-	if err == nil && t.hasSavedTag && t.checkInput() != nil {
-		err = t.dir.Sync()
+	if in.hasSavedTag && in.checkInput() != nil {
+		if err := in.dir.Sync(); err != nil {
+			return err
+		}
 	}
-	t.isRecordedDone = err == nil
-	return err
+	in.isRecordedDone = true
+	return nil
 }
 
-// replaceNoteOf durably removes the note of a tracked input, or replaces it with t.successNote.
-func (s *store) replaceNoteOf(t *input) error {
-	name := string(t.trackingID())
-	if t.successNote.hasOutput() {
-		return writeNote(s.notes, name, t.successNote)
+// replaceNoteOf durably removes the note of a tracked input, or replaces it with in.successNote.
+func (s *store) replaceNoteOf(in *input) error {
+	name := string(in.trackingID())
+	if in.successNote.hasOutput() {
+		return writeNote(s.notes, name, in.successNote)
 	}
 	err := s.notes.Remove(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if t.hadNote = t.hadNote || err == nil; !t.hadNote {
+	if err == nil {
+		in.hadNote = true // if the sync fails, the next call finds no note but must still sync
+	}
+	if !in.hadNote {
 		return nil
 	}
 	return s.notes.Sync()

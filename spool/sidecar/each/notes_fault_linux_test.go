@@ -139,7 +139,7 @@ func TestFileIsProcessedOnlyAfterItsSuccess(t *testing.T) {
 					if chained && n > len(d.Ops()) { // interrupt the removal of the note and the link too
 						w.restart(d, "power cut") // makes the link counts exact
 						w.deliverOutput("a")
-						w.runWhile(func() bool { return len(glob(w.out, stageDir, "*", "*"+sentSuffix)) > 0 })
+						w.runWhile(func() bool { return len(glob(w.out, stageDir, "*", "*"+linkSuffix)) > 0 })
 					}
 					isCleared := len(glob(w.inJournal(tryDir, "*", "*"))) == 0
 					changes := w.restart(d, how)
@@ -256,7 +256,7 @@ func TestFileThatMovesDuringAQueryIsPending(t *testing.T) {
 			states, err := States(&beforeStat{s.root, func() {
 				if reads++; reads == n {
 					mustSucceed(t, move(s, in))
-					_, err := s.discard(in)
+					_, err := s.deleteWorkDir(in)
 					mustSucceed(t, err)
 				}
 			}}, []Tracked{f})

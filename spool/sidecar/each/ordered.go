@@ -43,7 +43,7 @@ type orderedInbox struct {
 	skipped  Skipped       // as of that listing
 }
 
-// checkNumbered returns an error unless a node has marked the inbox as numbered.
+// checkNumbered returns an error unless the inbox has the flag file of a numbered inbox.
 func checkNumbered(root *disk.Tree) error {
 	_, err := root.Stat(relayDir + "/" + spool.NumberedMarker)
 	if errors.Is(err, fs.ErrNotExist) && hasSenderDirectories(root.Path()) {
@@ -60,7 +60,8 @@ func checkNumbered(root *disk.Tree) error {
 // newOrderedInbox reads the files in backoff. The journal must have been recovered.
 func newOrderedInbox(s *store, by order, lookahead int) (o *orderedInbox, err error) {
 	o = &orderedInbox{store: s, seq: newSequence(lookahead), senders: map[string]string{}, stale: true}
-	if o.keys, err = by.compile(); err != nil {
+	o.keys, err = by.compile()
+	if err != nil {
 		return nil, err
 	}
 	return o, eachLaterFile(s.each, o.keys, func(f numberedFile) {
@@ -139,7 +140,8 @@ func (o *orderedInbox) readEvents(ctx context.Context) error {
 // list rebuilds the lookahead.
 func (o *orderedInbox) list(ctx context.Context) (err error) {
 	// Read dead/ first. A dead letter that is retried meanwhile is then seen at least once.
-	if o.deadSeen, err = o.store.dead.Self(); err != nil {
+	o.deadSeen, err = o.store.dead.Self()
+	if err != nil {
 		return err
 	}
 	clear(o.seq.dead)
@@ -176,7 +178,8 @@ func (o *orderedInbox) list(ctx context.Context) (err error) {
 		case o.seq.isOutside(f):
 			o.seq.omit(f)
 		default:
-			if batch = append(batch, f); len(batch) >= o.seq.limit {
+			batch = append(batch, f)
+			if len(batch) >= o.seq.limit {
 				o.seq.merge(batch)
 				batch = nil
 			}
@@ -197,15 +200,16 @@ func (o *orderedInbox) claimNew() (*input, error) {
 		if !ok {
 			return nil, nil
 		}
-		t, err := o.store.claim(o.store.root, f.name, f.name, 1, 0)
+		in, err := o.store.claim(o.store.root, f.name, f.name, 1, 0)
 		if err != nil && !o.isRemoved(f, err) {
 			return nil, err // the file stays first
 		}
-		if o.seq.start(f); err == nil {
+		o.seq.start(f)
+		if err == nil {
 			o.senders[f.name] = f.sender
-			return t, nil
+			return in, nil
 		}
-		o.seq.finish(f.key)
+		o.seq.finish(f.key) // the file was removed, so the next file with its key may run
 	}
 }
 
@@ -217,16 +221,16 @@ func (o *orderedInbox) isRemoved(f numberedFile, claimErr error) bool {
 }
 
 // awaitsResult reports whether the previous attempt of a file has yet to be recorded.
-func (o *orderedInbox) awaitsResult(t *input) bool {
-	f, ok := o.parseTaken(t.path)
+func (o *orderedInbox) awaitsResult(in *input) bool {
+	f, ok := o.parseTaken(in.path)
 	return ok && o.seq.running[f.key] == f.name
 }
 
 // admitRetry reports whether a file that was claimed from its backoff may run. It may not if an
 // earlier file has its key, which happens after a run without --ordered or with another --key. The
 // caller must then return it to the inbox.
-func (o *orderedInbox) admitRetry(t *input) bool {
-	f, ok := o.parseTaken(t.path)
+func (o *orderedInbox) admitRetry(in *input) bool {
+	f, ok := o.parseTaken(in.path)
 	if !ok {
 		return true
 	}
@@ -239,10 +243,10 @@ func (o *orderedInbox) admitRetry(t *input) bool {
 }
 
 // returned records that a file has moved from its backoff to the inbox.
-func (o *orderedInbox) returned(t *input) {
-	f, _ := o.parseTaken(t.path)
+func (o *orderedInbox) returned(in *input) {
+	f, _ := o.parseTaken(in.path)
 	o.seq.removeLater(f)
-	o.seq.lane(f.key).omit(f)
+	o.seq.queueOf(f.key).omit(f)
 	delete(o.senders, f.name)
 	o.stale = true
 }
@@ -303,10 +307,12 @@ func eachDeadFile(ctx context.Context, inbox string, dead disk.Dir, keys keyRule
 	var readErr error
 	add := func(d Dead) {
 		f, ok, err := keys.read(dead, d.entry(), d.Name)
-		if readErr = cmp.Or(readErr, err); ok {
+		readErr = cmp.Or(readErr, err)
+		if ok {
 			visit(f)
 		}
 	}
+	// Select adds each dead letter whose entry contains its name. It selects only the long names, which it gets as "".
 	long := DeadLetters{Inbox: inbox, Select: func(id spool.ID, name string) bool {
 		add(Dead{ID: id, Name: name})
 		return name == ""

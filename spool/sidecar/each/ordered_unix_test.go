@@ -311,22 +311,21 @@ func TestOrderedRejectsWhatItCannotOrder(t *testing.T) {
 // the last publication ahead, as a coarse clock would.
 func TestOutputWaitsForTheClock(t *testing.T) {
 	t.Parallel()
-	o, err := openOut(disktest.MemDir(t), spool.NewSpoolID(), disk.Open)
+	outbox, err := openOutbox(disktest.MemDir(t), spool.NewSpoolID(), disk.Open)
 	if err != nil {
 		t.Fatal(err)
 	}
+	o := &output{outbox: outbox, ordered: true, whileInUse: func(do func() error) error { return do() }}
 	defer func() { _ = o.close() }()
-	o.ordered = true
-	o.whileInUse = func(do func() error) error { return do() }
-	if err := o.begin(&input{path: "a", try: 1}); err != nil {
+	if err := o.create(&input{path: "a", try: 1}); err != nil {
 		t.Fatal(err)
 	}
-	o.bytes, o.lastChange = 1, time.Now().Add(100*time.Millisecond)
-	if _, err := o.complete(); err != nil {
+	o.earlierOutputsAt = time.Now().Add(100 * time.Millisecond)
+	if err := o.complete(); err != nil {
 		t.Fatal(err)
 	}
-	if st, err := o.Stage.Stat(o.name + wholeSuffix); err != nil || !st.Changed().After(o.lastChange) {
-		t.Errorf("the output has the time %v, not after %v: %v", st.Changed(), o.lastChange, err)
+	if st, err := outbox.Stage.Stat(o.wholeName()); err != nil || !st.Changed().After(o.earlierOutputsAt) {
+		t.Errorf("the output has the time %v, not after %v: %v", st.Changed(), o.earlierOutputsAt, err)
 	}
 }
 

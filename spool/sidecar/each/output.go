@@ -5,316 +5,292 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
-// Outputs are staged in <outbox>/.each/<ID of the journal>, under names with these suffixes.
-const (
-	stageDir    = ".each"
-	partSuffix  = ".part"
-	wholeSuffix = ".whole"
-	pathSuffix  = ".path" // holds a path that is too long to be part of the staged name
-)
+// A command may run several times for one input, but its output must reach the outbox only once. The output is
+// therefore written in the staging directory, where the node does not look. Its name there says what a crash means.
+// For the first attempt on the input a.csv:
+//
+//	step       the output is then                    after a crash, the next start
+//	create     <outbox>/.each/<uuid>/1.a.csv.part    deletes the output, and runs the command again
+//	complete   <outbox>/.each/<uuid>/1.a.csv.whole   removes the input, and publishes the output
+//	publish    <outbox>/a.csv                        finds neither the input nor a staged output
+//
+// The input is removed between complete and publish. If it were removed earlier, a crash could lose both files. If it
+// were removed later, a crash could leave an input without a staged output, and the command would run again.
+// runner.publishOutput takes these steps, and staging.go has the part of the next start.
 
-// output is the standard output of one attempt on its way into the outbox. Each attempt opens the
-// directories again, so it follows an outbox that was recreated.
+// output is the standard output of one attempt on its way into the outbox. The attempt's goroutine owns it.
 type output struct {
-	*sidecar.Outbox
-	name       string    // the staged name without its suffix
-	path       string    // the path of the input
-	ordered    bool      // see Config.Ordered
-	keepEmpty  bool      // publish the output even if it is empty
-	lastChange time.Time // of Stage, before this attempt; no earlier output was published after it
-	part       disk.File
-	bytes      int64
-	failed     error // the error of a write
-	// whileInUse outlasts a program that has opened the part, so that the command need not run again.
+	// outbox is opened again for each attempt, in case it was recreated. Its Root is the outbox itself, and its Stage
+	// is the staging directory.
+	outbox    *sidecar.Outbox
+	inputPath string // the path that the input had in the inbox
+	stem      string // the staged name without its suffix, such as "1.a.csv"; see stemOf
+	ordered   bool   // see Config.Ordered
+
+	// These fields describe the .part file. Recovery starts from a .whole file, and does not set them.
+	part     disk.File // nil once it is closed
+	size     int64     // in bytes
+	writeErr error     // the errors of all writes
+	// earlierOutputsAt is a time by which all earlier outputs had been published. It is set only if ordered is.
+	earlierOutputsAt time.Time
+	// whileInUse repeats an operation for as long as another program, such as a virus scanner, holds the file open.
 	whileInUse func(func() error) error
 
-	id          spool.TrackingID // of the input, if the output is followed until it leaves the outbox
-	unprotected string           // why the output of a tracked input is not followed
+	// These fields concern only the output of a tracked input; see link.go.
+	followedID  spool.TrackingID // the input's tracking id if the output is followed, and otherwise ""
+	unprotected string           // why the output is not followed, or ""
 	witnessMu   *sync.Mutex      // see store.witnessMu
 }
 
-// openOut opens an outbox and the journal's staging directory in it.
-func openOut(path string, id spool.SpoolID, open func(string) (disk.Dir, error)) (*output, error) {
-	out, err := sidecar.OpenOutbox(open, path, stageDir, id.String())
+// createOutput opens the outbox, and creates the empty output of an attempt. The caller must close the output.
+func (r *runner) createOutput(in *input) (*output, error) {
+	outbox, err := openOutbox(r.cfg.Out, r.store.id, r.cfg.seams.open)
 	if err != nil {
 		return nil, err
 	}
-	return &output{Outbox: out}, nil
-}
-
-// reopen replaces the open directories, which stay unusable after their share has been mounted again.
-func (o *output) reopen(id spool.SpoolID, open func(string) (disk.Dir, error)) {
-	next, err := openOut(o.Root.Path(), id, open)
-	if err != nil {
-		return // the caller retries
+	out := &output{outbox: outbox, ordered: r.cfg.Ordered, whileInUse: r.whileInUse, witnessMu: &r.store.witnessMu}
+	if err := out.create(in); err != nil {
+		return nil, errors.Join(err, out.close())
 	}
-	_ = o.Close() // they have failed already
-	o.Outbox = next.Outbox
-	o.Root.MarkUnsynced(o.path)
+	return out, nil
 }
 
-// isOutbox reports whether a node may be using the directory as an outbox.
-func (o *output) isOutbox() bool {
-	_, err := o.Root.Stat(queuesPath)
-	return !errors.Is(err, fs.ErrNotExist)
-}
-
-// begin creates the file that an attempt writes to. It returns spool.ErrName if the file system rejects the name.
-func (o *output) begin(t *input) (err error) {
-	o.path, o.name = t.path, fmt.Sprintf("%d..%s", t.try, workName(t.path)) // no flat name has this form
-	if fitsInEntry(t.path) {
-		o.name = fmt.Sprintf("%d.%s", t.try, spool.FlatName(t.path))
+// publishOutput takes steps 4 to 6 of an attempt whose command has succeeded. It returns the path of the output in the
+// outbox, or "" if that is unknown. An error means that the output is discarded and that the command must run again.
+func (r *runner) publishOutput(in *input, out *output) (publishedAs string, err error) {
+	if err := out.tagFor(in); err != nil {
+		return "", err
 	}
+	if err := out.complete(); err != nil {
+		return "", err
+	}
+
+	// The input is done now, and its command never runs again. No later step may fail the attempt, so each is retried
+	// until it succeeds. If the runner stops first, the next start takes the remaining steps.
+	in.successNote = out.note()
+	in.closeOriginal()
+	if !r.retryUntilDone(func() error { return r.store.recordSuccess(in) }) {
+		return "", nil
+	}
+	if !r.retryUntilDone(in.removeInputDurably) {
+		return "", nil
+	}
+	r.retryUntilDone(func() error {
+		as, err := out.publish()
+		if as != "" { // a retry that only repeats the sync does not know the path
+			publishedAs = as
+		}
+		if mount.IsUnreachable(err) && r.store.hasStage(r.cfg.Out, r.cfg.seams.open) { // the share has been mounted again
+			out.reopen(r.store.id, r.cfg.seams.open)
+		}
+		return err
+	})
+	if in.trackingID() != "" {
+		r.chain.follow(out)
+	}
+	return publishedAs, nil
+}
+
+// The names of the output in the staging directory.
+func (o *output) partName() string  { return o.stem + partSuffix }
+func (o *output) wholeName() string { return o.stem + wholeSuffix }
+
+// pathFileName is the file that holds the input's path, if that path is too long to be part of the stem.
+func (o *output) pathFileName() string { return o.stem + pathSuffix }
+
+// targetPath is the path that the output gets in the outbox, unless another file has it.
+func (o *output) targetPath() string { return publicName(o.inputPath, o.ordered) }
+
+// create creates the empty .part file. It returns spool.ErrName if the file system rejects the name.
+func (o *output) create(in *input) error {
+	o.inputPath = in.path
+	o.stem = stemOf(in.try, in.path)
 	if o.ordered {
-		st, err := o.Stage.Self()
+		// Publishing an output changes the staging directory. So does createPart, so the time is read first.
+		st, err := o.outbox.Stage.Self()
 		if err != nil {
 			return err
 		}
-		o.lastChange = st.Changed()
+		o.earlierOutputsAt = st.Changed()
 	}
-	err = disk.RemoveIfExists(o.Stage, o.name+partSuffix)
-	if err == nil {
-		o.part, err = o.Stage.Create(o.name+partSuffix, 0o666) // the umask determines the permissions
-	}
+	err := o.createPart()
 	if disk.IsRejectedName(err) {
-		return fmt.Errorf("%w: the file system of %s cannot store it; send the file under another name", spool.ErrName, o.Root.Path())
+		return fmt.Errorf("%w: the file system of %s cannot store it; send the file under another name", spool.ErrName, o.outbox.Root.Path())
 	}
 	return err
 }
 
-// Write implements io.Writer. An error closes the command's output pipe.
+func (o *output) createPart() (err error) {
+	// An attempt that did not count had the same number, and may have failed to remove its file.
+	if err := disk.RemoveIfExists(o.outbox.Stage, o.partName()); err != nil {
+		return err
+	}
+	o.part, err = o.outbox.Stage.Create(o.partName(), 0o666) // the umask determines the permissions
+	return err
+}
+
+// Write appends to the .part file. After an error, the caller closes the pipe from the command.
 func (o *output) Write(p []byte) (int, error) {
 	n, err := o.part.Write(p)
-	o.bytes += int64(n)
-	o.failed = errors.Join(o.failed, err)
+	o.size += int64(n)
+	o.writeErr = errors.Join(o.writeErr, err)
 	return n, err
 }
 
-// drop discards the partial output.
-func (o *output) drop() error {
-	err := o.part.Close()
-	o.part = nil
-	return errors.Join(err, o.whileInUse(func() error { return o.Stage.Remove(o.name + partSuffix) }))
+// complete durably turns the .part file into the .whole file. From then on the input is done.
+//
+// After an error, complete removes the output, and the command must run again. Retrying is not safe, because a
+// second sync can succeed although the first has lost data.
+func (o *output) complete() error {
+	if err := o.renameToWhole(); err != nil {
+		stage := o.outbox.Stage
+		return errors.Join(err, disk.RemoveIfExists(stage, o.partName()), disk.RemoveIfExists(stage, o.wholeName()))
+	}
+	return nil
 }
 
-// isDropped reports whether the output is empty and will not be published.
-func (o *output) isDropped() bool { return o.bytes == 0 && !o.keepEmpty }
-
-// complete makes the output durable and renames it to .whole. From then on the input is done.
-// It reports whether there is anything to publish. An empty output is dropped unless o.keepEmpty is set.
-func (o *output) complete() (bool, error) {
-	if o.isDropped() {
-		return false, o.drop()
+// renameToWhole takes the steps of complete. It closes the .part file, also after an error.
+func (o *output) renameToWhole() error {
+	stage := o.outbox.Stage
+	syncErr := o.syncPart()
+	if err := errors.Join(syncErr, o.closePart()); err != nil {
+		return err
 	}
-	var err error
-	if o.ordered { // two outputs with one key must not have the same change time
-		err = sidecar.AwaitClockTick(o.part, time.Now(), o.lastChange)
+	if err := o.whileInUse(func() error { return stage.Rename(o.partName(), stage, o.wholeName()) }); err != nil {
+		return err
 	}
-	if err == nil {
-		err = o.part.Sync()
+	if err := o.link(); err != nil {
+		return err
 	}
-	if err == nil && !fitsInEntry(o.path) {
-		err = disk.ReplaceFile(o.Stage, o.name+pathSuffix, []byte(o.path), 0o640)
-	}
-	if err = errors.Join(err, o.part.Close()); err == nil {
-		err = o.whileInUse(func() error { return o.Stage.Rename(o.name+partSuffix, o.Stage, o.name+wholeSuffix) })
-	}
-	o.part = nil
-	if err == nil {
-		err = o.link()
-	}
-	if err == nil {
-		err = o.Stage.Sync()
-	}
-	if err != nil { // the command must run again: a second sync could succeed despite lost data
-		return false, errors.Join(err, disk.RemoveIfExists(o.Stage, o.name+partSuffix), disk.RemoveIfExists(o.Stage, o.name+wholeSuffix))
-	}
-	return true, nil
+	return stage.Sync()
 }
 
-// publish moves a complete output into the outbox and returns its name there. It may be called again
-// after an error. The input must already be removed durably.
+// syncPart makes durable what recovery needs to publish a .whole file: its content, and the input's path.
+func (o *output) syncPart() error {
+	if o.ordered {
+		// An ordered outbox may sort files by their change times, so this output needs a later one than its predecessor.
+		if err := sidecar.AwaitClockTick(o.part, time.Now(), o.earlierOutputsAt); err != nil {
+			return err
+		}
+	}
+	if err := o.part.Sync(); err != nil {
+		return err
+	}
+	if fitsInEntry(o.inputPath) { // the stem contains the path
+		return nil
+	}
+	return disk.ReplaceFile(o.outbox.Stage, o.pathFileName(), []byte(o.inputPath), 0o640)
+}
+
+// publish durably moves the .whole file into the outbox. The input must already be removed durably.
+//
+// publish may be called again after an error or a crash. It returns the output's path in the outbox, or "" if an
+// earlier call has put the output there.
 func (o *output) publish() (as string, err error) {
-	as, err = o.move()
+	as, err = o.moveIntoOutbox()
 	if errors.Is(err, fs.ErrPermission) {
 		err = fmt.Errorf("cannot move the output for %q into %s: %w; give this user write access to the file's directory there",
-			o.path, o.Root.Path(), fs.ErrPermission)
+			o.inputPath, o.outbox.Root.Path(), fs.ErrPermission)
 	}
-	if err = errors.Join(err, o.Root.Sync()); err != nil || fitsInEntry(o.path) {
+	if err := errors.Join(err, o.outbox.Root.Sync()); err != nil {
 		return as, err
 	}
-	return as, disk.RemoveIfExists(o.Stage, o.name+pathSuffix)
+	if fitsInEntry(o.inputPath) { // there is no .path file
+		return as, nil
+	}
+	return as, disk.RemoveIfExists(o.outbox.Stage, o.pathFileName())
 }
 
-// move is the rename of publish. On NFS it consists of a link and an unlink, and move completes an interrupted pair.
-func (o *output) move() (as string, err error) {
-	staged := o.name + wholeSuffix
-	isLinked, err := o.isLinkedInOutbox(staged)
-	if errors.Is(err, fs.ErrNotExist) { // an earlier call moved it
+// moveIntoOutbox moves the .whole file into the outbox without replacing another file.
+//
+// That is normally one rename. NFS has no rename that refuses to replace, so there the move is a hard link followed
+// by the removal of the staged name. An earlier call may have stopped between the two.
+func (o *output) moveIntoOutbox() (as string, err error) {
+	root, stage := o.outbox.Root, o.outbox.Stage
+	isHalfMoved, err := o.isLinkedInOutbox()
+	if errors.Is(err, fs.ErrNotExist) { // an earlier call has moved the file
 		return "", nil
 	}
 	if err != nil {
 		return "", err
 	}
-	if !isLinked {
-		return sidecar.MoveFree(disk.WithLinkFallback(o.Stage), staged, o.Root, publicName(o.path, o.ordered), nil)
+	if !isHalfMoved {
+		return sidecar.MoveFree(disk.WithLinkFallback(stage), o.wholeName(), root, o.targetPath(), nil)
 	}
-	o.Root.MarkUnsynced(o.path)
-	if err := o.Root.Sync(); err != nil {
+	// A second link would publish the output twice. Make the first link durable, and then remove the staged name.
+	root.MarkUnsynced(o.inputPath)
+	if err := root.Sync(); err != nil {
 		return "", err
 	}
-	return "", o.Stage.Remove(staged)
+	return "", stage.Remove(o.wholeName())
 }
 
-// isLinkedInOutbox reports whether a staged file has a name in the outbox or its queues. The link count alone proves
-// nothing, because a backup may have linked the file.
-func (o *output) isLinkedInOutbox(staged string) (bool, error) {
-	stagedNames := uint64(1)
-	if o.id != "" {
-		stagedNames++ // see link
-	}
-	st, err := o.Stage.Stat(staged)
-	if err != nil || st.Links <= stagedNames {
+// isLinkedInOutbox reports whether the .whole file also has a name in the outbox. It returns fs.ErrNotExist if there
+// is no .whole file.
+func (o *output) isLinkedInOutbox() (bool, error) {
+	root, stage := o.outbox.Root, o.outbox.Stage
+	st, err := stage.Stat(o.wholeName())
+	if err != nil {
 		return false, err
 	}
-	if disk.IsSameInode(o.Stage, staged, o.Root, publicName(o.path, o.ordered)) {
+	stagedNames := uint64(1) // the .whole file
+	if o.followedID != "" {
+		stagedNames++ // its output link
+	}
+	if st.Links <= stagedNames {
+		return false, nil
+	}
+	// The file has a further name, but that may belong to a backup. Try the usual path first. The file is elsewhere in
+	// the outbox if that path was taken, or if the node has moved the file into a queue.
+	if disk.IsSameInode(stage, o.wholeName(), root, o.targetPath()) {
 		return true, nil
 	}
-	return hasInode(context.Background(), o.Root, st.Ino)
+	return hasInode(context.Background(), root, st.Ino)
 }
 
+// reopen opens the outbox again. Open directories of a share stay unusable after the share has been mounted again.
+func (o *output) reopen(id spool.SpoolID, open opener) {
+	outbox, err := openOutbox(o.outbox.Root.Path(), id, open)
+	if err != nil {
+		return // the next publish fails too, and the caller tries again
+	}
+	_ = o.outbox.Close() // these directories have failed already
+	o.outbox = outbox
+	o.outbox.Root.MarkUnsynced(o.inputPath) // the failed publish may have changed the directories on this path
+}
+
+// isInNodeOutbox reports whether a node may be using Config.Out as an outbox. It can also be an ordinary directory.
+func (o *output) isInNodeOutbox() bool {
+	_, err := o.outbox.Root.Stat(queuesPath)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// removePart closes and removes the .part file, so that nothing is published.
+func (o *output) removePart() error {
+	closeErr := o.closePart()
+	removeErr := o.whileInUse(func() error { return o.outbox.Stage.Remove(o.partName()) })
+	return errors.Join(closeErr, removeErr)
+}
+
+func (o *output) closePart() error {
+	err := o.part.Close()
+	o.part = nil
+	return err
+}
+
+// close closes the outbox. It first removes an output that is still being written.
 func (o *output) close() error {
 	if o.part != nil {
-		return errors.Join(o.drop(), o.Close())
+		return errors.Join(o.removePart(), o.outbox.Close())
 	}
-	return o.Close()
-}
-
-// stagePath returns the path of the journal's staging directory in an outbox.
-func (s *store) stagePath(outbox string) string {
-	return filepath.Join(outbox, stageDir, s.id.String())
-}
-
-// hasStage reports whether the journal has a staging directory in an outbox. The first attempt reports an
-// outbox that cannot be opened.
-func (s *store) hasStage(outbox string, open func(string) (disk.Dir, error)) bool {
-	if outbox == "" {
-		return false
-	}
-	stage, err := open(s.stagePath(outbox))
-	return err == nil && stage.Close() == nil
-}
-
-// recoverOut recovers the staged outputs in the previous process's outbox, and then records path as
-// the current outbox. That outbox has staged outputs too if it is the previous one at a new path, or a copy of it.
-func (s *store) recoverOut(path string, open func(string) (disk.Dir, error)) error {
-	last, err := disk.ReadSmall(s.each, outFile, 1<<16)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if was := string(last); was != "" {
-		if err := s.recoverOutputs(was, open); err != nil && (was == path || !errors.Is(err, fs.ErrNotExist)) {
-			return spool.ErrorAt("outbox", was, err)
-		}
-	}
-	if string(last) == path {
-		return nil
-	}
-	if s.hasStage(path, open) {
-		if err := s.recoverOutputs(path, open); err != nil {
-			return spool.ErrorAt("outbox", path, err)
-		}
-	}
-	return disk.ReplaceFile(s.each, outFile, []byte(path), 0o640)
-}
-
-// recoverOutputs publishes the complete outputs that are staged in an outbox, and removes the
-// others.
-func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error)) error {
-	o, err := openOut(path, s.id, open)
-	if err != nil {
-		return err
-	}
-	if o.ordered, _, err = readOrder(s.each); err != nil {
-		return errors.Join(err, o.close())
-	}
-	var whole, paths, links []string
-	err = disk.Each(o.Stage, func(e disk.Entry) error {
-		if strings.HasSuffix(e.Name, partSuffix) {
-			return o.Stage.Remove(e.Name)
-		}
-		if strings.HasSuffix(e.Name, pathSuffix) {
-			paths = append(paths, e.Name)
-		}
-		if strings.HasSuffix(e.Name, sentSuffix) {
-			links = append(links, e.Name)
-		}
-		if name, ok := strings.CutSuffix(e.Name, wholeSuffix); ok {
-			whole = append(whole, name)
-		}
-		return nil
-	})
-	if err == nil {
-		err = o.SyncDirs()
-	}
-	for _, name := range whole {
-		if err == nil {
-			err = s.recoverWhole(o, name)
-		}
-	}
-	for _, name := range links {
-		if err == nil {
-			err = s.removeStaleLink(o.Stage, name)
-		}
-	}
-	for _, name := range paths {
-		if err == nil {
-			err = disk.RemoveIfExists(o.Stage, name)
-		}
-	}
-	return errors.Join(err, o.close())
-}
-
-// recoverWhole removes the input of a complete output, if it still exists, and publishes the output.
-func (s *store) recoverWhole(o *output, staged string) error {
-	number, name, _ := strings.Cut(staged, ".")
-	n, err := strconv.Atoi(number)
-	if err != nil || n < 1 || name == "" {
-		return nil // not written by this package
-	}
-	path, _ := spool.CutFlatName(name)
-	if hash, ok := strings.CutPrefix(name, "."); ok && isWorkName(hash) {
-		text, err := disk.ReadSmall(o.Stage, staged+pathSuffix, 1<<16)
-		if err != nil {
-			return err
-		}
-		if path = string(text); workName(path) != hash {
-			return fmt.Errorf("%s/%s is damaged: it must contain the path under which to publish %s", o.Stage.Path(), staged+pathSuffix, staged+wholeSuffix)
-		}
-	}
-	d, err := s.attemptDir(n)
-	if err != nil {
-		return err
-	}
-	t := s.newInput(d, path, n, 0)
-	o.name, o.path = staged, path
-	if err := s.recoverNote(t, o); err != nil {
-		return err
-	}
-	if err := t.removeInputDurably(); err != nil {
-		return err
-	}
-	_, err = o.publish()
-	return err
+	return o.outbox.Close()
 }

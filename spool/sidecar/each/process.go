@@ -28,11 +28,19 @@ type children struct {
 	waited   chan struct{} // capacity 1; signals that a command was reaped
 }
 
-// start starts the command of the attempt with the given marker. After a nil error the caller must call wait.
-func (c *children) start(cmd *exec.Cmd, marker string) error {
+// run starts the command of an attempt, and waits for it to exit.
+func (c *children) run(cmd *exec.Cmd, attemptVar string) error {
+	if err := c.start(cmd, attemptVar); err != nil {
+		return err
+	}
+	return c.wait(cmd)
+}
+
+// start starts and registers a command. After a nil error the caller must call wait.
+func (c *children) start(cmd *exec.Cmd, attemptVar string) error {
 	c.starting.RLock()
 	defer c.starting.RUnlock()
-	if err := startGroup(cmd, marker); err != nil {
+	if err := startGroup(cmd, attemptVar); err != nil {
 		return err
 	}
 	c.commands.Store(cmd.Process.Pid, nil)
@@ -50,13 +58,13 @@ func (c *children) wait(cmd *exec.Cmd) error {
 	return err
 }
 
-// marker returns the environment variable that identifies the processes of an attempt. It can be
+// attemptVar returns the environment variable, as NAME=value, that identifies the processes of an attempt. It can be
 // derived from the journal, so a restart needs no record of process IDs.
-func (r *runner) marker(try int, work string) string {
+func (r *runner) attemptVar(try int, work string) string {
 	return fmt.Sprintf("RELAY_ATTEMPT_ID=%s.%d.%s", r.store.id, try, work)
 }
 
-func (r *runner) markerOf(t *input) string { return r.marker(t.try, workName(t.path)) }
+func (r *runner) attemptVarOf(in *input) string { return r.attemptVar(in.try, workName(in.path)) }
 
 // endProcesses kills the remaining processes of an attempt and waits until none is left, so that the
 // next attempt cannot overlap with it. It returns false if the runner stops first.
@@ -66,7 +74,7 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 	defer r.status.set(&blocker, sidecar.Blocker{})
 	began := time.Now()
 	for poll := exitPoll; ; time.Sleep(poll) {
-		found := killMarked(r.marker(try, name))
+		found := killAttempt(r.attemptVar(try, name))
 		lock, err := lockWork(work) // an error other than errInUse means that the command removed it
 		if lock != nil {
 			_ = lock.Close() // nothing was written

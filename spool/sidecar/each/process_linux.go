@@ -18,9 +18,9 @@ func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// killMarked kills the processes that have the given NAME=value in their environment, and reports
+// killAttempt kills the processes that have the given NAME=value in their environment, and reports
 // whether it found any. This finds descendants that left the process group or outlived their parent.
-func killMarked(variable string) (found bool) {
+func killAttempt(variable string) (found bool) {
 	self := strconv.Itoa(os.Getpid())
 	if link, _ := os.Readlink("/proc/self"); link != self {
 		return false // /proc is missing or shows another PID namespace

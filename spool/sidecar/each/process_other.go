@@ -10,8 +10,8 @@ import (
 // ownGroup starts a command in its own process group, so that Ctrl-C does not reach it.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// killMarked finds no processes, because there is no /proc. The next attempt waits for the lock.
-func killMarked(string) bool { return false }
+// killAttempt finds no processes, because there is no /proc. The next attempt waits for the lock.
+func killAttempt(string) bool { return false }
 
 // reapLoop returns at once. Only a Linux container runs this program as process 1.
 func (*children) reapLoop(context.Context) {}

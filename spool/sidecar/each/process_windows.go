@@ -25,7 +25,7 @@ const (
 )
 
 var (
-	// jobs maps the marker of each attempt to the handle of its job object.
+	// jobs maps the attemptVar of each attempt to the handle of its job object.
 	jobs          sync.Map
 	resumeProcess = windows.NewLazySystemDLL("ntdll.dll").NewProc("NtResumeProcess") // os/exec closes the handle that ResumeThread needs
 )
@@ -57,10 +57,7 @@ func (c Config) checkSystem() error {
 // command line itself if cmd.exe will parse it. command has its {}, and path is the input.
 func prepare(cmd *exec.Cmd, command []string, path string) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP | windows.CREATE_SUSPENDED}
-	program, err := exec.LookPath(command[0]) // PATHEXT can turn a bare name into a batch file
-	if err == nil {
-		program, err = filepath.Abs(program)
-	}
+	program, err := findProgram(command[0])
 	var words []string
 	switch {
 	case err != nil:
@@ -83,6 +80,15 @@ func prepare(cmd *exec.Cmd, command []string, path string) error {
 	return err
 }
 
+// findProgram returns the absolute path of a program. PATHEXT can turn a bare name into a batch file.
+func findProgram(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(path)
+}
+
 // readBatchFiles returns the content of the batch files among the words.
 func readBatchFiles(words []string) (scripts string) {
 	for _, word := range words {
@@ -96,7 +102,7 @@ func readBatchFiles(words []string) (scripts string) {
 
 // startGroup starts a command in a job object of its own. The command runs only after it has joined the job, so no
 // child can escape. cmd.Process is nil after an error.
-func startGroup(cmd *exec.Cmd, marker string) error {
+func startGroup(cmd *exec.Cmd, attemptVar string) error {
 	if err := joinOwnJob(); err != nil {
 		return fmt.Errorf("join a job object: %w", err)
 	}
@@ -104,7 +110,7 @@ func startGroup(cmd *exec.Cmd, marker string) error {
 	if err != nil {
 		return fmt.Errorf("create a job object: %w", err)
 	}
-	jobs.Store(marker, job)
+	jobs.Store(attemptVar, job)
 	cmd.Cancel = func() error { return errors.Join(cmd.Process.Kill(), windows.TerminateJobObject(job, 1)) }
 	if err := cmd.Start(); err != nil {
 		return err
@@ -128,12 +134,12 @@ func resumeIn(job, process windows.Handle) error {
 }
 
 // killGroup kills the processes of an attempt.
-func killGroup(_ *os.Process, marker string) { killMarked(marker) }
+func killGroup(_ *os.Process, attemptVar string) { killAttempt(attemptVar) }
 
-// killMarked kills the processes of an attempt, and reports whether any is left. The processes of an earlier
+// killAttempt kills the processes of an attempt, and reports whether any is left. The processes of an earlier
 // runner have ended with it.
-func killMarked(marker string) (found bool) {
-	job, ok := jobs.Load(marker)
+func killAttempt(attemptVar string) (found bool) {
+	job, ok := jobs.Load(attemptVar)
 	if !ok {
 		return false
 	}
@@ -149,8 +155,8 @@ func killMarked(marker string) (found bool) {
 }
 
 // releaseGroup closes the job object of a finished attempt. Processes that a successful command has left keep running.
-func releaseGroup(marker string) {
-	if job, ok := jobs.LoadAndDelete(marker); ok {
+func releaseGroup(attemptVar string) {
+	if job, ok := jobs.LoadAndDelete(attemptVar); ok {
 		_ = windows.CloseHandle(job.(windows.Handle))
 	}
 }

@@ -65,8 +65,11 @@ func (r *runner) reconcile(mayLackNotes bool) (map[string]note, error) {
 		r.reconcileAt = time.Now().Add(max(r.cfg.seams.scaled(reconcileInterval), reconcilePause*time.Since(began)))
 	}(time.Now())
 	c := reconciliation{store: r.store, notes: map[string]note{}, unmatched: map[string]bool{}}
-	if err := disk.Each(r.store.notes, c.load); err != nil || len(c.unmatched) == 0 && !mayLackNotes {
+	if err := disk.Each(r.store.notes, c.load); err != nil {
 		return c.notes, err
+	}
+	if len(c.unmatched) == 0 && !mayLackNotes {
+		return c.notes, nil
 	}
 	if err := c.matchFiles(); err != nil {
 		return nil, err
@@ -94,32 +97,40 @@ func (r *runner) reconcile(mayLackNotes bool) (map[string]note, error) {
 
 // load reads an entry of notes/, and removes it if it has expired.
 func (c *reconciliation) load(e disk.Entry) error {
-	isTemporary := strings.HasPrefix(e.Name, disk.NewPrefix) // another process may be writing it
-	if !isTemporary && !isTrackingID(e.Name) && !isWorkName(e.Name) {
+	if strings.HasPrefix(e.Name, disk.NewPrefix) { // a temporary file, which another process may be writing
+		c.notes[e.Name] = note{}
+		return c.removeIfExpired(e.Name)
+	}
+	if !isTrackingID(e.Name) && !isWorkName(e.Name) {
 		return nil
 	}
-	var n note
-	var err error
-	if !isTemporary {
-		n, err = readNote(c.store.notes, e.Name)
-	}
-	switch {
-	case err != nil:
-	case isTemporary || n.kind == noteDiscarded:
-		c.notes[e.Name] = n
-		var st disk.Stat
-		if st, err = c.store.notes.Stat(e.Name); err == nil && time.Since(st.MTime) > discardedNoteAge {
-			err = c.store.notes.Remove(e.Name)
-		}
-	case n.kind == notePending || n.kind == noteFailed || n.kind == noteChanged:
-		c.notes[e.Name], c.unmatched[e.Name] = n, true
-	default:
-		c.notes[e.Name] = n
-	}
+	n, err := readNote(c.store.notes, e.Name)
 	if errors.Is(err, fs.ErrNotExist) { // its output has just left
 		return nil
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	c.notes[e.Name] = n
+	switch n.kind {
+	case noteDiscarded:
+		return c.removeIfExpired(e.Name)
+	case notePending, noteFailed, noteChanged:
+		c.unmatched[e.Name] = true
+	}
+	return nil
+}
+
+// removeIfExpired removes an entry of notes/ that is older than discardedNoteAge.
+func (c *reconciliation) removeIfExpired(name string) error {
+	st, err := c.store.notes.Stat(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil || time.Since(st.MTime) <= discardedNoteAge {
+		return err
+	}
+	return disk.RemoveIfExists(c.store.notes, name)
 }
 
 // matchFiles finds the files of the notes, and writes missing notes. It reads dead/ before the inbox, so
@@ -135,11 +146,13 @@ func (c *reconciliation) matchFiles() error {
 			return note{kind: noteFailed, detail: readWhy(s.dead, spool.ID{Spool: s.id, Seq: seq}, name).Code}
 		})
 	})
-	if err == nil {
-		err = eachAttemptDir(s.each, func(sub disk.Dir, _ slot) error {
-			return eachFile(sub, func(d disk.Dir, name string) error { return c.match(d, name, func() note { return note{} }) })
-		})
+	if err != nil {
+		return err
 	}
+	pending := func() note { return note{kind: notePending} }
+	err = eachAttemptDir(s.each, func(sub disk.Dir, _ slot) error {
+		return eachFile(sub, func(d disk.Dir, name string) error { return c.match(d, name, pending) })
+	})
 	if err != nil || len(c.unmatched) == 0 {
 		return err
 	}
@@ -166,7 +179,9 @@ func (c *reconciliation) match(d disk.Dir, name string, missing func() note) err
 		return nil
 	}
 	id := string(spool.TrackingIDOf(tag))
-	c.hasUntagged = c.hasUntagged || isSubstitute(spool.TrackingID(id)) || tag == "" && tracksFiles(c.store.root)
+	if !c.hasUntagged {
+		c.hasUntagged = isSubstitute(spool.TrackingID(id)) || (tag == "" && tracksFiles(c.store.root))
+	}
 	delete(c.unmatched, id)
 	if _, ok := c.notes[id]; ok || id == "" || missing == nil {
 		return nil
@@ -177,17 +192,21 @@ func (c *reconciliation) match(d disk.Dir, name string, missing func() note) err
 // resolveOrphans marks the notes without a file as discarded, and returns their number.
 func (c *reconciliation) resolveOrphans() (discarded int, err error) {
 	for name := range c.unmatched {
-		if !isTrackingID(name) { // the input has become readable or is gone
-			err = disk.RemoveIfExists(c.store.notes, name)
-		} else if n, readErr := readNote(c.store.notes, name); readErr == nil && n == c.notes[name] { // otherwise `dead rm` has changed it
-			discarded++
-			err = writeNote(c.store.notes, name, note{kind: noteDiscarded})
+		if !isTrackingID(name) { // the note of an unreadable input, which has become readable or is gone
+			if err := disk.RemoveIfExists(c.store.notes, name); err != nil {
+				return discarded, err
+			}
+			continue
 		}
-		if err != nil {
-			break
+		if n, err := readNote(c.store.notes, name); err != nil || n != c.notes[name] { // `dead rm` has changed it
+			continue
+		}
+		discarded++
+		if err := writeNote(c.store.notes, name, note{kind: noteDiscarded}); err != nil {
+			return discarded, err
 		}
 	}
-	return discarded, err
+	return discarded, nil
 }
 
 // eachFile visits the regular files below a directory. It skips hidden directories, which hold no inputs,

@@ -15,13 +15,16 @@ import (
 // attempt counts, because its command may have caused the crash.
 func (r *runner) recover() error {
 	s := r.store
-	if err := errors.Join(s.notes.Sync(), disk.RemoveIfExists(s.each, chainFile)); err != nil { // a killed runner may have left unsynced notes
+	// A killed runner may have left unsynced notes. Its report on the outputs is outdated.
+	if err := errors.Join(s.notes.Sync(), disk.RemoveIfExists(s.each, chainFile)); err != nil {
 		return err
 	}
 	if err := s.eachTry(s.migrate); err != nil {
 		return err
 	}
-	if err := s.recoverOut(r.cfg.Out, r.cfg.seams.open); err != nil {
+	// The outputs come first. They show which inputs in try/ are done. Their names also depend on whether the previous
+	// runner was ordered, which recordOrder overwrites.
+	if err := s.recoverOutputs(r.cfg.Out, r.cfg.seams.open); err != nil {
 		return err
 	}
 	if err := s.recordOrder(r.cfg); err != nil {
@@ -37,10 +40,12 @@ func (r *runner) recover() error {
 			return err
 		}
 	}
+	// Each input that is still in try/ belongs to an interrupted attempt.
 	if err := s.eachTry(r.recoverEntry); err != nil {
 		return err
 	}
-	if err := errors.Join(r.recoverSavedTags(), s.eachTry(removeIfSavedChecksum), s.removeOrphanedSidecars()); err != nil {
+	// Now try/ has no inputs, so the saved tags and checksums that remain are orphans.
+	if err := errors.Join(r.recoverSavedTags(), s.eachTry(removeIfSavedChecksum), s.removeOrphanedAttachments()); err != nil {
 		return err
 	}
 	return r.recoverNotes()
@@ -59,12 +64,15 @@ func (s *store) eachTry(visit func(n int, d *disk.Tree, e disk.Entry) error) err
 		}
 		var entries []disk.Entry
 		err = disk.Each(d, func(e disk.Entry) error { entries = append(entries, e); return nil })
+		if err != nil {
+			return err
+		}
 		for _, e := range entries {
-			if err == nil {
-				err = visit(n, d, e)
+			if err := visit(n, d, e); err != nil {
+				return err
 			}
 		}
-		return err
+		return nil
 	})
 }
 
@@ -87,7 +95,7 @@ func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 		return nil
 	}
 	if !e.Type.IsDir() {
-		return r.reportLeftovers(r.store.sweep(d, e.Name))
+		return r.reportLeftovers(r.store.clearEntry(d, e.Name))
 	}
 	// End the attempt's processes before looking for the input, because one of them could still
 	// remove it.
@@ -99,34 +107,40 @@ func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 		return err
 	}
 	if path == "" {
-		return r.reportLeftovers(r.store.sweep(d, e.Name))
+		return r.reportLeftovers(r.store.clearEntry(d, e.Name))
 	}
-	t := r.store.newInput(d, path, n, n-1)
-	if err := t.checkInput(); err != nil {
+	in := r.store.newInput(d, path, n, n-1)
+	if err := in.checkInput(); err != nil {
 		return err
 	}
-	if err := t.recoverTag(); err != nil {
+	if err := in.recoverTag(); err != nil {
 		return err
 	}
-	if err := t.recoverChecksum(); err != nil {
+	if err := in.recoverChecksum(); err != nil {
 		return err
 	}
+	if err := r.moveInterruptedInput(in); err != nil {
+		return err
+	}
+	return r.reportLeftovers(r.store.deleteWorkDir(in))
+}
+
+// moveInterruptedInput schedules an input for an immediate retry. An input that has changed, or that has no attempt
+// left, becomes a dead letter instead.
+func (r *runner) moveInterruptedInput(in *input) error {
 	const cause = "bucket-relay or the machine stopped while the command was running"
-	switch {
-	case t.hasChanged():
-		why := r.whyChanged(t, hasFailed, cause)
-		if err = r.store.setAside(t, why, ""); err == nil {
-			r.reportError(fmt.Errorf("%q is a dead letter: %s", path, why.Reason))
+	if in.hasChanged() {
+		why := r.whyChanged(in, verdictFailed, cause)
+		if err := r.store.makeDeadLetter(in, why, ""); err != nil {
+			return err
 		}
-	case n < r.cfg.Tries:
-		err = r.store.postpone(t, slot{due: time.Now().Unix(), tries: n, waits: t.waits})
-	default:
-		err = r.store.setAside(t, Why{Code: "crash", Reason: cause, Tries: n}, "")
+		r.reportError(fmt.Errorf("%q is a dead letter: %s", in.path, why.Reason))
+		return nil
 	}
-	if err != nil {
-		return err
+	if in.try >= r.cfg.Tries {
+		return r.store.makeDeadLetter(in, Why{Code: "crash", Reason: cause, Tries: in.try}, "")
 	}
-	return r.reportLeftovers(r.store.discard(t))
+	return r.store.postpone(in, slot{due: time.Now().Unix(), tries: in.try, waits: in.waits})
 }
 
 func removeIfSavedChecksum(_ int, d *disk.Tree, e disk.Entry) error {

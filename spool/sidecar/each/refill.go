@@ -32,12 +32,12 @@ func isRequestable(id spool.TrackingID) bool { return id != "" && !isSubstitute(
 
 // whyChanged returns the Why of a changed input. cause says how the attempt ended. The attempt always
 // counts, so a command that changes every copy causes at most Config.Tries deliveries.
-func (r *runner) whyChanged(t *input, v decision, cause string) Why {
-	why := Why{Code: codeInputChanged, Tries: t.try}
+func (r *runner) whyChanged(in *input, v verdict, cause string) Why {
+	why := Why{Code: codeInputChanged, Tries: in.try}
 	switch {
-	case !isRequestable(t.trackingID()):
+	case !isRequestable(in.trackingID()):
 		why.Reason = changedReason + "; " + repairRemedy
-	case v == isRejected || t.try >= r.cfg.Tries:
+	case v == verdictRejected || in.try >= r.cfg.Tries:
 		why.Reason = changedReason + lostRemedy
 	default:
 		why.Reason, why.IsRequested = requestedReason, true
@@ -75,7 +75,9 @@ func (r *runner) recoverRefills(notes map[string]note) error {
 	r.refills.awaited = map[spool.TrackingID]Dead{}
 	mayExist := false
 	for _, n := range notes {
-		mayExist = mayExist || n.kind == noteChanged || n.kind == noteRequested || n.detail == codeInputChanged
+		if n.kind == noteChanged || n.kind == noteRequested || n.detail == codeInputChanged {
+			mayExist = true
+		}
 	}
 	if !mayExist {
 		return nil
@@ -139,7 +141,7 @@ func (r *runner) finishRefill(id spool.TrackingID) error {
 	if err := errors.Join(disk.RemoveIfExists(s.dead, d.entry()), s.dead.Sync()); err != nil {
 		return err
 	}
-	if err := errors.Join(removeSidecars(s.dead, d.ID, d.Name), writeNote(s.notes, string(id), note{})); err != nil {
+	if err := errors.Join(removeAttachments(s.dead, d.ID, d.Name), writeNote(s.notes, string(id), note{})); err != nil {
 		return err
 	}
 	delete(r.refills.awaited, id)
@@ -177,12 +179,15 @@ func (r *runner) searchRefills() error {
 		return nil
 	})
 	r.refills.searchAt = time.Now().Add(routineListingPause * time.Since(began))
+	if err != nil {
+		return err
+	}
 	for _, name := range found {
-		if err == nil {
-			_, err = r.acceptRefill(name)
+		if _, err := r.acceptRefill(name); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // requestRefills calls requestRefill for each changed input. It continues after a failure.
@@ -202,7 +207,7 @@ func (a DeadLetters) requestRefills(changed []Dead) error {
 
 // requestRefill resets the attempts of a changed input, and asks its sender for the file. The dead letter
 // stays, because it is the only copy if no sender retains the file.
-func (d asideDirs) requestRefill(one Dead) error {
+func (d journalDirs) requestRefill(one Dead) error {
 	tag, err := readTag(d.dead, one.entry())
 	if err != nil {
 		return err

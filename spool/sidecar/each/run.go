@@ -33,7 +33,8 @@ const (
 )
 
 // runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
-// all fields. Attempts use only cfg, store, status, tracker, failed, chain, children, settling, held, finder.Signal and the two contexts.
+// all fields. Each attempt has its own goroutine, and uses only the first group of fields, the two atomic counters,
+// finder.Signal and reportError.
 type runner struct {
 	cfg      Config
 	ctx      context.Context // ends when no more files may be taken
@@ -42,7 +43,7 @@ type runner struct {
 	status   *status
 	tracker  *sidecar.Tracker
 	children *children
-	failed   *failedUploads
+	failed   *failedFiles
 	chain    *chain
 
 	finder       *intake.Finder
@@ -50,23 +51,23 @@ type runner struct {
 	moved        chan struct{}  // capacity 1; signals that the inbox may have been replaced
 	results      chan Result
 	running      int
-	settling     atomic.Int64     // the running attempts whose upload has succeeded
-	held         atomic.Int64     // the running attempts that wait for a file in use
-	lastWasRetry bool             // the last file was a retry
-	isPaused     bool             // all files are blocked
-	pauses       retry.Backoff    // the lengths of their pauses
-	pausedUntil  time.Time        // when the current pause ends
-	resume       <-chan time.Time // wakes loop during a pause; the finder's timer would fire constantly for a file that is due
-	lastCause    string           // the last cause that was reported
-	blocker      sidecar.Blocker  // the cause of the pause, as the node sees it
-	reported     map[string]bool
-	check        checkState
+	settling     atomic.Int64       // the running attempts whose upload has succeeded
+	waitingInUse atomic.Int64       // the running attempts that wait for a file in use
+	lastWasRetry bool               // the last file was a retry
+	isPaused     bool               // all files are blocked
+	pauses       retry.Backoff      // the lengths of their pauses
+	pausedUntil  time.Time          // when the current pause ends
+	resume       <-chan time.Time   // wakes loop during a pause; the finder's timer would fire constantly for a file that is due
+	lastCause    string             // the last cause that was reported
+	blocker      sidecar.Blocker    // the cause of the pause, as the node sees it
+	reported     map[string]bool    // the topics of reportOnce
+	check        checkState         // of cfg.To
 	login        *sidecar.LoginWait // set during the wait after a rejected login
 	reconcileAt  time.Time          // when the notes are next compared with the files
 	refills      refills
 
-	ordered   *orderedInbox // nil unless cfg.Ordered
-	published *OrderStatus  // the content of the file blocked; nil until it is written
+	ordered     *orderedInbox // nil unless cfg.Ordered
+	orderStatus *OrderStatus  // the content of the file blocked; nil until it is written
 
 	mu sync.Mutex // held while OnError runs
 }
@@ -105,15 +106,19 @@ func Run(ctx, kill context.Context, cfg Config) error {
 		err = fmt.Errorf("waiting for the inbox %s, which does not exist yet", cfg.Inbox)
 	}
 	if isMissing || errors.Is(err, spool.ErrInUse) { // recovery may have to move a file that another program holds
-		if r = (&runner{cfg: cfg, ctx: ctx, kill: kill, children: procs}).reopen(err); r == nil {
+		unopened := &runner{cfg: cfg, ctx: ctx, kill: kill, children: procs}
+		if r = unopened.reopen(err); r == nil {
 			return nil
 		}
 		err = nil
 	}
-	if err == nil && cfg.OnStart != nil {
+	if err != nil {
+		return err
+	}
+	if cfg.OnStart != nil {
 		cfg.OnStart()
 	}
-	for err == nil {
+	for {
 		replaced := r.loop()
 		r.drain()
 		if err := r.close(); err != nil || replaced == nil {
@@ -123,7 +128,6 @@ func Run(ctx, kill context.Context, cfg Config) error {
 			return nil
 		}
 	}
-	return err
 }
 
 // errStopped is returned by open when its context ends during the wait for a share.
@@ -140,34 +144,20 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	r.status.hasAllNotes, _ = hasAllNotes(s.each) // after an error, recovery checks all files
 	r.status.reset()
 	r.chain = &chain{store: s, seams: cfg.seams, reportError: r.reportError, added: make(chan struct{}, 1)}
-	r.failed = newFailedUploads()
+	r.failed = newFailedFiles()
 	if cfg.To != nil {
 		r.check = neverChecked
 	}
-	if cfg.Ordered {
-		err = checkNumbered(s.root)
-	}
-	if err == nil && cfg.Share { // recovery needs the outputs that are staged there
-		if isUsable := r.retryUntilDone(func() error { return checkShare(cfg) }); !isUsable {
-			err = errStopped
-		}
-	}
-	if err == nil {
-		err = r.recover()
-	}
-	if err == nil {
-		err = r.openRetryStatus()
-	}
-	ready := intake.Auto
-	if err == nil && cfg.Ordered {
-		ready = intake.Rename // only a collector creates numbered files
-		r.ordered, err = newOrderedInbox(s, cfg.order(), cfg.seams.lookahead)
-	}
-	if err != nil {
+	if err := r.loadJournal(); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
-	if r.tracker, err = sidecar.Track(s.each); err != nil {
+	r.tracker, err = sidecar.Track(s.each)
+	if err != nil {
 		r.reportError(fmt.Errorf("cannot report the status to the node: %w", err))
+	}
+	ready := intake.Auto
+	if cfg.Ordered {
+		ready = intake.Rename // only a collector creates numbered files
 	}
 	r.finder = intake.New(intake.Config{
 		Exclusions:     exclusionsOf(s.root),
@@ -179,11 +169,35 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	r.finder.Watch()
 	if r.ordered != nil {
 		r.ordered.finder = r.finder
-		r.publishOrderStatus() // allocates the file
+		r.writeOrderStatus() // allocates the file
 	} else {
 		r.finder.Rescan()
 	}
 	return r, nil
+}
+
+// loadJournal recovers the journal, and reads the files that wait in it.
+func (r *runner) loadJournal() (err error) {
+	if r.cfg.Ordered {
+		if err := checkNumbered(r.store.root); err != nil {
+			return err
+		}
+	}
+	if r.cfg.Share { // recovery needs the outputs that are staged there
+		if isUsable := r.retryUntilDone(func() error { return checkShare(r.cfg) }); !isUsable {
+			return errStopped
+		}
+	}
+	if err := r.recover(); err != nil {
+		return err
+	}
+	if err := r.openRetryStatus(); err != nil {
+		return err
+	}
+	if r.cfg.Ordered {
+		r.ordered, err = newOrderedInbox(r.store, r.cfg.order(), r.cfg.seams.lookahead)
+	}
+	return err
 }
 
 func (r *runner) signalMoved() {
@@ -337,11 +351,7 @@ func (r *runner) reportError(err error) {
 // startAttempts starts as many commands as allowed, and arranges for loop to wake when more can start.
 func (r *runner) startAttempts() {
 	for r.ctx.Err() == nil {
-		limit := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
-		if r.isPaused || r.check != checked {
-			limit = 1 // a single attempt tests whether the cause is gone
-		}
-		if r.running >= limit+min(int(r.held.Load()), maxHeldAttempts) {
+		if r.running >= r.maxRunning() {
 			return
 		}
 		if r.waitsForLogin() {
@@ -351,38 +361,56 @@ func (r *runner) startAttempts() {
 			r.resume = time.After(time.Until(r.pausedUntil))
 			return
 		}
-		if first := r.check == neverChecked; r.check != checked {
+		if r.check != checked {
+			first := r.check == neverChecked
 			r.running++
 			go func() { r.results <- r.checkDestination(first) }() // drain waits for it
 			return
 		}
-		t, err := r.next()
+		in, err := r.next()
 		if err != nil {
 			if r.ctx.Err() == nil {
 				r.pauseAll(err, sidecar.BlockerOf(err))
 			}
 			continue
 		}
-		if t == nil {
-			if r.running == 0 && time.Since(r.pausedUntil) > r.cfg.seams.scaled(staleBlockerAge) {
-				r.status.set(&r.blocker, sidecar.Blocker{})
-			}
-			if r.running == 0 && r.store.later.firstDue().IsZero() && r.failed.forgetAll() { // an operator may have moved files away
-				r.publishRetryStatus()
-			}
-			if r.ordered != nil && r.running == 0 && r.ordered.seq.isCheapToCount() {
-				r.publishOrderStatus()
-			}
+		if in == nil {
 			if r.running == 0 {
-				r.tracker.CatchUp()
-				r.reconcileIfDue()
+				r.tidyWhileIdle()
 			}
 			r.finder.ScheduleWake(r.nextDue())
 			return
 		}
 		r.running++
-		go func() { r.results <- r.attempt(t) }() // drain waits for it
+		go func() { r.results <- r.attempt(in) }() // drain waits for it
 	}
+}
+
+// maxRunning returns how many attempts may exist now. An attempt that only removes an uploaded input, or that waits for
+// a file in use, leaves its worker to another attempt.
+func (r *runner) maxRunning() int {
+	workers := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
+	if r.isPaused || r.check != checked {
+		workers = 1 // a single attempt tests whether the cause is gone
+	}
+	return workers + min(int(r.waitingInUse.Load()), maxInUseAttempts)
+}
+
+// tidyWhileIdle brings the reports and the notes up to date. No attempt may be running.
+func (r *runner) tidyWhileIdle() {
+	if time.Since(r.pausedUntil) > r.cfg.seams.scaled(staleBlockerAge) {
+		r.status.set(&r.blocker, sidecar.Blocker{})
+	}
+	if r.store.later.firstDue().IsZero() { // no file waits for a retry; an operator may have moved them away
+		if changed := r.failed.forgetAll(); changed {
+			r.writeRetryStatus()
+		}
+	}
+	if r.ordered != nil && r.ordered.seq.isCheapToCount() {
+		r.writeOrderStatus()
+	}
+	r.tracker.CatchUp()
+	r.reconcileIfDue()
 }
 
 // nextDue returns the time of the next retry or listing, or zero if there is none.
@@ -406,12 +434,12 @@ func (r *runner) next() (*input, error) {
 	}
 	r.lastWasRetry = !r.lastWasRetry
 	for range 2 {
-		accept := r.claimNew
+		claim := r.claimNew
 		if r.lastWasRetry {
-			accept = r.claimDue
+			claim = r.claimDue
 		}
-		if t, err := accept(); t != nil || err != nil {
-			return t, err
+		if in, err := claim(); in != nil || err != nil {
+			return in, err
 		}
 		r.lastWasRetry = !r.lastWasRetry
 	}
@@ -421,34 +449,34 @@ func (r *runner) next() (*input, error) {
 // claimDue takes the next file whose backoff has expired.
 func (r *runner) claimDue() (*input, error) {
 	for {
-		t, err := r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
-			return r.reportLeftovers(r.store.sweep(parent, name))
+		in, err := r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
+			return r.reportLeftovers(r.store.clearEntry(parent, name))
 		})
-		if t == nil || r.ordered == nil {
-			return t, err
+		if in == nil || r.ordered == nil {
+			return in, err
 		}
-		for r.ordered.awaitsResult(t) { // the backoff has ended before the attempt that began it
+		for r.ordered.awaitsResult(in) { // the backoff has ended before the attempt that began it
 			r.record(<-r.results)
 		}
-		if r.ordered.admitRetry(t) {
-			return t, nil
+		if r.ordered.admitRetry(in) {
+			return in, nil
 		}
-		if !r.retryUntilDone(func() error { return r.store.returnToInbox(t) }) {
+		if !r.retryUntilDone(func() error { return r.store.returnToInbox(in) }) {
 			return nil, r.ctx.Err()
 		}
-		r.ordered.returned(t)
+		r.ordered.returned(in)
 	}
 }
 
 // claimNew takes the next file out of the inbox.
 func (r *runner) claimNew() (*input, error) {
 	if r.ordered != nil {
-		t, err := r.ordered.claimNew()
-		if t != nil && r.cfg.BySender && r.ordered.senders[t.path] == "" {
+		in, err := r.ordered.claimNew()
+		if in != nil && r.cfg.BySender && r.ordered.senders[in.path] == "" {
 			r.reportOnce(fmt.Sprintf("the sender of %q is unknown, so it shares one ordering key with all such files; "+
-				"--by-sender needs a Linux file system with extended attributes, and a node later than version 0.4.0", t.path), "no sender")
+				"--by-sender needs a Linux file system with extended attributes, and a node later than version 0.4.0", in.path), "no sender")
 		}
-		return t, err
+		return in, err
 	}
 	for {
 		if len(r.found) == 0 {
@@ -458,23 +486,29 @@ func (r *runner) claimNew() (*input, error) {
 		}
 		f := r.found[0]
 		r.found = r.found[1:]
-		var t *input
-		isRefill, err := r.acceptRefill(f.Name)
-		if err == nil && !isRefill {
-			t, err = r.store.claim(r.store.root, f.Name, f.Name, 1, 0)
-		}
-		if err == nil {
-			if r.finder.Claimed(f); isRefill {
+		in, err := r.claimFound(f.Name)
+		if err != nil {
+			r.finder.ClaimFailed(f, err)
+			concernsOnlyFile := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrInUse)
+			if concernsOnlyFile {
 				continue
 			}
-			return t, nil
-		}
-		r.finder.ClaimFailed(f, err)
-		concernsOnlyFile := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrInUse)
-		if !concernsOnlyFile {
 			return nil, err
 		}
+		r.finder.Claimed(f)
+		if in != nil {
+			return in, nil
+		}
 	}
+}
+
+// claimFound takes a file out of the inbox for its first attempt. It returns nil for a refill, which moves to later/ instead.
+func (r *runner) claimFound(path string) (*input, error) {
+	isRefill, err := r.acceptRefill(path)
+	if err != nil || isRefill {
+		return nil, err
+	}
+	return r.store.claim(r.store.root, path, path, 1, 0)
 }
 
 // acceptFile tells the finder that every file is wanted, whatever its name.
@@ -506,7 +540,7 @@ func (r *runner) checkInbox() error {
 		if err := r.searchRefills(); err != nil {
 			r.reportOnce("cannot retry the files that senders have delivered again: "+err.Error(), codeInputChanged)
 		}
-		r.publishOrderStatus()
+		r.writeOrderStatus()
 		r.ordered.recheck()
 	} else if len(r.found) == 0 && (r.finder.IsUpToDate() || r.finder.PassPaused()) {
 		r.finder.Rescan()
@@ -521,10 +555,10 @@ func (r *runner) checkInbox() error {
 	return nil
 }
 
-// reportOnce reports a persistent condition once.
-func (r *runner) reportOnce(message, why string) {
-	if !r.reported[why] {
-		r.reported[why] = true
+// reportOnce reports a persistent condition, unless a message with the same topic has been reported.
+func (r *runner) reportOnce(message, topic string) {
+	if !r.reported[topic] {
+		r.reported[topic] = true
 		r.reportError(errors.New(message))
 	}
 }

@@ -326,7 +326,7 @@ func TestDeadLetterKeepsTruncatedOutput(t *testing.T) {
 	if !strings.HasSuffix(d.Output, "y\nlast words\n") || len(d.Output) != maxOutputBytes || d.Reason != "exit code 65: last words" {
 		t.Errorf("kept %d bytes, reason %q", len(d.Output), d.Reason)
 	}
-	all, err := os.ReadFile(filepath.Join(w.in, ".relay", "each", "dead", sidecarName(d.ID, outputInfix, "a")))
+	all, err := os.ReadFile(filepath.Join(w.in, ".relay", "each", "dead", attachmentName(d.ID, outputInfix, "a")))
 	if text := string(all); err != nil || !strings.HasPrefix(text, "first\n") || !strings.HasSuffix(text, "last words\n") ||
 		len(text) > 2*keptBytes+100 || !strings.Contains(text, "bytes are left out") {
 		t.Errorf("kept %d bytes, %v", len(text), err)

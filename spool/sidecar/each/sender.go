@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// hasSenderDirectories reports whether a node has marked the inbox as having a directory for each sender.
+// hasSenderDirectories reports whether a flag file says that the inbox has a directory for each sender.
 func hasSenderDirectories(inbox string) bool {
 	_, err := os.Lstat(filepath.Join(inbox, relayDir, spool.BySenderMarker))
 	return err == nil

@@ -102,7 +102,7 @@ func (l *sentLog) load(fingerprint string) (remote.Progress, error) {
 
 // save durably writes a record, or removes it if p is zero.
 func (l *sentLog) save(fingerprint, input string, p remote.Progress) error {
-	l.append(sentRecord{recordVersion, fingerprint, input, p})
+	l.append(sentRecord{Version: recordVersion, Fingerprint: fingerprint, Input: input, Progress: p})
 	return l.group.Sync(l.flush)
 }
 
@@ -121,7 +121,13 @@ func (l *sentLog) append(rec sentRecord) {
 	}
 	l.applyLocked(rec)
 	l.lines++
-	l.isSuspect = l.isSuspect || l.file == nil || json.NewEncoder(l.file).Encode(rec) != nil
+	if l.isSuspect || l.file == nil {
+		l.isSuspect = true
+		return
+	}
+	if err := json.NewEncoder(l.file).Encode(rec); err != nil {
+		l.isSuspect = true
+	}
 }
 
 func (l *sentLog) applyLocked(rec sentRecord) {
@@ -183,8 +189,9 @@ func (l *sentLog) rewriteLocked() (err error) {
 		return err
 	}
 	f, err := l.dir.Append(sentLogFile)
-	if err == nil {
-		l.file = f
+	if err != nil {
+		return err
 	}
-	return err
+	l.file = f
+	return nil
 }

@@ -41,22 +41,22 @@ func byNumber(a, b numberedFile) int {
 	return cmp.Compare(a.name, b.name)
 }
 
-// holds records the failed files, which block the later files with their key.
-type holds struct {
+// failedByKey records the failed files, which block the later files with their key.
+type failedByKey struct {
 	later map[string][]numberedFile // the files in backoff by key, in ascending order
 	dead  map[string]numberedFile   // the first dead letter by key
 }
 
-func newHolds() holds {
-	return holds{later: map[string][]numberedFile{}, dead: map[string]numberedFile{}}
+func newFailedByKey() failedByKey {
+	return failedByKey{later: map[string][]numberedFile{}, dead: map[string]numberedFile{}}
 }
 
-func (h holds) addLater(f numberedFile) {
+func (h failedByKey) addLater(f numberedFile) {
 	at, _ := slices.BinarySearchFunc(h.later[f.key], f, byNumber)
 	h.later[f.key] = slices.Insert(h.later[f.key], at, f)
 }
 
-func (h holds) removeLater(f numberedFile) {
+func (h failedByKey) removeLater(f numberedFile) {
 	if at, found := slices.BinarySearchFunc(h.later[f.key], f, byNumber); found {
 		h.later[f.key] = slices.Delete(h.later[f.key], at, at+1)
 	}
@@ -65,14 +65,14 @@ func (h holds) removeLater(f numberedFile) {
 	}
 }
 
-func (h holds) addDead(f numberedFile) {
+func (h failedByKey) addDead(f numberedFile) {
 	if first, ok := h.dead[f.key]; !ok || f.number < first.number {
 		h.dead[f.key] = f
 	}
 }
 
 // first returns the first failed file with a key. Its number is noNumber if there is none.
-func (h holds) first(key string) (f numberedFile, isDead bool) {
+func (h failedByKey) first(key string) (f numberedFile, isDead bool) {
 	f.number = noNumber
 	if later := h.later[key]; len(later) > 0 {
 		f = later[0]
@@ -83,68 +83,79 @@ func (h holds) first(key string) (f numberedFile, isDead bool) {
 	return f, false
 }
 
-// barrier returns the number from which the files with a key are blocked.
-func (h holds) barrier(key string) uint64 {
+// blockedFrom returns the number from which the files with a key are blocked.
+func (h failedByKey) blockedFrom(key string) uint64 {
 	f, _ := h.first(key)
 	return f.number
 }
 
-// lane describes the files in the inbox that have one key. It keeps the names of the first files
+// keyQueue describes the files in the inbox that have one key. It keeps the names of the first files
 // and only counts the others.
-type lane struct {
+type keyQueue struct {
 	files       []numberedFile // in ascending order, without a gap, and all below omittedFrom
 	omitted     int
 	omittedFrom uint64 // the lowest number that is only counted, or noNumber
 }
 
-func (l *lane) omit(f numberedFile) {
-	l.omitted++
-	l.omittedFrom = min(l.omittedFrom, f.number)
+// firstNumber returns the lowest number of the files, including the omitted ones, or noNumber.
+func (q *keyQueue) firstNumber() uint64 {
+	if len(q.files) == 0 {
+		return q.omittedFrom
+	}
+	return min(q.files[0].number, q.omittedFrom)
+}
+
+func (q *keyQueue) omit(f numberedFile) {
+	q.omitted++
+	q.omittedFrom = min(q.omittedFrom, f.number)
 }
 
 // sequence decides which file of a numbered inbox may run next. It does no I/O, and one goroutine
 // owns it. Its lookahead holds a bounded number of names, and none that are blocked.
 type sequence struct {
-	holds
+	failedByKey
 	running map[string]string // the name of the file that has an attempt, by key
 	limit   int               // the capacity of the lookahead; one key may use a quarter of it
 
-	lanes  map[string]*lane
-	size   int      // the number of names in lanes
+	queues map[string]*keyQueue
+	size   int      // the number of names in queues
 	cutoff uint64   // the lowest number that did not fit into the lookahead, or noNumber
-	heads  fileHeap // the first file of each lane that may run; it also has outdated entries
+	heads  fileHeap // the first file of each keyQueue that may run; it also has outdated entries
 	// exhausted is set when a file that may run is missing from the lookahead.
 	exhausted bool
 }
 
 func newSequence(limit int) *sequence {
-	s := &sequence{holds: newHolds(), running: map[string]string{}, limit: limit}
+	s := &sequence{failedByKey: newFailedByKey(), running: map[string]string{}, limit: limit}
 	s.reset()
 	return s
 }
 
 // reset empties the lookahead.
 func (s *sequence) reset() {
-	s.lanes, s.size, s.cutoff, s.heads, s.exhausted = map[string]*lane{}, 0, noNumber, nil, false
+	s.queues, s.size, s.cutoff, s.heads, s.exhausted = map[string]*keyQueue{}, 0, noNumber, nil, false
 }
 
-func (s *sequence) lane(key string) *lane {
-	if s.lanes[key] == nil {
-		s.lanes[key] = &lane{omittedFrom: noNumber}
+func (s *sequence) queueOf(key string) *keyQueue {
+	if s.queues[key] == nil {
+		s.queues[key] = &keyQueue{omittedFrom: noNumber}
 	}
-	return s.lanes[key]
+	return s.queues[key]
 }
 
 // isOutside reports whether a file is beyond the part of its key that the lookahead holds.
 func (s *sequence) isOutside(f numberedFile) bool {
-	l := s.lanes[f.key]
-	return f.number >= s.cutoff || f.number >= s.barrier(f.key) || l != nil && f.number >= l.omittedFrom
+	if f.number >= s.cutoff || f.number >= s.blockedFrom(f.key) {
+		return true
+	}
+	q := s.queues[f.key]
+	return q != nil && f.number >= q.omittedFrom
 }
 
-// omit counts a file that is outside the lookahead. Only a blocked key gets a lane for that purpose.
+// omit counts a file that is outside the lookahead. Only a blocked key gets a keyQueue for that purpose.
 func (s *sequence) omit(f numberedFile) {
-	if s.lanes[f.key] != nil || s.barrier(f.key) != noNumber {
-		s.lane(f.key).omit(f)
+	if s.queues[f.key] != nil || s.blockedFrom(f.key) != noNumber {
+		s.queueOf(f.key).omit(f)
 	}
 }
 
@@ -153,23 +164,27 @@ func (s *sequence) add(f numberedFile) {
 	if s.size >= s.limit {
 		s.cutoff = min(s.cutoff, f.number)
 	}
-	if l := s.lanes[f.key]; s.isOutside(f) || l != nil && len(l.files) >= max(1, s.limit/4) {
+	q := s.queues[f.key]
+	hasUsedItsQuarter := q != nil && len(q.files) >= max(1, s.limit/4)
+	if hasUsedItsQuarter || s.isOutside(f) {
 		s.omit(f)
 		return
 	}
-	l := s.lane(f.key)
-	l.files = append(l.files, f)
-	if s.size++; len(l.files) == 1 {
+	q = s.queueOf(f.key)
+	q.files = append(q.files, f)
+	s.size++
+	if len(q.files) == 1 {
 		heap.Push(&s.heads, f)
 	}
 }
 
 // merge adds files with any numbers, and evicts the highest if the lookahead overflows.
 func (s *sequence) merge(files []numberedFile) {
-	for key, l := range s.lanes {
-		files = append(files, l.files...)
-		if l.files = nil; l.omitted == 0 {
-			delete(s.lanes, key)
+	for key, q := range s.queues {
+		files = append(files, q.files...)
+		q.files = nil
+		if q.omitted == 0 {
+			delete(s.queues, key)
 		}
 	}
 	slices.SortFunc(files, byNumber)
@@ -182,11 +197,11 @@ func (s *sequence) merge(files []numberedFile) {
 // accountsFor reports whether a file in the inbox is in the lookahead or is rightly outside it. It
 // returns false for a dead letter that was retried.
 func (s *sequence) accountsFor(f numberedFile) bool {
-	if f.number == s.barrier(f.key) {
+	if f.number == s.blockedFrom(f.key) {
 		return false
 	}
-	if l := s.lanes[f.key]; l != nil {
-		if _, found := slices.BinarySearchFunc(l.files, f, byNumber); found {
+	if q := s.queues[f.key]; q != nil {
+		if _, found := slices.BinarySearchFunc(q.files, f, byNumber); found {
 			return true
 		}
 	}
@@ -197,65 +212,75 @@ func (s *sequence) accountsFor(f numberedFile) bool {
 func (s *sequence) peek() (numberedFile, bool) {
 	for len(s.heads) > 0 {
 		f := s.heads[0]
-		if l := s.lanes[f.key]; l != nil && len(l.files) > 0 && l.files[0] == f && s.running[f.key] == "" {
+		q := s.queues[f.key]
+		isStillFirst := q != nil && len(q.files) > 0 && q.files[0] == f
+		if isStillFirst && s.running[f.key] == "" {
 			return f, true
 		}
 		heap.Pop(&s.heads)
 	}
-	s.exhausted = s.exhausted || s.cutoff != noNumber && s.size <= s.limit/2
+	if s.cutoff != noNumber && s.size <= s.limit/2 { // files were left out, and the lookahead has capacity for them now
+		s.exhausted = true
+	}
 	return numberedFile{}, false
 }
 
 // start removes the file that peek has returned. The caller must call finish for its key.
 func (s *sequence) start(f numberedFile) {
-	l := s.lanes[f.key]
-	l.files[0] = numberedFile{}
-	l.files = l.files[1:]
+	q := s.queues[f.key]
+	q.files[0] = numberedFile{}
+	q.files = q.files[1:]
 	s.size--
 	s.running[f.key] = f.name
 }
 
 // mayRetry reports whether a file that has left its backoff is the first one with its key.
 func (s *sequence) mayRetry(f numberedFile) bool {
-	l := s.lanes[f.key]
-	earlier := l != nil && (l.omittedFrom < f.number || len(l.files) > 0 && l.files[0].number < f.number)
-	return !earlier && s.running[f.key] == "" && s.barrier(f.key) >= f.number
+	if q := s.queues[f.key]; q != nil && q.firstNumber() < f.number { // an earlier file is in the inbox
+		return false
+	}
+	return s.running[f.key] == "" && s.blockedFrom(f.key) >= f.number
 }
 
-// finish ends the attempt of a key. If the file has failed, it must already be in holds.
+// finish ends the attempt of a key. If the file has failed, it must already be in failedByKey.
 func (s *sequence) finish(key string) {
 	delete(s.running, key)
-	l, barrier := s.lanes[key], s.barrier(key)
-	if l == nil {
+	q, blockedFrom := s.queues[key], s.blockedFrom(key)
+	if q == nil {
 		return
 	}
-	for last := len(l.files) - 1; last >= 0 && l.files[last].number >= barrier; last-- {
-		l.omit(l.files[last])
-		l.files = l.files[:last]
+	for last := len(q.files) - 1; last >= 0 && q.files[last].number >= blockedFrom; last-- {
+		q.omit(q.files[last])
+		q.files = q.files[:last]
 		s.size--
 	}
 	switch {
-	case len(l.files) > 0:
-		heap.Push(&s.heads, l.files[0])
-	case l.omitted == 0:
-		delete(s.lanes, key)
+	case len(q.files) > 0:
+		heap.Push(&s.heads, q.files[0])
+	case q.omitted == 0:
+		delete(s.queues, key)
 	default:
-		l.files = nil
-		s.exhausted = s.exhausted || l.omittedFrom < min(barrier, s.cutoff)
+		q.files = nil
+		if q.omittedFrom < min(blockedFrom, s.cutoff) { // the next file of this key may run, but its name is unknown
+			s.exhausted = true
+		}
 	}
 }
 
 // isCheapToCount reports whether so few keys have failed that blockedKeys may be called for every file.
-func (h holds) isCheapToCount() bool { return len(h.later)+len(h.dead) <= 1000 }
+func (h failedByKey) isCheapToCount() bool { return len(h.later)+len(h.dead) <= 1000 }
 
 // blockedKeys summarizes the keys that have files waiting behind a failed file.
 func (s *sequence) blockedKeys() (retrying, dead BlockedKeys) {
 	count := func(key string) {
-		f, isDead := s.first(key)
-		if l := s.lanes[key]; l != nil && l.omitted > 0 && isDead {
-			dead.add(f, l.omitted)
-		} else if l != nil && l.omitted > 0 {
-			retrying.add(f, l.omitted)
+		q := s.queues[key]
+		if q == nil || q.omitted == 0 {
+			return
+		}
+		if f, isDead := s.first(key); isDead {
+			dead.add(f, q.omitted)
+		} else {
+			retrying.add(f, q.omitted)
 		}
 	}
 	for key := range s.dead {

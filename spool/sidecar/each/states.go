@@ -35,7 +35,8 @@ func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err err
 	}
 	states = make([]spool.Processing, len(files))
 	for i, f := range files {
-		if states[i], err = j.combinedStateOf(f); err != nil {
+		states[i], err = j.combinedStateOf(f)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -51,7 +52,7 @@ type journalView struct {
 	tries           disk.Dir
 	firstTry, notes disk.Dir
 	opened          []disk.Dir
-	isUnmarked      bool // the journal exists and lacks notesMarker
+	mayLackNotes    bool // the journal exists, and its status file does not end with allNotesByte
 	lacksNotes      bool // see Counts.WithoutNotes
 }
 
@@ -73,15 +74,23 @@ func (j *journalView) open(inbox disk.Dir) (err error) {
 	}
 	each := sub(sub(inbox, relayDir), journalDir)
 	if each != nil {
-		var isMarked bool
-		isMarked, err = hasAllNotes(each)
-		j.isUnmarked = !isMarked
-	}
-	if j.isUnmarked && err == nil {
-		j.lacksNotes, err = lacksNotes(each)
+		if err := j.checkNotes(each); err != nil {
+			return err
+		}
 	}
 	j.tries = sub(each, tryDir)
 	j.firstTry, j.notes = sub(j.tries, "1"), sub(each, notesDir)
+	return err
+}
+
+// checkNotes finds out whether a runner that writes no notes has used the journal.
+func (j *journalView) checkNotes(each disk.Dir) error {
+	isComplete, err := hasAllNotes(each)
+	if err != nil || isComplete {
+		return err
+	}
+	j.mayLackNotes = true
+	j.lacksNotes, err = lacksNotes(each)
 	return err
 }
 
@@ -140,8 +149,8 @@ func (j *journalView) stateOf(f Tracked) (spool.Processing, error) {
 		return spool.Processing{}, err
 	case n.kind == noteFailed:
 		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(n.detail)}, nil
-	case isRunning, j.lacksNotes:
-	case !found && j.isUnmarked && j.isInInbox(f):
+	case isRunning, j.lacksNotes: // pending
+	case !found && j.mayLackNotes && j.isInInbox(f): // pending
 	case !found:
 		return spool.Processing{State: spool.ProcessingDone}, nil
 	case n.kind == noteLost:
@@ -218,11 +227,7 @@ func lacksNotes(each disk.Dir) (bool, error) {
 	if running, err := sidecar.IsRunning(each); running || err != nil {
 		return running, err
 	}
-	anyEntry := func(d disk.Dir, _ slot) error { return disk.Each(d, func(disk.Entry) error { return fs.SkipAll }) }
-	err := eachAttemptDir(each, anyEntry)
-	if err == nil {
-		err = withSub(each, deadDir, func(dead disk.Dir) error { return anyEntry(dead, slot{}) })
-	}
+	err := eachTakenEntry(each, func(disk.Entry) error { return fs.SkipAll })
 	if errors.Is(err, fs.SkipAll) {
 		return true, nil
 	}
@@ -230,6 +235,14 @@ func lacksNotes(each disk.Dir) (bool, error) {
 		return false, nil
 	}
 	return false, err
+}
+
+// eachTakenEntry visits the entries of try/<n>, later/<slot> and dead/.
+func eachTakenEntry(each disk.Dir, visit func(disk.Entry) error) error {
+	if err := eachAttemptDir(each, func(d disk.Dir, _ slot) error { return disk.Each(d, visit) }); err != nil {
+		return err
+	}
+	return withSub(each, deadDir, func(dead disk.Dir) error { return disk.Each(dead, visit) })
 }
 
 // withSub calls do with an open subdirectory.

@@ -21,28 +21,28 @@ const (
 	statusBytes = 4096
 	// maxLineBytes bounds the reason and the remedy, so that both fit with the cause.
 	maxLineBytes = statusBytes/2 - 32
-	// notesMarker is the last byte of the status file if every tracked file in the journal has its note. A
-	// runner of version 0.4.0 writes no notes and overwrites the marker. Nodes of that version ignore white space.
-	notesMarker = '\t'
+	// allNotesByte is the last byte of the status file if every tracked file in the journal has its note. A
+	// runner of version 0.4.0 writes no notes and overwrites the byte. Nodes of that version ignore white space.
+	allNotesByte = '\t'
 )
 
-// attemptBlocker describes an attempt whose decision is isBlocked.
-func (r *runner) attemptBlocker(e commandResult) sidecar.Blocker {
+// attemptBlocker describes an attempt whose verdict is verdictBlocked.
+func (r *runner) attemptBlocker(end commandResult) sidecar.Blocker {
 	switch {
 	case r.cfg.To != nil:
-		return sidecar.BlockerOf(e.err)
-	case e.outputFailed && r.cfg.Out == "":
-		return sidecar.Blocker{Condition: spool.Stuck("", e.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one")}
-	case e.code == exitNotFound:
+		return sidecar.BlockerOf(end.err)
+	case end.outputFailed && r.cfg.Out == "":
+		return sidecar.Blocker{Condition: spool.Stuck("", end.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one")}
+	case end.code == exitNotFound:
 		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 127 (not found)", "install the missing program or correct PATH; "+r.cfg.Service.log()+" names the program")}
-	case e.code == exitNotExecutable:
+	case end.code == exitNotExecutable:
 		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 126 (not executable)", "make the program executable for the user of `each`; "+r.cfg.Service.log()+" names the program")}
-	case e.startFailed:
-		return sidecar.Blocker{Condition: spool.Stuck("", "cannot start the command: "+e.err.Error(), message.BySystem(
+	case end.startFailed:
+		return sidecar.Blocker{Condition: spool.Stuck("", "cannot start the command: "+end.err.Error(), message.BySystem(
 			"install the program and make it executable for the user of `each`",
 			`install the program; start a script other than a batch file with its interpreter, as in: powershell -File import.ps1 "{}"`))}
 	}
-	return sidecar.BlockerOf(e.err)
+	return sidecar.BlockerOf(end.err)
 }
 
 // status publishes the oldest active blocker in the status file. It is safe for concurrent use.
@@ -52,19 +52,19 @@ type status struct {
 
 	mu          sync.Mutex // guards active, and is held while the file is written
 	active      []*sidecar.Blocker
-	hasAllNotes bool // see notesMarker; changes only before the first attempt
+	hasAllNotes bool // see allNotesByte; changes only before the first attempt
 }
 
-// hasAllNotes reports whether the status file ends with notesMarker.
+// hasAllNotes reports whether the status file ends with allNotesByte.
 func hasAllNotes(each disk.Dir) (bool, error) {
 	text, err := disk.ReadSmall(each, statusFile, statusBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return len(text) == statusBytes && text[statusBytes-1] == notesMarker, err
+	return len(text) == statusBytes && text[statusBytes-1] == allNotesByte, err
 }
 
-// confirmNotes adds notesMarker to the status file.
+// confirmNotes adds allNotesByte to the status file.
 func (s *status) confirmNotes() {
 	if !s.hasAllNotes {
 		s.hasAllNotes = true
@@ -89,7 +89,8 @@ func (s *status) set(current *sidecar.Blocker, b sidecar.Blocker) {
 	if *current == (sidecar.Blocker{}) {
 		s.active = append(s.active, current)
 	}
-	if *current = b; b == (sidecar.Blocker{}) {
+	*current = b
+	if b == (sidecar.Blocker{}) {
 		s.active = slices.DeleteFunc(s.active, func(p *sidecar.Blocker) bool { return p == current })
 	}
 	if err := s.writeLocked(); err != nil {
@@ -105,7 +106,7 @@ func (s *status) writeLocked() error {
 		copy(text, oneLine(s.active[0].Reason)+"\n"+oneLine(s.active[0].Remedy)+"\n"+string(s.active[0].Cause))
 	}
 	if s.hasAllNotes {
-		text[statusBytes-1] = notesMarker
+		text[statusBytes-1] = allNotesByte
 	}
 	return sidecar.Overwrite(s.dir, statusFile, text)
 }

@@ -47,7 +47,7 @@ const (
 type store struct {
 	wasLink bool       // the path of the inbox was a symbolic link
 	root    *disk.Tree // the inbox
-	each    disk.Dir
+	each    disk.Dir   // the journal; the next three are its subdirectories
 	try     disk.Dir
 	dead    disk.Dir
 	notes   disk.Dir
@@ -59,9 +59,9 @@ type store struct {
 	uploadsOnly bool
 	witnessMu   sync.Mutex // held while the witness in a staging directory is checked or created
 
-	mu    sync.Mutex         // guards what follows
-	tries map[int]*disk.Tree // try/<n> by n, opened once
-	busy  map[attemptKey]bool
+	mu    sync.Mutex          // guards what follows
+	tries map[int]*disk.Tree  // try/<n> by n, opened once
+	busy  map[attemptKey]bool // the attempts between claim and release
 }
 
 // attemptKey identifies an attempt. It stays busy until the attempt has finished, because the work
@@ -80,22 +80,26 @@ type input struct {
 	dir   *disk.Tree // try/<try>
 	name  string     // the path of the file below dir
 
-	regularSlot slot // the backoff that an early attempt has interrupted; otherwise zero
+	regularSlot slot          // the backoff that an early attempt has interrupted; otherwise zero
+	task        *sidecar.Task // receives the progress of the attempt; nil outside it
+	deadID      spool.ID      // set by makeDeadLetter
 
-	task *sidecar.Task // receives the progress of the attempt; nil outside it
+	// The input's tag; see tag.go.
+	tag          string // valid if isIdentified
+	isIdentified bool
+	isUnreadable bool // the tag cannot be read
+	hasSavedTag  bool // a saved tag was created or found; it may have been removed since
 
-	tag            string // valid if isIdentified
-	isIdentified   bool
-	isUnreadable   bool      // the tag cannot be read
-	original       disk.File // the file that the command received, or nil
-	checksum       checksum  // of that file before the command, or ""
-	savedChecksum  string    // the name of the entry that holds the checksum, or ""
-	wasReplaced    bool      // the command has replaced the input, and restore has undone that
-	deadID         spool.ID  // set by setAside
-	hasSavedTag    bool      // a saved tag was created or found; it may have been removed since
-	successNote    note      // the note after a success; zero unless the output is followed
-	hadNote        bool      // recordSuccess has removed a note
-	isRecordedDone bool      // recordSuccess has succeeded
+	// What the command received; see tag.go and checksum.go.
+	original      disk.File // the file, which stays open during the command, or nil
+	checksum      checksum  // of that file before the command, or ""
+	savedChecksum string    // the name of the entry that holds the checksum, or ""
+	wasReplaced   bool      // the command has replaced the input, and restore has undone that
+
+	// The progress of recordSuccess, which may be retried.
+	successNote    note // the note after a success; zero unless the output is followed
+	hadNote        bool // recordSuccess has removed a note
+	isRecordedDone bool // recordSuccess has succeeded
 }
 
 func (s *store) newInput(dir *disk.Tree, path string, try, waits int) *input {
@@ -104,16 +108,16 @@ func (s *store) newInput(dir *disk.Tree, path string, try, waits int) *input {
 
 // isEarly reports whether a start has brought the attempt forward. Its failure does not count, or a few restarts
 // would turn all waiting files into dead letters.
-func (t *input) isEarly() bool { return t.regularSlot != slot{} }
+func (in *input) isEarly() bool { return in.regularSlot != slot{} }
 
 // isEmpty reports whether the input has no content. The attempt reports an input that cannot be read.
-func (t *input) isEmpty() bool {
-	st, err := t.dir.Stat(t.name)
+func (in *input) isEmpty() bool {
+	st, err := in.dir.Stat(in.name)
 	return err == nil && st.Size == 0
 }
 
 // openStore locks the inbox for this process. It returns spool.ErrLocked if another process holds it.
-func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err error) {
+func openStore(path string, open opener) (s *store, err error) {
 	s = &store{tries: map[int]*disk.Tree{}, busy: map[attemptKey]bool{}, wasLink: disk.IsLink(path)}
 	defer func() {
 		if err != nil {
@@ -125,33 +129,42 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 		return s, withPermissionRemedy(err)
 	}
 	s.root = disk.NewTree(root)
-	relay, err := openRelay(s.root)
-	if err != nil {
+	if err := s.createJournal(); err != nil {
 		return s, withPermissionRemedy(err)
 	}
-	s.each, err = relay.Sub(journalDir, true)
-	if err == nil {
-		err = errors.Join(relay.Sync(), s.root.Sync())
-	}
-	if err = errors.Join(err, relay.Close()); err != nil {
-		return s, withPermissionRemedy(err)
-	}
-	if s.lock, err = sidecar.Lock(s.each); errors.Is(err, spool.ErrLocked) {
+	s.lock, err = sidecar.Lock(s.each)
+	if errors.Is(err, spool.ErrLocked) {
 		return s, fmt.Errorf("%w: another 'each' is running for this inbox; use --parallel to run several commands at a time", spool.ErrLocked)
 	}
 	if err != nil {
 		return s, withPermissionRemedy(err)
 	}
-	if s.id, err = loadID(s.each); err != nil {
+	s.id, err = loadID(s.each)
+	if err != nil {
 		return s, err
 	}
 	for name, to := range map[string]*disk.Dir{tryDir: &s.try, laterDir: &s.later.dir, deadDir: &s.dead, notesDir: &s.notes} {
-		if *to, err = s.each.Sub(name, true); err != nil {
+		*to, err = s.each.Sub(name, true)
+		if err != nil {
 			return s, err
 		}
 	}
 	s.notes = disk.NewSyncedDir(s.notes)
 	return s, errors.Join(s.each.Sync(), s.later.load())
+}
+
+// createJournal opens .relay/each as s.each, and durably creates the directory if it is missing.
+func (s *store) createJournal() (err error) {
+	relay, err := openRelay(s.root)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, relay.Close()) }()
+	s.each, err = relay.Sub(journalDir, true)
+	if err != nil {
+		return err
+	}
+	return errors.Join(relay.Sync(), s.root.Sync())
 }
 
 // openRelay opens the node's .relay directory. It creates a missing one only if this process runs
@@ -261,39 +274,40 @@ func (s *store) claim(from disk.Dir, name, path string, try, waits int) (*input,
 	if s.busy[attemptKey{try, path}] {
 		return nil, fs.ErrExist
 	}
-	t := s.newInput(d, path, try, waits)
+	in := s.newInput(d, path, try, waits)
 	if s.uploadsOnly && fitsInEntry(path) && !isWorkName(path) {
-		t.name = spool.FlatName(path)
+		in.name = spool.FlatName(path)
 	}
-	if err := d.Put(from, name, t.name, false); err != nil {
-		for dir := t.name; strings.Contains(dir, "/"); { // remove the empty directories that Put made
+	if err := d.Put(from, name, in.name, false); err != nil {
+		for dir := in.name; strings.Contains(dir, "/"); { // remove the empty directories that Put made
 			dir = dir[:strings.LastIndexByte(dir, '/')]
 			removeEmptyDir(filepath.Join(d.Path(), dir))
 		}
 		return nil, err
 	}
 	s.busy[attemptKey{try, path}] = true
-	return t, nil
+	return in, nil
 }
 
 // removeEmptyDir removes a directory if it is empty. Recovery removes any that remain.
 func removeEmptyDir(path string) {
 	if parent, err := disk.Open(filepath.Dir(path)); err == nil {
-		_, _ = parent.RemoveSub(filepath.Base(path)), parent.Close()
+		_ = parent.RemoveSub(filepath.Base(path))
+		_ = parent.Close()
 	}
 }
 
 // release marks an attempt as finished.
-func (s *store) release(t *input) {
-	t.closeOriginal()
+func (s *store) release(in *input) {
+	in.closeOriginal()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.busy, attemptKey{t.try, t.path})
+	delete(s.busy, attemptKey{in.try, in.path})
 }
 
 // checkInPlace returns an error if the inbox or a journal directory was moved or replaced. Files that
 // are moved into such a directory would never be found again.
-func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
+func (s *store) checkInPlace(open opener) error {
 	err := errors.Join(disk.CheckAtPath(open, s.root, s.wasLink), disk.CheckPathLeadsTo(open, s.each.Path(), s.each),
 		disk.Within(s.each, tryDir, s.try), disk.Within(s.each, laterDir, s.later.dir), disk.Within(s.each, deadDir, s.dead),
 		disk.Within(s.each, notesDir, s.notes))
@@ -310,41 +324,41 @@ func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
 
 // returnToInbox moves a claimed file back to the inbox and ends its attempt before it has started.
 // It may be called again after an error.
-func (s *store) returnToInbox(t *input) error {
-	if t.checkInput() == nil { // otherwise an earlier call has moved it
-		if err := s.writeNoteOf(t, note{}); err != nil {
+func (s *store) returnToInbox(in *input) error {
+	if in.checkInput() == nil { // otherwise an earlier call has moved it
+		if err := s.writeNoteOf(in, note{}); err != nil {
 			return err
 		}
 	}
-	if _, err := sidecar.MoveFree(t.dir, t.name, s.root, t.path, nil); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if _, err := sidecar.MoveFree(in.dir, in.name, s.root, in.path, nil); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err := s.root.Sync(); err != nil {
 		return err
 	}
-	s.release(t)
-	_, err := s.sweep(t.dir, workName(t.path))
+	s.release(in)
+	_, err := s.clearEntry(in.dir, workName(in.path))
 	return err
 }
 
 // putBack returns a file to where it was before its attempt. The attempt does not count.
-func (s *store) putBack(t *input) error {
-	if t.try == 1 && t.waits == 0 {
-		if err := s.writeNoteOf(t, note{}); err != nil {
+func (s *store) putBack(in *input) error {
+	if in.try == 1 && in.waits == 0 { // it came from the inbox, and returns there unless a newer file has its path
+		if err := s.writeNoteOf(in, note{}); err != nil {
 			return err
 		}
-		err := s.root.Put(t.dir, t.name, t.path, false)
+		err := s.root.Put(in.dir, in.name, in.path, false)
 		if !errors.Is(err, fs.ErrExist) {
 			return errors.Join(err, s.root.Sync())
 		}
 	}
-	return s.postpone(t, slot{due: time.Now().Unix(), tries: t.try - 1, waits: t.waits})
+	return s.postpone(in, slot{due: time.Now().Unix(), tries: in.try - 1, waits: in.waits})
 }
 
 // postpone durably moves an input into a slot of later/.
-func (s *store) postpone(t *input, to slot) error {
-	if err := s.writeNoteOf(t, note{}); err != nil {
+func (s *store) postpone(in *input, to slot) error {
+	if err := s.writeNoteOf(in, note{}); err != nil {
 		return err
 	}
-	return s.later.move(t.dir, t.name, t.path, to)
+	return s.later.move(in.dir, in.name, in.path, to)
 }

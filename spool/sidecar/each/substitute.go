@@ -14,8 +14,8 @@ import (
 // file's path. A query reads the records of both ids.
 
 const (
-	// trackingMarker exists if the inbox acknowledges processed files. Package inbox creates it.
-	trackingMarker = relayDir + "/acknowledge-processed"
+	// trackingFlag is a flag file that exists if the inbox acknowledges processed files. Package inbox creates it.
+	trackingFlag = relayDir + "/acknowledge-processed"
 	// substitutePrefix begins every substitute id. A tracking id that has it by chance is only treated more cautiously.
 	substitutePrefix = "000000"
 )
@@ -29,17 +29,17 @@ func isSubstitute(id spool.TrackingID) bool { return strings.HasPrefix(string(id
 
 // tracksFiles reports whether senders may retain the files of an inbox.
 func tracksFiles(inbox *disk.Tree) bool {
-	_, err := inbox.Stat(trackingMarker)
+	_, err := inbox.Stat(trackingFlag)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // setTag records the tag that was read from an input. An input without a tag gets a substitute id if its
 // sender may retain it.
-func (t *input) setTag(tag string) {
-	if tag == "" && tracksFiles(t.inbox) {
-		tag = spool.TrackingTag + string(substituteID(t.path))
+func (in *input) setTag(tag string) {
+	if tag == "" && tracksFiles(in.inbox) {
+		tag = spool.TrackingTag + string(substituteID(in.path))
 	}
-	t.tag, t.isIdentified, t.isUnreadable = tag, true, false
+	in.tag, in.isIdentified, in.isUnreadable = tag, true, false
 }
 
 // removeDiscardedSubstitute is called when a file with the path succeeds. A query would otherwise report

@@ -15,7 +15,7 @@ import (
 // dropTags removes the tags of files in an inbox that acknowledges processed files, as `rsync -a` does.
 func (w *fixture) dropTags(paths ...string) {
 	w.t.Helper()
-	mustSucceed(w.t, os.MkdirAll(filepath.Join(w.in, relayDir), 0o755), os.WriteFile(filepath.Join(w.in, trackingMarker), nil, 0o644))
+	mustSucceed(w.t, os.MkdirAll(filepath.Join(w.in, relayDir), 0o755), os.WriteFile(filepath.Join(w.in, trackingFlag), nil, 0o644))
 	for _, path := range paths {
 		mustSucceed(w.t, unix.Removexattr(path, tagAttribute))
 	}

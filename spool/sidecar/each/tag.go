@@ -24,43 +24,48 @@ func isSavedTag(e disk.Entry) bool {
 	return e.Type == fs.ModeSymlink && strings.HasPrefix(e.Name, savedTagPrefix)
 }
 
-func (t *input) savedTagName() string { return savedTagPrefix + workName(t.path) }
+func (in *input) savedTagName() string { return savedTagPrefix + workName(in.path) }
 
 // trackingID returns "" if the input is not tracked, or if its tag has not been read.
-func (t *input) trackingID() spool.TrackingID { return spool.TrackingIDOf(t.tag) }
+func (in *input) trackingID() spool.TrackingID { return spool.TrackingIDOf(in.tag) }
 
 // identify reads the input's tag unless it is known.
-func (t *input) identify() {
-	if t.isIdentified {
+func (in *input) identify() {
+	if in.isIdentified {
 		return
 	}
-	tag, err := readTag(t.dir, t.name)
-	if t.isUnreadable = err != nil; err == nil {
-		t.setTag(tag)
+	tag, err := readTag(in.dir, in.name)
+	if err != nil {
+		in.isUnreadable = true
+		return
 	}
+	in.setTag(tag)
 }
 
 // saveTag reads the input's tag, and prepares the input for a command that replaces or removes
-// it. The next Sync of t.dir makes the saved tag durable.
-func (t *input) saveTag() error {
-	f, err := t.dir.Open(t.name)
+// it. The next Sync of in.dir makes the saved tag durable.
+func (in *input) saveTag() error {
+	f, err := in.dir.Open(in.name)
 	if err != nil {
 		return nil // the command cannot read the file either
 	}
-	t.setTag(f.Tag())
-	t.original, t.tag = f, withFileID(t.tag, t.fileID(f))
-	if t.trackingID() == "" {
+	in.setTag(f.Tag())
+	in.original = f
+	in.tag = withFileID(in.tag, in.fileID(f))
+	if in.trackingID() == "" {
 		return nil
 	}
-	// The path replaces the hops. The result is short enough for a symbolic link on every file system.
-	name := t.path
+	// The first line of a tag lists the nodes that the file has passed. The saved tag has the input's path there instead,
+	// which keeps it short enough for a symbolic link on every file system.
+	name := in.path
 	if !fitsInEntry(name) {
 		name = path.Base(name)
 	}
-	err = t.dir.Symlink(name+strings.TrimPrefix(t.tag, spool.HopsOf(t.tag)), t.savedTagName())
-	if t.hasSavedTag = !disk.IsUnsupported(err); !t.hasSavedTag {
+	err = in.dir.Symlink(name+strings.TrimPrefix(in.tag, spool.HopsOf(in.tag)), in.savedTagName())
+	if disk.IsUnsupported(err) {
 		return nil
 	}
+	in.hasSavedTag = true
 	return err
 }
 
@@ -74,10 +79,10 @@ func withFileID(tag string, id spool.FileID) string {
 }
 
 // closeOriginal closes the file that saveTag has opened. NFS keeps a removed file under another name while it is open.
-func (t *input) closeOriginal() {
-	if t.original != nil {
-		_ = t.original.Close() // opened for reading
-		t.original = nil
+func (in *input) closeOriginal() {
+	if in.original != nil {
+		_ = in.original.Close() // opened for reading
+		in.original = nil
 	}
 }
 
@@ -89,121 +94,135 @@ func readSavedTag(dir disk.Dir, entry string) (inputPath, tag string, err error)
 }
 
 // removeSavedTag removes the tag that saveTag has saved.
-func (t *input) removeSavedTag() error {
-	if !t.hasSavedTag {
+func (in *input) removeSavedTag() error {
+	if !in.hasSavedTag {
 		return nil
 	}
-	return disk.RemoveIfExists(t.dir, t.savedTagName())
+	return disk.RemoveIfExists(in.dir, in.savedTagName())
 }
 
 // recoverTag identifies the input of an interrupted attempt, and returns its saved tag to it.
-func (t *input) recoverTag() error {
-	_, tag, err := readSavedTag(t.dir, t.savedTagName())
+func (in *input) recoverTag() error {
+	_, tag, err := readSavedTag(in.dir, in.savedTagName())
 	if errors.Is(err, fs.ErrNotExist) {
-		t.identify()
+		in.identify()
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	t.tag, t.isIdentified, t.hasSavedTag = tag, true, true
-	t.restoreTag()
+	in.tag, in.isIdentified, in.hasSavedTag = tag, true, true
+	in.restoreTag()
 	return nil
 }
 
 // restoreTag returns its tag to an input that a command has replaced, as `sed -i` does. The input would
 // otherwise lose its tracking id and its sender, and with the sender its place in the order. restoreTag also
 // stores a file id that the runner has chosen, except in a file with other names, which may be other inputs.
-func (t *input) restoreTag() {
-	if t.tag == "" {
+func (in *input) restoreTag() {
+	if in.tag == "" {
 		return
 	}
-	f, err := t.dir.Open(t.name)
+	f, err := in.dir.Open(in.name)
 	if err != nil {
 		return // the command has removed the input
 	}
 	defer func() { _ = f.Close() }() // opened for reading
-	if t.trackingID() == "" && f.Opened().Links > 1 {
+	if in.trackingID() == "" && f.Opened().Links > 1 {
 		return
 	}
 	stored := f.Tag()
-	if tag := withFileID(cmp.Or(stored, t.tag), spool.FileIDOf(t.tag)); tag != stored && f.SetTag(tag) == nil {
+	tag := withFileID(cmp.Or(stored, in.tag), spool.FileIDOf(in.tag))
+	if tag == stored {
+		return
+	}
+	if err := f.SetTag(tag); err == nil {
 		_ = f.Sync() // the command's own changes are not durable either
 	}
 }
 
 // needsRestore reports whether the command has replaced its input, or has removed a tracked input or its tag.
 // The sender would otherwise retain a file that no operator can retry or discard.
-func (t *input) needsRestore() (bool, error) {
-	if t.original == nil {
+func (in *input) needsRestore() (bool, error) {
+	if in.original == nil {
 		return false, nil
 	}
-	if t.checkInput() != nil && t.trackingID() != "" {
+	if in.checkInput() != nil && in.trackingID() != "" {
 		return true, nil
 	}
-	st, err := t.dir.Stat(t.name)
+	st, err := in.dir.Stat(in.name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, spool.ErrUnsafe) {
 		return false, err
 	}
-	if err == nil && st.Mode.IsRegular() && st.Ino != t.original.Opened().Ino { // the number of an open file is not reused
-		t.wasReplaced = true
+	if err == nil && st.Mode.IsRegular() && st.Ino != in.original.Opened().Ino { // the number of an open file is not reused
+		in.wasReplaced = true
 	}
-	if t.wasReplaced || t.trackingID() == "" {
-		return t.wasReplaced, nil
+	if in.wasReplaced || in.trackingID() == "" {
+		return in.wasReplaced, nil
 	}
-	t.restoreTag()
-	tag, _ := readTag(t.dir, t.name) // a copy replaces an input that cannot be read
-	return spool.TrackingIDOf(tag) != t.trackingID(), nil
+	in.restoreTag()
+	tag, _ := readTag(in.dir, in.name) // a copy replaces an input that cannot be read
+	return spool.TrackingIDOf(tag) != in.trackingID(), nil
 }
 
 // restore recreates the input of an unsuccessful command from the file that saveTag has opened, if necessary.
-func (t *input) restore() error {
-	if needed, err := t.needsRestore(); !needed {
+func (in *input) restore() error {
+	if needed, err := in.needsRestore(); !needed {
 		return err
 	}
-	if st, err := t.dir.Stat(workName(t.path)); err == nil {
-		makeWritable(filepath.Join(t.dir.Path(), workName(t.path)), st.Mode)
+	if st, err := in.dir.Stat(workName(in.path)); err == nil {
+		makeWritable(filepath.Join(in.dir.Path(), workName(in.path)), st.Mode)
 	}
-	work, err := t.dir.Sub(workName(t.path), true)
+	work, err := in.dir.Sub(workName(in.path), true)
 	if err != nil {
 		return err
 	}
+	return errors.Join(in.replaceWithOriginal(work), work.Close())
+}
+
+// replaceWithOriginal copies the original into the work directory, and durably renames the copy to the input's path.
+func (in *input) replaceWithOriginal(work disk.Dir) error {
 	const copyName = disk.NewPrefix + "input"
-	if err = disk.RemoveIfExists(work, copyName); err == nil {
-		err = errors.Join(t.copyOriginal(work, copyName), work.Sync())
+	if err := disk.RemoveIfExists(work, copyName); err != nil {
+		return err
 	}
-	if err == nil && t.checkInput() != nil { // the leftovers may be the only copy until now, and may occupy the input's path
-		err = disk.Each(work, func(e disk.Entry) error {
+	if err := errors.Join(in.copyOriginal(work, copyName), work.Sync()); err != nil {
+		return err
+	}
+	if in.checkInput() != nil {
+		// A leftover may occupy the input's path. Until the copy was durable, it may also have been the only copy.
+		err := disk.Each(work, func(e disk.Entry) error {
 			if e.Name == copyName {
 				return nil
 			}
 			return removeTree(work, e.Name)
 		})
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		err = t.dir.Put(work, copyName, t.name, true)
+	if err := in.dir.Put(work, copyName, in.name, true); err != nil {
+		return err
 	}
-	if err == nil {
-		err = t.dir.Sync()
-	}
-	return errors.Join(err, work.Close())
+	return in.dir.Sync()
 }
 
 // copyOriginal writes a durable copy of the file that saveTag has opened.
-func (t *input) copyOriginal(to disk.Dir, name string) error {
-	st, err := t.original.Stat()
+func (in *input) copyOriginal(to disk.Dir, name string) (err error) {
+	st, err := in.original.Stat()
 	if err != nil {
 		return err
 	}
-	f, err := to.Create(name, t.original.Opened().Mode.Perm()|0o600)
+	f, err := to.Create(name, in.original.Opened().Mode.Perm()|0o600)
 	if err != nil {
 		return err
 	}
-	if _, err = io.Copy(f, io.NewSectionReader(t.original, 0, st.Size)); err == nil {
-		err = errors.Join(f.SetTag(t.tag), f.SetTimes(st.MTime))
+	defer func() { err = errors.Join(err, f.Close()) }()
+	if _, err := io.Copy(f, io.NewSectionReader(in.original, 0, st.Size)); err != nil {
+		return err
 	}
-	if err == nil {
-		err = f.Sync()
+	if err := errors.Join(f.SetTag(in.tag), f.SetTimes(st.MTime)); err != nil {
+		return err
 	}
-	return errors.Join(err, f.Close())
+	return f.Sync()
 }

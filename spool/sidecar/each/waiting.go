@@ -82,7 +82,8 @@ func (c *chain) oldest() (oldest followed, waiting int) {
 		if f.note.kind != noteOutput {
 			continue
 		}
-		if waiting++; waiting == 1 || f.since.Before(oldest.since) {
+		waiting++
+		if waiting == 1 || f.since.Before(oldest.since) {
 			oldest = f
 		}
 	}
@@ -142,7 +143,7 @@ func (c *chain) search(ctx context.Context, f followed) (reason, remedy string, 
 	}
 	tree := disk.NewTree(root)
 	defer func() { _ = tree.Close() }() // only read
-	linkPath := stageDir + "/" + filepath.Base(f.note.detail) + "/" + sentName(f.id)
+	linkPath := stageDir + "/" + filepath.Base(f.note.detail) + "/" + linkName(f.id)
 	link, err := tree.Stat(linkPath)
 	if err != nil || link.Links == 1 {
 		return "", "", err

@@ -44,7 +44,7 @@ type Watch struct {
 
 // open returns fs.ErrNotExist if no journal is visible. An inaccessible inbox reports its own failure, which is
 // no evidence that a command ever ran.
-func (w *Watch) open() (asideDirs, error) {
+func (w *Watch) open() (journalDirs, error) {
 	d, err := DeadLetters{Inbox: w.Inbox}.open()
 	if errors.Is(err, fs.ErrPermission) {
 		if _, statErr := os.Lstat(filepath.Join(w.Inbox, relayDir, journalDir)); statErr != nil {
@@ -64,48 +64,77 @@ func (w *Watch) Count() (c Counts, err error) {
 		return c, err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
-	now, err := d.dead.Self()
+	c.Dead, err = w.countDead(d.dead)
 	if err != nil {
 		return c, err
 	}
-	if !now.Same(w.seen) {
-		w.dead = 0
-		if err := disk.Each(d.dead, func(e disk.Entry) error {
-			if _, _, _, ok := spool.CutFileName(e.Name); ok {
-				w.dead++
-			}
-			return nil
-		}); err != nil {
-			return c, err
-		}
-		if w.seen = now; time.Since(now.MTime) < time.Second { // a further change might not alter MTime
-			w.seen = disk.Stat{}
-		}
-	}
-	c.Dead = w.dead
-	if c.Leftovers, err = countLeftovers(d.each); err != nil {
+	c.Leftovers, err = countLeftovers(d.each)
+	if err != nil {
 		return c, err
 	}
-	if c.Blocker, err = readBlocker(d.each); err != nil {
+	if err := c.readReports(d.each); err != nil {
 		return c, err
 	}
-	if c.Order, err = readReport[OrderStatus](d.each, blockedFile); err != nil {
+	c.WithoutNotes, err = lacksNotes(d.each)
+	if err != nil {
 		return c, err
 	}
-	if c.Retries, err = readReport[RetryStatus](d.each, retriesFile); err != nil {
-		return c, err
-	}
-	if c.Chain, err = readReport[ChainStatus](d.each, chainFile); err != nil {
-		return c, err
-	}
-	if c.WithoutNotes, err = lacksNotes(d.each); err != nil {
-		return c, err
-	}
-	if c.Outputs, err = w.countOutputs(d.each); err != nil {
+	c.Outputs, err = w.countOutputs(d.each)
+	if err != nil {
 		return c, err
 	}
 	c.Waiting, c.Taken, err = countUnfinished(d.each)
 	return c, err
+}
+
+// readReports sets the fields that the running process reports.
+func (c *Counts) readReports(each disk.Dir) (err error) {
+	c.Blocker, err = readBlocker(each)
+	if err != nil {
+		return err
+	}
+	c.Order, err = readReport[OrderStatus](each, blockedFile)
+	if err != nil {
+		return err
+	}
+	c.Retries, err = readReport[RetryStatus](each, retriesFile)
+	if err != nil {
+		return err
+	}
+	c.Chain, err = readReport[ChainStatus](each, chainFile)
+	return err
+}
+
+// countDead counts the dead letters. It reads dead/ only after a change.
+func (w *Watch) countDead(dead disk.Dir) (int, error) {
+	now, err := dead.Self()
+	if err != nil {
+		return 0, err
+	}
+	if now.Same(w.seen) {
+		return w.dead, nil
+	}
+	w.dead = 0
+	err = disk.Each(dead, func(e disk.Entry) error {
+		if _, _, _, ok := spool.CutFileName(e.Name); ok {
+			w.dead++
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	w.seen = unlessRecent(now)
+	return w.dead, nil
+}
+
+// unlessRecent returns the state of a directory for a later comparison. It returns the zero Stat if the directory has
+// changed within the last second, because a further change might not alter MTime.
+func unlessRecent(dir disk.Stat) disk.Stat {
+	if time.Since(dir.MTime) < time.Second {
+		return disk.Stat{}
+	}
+	return dir
 }
 
 // Activity describes the attempts of the running process. Their names are the paths of their files.
@@ -148,9 +177,7 @@ func (w *Watch) countOutputs(each disk.Dir) (int, error) {
 		if err != nil && !errors.Is(err, fs.SkipAll) {
 			return err
 		}
-		if w.notesSeen = now; time.Since(now.MTime) < time.Second { // a further change might not alter MTime
-			w.notesSeen = disk.Stat{}
-		}
+		w.notesSeen = unlessRecent(now)
 		return nil
 	})
 	if errors.Is(err, fs.ErrNotExist) {
@@ -172,7 +199,8 @@ func countLeftovers(each disk.Dir) (n int, err error) {
 		return 0, err
 	}
 	err = disk.Each(dir, func(disk.Entry) error {
-		if n++; n == maxLeftovers {
+		n++
+		if n == maxLeftovers {
 			return fs.SkipAll
 		}
 		return nil

@@ -107,67 +107,70 @@ func makeWritable(path string, mode fs.FileMode) {
 // checkInput returns fs.ErrNotExist if the command has removed its input or has replaced it with
 // something that is not a regular file. It first undoes a chmod of the input's directories, which
 // tar does when it extracts there.
-func (t *input) checkInput() error {
-	for i, c := range t.name {
+func (in *input) checkInput() error {
+	for i, c := range in.name {
 		if c != '/' {
 			continue
 		}
-		if st, err := t.dir.Stat(t.name[:i]); err == nil {
-			makeWritable(filepath.Join(t.dir.Path(), t.name[:i]), st.Mode)
+		if st, err := in.dir.Stat(in.name[:i]); err == nil {
+			makeWritable(filepath.Join(in.dir.Path(), in.name[:i]), st.Mode)
 		}
 	}
-	st, err := t.dir.Stat(t.name)
-	if errors.Is(err, spool.ErrUnsafe) || err == nil && !st.Mode.IsRegular() {
+	st, err := in.dir.Stat(in.name)
+	isOtherType := err == nil && !st.Mode.IsRegular()
+	if isOtherType || errors.Is(err, spool.ErrUnsafe) {
 		return fs.ErrNotExist
 	}
 	return err
 }
 
-// removeInput removes the input if it still exists. The next Sync of t.dir makes that durable.
-func (t *input) removeInput() error {
-	err := t.checkInput()
-	if err == nil {
-		err = t.dir.Remove(t.name)
-	}
+// removeInput removes the input if it still exists. The next Sync of in.dir makes that durable.
+func (in *input) removeInput() error {
+	err := in.checkInput()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return disk.RemoveIfExists(in.dir, in.name)
 }
 
 // removeInputDurably removes the input and syncs its directories.
-func (t *input) removeInputDurably() error {
-	if err := t.removeInput(); err != nil {
+func (in *input) removeInputDurably() error {
+	if err := in.removeInput(); err != nil {
 		return err
 	}
-	t.dir.MarkUnsynced(t.name)
-	return t.dir.Sync()
+	in.dir.MarkUnsynced(in.name)
+	return in.dir.Sync()
 }
 
 // removeWorkDirDurably removes the input with its work directory, in which no command has run. That
 // saves the sync of the work directory.
-func (t *input) removeWorkDirDurably() error {
-	err := t.dir.Remove(t.name)
-	if err == nil && t.dir.RemoveSub(workName(t.path)) == nil {
-		return t.dir.Sync()
+func (in *input) removeWorkDirDurably() error {
+	if err := in.dir.Remove(in.name); err != nil { // an earlier call may have removed it
+		return in.removeInputDurably()
 	}
-	return t.removeInputDurably() // there is no work directory, it has subdirectories, or a step has failed
+	if err := in.dir.RemoveSub(workName(in.path)); err != nil { // there is no work directory, or it has subdirectories
+		return in.removeInputDurably()
+	}
+	return in.dir.Sync()
 }
 
-// discard removes a work directory after its input has been moved elsewhere. Any leftovers are
+// deleteWorkDir removes a work directory after its input has been moved elsewhere. Any leftovers are
 // deleted too, because the command can create them again from the input. If the directory cannot be
-// removed, discard passes it to sweep and returns sweep's result.
-func (s *store) discard(t *input) (kept string, err error) {
-	name := workName(t.path)
-	if err := removeTree(t.dir, name); err == nil {
+// removed, deleteWorkDir passes it to clearEntry and returns clearEntry's result.
+func (s *store) deleteWorkDir(in *input) (kept string, err error) {
+	name := workName(in.path)
+	if err := removeTree(in.dir, name); err == nil {
 		return "", nil
 	}
-	return s.sweep(t.dir, name)
+	return s.clearEntry(in.dir, name)
 }
 
-// sweep clears an entry that holds no input. Empty directories are removed. Anything else may be
-// the only copy of a file, so it moves to leftovers/, and sweep returns its new path.
-func (s *store) sweep(parent disk.Dir, name string) (kept string, err error) {
+// clearEntry clears an entry that holds no input. Empty directories are removed. Anything else may be
+// the only copy of a file, so it moves to leftovers/, and clearEntry returns its new path.
+func (s *store) clearEntry(parent disk.Dir, name string) (kept string, err error) {
 	if parent.RemoveSub(name) == nil {
 		return "", nil
 	}
@@ -181,8 +184,10 @@ func (s *store) sweep(parent disk.Dir, name string) (kept string, err error) {
 	if st.Mode.IsDir() {
 		makeWritable(filepath.Join(parent.Path(), name), st.Mode)
 		file, err := findFile(parent, name, "", func(string, fs.FileMode) bool { return true })
-		if err == nil && file == "" && removeTree(parent, name) == nil {
-			return "", nil
+		if hasNoFiles := err == nil && file == ""; hasNoFiles {
+			if err := removeTree(parent, name); err == nil {
+				return "", nil
+			}
 		}
 	}
 	return s.moveToLeftovers(parent, name, st.Mode.IsDir() && isWorkName(name))
