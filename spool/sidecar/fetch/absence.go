@@ -27,7 +27,8 @@ func (f *fetcher) updateRecords() error {
 	mayBeMailbox := f.cfg.mayBeMailbox()
 	for name, r := range f.ledger.records {
 		_, isReplaced := f.listing.fresh[name]
-		switch isUnconfirmed := mayBeMailbox && r.confirmedAt == 0 && r.versionListed == f.listing.number; {
+		isUnconfirmed := mayBeMailbox && r.confirmedAt == 0 && r.versionListed == f.listing.number
+		switch {
 		case r.nameListed != f.listing.number:
 			if r.absentAt == 0 && !f.listing.isPartial && f.selector.reaches(name) {
 				missing = append(missing, r)
@@ -38,7 +39,9 @@ func (f *fetcher) updateRecords() error {
 			if r.absentAt != 0 {
 				returned = append(returned, name)
 			}
-			if r.missed, r.absentAt = false, 0; isUnconfirmed {
+			r.missed = false
+			r.absentAt = 0
+			if isUnconfirmed {
 				r.confirmedAt = now
 			}
 			f.ledger.set(r)
@@ -73,11 +76,12 @@ func (f *fetcher) recordMissing(missing []*record, now int64) {
 	for _, r := range missing {
 		dir := path.Dir(r.Name)
 		hasShrunk := listed[dir] == 0 || lacked[dir] > max(1, listed[dir]/10)
+		isNoMessage := r.outlivesDownload() || !f.cfg.mayBeMailbox()
 		switch {
 		case !r.missed:
 			r.missed = true
 			f.ledger.set(r)
-		case r.state == skipped, r.state == published && hasShrunk && (r.outlivesDownload() || !f.cfg.mayBeMailbox()):
+		case r.state == skipped, r.state == published && hasShrunk && isNoMessage:
 			r.absentAt = now
 			f.ledger.set(r)
 		default:
@@ -110,7 +114,8 @@ func (l *ledger) expireAbsent(now int64, limit int) {
 	largest := slices.MaxFunc(times, func(a, b int64) int { return groups[a] - groups[b] })
 	delete(groups, largest)
 	for _, at := range slices.Backward(times) {
-		if limit -= groups[at]; limit >= 0 {
+		limit -= groups[at]
+		if limit >= 0 {
 			delete(groups, at)
 		}
 	}

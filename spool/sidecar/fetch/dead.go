@@ -111,7 +111,10 @@ func (f *fetcher) reportDead(file deadFile, e manifestEntry, size int64, detail 
 		d.Reason += " (" + detail.Error() + ")"
 	}
 	result := resultOf(e.Version, Dead)
-	result.Name, result.Size, result.ID, result.Why = d.Name, size, d.ID.String(), "kept as a dead letter: "+d.Reason+"; "+d.Remedy.String()
+	result.Name = d.Name
+	result.Size = size
+	result.ID = d.ID.String()
+	result.Why = "kept as a dead letter: " + d.Reason + "; " + d.Remedy.String()
 	f.summary.Dead++
 	f.summary.DeadLetters++
 	f.cfg.Report(result)
@@ -140,12 +143,15 @@ func (l DeadLetters) Count() (n int, err error) {
 func (l DeadLetters) Each(ctx context.Context, visit func(DeadLetter) error) error {
 	return eachSource(l.Outbox, func(dir disk.Dir) error {
 		letters, err := readDeadLetters(dir)
+		if err != nil {
+			return err
+		}
 		for _, d := range letters {
-			if err == nil {
-				err = cmp.Or(ctx.Err(), visit(d))
+			if err := cmp.Or(ctx.Err(), visit(d)); err != nil {
+				return err
 			}
 		}
-		return err
+		return nil
 	})
 }
 

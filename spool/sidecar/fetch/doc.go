@@ -7,11 +7,21 @@
 //
 // The package reaches the server only through a [remote.Source], and needs no node.
 //
+// # Terms
+//
+// The fetcher is the process that fetches one source, which is a remote directory, into one outbox. It downloads each
+// file as a staged file, in a hidden directory of the outbox. A manifest says which versions the staged files hold.
+//
+// The ledger has a record for the latest known version of each remote name. A listed version without a record is a
+// candidate, and an obstacle is the reason why a listed file is not fetched yet. A staged file that has a record is due:
+// it must be published, also after a crash. A shift is a change of many remote times by whole hours, because the server
+// has changed its time zone.
+//
 // # A round
 //
 //  1. List the source until the new files have settled (listing.go). selector.go and ready.go decide which files are
 //     wanted and finished. shift.go and absence.go decide which records still apply.
-//  2. Compare the staged files of earlier rounds with the listing (stage.go, leftovers.go).
+//  2. Compare the staged files of earlier rounds with the listing (stage.go, earlier.go).
 //  3. Download the ready files in parallel (starter.go, download.go), and publish them oldest first (transfer.go, publish.go).
 //  4. Delete or move the remote files whose local file has left the outbox (remove.go).
 //  5. After downloads over SFTP, list again to find out which files have outlived them (absence.go).
@@ -26,7 +36,7 @@
 //	  activity               the last progress of the running process; see [sidecar.Activity]
 //	  login                  the last run's rejected login, in the same form; see login.go
 //	  versions               the ledger: the latest known version of each remote name
-//	  writing                exists while the ledger may have lines that are not durable
+//	  writing                a flag file that exists while the ledger may have lines that are not durable
 //	  seen                   since when each new version is unchanged, if the settle time is long; see sightings.go
 //	  origins, origins.old   the latest published files, for `trace`
 //	  manifest.<number>      the versions of up to 64 staged files; it is removed after the last of them

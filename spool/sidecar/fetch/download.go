@@ -19,12 +19,12 @@ const (
 	// checkpointBytes is how much of a download a kill or a power cut can cost, unless the disk is slower
 	// than the link. The syncs also keep the last one short.
 	checkpointBytes = 32 << 20
-	// largeShare defines a large file as a share of checkpointBytes: 1 MiB. A large file reports its progress, reserves
+	// largeDivisor defines a large file as a fraction of checkpointBytes: 1 MiB. A large file reports its progress, reserves
 	// its space, and is resumed after a broken connection.
-	largeShare = 32
+	largeDivisor = 32
 )
 
-func (c *Config) largeBytes() int64 { return c.checkpointBytes / largeShare }
+func (c *Config) largeBytes() int64 { return c.checkpointBytes / largeDivisor }
 
 // canResume reports whether a download can continue a partial file. A file that has outgrown its listed size
 // starts again, because the server may generate its content for each request.
@@ -107,24 +107,38 @@ func (d *download) spaceRemedy() string {
 	return "free up space on the disk of " + d.cfg.Out + ", or wait until the node has delivered the files there"
 }
 
-// begin opens the staged file, and cuts it back to its durable part. If it cannot be resumed, the download writes a
+// begin opens the file that the download writes, and reserves its space. After an error, no file is open.
+func (d *download) begin(s *store) error {
+	if err := d.open(s); err != nil {
+		return err
+	}
+	if !d.isLarge() {
+		return nil
+	}
+	if err := d.file.Reserve(d.Size); err != nil {
+		_ = d.close() // nothing was written
+		return err
+	}
+	return nil
+}
+
+// open opens the staged file, and cuts it back to its durable part. If it cannot be resumed, the download writes a
 // replacement instead. The earlier bytes then remain until the server sends the file again.
-func (d *download) begin(s *store) (err error) {
+func (d *download) open(s *store) (err error) {
 	if !d.isRetry {
 		d.file, err = d.dir.Append(d.staged.name())
-	} else if err = d.resume(); d.file == nil { // the staged file may also belong to another user
+		return err
+	}
+	resumeErr := d.resume()
+	if d.file == nil { // also after an error, because the staged file may belong to another user
 		d.isReplacement = true
-		if d.file, err = s.createStaged(d.staged.replacementName()); err != nil {
-			return err
-		}
+		d.file, err = s.createStaged(d.staged.replacementName())
+		return err
 	}
-	if err == nil && d.isLarge() {
-		err = d.file.Reserve(d.Size)
-	}
-	if err != nil && d.file != nil {
+	if resumeErr != nil {
 		_ = d.close() // nothing was written
 	}
-	return err
+	return resumeErr
 }
 
 // resume sets d.file if the staged file can be continued.
@@ -160,11 +174,11 @@ func (d *download) rename(to stagedFile) error {
 	if to == d.staged {
 		return nil
 	}
-	err := d.dir.Rename(d.staged.name(), d.dir, to.name())
-	if err == nil {
-		d.staged = to
+	if err := d.dir.Rename(d.staged.name(), d.dir, to.name()); err != nil {
+		return err
 	}
-	return err
+	d.staged = to
+	return nil
 }
 
 // close closes the file, and removes a replacement that was not used.
@@ -195,7 +209,8 @@ func (d *download) read(ctx context.Context, release func()) {
 		d.diskErr = d.suspend()
 	}
 	d.diskErr = cmp.Or(d.diskErr, d.close())
-	if d.err = cmp.Or(d.diskErr, err); d.diskErr != nil {
+	if d.diskErr != nil {
+		d.err = d.diskErr
 		_ = d.rename(stagedFile{id: d.staged.id}) // the next attempt starts again, and diskErr is reported
 		return
 	}
@@ -345,7 +360,10 @@ func (d *download) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-func (d *download) endCheckpoint(err error) { d.syncing, d.diskErr = nil, cmp.Or(d.diskErr, err) }
+func (d *download) endCheckpoint(err error) {
+	d.syncing = nil
+	d.diskErr = cmp.Or(d.diskErr, err)
+}
 
 // checkpoint syncs the file, and then puts the number of durable bytes into its name.
 func (d *download) checkpoint(bytes int64) error {

@@ -54,8 +54,8 @@ func (f *fetcher) sweepStaged() error {
 }
 
 // mayBeComplete reports whether a partial file may lack only its verification.
-func (l leftover) mayBeComplete() bool {
-	return l.length > 0 && (l.length == l.Size || l.Size == 0)
+func (e earlierFile) mayBeComplete() bool {
+	return e.length > 0 && (e.length == e.Size || e.Size == 0)
 }
 
 // ordinaryDirs returns the remote directories that are known to be no mailbox.
@@ -70,7 +70,7 @@ func (f *fetcher) ordinaryDirs() map[string]bool {
 }
 
 // releaseSpace empties a partial file that cannot be resumed if the next attempt needs its space. The server still lists it.
-func (f *fetcher) releaseSpace(file leftover) error {
+func (f *fetcher) releaseSpace(file earlierFile) error {
 	if file.isWhole || file.length == 0 || f.cfg.canResume(file.Version, file.stagedFile) {
 		return nil
 	}
@@ -87,20 +87,21 @@ func (f *fetcher) releaseSpace(file leftover) error {
 
 // abandon makes a dead letter of a file that no download will finish. An empty file is removed instead, unless
 // it shows that a mailbox server may have consumed a file.
-func (f *fetcher) abandon(file leftover, cause deadCause) error {
+func (f *fetcher) abandon(file earlierFile, cause deadCause) error {
 	delete(f.stage.files, file.id)
 	if file.length == 0 && (!file.isKnown() || !f.cfg.mayBeMailbox()) {
 		return f.store.Stage.Remove(file.name())
 	}
 	dead, err := makeDead(f.store.Stage, file.stagedFile, cause)
-	if err == nil {
-		f.reportDead(dead, file.manifestEntry, file.length, nil)
+	if err != nil {
+		return err
 	}
-	return err
+	f.reportDead(dead, file.manifestEntry, file.length, nil)
+	return nil
 }
 
 // discard removes a partial file whose name the server still has.
-func (f *fetcher) discard(file leftover) error {
+func (f *fetcher) discard(file earlierFile) error {
 	delete(f.stage.files, file.id)
 	if err := f.store.Stage.Remove(file.name()); err != nil {
 		return err
@@ -112,11 +113,11 @@ func (f *fetcher) discard(file leftover) error {
 }
 
 // sorted returns the files in the order in which their downloads began.
-func (s *stage) sorted() (files []leftover) {
+func (s *stage) sorted() (files []earlierFile) {
 	for _, file := range s.files {
 		files = append(files, file)
 	}
-	slices.SortFunc(files, func(a, b leftover) int {
+	slices.SortFunc(files, func(a, b earlierFile) int {
 		return cmp.Or(cmp.Compare(a.manifest, b.manifest), compareVersions(a.Version, b.Version), cmp.Compare(a.id, b.id))
 	})
 	return files
@@ -129,7 +130,8 @@ func (s *stage) withWholeFiles(ready []remote.Version) []remote.Version {
 	byName := map[string][]remote.Version{}
 	for _, file := range s.sorted() {
 		if file.isWhole && file.Name != "" {
-			all, byName[file.Name] = append(all, file.Version), append(byName[file.Name], file.Version)
+			all = append(all, file.Version)
+			byName[file.Name] = append(byName[file.Name], file.Version)
 		}
 	}
 	if len(all) == 0 {
@@ -137,12 +139,14 @@ func (s *stage) withWholeFiles(ready []remote.Version) []remote.Version {
 	}
 	for _, v := range ready {
 		if !s.hasWhole(v) {
-			all, byName[v.Name] = append(all, v), append(byName[v.Name], v)
+			all = append(all, v)
+			byName[v.Name] = append(byName[v.Name], v)
 		}
 	}
 	slices.SortFunc(all, compareVersions)
-	for i, v := range all {
-		all[i], byName[v.Name] = byName[v.Name][0], byName[v.Name][1:]
+	for i, v := range all { // the places of one name get its versions in their original order
+		all[i] = byName[v.Name][0]
+		byName[v.Name] = byName[v.Name][1:]
 	}
 	return all
 }
@@ -158,7 +162,8 @@ func (f *fetcher) publishWhole() (err error) {
 			return err
 		}
 	}
-	if f.stage, err = readStage(f.store.Stage); err != nil {
+	f.stage, err = readStage(f.store.Stage)
+	if err != nil {
 		return err
 	}
 	var files []dueFile

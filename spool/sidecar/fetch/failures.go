@@ -55,7 +55,7 @@ func (all *failures) blame(v remote.Version, err error, advanced bool) *remote.F
 	if err == nil {
 		all.blamed = 0
 	}
-	if !ok || !f.Cause.IsTransient() && (f.Cause != remote.Unexpected || f.ConcernsFile()) {
+	if !ok || !looksLikeOutage(f) {
 		return fileFailure(err)
 	}
 	if advanced || all.blamed == maxBlamed {
@@ -68,11 +68,17 @@ func (all *failures) blame(v remote.Version, err error, advanced bool) *remote.F
 	if all.blocks < maxBlocks && !all.blocking.Same(v) {
 		all.blocking, all.blocks = v, 0
 	}
-	if all.blocks++; all.blocks < maxBlocks {
+	all.blocks++
+	if all.blocks < maxBlocks {
 		return nil
 	}
 	all.blamed++
 	return f
+}
+
+// looksLikeOutage reports whether a failure is probably the server's, although one file may cause it too.
+func looksLikeOutage(f *remote.Failure) bool {
+	return f.Cause.IsTransient() || (f.Cause == remote.Unexpected && !f.ConcernsFile())
 }
 
 // add records a failure, and reports whether it is news.

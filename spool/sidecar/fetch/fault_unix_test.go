@@ -255,7 +255,7 @@ func TestLargeDownloadResumes(t *testing.T) {
 		maxSent int64
 	}{
 		"broken connection": {func(*world) error { return errCut }, size},
-		"power cut":         {func(w *world) error { w.disk.CutPower(); return nil }, size + 2*largeShare*chunkBytes},
+		"power cut":         {func(w *world) error { w.disk.CutPower(); return nil }, size + 2*largeDivisor*chunkBytes},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

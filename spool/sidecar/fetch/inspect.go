@@ -53,7 +53,8 @@ func DryRun(ctx context.Context, cfg Config) (_ Summary, err error) {
 	}
 	root := disk.NewTree(dir)
 	defer func() { _ = root.Close() }() // it was only read
-	if f.ledger, err = peekLedger(root, f.cfg.location); err != nil {
+	f.ledger, err = peekLedger(root, f.cfg.location)
+	if err != nil {
 		return Summary{}, outboxError(f.cfg.Out, err)
 	}
 	ready, others, err := f.survey(ctx, func() error { return nil })
@@ -62,7 +63,8 @@ func DryRun(ctx context.Context, cfg Config) (_ Summary, err error) {
 	}
 	for _, v := range ready {
 		if f.mayDownload(v) {
-			f.summary.Fetched, f.summary.Bytes = f.summary.Fetched+1, f.summary.Bytes+v.Size
+			f.summary.Fetched++
+			f.summary.Bytes += v.Size
 			f.cfg.Report(resultOf(v, WouldFetch))
 		}
 	}

@@ -198,7 +198,7 @@ func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, disk: disktest.New(t), partner: &partner{files: map[string]remoteFile{}, clock: time.Unix(1_700_000_000, 0).UTC()}}
 	w.cfg = Config{
-		Source: w.partner, Out: disktest.MemDir(t), Parallel: 3, Settle: DefaultSettle, OpenDir: w.disk.Open, checkpointBytes: largeShare * chunkBytes,
+		Source: w.partner, Out: disktest.MemDir(t), Parallel: 3, Settle: DefaultSettle, OpenDir: w.disk.Open, checkpointBytes: largeDivisor * chunkBytes,
 		Report:  func(r Result) { w.results = append(w.results, r) },
 		OnError: func(err error) { w.mu.Lock(); defer w.mu.Unlock(); w.errors = append(w.errors, err) },
 	}

@@ -24,10 +24,10 @@ const (
 // ledger holds the records of one source, in memory and in an append-only file. After any error it must
 // be closed and loaded again, because the file may then differ from the memory. It is not safe for concurrent use.
 type ledger struct {
-	dir     disk.Dir
-	source  string
-	share   func(name string) // gives a new file the outbox's permissions
-	records map[string]*record
+	dir         disk.Dir
+	source      string
+	grantAccess func(name string) // gives a new file the outbox's permissions
+	records     map[string]*record
 
 	exists  bool      // the file exists
 	lines   int       // the records in the file, including obsolete ones
@@ -50,42 +50,50 @@ func loadLedger(dir disk.Dir, source string) (*ledger, error) {
 	defer func() { _ = f.Close() }() // opened for reading
 	var isTorn bool
 	l.damaged, isTorn, err = sidecar.ReadLines(f, l.apply)
-	if err == nil && !l.exists {
-		err = errors.New("its first line is missing")
-	}
 	if _, isDiskError := errors.AsType[*fs.PathError](err); isDiskError {
 		return nil, err
 	}
 	if err != nil {
-		return nil, &remote.Failure{
-			Reason: fmt.Sprintf("%s is damaged or was written by a newer version of bucket-relay: %s", filepath.Join(dir.Path(), ledgerName), err),
-			Remedy: "upgrade bucket-relay, restore the file, or delete it; all files on the server are then fetched again, unless you first run --skip-existing",
-		}
+		return nil, unusableLedgerError(dir, err.Error())
+	}
+	if !l.exists {
+		return nil, unusableLedgerError(dir, "its first line is missing")
 	}
 	_, err = dir.Stat(writingName)
 	l.isSound = errors.Is(err, fs.ErrNotExist) && l.damaged == 0 && !isTorn
 	return l, nil
 }
 
+func unusableLedgerError(dir disk.Dir, cause string) error {
+	return &remote.Failure{
+		Reason: fmt.Sprintf("%s is damaged or was written by a newer version of bucket-relay: %s", filepath.Join(dir.Path(), ledgerName), cause),
+		Remedy: "upgrade bucket-relay, restore the file, or delete it; all files on the server are then fetched again, unless you first run --skip-existing",
+	}
+}
+
 // apply applies a line of the file.
 func (l *ledger) apply(text string) error {
 	if !l.exists {
-		if l.exists = true; !strings.HasPrefix(text, ledgerMagic) {
+		l.exists = true
+		if !strings.HasPrefix(text, ledgerMagic) {
 			return fmt.Errorf("it begins with %.40q", text)
 		}
 		return nil
 	}
 	r, err := parseRecord(text)
-	if err == nil {
-		l.store(r)
+	if err != nil {
+		return err
 	}
-	return err
+	l.store(r)
+	return nil
 }
 
 func (l *ledger) store(r *record) {
 	l.lines++
-	if l.records[r.Name] = r; r.state == forgotten {
+	if r.state == forgotten {
 		delete(l.records, r.Name)
+	} else {
+		l.records[r.Name] = r
 	}
 }
 
@@ -120,10 +128,11 @@ func (l *ledger) commit() (err error) {
 	}
 	l.isSound = false
 	if l.file == nil {
-		if err := l.markWriting(); err != nil {
+		if err := l.createWritingFlag(); err != nil {
 			return err
 		}
-		if l.file, err = l.dir.Append(ledgerName); err != nil {
+		l.file, err = l.dir.Append(ledgerName)
+		if err != nil {
 			return err
 		}
 	}
@@ -137,9 +146,9 @@ func (l *ledger) commit() (err error) {
 	return nil
 }
 
-// markWriting warns the next process that the page cache may hold lines which are not durable. The marker needs
-// no sync, because a power cut also empties the page cache.
-func (l *ledger) markWriting() error {
+// createWritingFlag creates the flag file that warns the next process that the page cache may hold lines which are not
+// durable. It needs no sync, because a power cut also empties the page cache.
+func (l *ledger) createWritingFlag() error {
 	f, err := l.dir.Create(writingName, 0o640)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
@@ -161,7 +170,7 @@ func (l *ledger) rewrite() error {
 	if err != nil {
 		return err
 	}
-	l.share(fresh)
+	l.grantAccess(fresh)
 	if err := errors.Join(l.writeAll(f), f.Close()); err != nil {
 		return errors.Join(err, l.dir.Remove(fresh))
 	}
@@ -171,7 +180,10 @@ func (l *ledger) rewrite() error {
 	if err := l.dir.Sync(); err != nil {
 		return err
 	}
-	l.exists, l.isSound, l.lines, l.pending = true, true, len(l.records), nil
+	l.exists = true
+	l.isSound = true
+	l.lines = len(l.records)
+	l.pending = nil
 	return nil
 }
 
@@ -188,14 +200,15 @@ func (l *ledger) writeAll(f disk.File) error {
 }
 
 func (l *ledger) closeFile() error {
-	f := l.file
-	if l.file = nil; f == nil {
+	if l.file == nil {
 		return nil
 	}
-	return f.Close()
+	err := l.file.Close()
+	l.file = nil
+	return err
 }
 
-// close closes the file, and removes the marker if everything that was written is durable.
+// close closes the file, and removes the flag file "writing" if everything that was written is durable.
 func (l *ledger) close() error {
 	if err := l.closeFile(); err != nil || !l.isSound {
 		return err

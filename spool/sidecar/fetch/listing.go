@@ -81,7 +81,8 @@ func (f *fetcher) list(ctx context.Context) error {
 		}
 		return nil
 	})
-	if l.isPartial = errors.Is(err, remote.ErrPartial); err != nil && !l.isPartial {
+	l.isPartial = errors.Is(err, remote.ErrPartial)
+	if err != nil && !l.isPartial {
 		return err
 	}
 	f.absorbShifts(l)
@@ -172,7 +173,8 @@ func (f *fetcher) survey(ctx context.Context, listed func() error) (ready, other
 		ready, others = f.candidates()
 		wouldOvertake := len(ready) > 0 && len(others) > 0 && compareVersions(others[0], ready[len(ready)-1]) < 0
 		settled := f.settledAt(others)
-		if settled.IsZero() || n == 3 || n == 2 && !wouldOvertake {
+		isLastListing := n == 3 || (n == 2 && !wouldOvertake)
+		if settled.IsZero() || isLastListing {
 			if wouldOvertake && f.cfg.Ordered {
 				i, _ := slices.BinarySearchFunc(ready, others[0], compareVersions)
 				ready, others = ready[:i], append(others, ready[i:]...)
@@ -180,7 +182,8 @@ func (f *fetcher) survey(ctx context.Context, listed func() error) (ready, other
 			return ready, append(others, f.listing.leftVersions()...), nil
 		}
 		f.cfg.task.WaitUntil(settled)
-		if sidecar.Sleep(ctx, time.Until(settled)); ctx.Err() != nil {
+		sidecar.Sleep(ctx, time.Until(settled))
+		if ctx.Err() != nil {
 			return nil, nil, ctx.Err()
 		}
 	}
@@ -197,7 +200,10 @@ func (f *fetcher) explainOutdated(ctx context.Context) error {
 	}
 	for _, v := range f.outdated {
 		c, isFresh := f.listing.fresh[v.Name]
-		if r := f.ledger.records[v.Name]; isFresh && c.Same(v) || r != nil && r.covers(v, true) && r.versionListed == f.listing.number {
+		r := f.ledger.records[v.Name]
+		isListedAsNew := isFresh && c.Same(v)
+		isListedAsRecorded := r != nil && r.covers(v, true) && r.versionListed == f.listing.number
+		if isListedAsNew || isListedAsRecorded {
 			f.fail(v, &remote.Failure{
 				Cause: remote.Conflict, Reason: "the server lists the file, but reports it as changed or missing when it is requested",
 				Remedy: "ask the partner to upload it under another name" + excludeRemedy,

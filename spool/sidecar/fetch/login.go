@@ -60,6 +60,6 @@ func (f *fetcher) recordLogin(result error, credentials string) error {
 		f.cfg.OnError(fmt.Errorf("the next run will repeat the rejected login: %w", err))
 		return result
 	}
-	f.store.share(loginName)
+	f.store.grantAccess(loginName)
 	return last.failure()
 }

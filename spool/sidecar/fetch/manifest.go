@@ -117,9 +117,9 @@ func (s *store) writeManifest(number int, source string, versions []remote.Versi
 	if err != nil {
 		return err
 	}
-	s.share(manifestName(number))
-	if _, err = f.Write(text); err == nil {
-		err = f.Sync()
+	s.grantAccess(manifestName(number))
+	if _, err := f.Write(text); err != nil {
+		return errors.Join(err, f.Close())
 	}
-	return errors.Join(err, f.Close())
+	return errors.Join(f.Sync(), f.Close())
 }

@@ -43,7 +43,8 @@ type originLog struct {
 
 // propose logs that a file is about to be moved into the outbox. It replaces a tentative line.
 func (l *originLog) propose(r dueFile) {
-	if l.withdraw(); l.file == nil && l.err == nil {
+	l.withdraw()
+	if l.file == nil && l.err == nil {
 		l.err = l.open()
 	}
 	if l.err == nil {
@@ -53,13 +54,19 @@ func (l *originLog) propose(r dueFile) {
 }
 
 // confirm keeps the tentative line.
-func (l *originLog) confirm() { l.size, l.line = l.size+int64(len(l.line)), nil }
+func (l *originLog) confirm() {
+	l.size += int64(len(l.line))
+	l.line = nil
+}
 
 // withdraw removes the tentative line, if there is one.
 func (l *originLog) withdraw() {
-	if l.line != nil {
-		l.line, l.err = nil, cmp.Or(l.err, l.file.Truncate(l.size))
+	if l.line == nil {
+		return
 	}
+	l.line = nil
+	err := l.file.Truncate(l.size)
+	l.err = cmp.Or(l.err, err)
 }
 
 func (l *originLog) open() error {
@@ -79,7 +86,8 @@ func (l *originLog) open() error {
 }
 
 func (l *originLog) close() error {
-	if l.withdraw(); l.file == nil {
+	l.withdraw()
+	if l.file == nil {
 		return l.err
 	}
 	return errors.Join(l.err, l.file.Close())
@@ -101,7 +109,7 @@ func (s *store) openOrigins() (disk.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.share(originsName)
+	s.grantAccess(originsName)
 	if err := f.Close(); err != nil { // it would not append after a truncation
 		return nil, err
 	}
@@ -115,22 +123,29 @@ func FindOrigins(ctx context.Context, outbox string, matches func(name string) b
 		p := fieldParser{rest: text}
 		version := p.word()
 		o := Origin{At: time.UnixMicro(p.number()), Size: p.number(), Source: p.quoted(), Name: p.quoted(), As: p.quoted()}
-		if version != originVersion || p.failed || !matches(o.Name) && !matches(o.As) {
+		if version != originVersion || p.failed {
+			return ctx.Err()
+		}
+		if !matches(o.Name) && !matches(o.As) {
 			return ctx.Err()
 		}
 		return visit(o)
 	}
 	return eachSource(outbox, func(dir disk.Dir) error {
 		for _, name := range []string{oldOriginsName, originsName} {
-			f, err := dir.Open(name)
-			if err == nil {
-				_, _, err = sidecar.ReadLines(f, read)
-				err = errors.Join(err, f.Close())
-			}
-			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := readOriginLines(dir, name, read); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+func readOriginLines(dir disk.Dir, name string, visit func(text string) error) error {
+	f, err := dir.Open(name)
+	if err != nil {
+		return err
+	}
+	_, _, err = sidecar.ReadLines(f, visit)
+	return errors.Join(err, f.Close())
 }

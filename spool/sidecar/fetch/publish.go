@@ -69,16 +69,19 @@ func (f *fetcher) recover() (err error) {
 	if err := f.store.SyncDirs(); err != nil {
 		return err
 	}
-	if f.ledger, err = loadLedger(f.store.Stage, f.cfg.location); err != nil {
+	f.ledger, err = loadLedger(f.store.Stage, f.cfg.location)
+	if err != nil {
 		return err
 	}
-	if f.ledger.share = f.store.share; f.ledger.damaged > 0 {
+	f.ledger.grantAccess = f.store.grantAccess
+	if f.ledger.damaged > 0 {
 		f.cfg.OnError(fmt.Errorf("%d lines of %s are damaged, so their files may be fetched again; check the disk", f.ledger.damaged, filepath.Join(f.store.Stage.Path(), ledgerName)))
 	}
 	if err := f.ledger.makeDurable(); err != nil {
 		return err
 	}
-	if f.stage, err = readStage(f.store.Stage); err != nil {
+	f.stage, err = readStage(f.store.Stage)
+	if err != nil {
 		return err
 	}
 	var due []dueFile
@@ -116,7 +119,8 @@ func (f *fetcher) moveIntoOutbox(files []dueFile) error {
 	}
 	err = cmp.Or(err, f.store.Root.Sync())
 	for _, r := range moved { // even after an error, because recovery will not see these files
-		f.summary.Fetched, f.summary.Bytes = f.summary.Fetched+1, f.summary.Bytes+r.length
+		f.summary.Fetched++
+		f.summary.Bytes += r.length
 		f.advance()
 		result := resultOf(r.Version, Fetched)
 		result.Size, result.PublishedAs = r.length, r.as
@@ -186,7 +190,7 @@ func (f *fetcher) withdraw(file dueFile, moveErr error) error {
 		return err
 	}
 	if mayBeFixed := errors.Is(moveErr, fs.ErrPermission) || errors.Is(moveErr, syscall.EXDEV); !mayBeFixed && !f.isListed(file.Version) {
-		return f.abandon(leftover{file.staged, f.stage.manifests.entries[file.staged.id], file.length}, rejected)
+		return f.abandon(earlierFile{file.staged, f.stage.manifests.entries[file.staged.id], file.length}, rejected)
 	}
 	f.fail(file.Version, &remote.Failure{
 		Cause: remote.Rejected, Reason: "cannot move the file into the outbox: " + disk.RootCauseText(moveErr),

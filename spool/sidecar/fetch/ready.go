@@ -74,7 +74,8 @@ func (f *fetcher) reportNotReady() {
 	for _, v := range f.notReady {
 		result := resultOf(v, NotReady)
 		result.Why, result.Remedy = f.whyNotReady(v.Name)
-		if f.reportedReasons[v.Name] = result.Why; known[v.Name] != result.Why {
+		f.reportedReasons[v.Name] = result.Why
+		if known[v.Name] != result.Why {
 			f.cfg.Report(result)
 		}
 	}

@@ -51,7 +51,8 @@ func (r *record) listedTime() time.Time { return r.ModTime.Add(r.shift) }
 // the same content keeps its ETag. It is a new file if the earlier object has been removed or absent, or if isStrict is set.
 // That is necessary if the file would otherwise be removed unfetched, or if its ETag is no checksum.
 func (r *record) covers(v remote.Version, isStrict bool) bool {
-	if v.ModTime = v.ModTime.Add(-r.shift); isStrict || r.state == removed || r.absentAt != 0 {
+	v.ModTime = v.ModTime.Add(-r.shift)
+	if isStrict || r.state == removed || r.absentAt != 0 {
 		return r.Same(v)
 	}
 	return r.SameContent(v)
@@ -95,7 +96,8 @@ func parseRecord(text string) (*record, error) {
 	r.missed = p.word() == "true"
 	r.Size, r.ModTime = p.number(), time.Unix(p.number(), 0).UTC()
 	r.Name, r.ETag = p.quoted(), p.quoted()
-	if r.as = cmp.Or(p.quoted(), r.Name); p.word() == "2" {
+	r.as = cmp.Or(p.quoted(), r.Name)
+	if format := p.word(); format == "2" {
 		r.confirmedAt, r.absentAt, r.shift = p.number(), p.number(), time.Duration(p.number())*time.Second
 		r.mayBeMessage = r.confirmedAt == 0 && r.absentAt == 0 && r.shift == 0
 	}

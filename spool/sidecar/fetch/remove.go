@@ -48,7 +48,8 @@ func (f *fetcher) removeDelivered(ctx context.Context) error {
 	}
 	f.reportUnremovable()
 	records, kept, err := f.removable(f.store.Root)
-	if f.summary.Kept = kept; err != nil {
+	f.summary.Kept = kept
+	if err != nil {
 		return err
 	}
 	for batch := range slices.Chunk(records, maxAhead) {
@@ -102,7 +103,8 @@ func (f *fetcher) removeAll(ctx context.Context, records []*record) []removal {
 				return
 			}
 			err := f.remove(ctx, r.Version)
-			if results[i].file = err; err != nil && !isOutdated(err) && fileFailure(err) == nil {
+			results[i].file = err
+			if err != nil && !isOutdated(err) && fileFailure(err) == nil {
 				blocked.Store(&err)
 			}
 			// The done file goes second. If the file has changed, it may belong to the new version.
@@ -162,7 +164,8 @@ const (
 func (f *fetcher) linger(ctx context.Context) error {
 	for began, idle := time.Now(), 0; f.summary.Kept > 0 && idle < 2 && time.Since(began) < maxLinger; idle++ {
 		before := f.summary.Kept
-		if sidecar.Sleep(ctx, lingerStep); ctx.Err() != nil {
+		sidecar.Sleep(ctx, lingerStep)
+		if ctx.Err() != nil {
 			return nil
 		}
 		if err := f.removeDelivered(ctx); err != nil {

@@ -52,10 +52,15 @@ func newFetcher(cfg Config) (*fetcher, error) {
 	f := &fetcher{cfg: cfg, listing: &listing{}, stage: &stage{}, warned: map[string]bool{}, failures: failures{files: map[string]*failedFile{}}}
 	f.selector.cfg = &f.cfg
 	f.selector.moveTo, err = cfg.moveToInSource()
-	if err == nil && cfg.Source != nil {
-		err = rejectInbox(cfg.Out)
+	if err != nil {
+		return nil, err
 	}
-	return f, err
+	if cfg.Source != nil {
+		if err := rejectInbox(cfg.Out); err != nil {
+			return nil, err
+		}
+	}
+	return f, nil
 }
 
 // withFetcher locks the source's directory in the outbox for the duration of a call of work.
@@ -64,7 +69,8 @@ func withFetcher(cfg Config, work func(*fetcher) error) (Summary, error) {
 	if err != nil {
 		return Summary{}, err
 	}
-	if f.store, err = openStore(f.cfg); err != nil {
+	f.store, err = openStore(f.cfg)
+	if err != nil {
 		return Summary{}, err
 	}
 	if f.cfg.Source != nil { // retiring a source is possible on any file system
@@ -96,7 +102,8 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 			if ctx.Err() != nil {
 				break
 			}
-			if blocked++; err == nil || f.advanced {
+			blocked++
+			if err == nil || f.advanced {
 				blocked = 0
 				pauses.Reset()
 			}
@@ -149,7 +156,7 @@ func sleepUntil(ctx context.Context, t time.Time) {
 // After a rejected login, later calls return that failure without a login. This lasts for sidecar.LoginPause, or until
 // one of cfg.CredentialFiles changes.
 func Once(ctx context.Context, cfg Config) (Summary, error) {
-	return withFetcher(cfg, func(f *fetcher) (err error) {
+	return withFetcher(cfg, func(f *fetcher) error {
 		f.openStatus(false)
 		defer f.closeStatus()
 		credentials := describeFiles(f.cfg.CredentialFiles) // before the login, so that no change is missed
@@ -158,20 +165,7 @@ func Once(ctx context.Context, cfg Config) (Summary, error) {
 			f.updateStatus(rejection)
 			return rejection
 		}
-		var pauses retry.Backoff
-		for try := 1; ; try++ {
-			if err = f.round(ctx); f.advanced {
-				try = 0
-				pauses.Reset()
-			}
-			if !remote.CauseOf(err).IsTransient() || try == onceTries || ctx.Err() != nil {
-				break
-			}
-			sidecar.Sleep(ctx, pauses.Next(retry.Work))
-		}
-		if err == nil && f.summary.Fetched > 0 {
-			err = f.linger(ctx)
-		}
+		err := f.fetchOnce(ctx)
 		if err != nil && ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -182,6 +176,33 @@ func Once(ctx context.Context, cfg Config) (Summary, error) {
 		f.updateStatus(err)
 		return err
 	})
+}
+
+// fetchOnce completes one round. If that has fetched files, it waits briefly to remove the delivered ones from the server.
+func (f *fetcher) fetchOnce(ctx context.Context) error {
+	if err := f.roundWithRetries(ctx); err != nil {
+		return err
+	}
+	if f.summary.Fetched == 0 {
+		return nil
+	}
+	return f.linger(ctx)
+}
+
+// roundWithRetries repeats a round after transient failures, until onceTries consecutive rounds have made no progress.
+func (f *fetcher) roundWithRetries(ctx context.Context) error {
+	var pauses retry.Backoff
+	for try := 1; ; try++ {
+		err := f.round(ctx)
+		if f.advanced {
+			try = 0
+			pauses.Reset()
+		}
+		if !remote.CauseOf(err).IsTransient() || try == onceTries || ctx.Err() != nil {
+			return err
+		}
+		sidecar.Sleep(ctx, pauses.Next(retry.Work))
+	}
 }
 
 // round lists the source, fetches the new files, and removes the delivered ones. It returns the cause that
@@ -203,7 +224,8 @@ func (f *fetcher) round(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if f.stage, err = readStage(f.store.Stage); err != nil {
+	f.stage, err = readStage(f.store.Stage)
+	if err != nil {
 		return err
 	}
 	ready, others, err := f.survey(ctx, f.updateRecords)
@@ -237,9 +259,10 @@ func (f *fetcher) warnOnce(topic string, err error) {
 }
 
 func (f *fetcher) closeLedger() error {
-	l := f.ledger
-	if f.ledger = nil; l == nil {
+	if f.ledger == nil {
 		return nil
 	}
-	return l.close()
+	err := f.ledger.close()
+	f.ledger = nil
+	return err
 }

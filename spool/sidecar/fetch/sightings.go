@@ -74,6 +74,6 @@ func (f *fetcher) saveSightings() {
 	}
 	f.sightings = current
 	if disk.ReplaceFile(f.store.Stage, sightingsName, text, 0o640) == nil { // a failing disk is reported when a file needs it
-		f.store.share(sightingsName)
+		f.store.grantAccess(sightingsName)
 	}
 }

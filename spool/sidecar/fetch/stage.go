@@ -45,8 +45,8 @@ func parseStagedName(name string) (f stagedFile, ok bool) {
 	return f, len(id) == idLength && synced >= 0 && f.name() == name
 }
 
-// leftover is a staged file that an earlier round or process has left.
-type leftover struct {
+// earlierFile is a staged file that an earlier round or process has left.
+type earlierFile struct {
 	stagedFile
 	manifestEntry       // zero if no manifest has the file, as after release 0.5.0
 	length        int64 // of the staged file
@@ -54,7 +54,7 @@ type leftover struct {
 
 // stage is the downloads in a source's directory at one moment.
 type stage struct {
-	files        map[string]leftover // by ID
+	files        map[string]earlierFile // by ID
 	dead         []deadFile
 	manifests    manifests
 	replacements []string // see stagedFile.replacementName
@@ -67,10 +67,10 @@ type stage struct {
 
 // readStage reads a source's directory, and changes nothing.
 func readStage(dir disk.Dir) (*stage, error) {
-	s := &stage{files: map[string]leftover{}, listed: map[string]uint32{}, unchanged: map[string]uint32{}, unlisted: map[string]uint32{}}
+	s := &stage{files: map[string]earlierFile{}, listed: map[string]uint32{}, unchanged: map[string]uint32{}, unlisted: map[string]uint32{}}
 	err := disk.Each(dir, func(e disk.Entry) error {
 		if file, ok := parseStagedName(e.Name); ok {
-			s.files[file.id] = leftover{stagedFile: file}
+			s.files[file.id] = earlierFile{stagedFile: file}
 		} else if dead, ok := parseDeadName(e.Name); ok {
 			s.dead = append(s.dead, dead)
 		} else if number, ok := parseManifestName(e.Name); ok {
@@ -80,10 +80,10 @@ func readStage(dir disk.Dir) (*stage, error) {
 		}
 		return nil
 	})
-	if err == nil {
-		err = s.manifests.read(dir, s.ids())
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := s.manifests.read(dir, s.ids()); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(s.dead, compareDead)
@@ -93,7 +93,8 @@ func readStage(dir disk.Dir) (*stage, error) {
 			return nil, err
 		}
 		file.manifestEntry, file.length = s.manifests.entries[id], st.Size
-		s.files[id], s.listed[file.Name] = file, 0
+		s.files[id] = file
+		s.listed[file.Name] = 0 // observe records only the names that have an entry
 	}
 	return s, nil
 }

@@ -51,7 +51,8 @@ func (s *starter) run(ctx, reading context.Context, versions []remote.Version) {
 		}
 		slots <- struct{}{}
 		err := s.begin(ctx, d, versions[i:])
-		switch d.err = err; {
+		d.err = err
+		switch {
 		case err != nil:
 			release()
 			close(d.done)
@@ -60,7 +61,8 @@ func (s *starter) run(ctx, reading context.Context, versions []remote.Version) {
 		default:
 			go s.read(ctx, d, release)
 		}
-		if s.started <- d; err != nil && fileFailure(err) == nil {
+		s.started <- d
+		if err != nil && fileFailure(err) == nil { // d.err may belong to the download's goroutine by now
 			return
 		}
 	}
@@ -69,7 +71,9 @@ func (s *starter) run(ctx, reading context.Context, versions []remote.Version) {
 func (s *starter) newDownload(v remote.Version) *download {
 	d := &download{Version: v, staged: stagedFile{id: stagedID(v)}, done: make(chan struct{}), cfg: s.cfg, dir: s.store.Stage}
 	if earlier, ok := s.stage.files[d.staged.id]; ok {
-		if d.staged, d.isRetry = earlier.stagedFile, true; earlier.isWhole {
+		d.staged = earlier.stagedFile
+		d.isRetry = true
+		if earlier.isWhole {
 			d.written = earlier.length
 		}
 	}

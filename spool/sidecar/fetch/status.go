@@ -53,7 +53,7 @@ type Files struct {
 
 func problemOf(err error, since time.Time) Problem {
 	b := sidecar.BlockerOf(err)
-	return Problem{b.Cause, b.Reason, b.Remedy, since}
+	return Problem{Cause: b.Cause, Reason: b.Reason, Remedy: b.Remedy, Since: since}
 }
 
 // fitted returns the status with texts that are short enough for a report, even if JSON escapes many of their bytes.
@@ -77,12 +77,14 @@ func (s Status) fitted() Status {
 // node expects the fetcher. Otherwise a test by hand would hide a stopped service.
 func (f *fetcher) openStatus(isService bool) {
 	f.status, _, _ = sidecar.ReadReport[Status](f.store.Stage, statusName) // writeStatus reports an unusable file
-	if f.status.Source = f.cfg.location; f.cfg.Next != nil {
+	f.status.Source = f.cfg.location
+	if f.cfg.Next != nil {
 		f.status.IsService, f.status.Due = isService, time.Time{}
 	}
-	f.status.Starts, f.status.FirstStart = f.status.Starts+1, cmp.Or(f.status.FirstStart, time.Now())
+	f.status.Starts++
+	f.status.FirstStart = cmp.Or(f.status.FirstStart, time.Now())
 	f.writeStatus()
-	f.store.share(statusName)
+	f.store.grantAccess(statusName)
 	f.trackProgress()
 	if file, err := f.store.Stage.Append(statusName); err == nil { // the node must know the fetcher after a power cut
 		_, _ = file.Sync(), file.Close()
@@ -93,12 +95,14 @@ func (f *fetcher) openStatus(isService bool) {
 // the result for any file count as progress. The pages of a listing do not, because a faulty server could send them for ever.
 func (f *fetcher) trackProgress() {
 	var err error
-	if f.tracker, err = sidecar.Track(f.store.Stage); err != nil {
+	f.tracker, err = sidecar.Track(f.store.Stage)
+	if err != nil {
 		f.warnOnce(statusName, fmt.Errorf("cannot report the status to the node: %w", err))
 	}
-	f.store.share(sidecar.ActivityName)
+	f.store.grantAccess(sidecar.ActivityName)
 	task, report := f.tracker.Begin("", 0), f.cfg.Report
-	f.cfg.task, f.cfg.Report = task, func(r Result) {
+	f.cfg.task = task
+	f.cfg.Report = func(r Result) {
 		task.Advance()
 		report(r)
 	}
@@ -113,7 +117,9 @@ func (f *fetcher) updateStatus(blocked error) (isNew bool) {
 		s.LastRound, s.NotReady = now, f.describeNotReady(now)
 	} else {
 		s.Blocked = problemOf(blocked, cmp.Or(s.Blocked.Since, now))
-		isNew, f.lastBlocked = f.lastBlocked != disk.RootCauseText(blocked), disk.RootCauseText(blocked)
+		cause := disk.RootCauseText(blocked)
+		isNew = cause != f.lastBlocked
+		f.lastBlocked = cause
 	}
 	if len(f.failures.files) > 0 || blocked == nil {
 		f.updateFailed()
@@ -134,7 +140,8 @@ func (f *fetcher) updateStatusDuringRound() {
 
 // advance records that the round has published a file or continued a large one.
 func (f *fetcher) advance() {
-	if f.advanced = true; f.status.Starts > 0 {
+	f.advanced = true
+	if f.status.Starts > 0 {
 		f.status.resetStarts()
 		f.writeStatus()
 	}
@@ -166,11 +173,13 @@ func (f *fetcher) describeNotReady(now time.Time) (files Files) {
 		if sidecar.Truncate(v.Name, spool.MaxPathBytes) == sidecar.Truncate(last.Example, spool.MaxPathBytes) {
 			since = cmp.Or(last.Since, since) // an earlier process may have seen it
 		}
-		if f.notReadySince[v.Name] = since; files.Since.IsZero() || since.Before(files.Since) {
+		f.notReadySince[v.Name] = since
+		if files.Since.IsZero() || since.Before(files.Since) {
 			files.Example, files.Since = v.Name, since
 		}
 	}
-	if files.Count = len(f.notReady); files.Count > 0 {
+	files.Count = len(f.notReady)
+	if files.Count > 0 {
 		files.Reason, files.Remedy = f.whyNotReady(files.Example)
 	}
 	return files
@@ -222,13 +231,18 @@ type Fetcher struct {
 
 // IsMissing reports whether the fetcher should be running, or should have run by now.
 func (f Fetcher) IsMissing() bool {
-	return !f.IsRunning && (f.IsService || !f.Due.IsZero() && time.Now().After(f.Due))
+	isOverdue := !f.Due.IsZero() && time.Now().After(f.Due)
+	return !f.IsRunning && (f.IsService || isOverdue)
 }
 
 // InterruptedSince returns when the first of several consecutive processes started that have all ended without
 // finishing a round or making progress. It is zero after fewer than two, because one interruption is an ordinary stop.
 func (f Fetcher) InterruptedSince() time.Time {
-	if f.Starts < 2 || f.Starts == 2 && f.IsRunning {
+	interrupted := f.Starts
+	if f.IsRunning {
+		interrupted--
+	}
+	if interrupted < 2 {
 		return time.Time{}
 	}
 	return f.FirstStart
@@ -277,14 +291,19 @@ func eachSource(outbox string, visit func(disk.Dir) error) error {
 		if !e.Type.IsDir() {
 			return nil
 		}
-		dir, err := parent.Sub(e.Name, false)
-		if err == nil {
-			err = errors.Join(visit(dir), dir.Close())
-		}
-		if !errors.Is(err, fs.ErrNotExist) {
+		if err := withSub(parent, e.Name, visit); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 		return nil
 	})
 	return errors.Join(append(errs, err)...)
+}
+
+// withSub calls do with an open subdirectory.
+func withSub(parent disk.Dir, name string, do func(disk.Dir) error) error {
+	dir, err := parent.Sub(name, false)
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(dir), dir.Close())
 }

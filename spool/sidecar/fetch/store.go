@@ -40,21 +40,24 @@ type store struct {
 // spool.ErrLocked if another process holds it.
 func openStore(cfg Config) (_ *store, err error) {
 	s := &store{id: shortHash(cfg.location)}
-	if s.Outbox, err = sidecar.OpenOutbox(cfg.OpenDir, cfg.Out, fetchDir, s.id); err != nil {
+	s.Outbox, err = sidecar.OpenOutbox(cfg.OpenDir, cfg.Out, fetchDir, s.id)
+	if err != nil {
 		return nil, outboxError(cfg.Out, err)
 	}
-	if s.owner, err = openOwner(s.Root); err == nil {
-		s.owner.shareDir(fetchDir)
-		s.owner.shareDir(path.Join(fetchDir, s.id))
-		s.lock, err = sidecar.Lock(s.Stage)
+	s.owner, err = openOwner(s.Root)
+	if err != nil {
+		return nil, errors.Join(outboxError(cfg.Out, err), s.close())
 	}
+	s.owner.grantDir(fetchDir)
+	s.owner.grantDir(path.Join(fetchDir, s.id))
+	s.lock, err = sidecar.Lock(s.Stage)
 	if errors.Is(err, spool.ErrLocked) {
 		err = fmt.Errorf("%w: another 'fetch' is running for %s and this outbox; stop it first, or wait until it has ended", spool.ErrLocked, cfg.location)
 	}
 	if err != nil {
 		return nil, errors.Join(outboxError(cfg.Out, err), s.close())
 	}
-	s.share(sidecar.LockName)
+	s.grantAccess(sidecar.LockName)
 	return s, nil
 }
 
@@ -97,8 +100,8 @@ func outboxError(path string, err error) error {
 	return spool.ErrorAt("outbox", path, err)
 }
 
-// share lets the other users of the outbox use a new file in the source's directory.
-func (s *store) share(name string) { s.owner.shareFile(path.Join(fetchDir, s.id, name)) }
+// grantAccess lets the other users of the outbox use a new file in the source's directory.
+func (s *store) grantAccess(name string) { s.owner.grantFile(path.Join(fetchDir, s.id, name)) }
 
 // checkPath returns a failure unless the path of the source's directory still leads to that directory.
 func (s *store) checkPath(open func(string) (disk.Dir, error)) *remote.Failure {
@@ -131,7 +134,7 @@ func (f *fetcher) checkInPlace() error {
 		_, _ = f.closeLedger(), old.close() // their files are gone
 		f.store, f.lostRecord = replacement, failure
 		f.writeStatus()
-		f.store.share(statusName)
+		f.store.grantAccess(statusName)
 	}
 	return failure
 }
@@ -140,7 +143,7 @@ func (f *fetcher) checkInPlace() error {
 func (s *store) createStaged(name string) (disk.File, error) {
 	f, err := s.Stage.Create(name, 0o666) // the umask applies
 	if err == nil && s.owner.isOther() {
-		s.share(name)
+		s.grantAccess(name)
 	}
 	return f, err
 }
@@ -181,10 +184,10 @@ func openOwner(outbox disk.Dir) (*owner, error) {
 // isOther reports whether the outbox belongs to another user than this process.
 func (o *owner) isOther() bool { return runtime.GOOS != "windows" && int(o.outbox.UID) != os.Geteuid() }
 
-func (o *owner) shareDir(name string)  { o.share(name, o.outbox.Mode.Perm()|0o700) }
-func (o *owner) shareFile(name string) { o.share(name, o.outbox.Mode.Perm()&0o664|0o600) }
+func (o *owner) grantDir(name string)  { o.grant(name, o.outbox.Mode.Perm()|0o700) }
+func (o *owner) grantFile(name string) { o.grant(name, o.outbox.Mode.Perm()&0o664|0o600) }
 
-func (o *owner) share(name string, mode fs.FileMode) {
+func (o *owner) grant(name string, mode fs.FileMode) {
 	uid := -1
 	if os.Geteuid() == 0 {
 		uid = int(o.outbox.UID)

@@ -26,7 +26,8 @@ func (f *fetcher) transfer(ctx context.Context, versions []remote.Version) error
 		return err
 	}
 	versions = f.stage.withWholeFiles(slices.DeleteFunc(versions, func(v remote.Version) bool { return !f.mayDownload(v) }))
-	if f.notReady = slices.DeleteFunc(f.notReady, f.stage.hasWhole); f.cfg.Ordered && len(f.notReady) > 0 {
+	f.notReady = slices.DeleteFunc(f.notReady, f.stage.hasWhole)
+	if f.cfg.Ordered && len(f.notReady) > 0 {
 		first := slices.MinFunc(f.notReady, compareVersions)
 		versions = slices.DeleteFunc(versions, func(v remote.Version) bool { return compareVersions(first, v) < 0 })
 	}
@@ -93,7 +94,8 @@ func (f *fetcher) publishInOrder(downloads <-chan *download, await func(*downloa
 			batch = append(batch, newDueFile(d.Version, d.staged, d.written))
 		case d.dead != deadFile{} && (isOutdated(d.err) || errors.Is(d.err, remote.ErrDoubtful)):
 		case isOutdated(d.err):
-			if f.outdated = append(f.outdated, d.Version); f.cfg.Ordered {
+			f.outdated = append(f.outdated, d.Version)
+			if f.cfg.Ordered {
 				return flush() // a listing may have shown a file that is still being written
 			}
 		case failure != nil && f.cfg.Ordered:
