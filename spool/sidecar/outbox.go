@@ -33,9 +33,11 @@ func OpenOutbox(open func(string) (disk.Dir, error), path, parent, stage string)
 	}
 	o := &Outbox{Root: disk.NewTree(dir)}
 	o.Root.Writer = parent + "-" + stage
-	if o.Parent, err = DurableSub(dir, parent); err == nil {
-		o.Stage, err = DurableSub(o.Parent, stage)
+	o.Parent, err = DurableSub(dir, parent)
+	if err != nil {
+		return nil, errors.Join(err, o.Close())
 	}
+	o.Stage, err = DurableSub(o.Parent, stage)
 	if err != nil {
 		return nil, errors.Join(err, o.Close())
 	}

@@ -71,17 +71,18 @@ func ReadReport[T any](dir disk.Dir, name string) (report T, ok bool, err error)
 }
 
 // Overwrite writes text at the start of a file, which it creates if necessary. It does not sync.
-func Overwrite(dir, name string, text []byte) error {
+func Overwrite(dir, name string, text []byte) (err error) {
 	root, err := safepath.OpenDir(dir)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, root.Close()) }()
 	f, err := safepath.OpenBelow(root, name, os.O_WRONLY|os.O_CREATE, 0o644)
-	if err == nil {
-		_, err = f.Write(text)
-		err = errors.Join(err, f.Close())
+	if err != nil {
+		return err
 	}
-	return errors.Join(err, root.Close())
+	_, err = f.Write(text)
+	return errors.Join(err, f.Close())
 }
 
 // Truncate shortens a text for a report, and makes it valid UTF-8.

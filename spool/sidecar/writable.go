@@ -15,17 +15,20 @@ import (
 
 // CheckWritable returns an error with a remedy unless a directory exists and this process can create files in it.
 func CheckWritable(dir string) error {
-	_, err := os.Stat(dir + "/.")
-	if err == nil {
-		err = perm.CheckWritable(dir)
+	if _, err := os.Stat(dir + "/."); err != nil {
+		return unwritableError(dir, err)
 	}
-	switch {
-	case errors.Is(err, fs.ErrPermission):
-		return DeniedError(dir)
-	case err != nil:
-		return message.Errorf("cannot write to %s: %w", dir, err)
+	if err := perm.CheckWritable(dir); err != nil {
+		return unwritableError(dir, err)
 	}
 	return nil
+}
+
+func unwritableError(dir string, cause error) error {
+	if errors.Is(cause, fs.ErrPermission) {
+		return DeniedError(dir)
+	}
+	return message.Errorf("cannot write to %s: %w", dir, cause)
 }
 
 // DeniedError returns the error and the remedy for a directory to which this process may not write.

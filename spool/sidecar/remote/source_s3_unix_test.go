@@ -71,7 +71,7 @@ func TestS3SourceTakesNoWebPageForAnObject(t *testing.T) {
 	}
 }
 
-func TestS3SourceSkipsMarkersAndReportsOtherPaths(t *testing.T) {
+func TestS3SourceSkipsFoldersAndReportsOtherPaths(t *testing.T) {
 	t.Parallel()
 	p := responding(t, listPage(false, "in/", "in/../a", "in//b", "in/c+%41", "in/sub/", "in/sub/./d"))
 	p.wantListed(everywhere, "../a", "/b", "c+%41", "sub/./d") // this store ignores encoding-type

@@ -69,10 +69,12 @@ func (p *Proxy) forward(from, to net.Conn, lastSender *atomic.Pointer[net.Conn])
 func (p *Proxy) step() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.steps++; p.left == 0 {
+	p.steps++
+	if p.left == 0 {
 		return false
 	}
-	if p.left--; p.left > 0 {
+	p.left--
+	if p.left > 0 {
 		return false
 	}
 	p.fault()

@@ -54,7 +54,12 @@ func newSSHKeys(t testing.TB) sshKeys {
 	dir := t.TempDir()
 	other, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
-	return sshKeys{dir, NewKey(t, filepath.Join(dir, "client")), NewKey(t, filepath.Join(dir, "host")), writeKey(t, filepath.Join(dir, "unknown"), other)}
+	return sshKeys{
+		dir:     dir,
+		client:  NewKey(t, filepath.Join(dir, "client")),
+		host:    NewKey(t, filepath.Join(dir, "host")),
+		unknown: writeKey(t, filepath.Join(dir, "unknown"), other),
+	}
 }
 
 func (k sshKeys) server(t testing.TB, root, login, address string) *Server {

@@ -49,7 +49,8 @@ func New(cfg Config) (*Bucket, error) {
 		return nil, fmt.Errorf("--probe-name must be a relative path that contains %q, because that object is replaced and deleted", probeMark)
 	}
 	var s settings
-	if b.client, s, err = newClient(cfg, name); err != nil {
+	b.client, s, err = newClient(cfg, name)
+	if err != nil {
 		return nil, err
 	}
 	b.objectChecksum.usesMD5.Store(s.prefersMD5)
@@ -83,11 +84,13 @@ func (b *Bucket) deliver(ctx context.Context, f *remote.File) (string, error) {
 			}
 		}
 		who, err := b.storeAs(ctx, f, name)
-		if _, isLeft := b.interrupted.Load(f.Progress.Upload); err == nil && (isLeft || who == anotherFile) {
-			err = b.abortSaved(ctx, f) // an interrupted upload is of no use if its name is taken
-		}
 		if err != nil {
 			return "", err
+		}
+		if _, isLeft := b.interrupted.Load(f.Progress.Upload); isLeft || who == anotherFile {
+			if err := b.abortSaved(ctx, f); err != nil { // an interrupted upload is of no use if its name is taken
+				return "", err
+			}
 		}
 		if who == thisFile {
 			return name, nil

@@ -128,7 +128,9 @@ func (c *checksum) Write(p []byte) (int, error) {
 		for rest := p; len(rest) > 0; {
 			n := min(int64(len(rest)), c.partBytes-c.filled)
 			c.part.Write(rest[:n])
-			if rest, c.filled = rest[n:], c.filled+n; c.filled == c.partBytes {
+			rest = rest[n:]
+			c.filled += n
+			if c.filled == c.partBytes {
 				c.endPart()
 			}
 		}

@@ -256,7 +256,8 @@ func (c *client) sign(ctx context.Context, to route, r request) (*http.Request, 
 	if r.body.content == nil {
 		r.body = payloadOf(nil)
 	}
-	if req.ContentLength = r.body.content.Size(); req.ContentLength > 0 {
+	req.ContentLength = r.body.content.Size()
+	if req.ContentLength > 0 {
 		req.Body = io.NopCloser(r.body.open())
 	}
 	req.Header.Set("X-Amz-Content-Sha256", hex.EncodeToString(r.body.digest[:]))

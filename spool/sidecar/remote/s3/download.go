@@ -33,15 +33,8 @@ type download struct {
 
 func (d *download) run(ctx context.Context) error {
 	offset := d.have.Size()
-	if offset > 0 { // a response with a range lacks the checksum of the object
-		res, err := d.verifyContent(ctx, d.version)
-		if err == nil {
-			d.sum, err = d.checksumOf(ctx, d.version, res.header)
-		}
-		if err == nil {
-			_, err = io.Copy(d.sum, io.NewSectionReader(d.have, 0, offset))
-		}
-		if err != nil {
+	if offset > 0 {
+		if err := d.resumeChecksum(ctx, offset); err != nil {
 			return err
 		}
 	}
@@ -58,6 +51,21 @@ func (d *download) run(ctx context.Context) error {
 	return d.confirmChecksum(ctx, d.version, d.sum)
 }
 
+// resumeChecksum starts the checksum with the bytes that the caller has. It requests the object's headers separately,
+// because a response with a range lacks the checksum of the object.
+func (d *download) resumeChecksum(ctx context.Context, offset int64) error {
+	res, err := d.verifyContent(ctx, d.version)
+	if err != nil {
+		return err
+	}
+	d.sum, err = d.checksumOf(ctx, d.version, res.header)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(d.sum, io.NewSectionReader(d.have, 0, offset))
+	return err
+}
+
 // receive copies the object from an offset to its end.
 func (d *download) receive(ctx context.Context, offset int64) error {
 	res, start, err := d.open(ctx, offset)
@@ -66,7 +74,8 @@ func (d *download) receive(ctx context.Context, offset int64) error {
 	}
 	defer func() { _ = res.content.Close() }() // only read
 	if d.sum == nil {
-		if d.sum, err = d.checksumOf(ctx, d.version, res.header); err != nil {
+		d.sum, err = d.checksumOf(ctx, d.version, res.header)
+		if err != nil {
 			return err
 		}
 	}
@@ -78,7 +87,9 @@ func (d *download) receive(ctx context.Context, offset int64) error {
 	for at := start; ; buffer, other = other, buffer {
 		n, readErr := res.content.Read(buffer)
 		fresh := buffer[min(max(offset-at, 0), int64(n)):n] // a store may ignore the range
-		if at += int64(n); at > d.version.Size || readErr == io.EOF && at < d.version.Size {
+		at += int64(n)
+		endsEarly := readErr == io.EOF && at < d.version.Size
+		if endsEarly || at > d.version.Size {
 			return d.wrongSize(ctx, res)
 		}
 		hashing.Wait()

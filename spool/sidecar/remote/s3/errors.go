@@ -209,10 +209,16 @@ func (e *responseError) failure(bucket string) *remote.Failure {
 		f.Reason = fmt.Sprintf("%s responds with %.60s for bucket %s: %.400s", e.host, e.code, bucket, cmp.Or(message, statusText(e.status)))
 	}
 	var isKnown bool
-	if f.Cause, f.Remedy, isKnown = classifyCode(e.code); !isKnown {
+	f.Cause, f.Remedy, isKnown = classifyCode(e.code)
+	if !isKnown {
 		f.Cause, f.Remedy = e.classifyStatus()
 	}
-	f.MayConcernFile = f.Cause == remote.Denied && e.status != http.StatusProxyAuthRequired || f.Cause == remote.Unsupported && !e.isRedirect()
+	switch f.Cause {
+	case remote.Denied:
+		f.MayConcernFile = e.status != http.StatusProxyAuthRequired
+	case remote.Unsupported:
+		f.MayConcernFile = !e.isRedirect()
+	}
 	return f
 }
 

@@ -44,16 +44,8 @@ type part struct {
 // putParts writes an object with a multipart upload. It continues the file's interrupted upload, if
 // there is one.
 func (b *Bucket) putParts(ctx context.Context, f *remote.File, name string, o object) error {
-	return b.partChecksum.try(func(useMD5 bool) (err error) {
-		var u *upload
-		if saved, ok := b.interrupted.LoadAndDelete(f.Progress.Upload); ok {
-			u = saved.(*upload)
-		} else {
-			u, err = b.startUpload(ctx, f, name, o, useMD5)
-		}
-		if err == nil {
-			err = b.finishUpload(ctx, f, o, u)
-		}
+	return b.partChecksum.try(func(useMD5 bool) error {
+		u, err := b.runUpload(ctx, f, name, o, useMD5)
 		switch cause := remote.CauseOf(b.client.failure(err)); {
 		case err == nil:
 		case u != nil && ctx.Err() == nil && (isOutage(cause) || cause == remote.Credentials):
@@ -65,6 +57,20 @@ func (b *Bucket) putParts(ctx context.Context, f *remote.File, name string, o ob
 		}
 		return err
 	})
+}
+
+// runUpload finishes the file's interrupted upload, or else a new one. After an error it also returns the upload, if
+// there is one.
+func (b *Bucket) runUpload(ctx context.Context, f *remote.File, name string, o object, useMD5 bool) (*upload, error) {
+	if saved, ok := b.interrupted.LoadAndDelete(f.Progress.Upload); ok {
+		u := saved.(*upload)
+		return u, b.finishUpload(ctx, f, o, u)
+	}
+	u, err := b.startUpload(ctx, f, name, o, useMD5)
+	if err != nil {
+		return u, err
+	}
+	return u, b.finishUpload(ctx, f, o, u)
 }
 
 // startUpload does not repeat its request, because a lost response leaves an upload behind.
@@ -239,14 +245,22 @@ func (b *Bucket) abortEmpty(ctx context.Context, key string) error {
 		if u.Key != key {
 			continue
 		}
-		var parts struct{ Part []struct{} }
-		res, err := b.client.send(ctx, request{op: listParts, key: key, query: url.Values{"uploadId": {u.ID}, "max-parts": {"1"}}})
-		if err == nil && res.decode("ListPartsResult", &parts) == nil && len(parts.Part) == 0 {
-			err = b.abort(ctx, key, u.ID)
-		}
-		if err != nil && statusOf(err) != http.StatusNotFound {
+		if err := b.abortIfEmpty(ctx, key, u.ID); err != nil && statusOf(err) != http.StatusNotFound {
 			return err
 		}
 	}
 	return nil
+}
+
+// abortIfEmpty aborts an upload if the store shows that it has no parts.
+func (b *Bucket) abortIfEmpty(ctx context.Context, key, id string) error {
+	res, err := b.client.send(ctx, request{op: listParts, key: key, query: url.Values{"uploadId": {id}, "max-parts": {"1"}}})
+	if err != nil {
+		return err
+	}
+	var parts struct{ Part []struct{} }
+	if res.decode("ListPartsResult", &parts) != nil || len(parts.Part) > 0 {
+		return nil
+	}
+	return b.abort(ctx, key, id)
 }

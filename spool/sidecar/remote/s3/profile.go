@@ -36,10 +36,12 @@ type profile struct {
 // readProfile reads both AWS files. No error quotes a value, which may be a secret.
 func readProfile() (p profile, err error) {
 	p.name = cmp.Or(os.Getenv("AWS_PROFILE"), os.Getenv("AWS_DEFAULT_PROFILE"), "default")
-	if p.config, err = readAWSFile("AWS_CONFIG_FILE", "config"); err != nil {
+	p.config, err = readAWSFile("AWS_CONFIG_FILE", "config")
+	if err != nil {
 		return p, err
 	}
-	if p.credentials, err = readAWSFile("AWS_SHARED_CREDENTIALS_FILE", "credentials"); err != nil {
+	p.credentials, err = readAWSFile("AWS_SHARED_CREDENTIALS_FILE", "credentials")
+	if err != nil {
 		return p, err
 	}
 	layers := []section{p.config.sections["profile "+p.name], p.credentials.sections[p.name]}

@@ -76,11 +76,16 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 			}
 			return err
 		})
-		if err == nil && len(entries) > 0 {
-			err = page(entries)
-		}
-		if err != nil || !*result.IsTruncated {
+		if err != nil {
 			return err
+		}
+		if len(entries) > 0 {
+			if err := page(entries); err != nil {
+				return err
+			}
+		}
+		if !*result.IsTruncated {
+			return nil
 		}
 		tokens[result.NextContinuationToken] = true
 		query.Set("continuation-token", result.NextContinuationToken)
@@ -123,10 +128,11 @@ func (r *listResult) entries(prefix string, filter *directoryFilter) (entries []
 			o.Key, err = url.QueryUnescape(o.Key)
 		}
 		name, ok := strings.CutPrefix(o.Key, prefix)
-		switch isMarker := o.Size == 0 && strings.HasSuffix(o.Key, "/"); {
+		isFolder := o.Size == 0 && strings.HasSuffix(o.Key, "/") // an empty object that stands for a directory
+		switch {
 		case err != nil, !ok, o.Size < 0:
 			return nil, false
-		case isMarker, !filter.passes(name):
+		case isFolder, !filter.passes(name):
 		case !remote.IsRelativePath(name):
 			entries = append(entries, remote.Entry{Version: remote.Version{Name: name}, Kind: remote.Irregular, Problem: remote.NotARelativePath()})
 		default:
@@ -165,7 +171,8 @@ func (o *optionalHeader) send(ctx context.Context, c *client, r request, name, v
 		return c.send(ctx, r)
 	}
 	with := r
-	if with.header = r.header.Clone(); with.header == nil {
+	with.header = r.header.Clone()
+	if with.header == nil {
 		with.header = http.Header{}
 	}
 	with.header.Set(name, value)
@@ -210,7 +217,8 @@ func (s *Source) failure(err error) error {
 	case e.op == listObjects && f.Cause == remote.Missing:
 		f.MayConcernFile, f.Remedy = false, "correct the URL or --endpoint"
 	case e.op == listObjects:
-		if f.MayConcernFile = false; f.ConcernsFile() {
+		f.MayConcernFile = false
+		if f.ConcernsFile() {
 			f.Cause, f.Remedy = remote.ServerError, remedyServer
 		}
 	case e.code == "NoSuchKey":

@@ -33,7 +33,8 @@ func (s *Source) compare(ctx context.Context, v remote.Version, matches func(rem
 		return nil, err
 	}
 	current, ok := res.version(v.Name)
-	if current.Size, err = strconv.ParseInt(res.header.Get("Content-Length"), 10, 64); err == nil && ok && matches(current) {
+	current.Size, err = strconv.ParseInt(res.header.Get("Content-Length"), 10, 64)
+	if err == nil && ok && matches(current) {
 		return res, nil
 	}
 	if current.ETag != "" && current.ETag != v.ETag {

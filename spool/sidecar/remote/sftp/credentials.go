@@ -20,8 +20,10 @@ type credentials struct {
 }
 
 func readCredentials(cfg Config) (c credentials, err error) {
-	if c.hasPassword = cfg.PasswordFile != ""; c.hasPassword {
-		if c.password, err = readSecret(cfg.PasswordFile); err != nil {
+	if cfg.PasswordFile != "" {
+		c.hasPassword = true
+		c.password, err = readSecret(cfg.PasswordFile)
+		if err != nil {
 			return c, fmt.Errorf("cannot read the password: %w", err)
 		}
 	}
@@ -88,7 +90,7 @@ func certifiedSigners(identity string, signer ssh.Signer) []ssh.Signer {
 
 // explainKey says why a file is not a usable private key, and names the command that converts it.
 func explainKey(path string, text []byte, err error) error {
-	has := func(marker string) bool { return bytes.Contains(text, []byte(marker)) }
+	has := func(header string) bool { return bytes.Contains(text, []byte(header)) }
 	_, _, _, _, notPublic := ssh.ParseAuthorizedKey(text)
 	puttygen := fmt.Sprintf("convert it with `puttygen %s -O private-openssh -o %s`", shellWord(path), shellWord(path+".openssh"))
 	rewrite := fmt.Sprintf("rewrite it with `ssh-keygen -p -Z aes256-ctr -f %s`", shellWord(path))

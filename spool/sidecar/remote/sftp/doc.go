@@ -1,5 +1,10 @@
 // Package sftp is the [remote.Destination] and the [remote.Source] for an SFTP server.
 //
+// # Terms
+//
+// A part is a file that is being uploaded under a temporary name. A probe is a small file that is uploaded and removed
+// to test the server. A mailbox is a server that hands out each file only once, so that a download may consume the file.
+//
 // # Delivering
 //
 // A file appears whole under its name,

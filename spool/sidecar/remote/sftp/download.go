@@ -21,7 +21,8 @@ func (s *Source) Read(ctx context.Context, v remote.Version, have *io.SectionRea
 	dl := &download{source: s, version: v, out: w, sum: crc32.New(castagnoli)}
 	if have != nil {
 		var err error
-		if dl.length, err = io.Copy(dl.sum, io.NewSectionReader(have, 0, have.Size())); err != nil {
+		dl.length, err = io.Copy(dl.sum, io.NewSectionReader(have, 0, have.Size()))
+		if err != nil {
 			return err
 		}
 		dl.isResumed = dl.length > 0
@@ -37,7 +38,7 @@ func (s *Source) Read(ctx context.Context, v remote.Version, have *io.SectionRea
 
 // download is one call of Source.Read.
 type download struct {
-	directory
+	remoteDir
 	source    *Source
 	version   remote.Version
 	out       io.Writer
@@ -52,17 +53,19 @@ type download struct {
 
 // run verifies the version, opens the file, reads it, checks the handle, and closes it. Only then may it use the
 // name again.
-func (dl *download) run(d directory) (err error) {
-	dl.directory = d
+func (dl *download) run(d remoteDir) (err error) {
+	dl.remoteDir = d
 	name := dl.version.Name
-	if dl.before, err = dl.source.verifyToRead(d, dl.version, dl.isResumed); err != nil { // an open would follow a link, and block on a pipe
+	dl.before, err = dl.source.verifyToRead(d, dl.version, dl.isResumed) // an open would follow a link, and block on a pipe
+	if err != nil {
 		return err
 	}
 	in, err := d.conn.Open(d.path(name))
 	if isResponse(err) {
 		return dl.openFailure(err)
 	}
-	if dl.mayBeConsumed = true; err != nil {
+	dl.mayBeConsumed = true // also if the response was lost
+	if err != nil {
 		return err
 	}
 	err = dl.receive(in)
@@ -121,7 +124,8 @@ func (dl *download) newReader(in *sftp.File, out io.Writer, offset int64) *reade
 // Write passes on the bytes that the caller lacks.
 func (dl *download) Write(p []byte) (int, error) {
 	skipped := int(min(dl.skip, int64(len(p))))
-	if dl.skip -= int64(skipped); skipped == len(p) {
+	dl.skip -= int64(skipped)
+	if skipped == len(p) {
 		return skipped, nil
 	}
 	n, err := dl.out.Write(p[skipped:])
@@ -164,7 +168,8 @@ const (
 // fstat, and in a mailbox the name may already belong to the next message. Only the content distinguishes the two.
 func (dl *download) checkHandle(in *sftp.File) handleState {
 	st, err := in.Stat()
-	if dl.conn.checkResponse(err); err != nil {
+	dl.conn.checkResponse(err)
+	if err != nil {
 		return handleState{}
 	}
 	now := attributesOf(st)

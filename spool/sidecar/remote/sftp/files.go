@@ -14,18 +14,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
-// directory is the destination directory, as seen through one connection. The names in its methods are
+// remoteDir is the directory of the URL, as seen through one connection. The names in its methods are
 // relative to it.
-type directory struct {
+type remoteDir struct {
 	*Server
 	conn *conn
 }
 
-func (d directory) path(name string) string { return path.Join(d.dir, name) }
+func (d remoteDir) path(name string) string { return path.Join(d.dir, name) }
 
-func (d directory) remove(name string) error { return d.conn.Remove(d.path(name)) }
+func (d remoteDir) remove(name string) error { return d.conn.Remove(d.path(name)) }
 
-func (d directory) rename(from, to string) error {
+func (d remoteDir) rename(from, to string) error {
 	err := d.conn.Rename(d.path(from), d.path(to))
 	if err == nil {
 		d.hasRenamed.Store(true)
@@ -61,7 +61,7 @@ func newEntry(st fs.FileInfo, err error) (entry, error) {
 }
 
 // stat describes a name. It follows a symbolic link only if the server rejects the request lstat.
-func (d directory) stat(name string) (entry, error) {
+func (d remoteDir) stat(name string) (entry, error) {
 	if e, err := newEntry(d.conn.Lstat(d.path(name))); err != nil || e.presence != unknown {
 		return e, err
 	}
@@ -69,10 +69,10 @@ func (d directory) stat(name string) (entry, error) {
 }
 
 // check returns a Failure if the directory is known not to exist.
-func (d directory) check() error { return d.checkWith("create it, or correct the URL") }
+func (d remoteDir) check() error { return d.checkWith("create it, or correct the URL") }
 
 // checkWith is like check, with another remedy.
-func (d directory) checkWith(remedy string) error {
+func (d remoteDir) checkWith(remedy string) error {
 	st, err := d.conn.Stat(d.dir)
 	switch {
 	case err == nil && !st.IsDir():
@@ -89,7 +89,7 @@ func (d directory) checkWith(remedy string) error {
 	return err
 }
 
-func (d directory) missing(remedy string) error {
+func (d remoteDir) missing(remedy string) error {
 	remedy += "; a path that begins with /~/ is relative to the home directory"
 	if home, err := d.conn.Getwd(); err == nil {
 		remedy += ", which is " + printable(home) + "; in a chroot, the path starts at the chroot"
@@ -98,7 +98,7 @@ func (d directory) missing(remedy string) error {
 }
 
 // create opens a file for writing, and creates its directories below the destination.
-func (d directory) create(name string, flag int) (*sftp.File, error) {
+func (d remoteDir) create(name string, flag int) (*sftp.File, error) {
 	flag |= os.O_WRONLY | os.O_CREATE
 	out, err := d.conn.OpenFile(d.path(name), flag)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -120,7 +120,7 @@ func (d directory) create(name string, flag int) (*sftp.File, error) {
 // recreate is create for a name that may hold an obsolete file. Some servers let a user remove a file
 // but not overwrite it, which is the default of ProFTPD. mayRemain reports that the server has rejected
 // both requests, so that an obsolete file may be the obstacle.
-func (d directory) recreate(name string) (out *sftp.File, mayRemain bool, err error) {
+func (d remoteDir) recreate(name string) (out *sftp.File, mayRemain bool, err error) {
 	out, refusal := d.create(name, os.O_TRUNC)
 	if !isResponse(refusal) {
 		return out, false, refusal
@@ -139,7 +139,7 @@ func (d directory) recreate(name string) (out *sftp.File, mayRemain bool, err er
 
 // makeParents creates the directories in a name. If it returns an error response, the directory may exist
 // all the same, because some servers hide it.
-func (d directory) makeParents(name string) (firstRefusal error) {
+func (d remoteDir) makeParents(name string) (firstRefusal error) {
 	for i, c := range name {
 		if c != '/' {
 			continue
@@ -173,13 +173,13 @@ func send(out *sftp.File, f *remote.File) error {
 
 // writeFailure describes an error of an upload. It must be called before the file is removed, because
 // the removal hides a full disk.
-func (d directory) writeFailure(name string, err error) error {
+func (d remoteDir) writeFailure(name string, err error) error {
 	return d.failure(d.conn, during("write "+d.path(name), err))
 }
 
 // abort ends an upload that has failed, and describes the error. It removes the file before it closes it,
 // because some partners take every closed file.
-func (d directory) abort(out *sftp.File, name string, err error) error {
+func (d remoteDir) abort(out *sftp.File, name string, err error) error {
 	if err = d.writeFailure(name, err); d.conn.isBroken {
 		return err
 	}
@@ -213,7 +213,7 @@ const (
 )
 
 // compare reads a file on the server. Only a repeat needs that.
-func (d directory) compare(name string, f *remote.File) (size int64, content comparison, err error) {
+func (d remoteDir) compare(name string, f *remote.File) (size int64, content comparison, err error) {
 	st, err := d.stat(name)
 	if st.presence != present || !st.Mode().IsRegular() || st.Size() > f.Size {
 		return 0, differs, err

@@ -86,11 +86,13 @@ func parseHostLine(fields []string, source string) (line hostLine, ok bool) {
 	if len(fields) < 3 {
 		return line, false
 	}
+	line.hosts = fields[0]
+	line.source = source
 	blob, err := base64.StdEncoding.DecodeString(fields[2])
-	if err == nil {
-		line.key, err = ssh.ParsePublicKey(blob)
+	if err != nil {
+		return line, false
 	}
-	line.hosts, line.source = fields[0], source
+	line.key, err = ssh.ParsePublicKey(blob)
 	return line, err == nil && line.key.Type() == fields[1]
 }
 

@@ -20,7 +20,7 @@ const (
 
 // listing is one call of Source.List.
 type listing struct {
-	directory
+	remoteDir
 	enter     func(string) bool
 	page      func([]remote.Entry) error
 	pending   []remote.Entry
@@ -73,7 +73,7 @@ func (l *listing) walk(dir string, entries []fs.FileInfo) error {
 func isFile(st fs.FileInfo) bool { return st.Mode().IsRegular() && st.Size() >= 0 }
 
 // listedVersion returns the version for the files with one name. It sends a request only if there are several.
-func (d directory) listedVersion(name string, files []fs.FileInfo) (remote.Version, error) {
+func (d remoteDir) listedVersion(name string, files []fs.FileInfo) (remote.Version, error) {
 	if len(files) == 1 {
 		return versionOf(name, files[0]), nil
 	}
@@ -89,7 +89,7 @@ var errUnsearchable = fmt.Errorf("the directory lacks its search permission: %w"
 
 // readDir lists a path on the server. OpenSSH omits each entry that it cannot stat, so a directory without search
 // permission looks empty. A server may have other reasons to deny one request, so all three must fit.
-func (d directory) readDir(dir string) ([]fs.FileInfo, error) {
+func (d remoteDir) readDir(dir string) ([]fs.FileInfo, error) {
 	entries, err := d.conn.ReadDir(dir)
 	if err != nil || len(entries) > 0 {
 		return entries, err
@@ -135,7 +135,8 @@ func (l *listing) descend(name string) error {
 }
 
 func (l *listing) add(e remote.Entry) error {
-	if l.pending = append(l.pending, e); len(l.pending) < pageEntries {
+	l.pending = append(l.pending, e)
+	if len(l.pending) < pageEntries {
 		return nil
 	}
 	return l.flush()
@@ -143,7 +144,8 @@ func (l *listing) add(e remote.Entry) error {
 
 func (l *listing) flush() error {
 	err := l.page(l.pending)
-	if l.pending = l.pending[:0]; err != nil {
+	l.pending = l.pending[:0]
+	if err != nil {
 		return localError{err}
 	}
 	return nil
@@ -162,7 +164,7 @@ func (l *listing) finish() error {
 }
 
 // listFailure describes an error for the directory itself.
-func (d directory) listFailure(err error) error {
+func (d remoteDir) listFailure(err error) error {
 	if !isResponse(err) {
 		return err
 	}

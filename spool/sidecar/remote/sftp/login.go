@@ -113,7 +113,8 @@ type login struct {
 // newLogin reads the key, the password and the known hosts.
 func (s *Server) newLogin() (l *login, err error) {
 	l = &login{Server: s, changed: remote.WatchFiles(s.cfg.CredentialFiles()...)}
-	if l.credentials, err = readCredentials(s.cfg); err != nil {
+	l.credentials, err = readCredentials(s.cfg)
+	if err != nil {
 		return nil, &remote.Failure{Cause: remote.Credentials, Reason: err.Error(), Remedy: "correct --identity, --passphrase-file or --password-file"}
 	}
 	l.hostKeys, err = readHostKeys(s.address, s.knownHosts)

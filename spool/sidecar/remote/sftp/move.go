@@ -20,7 +20,7 @@ func (s *Source) Move(ctx context.Context, v remote.Version, dir string) error {
 	if dir = path.Clean(dir); dir == s.server.dir {
 		return remote.MovesOntoItself()
 	}
-	return s.withHandle(ctx, func(d directory) error {
+	return s.withHandle(ctx, func(d remoteDir) error {
 		if err := s.checkMoveTarget(d, dir); err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func (s *Source) Move(ctx context.Context, v remote.Version, dir string) error {
 
 // checkMoveTarget rejects a directory that leads back into the listing, where each moved file would be fetched
 // again. The caller excludes only a subdirectory that it can recognize by its path.
-func (s *Source) checkMoveTarget(d directory, dir string) error {
+func (s *Source) checkMoveTarget(d remoteDir, dir string) error {
 	if valid := s.validMove.Load(); valid != nil && *valid == dir {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (s *Source) checkMoveTarget(d directory, dir string) error {
 
 // isAlsoAt reports whether another path is proven to name the directory, as on a server that ignores case. The
 // proof is a subdirectory with a random name that it creates through one path and finds through the other.
-func (d directory) isAlsoAt(other string) bool {
+func (d remoteDir) isAlsoAt(other string) bool {
 	probe := "." + probeMark + "-" + rand.Text()
 	if d.conn.Mkdir(path.Join(other, probe)) != nil {
 		return false
@@ -70,16 +70,18 @@ func (d directory) isAlsoAt(other string) bool {
 }
 
 // move renames a file to a path on the server, unless that path is taken.
-func (s *Source) move(d directory, v remote.Version, to string) (isTaken bool, err error) {
+func (s *Source) move(d remoteDir, v remote.Version, to string) (isTaken bool, err error) {
 	if isTaken, err = d.isTaken(to, true); isTaken || err != nil { // some servers replace a file in a rename
 		return isTaken, err
 	}
 	hasStat, err := s.verifyToRemove(d, v)
-	if err == nil && !hasStat {
-		isTaken, err = d.isTaken(to, hasStat)
+	if err != nil {
+		return false, err
 	}
-	if isTaken || err != nil {
-		return isTaken, err
+	if !hasStat {
+		if isTaken, err = d.isTaken(to, hasStat); isTaken || err != nil {
+			return isTaken, err
+		}
 	}
 	refusal := d.conn.Rename(d.path(v.Name), to)
 	if !isResponse(refusal) {
@@ -102,7 +104,7 @@ func (s *Source) move(d directory, v remote.Version, to string) (isTaken bool, e
 }
 
 // isTaken reports whether a path on the server is known to exist. Without stat, it lists the path's directory.
-func (d directory) isTaken(to string, hasStat bool) (bool, error) {
+func (d remoteDir) isTaken(to string, hasStat bool) (bool, error) {
 	if !hasStat {
 		entries, err := d.conn.ReadDir(path.Dir(to))
 		if isResponse(err) {
@@ -119,7 +121,7 @@ func (d directory) isTaken(to string, hasStat bool) (bool, error) {
 
 // makeDirectory creates a directory on the server with its parents. Without stat, a refusal may mean that the
 // directory exists, so only the next request shows the result.
-func (d directory) makeDirectory(dir string, hasStat bool) error {
+func (d remoteDir) makeDirectory(dir string, hasStat bool) error {
 	if hasStat {
 		return d.conn.MkdirAll(dir)
 	}

@@ -158,8 +158,10 @@ func (p *pool) put(c *conn, works bool) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.inUse--; works {
-		c.usedAt, p.idle = time.Now(), append(p.idle, c)
+	p.inUse--
+	if works {
+		c.usedAt = time.Now()
+		p.idle = append(p.idle, c)
 	}
 	p.closeExpiredLocked()
 	p.wakeLocked()

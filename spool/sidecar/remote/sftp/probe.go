@@ -24,7 +24,7 @@ func (s *Server) Probe(ctx context.Context) error {
 	if !s.canProbe() {
 		return errNoProbe
 	}
-	return s.with(ctx, func(d directory) error {
+	return s.with(ctx, func(d remoteDir) error {
 		if s.cfg.InPlace {
 			return d.probeInPlace()
 		}
@@ -32,13 +32,13 @@ func (s *Server) Probe(ctx context.Context) error {
 	})
 }
 
-func (d directory) probeInPlace() error {
+func (d remoteDir) probeInPlace() error {
 	err := d.writeProbe(d.cfg.ProbeName)
 	_ = d.remove(d.cfg.ProbeName) // the next probe tries again
 	return err
 }
 
-func (d directory) probeWithRename(name string) error {
+func (d remoteDir) probeWithRename(name string) error {
 	if err := d.checkRenames(name); err != nil {
 		return err
 	}
@@ -49,19 +49,20 @@ func (d directory) probeWithRename(name string) error {
 	case d.temp.hasID(): // a name filter may depend on the start of the name
 		second = d.temp.expand(name, strings.Repeat("1", idDigits))
 	}
-	err := d.writeProbe(first)
-	if err == nil {
-		_ = d.remove(second) // a leftover that stays makes the rename fail
-		err = d.rename(first, second)
+	current := first
+	defer func() { _ = d.remove(current) }() // the next probe tries again
+	if err := d.writeProbe(first); err != nil {
+		return err
 	}
-	if err != nil {
-		second = first
+	_ = d.remove(second) // an earlier probe that stays makes the rename fail
+	if err := d.rename(first, second); err != nil {
+		return err
 	}
-	_ = d.remove(second) // the next probe tries again
-	return err
+	current = second
+	return nil
 }
 
-func (d directory) writeProbe(name string) error {
+func (d remoteDir) writeProbe(name string) error {
 	out, _, err := d.recreate(name)
 	if err != nil {
 		return err

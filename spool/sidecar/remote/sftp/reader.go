@@ -95,7 +95,8 @@ func (r *reader) write(c *chunk) error {
 		return c.err
 	}
 	n, err := r.out.Write(c.data)
-	if r.offset += int64(n); err != nil {
+	r.offset += int64(n)
+	if err != nil {
 		return localError{err}
 	}
 	return c.err

@@ -63,7 +63,7 @@ func (u *upload) explainMissing(part presence, refusal error) error {
 // checkRenames keeps an account that may only create files from putting each file in doubt. After the
 // first stranded part, it renames a temporary name that holds no file. A server that forbids renames
 // says so instead of reporting that the file is missing.
-func (d directory) checkRenames(name string) error {
+func (d remoteDir) checkRenames(name string) error {
 	if !d.hasStrandedPart.Load() || d.hasRenamed.Load() {
 		return nil
 	}

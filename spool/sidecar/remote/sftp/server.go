@@ -127,10 +127,12 @@ func newServer(cfg Config) (*Server, error) {
 	if err = cmp.Or(err, cfg.validateOptions()); err != nil {
 		return nil, err
 	}
-	if s.temp, err = parseTempName(cfg.TempName); err != nil {
+	s.temp, err = parseTempName(cfg.TempName)
+	if err != nil {
 		return nil, err
 	}
-	if s.knownHosts, err = cfg.knownHostsFiles(); err != nil {
+	s.knownHosts, err = cfg.knownHostsFiles()
+	if err != nil {
 		return nil, err
 	}
 	s.cfg, s.pool.dial = cfg, s.dial
@@ -148,13 +150,13 @@ func (s *Server) Close() error {
 func (s *Server) Check(ctx context.Context) error {
 	s.pool.closeIdle()
 	s.pool.forgetRejection()
-	return s.with(ctx, directory.check)
+	return s.with(ctx, remoteDir.check)
 }
 
 // Deliver implements remote.Destination.
 func (s *Server) Deliver(ctx context.Context, f *remote.File) (as string, err error) {
-	err = s.with(ctx, func(d directory) (err error) {
-		as, err = (&upload{directory: d, file: f}).run()
+	err = s.with(ctx, func(d remoteDir) (err error) {
+		as, err = (&upload{remoteDir: d, file: f}).run()
 		return err
 	})
 	if f, ok := errors.AsType[*remote.Failure](err); ok && f.MayConcernFile && !s.canProbe() {
@@ -171,7 +173,7 @@ func (s *Server) Abandon(ctx context.Context, p remote.Progress) error {
 	if p.Step != stepRename || !s.temp.hasID() {
 		return nil
 	}
-	return s.with(ctx, func(d directory) error {
+	return s.with(ctx, func(d remoteDir) error {
 		err := d.remove(p.Upload)
 		// A write-only account may be unable to remove anything, and the part has usually been renamed.
 		if part, statErr := d.stat(p.Upload); isResponse(err) && statErr == nil && part.presence != present {
@@ -183,13 +185,13 @@ func (s *Server) Abandon(ctx context.Context, p remote.Progress) error {
 
 // with calls a function with a connection of its own. The library's requests take no context, so the
 // end of ctx closes the connection.
-func (s *Server) with(ctx context.Context, do func(directory) error) error {
+func (s *Server) with(ctx context.Context, do func(remoteDir) error) error {
 	c, err := s.pool.get(ctx)
 	if err != nil {
 		return err
 	}
 	stop := context.AfterFunc(ctx, c.abort)
-	err = s.failure(c, do(directory{s, c}))
+	err = s.failure(c, do(remoteDir{s, c}))
 	s.pool.put(c, stop() && !c.isBroken)
 	if local, ok := errors.AsType[localError](err); ok {
 		return local.error

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pkg/sftp"
+	"golang.org/x/crypto/ssh"
 
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
@@ -36,11 +37,7 @@ func (c *conn) startSFTP(progressTimeout time.Duration) (sessionOutput, error) {
 	stderr, _ := session.StderrPipe()
 	buffered := bufio.NewReader(stdout)
 	recorded := &prefixRecorder{Reader: buffered}
-	if err = session.RequestSubsystem("sftp"); err == nil {
-		c.watchdog = newWatchdog(progressTimeout, func() { c.ping() }, c.abort)
-		c.Client, err = sftp.NewClientPipe(
-			&responseReader{Reader: recorded, watchdog: c.watchdog}, &requestWriter{WriteCloser: stdin, watchdog: c.watchdog}, sftp.UseConcurrentWrites(true))
-	}
+	err = c.startClient(session, recorded, stdin, progressTimeout)
 	if err == nil {
 		// These goroutines end with the connection.
 		closed := make(chan struct{})
@@ -64,11 +61,23 @@ func (c *conn) startSFTP(progressTimeout time.Duration) (sessionOutput, error) {
 	return output, err
 }
 
+// startClient starts the server's SFTP subsystem in a session, and sets c.Client and its watchdog.
+func (c *conn) startClient(session *ssh.Session, responses io.Reader, requests io.WriteCloser, progressTimeout time.Duration) (err error) {
+	if err := session.RequestSubsystem("sftp"); err != nil {
+		return err
+	}
+	c.watchdog = newWatchdog(progressTimeout, func() { c.ping() }, c.abort)
+	c.Client, err = sftp.NewClientPipe(
+		&responseReader{Reader: responses, watchdog: c.watchdog}, &requestWriter{WriteCloser: requests, watchdog: c.watchdog}, sftp.UseConcurrentWrites(true))
+	return err
+}
+
 // askShell runs a command that does nothing, and returns its error output. OpenSSH discards the error
 // output of a subsystem, which is where it reports an expired password.
 func (c *conn) askShell() (output sessionOutput) {
 	session, err := c.ssh.NewSession()
-	if output.isConnected = !remote.IsNetworkError(err) && c.isAlive(); err != nil {
+	output.isConnected = !remote.IsNetworkError(err) && c.isAlive()
+	if err != nil {
 		return output
 	}
 	stderr, _ := session.StderrPipe() // fails only for a session that has started

@@ -63,13 +63,13 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 	s.handles.isLimited.Store(false)
 	s.descends.Store(enter != nil)
 	var isStale bool
-	list := func(d directory) error {
+	list := func(d remoteDir) error {
 		entries, err := d.readDir(d.dir)
 		if err != nil {
 			isStale = !isResponse(err) && !d.conn.usedAt.IsZero()
 			return d.listFailure(err)
 		}
-		l := &listing{directory: d, enter: enter, page: page}
+		l := &listing{remoteDir: d, enter: enter, page: page}
 		if err := l.walk("", entries); err != nil {
 			return err
 		}
@@ -87,7 +87,7 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 
 // Remove implements remote.Source.
 func (s *Source) Remove(ctx context.Context, v remote.Version) error {
-	return s.withHandle(ctx, func(d directory) error {
+	return s.withHandle(ctx, func(d remoteDir) error {
 		if _, err := s.verifyToRemove(d, v); err != nil {
 			return err
 		}
@@ -96,13 +96,13 @@ func (s *Source) Remove(ctx context.Context, v remote.Version) error {
 }
 
 // withHandle is with for a function that may open a file or a directory while other calls run.
-func (s *Source) withHandle(ctx context.Context, do func(directory) error) error {
+func (s *Source) withHandle(ctx context.Context, do func(remoteDir) error) error {
 	return s.handles.share(func() error { return s.with(ctx, do) })
 }
 
 // with is Server.with for a function that may also return the errors of package remote that are no Failure.
-func (s *Source) with(ctx context.Context, do func(directory) error) error {
-	return s.server.with(ctx, func(d directory) error {
+func (s *Source) with(ctx context.Context, do func(remoteDir) error) error {
+	return s.server.with(ctx, func(d remoteDir) error {
 		err := do(d)
 		if errors.Is(err, remote.ErrGone) || errors.Is(err, remote.ErrChanged) || errors.Is(err, remote.ErrDoubtful) || errors.Is(err, remote.ErrPartial) {
 			return localError{err}
@@ -112,7 +112,7 @@ func (s *Source) with(ctx context.Context, do func(directory) error) error {
 }
 
 // fileFailure describes an error response to a request about a file. It returns other errors unchanged.
-func (d directory) fileFailure(name, action string, err error) error {
+func (d remoteDir) fileFailure(name, action string, err error) error {
 	if !isResponse(err) {
 		return err
 	}
@@ -123,7 +123,7 @@ func (d directory) fileFailure(name, action string, err error) error {
 }
 
 // refusal describes an error response to a Source.
-func (d directory) refusal(action string, err error) *remote.Failure {
+func (d remoteDir) refusal(action string, err error) *remote.Failure {
 	f := &remote.Failure{MayConcernFile: true, Reason: fmt.Sprintf("%s cannot %s (%s)", d.address, action, statusText(err))}
 	switch {
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, fs.ErrNotExist):

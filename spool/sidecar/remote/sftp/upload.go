@@ -22,7 +22,7 @@ const (
 
 // upload is one call of Deliver.
 type upload struct {
-	directory
+	remoteDir
 	file   *remote.File
 	part   string   // the temporary name
 	names  []string // the final names that are left to try
@@ -105,19 +105,26 @@ func (u *upload) writePart() error {
 	if err != nil {
 		return err
 	}
-	if err = send(out, u.file); err == nil {
-		err = u.chooseName()
-	}
-	if err != nil {
+	if err := send(out, u.file); err != nil {
 		return u.abort(out, u.part, err)
 	}
-	if err = out.Close(); err == nil {
-		err = u.checkSize()
+	if err := u.chooseName(); err != nil {
+		return u.abort(out, u.part, err)
 	}
-	if err = u.writeFailure(u.part, err); err != nil && !u.conn.isBroken {
+	closeErr := u.closePart(out)
+	err = u.writeFailure(u.part, closeErr)
+	if err != nil && !u.conn.isBroken {
 		return cmp.Or(u.discardPart(), err)
 	}
 	return err
+}
+
+// closePart closes the part and compares its size.
+func (u *upload) closePart(out *sftp.File) error {
+	if err := out.Close(); err != nil {
+		return err
+	}
+	return u.checkSize()
 }
 
 // createPart opens an empty part. It uses another ID if the part of an interrupted upload can be neither

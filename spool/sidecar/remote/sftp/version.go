@@ -30,7 +30,8 @@ func nextVersion(name string, files []fs.FileInfo, stat entry) remote.Version {
 	next := slices.MinFunc(files, func(a, b fs.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })
 	counts := map[attributes]int{}
 	for _, st := range files {
-		if counts[attributesOf(st)]++; stat.presence == present && attributesOf(st) == attributesOf(stat) {
+		counts[attributesOf(st)]++
+		if stat.presence == present && attributesOf(st) == attributesOf(stat) {
 			next = st
 		}
 	}
@@ -42,7 +43,7 @@ func nextVersion(name string, files []fs.FileInfo, stat entry) remote.Version {
 }
 
 // statFile describes a name, and returns remote.ErrGone if it is no regular file. It does not follow a link.
-func (d directory) statFile(name string) (entry, error) {
+func (d remoteDir) statFile(name string) (entry, error) {
 	if !remote.IsRelativePath(name) {
 		return entry{}, remote.NotARelativePath()
 	}
@@ -65,7 +66,7 @@ func (d directory) statFile(name string) (entry, error) {
 }
 
 // verifyToRead returns the attributes with which the server describes v, if v is the current version of its name.
-func (s *Source) verifyToRead(d directory, v remote.Version, isResumed bool) (attributes, error) {
+func (s *Source) verifyToRead(d remoteDir, v remote.Version, isResumed bool) (attributes, error) {
 	e, err := d.statFile(v.Name)
 	if err != nil {
 		return attributes{}, err
@@ -86,7 +87,7 @@ func (s *Source) verifyToRead(d directory, v remote.Version, isResumed bool) (at
 }
 
 // verifyToRemove returns nil if v is the current version of its name. It also reports whether stat shows the file.
-func (s *Source) verifyToRemove(d directory, v remote.Version) (hasStat bool, err error) {
+func (s *Source) verifyToRemove(d remoteDir, v remote.Version) (hasStat bool, err error) {
 	e, err := d.statFile(v.Name)
 	if err != nil {
 		return false, err
@@ -107,7 +108,7 @@ func (s *Source) verifyToRemove(d directory, v remote.Version) (hasStat bool, er
 
 // verifyListed returns nil if a new listing still has v. On some servers, stat is denied, finds no file, or has
 // another size or time than the listing. e is the result of stat.
-func (d directory) verifyListed(v remote.Version, e entry) error {
+func (d remoteDir) verifyListed(v remote.Version, e entry) error {
 	files, err := d.listName(v.Name)
 	switch {
 	case isResponse(err) && e.presence == absent, err == nil && len(files) == 0:
@@ -123,13 +124,13 @@ func (d directory) verifyListed(v remote.Version, e entry) error {
 }
 
 // listName returns the regular files that the listing of its directory has under a name.
-func (d directory) listName(name string) ([]fs.FileInfo, error) {
+func (d remoteDir) listName(name string) ([]fs.FileInfo, error) {
 	entries, err := d.conn.ReadDir(d.path(path.Dir(name)))
 	return slices.DeleteFunc(entries, func(st fs.FileInfo) bool { return st.Name() != path.Base(name) || !isFile(st) }), err
 }
 
 // isGone reports whether neither stat nor the listing shows a regular file.
-func (d directory) isGone(name string) bool {
+func (d remoteDir) isGone(name string) bool {
 	e, err := d.statFile(name)
 	if err != nil || e.presence == present {
 		return errors.Is(err, remote.ErrGone)

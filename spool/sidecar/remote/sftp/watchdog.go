@@ -82,7 +82,8 @@ func (w *watchdog) silence() time.Duration {
 
 func (w *watchdog) beginRequest() {
 	w.mu.Lock()
-	if w.pending++; w.pending == 1 {
+	w.pending++
+	if w.pending == 1 {
 		w.progressAt = time.Now()
 	}
 	w.mu.Unlock()
@@ -149,7 +150,9 @@ func (c *packetCounter) add(p []byte) (begun, ended int) {
 			c.rest = int64(binary.BigEndian.Uint32(c.length[:]))
 		}
 		n := min(c.rest, int64(len(p)))
-		if c.rest, p = c.rest-n, p[n:]; c.filled == len(c.length) && c.rest == 0 {
+		c.rest -= n
+		p = p[n:]
+		if c.filled == len(c.length) && c.rest == 0 {
 			c.filled = 0
 			ended++
 		}
