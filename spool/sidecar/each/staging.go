@@ -129,7 +129,7 @@ func (s *store) recoverOutbox(path string, open opener) (err error) {
 			return err
 		}
 	}
-	// Output links and .path files are removed last, because recoverWhole needs those of the complete outputs.
+	// Output links and .path files are removed last, because recoverWhole uses both.
 	for _, name := range staged.links {
 		if err := s.removeStaleLink(outbox.Stage, name); err != nil {
 			return err
