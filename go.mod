@@ -14,6 +14,8 @@ require (
 	github.com/hashicorp/go-hclog v1.6.2
 	github.com/hashicorp/go-sockaddr v1.0.7 // indirect
 	github.com/hashicorp/memberlist v0.6.0
+	// Elections rely on undocumented behaviour of this version. Before you change
+	// it, read "Upgrading raft" in node/network/consensus/DESIGN.md.
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/klauspost/compress v1.20.5

@@ -6,4 +6,10 @@
 // another node.
 //
 // The package makes no decisions. It gets the leadership state from raft and addresses from gossip.
+//
+// # Terms
+//
+// A supporter is a voter that has granted this node's pre-vote. The early request asks a supporter for its vote before
+// raft does. The ballot is this node's record of one attempt to become the leader, and is open while the votes of a
+// quorum of supporters are outstanding.
 package wire
