@@ -91,7 +91,8 @@ func (c *Cluster) update(b ClusterPut) error {
 	switch b.Mode {
 	case "":
 	case ModeAll, ModeOne, ModeKey:
-		if c.Mode = b.Mode; b.Mode != ModeKey {
+		c.Mode = b.Mode
+		if b.Mode != ModeKey {
 			c.Key = nil
 		}
 	default:

@@ -201,7 +201,8 @@ func (g Grant) lastExpiry(t Token, at time.Time) int64 {
 // any of its renewals can have at the given time.
 func (t Table) WithGrant(record Token, at time.Time) Token {
 	if g, found := t.Grant(record.ID); found {
-		if record.Scopes = g.Scopes; !record.Revoked {
+		record.Scopes = g.Scopes
+		if !record.Revoked {
 			record.ExpiresMS = g.lastExpiry(record, at)
 		}
 	}

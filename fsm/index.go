@@ -27,7 +27,7 @@ func newIndex() index {
 	return index{clusterOf: map[CollectorID]ClusterName{}, hosts: map[string][]slot{}, nodes: map[string][]slot{}}
 }
 
-func slotOf(c Collector) slot { return slot{c.Port, c.ID, c.Cluster, c.Node} }
+func slotOf(c Collector) slot { return slot{port: c.Port, id: c.ID, cluster: c.Cluster, node: c.Node} }
 
 func (a slot) compare(b slot) int {
 	return cmp.Or(cmp.Compare(a.port, b.port), cmp.Compare(a.id, b.id))
@@ -57,7 +57,8 @@ func removeSlot(m map[string][]slot, key string, s slot) {
 	if !found {
 		return
 	}
-	if m[key] = slices.Delete(m[key], at, at+1); len(m[key]) == 0 {
+	m[key] = slices.Delete(m[key], at, at+1)
+	if len(m[key]) == 0 {
 		delete(m, key)
 	}
 }

@@ -134,7 +134,8 @@ func (s *state) assignPort(next *Collector, old Collector, known bool, b Collect
 	if start == 0 {
 		start = DefaultPortStart
 	}
-	if next.Port = s.index.freePort(host, next.Node, start, skip); next.Port == 0 {
+	next.Port = s.index.freePort(host, next.Node, start, skip)
+	if next.Port == 0 {
 		return fail(ErrNoPort, "none from %d on is free at %s", start, next.Address)
 	}
 	return nil

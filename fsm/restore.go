@@ -61,11 +61,7 @@ func parseSnapshot(r io.Reader) (*state, error) {
 	}
 	p := parser{s: newState()}
 	for !p.ended {
-		kind, raw, err := in.record()
-		if err == nil {
-			err = p.record(kind, raw)
-		}
-		if err != nil {
+		if err := p.readRecord(in); err != nil {
 			return nil, fmt.Errorf("record %d: %w", p.records+1, err)
 		}
 	}
@@ -119,6 +115,15 @@ type parser struct {
 	// external counts the collectors that have to send heartbeats.
 	external int
 	ended    bool
+}
+
+// readRecord reads and parses the next record.
+func (p *parser) readRecord(in *hashingReader) error {
+	kind, raw, err := in.record()
+	if err != nil {
+		return err
+	}
+	return p.record(kind, raw)
 }
 
 // record parses one record. Records must be sorted, so that each state has exactly one encoding.

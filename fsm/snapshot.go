@@ -67,7 +67,9 @@ func (z frozenState) write(to io.Writer) (sum [sha256.Size]byte, err error) {
 	buf := bufio.NewWriterSize(io.MultiWriter(to, hash), 64<<10)
 	w := recordWriter{buf: buf}
 	w.raw([]byte(snapshotMagic + string(rune(snapshotVersion))))
-	w.put(recordHeader, headerRecord{z.Applied, z.NetworkID, z.Table.Index, z.ByToken, z.MinLevel})
+	w.put(recordHeader, headerRecord{
+		Applied: z.Applied, NetworkID: z.NetworkID, TableIndex: z.Table.Index, ByToken: z.ByToken, MinLevel: z.MinLevel,
+	})
 	for _, name := range z.Table.Names() {
 		w.put(recordCluster, clusterRecordOf(z.Table.Clusters[name]))
 	}
@@ -92,11 +94,11 @@ func (z frozenState) write(to io.Writer) (sum [sha256.Size]byte, err error) {
 		w.put(recordGrant, g)
 	}
 	w.put(recordEnd, endRecord{w.records})
-	if w.err == nil {
-		w.err = buf.Flush()
-	}
 	if w.err != nil {
 		return sum, w.err
+	}
+	if err := buf.Flush(); err != nil {
+		return sum, err
 	}
 	hash.Sum(sum[:0])
 	_, err = to.Write(sum[:])
@@ -121,11 +123,12 @@ func (w *recordWriter) put(kind byte, record any) {
 		return
 	}
 	raw, err := json.Marshal(record)
-	if err == nil && len(raw) > maxRecord {
-		err = fmt.Errorf("record of %d bytes exceeds the limit", len(raw)) // Restore could not read this snapshot
-	}
 	if err != nil {
 		w.err = err
+		return
+	}
+	if len(raw) > maxRecord {
+		w.err = fmt.Errorf("record of %d bytes exceeds the limit", len(raw)) // Restore could not read this snapshot
 		return
 	}
 	if kind != recordEnd {
@@ -183,7 +186,7 @@ type endRecord struct {
 }
 
 func clusterRecordOf(c Cluster) clusterRecord {
-	return clusterRecord{c.Name, c.Mode, keyText(c), c.FailoverAfter.Milliseconds()}
+	return clusterRecord{Name: c.Name, Mode: c.Mode, Key: keyText(c), FailoverMS: c.FailoverAfter.Milliseconds()}
 }
 
 func requestOf(id string, o Outcome) requestRecord {

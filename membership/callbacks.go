@@ -47,10 +47,14 @@ func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 	if c.replacedLocked() {
 		return errSuperseded
 	}
-	changed := false
-	if err == nil {
-		changed, err = c.recordGenerationLocked(m), c.admitLocked(m)
+	if err != nil {
+		if c.rejectLocked(m, err) {
+			c.changedLocked()
+		}
+		return err
 	}
+	changed := c.recordGenerationLocked(m)
+	err = c.admitLocked(m)
 	switch {
 	case err == nil:
 		changed = c.table.setResponsive(n.Name, false) || changed
@@ -256,13 +260,13 @@ func (p *Pool) rejectLocked(m Member, reason error) bool {
 // node id from the gossip name.
 func decodeMember(n *memberlist.Node) (Member, error) {
 	m := Member{Address: n.Address()}
+	m.NodeID = nodeIDOf(n.Name)
 	meta, err := decodeMeta(n.Meta)
-	if err == nil && meta.gossipName() != n.Name {
-		err = errGossipName
-	}
 	if err != nil {
-		m.NodeID = nodeIDOf(n.Name)
 		return m, err
+	}
+	if meta.gossipName() != n.Name {
+		return m, errGossipName
 	}
 	m.Meta = meta
 	return m, nil

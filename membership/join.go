@@ -30,7 +30,9 @@ func (p *Pool) joinLoop() {
 		p.followName()
 		alone := p.findNodes(tries)
 		last := time.Now()
-		if tries++; !alone {
+		if alone {
+			tries++
+		} else {
 			tries = 0
 		}
 		if !p.awaitNextJoin(last, tries) {

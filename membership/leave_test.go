@@ -33,7 +33,7 @@ func TestCloseIsTemporaryAndLeaveIsPermanent(t *testing.T) {
 		if len(informed) < 4 {
 			t.Fatalf("%d of 5 know who stopped and who left", len(informed))
 		}
-		witness := informed[0]
+		observer := informed[0]
 		if s := member(pools[5], 6); s.State != StateLeft || s.Intent != IntentLeave {
 			t.Errorf("the node that left sees itself as %s with intent %q", s.State, s.Intent)
 		}
@@ -44,13 +44,13 @@ func TestCloseIsTemporaryAndLeaveIsPermanent(t *testing.T) {
 		if err := pools[5].Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		witness.expire(time.Now().Add(leftRetention))
-		if state(witness, 6) != "" || state(witness, 7) != StateLeft {
+		observer.expire(time.Now().Add(leftRetention))
+		if state(observer, 6) != "" || state(observer, 7) != StateLeft {
 			t.Error("after an hour, the node that left must be forgotten and the stopped node must be listed")
 		}
 		again := l.open(7, address(7), func(c *Config) { c.Meta.Incarnation = 2 })
 		l.within(propagationLimit, "the stopped node rejoins", func() bool { return allSee(append(rest, again), 6) })
-		if m := member(witness, 7); m.Intent != IntentNone {
+		if m := member(observer, 7); m.Intent != IntentNone {
 			t.Errorf("the restarted node still has the intent %s", m.Intent)
 		}
 	})

@@ -228,10 +228,12 @@ func decodeMeta(b []byte) (Meta, error) {
 	m.Role, m.Intent = valueOf(roleCodes, b[51]), valueOf(intentCodes, b[52])
 	rest := b[metaFixed:]
 	var err error
-	if m.Name, rest, err = cutText(rest); err != nil {
+	m.Name, rest, err = cutText(rest)
+	if err != nil {
 		return Meta{}, err
 	}
-	if m.Advertise, rest, err = cutText(rest); err != nil {
+	m.Advertise, rest, err = cutText(rest)
+	if err != nil {
 		return Meta{}, err
 	}
 	if rest, err = m.decodeRevisions(b[1], rest); err != nil {
@@ -246,7 +248,8 @@ func decodeMeta(b []byte) (Meta, error) {
 // decodeRevisions decodes the fields that the revisions have appended, and returns the bytes after them.
 func (m *Meta) decodeRevisions(revision byte, b []byte) (rest []byte, err error) {
 	if revision >= revisionKeys {
-		if m.Keys, b, err = cutText(b); err != nil {
+		m.Keys, b, err = cutText(b)
+		if err != nil {
 			return nil, err
 		}
 	}

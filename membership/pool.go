@@ -107,10 +107,7 @@ func (p *Pool) listen(ctx context.Context) error {
 		p.transport = s
 	}
 	ip, problem := advertise(ctx, p.transport, p.config.Advertise, p.config.Seeds, p.config.Peers)
-	self, port, err := p.transport.FinalAdvertiseAddr(ip, 0)
-	if err == nil && self.IsUnspecified() {
-		err = errors.New("gossip listens on all addresses; set advertise")
-	}
+	self, port, err := p.advertisedAddress(ip)
 	if err != nil {
 		return errors.Join(fmt.Errorf("%w: %w", ErrAdvertise, cmp.Or(problem, err)), p.transport.Shutdown())
 	}
@@ -119,10 +116,23 @@ func (p *Pool) listen(ctx context.Context) error {
 		p.log.add(slog.LevelWarn, "cannot use the advertised name for gossip; using another address",
 			slog.String("advertise", p.config.Advertise), slog.String("address", self.String()), slog.Any("err", problem))
 	}
-	if p.list, err = p.newList(ip); err != nil {
+	p.list, err = p.newList(ip)
+	if err != nil {
 		return errors.Join(err, p.transport.Shutdown())
 	}
 	return nil
+}
+
+// advertisedAddress returns the address that other nodes will dial if this node advertises ip.
+func (p *Pool) advertisedAddress(ip string) (net.IP, int, error) {
+	self, port, err := p.transport.FinalAdvertiseAddr(ip, 0)
+	if err != nil {
+		return nil, 0, err
+	}
+	if self.IsUnspecified() {
+		return nil, 0, errors.New("gossip listens on all addresses; set advertise")
+	}
+	return self, port, nil
 }
 
 // newList starts an instance of memberlist with the present gossip name.

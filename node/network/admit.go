@@ -70,7 +70,10 @@ func (m *Member) presentedToken(ctx context.Context, reg httpapi.Registration) s
 		id = m.host.ShownToken(ctx)
 	}
 	const level = fsm.LevelCollectorTokens
-	if m.CheckLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 || m.peer.Status().Role.InRaft() && lacksToken(m.peer.FSM().View(), m.tables.index(), id) {
+	if m.CheckLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 {
+		return ""
+	}
+	if m.peer.Status().Role.InRaft() && lacksToken(m.peer.FSM().View(), m.tables.index(), id) {
 		return ""
 	}
 	return id

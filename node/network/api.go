@@ -82,7 +82,7 @@ func (m *Member) leave(ctx context.Context) error {
 	if !slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool { return one.NodeID != self && one.Reachable() }) {
 		return fmt.Errorf("%w: no other member is reachable to take over the network", httpapi.ErrQuorumRisk)
 	}
-	// Store the marker before contacting other nodes. After a crash, the node then restarts with a
+	// Store the intent before contacting other nodes. After a crash, the node then restarts with a
 	// new identity instead of as a removed node that considers itself a member.
 	if err := m.id.SetLeaving(true); err != nil {
 		return err

@@ -75,7 +75,8 @@ func (s *assignments) set(inbox string, a assignment) error {
 		s.mu.Lock()
 		s.next = nil
 		s.mu.Unlock()
-		batch.written, batch.err = true, s.Put(batch.entries)
+		batch.err = s.Put(batch.entries)
+		batch.written = true
 	}
 	return batch.err
 }

@@ -136,10 +136,13 @@ func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.
 		spec = httpapi.ClusterSpec{Mode: actual.Mode, Key: actual.Key, FailoverAfter: actual.FailoverAfter}
 		return nil
 	})
-	if err == nil && !known {
-		err = httpapi.ErrNotFound
+	if err != nil {
+		return spec, err
 	}
-	return spec, err
+	if !known {
+		return spec, httpapi.ErrNotFound
+	}
+	return spec, nil
 }
 
 // PutCluster implements registry.

@@ -28,13 +28,14 @@ type gapFilter struct {
 // that the successor of a missing collector may take, or 0 if no successor is expected.
 func (f *gapFilter) delay(current, next fsm.Table, now time.Time, gap func(fsm.Collector) time.Duration) (wait time.Duration) {
 	deadlines := map[fsm.CollectorID]time.Time{}
-	if next.Index > current.Index && slices.Equal(next.Revoked, current.Revoked) && slices.EqualFunc(next.Grants, current.Grants, fsm.Grant.Equal) { // a revocation or withdrawal never waits
+	if next.Index > current.Index && hasSameRights(next, current) { // a revocation or withdrawal never waits
 		for _, c := range missingFrom(next, current) {
 			deadline, known := f.deadlines[c.ID]
 			if !known {
 				deadline = now.Add(gap(c))
 			}
-			deadlines[c.ID], wait = deadline, max(wait, deadline.Sub(now))
+			deadlines[c.ID] = deadline
+			wait = max(wait, deadline.Sub(now))
 		}
 	}
 	f.deadlines = deadlines
@@ -42,6 +43,11 @@ func (f *gapFilter) delay(current, next fsm.Table, now time.Time, gap func(fsm.C
 		f.deadlines = nil
 	}
 	return wait
+}
+
+// hasSameRights reports whether two tables have the same revoked tokens and grants.
+func hasSameRights(a, b fsm.Table) bool {
+	return slices.Equal(a.Revoked, b.Revoked) && slices.EqualFunc(a.Grants, b.Grants, fsm.Grant.Equal)
 }
 
 // missingFrom returns the active collectors of current whose ids are not in next.

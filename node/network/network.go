@@ -193,11 +193,11 @@ func (n *Network) startMember(ctx context.Context, http string) error {
 
 // tryMember makes one attempt to open the member, and records the result for the status.
 func (n *Network) tryMember(ctx context.Context) error {
-	var m *Member
-	err := n.id.UnsavedID()
-	if err == nil {
-		m, err = openMember(ctx, n.deps, n.http)
+	if err := n.id.UnsavedID(); err != nil {
+		n.change(func() { n.member, n.openErr = nil, err })
+		return err
 	}
+	m, err := openMember(ctx, n.deps, n.http)
 	n.change(func() { n.member, n.openErr = m, err })
 	return err
 }

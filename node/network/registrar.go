@@ -131,10 +131,11 @@ func (r *registrar) listen(ctx context.Context) error {
 		r.skipPort()
 		return nil
 	}
-	if err == nil {
-		r.closeCollector = closeCollector
+	if err != nil {
+		return err
 	}
-	return err
+	r.closeCollector = closeCollector
+	return nil
 }
 
 // skipPort makes the next registration request a different port.

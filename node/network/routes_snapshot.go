@@ -41,15 +41,20 @@ func checkSave(r *admin.Request) (none struct{}, err error) {
 // An error after the first chunk aborts the connection, so that the client detects the truncation.
 func serveSave[S snapshotter](state S, w http.ResponseWriter, r *admin.Request, _ struct{}) error {
 	started := &startedWriter{w: w}
-	out := bufio.NewWriterSize(started, snapshotBuffer)
-	err := state.SaveSnapshot(r.Context(), out)
-	if err == nil {
-		err = out.Flush()
-	}
+	err := saveBuffered(r.Context(), state, started)
 	if err != nil && started.started {
 		panic(http.ErrAbortHandler)
 	}
 	return err
+}
+
+// saveBuffered writes the snapshot to w. After an error it discards the buffered bytes.
+func saveBuffered(ctx context.Context, state snapshotter, w io.Writer) error {
+	out := bufio.NewWriterSize(w, snapshotBuffer)
+	if err := state.SaveSnapshot(ctx, out); err != nil {
+		return err
+	}
+	return out.Flush()
 }
 
 // startedWriter sets the Content-Type on the first write and records that the response has started.
@@ -68,10 +73,14 @@ func (s *startedWriter) Write(b []byte) (int, error) {
 }
 
 func parseLoad(r *admin.Request) (force bool, err error) {
-	if force, err = r.Flag("force"); err == nil && r.ContentLength > httpapi.MaxSnapshotBytes {
-		err = admin.BodyProblem(&http.MaxBytesError{Limit: httpapi.MaxSnapshotBytes})
+	force, err = r.Flag("force")
+	if err != nil {
+		return force, err
 	}
-	return force, err
+	if r.ContentLength > httpapi.MaxSnapshotBytes {
+		return force, admin.BodyProblem(&http.MaxBytesError{Limit: httpapi.MaxSnapshotBytes})
+	}
+	return force, nil
 }
 
 // serveLoad replaces the network's state with the snapshot in the body.

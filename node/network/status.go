@@ -210,7 +210,9 @@ func (n *Network) Registrations() []Registration {
 		if !c.OK() && n.cfg.Kind() != config.KindClient {
 			c = spool.Waiting(spool.CodeUnregistered, c.Reason, "")
 		}
-		out = append(out, Registration{r.stored().ID, r.cfg.Cluster, r.cfg.Spool, spool.Worst(n.conflictFault(r), c)})
+		out = append(out, Registration{
+			ID: r.stored().ID, Cluster: r.cfg.Cluster, Spool: r.cfg.Spool, Condition: spool.Worst(n.conflictFault(r), c),
+		})
 	}
 	return out
 }

@@ -48,18 +48,25 @@ func openTableStore(dir string, log *slog.Logger) *tableStore {
 	s := newTableStore(fsm.Table{})
 	s.path, s.log = filepath.Join(dir, datadir.TableFile), log
 	s.file = datadir.NewFile(s.path)
-	raw, err := os.ReadFile(s.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return s
-	}
-	if err == nil {
-		s.table, err = fsm.DecodeTable(raw)
-	}
+	table, err := readTable(s.path)
 	if err != nil {
 		log.Warn("cannot read the saved table; waiting for the table from the network", "path", s.path, "err", err)
-		s.table = fsm.Table{}
+		return s
 	}
+	s.table = table
 	return s
+}
+
+// readTable returns the table in the file at path, or an empty table if there is no file.
+func readTable(path string) (fsm.Table, error) {
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fsm.Table{}, nil
+	}
+	if err != nil {
+		return fsm.Table{}, err
+	}
+	return fsm.DecodeTable(raw)
 }
 
 // get returns the table, and a channel that is closed when the table or the set of absent

@@ -32,11 +32,7 @@ func (p *Peer) Adopt(ctx context.Context, networkID string, record func(generati
 		return fmt.Errorf("adopt: %w", err)
 	}
 	// The old entries start with the previous id, which a new member would store if it received them.
-	first, err := p.engine.logs.FirstIndex()
-	if err == nil && first <= index {
-		err = p.engine.logs.DeleteRange(first, index)
-	}
-	if err != nil {
+	if err := p.engine.deleteLogThrough(index); err != nil {
 		return fmt.Errorf("adopt: delete the log of the previous network: %w", err)
 	}
 	return nil

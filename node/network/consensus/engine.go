@@ -71,11 +71,13 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 		e.trans.Withdraw(withdrawn)
 		p.withdraw(withdrawn)
 	}, p.logDiskFailure)
-	if e.logs, err = raft.NewLogCache(cachedLogs, e.store); err != nil {
+	e.logs, err = raft.NewLogCache(cachedLogs, e.store)
+	if err != nil {
 		return e, err
 	}
 	logger := newRaftLogger(p.log)
-	if e.snaps, err = raft.NewFileSnapshotStoreWithLogger(p.cfg.Dir, keptSnapshots, logger); err != nil {
+	e.snaps, err = raft.NewFileSnapshotStoreWithLogger(p.cfg.Dir, keptSnapshots, logger)
+	if err != nil {
 		return e, fmt.Errorf("open snapshot store: %w", err)
 	}
 	e.trans, err = wire.Open(ctx, wire.Config{
@@ -115,6 +117,15 @@ func (e *engine) startRaft(c *raft.Config, m *machine, snaps raft.SnapshotStore)
 		return fmt.Errorf("start raft: %w", err)
 	}
 	return nil
+}
+
+// deleteLogThrough deletes the log entries up to and including index.
+func (e *engine) deleteLogThrough(index uint64) error {
+	first, err := e.logs.FirstIndex()
+	if err != nil || first > index {
+		return err
+	}
+	return e.logs.DeleteRange(first, index)
 }
 
 // close shuts raft down, waiting at most timeout, and closes the transport and the store.

@@ -98,7 +98,8 @@ func (o *offline) inspect() (Inspection, error) {
 	if !known {
 		return in, ErrNoState
 	}
-	if in.Term, err = o.store.GetUint64([]byte(store.KeyTerm)); err != nil {
+	in.Term, err = o.store.GetUint64([]byte(store.KeyTerm))
+	if err != nil {
 		return in, err
 	}
 	machine := fsm.New()

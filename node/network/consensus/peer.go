@@ -89,7 +89,8 @@ func (p *Peer) start(ctx context.Context) error {
 	elected := make(chan bool, 8)
 	p.loops.Go(func() { p.drainLoop(elected) }) // start before raft, which blocks on an undrained channel
 	var err error
-	if p.engine, err = p.openEngine(ctx, elected); err != nil {
+	p.engine, err = p.openEngine(ctx, elected)
+	if err != nil {
 		return err
 	}
 	if err := p.machine.Failed(); err != nil {

@@ -81,9 +81,25 @@ func (p *Peer) changeConfig(ctx context.Context, step voters.Step, s voters.Serv
 	if err := p.checkLeader(); err != nil {
 		return err
 	}
+	index, err := p.commitConfig(ctx, step, s, prevIndex)
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", step, p.DisplayName(s.ID), p.translateError(ctx, err))
+	}
+	if step == voters.Remove {
+		if err := p.finalReplication(s, index); err != nil {
+			p.log.Warn("cannot notify the raft server of its removal", "peer", p.DisplayName(s.ID), "err", err)
+		}
+	}
+	p.status.requestRefresh()
+	return nil
+}
+
+// commitConfig submits one change of the configuration, and waits until this node has applied it. It returns the index
+// of the change, or an untranslated error of raft.
+func (p *Peer) commitConfig(ctx context.Context, step voters.Step, s voters.Server, prevIndex uint64) (index uint64, err error) {
 	id, address, timeout := raft.ServerID(s.ID), raft.ServerAddress(s.Address), proposeTimeout
 	var changed raft.IndexFuture
-	err := p.engine.calls.await(ctx, func() raft.Future {
+	err = p.engine.calls.await(ctx, func() raft.Future {
 		moved := p.holdMoving(ctx, s)
 		defer moved() // on every path, or the entries would be held forever
 		switch r := p.engine.raft; {
@@ -103,19 +119,10 @@ func (p *Peer) changeConfig(ctx context.Context, step voters.Step, s voters.Serv
 		}
 		return changed
 	})
-	if err == nil {
-		err = p.machine.wait(ctx, changed.Index())
-	}
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", step, p.DisplayName(s.ID), p.translateError(ctx, err))
+		return 0, err
 	}
-	if step == voters.Remove {
-		if err := p.finalReplication(s, changed.Index()); err != nil {
-			p.log.Warn("cannot notify the raft server of its removal", "peer", p.DisplayName(s.ID), "err", err)
-		}
-	}
-	p.status.requestRefresh()
-	return nil
+	return changed.Index(), p.machine.wait(ctx, changed.Index())
 }
 
 // holdMoving stops sending log entries to a server whose address is about to change, because raft's

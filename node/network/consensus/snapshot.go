@@ -71,12 +71,7 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 		return fmt.Errorf("load: %w", err)
 	}
 	for {
-		// The barrier commits a pending configuration, during which raft rejects a snapshot. It also makes a
-		// new leader apply its log, which has the collectors and the revoked tokens to keep.
-		if err = p.barrier(ctx); err == nil {
-			// The gap leaves room for commands that are appended in the meantime.
-			err = p.restore(ctx, raw, restoreTarget{networkID: p.networkID(), after: p.engine.raft.LastIndex() + loadGap, force: force})
-		}
+		err := p.loadOnce(ctx, raw, force)
 		if err == nil {
 			return nil
 		}
@@ -84,6 +79,17 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 			return fmt.Errorf("load: %w", err)
 		}
 	}
+}
+
+// loadOnce makes one attempt to replace the state with the snapshot in raw.
+func (p *Peer) loadOnce(ctx context.Context, raw []byte, force bool) error {
+	// The barrier commits a pending configuration, during which raft rejects a snapshot. It also makes a
+	// new leader apply its log, which has the collectors and the revoked tokens to keep.
+	if err := p.barrier(ctx); err != nil {
+		return err
+	}
+	// The gap leaves room for commands that are appended in the meantime.
+	return p.restore(ctx, raw, restoreTarget{networkID: p.networkID(), after: p.engine.raft.LastIndex() + loadGap, force: force})
 }
 
 // restoreTarget says how a snapshot is rewritten before it is installed.

@@ -106,7 +106,8 @@ func (p *Peer) currentStatus() Status {
 	servers, _ := p.configuration()
 	s.Role = roleOf(servers, p.cfg.NodeID)
 	s.SlowSync = p.engine.store.SlowSync()
-	if s.Reason = p.engine.store.Problem(); s.Reason != "" {
+	s.Reason = p.engine.store.Problem()
+	if s.Reason != "" {
 		s.NoDisk = true
 		return s // the leader cannot be known reliably
 	}

@@ -42,20 +42,37 @@ const addressFileVersion = 1
 // OpenAddresses returns the records in the file at path. self is the member's node id, and own has its URLs.
 func OpenAddresses(path, self string, own []string, log *slog.Logger) *Addresses {
 	a := &Addresses{self: self, path: path, log: log, own: own, records: map[string]httpapi.AddressRecord{}, changed: make(chan struct{})}
-	var saved addressFile
-	raw, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(raw, &saved)
-	}
-	if err == nil && saved.Version != addressFileVersion {
-		err = fmt.Errorf("version %d, want %d", saved.Version, addressFileVersion)
-	}
+	saved, err := readAddresses(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("cannot read the saved site_addresses; waiting for the other members", "path", path, "err", err)
-		saved.Members = nil
 	}
-	a.merge(saved.Members)
+	a.merge(saved)
 	return a
+}
+
+// readAddresses returns the records in the file at path.
+func readAddresses(path string) ([]httpapi.AddressRecord, error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var saved addressFile
+	if err := json.Unmarshal(raw, &saved); err != nil {
+		return nil, err
+	}
+	if saved.Version != addressFileVersion {
+		return nil, fmt.Errorf("version %d, want %d", saved.Version, addressFileVersion)
+	}
+	return saved.Members, nil
+}
+
+// writeAddresses replaces the records in a file.
+func writeAddresses(file *datadir.File, records []httpapi.AddressRecord) error {
+	raw, err := json.Marshal(addressFile{Version: addressFileVersion, Members: records})
+	if err != nil {
+		return err
+	}
+	return file.Write(raw)
 }
 
 // SetOwn replaces this member's URLs.
@@ -121,10 +138,7 @@ func (a *Addresses) copyLoop(ctx context.Context, write func([]httpapi.AddressRe
 func (a *Addresses) saveLoop(ctx context.Context) {
 	file, failing := datadir.NewFile(a.path), false
 	a.copyLoop(ctx, func(records []httpapi.AddressRecord) error {
-		raw, err := json.Marshal(addressFile{Version: addressFileVersion, Members: records})
-		if err == nil {
-			err = file.Write(raw)
-		}
+		err := writeAddresses(file, records)
 		if err != nil && !failing {
 			a.log.Warn("cannot save site_addresses; after a restart, this node would get them from the other members", "path", a.path, "err", err)
 		}

@@ -46,11 +46,13 @@ func (a Admin) adopt(r *admin.Request, req httpapi.SiteAdoption) (out httpapi.Ad
 	own := a.Sites.cfg.NetworkID()
 	orphans := a.Orphans.list(req.Network != "" && req.Network != own)
 	out, err = planAdoption(req, orphans, own)
-	if err == nil && out.Replaces != "" {
-		err = a.Orphans.checkNewID(out, req.Force)
-	}
 	if err != nil {
 		return out, err
+	}
+	if out.Replaces != "" {
+		if err := a.Orphans.checkNewID(out, req.Force); err != nil {
+			return out, err
+		}
 	}
 	planFormerDevices(out.Sites, orphans, a.Sites.cfg.Raft.FSM().View(), a.Orphans.usedTokens())
 	lost := sortedByName(a.Sites.lostRights())
@@ -75,9 +77,11 @@ func (a Admin) adopt(r *admin.Request, req httpapi.SiteAdoption) (out httpapi.Ad
 			"options", site.After.Options, "send_options", site.After.SendOptions, "renews", site.After.Renews)
 	}
 	if out.Replaces != "" {
-		if err := a.Sites.cfg.Raft.Adopt(r.Context(), out.Network, a.Sites.cfg.Identity.SetNetworkGeneration); errors.Is(err, consensus.ErrNotAlone) {
+		err := a.Sites.cfg.Raft.Adopt(r.Context(), out.Network, a.Sites.cfg.Identity.SetNetworkGeneration)
+		if errors.Is(err, consensus.ErrNotAlone) {
 			return out, errNotAlone
-		} else if err != nil {
+		}
+		if err != nil {
 			return out, apierror.From(err)
 		}
 		r.ChangeLog().Info("network id changed by request", "network_id", out.Network, "previous", out.Replaces)
@@ -90,12 +94,14 @@ func (a Admin) adopt(r *admin.Request, req httpapi.SiteAdoption) (out httpapi.Ad
 func planAdoption(req httpapi.SiteAdoption, orphans []visitor, own string) (out httpapi.AdoptedSites, err error) {
 	out = httpapi.AdoptedSites{Network: req.Network, Sites: []httpapi.AdoptedSite{}, DryRun: req.DryRun}
 	if out.Network == "" {
-		if out.Network, err = statedNetwork(orphans, own); err != nil {
+		out.Network, err = statedNetwork(orphans, own)
+		if err != nil {
 			return out, err
 		}
 	}
 	if out.Network != own {
-		if out.Replaces = own; !networkIDForm.MatchString(out.Network) {
+		out.Replaces = own
+		if !networkIDForm.MatchString(out.Network) {
 			return out, httpapi.Problemf(httpapi.ErrInvalid, "network %.100q: want the id that %s shows on a site", out.Network, message.Run("status").Mention())
 		}
 		if err := checkStated(orphans, out.Network, own); err != nil && !req.Force {

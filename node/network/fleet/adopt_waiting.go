@@ -52,7 +52,8 @@ func (a Admin) adoptWaiting(r *admin.Request, req httpapi.SiteAdoption) (httpapi
 		return plan, err
 	}
 	if a.Waiting.HadOtherNodes || len(callers) > 0 || plan.Network != "" {
-		if plan.Paused, err = a.Waiting.HoldOutboxes(); err != nil {
+		plan.Paused, err = a.Waiting.HoldOutboxes()
+		if err != nil {
 			return plan, fmt.Errorf("pause the outboxes: %w", err)
 		}
 	}

@@ -177,7 +177,8 @@ func (b *Book) Remove(node string) {
 func (b *Book) SetEpoch(epoch string, slack time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.slack = slack; epoch == b.epoch {
+	b.slack = slack
+	if epoch == b.epoch {
 		return
 	}
 	now := time.Now()
@@ -220,12 +221,16 @@ func (b *Book) mergeLocked(r httpapi.SiteRecord) {
 	old := e.SiteRecord
 	switch {
 	case old.NodeID == "" || r.Contact.After(old.Contact):
-		e.SiteRecord, e.heard = r, time.Now().Add(-time.Duration(max(r.AgeMS, 0))*time.Millisecond)
-		if b.recordChangeLocked(e); old.NodeID == "" || old.Removed != r.Removed {
+		e.SiteRecord = r
+		e.heard = time.Now().Add(-time.Duration(max(r.AgeMS, 0)) * time.Millisecond)
+		b.recordChangeLocked(e)
+		if old.NodeID == "" || old.Removed != r.Removed {
 			signal(b.urgent)
 		}
-		if e.Report = nil; !r.Removed {
-			e.Report, e.FirstSeen = e.lastReport, earlier(old.FirstSeen, r.FirstSeen)
+		e.Report = nil
+		if !r.Removed {
+			e.Report = e.lastReport
+			e.FirstSeen = earlier(old.FirstSeen, r.FirstSeen)
 		}
 	case r.Contact.Equal(old.Contact):
 		e.Silent = e.Silent || r.Silent

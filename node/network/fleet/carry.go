@@ -18,11 +18,14 @@ import (
 func parseCarry(r *admin.Request) (httpapi.KeyCarry, error) {
 	const clockSkew = time.Minute
 	req, err := admin.Body[httpapi.KeyCarry](r)
-	if err == nil && (req.Before.IsZero() || time.Until(req.Before) > clockSkew) {
-		err = httpapi.Problemf(httpapi.ErrInvalid, "before: want a past time at which the old network key was still secret; this member's clock shows %s",
+	if err != nil {
+		return req, err
+	}
+	if req.Before.IsZero() || time.Until(req.Before) > clockSkew {
+		return req, httpapi.Problemf(httpapi.ErrInvalid, "before: want a past time at which the old network key was still secret; this member's clock shows %s",
 			time.Now().UTC().Format(time.RFC3339))
 	}
-	return req, err
+	return req, nil
 }
 
 func (a Admin) serveCarry(w http.ResponseWriter, r *admin.Request, req httpapi.KeyCarry) error {
@@ -57,14 +60,19 @@ func (a Admin) carry(ctx context.Context, req httpapi.KeyCarry) (none httpapi.Ke
 	if err != nil || req.DryRun {
 		return plan.result, err
 	}
-	if err = a.Records.PutGrants(ctx, plan.newGrants); err == nil {
-		err = a.Records.PutApprovals(ctx, plan.approvals)
-	}
-	if err != nil {
+	if err := a.storeCarry(ctx, plan); err != nil {
 		return none, fmt.Errorf("%w; some sites may have been approved, and it is safe to repeat the command", err)
 	}
 	_ = a.Member.Confirm(ctx) // the approvals are committed, and reach this member in any case
 	return plan.result, nil
+}
+
+// storeCarry commits a plan. The grants come first, because the state ignores an approval for a token without a grant.
+func (a Admin) storeCarry(ctx context.Context, plan carryPlan) error {
+	if err := a.Records.PutGrants(ctx, plan.newGrants); err != nil {
+		return err
+	}
+	return a.Records.PutApprovals(ctx, plan.approvals)
 }
 
 // carryPlan is the effect of a request to carry sites over. Its lists are sorted by token id.
@@ -103,7 +111,8 @@ func (u keyUsage) planCarry(req httpapi.KeyCarry) (plan carryPlan, err error) {
 		case d.State == httpapi.CarryUnapproved:
 			d.State = httpapi.CarryApproved
 		}
-		if approved[d.NodeID] = d.State == httpapi.CarryApproved || d.State == httpapi.CarryUpgrade; approved[d.NodeID] {
+		approved[d.NodeID] = d.State == httpapi.CarryApproved || d.State == httpapi.CarryUpgrade
+		if approved[d.NodeID] {
 			plan.result.Approved = append(plan.result.Approved, d.DependentSite)
 		} else {
 			plan.result.Rejected = append(plan.result.Rejected, d.DependentSite)

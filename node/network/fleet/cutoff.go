@@ -143,7 +143,8 @@ func (c cutOff) condition() spool.Condition {
 	for _, e := range c.sites {
 		names = append(names, cmp.Or(e.TokenName, cmp.Or(e.Report, &httpapi.StoredReport{}).Name, e.NodeID))
 	}
-	if slices.SortFunc(names, httpapi.CompareNames); len(names) > maxNamed {
+	slices.SortFunc(names, httpapi.CompareNames)
+	if len(names) > maxNamed {
 		names = append(names[:maxNamed], "…")
 	}
 	count := fmt.Sprintf("%d sites are", len(c.sites))
@@ -155,15 +156,17 @@ func (c cutOff) condition() spool.Condition {
 	return out
 }
 
-// mark points the silent sites of the group to the centre, instead of their own power and link.
-func (c cutOff) mark(sites []httpapi.Site) {
+// explainSilence sets CutOff on the sites of the group. The remedy for a silent one then names the centre, instead of the
+// site's own power and link.
+func (c cutOff) explainSilence(sites []httpapi.Site) {
 	group := map[string]bool{}
 	for _, e := range c.sites {
 		group[e.NodeID] = true
 	}
 	for i := range sites {
 		s := &sites[i]
-		if s.CutOff = group[s.NodeID]; s.CutOff && s.Code == spool.CodeSilent {
+		s.CutOff = group[s.NodeID]
+		if s.CutOff && s.Code == spool.CodeSilent {
 			silence := spool.Waiting(spool.CodeSilent, s.Reason, c.remedy)
 			silence.Since = s.SilentSince()
 			s.SetCondition(silence)

@@ -46,7 +46,9 @@ func newKeyUsage(ring *keyring.Ring, table fsm.Table, sites []httpapi.Site, entr
 		if byNode[s.NodeID].hasEnded() {
 			continue
 		}
-		if inUse[s.Token] = true; s.Token == "" || s.Revoked || s.TokenExpires != nil && now.After(*s.TokenExpires) {
+		inUse[s.Token] = true
+		hasExpired := s.TokenExpires != nil && now.After(*s.TokenExpires)
+		if s.Token == "" || s.Revoked || hasExpired {
 			continue
 		}
 		e, recorded := byNode[s.NodeID]

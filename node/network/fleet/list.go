@@ -73,7 +73,7 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 		}
 		sites[i].SetCondition(e.condition(sites[i], shared, around, now))
 	}
-	findCutOff(entries, around, now).mark(sites)
+	findCutOff(entries, around, now).explainSilence(sites)
 	slices.SortFunc(sites, func(x, y httpapi.Site) int { return httpapi.CompareNames(x.Name, y.Name) })
 	return sites
 }
@@ -112,7 +112,8 @@ func withReceivers(entries []entry, around Surroundings, now time.Time) []entry 
 	}
 	missing, byToken := maps.Clone(around.Receivers), map[string]httpapi.SiteRecord{}
 	for _, e := range entries {
-		if delete(missing, e.NodeID); e.Token != "" {
+		delete(missing, e.NodeID)
+		if e.Token != "" {
 			byToken[e.Token] = e.SiteRecord
 		}
 	}

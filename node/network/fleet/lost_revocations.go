@@ -12,52 +12,74 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// unlistedRevocations returns the token ids that sites know as revoked and the table does not, each with the name of
-// one such site. A revoked site is no witness.
-func (b *Book) unlistedRevocations(table fsm.Table) map[string]string {
+// This file finds the revocations that a network has lost.
+//
+// A restore returns the table to the time of the backup, so a token that was revoked since then works again. The sites
+// still remember: each reports the token ids that an earlier table listed as revoked and the current table does not. A
+// member turns these reports into a problem for the operator. It revokes nothing by itself, because a site could
+// otherwise lock out any other site with a false report.
+
+// reportedRevocations returns the token ids that sites report as revoked, and that the table does not list as revoked.
+// Each id maps to the name of a reporting site. It ignores the reports of revoked sites.
+func (b *Book) reportedRevocations(table fsm.Table) map[string]string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	witnesses := map[string]string{}
+	reportedBy := map[string]string{}
 	for _, e := range b.entries {
 		if e.Report == nil || table.IsRevoked(e.Token) {
 			continue
 		}
 		name := cmp.Or(e.TokenName, e.NodeID)
 		for _, id := range e.Report.UnlistedRevocations {
-			if !table.IsRevoked(id) {
-				witnesses[id] = min(name, cmp.Or(witnesses[id], name))
+			if table.IsRevoked(id) {
+				continue
+			}
+			// The lowest name wins, so that the message does not depend on the order of the map.
+			if other := reportedBy[id]; other == "" || name < other {
+				reportedBy[id] = name
 			}
 		}
 	}
-	return witnesses
+	return reportedBy
 }
 
-// lostRevocation is a usable token that a site knows as revoked, as after a restore.
+// lostRevocation is a token that the network accepts, although a site reports it as revoked.
 type lostRevocation struct {
-	token, site string // site is empty if the token names none
-	remedy      message.Text
+	token  string // the token's id
+	site   string // the site that the token names, or ""; not the reporting site
+	remedy message.Text
 }
 
-// lostRevocations returns them sorted by token. It revokes nothing, because a site could otherwise lock out any other.
+// lostRevocations returns the lost revocations of unexpired tokens, sorted by token id. It returns nil unless this
+// member has the complete records of tokens.
 func (o *Orphans) lostRevocations() (lost []lostRevocation) {
 	view, complete := o.tokenView()
 	if !complete {
 		return nil
 	}
-	witnesses, now := o.sites.book.unlistedRevocations(view.Table), time.Now()
-	for _, id := range slices.Sorted(maps.Keys(witnesses)) {
+	reportedBy := o.sites.book.reportedRevocations(view.Table)
+	now := time.Now()
+	for _, id := range slices.Sorted(maps.Keys(reportedBy)) {
 		grant, _ := view.Table.Grant(id)
 		record, isRecorded := findToken(view.Tokens, id)
-		repeat := message.RunOnMember("token revoke").With(id)
-		if v := o.visitors.get(id); !isRecorded && now.Sub(v.at) < visitLifetime { // it was also invited after the backup
-			record, grant, repeat = v.Token, v.Grant, revokeUnrecorded(id)
+		revoke := message.RunOnMember("token revoke").With(id)
+
+		// A token that was created after the backup has lost its record too. Its last poll shows what the record was.
+		lastPoll := o.visitors.get(id)
+		if !isRecorded && now.Sub(lastPoll.at) < visitLifetime {
+			record, grant = lastPoll.Token, lastPoll.Grant
+			revoke = revokeUnrecorded(id)
 		}
-		if view.Table.WithGrant(record, now).ExpiresMS < now.UnixMilli() {
+
+		// A token with neither a record nor a recent poll has no expiry, and so counts as expired.
+		hasExpired := view.Table.WithGrant(record, now).ExpiresMS < now.UnixMilli()
+		if hasExpired {
 			continue
 		}
-		witness := message.Site(witnesses[id])
-		lost = append(lost, lostRevocation{id, grant.Site, message.Format("if you had revoked %s, run %s; otherwise the report of %s is false, so lock that site out with %s",
-			id, repeat, witness, message.Run("sites revoke", witness).Mention())})
+		reporter := message.Site(reportedBy[id])
+		remedy := message.Format("if you had revoked %s, run %s; otherwise the report of %s is false, so lock that site out with %s",
+			id, revoke, reporter, message.Run("sites revoke", reporter).Mention())
+		lost = append(lost, lostRevocation{token: id, site: grant.Site, remedy: remedy})
 	}
 	return lost
 }
@@ -81,11 +103,15 @@ func (o *Orphans) lostRevocationsFault() spool.Condition {
 }
 
 // lostTokens has the conditions of the sites whose tokens a restore has affected, by token id.
-type lostTokens struct{ revoked, unrecorded map[string]spool.Condition }
+type lostTokens struct {
+	revoked    map[string]spool.Condition // the network has lost the token's revocation
+	unrecorded map[string]spool.Condition // the network has lost the token's record
+}
 
-// lostTokens finds the sites behind [Orphans.Fault], so that the list does not show them as ok. A nil Orphans finds none.
+// lostTokens returns a condition for each token that [Orphans.Fault] reports as lost, so that the list of sites does
+// not show its site as ok. A nil Orphans returns none.
 func (o *Orphans) lostTokens() lostTokens {
-	found := lostTokens{map[string]spool.Condition{}, map[string]spool.Condition{}}
+	found := lostTokens{revoked: map[string]spool.Condition{}, unrecorded: map[string]spool.Condition{}}
 	if o == nil {
 		return found
 	}
@@ -93,7 +119,9 @@ func (o *Orphans) lostTokens() lostTokens {
 		found.revoked[l.token] = spool.Stuck(spool.CodeToken, "the network accepts its token, which a site knows as revoked, as after a restore", l.remedy)
 	}
 	if o.cfg.Identity.Get().NetworkGeneration == 0 {
-		return found // the network has lost no record; the member reports a token that was signed elsewhere
+		// The network was never restored, so it has lost no record. A token without one was signed elsewhere, which
+		// only the member reports.
+		return found
 	}
 	own := o.cfg.NetworkID()
 	for _, v := range o.list(false) {

@@ -143,7 +143,9 @@ func (a Admin) adoptRights(ctx context.Context, all []lostRights) error {
 	recordsDecisions := a.Records.RecordsDecisions()
 	for _, l := range all {
 		next := l.merged
-		if next.Revision, next.Decisions = l.grant.Revision+1, nil; recordsDecisions {
+		next.Revision = l.grant.Revision + 1
+		next.Decisions = nil
+		if recordsDecisions {
 			next.Decisions = access.DecideAll(l.grant, l.decidedAt(time.Now()))
 		}
 		changes = append(changes, grantChange{next: next, alsoWithdraws: []string{httpapi.ScopeUnknown}})
@@ -168,11 +170,13 @@ func (a Admin) putGrantChanges(ctx context.Context, changes []grantChange) error
 	var first, second []fsm.Grant
 	for _, c := range changes {
 		wider := c.next
-		if wider.Scopes = slices.Concat(c.next.Scopes, c.alsoWithdraws); len(c.alsoWithdraws) == 0 || wider.Check() != nil {
+		wider.Scopes = slices.Concat(c.next.Scopes, c.alsoWithdraws)
+		if len(c.alsoWithdraws) == 0 || wider.Check() != nil {
 			first = append(first, c.next)
 			continue
 		}
-		first, second = append(first, wider), append(second, withNextRevision(c.next))
+		first = append(first, wider)
+		second = append(second, withNextRevision(c.next))
 	}
 	if err := a.Records.PutGrants(ctx, first); err != nil {
 		return err

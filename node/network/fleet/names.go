@@ -123,7 +123,8 @@ func (b *Book) mergeNameRequestsLocked(e *entry, own, other httpapi.SiteRecord) 
 		if name, known := kind.name(e.SiteRecord); known {
 			merged = combineRequests(name, e.Contact, before, received)
 		}
-		if *kind.field(&e.SiteRecord) = merged; !merged.Since.Equal(before.Since) || !merged.After.Equal(before.After) {
+		*kind.field(&e.SiteRecord) = merged
+		if !merged.Since.Equal(before.Since) || !merged.After.Equal(before.After) {
 			b.recordChangeLocked(e)
 			signal(b.urgent)
 		}

@@ -203,7 +203,8 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 	for _, cluster := range r.Collect {
 		req.Scopes = append(req.Scopes, "collect:"+cluster)
 	}
-	if req.Scopes = union(req.Scopes); len(req.Scopes) == 0 {
+	req.Scopes = union(req.Scopes)
+	if len(req.Scopes) == 0 {
 		return req, httpapi.Problemf(httpapi.ErrInvalid, "the network no longer knows any rights of site %s; add --send CLUSTER or --collect CLUSTER", holder.Name)
 	}
 	grant.Scopes = req.Scopes

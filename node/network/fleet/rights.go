@@ -181,13 +181,18 @@ func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (sit
 		site.Skipped = cmp.Or(h.obstacle, fmt.Sprintf("its token has expired; run %s, and then repeat this change", httpapi.ReplaceCommand(h.name).Mention()))
 		return site, nil
 	}
+	skipped := func(cause error) httpapi.SiteChanged {
+		return httpapi.SiteChanged{Name: site.Name, Silent: site.Silent, Skipped: cause.Error(), Before: httpapi.RightsOf(live[0]), After: httpapi.RightsOf(live[0])}
+	}
 	for i, g := range live {
 		step, err := c.planGrant(g, byName, now)
-		if err == nil && h.isWindows {
-			err = checkForWindows(httpapi.RightsOf(step.before), httpapi.RightsOf(step.after))
-		}
 		if err != nil {
-			return httpapi.SiteChanged{Name: site.Name, Silent: site.Silent, Skipped: err.Error(), Before: httpapi.RightsOf(live[0]), After: httpapi.RightsOf(live[0])}, nil
+			return skipped(err), nil
+		}
+		if h.isWindows {
+			if err := checkForWindows(httpapi.RightsOf(step.before), httpapi.RightsOf(step.after)); err != nil {
+				return skipped(err), nil
+			}
 		}
 		if step.isChange {
 			changed = append(changed, step.grantChange)

@@ -62,7 +62,8 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 		return invalid("%v", err)
 	}
 	if req.Lifetime != "" {
-		if c.lifetime, err = time.ParseDuration(req.Lifetime); err != nil || c.lifetime < access.MinValidity || c.lifetime > access.MaxValidity {
+		c.lifetime, err = time.ParseDuration(req.Lifetime)
+		if err != nil || c.lifetime < access.MinValidity || c.lifetime > access.MaxValidity {
 			return invalid("lifetime %.40q: want a duration from a minute to %d days", req.Lifetime, access.MaxValidity/(24*time.Hour))
 		}
 	}
@@ -90,13 +91,16 @@ type grantStep struct {
 // the site has. It then decides only the parts that it names, and the other lost changes still wait for an adoption.
 func (c rightsChange) planGrant(g fsm.Grant, byName bool, now time.Time) (step grantStep, err error) {
 	lost, hasLost := c.lost[g.Token]
-	if step.before = g; hasLost {
+	step.before = g
+	if hasLost {
 		step.before = lost.merged
 	}
-	if step.after, err = c.apply(step.before, byName); err != nil {
+	step.after, err = c.apply(step.before, byName)
+	if err != nil {
 		return step, err
 	}
-	if step.next = step.after; hasLost {
+	step.next = step.after
+	if hasLost {
 		step.next = access.WithParts(g, step.after, c.namedParts())
 		step.alsoWithdraws = slices.DeleteFunc(slices.Clone(c.remove), func(scope string) bool { return g.Allows(scope) || !lost.merged.Allows(scope) })
 	}
@@ -110,7 +114,9 @@ func (c rightsChange) planGrant(g fsm.Grant, byName bool, now time.Time) (step g
 		step.before, step.after = g, step.next
 	}
 	step.isChange = changesSite || changesGrant
-	if step.next.Revision, step.next.Decisions = g.Revision+1, nil; c.recordsDecisions {
+	step.next.Revision = g.Revision + 1
+	step.next.Decisions = nil
+	if c.recordsDecisions {
 		step.next.Decisions = access.Decide(g, slices.Concat(c.namedParts(), access.DifferingParts(g, step.next)), lost.decidedAt(now))
 	}
 	return step, nil
@@ -144,13 +150,15 @@ func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
 		return g, fmt.Errorf("it has %s through the cluster '*'; withdraw '*' and name the clusters that it keeps", c.remove[i])
 	}
 	var err error
-	if g.Options, err = c.optionsOf(g); err != nil {
+	g.Options, err = c.optionsOf(g)
+	if err != nil {
 		return g, err
 	}
 	if c.Subdirectories != nil {
 		g.Subdirectories = *c.Subdirectories
 	}
-	if g.SendOptions, err = c.sendOptionsOf(g); err != nil {
+	g.SendOptions, err = c.sendOptionsOf(g)
+	if err != nil {
 		return g, err
 	}
 	if c.Renew && g.HardLimit && !byName {
@@ -191,7 +199,8 @@ func (c rightsChange) sendOptionsOf(g fsm.Grant) (fsm.SendOptions, error) {
 			return nil, fmt.Errorf("it may not send to %s, so it has no outbox for these options; check the cluster's name", cluster)
 		}
 	}
-	if g.SendOptions = g.SendOptions.Edited(c.SendOptions); g.SendOptions.Bytes() > fsm.MaxSendOptionBytes {
+	g.SendOptions = g.SendOptions.Edited(c.SendOptions)
+	if g.SendOptions.Bytes() > fsm.MaxSendOptionBytes {
 		g.SendOptions = g.ActiveSendOptions()
 	}
 	return g.SendOptions, config.CheckSendOptions(g.ActiveSendOptions(), g.Subdirectories)

@@ -51,7 +51,8 @@ func (a Admin) ReplaceSite(r *admin.Request, site string, req httpapi.SiteReplac
 		return out, err
 	}
 	out = httpapi.ReplacedSite{Old: holders.Describe(selected[0]), DryRun: req.DryRun}
-	if out.Request, err = holders.Successor(selected[0], req, time.Now()); err != nil {
+	out.Request, err = holders.Successor(selected[0], req, time.Now())
+	if err != nil {
 		return out, err
 	}
 	if err := a.Tokens.CheckRequest(out.Request); err != nil {
@@ -77,10 +78,10 @@ func (a Admin) ReplaceSite(r *admin.Request, site string, req httpapi.SiteReplac
 // selectHolders finds sites in a state that has every acknowledged change, so that no token is missed.
 func (a Admin) selectHolders(ctx context.Context, patterns []string) (Holders, []Holder, error) {
 	tokens, err := a.Records.Tokens(ctx)
-	if err == nil {
-		err = a.Member.Confirm(ctx)
-	}
 	if err != nil {
+		return Holders{}, nil, err
+	}
+	if err := a.Member.Confirm(ctx); err != nil {
 		return Holders{}, nil, err
 	}
 	holders := a.Sites.Holders(tokens.Tokens)

@@ -40,11 +40,11 @@ func (b *Book) Load(path, networkID string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	var saved file
-	if err == nil {
-		err = json.Unmarshal(raw, &saved)
-	}
 	if err != nil {
+		return err
+	}
+	var saved file
+	if err := json.Unmarshal(raw, &saved); err != nil {
 		return err
 	}
 	if saved.Version != fileVersion {

@@ -79,7 +79,8 @@ func (t *Tracker) UpdateBeats(beats map[fsm.CollectorID]fsm.Beat) { t.book.Updat
 func (t *Tracker) List() []httpapi.Site {
 	table, _ := t.cfg.Table()
 	receivers := t.unrecordedReceivers(table)
-	if t.book.addUncertified(receivers); len(receivers) == 0 && t.book.IsEmpty() {
+	t.book.addUncertified(receivers)
+	if len(receivers) == 0 && t.book.IsEmpty() {
 		return nil
 	}
 	around := t.surroundings()
@@ -122,7 +123,8 @@ func (t *Tracker) unrecordedReceivers(table fsm.Table) map[string]Receiver {
 				continue
 			}
 			r := Receiver{Token: c.Token}
-			if r.Contact, r.Silent = absent[c.ID]; !r.Silent {
+			r.Contact, r.Silent = absent[c.ID]
+			if !r.Silent {
 				r.Contact = t.cfg.Raft.FSM().Beat(c.ID).Last
 			}
 			if r.Contact.IsZero() { // a member outside raft knows only that the collector is present

@@ -179,7 +179,8 @@ func (o *Orphans) CheckAccepted(token, site string) error {
 	// A registration may arrive before the site's first poll.
 	v, own := o.visitors.get(token), o.cfg.NetworkID()
 	view, complete := o.tokenView()
-	if v.isForeign(own) || v.Network != own && complete && site != "" && !view.HasToken(token) {
+	isUnrecorded := complete && site != "" && !view.HasToken(token)
+	if v.isForeign(own) || (v.Network != own && isUnrecorded) {
 		return httpapi.Problemf(httpapi.ErrWrongNetwork, "this node has not accepted the network of member %s", o.cfg.Name)
 	}
 	return nil

@@ -79,14 +79,20 @@ func (w *Watcher) handOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
-	c, err := w.cfg.Client(newer.HTTP)
-	if err == nil {
-		_, _ = w.findSuccessor(ctx, c) // the previous result stays after an error
-		err = w.carryLocked(ctx, c, newer.generation)
-	}
+	err := w.handOverLocked(ctx, newer.HTTP, newer.generation)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.carryErr = err
+}
+
+// handOverLocked makes the requests of handOver to the member at address. The caller holds w.stepping.
+func (w *Watcher) handOverLocked(ctx context.Context, address string, generation uint64) error {
+	c, err := w.cfg.Client(address)
+	if err != nil {
+		return err
+	}
+	_, _ = w.findSuccessor(ctx, c) // the previous result stays after an error
+	return w.carryLocked(ctx, c, generation)
 }
 
 // carryLocked gives a generation this member's revocations, once. The caller must hold w.stepping.

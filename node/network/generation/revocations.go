@@ -39,12 +39,11 @@ func carryRevocations(ctx context.Context, c *httpapi.Client, own fsm.View) (add
 			continue
 		}
 		if !hasRecord {
-			err = c.PutToken(ctx, record)
+			if err := c.PutToken(ctx, record); err != nil {
+				return added, fmt.Errorf("revoke %s: %w", holderOf(own, id), err)
+			}
 		}
-		if err == nil {
-			err = c.RevokeToken(ctx, id)
-		}
-		if err != nil {
+		if err := c.RevokeToken(ctx, id); err != nil {
 			return added, fmt.Errorf("revoke %s: %w", holderOf(own, id), err)
 		}
 		added = append(added, holderOf(own, id))

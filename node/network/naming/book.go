@@ -51,13 +51,16 @@ func Open(cfg Config) (_ *Book, err error) {
 		return b, nil
 	}
 	dir, backlog := cfg.DataDir, cfg.Identity.Backlog()
-	if b.nodes, err = openNodeNames(dir, backlog, cfg.Logger); err != nil {
+	b.nodes, err = openNodeNames(dir, backlog, cfg.Logger)
+	if err != nil {
 		return nil, err
 	}
-	if b.former, err = openFormerCollectors(dir, backlog, cfg.Logger); err != nil {
+	b.former, err = openFormerCollectors(dir, backlog, cfg.Logger)
+	if err != nil {
 		return nil, err
 	}
-	if b.listed, err = openListedCollectors(dir, backlog, cfg.Logger); err != nil {
+	b.listed, err = openListedCollectors(dir, backlog, cfg.Logger)
+	if err != nil {
 		return nil, err
 	}
 	return b, nil

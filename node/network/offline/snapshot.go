@@ -74,7 +74,7 @@ func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 	}
 	for _, t := range view.Tokens {
 		t = view.Table.WithGrant(t, time.Now().Truncate(time.Second))
-		info.Tokens = append(info.Tokens, SnapshotToken{t.ID, t.Scopes, time.UnixMilli(t.ExpiresMS).UTC(), t.Revoked})
+		info.Tokens = append(info.Tokens, SnapshotToken{ID: t.ID, Scopes: t.Scopes, Expires: time.UnixMilli(t.ExpiresMS).UTC(), Revoked: t.Revoked})
 	}
 	return info, nil
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"slices"
 	"time"
@@ -42,18 +43,20 @@ type RosterLoop struct {
 // Load adds the addresses in the file at path. It ignores a missing file, and the file of another network.
 func (r *Roster) Load(path, networkID string) error {
 	raw, err := os.ReadFile(path)
-	var saved rosterFile
-	if err == nil {
-		err = json.Unmarshal(raw, &saved)
-	}
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	case err != nil:
+	}
+	if err != nil {
 		return err
-	case saved.Version != rosterVersion:
+	}
+	var saved rosterFile
+	if err := json.Unmarshal(raw, &saved); err != nil {
+		return err
+	}
+	if saved.Version != rosterVersion {
 		return fmt.Errorf("version %d, want %d", saved.Version, rosterVersion)
-	case saved.NetworkID != networkID:
+	}
+	if saved.NetworkID != networkID {
 		return nil
 	}
 	r.mu.Lock()
@@ -114,21 +117,29 @@ func (r *Roster) save(w *rosterWriter, networkID string) <-chan time.Time {
 	members := r.members
 	raw, err := json.Marshal(rosterFile{Version: rosterVersion, NetworkID: networkID, Members: members, Addresses: r.addresses})
 	r.mu.Unlock()
-	if err == nil && len(members) > 0 && !bytes.Equal(raw, w.written) {
-		err = w.file.Write(raw)
-	}
 	if err != nil {
-		if !w.failing {
-			r.cfg.Logger.Warn("cannot save the addresses of the members, so a restart would lose them; check the disk of data_dir", "err", err)
+		return w.retryLater(r.cfg.Logger, err)
+	}
+	if len(members) > 0 && !bytes.Equal(raw, w.written) {
+		if err := w.file.Write(raw); err != nil {
+			return w.retryLater(r.cfg.Logger, err)
 		}
-		w.failing, w.written = true, nil
-		return time.After(w.backoff.Next(retry.Work))
 	}
 	*w = rosterWriter{file: w.file, written: raw}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.saved = members
 	return nil
+}
+
+// retryLater records a failed save, and returns a channel that signals the next attempt. It logs only the first failure.
+func (w *rosterWriter) retryLater(log *slog.Logger, err error) <-chan time.Time {
+	if !w.failing {
+		log.Warn("cannot save the addresses of the members, so a restart would lose them; check the disk of data_dir", "err", err)
+	}
+	w.failing = true
+	w.written = nil
+	return time.After(w.backoff.Next(retry.Work))
 }
 
 // testableLocked returns the addresses that tests apply to. While no address works, the polls visit all proven ones.

@@ -155,7 +155,8 @@ func (g *guard) isStopped() bool {
 func (g *guard) recordHang(start time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.hanging++; g.hanging == 1 {
+	g.hanging++
+	if g.hanging == 1 {
 		g.since = start
 	}
 	g.notifyLocked()
