@@ -3,36 +3,12 @@ package network
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// This file runs the registrars of the node's collectors, from the start until the node stops or leaves.
-
-// phase is the registration state of the node's collectors.
-//
-//	waiting ──StartRegistering──▶ registering ──Leave──▶ leaving ──▶ ended
-//	   ▲                                                    │ refused
-//	   └────────────────────────────────────────────────────┘
-//
-// StopRegistering moves from any phase to ended.
-type phase int
-
-const (
-	waiting phase = iota
-	registering
-	leaving
-	ended
-)
-
-// registration controls the loop of a registrar. It is guarded by Network.mu.
-type registration struct {
-	end  context.CancelFunc // nil until the loop starts
-	done chan struct{}
-}
+// This file creates the registrars of the node's collectors, which a registrarSet runs, and leaves the network.
 
 // AddCollector adds a collector and opens it if its port is known. Unless the network is static,
 // the collector is registered once StartRegistering is called.
@@ -45,7 +21,7 @@ func (n *Network) AddCollector(ctx context.Context, c config.Collector) error {
 	if err := r.begin(ctx); err != nil {
 		return err
 	}
-	n.change(func() { n.registrars = append(n.registrars, r) })
+	n.registrars.add(r)
 	return nil
 }
 
@@ -55,18 +31,7 @@ func (n *Network) AddLater(ctx context.Context, c config.Collector) error {
 	if err := n.AddCollector(ctx, c); err != nil || n.isStatic() {
 		return err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.phase != registering {
-		return nil // StartRegistering starts the loop unless the node leaves or stops
-	}
-	life, end := context.WithCancel(n.lifetime)
-	stop := n.stop
-	n.stop = func() {
-		end()
-		stop()
-	}
-	n.beginLocked(life, n.registrars[len(n.registrars)-1])
+	n.registrars.startNewest(n.lifetime)
 	return nil
 }
 
@@ -74,28 +39,7 @@ func (n *Network) AddLater(ctx context.Context, c config.Collector) error {
 // The collector stays in the table, because other nodes may still have files queued for it.
 // DropCollector does nothing for an unknown inbox.
 func (n *Network) DropCollector(ctx context.Context, inbox string) error {
-	n.mu.Lock()
-	i := slices.IndexFunc(n.registrars, func(r *registrar) bool { return r.cfg.Spool == inbox })
-	if i < 0 {
-		n.mu.Unlock()
-		return nil
-	}
-	r := n.registrars[i]
-	if r.end == nil {
-		n.mu.Unlock()
-		return fmt.Errorf("%w: collector %s has not started to register yet", httpapi.ErrUnavailable, r.effective.ID)
-	}
-	r.end()
-	n.mu.Unlock()
-	select {
-	case <-r.done:
-	case <-ctx.Done():
-		return ctx.Err() // a later call completes the removal
-	}
-	n.change(func() {
-		n.registrars = slices.DeleteFunc(slices.Clone(n.registrars), func(one *registrar) bool { return one == r })
-	})
-	return nil
+	return n.registrars.drop(ctx, inbox)
 }
 
 // FollowMoves gives each inbox at a new path the id and port of the collector whose inbox it replaces.
@@ -172,17 +116,10 @@ func (n *Network) assignIDs() error {
 	return nil
 }
 
-// all returns the registrars of the node's collectors.
-func (n *Network) all() []*registrar {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.registrars)
-}
-
 func (n *Network) registry() *clusterCreator {
 	m := &clusterCreator{registry: n, want: n.cfg.Clusters, tables: n.tables, resumed: n.resumed, log: n.log.With("component", "network")}
-	if n.client != nil {
-		m.registry, m.isClient = n.client, true
+	if _, c := n.parts(); c != nil {
+		m.registry, m.isClient = c, true
 	}
 	return m
 }
@@ -191,50 +128,20 @@ func (n *Network) registry() *clusterCreator {
 // It does nothing if registration is already running, or if the node is stopping, is leaving or has
 // left.
 func (n *Network) StartRegistering() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.phase != waiting {
-		return
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	n.phase, n.stop = registering, cancel
+	var creator *clusterCreator
 	if len(n.cfg.Clusters) > 0 {
-		maker := n.registry()
-		n.registrations.Go(func() { maker.loop(ctx) })
+		creator = n.registry()
 	}
-	for _, r := range n.registrars {
-		n.beginLocked(ctx, r)
-	}
-}
-
-// beginLocked starts a registrar's loop, which runs until ctx ends or DropCollector stops it.
-func (n *Network) beginLocked(ctx context.Context, r *registrar) {
-	ctx, end := context.WithCancel(ctx)
-	done := make(chan struct{})
-	r.registration = registration{end, done}
-	n.registrations.Go(func() {
-		defer close(done)
-		r.loop(ctx)
-	})
+	n.registrars.start(creator)
 }
 
 // StopRegistering permanently stops registration, cancels a member's running Leave, and saves the
 // last table. Call Close afterwards, once the node's collectors are closed.
 func (n *Network) StopRegistering() {
-	n.change(func() { n.phase = ended })
+	n.registrars.end()
 	n.end()
-	n.stopRegistrars()
+	n.registrars.stopLoops()
 	n.work.Wait()
-}
-
-func (n *Network) stopRegistrars() {
-	n.mu.Lock()
-	stop := n.stop
-	n.mu.Unlock()
-	if stop != nil {
-		stop()
-		n.registrations.Wait()
-	}
 }
 
 // Leave permanently removes this node from the network. A nil error means that the member, or the client's collectors,
@@ -245,7 +152,7 @@ func (n *Network) Leave(ctx context.Context) error {
 		if c == nil {
 			return errStarting
 		}
-		return n.leave(func() error { return c.leave(ctx, n.all()) })
+		return n.leave(func() error { return c.leave(ctx, n.registrars.all()) })
 	}
 	m, err := n.Member()
 	if err != nil {
@@ -258,37 +165,22 @@ func (n *Network) Leave(ctx context.Context) error {
 // would register the collectors again immediately. Only one call may run at a time, because a
 // failing call would undo the work of the other.
 func (n *Network) leave(do func() error) error {
-	n.mu.Lock()
-	if n.phase == leaving || n.phase == ended {
-		n.mu.Unlock()
-		return fmt.Errorf("%w: the node is already leaving or stopping", httpapi.ErrConflict)
+	if err := n.registrars.beginLeave(&n.work); err != nil {
+		return err
 	}
-	n.phase = leaving
-	n.work.Add(1) // safe: StopRegistering, which waits for n.work, has not begun
-	n.mu.Unlock()
 	defer n.work.Done()
-	n.stopRegistrars()
-	err := do()
-	n.change(func() {
-		if err == nil {
-			n.phase = ended
-			close(n.gone)
-		} else if n.phase == leaving {
-			n.phase = waiting
-		}
-	})
-	if err != nil {
+	n.registrars.stopLoops()
+	if err := do(); err != nil {
+		n.registrars.cancelLeave()
 		n.StartRegistering()
+		return err
 	}
-	return err
+	n.registrars.completeLeave(n.gone)
+	return nil
 }
 
 // Leaving reports whether a call to Leave is in progress.
-func (n *Network) Leaving() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.phase == leaving
-}
+func (n *Network) Leaving() bool { return n.registrars.isLeaving() }
 
 // Gone returns a channel that is closed when the node has permanently left its network.
 func (n *Network) Gone() <-chan struct{} { return n.gone }

@@ -14,12 +14,18 @@
 //
 //	network.go     opens and closes the node's member or client
 //	table.go       reads and changes the table
-//	collectors.go  runs the registrars, and leaves the network
+//	collectors.go  creates the registrars, and leaves the network
 //	servers.go     gives access to a client node's servers
 //	others.go      lists the other nodes
 //	generation.go  suspends a member of an older generation
 //	status.go      reports conditions and problems
 //	routes.go      serves the admin API, together with Member
+//
+// These parts of a Network have their own state:
+//
+//	tableStore    tablestore.go     holds and saves the table
+//	assignments   assignments.go    stores the id and port of each collector
+//	registrarSet  registrar_set.go  starts and stops the loops of the registrars
 //
 // Only a running member has a [Member], which [Network.Member] returns:
 //

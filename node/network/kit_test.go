@@ -211,7 +211,7 @@ func mustLoadFile(t *testing.T, file string) config.Config {
 
 // networkOf returns a Network that has only the given registrars.
 func networkOf(rs ...*registrar) *Network {
-	n := &Network{deps: deps{log: slog.New(slog.DiscardHandler), tables: newTableStore(fsm.Table{})}, gone: make(chan struct{}), registrars: rs}
+	n := &Network{deps: deps{log: slog.New(slog.DiscardHandler), tables: newTableStore(fsm.Table{})}, gone: make(chan struct{}), registrars: registrarSet{registrars: rs}}
 	n.lifetime, n.end = context.WithCancel(context.Background())
 	return n
 }

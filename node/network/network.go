@@ -81,23 +81,20 @@ type Network struct {
 	claims      generation.SiteClaims
 	unreached   unreachedSites
 	assignments *assignments // ids and ports of the collectors, by inbox; nil in a static network
+	registrars  registrarSet
 
 	onSuccession   func()                // see OnSuccession; may be nil
 	completeHealth func(*httpapi.Health) // see CompleteHealthWith; may be nil
 
-	lifetime      context.Context // ends when StopRegistering begins
-	end           context.CancelFunc
-	work          sync.WaitGroup // the loops that save the table and the names, openLoop, and a running Leave
-	gone          chan struct{}  // closed when the node has left
-	registrations sync.WaitGroup
+	lifetime context.Context // ends when StopRegistering begins
+	end      context.CancelFunc
+	work     sync.WaitGroup // the loops that save the table and the names, openLoop, and a running Leave
+	gone     chan struct{}  // closed when the node has left
 
-	mu         sync.Mutex // guards the fields below
-	phase      phase
-	stop       context.CancelFunc // ends the loops of the registrars
-	registrars []*registrar
-	member     *Member // nil before Open, and unless the node is a member
-	openErr    error   // why the member is not open yet; see openLoop
-	http       string  // host:port of the admin API; set by Open
+	mu      sync.Mutex // guards the fields below
+	member  *Member    // nil before Open, and unless the node is a member
+	openErr error      // why the member is not open yet; see openLoop
+	http    string     // host:port of the admin API; set by Open
 	// isSuspended is set while a newer generation keeps the member closed.
 	isSuspended bool
 	client      *client // nil before Open, and unless the node is a client

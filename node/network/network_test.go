@@ -57,7 +57,7 @@ func TestRegisteringBeginsOnceAndEnds(t *testing.T) {
 		if network.count() != 1 {
 			t.Errorf("%d registrations, want 1", network.count())
 		}
-		n.stopRegistrars() // would block forever if there were a second loop
+		n.registrars.stopLoops() // would block forever if there were a second loop
 		for what, end := range map[string]func(n *Network){
 			"it stops": (*Network).StopRegistering, "it has left": func(n *Network) { _ = n.leave(func() error { return nil }) },
 		} {

@@ -81,7 +81,7 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 
 // warnOfDelisted adds a warning to the status for each inbox that checkDelisted has found.
 func (n *Network) warnOfDelisted(st *httpapi.Status) {
-	for _, r := range n.all() {
+	for _, r := range n.registrars.all() {
 		if at := r.delisted.Load(); at != nil && time.Since(*at) < delistedWarningTime {
 			st.Warn(message.Format("collector %s was removed from the table while %s was down, and may have missed files until %s; "+
 				"senders with an archive can repeat them, see %s", message.Inbox(r.stored().ID), message.ThisNode(), formatTime(*at),
@@ -205,7 +205,7 @@ type Registration struct {
 // Registrations returns the status of all local collectors, or nil in a static network.
 func (n *Network) Registrations() []Registration {
 	var out []Registration
-	for _, r := range n.all() {
+	for _, r := range n.registrars.all() {
 		c := r.obstacle.get()
 		if !c.OK() && n.cfg.Kind() != config.KindClient {
 			c = spool.Waiting(spool.CodeUnregistered, c.Reason, "")
