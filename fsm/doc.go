@@ -15,6 +15,11 @@
 // order. On every replica, the same commands produce the same state, and the same state encodes to
 // the same bytes. Liveness, leadership and consensus are handled elsewhere.
 //
+// # Terms
+//
+// A collector is an inbox as the table lists it. It is external if no member runs it, and a [Beat] then records its last
+// heartbeat. The table index is the raft index of the last command that changed the table.
+//
 // # Log entry
 //
 // A command in the raft log has this layout. Numbers are big-endian.

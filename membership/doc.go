@@ -12,6 +12,11 @@
 // restarted node can join without waiting for its old name to fail. Members returns one entry per
 // node id.
 //
+// # Terms
+//
+// An intent is a node's announcement that it is about to stop for now, or to leave for good. A foreign node belongs to
+// another network. A generation tells apart the raft logs of one network before and after a restore.
+//
 // # Metadata format
 //
 //	at  bytes  field

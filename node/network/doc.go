@@ -49,4 +49,16 @@
 //
 // The package does not access spools or send files. Tokens and grants are in package access, the routes
 // for sites in package fleet, and the names of nodes and collectors in package naming.
+//
+// # Terms
+//
+// A collector is an inbox as the table lists it. It is external if a client node or bucket-relay for Node.js runs it.
+// Its assignment is its id and port, which its node stores.
+//
+// A handover passes a collector to another node, its successor, without a table in which the collector is missing. A
+// contender is a registration that was rejected because another node still owns the collector's id.
+//
+// A census is one member's view of the absent members at one moment. A survivor is a raft server that this member can
+// still reach. An obstacle is the recorded reason why a loop cannot proceed, and a fault is a condition that only an
+// operator can end.
 package network

@@ -9,10 +9,6 @@
 // between nodes, and package store holds the raft log. These three import neither this package nor
 // each other.
 //
-// The configuration is raft's list of servers. A server is a voter or a nonvoter; the manual calls
-// a nonvoter a standby voter. A node withdraws from raft, by closing all its raft connections, while
-// its disk hangs or is full.
-//
 // The package relies on gossip for failure detection. It does not serve HTTP or forward commands to
 // the leader. It writes only these files:
 //
@@ -23,4 +19,10 @@
 //
 // Leader-only work runs with a context that is canceled when the node loses leadership. The work of
 // the next leadership does not start until the previous work has returned.
+//
+// # Terms
+//
+// The configuration is raft's list of servers. A server is a voter or a nonvoter; the manual calls
+// a nonvoter a standby voter. A node withdraws from raft, by closing all its raft connections, while
+// its disk hangs or is full.
 package consensus

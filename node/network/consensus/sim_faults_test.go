@@ -110,7 +110,7 @@ func (s *sim) mustInjectFault(rng *rand.Rand) string {
 		}
 		return "round trip of 200 ms to " + victim
 	default:
-		return s.handOver()
+		return s.transferLeadership()
 	}
 }
 
@@ -151,8 +151,8 @@ func (s *sim) mustToggle(id string) string {
 	return "start " + id
 }
 
-// handOver makes the leader transfer its leadership.
-func (s *sim) handOver() string {
+// transferLeadership makes the leader transfer its leadership.
+func (s *sim) transferLeadership() string {
 	leader := s.leader()
 	if leader == nil {
 		return "nothing"

@@ -13,4 +13,16 @@
 // that wait for an adoption. Like the Tracker, both exist only on a running member.
 //
 // The package does not authenticate sites. It changes their tokens and grants through package access.
+//
+// # Terms
+//
+// A site is a name, and a device is one machine with that name; a replaced site has had several devices. A run is one
+// process of a device, from its start to its end. A clone is a machine with a copy of another device's data directory.
+//
+// An orphan is a site with a valid token that the network has no record of, or that belongs to another network. To adopt
+// it is to create the missing records. A revocation or a change of rights is lost if a site proves or reports it, but
+// the table lacks it, as after a restore.
+//
+// To carry a site is to approve its move to a new network key. The distributor is the member through which the members
+// exchange their records of sites, usually the leader.
 package fleet

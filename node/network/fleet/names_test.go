@@ -69,11 +69,11 @@ func TestThreatOlderSiteCannotTakeANameLater(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				direct, behindOlderHub, stale, late, restarted := newBook(), newBook(), newBook(), newBook(), newBook()
+				direct, behindOlderMember, stale, late, restarted := newBook(), newBook(), newBook(), newBook(), newBook()
 				for i, c := range steps {
 					record(direct, c)
-					behindOlderHub.Merge(withoutNameRequests(t, recordsOf(direct)))
-					direct.Merge(withoutNameRequests(t, recordsOf(behindOlderHub)))
+					behindOlderMember.Merge(withoutNameRequests(t, recordsOf(direct)))
+					direct.Merge(withoutNameRequests(t, recordsOf(behindOlderMember)))
 					if i == 0 {
 						stale.Merge(recordsOf(direct))
 					}
@@ -91,7 +91,7 @@ func TestThreatOlderSiteCannotTakeANameLater(t *testing.T) {
 				if err := restarted.Load(path, "net"); err != nil {
 					t.Fatal(err)
 				}
-				for _, b := range []*Book{direct, behindOlderHub, stale, restarted} {
+				for _, b := range []*Book{direct, behindOlderMember, stale, restarted} {
 					wantSites(t, b, "shop=b", "shop~a=a")
 				}
 				_, before, _ := direct.since(0)

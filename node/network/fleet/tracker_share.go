@@ -80,34 +80,36 @@ func (t *Tracker) setEpoch(members int) {
 	} else if st.LeaderID != "" || st.Role == consensus.RoleLeader {
 		epoch = fmt.Sprint("term ", st.Term)
 	}
-	t.book.SetEpoch(epoch, 2*slack) // news passes through the hub
+	t.book.SetEpoch(epoch, 2*slack) // news passes through the distributor
 }
 
 func followerSharePause(members int) time.Duration {
 	return sharePause + (time.Duration(members) * sharePausePerMember).Truncate(time.Second)
 }
 
-// sharePeers returns the members to share the sites with. One member is the hub: it sends to all others,
-// and they send only to it. The hub is the leader. If there is no leader or it is too old, the hub is the
+// sharePeers returns the members to share the sites with. One member is the distributor: it sends to all others,
+// and they send only to it. The distributor is the leader. If there is no leader or it is too old, it is the
 // raft member with the lowest id.
 func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 	self := t.cfg.Identity.Get().NodeID
 	var able []membership.Member
-	hub := ""
+	distributor := ""
 	for _, one := range members {
 		if !one.Reachable() || one.Level < fsm.LevelFleet {
 			continue
 		}
-		if able = append(able, one); consensus.Role(one.Role).InRaft() && (hub == "" || one.NodeID < hub) {
-			hub = one.NodeID
+		able = append(able, one)
+		if consensus.Role(one.Role).InRaft() && (distributor == "" || one.NodeID < distributor) {
+			distributor = one.NodeID
 		}
 	}
 	if leader, known := t.cfg.Leader(); known && leader.Level >= fsm.LevelFleet {
-		hub = leader.NodeID
+		distributor = leader.NodeID
 	}
 	peers := map[sharePeer]bool{}
 	for _, one := range able {
-		if one.NodeID == self || hub != self && hub != one.NodeID {
+		involvesDistributor := distributor == self || distributor == one.NodeID
+		if one.NodeID == self || !involvesDistributor {
 			continue
 		}
 		peer := sharePeer{http: one.HTTP(), nodeID: one.NodeID, incarnation: one.Incarnation, pause: sharePause}

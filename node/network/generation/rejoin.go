@@ -18,8 +18,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// handOverTimeout limits one attempt to pass the revocations on. The next attempt continues with the remaining ones.
-const handOverTimeout = 30 * time.Second
+// passOnTimeout limits one attempt to pass the revocations on. The next attempt continues with the remaining ones.
+const passOnTimeout = 30 * time.Second
 
 // readOwnLocked returns the state of a superseded member, including log entries that may not have been committed. The
 // caller must hold w.stepping.
@@ -58,7 +58,7 @@ func (w *Watcher) formerMembers() (peers []Peer) {
 	}
 	own, err := w.readOwnLocked()
 	if err != nil {
-		return nil // handOver reports it
+		return nil // passOnRevocations reports it
 	}
 	for _, n := range own.Nodes {
 		if n.ID != id.NodeID {
@@ -68,25 +68,25 @@ func (w *Watcher) formerMembers() (peers []Peer) {
 	return peers
 }
 
-// handOver passes the revocations of a superseded member to the newer generation, and looks for a successor of the member
+// passOnRevocations passes the revocations of a superseded member to the newer generation, and looks for a successor of the member
 // there. A revocation does not wait for an operator, because the revoked device has access meanwhile.
-func (w *Watcher) handOver(ctx context.Context) {
+func (w *Watcher) passOnRevocations(ctx context.Context) {
 	w.stepping.Lock()
 	defer w.stepping.Unlock()
 	id, newer := w.state.id.Get(), w.lastContact()
 	if !id.IsSuperseded() || newer.generation != id.Newer.Generation || time.Since(newer.at) > surveyInterval {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, passOnTimeout)
 	defer cancel()
-	err := w.handOverLocked(ctx, newer.HTTP, newer.generation)
+	err := w.passOnLocked(ctx, newer.HTTP, newer.generation)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.carryErr = err
 }
 
-// handOverLocked makes the requests of handOver to the member at address. The caller holds w.stepping.
-func (w *Watcher) handOverLocked(ctx context.Context, address string, generation uint64) error {
+// passOnLocked makes the requests of passOnRevocations to the member at address. The caller holds w.stepping.
+func (w *Watcher) passOnLocked(ctx context.Context, address string, generation uint64) error {
 	c, err := w.cfg.Client(address)
 	if err != nil {
 		return err

@@ -116,7 +116,7 @@ func (w *Watcher) Loop(ctx context.Context) {
 		if isDue {
 			w.askAbsent(ctx)
 			w.followState()
-			w.handOver(ctx)
+			w.passOnRevocations(ctx)
 			w.announceCondition()
 		}
 		select {

@@ -11,4 +11,9 @@
 //
 // The package does not store the table or register collectors; package network does. Package fleet is its
 // counterpart on a member.
+//
+// # Terms
+//
+// A server is a member, or a legacy server, as a client node sees it. The [Roster] lists the addresses of the members
+// that a site knows. A farewell is the last report of a site that does not expect to return.
 package site

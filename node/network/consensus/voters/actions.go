@@ -48,7 +48,7 @@ func (s *situation) decide() []Action {
 		s.putNodes,
 		s.dropExcess, // before promotions, so that one swap of voters ends before the next begins
 		s.promotions,
-		s.handOver,
+		s.transferLeadership,
 		s.leaving,
 		s.removals,
 		s.additions,
@@ -147,9 +147,8 @@ func (s *situation) removals() []Action {
 	return actions
 }
 
-// handOver transfers leadership if the leader is leaving, because only the next leader can remove
-// it.
-func (s *situation) handOver() []Action {
+// transferLeadership chooses another leader if the leader is leaving, because only the next leader can remove it.
+func (s *situation) transferLeadership() []Action {
 	if !s.member[s.self].Leaving {
 		return nil
 	}
