@@ -15,7 +15,7 @@
 // # Terms
 //
 // An intent is a node's announcement that it is about to stop for now, or to leave for good. A foreign node belongs to
-// another network. A generation tells apart the raft logs of one network before and after a restore.
+// another network. A generation distinguishes the raft logs of one network before and after a restore.
 //
 // # Metadata format
 //

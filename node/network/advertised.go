@@ -27,6 +27,8 @@ const (
 
 // advertiseWatch detects that a member's setting advertise no longer leads to its machine.
 //
+// The watch cannot test the address by dialing it, because many NAT routers do not loop back.
+//
 // A foreign address is normal behind NAT, and so are peers that are all switched off. The watch therefore reports only
 // an address that the machine once had, which the node's identity records. If a peer reaches the member after the loss,
 // the address is forwarded or not needed, and the watch deletes that record. Safe for concurrent use.

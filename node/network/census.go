@@ -23,6 +23,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
+// This file finds the absent members.
+//
+// A return of less than 10 s does not end an absence (see membership.Outage). A member behind a firewall still opens
+// connections, and gossip reports it alive for a second after each. A member that crashes at every start looks alike.
+// Its incarnation shows the difference, and selects the remedy. Once such an absence is a problem, it ends only after
+// 10 s of contact.
+
 const (
 	// censusInterval is how often absenceWatch.loop takes a census while gossip reports no change.
 	censusInterval = 5 * time.Second

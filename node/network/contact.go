@@ -14,7 +14,9 @@ import (
 )
 
 // This file describes the members that gossip reaches, but whose raft is silent or slow. Each member gossips its own
-// state of raft, so all members know it, with or without a leader.
+// state of raft, so all members know it, with or without a leader. Unlike the leader's view, that report outlasts a
+// change of leader. A voter is silent if no leader has reached it for 5 s. The silence counts only while a leader
+// exists, and is a problem after absenceGrace.
 
 // raftHealth returns the part of raft's status that a member gossips.
 func raftHealth(st consensus.Status) membership.RaftHealth {

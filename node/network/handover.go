@@ -32,7 +32,7 @@ const (
 )
 
 // contenders are the registrations that were recently rejected because another node owns the
-// collector id. Every raft member reads them from the log, so they survive a leader change.
+// collector id. Every raft member reads them from the log, so they survive a leader change. Snapshots omit them.
 // The zero value is empty. Safe for concurrent use.
 type contenders struct {
 	mu        sync.Mutex
@@ -147,6 +147,7 @@ func (p *proposer) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, er
 
 // withRetryAfter adds to the conflict of a client node's registration how rarely the node may repeat it. Only
 // the leader calls it. An older leader sends no Retry-After, and needs the registration every few seconds.
+// If such a member becomes the leader, a handover before the site's next attempt may take two commands.
 func withRetryAfter(body fsm.Body, err error) error {
 	put, _ := body.(fsm.CollectorPut)
 	if !put.External || !errors.Is(apierror.From(err), httpapi.ErrConflict) {

@@ -22,7 +22,16 @@ import (
 
 // The legacy (Node.js) collector forgets its id and port before each heartbeat, so a heartbeat is the
 // same request as a start. The leader distinguishes them by connecting: the collector registers
-// before it listens. See DESIGN.md.
+// before it listens. The leader connects to the known ports of that cluster and address:
+//
+//   - If every port refuses, the request is a restart, and the leader measures the interval again.
+//   - If the connections time out, the request is a heartbeat.
+//   - If the request names a port and that port is open, the request is a heartbeat.
+//   - If the request names no port and some port is open, the leader offers an unused port and watches it for 5 s. If
+//     that port opens, a collector has started. Otherwise the request was a heartbeat.
+//
+// A legacy collector exits when its heartbeat fails. A member that cannot commit the heartbeat therefore responds from
+// its table, unless every known port refuses; see Network.Register.
 
 // legacyRegistry registers and removes legacy collectors while this node is the leader. Safe for concurrent use.
 type legacyRegistry struct {

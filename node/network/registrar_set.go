@@ -56,8 +56,8 @@ func (s *registrarSet) all() []*registrar {
 	return slices.Clone(s.registrars)
 }
 
-// start starts the loops of all registrars, and that of creator unless it is nil. It does nothing unless the set is
-// waiting.
+// start starts the loops of all registrars, and the loop of creator unless it is nil. It does nothing unless the set
+// is waiting.
 func (s *registrarSet) start(creator *clusterCreator) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

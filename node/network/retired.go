@@ -8,7 +8,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// This file finds the nodes that are no longer members, but that gossip or an outdated catalogue still lists.
+// This file finds the nodes that are no longer members, but that gossip or an outdated catalogue still lists. No view
+// may query such a node (see OtherMembers). Gossip reports a leave, and the catalogue a removal. Without a leader, a
+// member outside raft cannot learn of a removal, and keeps the node listed as down.
 
 // removalCheckInterval is the time between two checks for each known member, so that the leader gets at most one request
 // per second in a network of any size.

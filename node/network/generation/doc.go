@@ -2,8 +2,8 @@
 //
 // A restore, a recovery or an adoption discards the network's log, and starts a new generation. Members of different
 // generations never replicate to each other, and sites follow the newest generation. A member that meets a newer
-// generation is superseded: it leaves raft and gossip, passes on its revocations, and waits until an operator instructs it
-// to rejoin.
+// generation is superseded: it leaves raft and gossip, passes on its revocations, and waits until an operator
+// instructs it to rejoin.
 //
 //	current ──meets a newer generation──▶ superseded ──Rejoin──▶ rejoining ──gets the table──▶ current
 //	                                         ▲    │                  │

@@ -68,8 +68,9 @@ func (w *Watcher) formerMembers() (peers []Peer) {
 	return peers
 }
 
-// passOnRevocations passes the revocations of a superseded member to the newer generation, and looks for a successor of the member
-// there. A revocation does not wait for an operator, because the revoked device has access meanwhile.
+// passOnRevocations passes the revocations of a superseded member to the newer generation, and looks for a
+// successor of the member there. A revocation does not wait for an operator, because the revoked device has access
+// meanwhile.
 func (w *Watcher) passOnRevocations(ctx context.Context) {
 	w.stepping.Lock()
 	defer w.stepping.Unlock()

@@ -14,8 +14,8 @@ import (
 //
 // The request leaves before the new term T is durable on the candidate. The candidate can therefore crash, restart in
 // term T-1, let a leader change its log, and campaign in term T again. Raft's requestVote then repeats the vote without
-// comparing the logs. A vote may thus count for another log than the one that the voter has checked, and even for a
-// shorter one. The two guarantees of an election hold nevertheless.
+// comparing the logs. A vote may thus count for a log that the voter has never checked, and even for a
+// shorter log. The two guarantees of an election hold nevertheless.
 //
 // A term has at most one leader. Each voter stores one vote per term, as usual. The candidate counts responses only in
 // raft's main loop, after electSelf has stored term T and the candidate's own vote. From then on it can never campaign
