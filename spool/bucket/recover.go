@@ -27,7 +27,11 @@ func (m *Maker) openDirs(create bool) (dir, stage disk.Dir, err error) {
 	if dir, err = m.cfg.open(m.cfg.Dir); err != nil {
 		return nil, nil, err
 	}
-	if stage, err = m.openStageIn(dir, create); err != nil {
+	stage, err = m.openStageIn(dir, create)
+	if err != nil {
+		if stage != nil { // the sync or the close of its parent has failed
+			err = errors.Join(err, stage.Close())
+		}
 		return nil, nil, errors.Join(err, dir.Close())
 	}
 	return dir, stage, nil
