@@ -21,8 +21,9 @@ type Store struct {
 	Disk
 	guard         guard
 	speed         speed
-	stop          sync.Once   // for StopWaiting
-	bootstrapping atomic.Bool // see Bootstrap
+	stop          sync.Once     // for StopWaiting
+	bootstrapping atomic.Bool   // see Bootstrap
+	voteTerm      atomic.Uint64 // of the vote that raft is storing; see vote.go
 }
 
 // New returns a Store that monitors d. It calls withdraw(true) when the node must leave raft, and
@@ -124,12 +125,19 @@ func (s *Store) DeleteRange(from, to uint64) error {
 
 // Set implements raft.StableStore.
 func (s *Store) Set(key, value []byte) error {
+	if string(key) == keyVoteCandidate {
+		return s.storeVote(value)
+	}
 	return s.mustDo(func() error { return s.Disk.Set(key, value) })
 }
 
 // SetUint64 implements raft.StableStore. It skips a write of the current term. Raft makes that write
 // at each start, which would then have to wait for a full disk.
 func (s *Store) SetUint64(key []byte, value uint64) error {
+	if string(key) == keyVoteTerm {
+		s.voteTerm.Store(value) // storeVote writes it
+		return nil
+	}
 	if string(key) == KeyTerm {
 		if stored, err := s.Disk.GetUint64(key); stored == value && (err == nil || errors.Is(err, raftboltdb.ErrKeyNotFound)) {
 			return nil
