@@ -46,9 +46,10 @@
 //
 // A test declares its tier with package tier, in its first statement.
 //
-//   - Quick tests cover the main job (failover_test.go), authorization, the data that two releases stored
-//     (testdata/released), and a sample of the crash points and of the random kills. They need
-//     only Go. A new test is quick if it costs less than about a second of CPU time.
+//   - Standard tests cover authorization, the data that two releases stored (testdata/released), and a
+//     sample of the crash points and of the random kills. They need only Go. A new test is standard if it
+//     costs less than about a second of CPU time.
+//   - tier.Quick adds a few of them to make test, such as the main job in failover_test.go.
 //   - tier.Full marks tests that are slower or need another program. BUCKET_RELAY_FULL=1 enables them,
 //     and replaces each sample by its full form. BUCKET_RELAY_SEED repeats the random choices of a logged seed.
 //   - tier.Measured marks the tests that enforce a limit on time or cost. They need an idle machine.
