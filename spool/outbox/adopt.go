@@ -46,11 +46,11 @@ func (a *adopter) load(dead disk.Dir, newQueue queueMaker, log *slog.Logger) err
 			return nil
 		}
 		d, err := old.Sub(e.Name, false)
-		if err == nil {
-			err = d.Sync() // the renames of a killed process may not be durable yet
-			a.queues = append(a.queues, newQueue(e.Name, d, v1Claims))
+		if err != nil {
+			return err
 		}
-		return err
+		a.queues = append(a.queues, newQueue(e.Name, d, v1Claims))
+		return d.Sync() // the renames of a killed process may not be durable yet
 	})
 }
 
@@ -130,7 +130,10 @@ func (q *Queue) reset() {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.loaded, q.urgent, q.dequeued, q.onDisk, q.scanned = nil, 0, map[fileKey]bool{}, diskBacklog{}, false
+	q.loaded, q.urgent = nil, 0
+	q.dequeued = map[fileKey]bool{}
+	q.onDisk = diskBacklog{}
+	q.scanned = false
 }
 
 // removeDirs removes the directories of version 1 once they are empty.

@@ -51,11 +51,13 @@ type ageLog struct {
 func (l *ageLog) init(relay disk.Dir, ids *idAllocator, log *slog.Logger) {
 	text, _ := disk.ReadSmall(relay, agesName, 1<<20) // without the file, ages count from now
 	for _, p := range parseCheckpoints(string(text)) {
-		if l.opened = max(l.opened, p.at); p.epoch != 0 {
+		l.opened = max(l.opened, p.at)
+		if p.epoch != 0 {
 			l.points = append(l.points, p)
 		}
 	}
-	l.start, l.relay, l.ids, l.log = time.Now().Add(-l.opened), relay, ids, log
+	l.start = time.Now().Add(-l.opened)
+	l.relay, l.ids, l.log = relay, ids, log
 	for _, e := range ids.earlier {
 		if _, ok := l.find(fileKey{e, math.MaxUint64}); !ok {
 			l.points = append(l.points, checkpoint{fileKey{e, math.MaxUint64}, l.opened})
@@ -124,7 +126,8 @@ func parseCheckpoints(text string) (points []checkpoint) {
 	for line := range strings.Lines(text) {
 		var p checkpoint
 		_, err := fmt.Sscanf(line, "1 %x %x %d", &p.epoch, &p.seq, &p.at)
-		if p.at *= time.Millisecond; err == nil && p.String() == line {
+		p.at *= time.Millisecond
+		if err == nil && p.String() == line {
 			points = append(points, p)
 		}
 	}

@@ -307,19 +307,26 @@ func copyFile(src disk.File, to disk.Dir, name string) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(dst, io.NewSectionReader(src, 0, st.Size))
-	if hops := src.Tag(); err == nil && hops != "" {
-		if err = dst.SetTag(hops); !disk.IsFull(err) {
-			err = nil // not every file system supports tags
+	err = writeCopy(dst, src, st)
+	return errors.Join(err, dst.Close())
+}
+
+// writeCopy gives the empty file dst the content and the metadata of src, and syncs dst. st describes src.
+func writeCopy(dst, src disk.File, st disk.Stat) error {
+	if _, err := io.Copy(dst, io.NewSectionReader(src, 0, st.Size)); err != nil {
+		return err
+	}
+	if hops := src.Tag(); hops != "" {
+		if err := dst.SetTag(hops); disk.IsFull(err) { // other errors are ignored: not every file system supports tags
+			return err
 		}
 	}
-	if err == nil {
-		err = errors.Join(ignoreUnsupported(dst.SetOwner(disk.CopyMode(st.Mode), -1)), ignoreUnsupported(dst.SetTimes(st.MTime)))
+	modeErr := ignoreUnsupported(dst.SetOwner(disk.CopyMode(st.Mode), -1))
+	timeErr := ignoreUnsupported(dst.SetTimes(st.MTime))
+	if err := errors.Join(modeErr, timeErr); err != nil {
+		return err
 	}
-	if err == nil {
-		err = dst.Sync()
-	}
-	return errors.Join(err, dst.Close())
+	return dst.Sync()
 }
 
 func ignoreUnsupported(err error) error {

@@ -93,13 +93,19 @@ func (a *archive) listFiles(ctx context.Context, d *disk.Tree, inPeriod func(Arc
 		if errors.Is(err, fs.ErrNotExist) || disk.IsOwn(err) { // the sweep has removed it, or it must not be sent
 			return nil
 		}
-		if f.At, f.Size, f.modified = st.Changed(), st.Size, st.MTime; f.version.IsZero() {
+		if err != nil {
+			return err
+		}
+		f.At = st.Changed()
+		f.Size = st.Size
+		f.modified = st.MTime
+		if f.version.IsZero() {
 			f.version = st.MTime
 		}
-		if err == nil && inPeriod(f) {
+		if inPeriod(f) {
 			files = append(files, f)
 		}
-		return cmp.Or(err, ctx.Err())
+		return ctx.Err()
 	})
 	restoreShortened(files, long)
 	return slices.DeleteFunc(files, func(f Archived) bool { return !matches(f.Name) }), err
@@ -165,7 +171,8 @@ func parseArchiveName(at string) Archived {
 		if claimed, ok := claimTime(seq); ok && spool.CheckPath(name) == nil && spool.SuffixedName(name, m[2]) == at {
 			// The name was at its limit if one more character would have been cut off.
 			longer := m[1] + "xxxx" + m[4]
-			f.Name, f.version, f.Shortened = name, claimed, len(spool.SuffixedName(longer, m[2])) < len(at)+4
+			f.Shortened = len(spool.SuffixedName(longer, m[2])) < len(at)+4
+			f.Name, f.version = name, claimed
 			return f
 		}
 	}

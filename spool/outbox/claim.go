@@ -204,14 +204,16 @@ func (cl *claimer) finishPutBack(c *claimBatch) error {
 // placeInQueues performs K1. On failure it leaves the file in place, records the reason and returns
 // false.
 func (cl *claimer) placeInQueues(c *claimBatch, f *claim) bool {
-	err := cl.prepareQueues(c, f)
-	if err == nil && len(f.items) == 1 {
-		it := f.items[0]
-		err = f.from.Rename(f.fromName, it.queue.dir.Dir, it.fileName())
-	}
-	if err != nil {
+	if err := cl.prepareQueues(c, f); err != nil {
 		cl.abandonClaim(c, f, err)
 		return false
+	}
+	if len(f.items) == 1 {
+		it := f.items[0]
+		if err := f.from.Rename(f.fromName, it.queue.dir.Dir, it.fileName()); err != nil {
+			cl.abandonClaim(c, f, err)
+			return false
+		}
 	}
 	if c.isNew() {
 		cl.finder.ClaimStarted(f.File)
@@ -248,11 +250,14 @@ func (cl *claimer) prepareQueues(c *claimBatch, f *claim) error {
 		cl.copier.needed = true
 		err = cl.prepareItems(c, f)
 	}
-	if err == nil && cl.copier.needed && len(f.items) > 1 {
-		cl.finder.ReportFallback("links", errNoMarkers.Error()+": a file for several collectors is copied for each collector")
-		err = cl.copier.writePlan(f)
+	if err != nil {
+		return err
 	}
-	return err
+	if cl.copier.needed && len(f.items) > 1 {
+		cl.finder.ReportFallback("links", errNoMarkers.Error()+": a file for several collectors is copied for each collector")
+		return cl.copier.writePlan(f)
+	}
+	return nil
 }
 
 func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
@@ -308,7 +313,8 @@ func (c *claimBatch) addQueue(q *Queue) {
 		c.hasQueue = map[*Queue]bool{}
 	}
 	if !c.hasQueue[q] {
-		c.queues, c.hasQueue[q] = append(c.queues, q), true
+		c.hasQueue[q] = true
+		c.queues = append(c.queues, q)
 	}
 }
 
@@ -333,26 +339,26 @@ func (cl *claimer) moveBodies(c *claimBatch) error {
 			return err
 		}
 	}
-	moved, failed := 0, false
+	failed := false
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
-		if body := f.items[0].body; body != "" && !f.bodyMoved {
-			err := errBehind
-			if !failed || !cl.ordered {
-				err = f.from.Rename(f.fromName, cl.bodies.dir.Dir, body)
-			}
-			if failed = err != nil; failed {
-				cl.abandonClaim(c, f, err)
-				return true
-			}
-			f.bodyMoved = true
-			cl.bodies.count.Add(1)
+		body := f.items[0].body
+		if body == "" || f.bodyMoved {
+			return false
 		}
-		if f.bodyMoved {
-			moved++
+		if failed && cl.ordered {
+			cl.abandonClaim(c, f, errBehind)
+			return true
 		}
+		if err := f.from.Rename(f.fromName, cl.bodies.dir.Dir, body); err != nil {
+			failed = true
+			cl.abandonClaim(c, f, err)
+			return true
+		}
+		f.bodyMoved = true
+		cl.bodies.count.Add(1)
 		return false
 	})
-	if moved == 0 {
+	if !slices.ContainsFunc(c.files, func(f *claim) bool { return f.bodyMoved }) {
 		return nil
 	}
 	disk.Crash(disk.PointBodyMoved)
@@ -396,13 +402,15 @@ func (cl *claimer) checkClaim(f *claim) (reason intake.Reason, err error) {
 		return reason, err
 	}
 	defer func() { _ = opened.Close() }()
-	seen, busy := first.withStat(st), false
+	seen := first.withStat(st)
 	switch {
 	case !cl.checksWriters:
-	case seen.withStat(f.Stat).checkUnchanged(st) != nil:
+	case first.withStat(f.Stat).checkUnchanged(st) != nil: // it has changed since the finder saw it
 		reason = intake.Settling
 	default:
-		if seen, busy, err = cl.writers.find(opened, seen, len(f.items)); busy {
+		var busy bool
+		seen, busy, err = cl.writers.find(opened, seen, len(f.items))
+		if busy {
 			reason = intake.HasWriter
 		}
 	}

@@ -99,7 +99,8 @@ func (q *Queue) DeadLetter(ctx context.Context, items []Item, reasons []Reason) 
 			q.forgetVanished(it)
 			errs = append(errs, disk.RemoveIfExists(to.dir, reasonName(it.ID, it.Name)))
 		default:
-			left, errs = append(left, it), append(errs, err)
+			left = append(left, it)
+			errs = append(errs, err)
 		}
 	}
 	disk.Crash(disk.PointDeadMoved)
@@ -134,6 +135,20 @@ func writeReasons(d disk.Dir, items []Item, reasons []Reason) error {
 	return errors.Join(errs...)
 }
 
+// readReason reads the reason of a dead letter in d. If that fails, the result has only an error text.
+func readReason(d disk.Dir, it Item) Reason {
+	const failure = "cannot read the reason file: "
+	text, err := disk.ReadSmall(d, reasonName(it.ID, it.Name), 1<<20)
+	if err != nil {
+		return Reason{Reason: failure + err.Error()}
+	}
+	var r Reason
+	if err := json.Unmarshal(text, &r); err != nil {
+		return Reason{Reason: failure + err.Error()}
+	}
+	return r
+}
+
 // writeSyncedFile writes a small file and syncs its content. The name is durable after the next sync of
 // the directory.
 func writeSyncedFile(d disk.Dir, name string, text []byte) error {
@@ -144,11 +159,10 @@ func writeSyncedFile(d disk.Dir, name string, text []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(text)
-	if err == nil {
-		err = f.Sync()
+	if _, err := f.Write(text); err != nil {
+		return errors.Join(err, f.Close())
 	}
-	return errors.Join(err, f.Close())
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // removeReasons removes the reasons of former dead letters. Their move or removal must be durable

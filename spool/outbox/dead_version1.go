@@ -97,12 +97,12 @@ func (dl *DeadLetters) removeV1(ds []Dead) (int, error) {
 	for _, d := range ds {
 		// Remove the file first, because only its reason records which collectors have it.
 		name := d.item.fileName()
-		err := disk.RemoveIfExists(dl.dir, name)
-		if err == nil {
-			err = disk.RemoveIfExists(dl.dir, version1.ReasonName(name))
-			done++
+		if err := disk.RemoveIfExists(dl.dir, name); err != nil {
+			errs = append(errs, err)
+			continue
 		}
-		errs = append(errs, err)
+		done++
+		errs = append(errs, disk.RemoveIfExists(dl.dir, version1.ReasonName(name)))
 	}
 	dl.addCount("", -done)
 	return done, errors.Join(append(errs, dl.dir.Sync())...)

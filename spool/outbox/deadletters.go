@@ -3,7 +3,6 @@ package outbox
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -105,21 +104,16 @@ func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSel
 			return ctx.Err()
 		}
 		it, exists, err := dq.loadItem(queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)})
-		if !exists {
-			if failed = append(failed, err); err == nil { // only a stale marker was left
-				dq.removeReasons([]Item{it})
-				dq.countDead(-1, it)
-			}
+		if err != nil {
+			failed = append(failed, err)
 			return ctx.Err()
 		}
-		dead := Dead{ID: it.ID, Name: it.Name, Queue: queue, Size: it.Size, item: it}
-		text, err := disk.ReadSmall(dq.dir, reasonName(it.ID, it.Name), 1<<20)
-		if err == nil {
-			err = json.Unmarshal(text, &dead.Reason)
+		if !exists { // only a stale marker was left
+			dq.removeReasons([]Item{it})
+			dq.countDead(-1, it)
+			return ctx.Err()
 		}
-		if err != nil {
-			dead.Reason = Reason{Reason: "cannot read the reason file: " + err.Error()}
-		}
+		dead := Dead{ID: it.ID, Name: it.Name, Queue: queue, Size: it.Size, Reason: readReason(dq.dir, it), item: it}
 		return errors.Join(visit(dead), ctx.Err())
 	})
 	return errors.Join(append(failed, err)...)
@@ -240,7 +234,9 @@ func (dl *DeadLetters) eachBatch(ctx context.Context, selects DeadSelector, matc
 		for len(ds) > 0 && ctx.Err() == nil {
 			n := min(len(ds), deadBatch)
 			done, err := do(queue, ds[:n])
-			total, errs, ds = total+done, append(errs, err), ds[n:]
+			total += done
+			errs = append(errs, err)
+			ds = ds[n:]
 			if err != nil && dl.ordered {
 				break
 			}
@@ -303,19 +299,26 @@ func (dl *DeadLetters) loadQueue(queue string) error {
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
 	for _, name := range reasons {
-		if _, exists := files[strings.Replace(name, reasonInfix, ".", 1)]; !exists && err == nil {
-			err = disk.RemoveIfExists(dq.dir, name)
+		if _, exists := files[strings.Replace(name, reasonInfix, ".", 1)]; exists {
+			continue
+		}
+		if err := disk.RemoveIfExists(dq.dir, name); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // addCount adds n, which may be negative, to the number of dead letters of a queue.
 func (dl *DeadLetters) addCount(queue string, n int) {
 	dl.mu.Lock()
 	defer dl.mu.Unlock()
-	if dl.counts[queue] += n; dl.counts[queue] <= 0 {
+	dl.counts[queue] += n
+	if dl.counts[queue] <= 0 {
 		delete(dl.counts, queue)
 	}
 }
@@ -325,6 +328,13 @@ func (dl *DeadLetters) queueNames() []string {
 	dl.mu.Lock()
 	defer dl.mu.Unlock()
 	return slices.Collect(maps.Keys(dl.counts))
+}
+
+// countsByQueue returns the number of dead letters of each queue. "" stands for version 1.
+func (dl *DeadLetters) countsByQueue() map[string]int {
+	dl.mu.Lock()
+	defer dl.mu.Unlock()
+	return maps.Clone(dl.counts)
 }
 
 // total returns the number of dead letters.

@@ -345,10 +345,10 @@ func (s *digestStore) openVerified(ctx context.Context, body string) (disk.File,
 // isIntact reports whether a shared file can be read and matches its record.
 func (s *digestStore) isIntact(ctx context.Context, it Item) bool {
 	f, err := s.openVerified(context.WithoutCancel(ctx), it.body)
-	if err == nil {
-		err = f.Close()
+	if err != nil {
+		return false
 	}
-	return err == nil
+	return f.Close() == nil
 }
 
 // nameFilter is a Bloom filter of 1 MiB with one hash function.

@@ -85,7 +85,7 @@ func (o *Outbox) Find(ctx context.Context, want Query, visit func(QueuedFile) er
 				return ctx.Err()
 			}
 			claimed := o.origins.of(q.name, keyOf(epoch, seq)).claimed
-			return visit(QueuedFile{q.name, id, name, o.ids.claimedAt(claimed.epoch, claimed.seq)})
+			return visit(QueuedFile{Queue: q.name, ID: id, Name: name, Since: o.ids.claimedAt(claimed.epoch, claimed.seq)})
 		})
 		if err != nil {
 			return fmt.Errorf("search queue %s: %w", q.name, err)

@@ -48,9 +48,11 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	disk.Crash(disk.PointBeforeRemove)
 	disposals := make([]disposal, len(items))
 	for i := range items {
-		if errs[i] = ctx.Err(); errs[i] == nil {
-			disposals[i], errs[i] = q.prepareRemoval(ctx, &items[i], delivered)
+		if err := ctx.Err(); err != nil {
+			errs[i] = err
+			continue
 		}
+		disposals[i], errs[i] = q.prepareRemoval(ctx, &items[i], delivered)
 	}
 	if err := o.remover.removeLast(q, items, disposals, errs); err != nil {
 		return errs, err
@@ -66,8 +68,12 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 			continue
 		}
 		gone = append(gone, it)
-		q.countRemoval(it, delivered, disposals[i].removesContent())
-		if id := digestIDOf(q.name, it.key(), it.body); disposals[i].removesContent() && (o.positions.mayHave(id) || o.digests.mayHave(id)) {
+		isLast := disposals[i].removesContent()
+		q.countRemoval(it, delivered, isLast)
+		if !isLast {
+			continue // another queue still needs the records
+		}
+		if id := digestIDOf(q.name, it.key(), it.body); o.positions.mayHave(id) || o.digests.mayHave(id) {
 			records = append(records, id)
 		}
 	}
@@ -101,7 +107,8 @@ func (q *Queue) prepareRemoval(ctx context.Context, it *Item, delivered bool) (_
 		}
 		return deleteContent, nil
 	case it.retained || it.Shared(): // another queue may have retained a shared file
-		if *it, err = q.checkReceipt(ctx, *it, nil); err != nil {
+		*it, err = q.checkReceipt(ctx, *it, nil)
+		if err != nil {
 			return leaveContent, err
 		}
 	}
@@ -156,11 +163,15 @@ func (q *Queue) releaseMarker(it Item, delivered bool) (last, received bool, err
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, false, nil // removed by an earlier call
 	}
-	if err != nil || st.Links <= 1 {
-		return err == nil, wasReceived(st), err
+	if err != nil {
+		return false, false, err
 	}
-	if delivered && q.o.archive != nil && !wasReceived(st) {
+	received = wasReceived(st)
+	if st.Links <= 1 {
+		return true, received, nil
+	}
+	if delivered && q.o.archive != nil && !received {
 		q.flagReceived(it)
 	}
-	return false, wasReceived(st), q.dir.Remove(it.fileName())
+	return false, received, q.dir.Remove(it.fileName())
 }

@@ -1,7 +1,6 @@
 package outbox
 
 import (
-	"errors"
 	"io/fs"
 	"path"
 	"slices"
@@ -25,9 +24,7 @@ func (o *Outbox) CountHeld() map[string]int {
 		depth, delivered := q.counts()
 		add(q.name, depth.Files+delivered.Retained)
 	}
-	o.dead.mu.Lock()
-	defer o.dead.mu.Unlock()
-	for queue, n := range o.dead.counts {
+	for queue, n := range o.dead.countsByQueue() {
 		add(queue, n)
 	}
 	return held
@@ -51,20 +48,25 @@ func (o *Outbox) visitHeld(q *Queue, e disk.Entry, visit func(size int64)) error
 	if _, _, _, isFile := spool.CutFileName(e.Name); !isFile {
 		return nil
 	}
-	st, err := q.dir.Stat(e.Name)
-	if err == nil && st.Mode&fs.ModeSymlink != 0 {
-		var body string
-		if body, err = q.dir.Readlink(e.Name); err == nil {
-			st, err = o.bodies.dir.Stat(path.Base(body))
-		}
+	st, err := o.statContent(q, e.Name)
+	if err != nil {
+		return ignoreNotExist(err) // it may have been delivered meanwhile
 	}
-	if errors.Is(err, fs.ErrNotExist) { // it has been delivered meanwhile
-		return nil
+	visit(st.Size)
+	return nil
+}
+
+// statContent returns the metadata of a queue's entry, or of its body if the entry is a marker.
+func (o *Outbox) statContent(q *Queue, entry string) (disk.Stat, error) {
+	st, err := q.dir.Stat(entry)
+	if err != nil || st.Mode&fs.ModeSymlink == 0 {
+		return st, err
 	}
-	if err == nil {
-		visit(st.Size)
+	target, err := q.dir.Readlink(entry)
+	if err != nil {
+		return disk.Stat{}, err
 	}
-	return err
+	return o.bodies.dir.Stat(path.Base(target))
 }
 
 // EachUnconfirmed calls visit for the files of a queue that have no receipt, including its dead letters. The name of a pool

@@ -165,10 +165,10 @@ func (q *Queue) Open(it Item) (*File, error) {
 		// that was modified in between would arrive twice, first as a partial file.
 		d, name := q.locate(it)
 		st, err := d.Stat(name)
-		if err == nil {
-			err = cmp.Or(recorded.checkSize(st.Size), it.checkUnchanged(st))
-		}
 		if err != nil {
+			return nil, err
+		}
+		if err := cmp.Or(recorded.checkSize(st.Size), it.checkUnchanged(st)); err != nil {
 			return nil, err
 		}
 		return &File{SectionReader: io.NewSectionReader(bytes.NewReader(text), 0, it.Size), item: it, content: text, recorded: recorded}, nil
@@ -242,17 +242,20 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	}
 	epoch, seq, name, _ := spool.CutFileName(w.name)
 	from := q.o.origins.of(q.name, w.fileKey)
-	it = Item{ID: spool.ID{Spool: q.o.id, Epoch: epoch, Seq: seq}, Name: name, Since: q.o.ids.claimedAt(from.claimed.epoch, from.claimed.seq),
-		Arrived: q.o.ids.claimedAt(epoch, seq), AgedFrom: q.o.ages.agedFrom(from.aged), Urgent: w.urgent,
-		Fixed: seq >= firstSeq && seq&fixedBit != 0, FromEarlierRun: epoch != q.o.ids.epoch, Note: w.note, queue: q,
-		Released: q.isReleased(w.fileKey)}
-	if w.shared {
-		it.body, err = q.bodyOf(w.name)
+	it = Item{
+		ID:             spool.ID{Spool: q.o.id, Epoch: epoch, Seq: seq},
+		Name:           name,
+		Since:          q.o.ids.claimedAt(from.claimed.epoch, from.claimed.seq),
+		Arrived:        q.o.ids.claimedAt(epoch, seq),
+		AgedFrom:       q.o.ages.agedFrom(from.aged),
+		Urgent:         w.urgent,
+		Fixed:          seq >= firstSeq && seq&fixedBit != 0,
+		FromEarlierRun: epoch != q.o.ids.epoch,
+		Released:       q.isReleased(w.fileKey),
+		Note:           w.note,
+		queue:          q,
 	}
-	busy := false
-	if err == nil {
-		it, busy, err = q.inspect(it)
-	}
+	it, busy, err := q.inspect(it, w)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if it.body != "" {
@@ -275,10 +278,16 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	return it, true, nil
 }
 
-// inspect reads the metadata of a file that a directory scan found. In Auto and Quiet it also
-// checks for a writer, because a process that opened the file before its claim may still write to
-// it.
-func (q *Queue) inspect(it Item) (_ Item, busy bool, err error) {
+// inspect completes the item of an entry that a directory scan found, with its body and its metadata. In Auto
+// and Quiet it also checks for a writer, because a process that opened the file before its claim may still
+// write to it.
+func (q *Queue) inspect(it Item, w queueEntry) (_ Item, busy bool, err error) {
+	if w.shared {
+		it.body, err = q.bodyOf(w.name)
+		if err != nil {
+			return it, false, err
+		}
+	}
 	if q.o.cfg.Ready.ChecksWriters() && q.kind != deadLetters {
 		f, st, err := q.open(it)
 		if err == nil {

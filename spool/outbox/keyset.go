@@ -64,12 +64,14 @@ func (s *keySet) removeKeys(n int, key func(i int) fileKey) (removed []diskFile)
 	at = append(slices.Compact(at), len(s.files))
 	kept := s.files[:at[0]]
 	for j, i := range at[:len(at)-1] {
-		if removed = append(removed, s.files[i]); s.files[i].shared {
+		removed = append(removed, s.files[i])
+		if s.files[i].shared {
 			s.shared--
 		}
 		kept = append(kept, s.files[i+1:at[j+1]]...)
 	}
-	if s.files = kept; len(kept) == 0 {
+	s.files = kept
+	if len(kept) == 0 {
 		s.files = nil // releases the backing array
 	}
 	return removed

@@ -56,7 +56,8 @@ func CountLeftovers(path string, sent Selection) (_ Leftovers, err error) {
 	if !sent.OnlyClaimed {
 		err = errors.Join(err, disk.Each(root, func(e disk.Entry) error { return c.addUnclaimed(root, "", e) }))
 	}
-	if c.AtLeast = errors.Is(err, errManyLeftovers); c.AtLeast {
+	c.AtLeast = errors.Is(err, errManyLeftovers)
+	if c.AtLeast {
 		err = nil
 	}
 	return c.Leftovers, err
@@ -78,7 +79,8 @@ func CountUnclaimed(parent disk.Dir, below []string, sent Selection) (Leftovers,
 	}
 	c := leftoverCount{sent: sent}
 	err := disk.Each(parent, func(e disk.Entry) error { return c.addUnclaimed(parent, "", e) })
-	if c.AtLeast = errors.Is(err, errManyLeftovers); c.AtLeast || errors.Is(err, fs.ErrNotExist) {
+	c.AtLeast = errors.Is(err, errManyLeftovers)
+	if c.AtLeast || errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
 	return c.Leftovers, err

@@ -26,14 +26,13 @@ func (o *Outbox) CheckLocation() error {
 		if st, selfErr := o.dirs.root.Self(); selfErr == nil && st.Links > 0 {
 			return fmt.Errorf("outbox %s: %w", o.cfg.Dir, ErrMoved)
 		}
-	} else if err != nil {
-		return fmt.Errorf("outbox is not at its path: %w", err)
-	}
-	if err == nil {
-		o.restoreIDFile()
-		err = o.checkDirs()
+		return fmt.Errorf("%w: %w", ErrRemoved, err)
 	}
 	if err != nil {
+		return fmt.Errorf("outbox is not at its path: %w", err)
+	}
+	o.restoreIDFile()
+	if err := o.checkDirs(); err != nil {
 		return fmt.Errorf("%w: %w", ErrRemoved, err)
 	}
 	return nil

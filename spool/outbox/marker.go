@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -23,7 +22,7 @@ func (q *Queue) bodyOf(marker string) (string, error) {
 		return "", err
 	}
 	body, ok := strings.CutPrefix(target, bodyPrefix)
-	if _, _, rest, isID := spool.CutFileName(body + ".x"); !ok || !isID || rest != "x" {
+	if !ok || !isBody(body) {
 		return "", fmt.Errorf("%s: %w", marker, errInvalidMarker)
 	}
 	return body, nil
@@ -49,14 +48,23 @@ func (cl *claimer) createMarker(f *claim, it Item) error {
 	if cl.countsLinks {
 		return nil
 	}
-	st, err := first.queue.dir.Stat(first.fileName())
-	if err == nil && st.Links != 2 { // the first receipt would remove a body that other queues need
-		err = fmt.Errorf("%w: link counts are not reported", errNoMarkers)
-	}
-	if err != nil {
+	if err := checkLinkedTwice(first.queue.dir.Dir, first.fileName()); err != nil {
 		return errors.Join(err, disk.RemoveIfExists(q.dir, it.fileName()))
 	}
 	cl.countsLinks = true
+	return nil
+}
+
+// checkLinkedTwice checks that the file system reports the link count of a marker that has two names. Otherwise
+// the first receipt would remove a body that other queues need.
+func checkLinkedTwice(d disk.Dir, name string) error {
+	st, err := d.Stat(name)
+	if err != nil {
+		return err
+	}
+	if st.Links != 2 {
+		return fmt.Errorf("%w: link counts are not reported", errNoMarkers)
+	}
 	return nil
 }
 
@@ -68,11 +76,15 @@ func (cl *claimer) removeV1Markers(c *claimBatch, f *claim) error {
 	}
 	for _, q := range cl.queues.all() {
 		name := f.id.FileName(f.Name)
-		if st, err := q.dir.Stat(name); err != nil || st.Mode&fs.ModeSymlink == 0 {
-			if err == nil || errors.Is(err, fs.ErrNotExist) {
-				continue
-			}
+		st, err := q.dir.Stat(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
 			return err
+		}
+		if st.Mode&fs.ModeSymlink == 0 {
+			continue
 		}
 		if err := q.dir.Remove(name); err != nil {
 			return err

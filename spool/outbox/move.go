@@ -86,10 +86,10 @@ func (q *Queue) move(ctx context.Context, items []Item, m *move) (moved, left []
 			left = append(left, it)
 			continue
 		}
-		is, err := q.o.mover.renameTo(m, it)
+		renamed, err := q.o.mover.renameTo(m, it)
 		switch {
 		case err == nil:
-			m.before, m.after = append(m.before, it), append(m.after, is)
+			m.before, m.after = append(m.before, it), append(m.after, renamed)
 		case errors.Is(err, fs.ErrNotExist):
 			q.forgetVanished(it)
 		default:
@@ -106,38 +106,40 @@ func (q *Queue) move(ctx context.Context, items []Item, m *move) (moved, left []
 
 // renameTo renames one file into the target's directory under a new id.
 func (mv *mover) renameTo(m *move, it Item) (Item, error) {
-	is := it
-	is.ID, is.FromEarlierRun, is.queue = mv.origins.nextID(it, it.Fixed, m.target.name), false, m.target
-	mv.barriers.follow(it, is.ID, m.target.name)
-	carried, err := mv.digests.carry(it.digestID(), is.digestID())
+	renamed := it
+	renamed.ID = mv.origins.nextID(it, it.Fixed, m.target.name)
+	renamed.FromEarlierRun = false
+	renamed.queue = m.target
+	mv.barriers.follow(it, renamed.ID, m.target.name)
+	carried, err := mv.digests.carry(it.digestID(), renamed.digestID())
 	if err != nil {
 		return it, err
 	}
 	if mv.needsPositionRecord(m, it) {
-		mv.positions.carry(it, is.digestID())
+		mv.positions.carry(it, renamed.digestID())
 		m.positioned = true
 	}
 	mv.renaming.RLock()
-	err = m.source.dir.Rename(it.fileName(), m.target.dir.Dir, is.fileName())
+	err = m.source.dir.Rename(it.fileName(), m.target.dir.Dir, renamed.fileName())
 	mv.renaming.RUnlock()
 	if err != nil {
 		if carried { // the file keeps its old id
-			_, _ = mv.digests.carry(is.digestID(), it.digestID())
-			mv.digests.remove(is.digestID())
+			_, _ = mv.digests.carry(renamed.digestID(), it.digestID())
+			mv.digests.remove(renamed.digestID())
 		}
 		return it, err
 	}
 	m.carried = m.carried || carried
 	if m.source != m.target {
-		is.Arrived = time.Now()
-		return is, nil
+		renamed.Arrived = time.Now()
+		return renamed, nil
 	}
-	d, at := m.target.locate(is)
+	d, at := m.target.locate(renamed)
 	st, err := d.Stat(at)
 	if err != nil {
-		return is, nil // opening the item reports the error
+		return renamed, nil // opening the item reports the error
 	}
-	return is.withStat(st), nil
+	return renamed.withStat(st), nil
 }
 
 // needsPositionRecord reports whether a file must keep its position through a move, and would lose it with its id.
@@ -149,10 +151,8 @@ func (mv *mover) needsPositionRecord(m *move, it Item) bool {
 	return !m.distributes || mv.positions.of(it.digestID()) != it.key()
 }
 
-// sync makes a move durable. It syncs the target first: a file that a power cut leaves in both
-// directories is sent under one id, but a file in neither would be lost. After an error, later
-// calls of Pick retry the sync. Until then both queues hold the files, so that no watermark passes
-// them.
+// sync makes a move durable. After an error, later calls of Pick retry the sync. Until then both queues
+// count the files, so that no watermark passes them.
 func (mv *mover) sync(m *move) error {
 	for _, it := range m.after {
 		if m.target.kind != deadLetters {
@@ -161,17 +161,7 @@ func (mv *mover) sync(m *move) error {
 			m.target.track(it.unsealed())
 		}
 	}
-	if m.positioned {
-		mv.positions.sync()
-	}
-	err := m.target.dir.Sync()
-	if err == nil && m.carried {
-		err = mv.digests.sync()
-	}
-	if err == nil && m.source != m.target {
-		err = m.source.dir.Sync()
-	}
-	if err != nil {
+	if err := mv.syncDirs(m); err != nil {
 		mv.mu.Lock()
 		mv.unsynced = append(mv.unsynced, m)
 		mv.mu.Unlock()
@@ -188,6 +178,26 @@ func (mv *mover) sync(m *move) error {
 		m.source.removeReasons(m.before)
 	}
 	return nil
+}
+
+// syncDirs syncs the directories that a move has changed. The target precedes the source: a file that a power
+// cut leaves in both directories is sent under one id, but a file in neither would be lost.
+func (mv *mover) syncDirs(m *move) error {
+	if m.positioned {
+		mv.positions.sync()
+	}
+	if err := m.target.dir.Sync(); err != nil {
+		return err
+	}
+	if m.carried {
+		if err := mv.digests.sync(); err != nil {
+			return err
+		}
+	}
+	if m.source == m.target {
+		return nil
+	}
+	return m.source.dir.Sync()
 }
 
 // removeOldRecords removes the digest and position records that files had before they got new ids. The
@@ -229,15 +239,16 @@ func (mv *mover) reroute(ctx context.Context, q *Queue, items []Item, admit func
 		id := mv.origins.nextID(it, false, queues...)
 		mv.barriers.follow(it, id, queues...)
 		if err := mv.carryToRecipients(it, id, r.To); err != nil {
-			left, errs = append(left, it), append(errs, err)
+			left = append(left, it)
+			errs = append(errs, err)
 			continue
 		}
 		c.add(q.dir.Dir, it, id, r.To)
 	}
 	mv.positions.sync()
-	taken := c.onQueued
+	leaveSource := c.onQueued
 	c.onQueued = func(files []*claim) error {
-		if err := errors.Join(mv.digests.sync(), taken(files)); err != nil {
+		if err := errors.Join(mv.digests.sync(), leaveSource(files)); err != nil {
 			return err
 		}
 		was := make([]Item, len(files))

@@ -149,10 +149,11 @@ func (o *Outbox) openRelay() error {
 	}
 	o.dirs.root = disk.NewTree(root)
 	o.finder = intake.New(o.cfg.Config, o.dirs.root, o.log)
-	if o.dirs.relay, err = o.dirs.root.Sub(relayName, true); err != nil {
+	relay, err := o.dirs.root.Sub(relayName, true)
+	if err != nil {
 		return err
 	}
-	o.dirs.relay = disk.WithLongNames(o.dirs.relay) // an id and a path do not always fit into one entry
+	o.dirs.relay = disk.WithLongNames(relay) // an id and a path do not always fit into one entry
 	o.reserve.relay = o.dirs.relay
 	if o.cfg.Archive == "" {
 		return nil
@@ -170,7 +171,8 @@ func (o *Outbox) takeLock() error {
 // openVersions never fails, because the outbox works without previous versions.
 func (o *Outbox) openVersions() error {
 	var err error
-	if o.versions, err = versions.Open(o.dirs.relay, o.cfg.VersionBytes); err != nil {
+	o.versions, err = versions.Open(o.dirs.relay, o.cfg.VersionBytes)
+	if err != nil {
 		o.log.Info("cannot read the previous versions, so the next versions will be sent whole", "err", err)
 	}
 	o.reserve.versions = o.versions
@@ -187,7 +189,8 @@ func (o *Outbox) openDirs() error {
 		name string
 		d    *disk.Dir
 	}{{queuesName, &o.dirs.queues}, {sharedName, &shared}, {deadName, &o.dirs.dead}, {doneName, &o.dirs.done}} {
-		if *sub.d, err = o.dirs.relay.Sub(sub.name, true); err != nil {
+		*sub.d, err = o.dirs.relay.Sub(sub.name, true)
+		if err != nil {
 			return err
 		}
 		if sub.name == sharedName {

@@ -72,7 +72,8 @@ func parseOrderEntry(text string) (e orderEntry, ok bool) {
 	position, positionOK := parseFileKey(fields[2])
 	size, sizeErr := strconv.ParseInt(fields[3], 10, 64)
 	nanos, timeErr := strconv.ParseInt(fields[4], 10, 64)
-	return orderEntry{id, position, size, time.Unix(0, nanos), fields[5]}, idOK && positionOK && sizeErr == nil && timeErr == nil
+	e = orderEntry{id: id, position: position, size: size, mtime: time.Unix(0, nanos), name: fields[5]}
+	return e, idOK && positionOK && sizeErr == nil && timeErr == nil
 }
 
 // append writes lines to the segment of this run.
@@ -84,19 +85,26 @@ func (l *orderLog) append(archive *disk.Tree, lines []byte) error {
 	defer func() { _ = d.Close() }() // the log is not synced
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var f disk.File
-	if err = fs.ErrNotExist; l.segment != "" && time.Since(l.started) < segmentPeriod {
-		f, err = d.Append(l.segment)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		f, err = l.startSegment(d)
-	}
+	f, err := l.openSegment(d)
 	if err != nil {
 		return err
 	}
 	// The first newline ends a line that an earlier write to a full disk has cut off.
 	_, err = f.Write(append([]byte{'\n'}, lines...))
 	return errors.Join(err, f.Close())
+}
+
+// openSegment opens the current segment for appending. It starts another if that one is missing or too old. The
+// caller must hold l.mu.
+func (l *orderLog) openSegment(d disk.Dir) (disk.File, error) {
+	if l.segment == "" || time.Since(l.started) >= segmentPeriod {
+		return l.startSegment(d)
+	}
+	f, err := d.Append(l.segment)
+	if errors.Is(err, fs.ErrNotExist) {
+		return l.startSegment(d)
+	}
+	return f, err
 }
 
 // startSegment creates the next segment and writes the runs to it. The caller must hold l.mu.
@@ -152,12 +160,15 @@ func eachSegment(archive disk.Dir, visit func(d disk.Dir, name string) error) er
 	}
 	defer func() { _ = d.Close() }() // the log is not synced
 	names, err := listSegments(d)
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
-		if err == nil {
-			err = ignoreNotExist(visit(d, name)) // a sweep may have removed the segment
+		if err := ignoreNotExist(visit(d, name)); err != nil { // a sweep may have removed the segment
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // sweepOrderLog removes the segments of the files that were archived before a time. A segment stays for

@@ -143,9 +143,14 @@ func (s *originStore) nextID(it Item, fixed bool, queues ...string) spool.ID {
 	for _, queue := range queues {
 		group := spanGroup{queue, id.Epoch}
 		spans := s.spans[group]
-		if n := len(spans); n > 0 && spans[n-1].last > lastPlain && spans[n-1].resembles(from, max(agePrecision, age/ageShare)) {
-			spans[n-1].last, spans[n-1].aged.seq = seq, max(spans[n-1].aged.seq, from.aged.seq) // no file expires early
-			continue
+		if n := len(spans); n > 0 {
+			newest := &spans[n-1]
+			isAdjacent := newest.last > lastPlain // no file without an origin has an id between the span and seq
+			if isAdjacent && newest.resembles(from, max(agePrecision, age/ageShare)) {
+				newest.last = seq
+				newest.aged.seq = max(newest.aged.seq, from.aged.seq) // no file expires early
+				continue
+			}
 		}
 		if len(spans) >= maxSpans {
 			spans = slices.Delete(spans, maxSpans/2, maxSpans*3/4)
@@ -235,7 +240,8 @@ func (s *originStore) prune(group spanGroup, q *Queue) []span {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	spans := slices.DeleteFunc(s.spans[group], func(sp span) bool { return sp.last < lowest })
-	if s.spans[group] = spans; len(spans) == 0 {
+	s.spans[group] = spans
+	if len(spans) == 0 {
 		delete(s.spans, group)
 	}
 	return slices.Clone(spans)

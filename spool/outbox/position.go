@@ -122,15 +122,19 @@ func (s *positionStore) put(to digestID, position fileKey) {
 	s.mu.Lock()
 	s.highest = max(s.highest, to.seq)
 	s.mu.Unlock()
+	s.report(s.write(to.name(), position.String()))
+}
+
+func (s *positionStore) write(name, text string) error {
 	d, err := s.relay.Sub(positionsName, true)
-	if err == nil {
-		text := position.String()
-		if err = d.Symlink(text, to.name()); disk.IsUnsupported(err) {
-			err = writeSyncedFile(d, to.name(), []byte(text))
-		}
-		err = errors.Join(err, d.Close())
+	if err != nil {
+		return err
 	}
-	s.report(err)
+	err = d.Symlink(text, name)
+	if disk.IsUnsupported(err) {
+		err = writeSyncedFile(d, name, []byte(text))
+	}
+	return errors.Join(err, d.Close())
 }
 
 // sync makes the records of a move durable.

@@ -207,7 +207,7 @@ func (q *Queue) add(it Item, seen bool) {
 		w.item = nil
 	}
 	q.addLocked(w)
-	q.trackLocked(unsealedFile{w.fileKey, w.name, it.body, it.Since})
+	q.trackLocked(unsealedFile{fileKey: w.fileKey, name: w.name, body: it.body, since: it.Since})
 	q.signal()
 }
 
@@ -392,7 +392,8 @@ func (q *Queue) take(ctx context.Context, n int, pop func(n int) []queueEntry, r
 				failed = ws[i:]
 				return items, err
 			case err != nil:
-				failed, errs = append(failed, w), append(errs, err)
+				failed = append(failed, w)
+				errs = append(errs, err)
 			case exists:
 				items = append(items, it)
 			}
@@ -408,7 +409,8 @@ func (q *Queue) pop(n int) []queueEntry {
 	n = min(n, len(q.loaded))
 	ws := slices.Clone(q.loaded[:n])
 	clear(q.loaded[:n])
-	if q.loaded = q.loaded[n:]; len(q.loaded) == 0 {
+	q.loaded = q.loaded[n:]
+	if len(q.loaded) == 0 {
 		q.loaded = nil // releases the backing array
 	}
 	q.urgent -= countUrgent(ws...)

@@ -75,7 +75,8 @@ func (lc *linkCheck) hasWitness() bool {
 	names, linked := 0, 0
 	err = disk.Each(d, func(e disk.Entry) error {
 		st, err := d.Stat(e.Name)
-		if names++; st.Links == 2 {
+		names++
+		if st.Links == 2 {
 			linked++
 		}
 		return err
@@ -182,12 +183,7 @@ func (lc *linkCheck) relink(d disk.Dir, q *Queue, name, body string) error {
 	if !first && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err = d.Link(body, d, next); err == nil {
-		var st disk.Stat
-		if st, err = d.Stat(next); err == nil && st.Links < 2 {
-			err = errors.ErrUnsupported // links are not counted
-		}
-	}
+	err = linkCounted(d, body, next)
 	switch {
 	case err == nil:
 		err = d.Rename(next, q.dir.Dir, name)
@@ -199,6 +195,21 @@ func (lc *linkCheck) relink(d disk.Dir, q *Queue, name, body string) error {
 	}
 	// A rename does nothing if the directory scan returned the marker a second time.
 	return errors.Join(err, disk.RemoveIfExists(d, next))
+}
+
+// linkCounted creates a hard link within d. It returns errors.ErrUnsupported if the file system does not count the link.
+func linkCounted(d disk.Dir, from, to string) error {
+	if err := d.Link(from, d, to); err != nil {
+		return err
+	}
+	st, err := d.Stat(to)
+	if err != nil {
+		return err
+	}
+	if st.Links < 2 {
+		return errors.ErrUnsupported
+	}
+	return nil
 }
 
 // reportOrphans reports the shared files that have no new marker in d. Their names and recipients
@@ -242,16 +253,16 @@ func (lc *linkCheck) eachMarker(visit func(q *Queue, name, body string) error) e
 				return nil
 			}
 			body, err := q.bodyOf(e.Name)
-			if err == nil {
-				_, err = lc.bodies.dir.Stat(body)
-			}
-			if err == nil {
-				return visit(q, e.Name, body)
-			}
 			if errors.Is(err, errInvalidMarker) {
 				return nil // its delivery reports the error
 			}
-			return ignoreNotExist(err)
+			if err != nil {
+				return ignoreNotExist(err)
+			}
+			if _, err := lc.bodies.dir.Stat(body); err != nil {
+				return ignoreNotExist(err)
+			}
+			return visit(q, e.Name, body)
 		})
 		if err != nil {
 			return err

@@ -76,7 +76,8 @@ func (rm *remover) removeLast(q *Queue, items []Item, disposals []disposal, errs
 		if disposals[i] == archiveContent {
 			into = to
 		}
-		if errs[i] = rm.removeContent(q, items[i], into); errs[i] == nil {
+		errs[i] = rm.removeContent(q, items[i], into)
+		if errs[i] == nil {
 			resent.forget(i)
 		}
 	}
@@ -128,7 +129,13 @@ func (rm *remover) logOrder(to *archive, q *Queue, items []Item, disposals []dis
 	var lines []byte
 	for i, it := range items {
 		if disposals[i] == archiveContent {
-			e := orderEntry{fileKey{it.ID.Epoch, it.ID.Seq}, positions.of(digestIDOf(q.name, it.key(), it.body)), it.Size, it.MTime, it.Name}
+			e := orderEntry{
+				id:       fileKey{it.ID.Epoch, it.ID.Seq},
+				position: positions.of(digestIDOf(q.name, it.key(), it.body)),
+				size:     it.Size,
+				mtime:    it.MTime,
+				name:     it.Name,
+			}
 			lines = appendOrderLine(lines, e.String())
 		}
 	}
@@ -145,7 +152,7 @@ func (rm *remover) removeContent(q *Queue, it Item, to *archive) error {
 		err = d.Remove(name)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, exists := d.Stat(name); exists == nil {
+		if _, statErr := d.Stat(name); statErr == nil {
 			return fmt.Errorf("archive: %w", err) // the archive was just removed
 		}
 		return nil

@@ -41,9 +41,7 @@ func probeRenameNew(d disk.Dir, name string) (supported bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if err = f.Close(); err == nil {
-		err = d.RenameNew(name, d, second)
-	}
+	err = closeAndRenameNew(f, d, name, second)
 	if !disk.LacksRenameNew(err) {
 		return err == nil, errors.Join(err, clean())
 	}
@@ -57,4 +55,11 @@ func probeRenameNew(d disk.Dir, name string) (supported bool, err error) {
 		}
 	}
 	return false, errors.Join(err, clean())
+}
+
+func closeAndRenameNew(f disk.File, d disk.Dir, from, to string) error {
+	if err := f.Close(); err != nil {
+		return err
+	}
+	return d.RenameNew(from, d, to)
 }

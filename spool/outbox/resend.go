@@ -73,16 +73,16 @@ func (rs *resender) resend(ctx context.Context, files []Archived, admit func(int
 	for worker := range maxRemovers {
 		wg.Go(func() {
 			for i := worker; i < len(files); i += maxRemovers {
-				if errs[i] = ctx.Err(); errs[i] == nil {
-					stats[i], errs[i] = rs.stage(ctx, archive, records, files[i], resendName(i))
+				if err := ctx.Err(); err != nil {
+					errs[i] = err
+					continue
 				}
+				stats[i], errs[i] = rs.stage(ctx, archive, records, files[i], resendName(i))
 			}
 		})
 	}
 	wg.Wait()
-	if err = ctx.Err(); err == nil {
-		err = rs.claimCopies(files, stats, errs, admit)
-	}
+	err = rs.claimCopies(ctx, files, stats, errs, admit)
 	for i, f := range files {
 		canceled := ctx.Err() != nil && errors.Is(err, ctx.Err())
 		if errs[i] != nil || canceled {
@@ -140,7 +140,10 @@ func (rs *resender) stage(ctx context.Context, archive *disk.Tree, records disk.
 var errNotQueued = errors.New("cannot move the copy into its queues; see the node's log")
 
 // claimCopies performs R3, and sets errs for the files that are not queued.
-func (rs *resender) claimCopies(files []Archived, stats []disk.Stat, errs []error, admit func(intake.File) intake.File) error {
+func (rs *resender) claimCopies(ctx context.Context, files []Archived, stats []disk.Stat, errs []error, admit func(intake.File) intake.File) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	if err := rs.claims.acquire(); err != nil {
 		return err
 	}
@@ -148,22 +151,24 @@ func (rs *resender) claimCopies(files []Archived, stats []disk.Stat, errs []erro
 	var claims []*claim
 	index, stopped := map[*claim]int{}, false
 	for i, f := range files {
-		var routed intake.File
 		if stopped {
 			errs[i] = errBehind
-		} else if errs[i] == nil {
-			if routed = admit(intake.File{Name: f.Name, Stat: stats[i]}); len(routed.To) == 0 {
-				errs[i] = errors.New(routed.Reason.Text)
-			} else if routed.To = slices.DeleteFunc(routed.To, f.IsPendingFor); len(routed.To) == 0 {
-				errs[i] = errors.New("all its collectors have yet to receive the original")
-			}
+			continue
 		}
 		if errs[i] != nil {
 			stopped = rs.ordered
 			continue
 		}
-		one := &claim{File: &intake.File{Name: f.Name, Stat: stats[i], To: routed.To}, from: rs.relay, fromName: resendName(i)}
-		claims, index[one], errs[i] = append(claims, one), i, errNotQueued
+		to, err := resendRecipients(f, stats[i], admit)
+		if err != nil {
+			errs[i] = err
+			stopped = rs.ordered
+			continue
+		}
+		one := &claim{File: &intake.File{Name: f.Name, Stat: stats[i], To: to}, from: rs.relay, fromName: resendName(i)}
+		claims = append(claims, one)
+		index[one] = i
+		errs[i] = errNotQueued // until its claim succeeds
 	}
 	for len(claims) > 0 {
 		n := rs.claimableTogether(claims)
@@ -177,6 +182,19 @@ func (rs *resender) claimCopies(files []Archived, stats []disk.Stat, errs []erro
 		claims = claims[n:]
 	}
 	return nil
+}
+
+// resendRecipients returns the queues for the copy of a file. It omits those that are still due to get the original.
+func resendRecipients(f Archived, copied disk.Stat, admit func(intake.File) intake.File) ([]intake.Recipient, error) {
+	routed := admit(intake.File{Name: f.Name, Stat: copied})
+	if len(routed.To) == 0 {
+		return nil, errors.New(routed.Reason.Text)
+	}
+	to := slices.DeleteFunc(routed.To, f.IsPendingFor)
+	if len(to) == 0 {
+		return nil, errors.New("all its collectors have yet to receive the original")
+	}
+	return to, nil
 }
 
 // claimableTogether returns how many of the first claims may form one batch. A batch moves the files

@@ -26,21 +26,27 @@ type reserve struct {
 // directory exists.
 func (r *reserve) fill() bool {
 	r.used.Store(false)
-	d, err := r.relay.Sub(reserveName, true)
-	is := err == nil
-	for i := 0; i < reserveSlots && err == nil; i++ {
-		var slot disk.Dir
-		if slot, err = d.Sub(fmt.Sprint(i), true); err == nil {
-			_ = slot.Close() // nothing was written to it
-		}
-	}
-	if is {
-		_ = d.Close()
-	}
+	exists, err := r.createSlots()
 	if disk.IsFull(err) {
 		r.used.Store(true) // the next Pick tries again
 	}
-	return is
+	return exists
+}
+
+func (r *reserve) createSlots() (dirExists bool, err error) {
+	d, err := r.relay.Sub(reserveName, true)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = d.Close() }()
+	for i := range reserveSlots {
+		slot, err := d.Sub(fmt.Sprint(i), true)
+		if err != nil {
+			return true, err
+		}
+		_ = slot.Close() // nothing was written to it
+	}
+	return true, nil
 }
 
 // retryIfFull calls do. If the disk is full, it frees the previous versions and then parts of the reserve,

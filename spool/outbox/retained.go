@@ -49,11 +49,24 @@ func (q *Queue) Retain(items []Item) []RetainedFile {
 		if it.Shared() {
 			body, _ = parseFileKey(it.body) // bodyOf has checked the name
 		}
+		common := retainedCommon{
+			epoch:     it.ID.Epoch,
+			bodyEpoch: body.epoch,
+			dev:       it.stat.Dev,
+			shared:    it.Shared(),
+			exclusive: it.exclusive,
+			fixed:     it.Fixed,
+		}
 		files[i] = RetainedFile{
-			common: unique.Make(retainedCommon{it.ID.Epoch, body.epoch, it.stat.Dev, it.Shared(), it.exclusive, it.Fixed}),
-			seq:    it.ID.Seq, bodySeq: body.seq, name: strings.Clone(it.Name), // the name may be part of a longer string
-			size: it.stat.Size, ino: it.stat.Ino, since: it.Since.Sub(q.o.ids.opened),
-			mtimeSec: it.stat.MTime.Unix(), mtimeNsec: int32(it.stat.MTime.Nanosecond()),
+			common:    unique.Make(common),
+			seq:       it.ID.Seq,
+			bodySeq:   body.seq,
+			name:      strings.Clone(it.Name), // the name may be part of a longer string
+			size:      it.stat.Size,
+			ino:       it.stat.Ino,
+			since:     it.Since.Sub(q.o.ids.opened),
+			mtimeSec:  it.stat.MTime.Unix(),
+			mtimeNsec: int32(it.stat.MTime.Nanosecond()),
 		}
 	}
 	q.mu.Lock()
@@ -86,7 +99,8 @@ func (q *Queue) ItemOf(f *RetainedFile) Item {
 		ID: q.IDOf(f), Name: f.name, Since: since, Arrived: since, AgedFrom: since, Urgent: q.isUrgent(f.name),
 		Fixed: common.fixed, FromEarlierRun: common.epoch != q.o.ids.epoch, queue: q, retained: true,
 	}.withStat(disk.Stat{Size: f.size, MTime: time.Unix(f.mtimeSec, int64(f.mtimeNsec)).UTC(), Ino: f.ino, Dev: common.dev})
-	if it.exclusive = common.exclusive; common.shared {
+	it.exclusive = common.exclusive
+	if common.shared {
 		it.body = fileKey{common.bodyEpoch, f.bodySeq}.String()
 	}
 	return it

@@ -73,10 +73,13 @@ func (q *Queue) writeBound(seq uint64) error {
 		return err
 	}
 	err = errors.Join(disk.ReplaceFile(d, storedQueueName(d, q.name), []byte(formatBound(seq)), 0o640), d.Close())
-	if err == nil && q.bound.stored == 0 { // the directory may be new
-		err = q.o.dirs.relay.Sync()
+	if err != nil {
+		return err
 	}
-	return err
+	if q.bound.stored == 0 { // the directory may be new
+		return q.o.dirs.relay.Sync()
+	}
+	return nil
 }
 
 // loadRetainedBounds reads the bounds of the queues, and removes the bounds of queues that no longer exist.

@@ -80,7 +80,8 @@ func (q *Queue) beginScan() (bool, error) {
 		q.addedSinceScan.add(k, true)
 	}
 	var err error
-	if r.list, err = q.dir.List(); err != nil {
+	r.list, err = q.dir.List()
+	if err != nil {
 		q.addedSinceScan = nil
 		return false, err
 	}
@@ -138,7 +139,8 @@ func (q *Queue) trimFound(r *loadScan, limit int) {
 	kept := [2]int{r.inMemory, 0} // normal and urgent files
 	r.found = slices.DeleteFunc(r.found, func(w queueEntry) bool {
 		n := &kept[countUrgent(w)]
-		if *n++; *n == limit {
+		*n++
+		if *n == limit {
 			r.newest[countUrgent(w)] = new(w.fileKey)
 		} else if *n > limit {
 			r.deferred.add(w.onDisk(), w.epoch == q.o.ids.epoch)
@@ -163,7 +165,9 @@ func (q *Queue) loadFound(r *loadScan) {
 			q.insertLocked(w)
 		}
 	}
-	r.found, r.trimmed, r.newest, r.inMemory = nil, 0, [2]*fileKey{}, 0
+	r.found, r.trimmed = nil, 0
+	r.newest = [2]*fileKey{}
+	r.inMemory = 0
 }
 
 // endScan applies the result of a complete scan and reports whether it found any files.
@@ -177,7 +181,8 @@ func (q *Queue) endScan() bool {
 	defer q.mu.Unlock()
 	q.onDisk = r.deferred
 	q.onDisk.merge(*q.addedSinceScan)
-	q.addedSinceScan, q.scanned = nil, true
+	q.addedSinceScan = nil
+	q.scanned = true
 	noProgress := !found && q.onDisk.files > 0
 	noUrgentProgress := q.urgent == 0 && q.onDisk.urgent > 0
 	if noProgress || noUrgentProgress {
@@ -201,9 +206,14 @@ func (l *diskBacklog) merge(m diskBacklog) {
 	l.files += m.files
 	l.shared += m.shared
 	l.urgent += m.urgent
-	for _, pair := range [][2]*uint64{{&l.earlierSeq, &m.earlierSeq}, {&l.currentSeq, &m.currentSeq}} {
-		if low, other := pair[0], *pair[1]; *low == 0 || (other != 0 && other < *low) {
-			*low = other
-		}
+	l.earlierSeq = lowerSeq(l.earlierSeq, m.earlierSeq)
+	l.currentSeq = lowerSeq(l.currentSeq, m.currentSeq)
+}
+
+// lowerSeq returns the lower of two seqs, of which 0 stands for none.
+func lowerSeq(a, b uint64) uint64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
 	}
+	return min(a, b)
 }

@@ -137,7 +137,8 @@ func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
 		}
 		due, left := q.takeUnsealed(now, sealBatch)
 		s.sealAll(ctx, q, due, now)
-		more, pending = more || len(due) == sealBatch, pending || left || len(due) > 0 // a file may have been put back
+		more = more || len(due) == sealBatch
+		pending = pending || left || len(due) > 0 // a due file that was being modified is tracked again
 	}
 	if s.scan == nil {
 		return more, pending
@@ -178,7 +179,8 @@ func (s *sealer) continueScan(now time.Time) (files []unsealedFile) {
 		}
 		f := unsealedFile{fileKey: w.fileKey, name: w.name, since: now}
 		if w.shared {
-			if f.body, err = q.bodyOf(w.name); err != nil {
+			f.body, err = q.bodyOf(w.name)
+			if err != nil {
 				continue // the marker is gone, or its delivery reports the error
 			}
 		}

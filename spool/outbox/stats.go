@@ -52,9 +52,11 @@ func (o *Outbox) Stats() Stats {
 	for _, q := range o.Queues() {
 		d, delivered := q.counts()
 		s.Retained += delivered.Retained - delivered.Shared
-		mostMarkers, retainedMarkers = max(mostMarkers, d.Shared), retainedMarkers+delivered.Shared
 		s.Claimed += d.Files - d.Shared
-		markers, known = markers+d.Shared, known && !d.AtLeast
+		markers += d.Shared
+		mostMarkers = max(mostMarkers, d.Shared)
+		retainedMarkers += delivered.Shared
+		known = known && !d.AtLeast
 		if !d.Oldest.IsZero() && (s.Oldest.IsZero() || d.Oldest.Before(s.Oldest)) {
 			s.Oldest = d.Oldest
 		}
@@ -65,7 +67,8 @@ func (o *Outbox) Stats() Stats {
 	}
 	s.Confirmed = s.Retained + min(retainedMarkers, max(0, shared-markers))
 	waiting := min(shared, max(mostMarkers, shared-retainedMarkers))
-	s.Claimed, s.Retained = s.Claimed+waiting, s.Retained+shared-waiting
+	s.Claimed += waiting
+	s.Retained += shared - waiting
 	s.IsCounted = s.IsCounted && known
 	s.Turnover = o.turnover.snapshot(s.Claimed + s.Retained)
 	s.Finished, s.FinishedBytes = finished.Finished, finished.FinishedBytes

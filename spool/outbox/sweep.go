@@ -38,7 +38,8 @@ func (a *archive) sweep(ctx context.Context, calls *callGate, before time.Time) 
 	var failed error
 	visited := 0
 	err = a.each(d, func(e disk.Entry) error {
-		if visited++; visited%sweepNames == 0 {
+		visited++
+		if visited%sweepNames == 0 {
 			if err := pauseSweep(ctx, calls); err != nil {
 				return err
 			}
@@ -55,10 +56,11 @@ func (a *archive) sweep(ctx context.Context, calls *callGate, before time.Time) 
 		}
 		return nil
 	})
-	if err == nil && failed == nil {
-		err = sweepOrderLog(d.Dir, before)
+	if err != nil || failed != nil {
+		return removed, errors.Join(err, failed, d.Close())
 	}
-	return removed, errors.Join(err, failed, d.Close())
+	err = sweepOrderLog(d.Dir, before)
+	return removed, errors.Join(err, d.Close())
 }
 
 // each visits the entries of the archive. With Subdirectories it also visits

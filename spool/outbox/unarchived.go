@@ -65,7 +65,8 @@ func (rs *resender) unarchivedFiles(ctx context.Context, archive *disk.Tree, mat
 				return err
 			}
 			if _, known := index[f.Path]; !known {
-				index[f.Path], files = len(files), append(files, f)
+				index[f.Path] = len(files)
+				files = append(files, f)
 			}
 			markers := &files[index[f.Path]].markers
 			*markers = append(*markers, pendingMarker{q.name, spool.ID{Epoch: epoch, Seq: seq}})
@@ -116,7 +117,9 @@ func (rs *resender) withoutListed(archive *disk.Tree, unarchived, listed []Archi
 // findIn returns the name under which an unarchived file has entered the archive, or "".
 func (f Archived) findIn(archive *disk.Tree) (path string) {
 	for _, m := range f.markers { // the last marker gives the suffix
-		if found := findArchived(archive, Item{ID: m.id, Name: f.Name, Size: f.Size, MTime: f.modified}); found != "" && (path == "" || found != f.Name) {
+		found := findArchived(archive, Item{ID: m.id, Name: f.Name, Size: f.Size, MTime: f.modified})
+		hasSuffix := found != "" && found != f.Name
+		if path == "" || hasSuffix {
 			path = found
 		}
 	}
@@ -125,11 +128,14 @@ func (f Archived) findIn(archive *disk.Tree) (path string) {
 
 // openOriginal opens the file that a resend copies, and returns its current path.
 func (rs *resender) openOriginal(ctx context.Context, archive *disk.Tree, f Archived) (src disk.File, path string, err error) {
-	if path = f.Path; f.Unarchived() {
-		if src, err = rs.digests.openVerified(ctx, strings.TrimPrefix(path, unarchivedPrefix)); !errors.Is(err, fs.ErrNotExist) {
+	path = f.Path
+	if f.Unarchived() {
+		src, err = rs.digests.openVerified(ctx, strings.TrimPrefix(path, unarchivedPrefix))
+		if !errors.Is(err, fs.ErrNotExist) {
 			return src, path, err
 		}
-		if path = f.findIn(archive); path == "" {
+		path = f.findIn(archive)
+		if path == "" {
 			return nil, "", fmt.Errorf("%s has left its queues since the resend began; run the resend again", f.Name)
 		}
 	}

@@ -104,11 +104,9 @@ func (s nameSearch) addPlanned(shared disk.Dir, e disk.Entry) error {
 // eachEntryBelow calls visit for the entries of a subdirectory, which may be missing or disappear meanwhile.
 func eachEntryBelow(parent disk.Dir, name string, visit func(disk.Dir, disk.Entry) error) error {
 	dir, err := parent.Sub(name, false)
-	if err == nil {
-		err = errors.Join(disk.Each(dir, func(e disk.Entry) error { return visit(dir, e) }), dir.Close())
+	if err != nil {
+		return ignoreNotExist(err)
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+	err = disk.Each(dir, func(e disk.Entry) error { return visit(dir, e) })
+	return ignoreNotExist(errors.Join(err, dir.Close()))
 }

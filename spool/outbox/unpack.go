@@ -40,11 +40,7 @@ func Unpack(ctx context.Context, cfg Config) (Unpacked, error) {
 		return Unpacked{}, err
 	}
 	u := unpacker{o: o, ctx: ctx, doneFiles: done}
-	for _, step := range []func() error{o.claims.flush, u.returnFiles, u.convertDeadLetters, u.removeLockout} {
-		if err = step(); err != nil {
-			break
-		}
-	}
+	err = u.run()
 	return u.result, errors.Join(err, o.Close())
 }
 
@@ -54,6 +50,19 @@ type unpacker struct {
 	result Unpacked
 	// doneFiles reports that a file needs a .done file to be claimed again.
 	doneFiles bool
+}
+
+func (u *unpacker) run() error {
+	if err := u.o.claims.flush(); err != nil {
+		return err
+	}
+	if err := u.returnFiles(); err != nil {
+		return err
+	}
+	if err := u.convertDeadLetters(); err != nil {
+		return err
+	}
+	return u.removeLockout()
 }
 
 // returnFiles returns the queued files to the outbox, oldest first.
@@ -112,13 +121,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 	own := it.Name
 	for n := 1; ; n++ {
 		name := numbered(own, n)
-		err := spool.CheckPath(name)
-		if err == nil {
-			err = u.createDoneFile(name)
-		}
-		if err == nil {
-			err = u.o.dirs.root.PutNew(d, at, name)
-		}
+		err := u.putAs(d, at, name)
 		dirIsFile := errors.Is(err, spool.ErrUnsafe)
 		pathTooLong := errors.Is(err, spool.ErrName) && own != path.Base(own) // with the number in its name
 		if dirIsFile || pathTooLong {                                         // use the top directory
@@ -150,6 +153,17 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 		return disk.RemoveIfExists(q.dir, it.fileName())
 	}
 	return nil
+}
+
+// putAs moves the entry at of d into the outbox under a name. It returns fs.ErrExist if the name is taken.
+func (u *unpacker) putAs(d disk.Dir, at, name string) error {
+	if err := spool.CheckPath(name); err != nil {
+		return err
+	}
+	if err := u.createDoneFile(name); err != nil {
+		return err
+	}
+	return u.o.dirs.root.PutNew(d, at, name)
 }
 
 // createDoneFile creates the .done file for a file that is about to be returned, if it needs one. In that
@@ -187,12 +201,15 @@ func (u *unpacker) convertDeadLetters() error {
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
 	for _, d := range all {
-		if err == nil {
-			err = u.convertDeadLetter(d, pending[d.item.body])
+		if err := u.convertDeadLetter(d, pending[d.item.body]); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func (u *unpacker) convertDeadLetter(d Dead, pending []string) error {

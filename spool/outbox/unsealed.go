@@ -94,7 +94,7 @@ func (q *Queue) track(files ...unsealedFile) {
 }
 
 func (it Item) unsealed() unsealedFile {
-	return unsealedFile{it.key(), it.fileName(), it.body, it.Since}
+	return unsealedFile{fileKey: it.key(), name: it.fileName(), body: it.body, since: it.Since}
 }
 
 // requestScanLocked merges a request into the pending request.

@@ -197,7 +197,8 @@ type findState struct {
 const maxRecipients = 1 << 16
 
 func (r *findState) add(file *File) {
-	r.ready, r.recipients = append(r.ready, file), r.recipients+len(file.To)
+	r.ready = append(r.ready, file)
+	r.recipients += len(file.To)
 }
 
 func (r *findState) done() bool {
@@ -266,7 +267,8 @@ func (f *Finder) ScheduleWake(other time.Time) {
 	due := earlier(earlier(f.observed.next(), f.recountAt), other)
 	if f.order != nil {
 		// Only Find renews the time. A caller that fails before Find would otherwise be woken without pause.
-		due, f.order.due = earlier(due, f.order.due), time.Time{}
+		due = earlier(due, f.order.due)
+		f.order.due = time.Time{}
 	}
 	switch {
 	case due.IsZero() && f.timer != nil:

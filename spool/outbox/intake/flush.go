@@ -117,13 +117,18 @@ func (s *hiddenSearch) descend(ctx context.Context, parent disk.Dir, name string
 	if strings.Count(name, "/") >= spool.MaxDepth || filepath.Join(s.f.dir.Path(), name) == s.archive {
 		return
 	}
-	dir, err := parent.Sub(path.Base(name), false)
-	if err == nil {
-		err = errors.Join(s.search(ctx, dir, name+"/"), dir.Close())
-	}
-	if err != nil && isHidden(name) {
+	if err := s.searchSubdir(ctx, parent, name); err != nil && isHidden(name) {
 		s.check(parent, name)
 	}
+}
+
+func (s *hiddenSearch) searchSubdir(ctx context.Context, parent disk.Dir, name string) error {
+	dir, err := parent.Sub(path.Base(name), false)
+	if err != nil {
+		return err
+	}
+	err = s.search(ctx, dir, name+"/")
+	return errors.Join(err, dir.Close())
 }
 
 // check records a hidden entry of dir if it is unfinished.

@@ -41,7 +41,8 @@ func (f *Finder) trustsEvents() bool { return f.watch != nil && f.fs.IsLocal() }
 // findInOrder is Find for an ordered directory.
 func (f *Finder) findInOrder(r *findState) (more bool, err error) {
 	o := f.order
-	o.handedOut, o.due = o.handedOut[:0], time.Time{}
+	o.handedOut = o.handedOut[:0]
+	o.due = time.Time{}
 	defer f.reportLine()
 	f.requestOrderedPass()
 	f.forgetVanished()
@@ -70,7 +71,8 @@ func (f *Finder) findInOrder(r *findState) (more bool, err error) {
 				break
 			}
 			r.add(file)
-			r.names[file.Name], o.handedOut = struct{}{}, append(o.handedOut, o.front[0])
+			r.names[file.Name] = struct{}{}
+			o.handedOut = append(o.handedOut, o.front[0])
 		}
 		o.front, o.head = o.front[1:], nil
 	}
@@ -80,8 +82,11 @@ func (f *Finder) findInOrder(r *findState) (more bool, err error) {
 // fitsBatch reports whether a file can be claimed together with the files that are ready. A claim moves
 // files with one queue before files with several, so a crash could reorder a batch that has both kinds.
 func (r *findState) fitsBatch(file *File) bool {
-	_, twice := r.names[file.Name]
-	return !twice && (len(r.ready) == 0 || (len(r.ready[0].To) > 1) == (len(file.To) > 1))
+	if _, twice := r.names[file.Name]; twice {
+		return false
+	}
+	isShared := func(f *File) bool { return len(f.To) > 1 }
+	return len(r.ready) == 0 || isShared(r.ready[0]) == isShared(file)
 }
 
 // requestOrderedPass requests a pass if the schedule or unreliable events call for one.
@@ -102,7 +107,7 @@ func (f *Finder) extendLine(r *findState) (more bool, err error) {
 	o := f.order
 	if p := o.pass; p != nil && p.hasFiles() {
 		file := p.next()
-		o.front = append(o.front, candidate{file.name, listed, p.endedAt, file.version})
+		o.front = append(o.front, candidate{name: file.name, kind: listed, since: p.endedAt, version: file.version})
 		return true, nil
 	}
 	if p := o.pass; p != nil && p.isComplete() {
@@ -153,7 +158,8 @@ func (f *Finder) continueOrderedPass(r *findState) error {
 	}
 	p := o.pass
 	if p.list == nil {
-		p.required, o.mustList = p.required || o.mustList || p.after != nil, false
+		p.required = p.required || o.mustList || p.after != nil
+		o.mustList = false
 	}
 	if ended, err := f.continueListing(r, p); !ended {
 		return err
@@ -163,7 +169,8 @@ func (f *Finder) continueOrderedPass(r *findState) error {
 	case p.surveying && p.last != nil:
 		p.surveying = false
 	case lost && f.trustsEvents(): // the listing has files that follow the queued events, and lacks the files of those events
-		if p.discardListing(); !p.required {
+		p.discardListing()
+		if !p.required {
 			o.pass = nil
 		}
 	default:
@@ -299,7 +306,8 @@ func (f *Finder) returnToLine(file *File, err error) {
 	if i < 0 {
 		return
 	}
-	o.front, o.head, o.handedOut = slices.Concat(o.handedOut[i:], o.front), nil, o.handedOut[:i]
+	o.front, o.head = slices.Concat(o.handedOut[i:], o.front), nil
+	o.handedOut = o.handedOut[:i]
 	pause := f.shortPause()
 	if !errors.Is(err, fs.ErrNotExist) {
 		pause = min(f.cfg.Settle, maxCheckPause)

@@ -51,7 +51,8 @@ func (q *orderedEvents) add(name string, kind evidence) bool {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.lost = q.lost || len(q.latest) >= q.max; q.lost {
+	if q.lost || len(q.latest) >= q.max {
+		q.lost = true
 		return true
 	}
 	if kind == writerDone && q.latest[name].kind == renamedIn {
@@ -83,10 +84,12 @@ func (q *orderedEvents) next() (orderedEvent, bool) {
 	defer q.mu.Unlock()
 	for len(q.fifo) > 0 {
 		e := q.fifo[0]
-		if q.fifo = q.fifo[1:]; q.latest[e.name] != e.eventMark {
-			continue
+		q.fifo = q.fifo[1:]
+		if q.latest[e.name] != e.eventMark {
+			continue // a later event has replaced it
 		}
-		if delete(q.latest, e.name); len(q.latest) == 0 {
+		delete(q.latest, e.name)
+		if len(q.latest) == 0 {
 			q.fifo, q.latest = nil, nil // releases the memory of a burst
 		}
 		if q.lost && e.kind == renamedIn {

@@ -54,10 +54,12 @@ type orderedPass struct {
 // listing starts again.
 func (f *Finder) continueListing(r *findState, p *orderedPass) (ended bool, err error) {
 	if p.list == nil {
-		if p.list, err = f.dir.List(); err != nil {
+		p.list, err = f.dir.List()
+		if err != nil {
 			return false, err
 		}
-		p.files, p.cutoff, p.omitted, p.seen = nil, nil, 0, 0
+		p.files, p.cutoff = nil, nil
+		p.omitted, p.seen = 0, 0
 		f.records.restartLeftOut()
 	}
 	for err == nil && !r.done() {
@@ -121,7 +123,8 @@ func (p *orderedPass) add(file listedFile, limit int) {
 	case p.cutoff != nil && file.compare(*p.cutoff) > 0:
 		p.omitted++
 	default:
-		if p.files = append(p.files, file); len(p.files) > limit+limit/4 {
+		p.files = append(p.files, file)
+		if len(p.files) > limit+limit/4 {
 			p.trim(limit)
 		}
 	}
@@ -132,7 +135,9 @@ func (p *orderedPass) trim(limit int) {
 	slices.SortFunc(p.files, listedFile.compare)
 	if extra := len(p.files) - limit; extra > 0 {
 		clear(p.files[limit:])
-		p.files, p.cutoff, p.omitted = p.files[:limit], new(p.files[limit-1]), p.omitted+extra
+		p.files = p.files[:limit]
+		p.cutoff = new(p.files[limit-1])
+		p.omitted += extra
 	}
 }
 
@@ -157,8 +162,10 @@ func (p *orderedPass) isComplete() bool {
 // next removes the first file of the last listing.
 func (p *orderedPass) next() listedFile {
 	file := p.files[0]
-	if p.files = p.files[1:]; len(p.files) == 0 {
-		p.files, p.after = nil, &file
+	p.files = p.files[1:]
+	if len(p.files) == 0 {
+		p.files = nil
+		p.after = &file
 	}
 	return file
 }

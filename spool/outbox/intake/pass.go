@@ -79,11 +79,11 @@ func (f *Finder) continuePass(r *findState) error {
 }
 
 func (f *Finder) beginPass() error {
-	p := &pass{}
-	var err error
-	if p.list, p.walk, err = f.list(f.watchSubdir, f.leaveOut); err != nil {
+	list, walk, err := f.list(f.watchSubdir, f.leaveOut)
+	if err != nil {
 		return err
 	}
+	p := &pass{list: list, walk: walk}
 	f.wantPass.Store(false)
 	p.scheduled = f.takeScheduled()
 	if p.walk != nil {

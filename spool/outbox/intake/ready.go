@@ -117,17 +117,22 @@ func (f *Finder) checkReady(file *File, st disk.Stat) (why Reason, after time.Du
 
 // checkReadable is checkReady for a file that its producer has declared complete. The file only has to open.
 func (f *Finder) checkReadable(file *File) (why Reason, after time.Duration) {
-	opened, err := f.dir.Open(file.Name)
-	if err == nil {
-		err = opened.Close()
-	}
-	switch {
+	switch err := tryOpen(f.dir, file.Name); {
 	case errors.Is(err, spool.ErrInUse):
 		return f.backoff(file, InUse)
 	case err != nil:
 		return Unreadable(err), 0
 	}
 	return Reason{}, 0
+}
+
+// tryOpen opens a file and closes it again.
+func tryOpen(d disk.Dir, name string) error {
+	file, err := d.Open(name)
+	if err != nil {
+		return err
+	}
+	return file.Close()
 }
 
 // checkDoneFile applies the readiness rule of DoneFile mode.

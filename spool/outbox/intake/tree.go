@@ -22,7 +22,8 @@ func (f *Finder) addNewDir(r *findState, dir string) {
 	}
 	defer func() { _ = d.Close() }()
 	_ = disk.Each(d, func(e disk.Entry) error { // a pass will report any error
-		if r.checksLeft--; r.checksLeft < 0 {
+		r.checksLeft--
+		if r.checksLeft < 0 {
 			f.wantPass.Store(true) // the pass finds the remaining entries
 			return io.EOF
 		}

@@ -178,7 +178,8 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		cookie := binary.NativeEndian.Uint32(buf[8:])
 		buf = buf[end:]
 		dir, isSubdir := w.subdirs[watch]
-		if name = dir + name; w.f.cfg.Subdirectories && mask&unix.IN_ISDIR != 0 {
+		name = dir + name
+		if w.f.cfg.Subdirectories && mask&unix.IN_ISDIR != 0 {
 			name += "/"
 		}
 		if w.f.opens != nil {

@@ -75,7 +75,8 @@ func (w *watcher) open() error {
 	}
 	w.dir = dir
 	for _, event := range []*windows.Handle{&w.stopped, &w.request.HEvent} {
-		if *event, err = windows.CreateEvent(nil, 1, 0, nil); err != nil {
+		*event, err = windows.CreateEvent(nil, 1, 0, nil)
+		if err != nil {
 			return os.NewSyscallError("CreateEvent", err)
 		}
 	}
@@ -131,7 +132,8 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 			return true
 		}
 		needsCheck := w.addEvent(filepath.ToSlash(string(utf16.Decode(units))), action)
-		if wake = wake || needsCheck; next == 0 {
+		wake = wake || needsCheck
+		if next == 0 {
 			break
 		}
 		buf = buf[next:]

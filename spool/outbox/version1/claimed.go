@@ -27,19 +27,16 @@ This command returns all queued files to the outbox under their original names.
 // Open locks version 1 out of an outbox and returns the directory of its claims, or nil if there is
 // none. full reports that the disk had no space for the file that locks it out.
 func Open(relay, dead disk.Dir) (old disk.Dir, full bool, err error) {
-	st, err := relay.Stat(ClaimedName)
-	if err == nil && st.Mode.IsDir() {
-		err = renameClaimed(relay)
-	}
-	renamedAway := err == nil && st.Mode.IsDir()
-	if errors.Is(err, fs.ErrNotExist) || renamedAway {
-		err = disk.ReplaceFile(relay, ClaimedName, []byte(claimedText), 0o640)
-		if full = disk.IsFull(err); full {
-			err = nil // the outbox must run in order to free space
-		}
-	}
+	isLockedOut, err := setClaimsAside(relay)
 	if err != nil {
-		return nil, full, err
+		return nil, false, err
+	}
+	if !isLockedOut {
+		err := disk.ReplaceFile(relay, ClaimedName, []byte(claimedText), 0o640)
+		full = disk.IsFull(err)
+		if err != nil && !full { // on a full disk, the outbox must run in order to free space
+			return nil, false, err
+		}
 	}
 	old, err = relay.Sub(OldName, false)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -52,6 +49,26 @@ func Open(relay, dead disk.Dir) (old disk.Dir, full bool, err error) {
 		return nil, full, errors.Join(err, old.Close())
 	}
 	return old, full, nil
+}
+
+// setClaimsAside moves the claims of version 1 to old/, if there are any. It reports whether the file that locks out
+// version 1 already has the name of their directory.
+func setClaimsAside(relay disk.Dir) (isLockedOut bool, err error) {
+	st, err := relay.Stat(ClaimedName)
+	if err != nil {
+		return false, ignoreNotExist(err)
+	}
+	if !st.Mode.IsDir() {
+		return true, nil
+	}
+	return false, ignoreNotExist(renameClaimed(relay))
+}
+
+func ignoreNotExist(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }
 
 func renameClaimed(relay disk.Dir) error {

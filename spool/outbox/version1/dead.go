@@ -32,12 +32,12 @@ func ReasonName(file string) string { return file + reasonSuffix }
 
 // ReadReason decodes the JSON reason of a dead letter into r. Errors wrap ErrReason.
 func ReadReason(dead disk.Dir, file string, r any) error {
-	var h Header
 	text, err := disk.ReadSmall(dead, ReasonName(file), 1<<20)
-	if err == nil {
-		err = errors.Join(json.Unmarshal(text, &h), json.Unmarshal(text, r))
-	}
 	if err != nil {
+		return fmt.Errorf("%w: %w", ErrReason, err)
+	}
+	var h Header
+	if err := errors.Join(json.Unmarshal(text, &h), json.Unmarshal(text, r)); err != nil {
 		return fmt.Errorf("%w: %w", ErrReason, err)
 	}
 	id, err := spool.ParseID(h.ID)

@@ -128,13 +128,13 @@ func (c *Cache) Patch(ctx context.Context, s Slot, target spool.Digest, build Bu
 	c.mu.Lock()
 	p, f, err := c.store.patchOf(v, target)
 	c.mu.Unlock()
+	if err != nil {
+		return nil, Version{}, err
+	}
 	if f != nil {
 		c.build(v, p, f, build)
 	}
-	if err == nil {
-		err = await(ctx, p.ready)
-	}
-	if err != nil {
+	if err := await(ctx, p.ready); err != nil {
 		return nil, Version{}, err
 	}
 	if p.err != nil {
@@ -176,16 +176,7 @@ func (c *Cache) drop(v *version) {
 // build writes a new patch to f, closes f and records the result.
 func (c *Cache) build(v *version, p *patch, f disk.File, build BuildFunc) {
 	defer close(p.ready)
-	content, err := c.store.open(v.name)
-	if err == nil {
-		w := bufio.NewWriterSize(patchWriter{c, v, p, f}, chunkBytes)
-		if err = build(w, v.Version, content); err == nil {
-			err = w.Flush()
-		}
-		_ = content.Close() // nothing was written
-	} else {
-		err = errors.Join(ErrDamaged, err)
-	}
+	err := c.writePatch(v, p, f, build)
 	p.err = errors.Join(err, f.Close())
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -194,6 +185,19 @@ func (c *Cache) build(v *version, p *patch, f disk.File, build BuildFunc) {
 	} else if p.err != nil {
 		c.store.release(&p.entry)
 	}
+}
+
+func (c *Cache) writePatch(v *version, p *patch, f disk.File, build BuildFunc) error {
+	content, err := c.store.open(v.name)
+	if err != nil {
+		return errors.Join(ErrDamaged, err)
+	}
+	defer func() { _ = content.Close() }() // nothing was written
+	w := bufio.NewWriterSize(patchWriter{cache: c, base: v, patch: p, file: f}, chunkBytes)
+	if err := build(w, v.Version, content); err != nil {
+		return err
+	}
+	return w.Flush()
 }
 
 // patchWriter reserves space as a patch grows, because its size is not known in advance.

@@ -36,7 +36,10 @@ func (st *store) evictFor(need resources, candidates iter.Seq[*version], keep *v
 			continue
 		}
 		victims = append(victims, v)
-		if excess = (resources{excess.bytes - v.reserved, excess.slots - len(v.holders), excess.versions - 1}); fits() {
+		excess.bytes -= v.reserved
+		excess.slots -= len(v.holders)
+		excess.versions--
+		if fits() {
 			for _, victim := range victims {
 				st.evict(victim)
 			}

@@ -49,7 +49,8 @@ func (st *store) load() error {
 			if digest, ok := parseDigestName(versionPrefix, e.Name); ok {
 				if stat, err := d.Stat(e.Name); err == nil && stat.Size > 0 {
 					v := newVersion(Version{digest, stat.Size})
-					found, v.delivered = append(found, v), stat.MTime
+					v.delivered = stat.MTime
+					found = append(found, v)
 					return nil
 				}
 			}

@@ -127,7 +127,8 @@ func newVersion(of Version) *version {
 }
 
 func (st *store) add(v *version) {
-	st.byDigest[v.Digest], v.age = v, st.byAge.PushBack(v)
+	st.byDigest[v.Digest] = v
+	v.age = st.byAge.PushBack(v)
 	v.reserved = v.Size
 	st.bytes.Add(v.Size)
 	st.count.Add(1)
@@ -173,7 +174,8 @@ func (st *store) vacate(s Slot) {
 	}
 	st.slots.set(s, nil)
 	st.remove(slotName(s, v.Digest))
-	if delete(v.holders, s); len(v.holders) == 0 {
+	delete(v.holders, s)
+	if len(v.holders) == 0 {
 		st.drop(v)
 	}
 }
@@ -244,17 +246,21 @@ func (st *store) inDir(create bool, do func(disk.Dir) error) error {
 }
 
 func (st *store) open(name string) (f disk.File, err error) {
-	err = st.inDir(false, func(d disk.Dir) (err error) { f, err = d.Open(name); return err })
+	err = st.inDir(false, func(d disk.Dir) (err error) {
+		f, err = d.Open(name)
+		return err
+	})
 	return f, err
 }
 
 // create creates a file that only the node can read, because the original may have been private.
 func (st *store) create(name string) (f disk.File, err error) {
 	err = st.inDir(true, func(d disk.Dir) (err error) {
-		if err = disk.RemoveIfExists(d, name); err == nil {
-			st.leftovers = slices.DeleteFunc(st.leftovers, func(left string) bool { return left == name })
-			f, err = d.Create(name, 0o600)
+		if err := disk.RemoveIfExists(d, name); err != nil {
+			return err
 		}
+		st.leftovers = slices.DeleteFunc(st.leftovers, func(left string) bool { return left == name })
+		f, err = d.Create(name, 0o600)
 		return err
 	})
 	st.record(err)
