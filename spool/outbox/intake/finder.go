@@ -65,21 +65,16 @@ type Finder struct {
 	lostWatch     atomic.Bool
 	events        eventQueue
 	records       reasonRecords
-	watch         *watcher           // nil without events
-	fs            disk.FileSystem    // of the top directory
-	volumes       map[uint64]*volume // by device, because a share may be mounted below the directory
-	opens         *openFiles         // nil where leases work for every file, and without events
+	checker       checker
+	watch         *watcher // nil without events
 	flush         flushState
 	checkpoints   checkpoints
 	order         *ordering // nil unless Config.Ordered is set; it then replaces events and pass
 
-	lacksCloseEvents bool // as on Windows
-
-	contentBytes int64     // that checkContent has read in the current Find
-	pass         *pass     // nil between passes
-	recountAt    time.Time // of a Scheduled directory; zero when no count is planned
-	observed     observedSet
-	timer        *time.Timer // wakes when the first observed file is due; nil until needed
+	pass      *pass     // nil between passes
+	recountAt time.Time // of a Scheduled directory; zero when no count is planned
+	observed  observedSet
+	timer     *time.Timer // wakes when the first observed file is due; nil until needed
 	// returned holds the inodes of files that were put back, so that those rename events are
 	// ignored.
 	returned map[string]uint64
@@ -96,15 +91,26 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 		cfg.Bounds.Observe = max(cfg.Bounds.Observe, cfg.Bounds.Reasons)
 	}
 	cfg.Tree = cfg.Tree && cfg.Kept != nil
-	var order *ordering
-	if cfg.Ordered {
-		order = &ordering{events: orderedEvents{max: cfg.Bounds.Sorted}, mustList: true}
-	}
 	f := &Finder{
-		order: order, cfg: cfg, fs: on, dir: disk.NewTree(dir), log: log, wake: make(chan struct{}, 1),
-		events: eventQueue{max: cfg.Bounds.Events, exclusions: cfg.Exclusions, moved: map[string]bool{}}, records: newReasonRecords(cfg.Bounds.Reasons),
-		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}}, returned: map[string]uint64{},
-		lacksCloseEvents: disk.HasWindowsRules(dir), volumes: map[uint64]*volume{},
+		cfg:      cfg,
+		dir:      disk.NewTree(dir),
+		log:      log,
+		wake:     make(chan struct{}, 1),
+		events:   eventQueue{max: cfg.Bounds.Events, exclusions: cfg.Exclusions, moved: map[string]bool{}},
+		records:  newReasonRecords(cfg.Bounds.Reasons),
+		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}},
+		returned: map[string]uint64{},
+	}
+	f.checker = checker{
+		cfg:              &f.cfg,
+		dir:              f.dir,
+		fs:               on,
+		lacksCloseEvents: disk.HasWindowsRules(dir),
+		reportFallback:   f.ReportFallback,
+		volumes:          map[uint64]*volume{},
+	}
+	if cfg.Ordered {
+		f.order = &ordering{events: orderedEvents{max: cfg.Bounds.Sorted}, mustList: true}
 	}
 	f.checkpoints = checkpoints{maxNames: cfg.Bounds.Reasons, scan: f.ScanOnSchedule}
 	return f
@@ -186,7 +192,7 @@ type findState struct {
 	maxReady     int // maximum number of ready files
 	checksLeft   int // entries that may still be examined
 	ready        []*File
-	contentBytes *int64              // of the Finder
+	contentBytes *int64              // of the checker
 	recipients   int                 // of all files in ready
 	names        map[string]struct{} // the names in ready; an event and the pass may find the same file
 	inPass       bool                // the current entry comes from the pass
@@ -218,10 +224,10 @@ func (r *findState) done() bool {
 // from reading the directory and may be returned together with files. A file that cannot be taken
 // causes no error. It is counted in Stats with its reason.
 func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (ready []*File, more bool, err error) {
-	f.contentBytes = 0
+	f.checker.contentBytes = 0
 	r := &findState{
 		ctx: ctx, admit: f.cfg.admitMatching(admit), maxReady: max, checksLeft: f.cfg.Bounds.Checks,
-		names: map[string]struct{}{}, contentBytes: &f.contentBytes,
+		names: map[string]struct{}{}, contentBytes: &f.checker.contentBytes,
 	}
 	if f.watch != nil {
 		f.watch.drain()
@@ -343,7 +349,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		return
 	}
 	if f.isTaken(r, name, st) {
-		f.probeVolume(name, st)
+		f.checker.probeVolume(name, st)
 		f.checkpoints.markDone(name)
 		f.forget(name)
 		return
@@ -375,18 +381,18 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	if file == nil {
 		file = &File{Name: name, Stat: st, since: time.Now()}
 		if r.inPass {
-			file.credit = f.ageOf(file)
+			file.credit = f.checker.ageOf(file)
 		}
 	}
 	file.To, file.movedIn = to.To, movedIn
 	if awaitsRename {
 		// Observe the file for a few seconds, so that its old name soon leaves Stats after the
 		// rename.
-		why, after := f.backoff(file, AwaitsRename)
+		why, after := f.checker.backoff(file, AwaitsRename)
 		f.observe(r, file, st, why, after)
 		return
 	}
-	if why, after := f.checkReady(file, st); why.Text != "" {
+	if why, after := f.checker.checkReady(file, st); why.Text != "" {
 		f.observe(r, file, st, why, after)
 		return
 	}
@@ -458,7 +464,7 @@ func (f *Finder) record(name string, st disk.Stat, why Reason, inPass bool) {
 		return
 	}
 	n := reasonRecord{Reason: why, at: st.Changed(), version: versionOf(st)}
-	if !n.at.IsZero() && !f.volumeOf(name, st).HasChangeTimes() {
+	if !n.at.IsZero() && !f.checker.volumeOf(name, st).HasChangeTimes() {
 		n.at = f.records.firstSeen(name, n.version)
 	}
 	f.records.put(name, n, inPass)
@@ -519,7 +525,7 @@ func (f *Finder) PutBack(file *File, seen disk.Stat, why Reason, err error) {
 		clear(f.returned)
 	}
 	f.returned[file.Name] = file.Stat.Ino // from before the claim, because the file may be unreadable
-	cause, after, now := why, f.shortPause(), file.Stat
+	cause, after, now := why, f.checker.shortPause(), file.Stat
 	if err != nil {
 		cause, after = Unreadable(err), 0
 		if st, err := f.dir.Stat(file.Name); err == nil {

@@ -179,9 +179,9 @@ func TestPassFindsFilePutBackWhileObservedSetWasFull(t *testing.T) {
 
 // No event reports the close of a file on some file systems, so the first checks decide its latency.
 func TestOpenFileIsCheckedSoonAtFirst(t *testing.T) {
-	var f Finder
+	ck := checker{cfg: &Config{}}
 	for checks, most := range []time.Duration{100, 100, 200, 400, 800, 1000, 1000, 1000} {
-		if _, after := f.backoff(&File{checks: checks}, HasWriter); after <= 0 || after > most*time.Millisecond {
+		if _, after := ck.backoff(&File{checks: checks}, HasWriter); after <= 0 || after > most*time.Millisecond {
 			t.Errorf("the pause after %d checks is %v, want at most %v", checks, after, most*time.Millisecond)
 		}
 	}

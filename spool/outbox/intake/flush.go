@@ -19,8 +19,7 @@ const minFlushWait = 10 * time.Second
 
 // flushState is the state of a Finder whose node is about to stop.
 type flushState struct {
-	wait    atomic.Int64 // replaces Config.SettleUnseen unless it is 0
-	recheck atomic.Bool  // the checks of the observed files were scheduled for a longer wait
+	recheck atomic.Bool // the checks of the observed files were scheduled for a longer wait
 	hidden  atomic.Pointer[map[string]File]
 }
 
@@ -28,7 +27,7 @@ type flushState struct {
 // flush remains for the delivery, because a file that stays on a temporary volume is lost. The wait stays as it is if the
 // operator has chosen it, or if the Finder would miss a writer that is on another host or opens a file now.
 func (f *Finder) FlushWait(flush time.Duration) time.Duration {
-	if f.cfg.SettleUnseen != DefaultSettleUnseen || !f.fs.IsLocal() || f.opens == nil {
+	if f.cfg.SettleUnseen != DefaultSettleUnseen || !f.checker.fs.IsLocal() || f.checker.opens == nil {
 		return f.cfg.SettleUnseen
 	}
 	return min(f.cfg.SettleUnseen, max(minFlushWait, flush/2))
@@ -36,22 +35,22 @@ func (f *Finder) FlushWait(flush time.Duration) time.Duration {
 
 // MayMissWriters reports whether a file can need Config.SettleUnseen to become ready.
 func (f *Finder) MayMissWriters() bool {
-	return f.cfg.Ready.ChecksWriters() && (!f.fs.IsLocal() || !canLeaseAnyFile())
+	return f.cfg.Ready.ChecksWriters() && (!f.checker.fs.IsLocal() || !canLeaseAnyFile())
 }
 
 // BeginFlush applies FlushWait from now on.
 func (f *Finder) BeginFlush(flush time.Duration) {
-	f.flush.wait.Store(int64(f.FlushWait(flush)))
+	f.checker.flushWait.Store(int64(f.FlushWait(flush)))
 	f.flush.recheck.Store(true)
 	f.Signal()
 }
 
 // unseenWait returns how long a file must be unchanged if no lease shows that it is closed.
-func (f *Finder) unseenWait(byEvents writerState) time.Duration {
-	if wait := time.Duration(f.flush.wait.Load()); wait > 0 && byEvents != uncertain {
+func (ck *checker) unseenWait(byEvents writerState) time.Duration {
+	if wait := time.Duration(ck.flushWait.Load()); wait > 0 && byEvents != uncertain {
 		return wait
 	}
-	return f.cfg.SettleUnseen
+	return ck.cfg.SettleUnseen
 }
 
 // followFlush makes all observed files due when a flush has begun.
@@ -154,7 +153,7 @@ func (s *hiddenSearch) check(dir disk.Dir, name string) {
 
 // writersOf reports whether a hidden file is open for writing, and otherwise how long it must be unchanged.
 func (s *hiddenSearch) writersOf(dir disk.Dir, name string) (isOpen bool, wait time.Duration) {
-	byEvents := s.f.opens.state(name) // before the open below adds events of its own
+	byEvents := s.f.checker.opens.state(name) // before the open below adds events of its own
 	busy, err := IsOpenForWriting(dir, path.Base(name))
 	if err != nil && isBucketLock(name) {
 		busy, err = disk.IsLocked(dir.Path(), path.Base(name))
@@ -165,7 +164,7 @@ func (s *hiddenSearch) writersOf(dir disk.Dir, name string) (isOpen bool, wait t
 	case byEvents == closed:
 		return false, s.quiet
 	}
-	return byEvents == writing, s.f.unseenWait(byEvents)
+	return byEvents == writing, s.f.checker.unseenWait(byEvents)
 }
 
 // isOwnState reports whether a name belongs to the outbox, or to `bucket-relay each` or `bucket-relay fetch`. These

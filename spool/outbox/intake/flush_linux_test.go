@@ -24,7 +24,8 @@ func TestFlushShortensOnlyTheDefaultWaitOnALocalDisk(t *testing.T) {
 		{remote, DefaultSettleUnseen, 30 * time.Second, DefaultSettleUnseen},
 	} {
 		f, _ := leaselessFinder(t, c.on)
-		if f.cfg.SettleUnseen = c.wait; f.FlushWait(c.flush) != c.during {
+		f.cfg.SettleUnseen = c.wait
+		if f.FlushWait(c.flush) != c.during {
 			t.Errorf("%+v: got %v", c, f.FlushWait(c.flush))
 		}
 	}

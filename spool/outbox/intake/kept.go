@@ -94,22 +94,22 @@ func (f *Finder) isTaken(r *findState, name string, st disk.Stat) bool {
 
 // mayBeKeptOpen replaces the lease that a claim requests after its rename. On Windows the check itself would obstruct a
 // producer that opens the file again, so a renamed file must settle like any other.
-func (f *Finder) mayBeKeptOpen(file *File) bool {
-	if f.cfg.Kept == nil {
+func (ck *checker) mayBeKeptOpen(file *File) bool {
+	if ck.cfg.Kept == nil {
 		return false
 	}
-	if disk.HasWindowsRules(f.dir) {
+	if disk.HasWindowsRules(ck.dir) {
 		return true
 	}
-	busy, _ := IsOpenForWriting(f.dir, file.Name) // without a lease, the rename is the evidence
+	busy, _ := IsOpenForWriting(ck.dir, file.Name) // without a lease, the rename is the evidence
 	return busy
 }
 
-func (f *Finder) hasOutdatedDoneFile(file *File) bool {
-	if f.cfg.Kept == nil {
+func (ck *checker) hasOutdatedDoneFile(file *File) bool {
+	if ck.cfg.Kept == nil {
 		return false
 	}
-	done, err := f.dir.Stat(file.Name + DoneSuffix)
+	done, err := ck.dir.Stat(file.Name + DoneSuffix)
 	return err != nil || done.MTime.Before(file.Stat.MTime)
 }
 

@@ -36,7 +36,7 @@ type candidate struct {
 }
 
 // trustsEvents reports whether every new file causes an event.
-func (f *Finder) trustsEvents() bool { return f.watch != nil && f.fs.IsLocal() }
+func (f *Finder) trustsEvents() bool { return f.watch != nil && f.checker.fs.IsLocal() }
 
 // findInOrder is Find for an ordered directory.
 func (f *Finder) findInOrder(r *findState) (more bool, err error) {
@@ -243,7 +243,7 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 	if o.head == nil {
 		o.head = &File{Name: c.name, Stat: st, since: c.since, movedIn: c.kind == renamedIn}
 		if c.kind == listed {
-			o.head.credit = f.ageOf(o.head)
+			o.head.credit = f.checker.ageOf(o.head)
 		}
 		if o.pass != nil {
 			o.head = cmp.Or(o.pass.readAhead[c.name], o.head)
@@ -253,19 +253,19 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 	file := o.head
 	file.To = to
 	if file.movedIn && f.cfg.Ready.ChecksWriters() && time.Since(c.since) < f.cfg.Grace {
-		if state, _ := f.writerOf(file); state == writing { // the claim reports any error
+		if state, _ := f.checker.writerOf(file); state == writing { // the claim reports any error
 			f.leaveInPlace(r, c.name, st, HasWriter)
-			return nil, f.shortPause() // its writer may be about to close it
+			return nil, f.checker.shortPause() // its writer may be about to close it
 		}
 	}
-	why, after := f.checkReady(file, st)
+	why, after := f.checker.checkReady(file, st)
 	if why.Text == "" || why.Rejected {
 		f.observed.drop(c.name)
 		return file, 0
 	}
 	// The kernel reports a close before it grants a lease, so a closed file first waits for the settle time.
 	if why == Settling && c.kind != writerDone {
-		if state, _ := f.writerOf(file); state == writing { // an error is reported after the settle time
+		if state, _ := f.checker.writerOf(file); state == writing { // an error is reported after the settle time
 			why = HasWriter
 		}
 	}
@@ -281,14 +281,14 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 // few seconds, so that forgetVanished removes its old name from Stats.
 func (f *Finder) leaveLine(r *findState, name string, st disk.Stat, why Reason) {
 	f.leaveInPlace(r, name, st, why)
-	f.observed.put(&File{Name: name, due: time.Now().Add(f.shortPause())})
+	f.observed.put(&File{Name: name, due: time.Now().Add(f.checker.shortPause())})
 }
 
 // forgetVanished checks whether the observed files that are due still exist.
 func (f *Finder) forgetVanished() {
 	for _, file := range f.observed.due(time.Now()) {
 		file.checks++
-		_, after := f.backoff(file, Reason{})
+		_, after := f.checker.backoff(file, Reason{})
 		file.due = time.Now().Add(after)
 		if _, err := f.dir.Stat(file.Name); errors.Is(err, fs.ErrNotExist) {
 			f.forget(file.Name)
@@ -308,7 +308,7 @@ func (f *Finder) returnToLine(file *File, err error) {
 	}
 	o.front, o.head = slices.Concat(o.handedOut[i:], o.front), nil
 	o.handedOut = o.handedOut[:i]
-	pause := f.shortPause()
+	pause := f.checker.shortPause()
 	if !errors.Is(err, fs.ErrNotExist) {
 		pause = min(f.cfg.Settle, maxCheckPause)
 		f.record(file.Name, file.Stat, Unclaimable(err), false)

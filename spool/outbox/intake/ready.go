@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -87,39 +88,54 @@ func (s *observedSet) clearMovedIn() {
 	}
 }
 
+// checker decides whether one file is complete, from its metadata, from leases and from events. It does not know
+// how the Finder learned of the file. Only reportNoLease and unseenWait are safe for concurrent use.
+type checker struct {
+	cfg              *Config
+	dir              *disk.Tree
+	fs               disk.FileSystem // of the top directory
+	lacksCloseEvents bool            // as on Windows
+	reportFallback   func(feature, text string)
+
+	volumes      map[uint64]*volume // by device, because a share may be mounted below the directory
+	opens        *openFiles         // nil where leases work for every file, and without events
+	flushWait    atomic.Int64       // replaces Config.SettleUnseen unless it is 0; see Finder.BeginFlush
+	contentBytes int64              // that checkContent has read in the current Find
+}
+
 // checkReady applies the readiness rule. An empty reason means that the file is ready. Otherwise the
 // file is checked again after the returned time or, if that is 0, with the next event or pass.
-func (f *Finder) checkReady(file *File, st disk.Stat) (why Reason, after time.Duration) {
+func (ck *checker) checkReady(file *File, st disk.Stat) (why Reason, after time.Duration) {
 	now := time.Now()
 	if !file.Stat.Same(st) {
 		file.Stat = st
 		file.restart(now)
 	}
-	switch f.cfg.Ready {
+	switch ck.cfg.Ready {
 	case Rename:
-		return f.checkReadable(file)
+		return ck.checkReadable(file)
 	case DoneFile:
-		if why := f.checkDoneFile(file.Name); why.Text != "" {
+		if why := ck.checkDoneFile(file.Name); why.Text != "" {
 			return why, 0
 		}
-		if f.hasOutdatedDoneFile(file) {
+		if ck.hasOutdatedDoneFile(file) {
 			return OutdatedDoneFile, 0
 		}
-		return f.checkReadable(file)
+		return ck.checkReadable(file)
 	case Quiet:
-		return f.checkSettled(file, f.cfg.Settle, now)
+		return ck.checkSettled(file, ck.cfg.Settle, now)
 	}
-	if file.movedIn && f.opens.state(file.Name) != writing && !f.mayBeKeptOpen(file) {
+	if file.movedIn && ck.opens.state(file.Name) != writing && !ck.mayBeKeptOpen(file) {
 		return Reason{}, 0 // the claim asks for a lease after its rename
 	}
-	return f.checkSettled(file, f.cfg.Grace, now)
+	return ck.checkSettled(file, ck.cfg.Grace, now)
 }
 
 // checkReadable is checkReady for a file that its producer has declared complete. The file only has to open.
-func (f *Finder) checkReadable(file *File) (why Reason, after time.Duration) {
-	switch err := tryOpen(f.dir, file.Name); {
+func (ck *checker) checkReadable(file *File) (why Reason, after time.Duration) {
+	switch err := tryOpen(ck.dir, file.Name); {
 	case errors.Is(err, spool.ErrInUse):
-		return f.backoff(file, InUse)
+		return ck.backoff(file, InUse)
 	case err != nil:
 		return Unreadable(err), 0
 	}
@@ -136,8 +152,8 @@ func tryOpen(d disk.Dir, name string) error {
 }
 
 // checkDoneFile applies the readiness rule of DoneFile mode.
-func (f *Finder) checkDoneFile(name string) Reason {
-	st, err := f.dir.Stat(name + DoneSuffix)
+func (ck *checker) checkDoneFile(name string) Reason {
+	st, err := ck.dir.Stat(name + DoneSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return AwaitsDoneFile
 	}
@@ -153,23 +169,23 @@ func (f *Finder) checkDoneFile(name string) Reason {
 // backoff returns the delay until the next check, which grows each time. After maxChecks checks it
 // returns 0, which leaves the file to the next event or pass. On Windows the checks of an open file continue,
 // because its close causes no event.
-func (f *Finder) backoff(file *File, why Reason) (Reason, time.Duration) {
-	awaitsSilentClose := (why == HasWriter || why == InUse) && f.lacksCloseEvents
+func (ck *checker) backoff(file *File, why Reason) (Reason, time.Duration) {
+	awaitsSilentClose := (why == HasWriter || why == InUse) && ck.lacksCloseEvents
 	if file.checks >= maxChecks && !awaitsSilentClose {
 		return why, 0
 	}
 	pause := min(retry.Control.Delay(file.checks, nil), maxCheckPause)
 	if why == HasWriter {
-		pause = f.reopenPause(pause)
+		pause = ck.reopenPause(pause)
 	}
 	return why, pause
 }
 
 // reopenPause lengthens the pause after a check has found a writer of a copied file on Windows. Frequent checks would open
 // the file just after its close, when its program is most likely to open it again.
-func (f *Finder) reopenPause(usual time.Duration) time.Duration {
-	if f.cfg.Kept != nil && disk.HasWindowsRules(f.dir) {
-		return max(usual, f.cfg.Settle)
+func (ck *checker) reopenPause(usual time.Duration) time.Duration {
+	if ck.cfg.Kept != nil && disk.HasWindowsRules(ck.dir) {
+		return max(usual, ck.cfg.Settle)
 	}
 	return usual
 }

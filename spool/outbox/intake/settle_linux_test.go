@@ -27,7 +27,7 @@ func leaselessFinder(t *testing.T, on disk.FileSystem, files ...string) (*Finder
 		t.Fatal(err)
 	}
 	f := New(Config{Watch: true, Settle: time.Hour, SettleUnseen: 24 * time.Hour}.Defaults(), d, slog.New(slog.DiscardHandler))
-	f.fs = on
+	f.checker.fs = on
 	f.watchWith(true)
 	f.Rescan()
 	t.Cleanup(func() { _, _ = f.Close(), d.Close() })

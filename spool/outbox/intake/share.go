@@ -30,16 +30,16 @@ type volume struct {
 }
 
 // volumeOf returns the volume of an entry.
-func (f *Finder) volumeOf(name string, st disk.Stat) *volume {
-	if v := f.volumes[st.Dev]; v != nil {
+func (ck *checker) volumeOf(name string, st disk.Stat) *volume {
+	if v := ck.volumes[st.Dev]; v != nil {
 		return v
 	}
-	v := &volume{FileSystem: f.fs}
+	v := &volume{FileSystem: ck.fs}
 	if st.Mode.IsDir() { // a mount point has another device than its parent
 		return v
 	}
 	if parent := path.Dir(name); parent != "." {
-		dir, err := f.dir.OpenDir(parent)
+		dir, err := ck.dir.OpenDir(parent)
 		if err == nil {
 			v.FileSystem, err = dir.FileSystem()
 			_ = dir.Close() // it was not read
@@ -48,27 +48,27 @@ func (f *Finder) volumeOf(name string, st disk.Stat) *volume {
 			return &volume{FileSystem: unknownFileSystem}
 		}
 	}
-	f.volumes[st.Dev] = v
+	ck.volumes[st.Dev] = v
 	return v
 }
 
 // ProbeLeases reports the rule for a directory on a share. It also tests whether the share grants leases, with a file
 // that no program has open. Otherwise only the first closed file shows that. It must not be called during Find.
 func (f *Finder) ProbeLeases(name string) {
-	if f.fs.IsLocal() || !f.cfg.Ready.ChecksWriters() {
+	if f.checker.fs.IsLocal() || !f.cfg.Ready.ChecksWriters() {
 		return
 	}
 	f.ReportNoLease(disk.ErrNoLease)
 	if st, err := f.dir.Stat(name); err == nil {
-		f.probeVolume(name, st)
+		f.checker.probeVolume(name, st)
 	}
 }
 
 // probeVolume requests a lease for the first finished file of an SMB share.
-func (f *Finder) probeVolume(name string, st disk.Stat) {
-	if v := f.volumeOf(name, st); v.Kind == disk.SMB && !v.isProbed {
+func (ck *checker) probeVolume(name string, st disk.Stat) {
+	if v := ck.volumeOf(name, st); v.Kind == disk.SMB && !v.isProbed {
 		v.isProbed = true
-		_, _ = v.isOpen(f.dir, name) // after an error, refusals stay meaningless
+		_, _ = v.isOpen(ck.dir, name) // after an error, refusals stay meaningless
 	}
 }
 
@@ -96,22 +96,22 @@ func (v *volume) isOpen(d disk.Dir, name string) (bool, error) {
 
 // checkOnSMB is checkSettled for a file whose metadata may not show its writer. The file first rests unopened, because an
 // open handle obstructs a PC that shares nothing, and a lease misses the programs on the server itself.
-func (f *Finder) checkOnSMB(file *File, on *volume, now time.Time) (why Reason, after time.Duration) {
-	if left := file.remaining(f.cfg.SettleUnseen, now); left > 0 {
+func (ck *checker) checkOnSMB(file *File, on *volume, now time.Time) (why Reason, after time.Duration) {
+	if left := file.remaining(ck.cfg.SettleUnseen, now); left > 0 {
 		file.wasOpen = false // the close has changed the time, so this is the rest that follows it
 		return Resting, left
 	}
-	if f.opens.state(file.Name) == writing {
-		return f.backoff(file, HasWriter)
+	if ck.opens.state(file.Name) == writing {
+		return ck.backoff(file, HasWriter)
 	}
-	isOpen, err := on.isOpen(f.dir, file.Name)
+	isOpen, err := on.isOpen(ck.dir, file.Name)
 	if errors.Is(err, disk.ErrNoLease) {
-		after, err = f.checkContent(file)
+		after, err = ck.checkContent(file)
 	}
 	switch {
 	case isOpen || errors.Is(err, spool.ErrInUse):
 		file.wasOpen = true
-		return InUse, f.reopenPause(inUsePause)
+		return InUse, ck.reopenPause(inUsePause)
 	case err != nil:
 		return Unreadable(err), 0
 	case after > 0:
@@ -119,7 +119,7 @@ func (f *Finder) checkOnSMB(file *File, on *volume, now time.Time) (why Reason, 
 	case file.wasOpen: // its program may open it again
 		file.wasOpen = false
 		file.restart(now)
-		return Resting, f.cfg.SettleUnseen
+		return Resting, ck.cfg.SettleUnseen
 	}
 	return Reason{}, 0
 }
@@ -127,7 +127,7 @@ func (f *Finder) checkOnSMB(file *File, on *volume, now time.Time) (why Reason, 
 // IsOpenOnSMB reports whether a lease shows that a client has a file open. This process must have closed the file. It must
 // not be called during Find.
 func (f *Finder) IsOpenOnSMB(name string, st disk.Stat) bool {
-	on := f.volumeOf(name, st)
+	on := f.checker.volumeOf(name, st)
 	if !on.grantsLeases {
 		return false
 	}
@@ -154,7 +154,7 @@ func (f *Finder) readAhead(r *findState) (more bool) {
 			r.checksLeft--
 		}
 		for file.content != nil && file.content.previous == nil && !r.done() {
-			if _, err := f.checkContent(file); err != nil {
+			if _, err := f.checker.checkContent(file); err != nil {
 				file.content = nil
 			}
 		}
@@ -174,8 +174,8 @@ type contentCheck struct {
 
 // checkContent continues to read a file, and returns the time until the next step. It returns 0 when two reads that are
 // SettleUnseen apart have found the same content.
-func (f *Finder) checkContent(file *File) (after time.Duration, err error) {
-	opened, err := f.dir.Open(file.Name)
+func (ck *checker) checkContent(file *File) (after time.Duration, err error) {
+	opened, err := ck.dir.Open(file.Name)
 	if err != nil {
 		return 0, err
 	}
@@ -187,7 +187,7 @@ func (f *Finder) checkContent(file *File) (after time.Duration, err error) {
 	buffer := make([]byte, min(file.Stat.Size+1, 1<<20)) // without a lease, each read is a round trip
 	n, err := io.CopyBuffer(&c.hash, io.NewSectionReader(opened, c.offset, contentStep), buffer)
 	c.offset += n
-	f.contentBytes += n
+	ck.contentBytes += n
 	if err != nil {
 		return 0, err
 	}
@@ -202,8 +202,8 @@ func (f *Finder) checkContent(file *File) (after time.Duration, err error) {
 	if previous == nil || *previous != sum {
 		file.since = time.Now()
 		file.wasOpen = false
-		return f.cfg.SettleUnseen, nil
+		return ck.cfg.SettleUnseen, nil
 	}
-	f.ReportFallback("content", fmt.Sprintf("the SMB share grants no leases: each file is read twice, %v apart, to see that it has stopped changing", f.cfg.SettleUnseen))
+	ck.reportFallback("content", fmt.Sprintf("the SMB share grants no leases: each file is read twice, %v apart, to see that it has stopped changing", ck.cfg.SettleUnseen))
 	return 0, nil
 }

@@ -27,6 +27,7 @@ const opensMask = unix.IN_OPEN | unix.IN_MODIFY | unix.IN_CLOSE_NOWRITE | unix.I
 // watcher passes the inotify events of a directory or tree to a Finder.
 type watcher struct {
 	f      *Finder
+	opens  *openFiles // nil unless opens and closes are tracked
 	events *os.File
 	conn   syscall.RawConn
 	mask   uint32
@@ -42,23 +43,24 @@ type watcher struct {
 
 // Watch starts watching the directory if Config.Watch is set. If that fails, only scheduled scans
 // find files, and Stats reports the fallback.
-func (f *Finder) Watch() { f.watchWith(!f.fs.IsLocal() || !canLeaseAnyFile()) }
+func (f *Finder) Watch() { f.watchWith(!f.checker.fs.IsLocal() || !canLeaseAnyFile()) }
 
 // watchWith is Watch. With trackOpens it also follows which files are open, which takes more events.
 func (f *Finder) watchWith(trackOpens bool) {
 	if !f.cfg.Watch {
 		return
 	}
+	var opens *openFiles
 	if trackOpens {
-		f.opens = &openFiles{max: f.cfg.Bounds.Reasons, files: map[string]openFile{}}
+		opens = &openFiles{max: f.cfg.Bounds.Reasons, files: map[string]openFile{}}
 	}
-	w, err := newWatcher(f)
+	w, err := newWatcher(f, opens)
 	if err != nil {
-		f.opens = nil
 		f.reportUnwatched(err)
 		return
 	}
 	f.watch = w
+	f.checker.opens = opens
 	ctx, stop := context.WithCancel(context.Background())
 	w.stop = stop
 	if poll := f.cfg.Poller; poll != nil {
@@ -79,14 +81,14 @@ func canLeaseAnyFile() bool {
 	return sets[0].Effective&(1<<unix.CAP_LEASE) != 0 && err == nil && bytes.Contains(ids, []byte("4294967295"))
 }
 
-func newWatcher(f *Finder) (*watcher, error) {
+func newWatcher(f *Finder, opens *openFiles) (*watcher, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
 		return nil, os.NewSyscallError("inotify_init1", err)
 	}
 	events := os.NewFile(uintptr(fd), "inotify")
 	mask := uint32(watchMask)
-	if f.opens != nil {
+	if opens != nil {
 		mask |= opensMask
 	}
 	if _, err := unix.InotifyAddWatch(fd, f.dir.Path(), mask); err != nil {
@@ -96,7 +98,7 @@ func newWatcher(f *Finder) (*watcher, error) {
 	if err != nil {
 		return nil, errors.Join(err, events.Close())
 	}
-	return &watcher{f: f, events: events, conn: conn, mask: mask, buf: make([]byte, 64<<10), subdirs: map[uint32]string{}}, nil
+	return &watcher{f: f, opens: opens, events: events, conn: conn, mask: mask, buf: make([]byte, 64<<10), subdirs: map[uint32]string{}}, nil
 }
 
 // add watches a subdirectory. If it is already watched, add updates its path.
@@ -182,8 +184,8 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		if w.f.cfg.Subdirectories && mask&unix.IN_ISDIR != 0 {
 			name += "/"
 		}
-		if w.f.opens != nil {
-			track(w.f.opens, name, mask, cookie)
+		if w.opens != nil {
+			track(w.opens, name, mask, cookie)
 		}
 		switch {
 		case w.f.order != nil && mask&(unix.IN_Q_OVERFLOW|unix.IN_MOVED_TO|unix.IN_CREATE|unix.IN_CLOSE_WRITE) != 0:
