@@ -39,22 +39,6 @@ func (q *Queue) isDraining(now time.Time) bool {
 		float64(q.lenLocked()) <= rate*drainingWithin.Seconds()
 }
 
-// hasUnsealedSince reports whether a file may have been waiting unsealed since the given time.
-func (q *Queue) hasUnsealedSince(t time.Time) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	u := &q.unsealed
-	if u.scan != nil && !u.scan.since.After(t) {
-		return true
-	}
-	for _, f := range u.files {
-		if !f.since.After(t) {
-			return true
-		}
-	}
-	return false
-}
-
 // syncDraining syncs the waiting files of a draining queue, at most once per sealDelayMoving. It reports
 // whether that replaces sealing, which is false for other queues and where a file system cannot be synced.
 func (s *sealer) syncDraining(q *Queue, now time.Time) bool {
@@ -65,11 +49,12 @@ func (s *sealer) syncDraining(q *Queue, now time.Time) bool {
 	if s.syncedAt.After(due) {
 		return true
 	}
-	if hasDueFiles := s.isScanning(q) || q.hasUnsealedSince(due); !hasDueFiles {
+	if hasDueFiles := s.isScanning(q) || q.unsealed.hasWaitedSince(due); !hasDueFiles {
 		return true
 	}
 	err := q.dir.SyncAll()
-	s.syncedAt, s.noSyncAll = now, errors.Is(err, errors.ErrUnsupported)
+	s.syncedAt = now
+	s.noSyncAll = errors.Is(err, errors.ErrUnsupported)
 	if err != nil && !s.noSyncAll {
 		s.fail(q, err)
 	}

@@ -158,7 +158,7 @@ func (mv *mover) sync(m *move) error {
 		if m.target.kind != deadLetters {
 			m.target.hold(it)
 		} else {
-			m.target.track(it.unsealed())
+			m.target.unsealed.track(it.unsealed())
 		}
 	}
 	if err := mv.syncDirs(m); err != nil {

@@ -32,7 +32,8 @@ type Queue struct {
 	scanMu sync.Mutex
 	scan   *loadScan // guarded by scanMu; nil between scans
 
-	bound retainedBound // has its own mutex
+	bound    retainedBound // has its own mutex
+	unsealed unsealedFiles // shares mu
 
 	mu       sync.Mutex
 	loaded   []queueEntry     // guarded by mu, like all fields below; oldest first
@@ -54,7 +55,6 @@ type Queue struct {
 	scanned bool
 	// mayHaveStaleNames reports that a file has left during a scan, which may have loaded its name afterwards.
 	mayHaveStaleNames bool
-	unsealed          unsealedFiles
 }
 
 // queueKind identifies what the directory of a Queue contains.
@@ -169,7 +169,16 @@ type queueMaker func(name string, d disk.Dir, kind queueKind) *Queue
 func newQueue(o *Outbox, name string, d disk.Dir, kind queueKind) *Queue {
 	q := &Queue{o: o, name: name, dir: disk.NewSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), dequeued: map[fileKey]bool{}}
 	q.retained.ids, q.released.ids = &o.ids, &o.ids
-	q.unsealed.scan = &scanRequest{since: time.Now()} // an earlier run may have left unsealed files
+	q.bound = retainedBound{relay: o.dirs.relay, queue: name, log: o.log}
+	q.unsealed = unsealedFiles{
+		kind:    kind,
+		epoch:   o.ids.epoch,
+		limits:  o.cfg.Limits,
+		queues:  o.queues,
+		sealing: &o.sealing,
+		mu:      &q.mu,
+		scan:    &scanRequest{since: time.Now()}, // an earlier run may have left unsealed files
+	}
 	return q
 }
 
@@ -207,7 +216,7 @@ func (q *Queue) add(it Item, seen bool) {
 		w.item = nil
 	}
 	q.addLocked(w)
-	q.trackLocked(unsealedFile{fileKey: w.fileKey, name: w.name, body: it.body, since: it.Since})
+	q.unsealed.trackLocked(unsealedFile{fileKey: w.fileKey, name: w.name, body: it.body, since: it.Since})
 	q.signal()
 }
 
@@ -313,7 +322,7 @@ func (q *Queue) hold(it Item) {
 	q.announceLocked(it)
 	q.dequeued[it.key()] = it.Shared()
 	q.noteReleasedLocked(it)
-	q.trackLocked(it.unsealed())
+	q.unsealed.trackLocked(it.unsealed())
 }
 
 // forget records that files have durably left the directory.
@@ -322,12 +331,12 @@ func (q *Queue) forget(items ...Item) {
 	defer q.mu.Unlock()
 	for _, it := range items {
 		q.endDequeuedLocked(it)
-		delete(q.unsealed.files, it.key())
+		q.unsealed.untrackLocked(it.key())
 	}
 	q.mayHaveStaleNames = q.addedSinceScan != nil || (q.mayHaveStaleNames && q.lenLocked() > 0)
 	q.retained.remove(items)
 	q.released.remove(items)
-	q.unsealed.countProgress(len(items))
+	q.unsealed.countProgressLocked(len(items))
 }
 
 // Return gives back items that were not sent or not accepted. They keep their positions in the

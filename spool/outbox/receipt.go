@@ -100,7 +100,7 @@ func (q *Queue) RecordReceipts(receipts []Receipt) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, r := range receipts {
-		delete(q.unsealed.files, r.Item.key())
+		q.unsealed.untrackLocked(r.Item.key())
 	}
 	return nil
 }

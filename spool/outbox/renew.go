@@ -38,10 +38,8 @@ func (q *Queue) flagQueued() error {
 		}
 		return nil
 	})
-	q.bound.mu.Lock()
-	defer q.bound.mu.Unlock()
-	if err != nil || last <= q.bound.stored {
+	if err != nil {
 		return err
 	}
-	return q.writeBound(last)
+	return q.bound.raiseTo(last)
 }

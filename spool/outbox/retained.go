@@ -73,11 +73,11 @@ func (q *Queue) Retain(items []Item) []RetainedFile {
 	defer q.mu.Unlock()
 	for _, it := range items {
 		q.endDequeuedLocked(it)
-		q.untrackRetainedLocked(it.key())
+		q.unsealed.untrackRetainedLocked(it.key())
 		q.retained.add(diskFile{fileKey: it.key(), shared: it.Shared()})
 	}
 	q.released.remove(items)
-	q.unsealed.countProgress(len(items))
+	q.unsealed.countProgressLocked(len(items))
 	return files
 }
 

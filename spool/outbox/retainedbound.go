@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -27,13 +28,64 @@ const retainedName = "retained"
 // causes one write in 10 s.
 const boundMargin = uint64(2 * 10 * time.Second / time.Microsecond)
 
-// retainedBound is the bound of one queue.
+// retainedBound is the bound of one queue. It is safe for concurrent use.
 type retainedBound struct {
-	earlier uint64 // the bound of the earlier runs; set by Open
+	relay   disk.Dir // holds retained/
+	queue   string
+	log     *slog.Logger
+	earlier uint64 // the bound of the earlier runs; set by load
 
 	mu      sync.Mutex // held during a write; guards the fields below
 	stored  uint64
 	failing bool // the last write has failed
+}
+
+// load reads the bound of the earlier runs from the entry name of d. Only Open may call it.
+func (b *retainedBound) load(d disk.Dir, name string, now time.Time) {
+	b.earlier = readBound(d, name, now)
+	b.stored = b.earlier
+}
+
+// raiseAhead stores a bound that is boundMargin above seq, unless the stored bound covers seq. It logs a failure.
+func (b *retainedBound) raiseAhead(seq uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if seq <= b.stored {
+		return
+	}
+	err := b.writeLocked(seq + boundMargin)
+	if err != nil && !b.failing {
+		b.log.Warn("cannot record the retained files; after a restart, their repeats may not be flagged as possible duplicates", "queue", b.queue, "err", err)
+	}
+	b.failing = err != nil
+}
+
+// raiseTo stores seq as the bound, unless the stored bound covers seq.
+func (b *retainedBound) raiseTo(seq uint64) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if seq <= b.stored {
+		return nil
+	}
+	return b.writeLocked(seq)
+}
+
+func (b *retainedBound) writeLocked(seq uint64) error {
+	d, err := b.relay.Sub(retainedName, true)
+	if err != nil {
+		return err
+	}
+	err = disk.ReplaceFile(d, storedQueueName(d, b.queue), []byte(formatBound(seq)), 0o640)
+	if err := errors.Join(err, d.Close()); err != nil {
+		return err
+	}
+	if b.stored == 0 { // the directory may be new
+		if err := b.relay.Sync(); err != nil {
+			return err
+		}
+	}
+	b.stored = seq
+	return nil
 }
 
 // RecordRetained durably records that the file with this seq, and any older file, may have been retained. A
@@ -43,19 +95,7 @@ func (q *Queue) RecordRetained(seq uint64) {
 		return
 	}
 	defer q.o.calls.leave()
-	b := &q.bound
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if seq <= b.stored {
-		return
-	}
-	err := q.writeBound(seq + boundMargin)
-	if err == nil {
-		b.stored = seq + boundMargin
-	} else if !b.failing {
-		q.o.log.Warn("cannot record the retained files; after a restart, their repeats may not be flagged as possible duplicates", "queue", q.name, "err", err)
-	}
-	b.failing = err != nil
+	q.bound.raiseAhead(seq)
 }
 
 // RetainedEarlier reports whether an earlier run may have retained an item of this queue. It never waits for the disk.
@@ -65,22 +105,6 @@ func (q *Queue) RetainedEarlier(it Item) bool {
 
 // HasRetainedEarlier reports whether an earlier run has retained files in this queue. It never waits for the disk.
 func (q *Queue) HasRetainedEarlier() bool { return q.bound.earlier > 0 }
-
-// writeBound stores a bound. The caller must hold bound.mu.
-func (q *Queue) writeBound(seq uint64) error {
-	d, err := q.o.dirs.relay.Sub(retainedName, true)
-	if err != nil {
-		return err
-	}
-	err = errors.Join(disk.ReplaceFile(d, storedQueueName(d, q.name), []byte(formatBound(seq)), 0o640), d.Close())
-	if err != nil {
-		return err
-	}
-	if q.bound.stored == 0 { // the directory may be new
-		return q.o.dirs.relay.Sync()
-	}
-	return nil
-}
 
 // loadRetainedBounds reads the bounds of the queues, and removes the bounds of queues that no longer exist.
 func (o *Outbox) loadRetainedBounds() error {
@@ -94,8 +118,7 @@ func (o *Outbox) loadRetainedBounds() error {
 	defer func() { _ = d.Close() }()
 	return disk.Each(d, func(e disk.Entry) error {
 		if q := o.queues.lookup(queueOfEntry(d, e.Name)); q != nil {
-			q.bound.earlier = readBound(d, e.Name, o.ids.now())
-			q.bound.stored = q.bound.earlier
+			q.bound.load(d, e.Name, o.ids.now())
 		} else {
 			_ = d.Remove(e.Name) // a stale bound is harmless
 		}

@@ -13,6 +13,7 @@ import (
 // loadScan is one scan of a queue's directory. It keeps only the oldest files, so its memory does
 // not grow with the directory.
 type loadScan struct {
+	ids  *idAllocator // defines the order
 	list disk.Lister
 	// upTo is the highest seq of this run that was not pending when the scan began. Files with a
 	// higher seq are counted when they are added.
@@ -73,7 +74,7 @@ func (q *Queue) beginScan() (bool, error) {
 	if q.scanned && q.onDisk.files == 0 {
 		return false, nil
 	}
-	r := &loadScan{upTo: q.o.ids.watermark()}
+	r := &loadScan{ids: &q.o.ids, upTo: q.o.ids.watermark()}
 	q.aboveWatermark = q.aboveLocked(r.upTo)
 	q.addedSinceScan = &diskBacklog{}
 	for _, k := range q.aboveWatermark {
@@ -108,7 +109,7 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 			return true
 		}
 		newest := r.newest[countUrgent(w)]
-		if newest != nil && q.o.ids.before(*newest, w.fileKey) { // trimFound would defer it, but only after a sort
+		if newest != nil && q.o.ids.before(*newest, w.fileKey) { // trim would defer it, but only after a sort
 			r.deferred.add(w.onDisk(), w.epoch == q.o.ids.epoch)
 			return true
 		}
@@ -117,7 +118,7 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 	q.mu.Unlock()
 	r.found = r.found[:known+len(kept)]
 	if limit := q.o.queues.share(q.o.cfg.Limits.Names); len(r.found) > r.trimmed+limit {
-		q.trimFound(r, limit)
+		r.trim(limit)
 	}
 }
 
@@ -132,10 +133,9 @@ func (q *Queue) isOnDiskLocked(k fileKey) bool {
 
 func (q *Queue) compare(w queueEntry, k fileKey) int { return q.o.ids.compare(w.fileKey, k) }
 
-// trimFound sorts the files found and leaves all but the oldest limit files of each priority on
-// disk.
-func (q *Queue) trimFound(r *loadScan, limit int) {
-	slices.SortFunc(r.found, func(a, b queueEntry) int { return q.compare(a, b.fileKey) })
+// trim sorts the files found and leaves all but the oldest limit files of each priority on disk.
+func (r *loadScan) trim(limit int) {
+	slices.SortFunc(r.found, func(a, b queueEntry) int { return r.ids.compare(a.fileKey, b.fileKey) })
 	kept := [2]int{r.inMemory, 0} // normal and urgent files
 	r.found = slices.DeleteFunc(r.found, func(w queueEntry) bool {
 		n := &kept[countUrgent(w)]
@@ -143,7 +143,7 @@ func (q *Queue) trimFound(r *loadScan, limit int) {
 		if *n == limit {
 			r.newest[countUrgent(w)] = new(w.fileKey)
 		} else if *n > limit {
-			r.deferred.add(w.onDisk(), w.epoch == q.o.ids.epoch)
+			r.deferred.add(w.onDisk(), w.epoch == r.ids.epoch)
 		}
 		return *n > limit
 	})
@@ -152,7 +152,7 @@ func (q *Queue) trimFound(r *loadScan, limit int) {
 
 // loadFound makes the files found so far available in memory.
 func (q *Queue) loadFound(r *loadScan) {
-	q.trimFound(r, q.o.queues.share(q.o.cfg.Limits.Names))
+	r.trim(q.o.queues.share(q.o.cfg.Limits.Names))
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// A file whose claim an earlier run left unfinished may have been claimed again since it was

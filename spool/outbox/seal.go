@@ -126,7 +126,7 @@ func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
 	for _, q := range append(s.queues.all(), s.dead.all()...) {
 		if s.syncDraining(q, now) {
 			if s.isScanning(q) { // restart the scan later, so that other queues can have theirs
-				q.requestScan(s.scan.scanRequest)
+				q.unsealed.requestScan(s.scan.scanRequest)
 				s.endScan()
 			}
 			pending = true
@@ -135,7 +135,7 @@ func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
 		if s.scan == nil {
 			s.beginScan(q, now)
 		}
-		due, left := q.takeUnsealed(now, sealBatch)
+		due, left := q.unsealed.takeDue(now, sealBatch)
 		s.sealAll(ctx, q, due, now)
 		more = more || len(due) == sealBatch
 		pending = pending || left || len(due) > 0 // a due file that was being modified is tracked again
@@ -149,7 +149,7 @@ func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
 }
 
 func (s *sealer) beginScan(q *Queue, now time.Time) {
-	r := q.takeScanRequest(now)
+	r := q.unsealed.takeScanRequest(now)
 	if r == nil {
 		return
 	}
@@ -241,7 +241,7 @@ func (j sealJob) postponeIfInUse(err error, now time.Time) error {
 	if !errors.Is(err, spool.ErrInUse) {
 		return err
 	}
-	j.queue.requestScan(scanRequest{since: now.Add(retry.Work.Limit())})
+	j.queue.unsealed.requestScan(scanRequest{since: now.Add(retry.Work.Limit())})
 	return nil
 }
 
@@ -288,7 +288,7 @@ func (s *sealer) seal(ctx context.Context, j sealJob, synced bool, now time.Time
 	select {
 	case s.large <- j:
 	default:
-		j.queue.requestScan(scanRequest{since: now.Add(retry.Work.Limit())})
+		j.queue.unsealed.requestScan(scanRequest{since: now.Add(retry.Work.Limit())})
 	}
 	return err
 }
@@ -313,7 +313,7 @@ func (s *sealer) record(ctx context.Context, j sealJob, f disk.File, now time.Ti
 	isTooFresh := err == nil && mayChangeUnseen(before.MTime, now)
 	if errors.Is(err, ErrChanged) || isTooFresh {
 		j.since = now
-		j.queue.track(j.unsealedFile)
+		j.queue.unsealed.track(j.unsealedFile)
 		return nil
 	}
 	if err != nil {
@@ -419,5 +419,5 @@ func (s *sealer) fail(q *Queue, err error) {
 	if s.status.failure.Swap(new(disk.RootCauseText(err))) == nil {
 		s.log.Warn("cannot sync waiting files or record their digests, will retry", "queue", q.name, "err", err)
 	}
-	q.requestScan(scanRequest{since: time.Now().Add(retry.Work.Limit())})
+	q.unsealed.requestScan(scanRequest{since: time.Now().Add(retry.Work.Limit())})
 }

@@ -173,11 +173,11 @@ func TestOnlyWaitingFilesAreSealed(t *testing.T) {
 		{"long transfer", sealDelayMoving / 2, time.Hour, 1, 0},
 		{"backlog of a moving queue", sealDelayMoving, 0, 1, 1},
 	} {
-		q.track(it.unsealed())
+		q.unsealed.track(it.unsealed())
 		now := it.Since.Add(c.age)
 		q.unsealed.progress = now.Add(-c.idle)
 		q.unsealed.transfers.Store(c.transferring)
-		due, _ := q.takeUnsealed(now, 10)
+		due, _ := q.unsealed.takeDue(now, 10)
 		want(t, c.name, len(due), c.due)
 	}
 }

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -15,23 +16,25 @@ const (
 	longTransfer = 1 << 20
 )
 
-// unsealedFiles tracks the files of one queue that may have to be sealed. Its memory is bounded:
-// files that do not fit are found by a scan of the directory. Queue.mu guards all fields but transfers.
+// unsealedFiles tracks the files of one queue that may have to be sealed, and decides when they are due. Its
+// memory is bounded: files that do not fit are found by a scan of the directory. It is safe for concurrent use.
 type unsealedFiles struct {
-	files     map[fileKey]unsealedFile
-	oldest    time.Time    // no entry of files has waited longer
-	scan      *scanRequest // nil if files is complete
-	progress  time.Time    // when a file last left the queue
-	drain     drainMeter
-	transfers atomic.Int32 // open files of at least longTransfer bytes
-}
+	kind    queueKind
+	epoch   uint64 // of this run
+	limits  Limits
+	queues  *queueSet // divides limits.Names among the queues
+	sealing *sealing  // wakes the sealer
 
-// countProgress records that files have left the backlog.
-func (u *unsealedFiles) countProgress(files int) {
-	if files > 0 {
-		u.progress = time.Now()
-		u.drain.add(files, u.progress)
-	}
+	transfers atomic.Int32 // open files of at least longTransfer bytes
+
+	// mu is the mutex of the queue, so that one lock covers a file's entry into the queue and its tracking. It
+	// guards the fields below.
+	mu       *sync.Mutex
+	files    map[fileKey]unsealedFile
+	oldest   time.Time    // no entry of files has waited longer
+	scan     *scanRequest // nil if files is complete
+	progress time.Time    // when a file last left the queue
+	drain    drainMeter
 }
 
 type unsealedFile struct {
@@ -41,19 +44,28 @@ type unsealedFile struct {
 	since time.Time
 }
 
+func (it Item) unsealed() unsealedFile {
+	return unsealedFile{fileKey: it.key(), name: it.fileName(), body: it.body, since: it.Since}
+}
+
 // scanRequest asks for a scan of a queue's directory for unsealed files.
 type scanRequest struct {
 	fromSeq uint64    // only files of this run with at least this seq; 0 selects the files of all runs
 	since   time.Time // the scan is due when a file queued at this time would be due for sealing
 }
 
-// trackLocked records that a file has entered the queue.
-func (q *Queue) trackLocked(f unsealedFile) {
-	u := &q.unsealed
+// track records that a file has entered the queue.
+func (u *unsealedFiles) track(f unsealedFile) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.trackLocked(f)
+}
+
+func (u *unsealedFiles) trackLocked(f unsealedFile) {
 	switch {
-	case q.kind == v1Claims:
+	case u.kind == v1Claims:
 		return
-	case len(u.files) < q.o.queues.share(q.o.cfg.Limits.Names):
+	case len(u.files) < u.queues.share(u.limits.Names):
 		if u.files == nil {
 			u.files = map[fileKey]unsealedFile{}
 		}
@@ -62,64 +74,64 @@ func (q *Queue) trackLocked(f unsealedFile) {
 		}
 		u.files[f.fileKey] = f
 	default:
-		q.leaveToScanLocked(f)
+		u.leaveToScanLocked(f)
 	}
-	q.o.sealing.signal()
+	u.sealing.signal()
 }
 
-// leaveToScanLocked requests a scan that finds an unsealed file, so that the file needs no memory.
-func (q *Queue) leaveToScanLocked(f unsealedFile) {
-	r := scanRequest{since: f.since}
-	if f.epoch == q.o.ids.epoch {
-		r.fromSeq = f.seq
-	}
-	q.requestScanLocked(r)
-}
+// untrackLocked records that a file needs no seal, because it has left the queue or has a stored receipt.
+func (u *unsealedFiles) untrackLocked(k fileKey) { delete(u.files, k) }
 
 // untrackRetainedLocked leaves a retained file to a scan if many files are tracked. Retained files stay in the
 // queue, so a burst would otherwise fill the tracked files in addition to the list of retained files.
-func (q *Queue) untrackRetainedLocked(k fileKey) {
-	if f, ok := q.unsealed.files[k]; ok && len(q.unsealed.files) > q.o.cfg.Limits.Items {
-		delete(q.unsealed.files, k)
-		q.leaveToScanLocked(f)
+func (u *unsealedFiles) untrackRetainedLocked(k fileKey) {
+	if f, ok := u.files[k]; ok && len(u.files) > u.limits.Items {
+		delete(u.files, k)
+		u.leaveToScanLocked(f)
 	}
 }
 
-func (q *Queue) track(files ...unsealedFile) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, f := range files {
-		q.trackLocked(f)
+// countProgressLocked records that files have left the backlog.
+func (u *unsealedFiles) countProgressLocked(files int) {
+	if files > 0 {
+		u.progress = time.Now()
+		u.drain.add(files, u.progress)
 	}
 }
 
-func (it Item) unsealed() unsealedFile {
-	return unsealedFile{fileKey: it.key(), name: it.fileName(), body: it.body, since: it.Since}
+// leaveToScanLocked requests a scan that finds an unsealed file, so that the file needs no memory.
+func (u *unsealedFiles) leaveToScanLocked(f unsealedFile) {
+	r := scanRequest{since: f.since}
+	if f.epoch == u.epoch {
+		r.fromSeq = f.seq
+	}
+	u.requestScanLocked(r)
+}
+
+// requestScan asks the sealer to scan the queue's directory.
+func (u *unsealedFiles) requestScan(r scanRequest) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.requestScanLocked(r)
+	u.sealing.signal()
 }
 
 // requestScanLocked merges a request into the pending request.
-func (q *Queue) requestScanLocked(r scanRequest) {
-	if pending := q.unsealed.scan; pending != nil {
+func (u *unsealedFiles) requestScanLocked(r scanRequest) {
+	if pending := u.scan; pending != nil {
 		pending.fromSeq = min(pending.fromSeq, r.fromSeq)
 		if r.since.Before(pending.since) {
 			pending.since = r.since
 		}
 		return
 	}
-	q.unsealed.scan = new(r)
+	u.scan = new(r)
 }
 
-func (q *Queue) requestScan(r scanRequest) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.requestScanLocked(r)
-	q.o.sealing.signal()
-}
-
-// sealCutoffLocked returns the time up to which files that entered the queue are due for sealing.
-func (q *Queue) sealCutoffLocked(now time.Time) time.Time {
-	switch u := &q.unsealed; {
-	case q.kind == deadLetters:
+// cutoffLocked returns the time up to which files that entered the queue are due for sealing.
+func (u *unsealedFiles) cutoffLocked(now time.Time) time.Time {
+	switch {
+	case u.kind == deadLetters:
 		return now
 	case u.transfers.Load() == 0 && now.Sub(u.progress) >= sealDelayStalled:
 		return now.Add(-sealDelayStalled)
@@ -127,13 +139,12 @@ func (q *Queue) sealCutoffLocked(now time.Time) time.Time {
 	return now.Add(-sealDelayMoving)
 }
 
-// takeUnsealed removes and returns up to n tracked files that are due. It also reports whether
+// takeDue removes and returns up to n tracked files that are due. It also reports whether
 // other files or a scan are pending.
-func (q *Queue) takeUnsealed(now time.Time, n int) (due []unsealedFile, pending bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	u := &q.unsealed
-	if cutoff := q.sealCutoffLocked(now); !u.oldest.After(cutoff) {
+func (u *unsealedFiles) takeDue(now time.Time, n int) (due []unsealedFile, pending bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if cutoff := u.cutoffLocked(now); !u.oldest.After(cutoff) {
 		oldest := now
 		for k, f := range u.files {
 			if len(due) == n {
@@ -155,13 +166,28 @@ func (q *Queue) takeUnsealed(now time.Time, n int) (due []unsealedFile, pending 
 }
 
 // takeScanRequest removes and returns the pending scan request if it is due.
-func (q *Queue) takeScanRequest(now time.Time) *scanRequest {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	r := q.unsealed.scan
-	if r == nil || r.since.After(q.sealCutoffLocked(now)) {
+func (u *unsealedFiles) takeScanRequest(now time.Time) *scanRequest {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	r := u.scan
+	if r == nil || r.since.After(u.cutoffLocked(now)) {
 		return nil
 	}
-	q.unsealed.scan = nil
+	u.scan = nil
 	return r
+}
+
+// hasWaitedSince reports whether a file may have been waiting unsealed since the given time.
+func (u *unsealedFiles) hasWaitedSince(t time.Time) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.scan != nil && !u.scan.since.After(t) {
+		return true
+	}
+	for _, f := range u.files {
+		if !f.since.After(t) {
+			return true
+		}
+	}
+	return false
 }
