@@ -219,7 +219,7 @@ func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 			t.Errorf("%s has %v, want %v", q.Name(), got, ids)
 		}
 		if isSettled(q, items[0]) {
-			t.Errorf("the watermarks %v pass a pending file", marksOf(q, true))
+			t.Errorf("the watermarks %v pass a pending file", watermarksOf(q, true))
 		}
 		mustFinishIn(t, q, items...)
 	}

@@ -18,19 +18,19 @@ import (
 // at the claim looks exactly like a file that has waited for weeks. Ages are therefore measured in
 // running time, which is the monotonic time for which the outbox has been open, summed over all runs.
 
-// agesName is the file in .relay that holds the checkpoints, oldest first:
+// agesName is the file in .relay that holds the age points, oldest first:
 //
 //	1 <epoch, hex> <seq, hex> <running time, milliseconds> <CRC-32C of the fields before it, 8 hex digits>
 //
 // The last line has epoch 0 and holds the running time when the file was written. The file is replaced
 // atomically. Invalid lines are ignored. A lost line only makes files count as younger.
 const (
-	agesName       = "ages"
-	maxCheckpoints = 1024
+	agesName     = "ages"
+	maxAgePoints = 1024
 )
 
-// checkpoint states that all ids of an epoch up to seq existed at the running time at.
-type checkpoint struct {
+// agePoint states that all ids of an epoch up to seq existed at the running time at.
+type agePoint struct {
 	fileKey
 	at time.Duration
 }
@@ -44,13 +44,13 @@ type ageLog struct {
 	log    *slog.Logger
 
 	mu     sync.Mutex
-	points []checkpoint // guarded by mu; oldest first
+	points []agePoint // guarded by mu; oldest first
 }
 
-// init reads the checkpoints. It adds one for each earlier run that has no final checkpoint yet.
+// init reads the age points. It adds one for each earlier run that has no final age point yet.
 func (l *ageLog) init(relay disk.Dir, ids *idAllocator, log *slog.Logger) {
 	text, _ := disk.ReadSmall(relay, agesName, 1<<20) // without the file, ages count from now
-	for _, p := range parseCheckpoints(string(text)) {
+	for _, p := range parseAgePoints(string(text)) {
 		l.opened = max(l.opened, p.at)
 		if p.epoch != 0 {
 			l.points = append(l.points, p)
@@ -60,7 +60,7 @@ func (l *ageLog) init(relay disk.Dir, ids *idAllocator, log *slog.Logger) {
 	l.relay, l.ids, l.log = relay, ids, log
 	for _, e := range ids.earlier {
 		if _, ok := l.find(fileKey{e, math.MaxUint64}); !ok {
-			l.points = append(l.points, checkpoint{fileKey{e, math.MaxUint64}, l.opened})
+			l.points = append(l.points, agePoint{fileKey{e, math.MaxUint64}, l.opened})
 		}
 	}
 }
@@ -78,7 +78,7 @@ func (l *ageLog) agedFrom(k fileKey) time.Time {
 	return l.start.Add(l.opened)
 }
 
-// find returns the running time of the first checkpoint that covers a file.
+// find returns the running time of the first age point that covers a file.
 func (l *ageLog) find(k fileKey) (at time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +91,7 @@ func (l *ageLog) find(k fileKey) (at time.Duration, ok bool) {
 }
 
 // add records that this run has allocated all ids up to seq, and returns the content of the file. Of
-// an epoch's checkpoints that are older than maxAge, only the last is needed.
+// an epoch's age points that are older than maxAge, only the last is needed.
 func (l *ageLog) add(seq uint64, maxAge time.Duration) []byte {
 	k := fileKey{l.ids.epoch, seq}
 	_, covered := l.find(k)
@@ -99,7 +99,7 @@ func (l *ageLog) add(seq uint64, maxAge time.Duration) []byte {
 	defer l.mu.Unlock()
 	now := time.Since(l.start)
 	if !covered && seq >= firstSeq {
-		l.points = append(l.points, checkpoint{k, now})
+		l.points = append(l.points, agePoint{k, now})
 	}
 	lastExpired := map[uint64]uint64{} // seq by epoch
 	for _, p := range l.points {
@@ -107,24 +107,24 @@ func (l *ageLog) add(seq uint64, maxAge time.Duration) []byte {
 			lastExpired[p.epoch] = p.seq
 		}
 	}
-	l.points = slices.DeleteFunc(l.points, func(p checkpoint) bool { return p.seq < lastExpired[p.epoch] })
-	l.points = l.points[max(0, len(l.points)-maxCheckpoints):]
+	l.points = slices.DeleteFunc(l.points, func(p agePoint) bool { return p.seq < lastExpired[p.epoch] })
+	l.points = l.points[max(0, len(l.points)-maxAgePoints):]
 	var text []byte
 	for _, p := range l.points {
 		text = append(text, p.String()...)
 	}
-	return append(text, checkpoint{at: now}.String()...)
+	return append(text, agePoint{at: now}.String()...)
 }
 
-// String returns the checkpoint's line in the file.
-func (p checkpoint) String() string {
+// String returns the age point's line in the file.
+func (p agePoint) String() string {
 	line := fmt.Sprintf("1 %x %x %d", p.epoch, p.seq, p.at.Milliseconds())
 	return fmt.Sprintf("%s %08x\n", line, crc32.Checksum([]byte(line), castagnoli))
 }
 
-func parseCheckpoints(text string) (points []checkpoint) {
+func parseAgePoints(text string) (points []agePoint) {
 	for line := range strings.Lines(text) {
-		var p checkpoint
+		var p agePoint
 		_, err := fmt.Sscanf(line, "1 %x %x %d", &p.epoch, &p.seq, &p.at)
 		p.at *= time.Millisecond
 		if err == nil && p.String() == line {
@@ -141,16 +141,16 @@ func (l *ageLog) loop(ctx context.Context, calls *callGate, queues *queueSet) {
 	}
 	longest := max(l.ids.maxAge/32, time.Second)
 	for began := time.Now(); ctx.Err() == nil; {
-		// Frequent checkpoints at first let a device that is often switched off accumulate running time.
+		// Frequent age points at first let a device that is often switched off accumulate running time.
 		select {
 		case <-ctx.Done():
 		case <-time.After(min(time.Minute+time.Since(began), longest)):
 		}
-		l.storeCheckpoint(calls, queues)
+		l.storePoint(calls, queues)
 	}
 }
 
-func (l *ageLog) storeCheckpoint(calls *callGate, queues *queueSet) {
+func (l *ageLog) storePoint(calls *callGate, queues *queueSet) {
 	if calls.enter() != nil {
 		return
 	}

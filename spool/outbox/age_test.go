@@ -10,7 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-const testMaxAge = 32 * time.Hour // one checkpoint per hour
+const testMaxAge = 32 * time.Hour // one age point per hour
 
 // agingOutbox is an outbox that keeps only one file in memory, and whose AgeLoop runs.
 type agingOutbox struct {

@@ -41,10 +41,10 @@ type Archived struct {
 	// Approximate reports that the outbox is ordered and that the file's position was not recorded.
 	Approximate bool
 
-	position fileKey         // zero if it is unknown
-	markers  []pendingMarker // of an unarchived file
-	modified time.Time
-	version  time.Time // orders the files of one name: the time of the claim, or else the modification time
+	position   fileKey            // zero if it is unknown
+	queueLinks []pendingQueueLink // of an unarchived file
+	modified   time.Time
+	version    time.Time // orders the files of one name: the time of the claim, or else the modification time
 }
 
 // list implements [Outbox.Archived].

@@ -88,6 +88,6 @@ func (s *barriers) follow(it Item, id spool.ID, queues ...string) {
 func (q *Queue) awaitsReceiptUpTo(seq uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	held := q.lowestWaitingLocked()
-	return held.earlierSeq > 0 || (held.currentSeq > 0 && held.currentSeq <= seq)
+	lowest := q.lowestWaitingLocked()
+	return lowest.earlierSeq > 0 || (lowest.currentSeq > 0 && lowest.currentSeq <= seq)
 }

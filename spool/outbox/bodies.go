@@ -12,14 +12,14 @@ import (
 
 // bodyStore is the directory shared/, which holds the bodies of shared files. It is safe for concurrent use.
 //
-// The markers of a file are durable before its body enters the directory, and the body has durably left
-// before the last marker is removed. A marker without a body is therefore stale.
+// The queue links of a file are durable before its body enters the directory, and the body has durably left
+// before the last queue link is removed. A queue link without a body is therefore stale.
 type bodyStore struct {
 	dir   disk.SyncedDir
 	count atomic.Int64 // bodies in dir
-	// markerMu is held while a queue checks and removes a marker. Lock order: markerMu before Queue.mu.
-	markerMu sync.Mutex
-	damaged  sync.Map // the last *CorruptError of each body, by its name; see repair.go
+	// linkMu is held while a queue checks and removes a queue link. Lock order: linkMu before Queue.mu.
+	linkMu  sync.Mutex
+	damaged sync.Map // the last *CorruptError of each body, by its name; see repair.go
 }
 
 // load counts the bodies of earlier runs.

@@ -14,14 +14,14 @@ import (
 // A claim moves a file into its queues in these steps:
 //
 //	one queue                            several queues
-//	K1 rename the file into the queue    K1 create a marker in each queue
+//	K1 rename the file into the queue    K1 create a queue link in each queue
 //	K2 sync the queue                    K2 sync the queues
 //	                                     K3 rename the file to shared/<id>
 //	                                     K4 sync shared/
 //	K5 check the file, and put it back if it has a writer
 //	K6 make the file available in the queues
 //
-// A crash before K3 leaves only stale markers, which have no body. After a crash that follows the
+// A crash before K3 leaves only stale queue links, which have no body. After a crash that follows the
 // rename, the next run finds the file in its queues, under an id that no collector has published.
 
 // claim is one file that is being moved into its queues.
@@ -42,7 +42,7 @@ type claimBatch struct {
 	state    batchState
 	alloc    *allocation
 	files    []*claim
-	queues   []*Queue        // the queues that received files or markers
+	queues   []*Queue        // the queues that received files or queue links
 	hasQueue map[*Queue]bool // the members of queues
 	putBack  []*claim        // files that were put back but not yet synced
 
@@ -90,7 +90,7 @@ func (cl *claimer) newRequeueBatch(q *Queue) *claimBatch {
 		}
 		for _, f := range files {
 			for _, it := range f.items {
-				it.queue.hold(it) // so that the Observer does not miss the file
+				it.queue.withhold(it) // so that the Observer does not miss the file
 			}
 			q.forget(f.sourceItem)
 		}
@@ -140,8 +140,8 @@ func (cl *claimer) finishClaims() error {
 	for _, f := range c.files {
 		for _, it := range f.items {
 			if f.hasWriter {
-				it.queue.hold(it)
-				cl.writers.hold(it)
+				it.queue.withhold(it)
+				cl.writers.waitFor(it)
 			} else {
 				it.queue.add(it, c.isNew())
 			}
@@ -241,11 +241,11 @@ func (cl *claimer) abandonClaim(c *claimBatch, f *claim, err error) {
 	}
 }
 
-// prepareQueues opens the file's queues. If there are several, it creates the markers or writes a copy
+// prepareQueues opens the file's queues. If there are several, it creates the queue links or writes a copy
 // plan.
 func (cl *claimer) prepareQueues(c *claimBatch, f *claim) error {
 	err := cl.prepareItems(c, f)
-	if errors.Is(err, errNoMarkers) {
+	if errors.Is(err, errNoQueueLinks) {
 		cl.removeFromQueues(f)
 		cl.copier.needed = true
 		err = cl.prepareItems(c, f)
@@ -254,7 +254,7 @@ func (cl *claimer) prepareQueues(c *claimBatch, f *claim) error {
 		return err
 	}
 	if cl.copier.needed && len(f.items) > 1 {
-		cl.finder.ReportFallback("links", errNoMarkers.Error()+": a file for several collectors is copied for each collector")
+		cl.finder.ReportFallback("links", errNoQueueLinks.Error()+": a file for several collectors is copied for each collector")
 		return cl.copier.writePlan(f)
 	}
 	return nil
@@ -264,7 +264,7 @@ func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
 	body := ""
 	if len(f.To) > 1 {
 		body = bodyName(f.id)
-		if err := cl.removeV1Markers(c, f); err != nil {
+		if err := cl.removeV1QueueLinks(c, f); err != nil {
 			return err
 		}
 	}
@@ -277,7 +277,7 @@ func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
 		it := newItem(f, q, to.Fixed, body)
 		q.expect(it)
 		if body != "" && !cl.copier.needed {
-			if err := cl.createMarker(f, it); err != nil {
+			if err := cl.createQueueLink(f, it); err != nil {
 				q.unexpect(it)
 				return err
 			}
@@ -318,11 +318,11 @@ func (c *claimBatch) addQueue(q *Queue) {
 	}
 }
 
-// removeFromQueues removes the markers or the copy plan of an abandoned claim.
+// removeFromQueues removes the queue links or the copy plan of an abandoned claim.
 func (cl *claimer) removeFromQueues(f *claim) {
 	for _, it := range f.items {
 		if it.Shared() && !cl.copier.needed {
-			_ = disk.RemoveIfExists(it.queue.dir, it.fileName()) // a marker without a body is harmless
+			_ = disk.RemoveIfExists(it.queue.dir, it.fileName()) // a queue link without a body is harmless
 		}
 		it.queue.unexpect(it)
 	}

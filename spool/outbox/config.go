@@ -35,7 +35,7 @@ type Config struct {
 
 // Limits bounds the memory that the queues use.
 type Limits struct {
-	Names int // names of waiting files if there is only one queue; see queueSet.share
+	Names int // names of waiting files if there is only one queue; see queueSet.limitPerQueue
 	Items int // how many of those names keep their file metadata
 	Chunk int // names read from a directory at a time
 	Read  int // names after which a scan releases the files found so far

@@ -13,7 +13,7 @@ import (
 )
 
 // Some file systems have no symbolic links or do not count hard links. There, each queue gets a
-// copy of a shared file instead of a marker, and these steps replace K1 to K4:
+// copy of a shared file instead of a queue link, and these steps replace K1 to K4:
 //
 //	C1 durably write the plan shared/<id>.to, which lists the queues
 //	C2 rename the file to shared/<id> and sync; the file is now claimed
@@ -25,15 +25,15 @@ import (
 // A plan without its file is stale: the claim either never happened or is complete. If the file
 // exists, the next run executes the plan before any queue makes the file available.
 
-// errNoMarkers is returned when the file system does not support markers.
-var errNoMarkers = errors.New("the file system lacks symbolic links, hard links or link counts")
+// errNoQueueLinks is returned when the file system does not support queue links.
+var errNoQueueLinks = errors.New("the file system lacks symbolic links, hard links or link counts")
 
 var errNoSpaceForCopies = errors.New("not enough free space to copy the file for each collector")
 
-// wrapNoMarkers wraps err in errNoMarkers if it means that links are unsupported.
-func wrapNoMarkers(err error) error {
+// wrapNoQueueLinks wraps err in errNoQueueLinks if it means that links are unsupported.
+func wrapNoQueueLinks(err error) error {
 	if disk.IsUnsupported(err) {
-		return fmt.Errorf("%w: %w", errNoMarkers, err)
+		return fmt.Errorf("%w: %w", errNoQueueLinks, err)
 	}
 	return err
 }
@@ -55,7 +55,7 @@ func planName(id spool.ID) string { return bodyName(id) + planSuffix }
 
 // copier performs steps C1 to C5 for the claimer, whose mu guards it.
 type copier struct {
-	needed        bool // the file system does not support markers; never cleared
+	needed        bool // the file system does not support queue links; never cleared
 	checksWriters bool
 	bodies        *bodyStore
 	queues        *queueSet
@@ -150,7 +150,7 @@ func (cp *copier) moveToLast(f *claim) error {
 	})
 }
 
-// placeCopy calls put unless the file is already in its queue, and marks the item as not shared.
+// placeCopy calls put unless the file is already in its queue, and makes the item unshared.
 func placeCopy(it *Item, put func(name string) error) error {
 	if !it.Shared() {
 		return nil // placed by an earlier call

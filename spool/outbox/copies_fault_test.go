@@ -173,7 +173,7 @@ func TestOneOfSeveralCopiesIsUnpacked(t *testing.T) {
 	m.wantNames("below .relay", m.leftovers(), "f")
 }
 
-// A file in shared/ without a plan or a marker would be lost.
+// A file in shared/ without a plan or a queue link would be lost.
 func TestCopyPlanIsDurableBeforeClaim(t *testing.T) {
 	m := newSimulation(t, 0)
 	m.openDir = func(path string) (disk.Dir, error) {

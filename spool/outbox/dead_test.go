@@ -171,7 +171,7 @@ func TestRetryReturnsFileToItsQueue(t *testing.T) {
 	mustFinish(t, o, again)
 }
 
-// wantNotArchivedYet checks that a shared file is not archived before its last delivery. Without markers, the first
+// wantNotArchivedYet checks that a shared file is not archived before its last delivery. Without queue links, the first
 // delivered copy is archived, and the later copies are removed.
 func wantNotArchivedYet(t *testing.T, o *Outbox, archive outboxDir) {
 	t.Helper()

@@ -27,7 +27,7 @@ type DeadLetters struct {
 	spoolID spool.SpoolID
 	ordered bool
 	dir     disk.Dir // dead/
-	// dirs holds dead/<queue> as a Queue, because it has files and markers in the same format. Every
+	// dirs holds dead/<queue> as a Queue, because it has files and queue links in the same format. Every
 	// directory that is not empty is open.
 	dirs   *queueSet
 	queues *queueSet // the targets of a retry
@@ -99,16 +99,16 @@ func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSel
 	var failed []error // errors that do not stop the listing
 	err = disk.Each(dq.dir, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
-		isDeadLetter := ok && (isMarker(e) || e.Type.IsRegular())
+		isDeadLetter := ok && (isQueueLink(e) || e.Type.IsRegular())
 		if !isDeadLetter || !selects(DeadEntry{spool.ID{Spool: dl.spoolID, Epoch: epoch, Seq: seq}, name, queue}) {
 			return ctx.Err()
 		}
-		it, exists, err := dq.loadItem(queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)})
+		it, exists, err := dq.loadItem(queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isQueueLink(e)})
 		if err != nil {
 			failed = append(failed, err)
 			return ctx.Err()
 		}
-		if !exists { // only a stale marker was left
+		if !exists { // only a stale queue link was left
 			dq.removeReasons([]Item{it})
 			dq.countDead(-1, it)
 			return ctx.Err()
@@ -271,7 +271,7 @@ func (dl *DeadLetters) load() error {
 	})
 }
 
-// loadQueue counts the dead letters of one queue. It removes the stale markers and orphaned
+// loadQueue counts the dead letters of one queue. It removes the stale queue links and orphaned
 // reasons that a crash left, and removes the directory if it is empty.
 func (dl *DeadLetters) loadQueue(queue string) error {
 	if dl.dir.RemoveSub(storedQueueName(dl.dir, queue)) == nil {

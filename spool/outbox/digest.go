@@ -89,7 +89,7 @@ type digestID struct {
 	queue string // "" for a shared file
 }
 
-// digestIDOf returns the record id of a queue entry. body is "" unless the entry is a marker.
+// digestIDOf returns the record id of a queue entry. body is "" unless the entry is a queue link.
 func digestIDOf(queue string, k fileKey, body string) digestID {
 	if body == "" {
 		return digestID{k, queue}
@@ -115,27 +115,30 @@ type digestStore struct {
 	relay  disk.Dir // holds digests/
 	shared disk.Dir
 	ids    *idAllocator
-	// watermark is the highest seq of this run that may have a record. It rises before the record is
+	// highest is the highest seq of this run that may have a record. It rises before the record is
 	// created. Files with a higher seq are sent and removed without a lookup.
-	watermark atomic.Uint64
+	highest   atomic.Uint64
 	replaceMu sync.Mutex // held while an existing record is replaced, so that a seal cannot replace a receipt
 	syncs     disk.SyncGroup
 }
 
 // mayHave reports whether a record may exist. It makes no system call.
 func (s *digestStore) mayHave(id digestID) bool {
-	return id.epoch != s.ids.epoch || id.seq <= s.watermark.Load()
+	return id.epoch != s.ids.epoch || id.seq <= s.highest.Load()
 }
 
-// raiseWatermark raises the watermark to the seq of id, if id is from this run. It must be called
+// raiseHighest makes mayHave report true for id. It must be called
 // before the record is created.
-func (s *digestStore) raiseWatermark(id digestID) {
-	for w := &s.watermark; id.epoch == s.ids.epoch; {
-		old := w.Load()
+func (s *digestStore) raiseHighest(id digestID) {
+	if id.epoch != s.ids.epoch {
+		return
+	}
+	for {
+		old := s.highest.Load()
 		if old >= id.seq {
 			return
 		}
-		if raised := w.CompareAndSwap(old, id.seq); raised {
+		if raised := s.highest.CompareAndSwap(old, id.seq); raised {
 			return
 		}
 	}
@@ -207,7 +210,7 @@ func (s *digestStore) put(records map[digestID]digestRecord) error {
 			return fmt.Errorf("too few free inodes: %w", syscall.ENOSPC)
 		}
 		for id, r := range records {
-			s.raiseWatermark(id)
+			s.raiseHighest(id)
 			name, text := id.name(), r.String()
 			err := d.Symlink(text, name)
 			if errors.Is(err, fs.ErrExist) || disk.IsUnsupported(err) {
@@ -253,7 +256,7 @@ func (s *digestStore) carry(from, to digestID) (carried bool, err error) {
 		if _, err := d.Stat(from.name()); err != nil {
 			return err
 		}
-		s.raiseWatermark(to)
+		s.raiseHighest(to)
 		if d.Link(from.name(), d, to.name()) == nil {
 			return nil
 		}

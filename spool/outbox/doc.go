@@ -13,25 +13,25 @@
 //	  .relay/
 //	    queues/
 //	      <cluster>@<collector>/<id>.<name>    a file with one recipient
-//	      <cluster>@<collector>/<id>.<name> -> ../../shared/<id>    a marker for a shared file
+//	      <cluster>@<collector>/<id>.<name> -> ../../shared/<id>    a queue link
 //	      <cluster>@/<id>.<name>               a file for any collector of the cluster
 //	      <cluster>@<collector>/long~<hash>~…  an entry above 255 bytes; see [disk.WithLongNames]
-//	    shared/<id>                       the body (content) of a shared file
+//	    shared/<id>                       the body of a shared file
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
 //	    digests/<id>, <id>-<queue hash>   the seal of a waiting file, or the receipt of a retained one; see digest.go
 //	    positions/                        the first ids of moved and resent files; see position.go
 //	    retained/<queue>                  an upper bound of the ids of retained files; see retainedbound.go
-//	    links/                            reveals a copy that lost its hard links; see relink.go
-//	    dead/<queue>/<id>.<name>          a dead letter: a file or a marker
+//	    links/                            the witness; see relink.go
+//	    dead/<queue>/<id>.<name>          a dead letter: a file or a queue link
 //	    dead/<queue>/<id>-why.<name>      the reason, as JSON
 //	    done/<id>.<name>                  the .done file of a file that is being claimed
-//	    resend-<n>, resent/               copies of archived files, and their origins; see resend.go
+//	    resend-<n>, resent/               copies of archived files, and their originals' paths; see resend.go
 //	    claimed                           locks out older builds; see package version1
 //	    reserve/                          space for the first claims on a full disk
 //	    versions/                         copies of delivered files, as bases for patches; see package versions
 //	    old/                              claims of version 1 that are not yet in queues
 //	    ages                              how long files have waited, for Config.MaxAge; see age.go
-//	    in-network                        empty; belongs to package node
+//	    in-network                        a flag file; belongs to package node
 //	    node-name                         the node that last opened the outbox; belongs to package node
 //	    origins                           when moved files were first claimed; see origin.go
 //	    lock, spool-id, epochs            the process lock, the outbox's UUID, the epochs of its runs
@@ -41,21 +41,36 @@
 //
 // On Windows, a plus sign replaces each colon in the name of a queue.
 //
-// An id is <epoch, 16 hex digits>.<seq, hex>. Each Open starts a run with a random epoch, and the
-// seq encodes the time of the claim; see ids.go. Prefixed with the UUID of the outbox, the id is
-// the [spool.ID] that collectors see.
-//
-// The markers of a shared file are hard links to one symbolic link, so their link count is the
-// number of queues that still have the file. The last queue removes the body and then its marker.
-// A marker without a body is therefore stale after any crash: either the claim never completed,
-// or the file is settled. Stale markers are removed when they are found.
-//
-// A delivered file can stay in its queue until it is processed; see [Queue.Retain]. It is synced, and the
-// size and SHA-256 of its receipt are stored. Any other content then causes [ErrDiffers]; see receipt.go.
-//
-// A file that has to wait is sealed: [Outbox.SealLoop] syncs it and records its SHA-256.
-// [File.Verify] then detects corruption before the file is sent.
-//
 // The package does not use the network and knows clusters only by name. All state that a restart
 // needs is on disk. Memory holds only the first files of each queue, and the ids of its retained files.
+// DESIGN.md follows one file through these directories, and says what a crash at each step leaves.
+//
+// # Terms
+//
+// To claim a file is to give it an id and to rename it into .relay, where its producer no longer sees it.
+//
+// A run lasts from one [Open] to the Close or the crash, and has a random epoch. An id is
+// <epoch, 16 hex digits>.<seq, hex>, and its seq encodes the time of the claim; see ids.go. Prefixed with the UUID of
+// the outbox, the id is the [spool.ID] that collectors see.
+//
+// A pool is the queue <cluster>@, whose files any collector of the cluster may take.
+//
+// A shared file is a file for several queues. Its body is the single copy of its content, in shared/.
+//
+// A queue link is the symbolic link in a queue that points to a body. The queue links of one file are hard links to
+// one symbolic link, so their link count is the number of queues that still have the file. A queue link without a
+// body is stale: either the claim never completed, or the file is settled.
+//
+// The witness is the pair of hard links in links/. While its link count is 2, the outbox has not been copied in a
+// way that separates hard links, so the link counts of the queue links are valid.
+//
+// To seal a waiting file is to sync it and to record its SHA-256. That record is its seal; see [Outbox.SealLoop].
+// [File.Verify] then detects corruption before the file is sent.
+//
+// A retained file has been delivered, and stays in its queue until it is processed; see [Queue.Retain]. A released
+// file was retained, and waits to be sent again. A withheld file is in its queue's directory, but Dequeue does not
+// return it yet.
+//
+// A move renames a file into another queue under a new id. Two facts of the old id survive it. The position is the id
+// of the first claim, and orders the versions of one name. The origin is the id from which the file's age counts.
 package outbox

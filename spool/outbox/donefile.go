@@ -135,7 +135,7 @@ func (r *doneRecords) isClaimed(id spool.ID, name string) (bool, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return false, nil
 		}
-		return err == nil && st.Mode.IsRegular(), err // a marker alone is not a claim
+		return err == nil && st.Mode.IsRegular(), err // a queue link alone is not a claim
 	}
 	if is, err := isFile(r.shared, bodyName(id)); is || err != nil {
 		return is, err

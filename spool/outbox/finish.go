@@ -20,10 +20,10 @@ import (
 //
 // After a crash before the removal, the file is sent again and gets the same receipt. A crash
 // between the removal and the sync may or may not leave the file. No watermark passes an id
-// before the sync. The body of a shared file is durably removed before its last marker,
-// so a crash never leaves a body without a marker.
+// before the sync. The body of a shared file is durably removed before its last queue link,
+// so a crash never leaves a body without a queue link.
 func (q *Queue) Finish(ctx context.Context, items []Item) ([]error, error) {
-	defer q.reclaim(items) // a retained file that stays is part of the backlog again
+	defer q.unretain(items) // a retained file that stays is part of the backlog again
 	return q.remove(ctx, items, true)
 }
 
@@ -83,7 +83,7 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	return errs, nil
 }
 
-// prepareRemoval checks a file and releases its marker. It returns what this queue must do with the content.
+// prepareRemoval checks a file and releases its queue link. It returns what this queue must do with the content.
 //
 // A file with a stored receipt is read if its metadata has changed, and before it is archived.
 func (q *Queue) prepareRemoval(ctx context.Context, it *Item, delivered bool) (_ disposal, err error) {
@@ -95,7 +95,7 @@ func (q *Queue) prepareRemoval(ctx context.Context, it *Item, delivered bool) (_
 			return leaveContent, err
 		}
 	}
-	last, received, err := q.releaseMarker(*it, delivered)
+	last, received, err := q.releaseQueueLink(*it, delivered)
 	switch {
 	case !last: // also after an error
 		return leaveContent, err
@@ -150,15 +150,15 @@ func (q *Queue) checkSent(it Item) error {
 	return err
 }
 
-// releaseMarker removes the item's marker unless it is the last one. It reports whether this queue must
+// releaseQueueLink removes the item's queue link unless it is the last one. It reports whether this queue must
 // remove the file's content, and whether another collector is known to have received the file.
-func (q *Queue) releaseMarker(it Item, delivered bool) (last, received bool, err error) {
+func (q *Queue) releaseQueueLink(it Item, delivered bool) (last, received bool, err error) {
 	if !it.Shared() {
 		return true, false, nil
 	}
-	// Without the lock, two queues could each see the other's marker and leak the body.
-	q.o.bodies.markerMu.Lock()
-	defer q.o.bodies.markerMu.Unlock()
+	// Without the lock, two queues could each see the other's queue link and leak the body.
+	q.o.bodies.linkMu.Lock()
+	defer q.o.bodies.linkMu.Unlock()
 	st, err := q.dir.Stat(it.fileName())
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, false, nil // removed by an earlier call

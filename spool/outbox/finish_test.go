@@ -110,12 +110,12 @@ func TestFinishResumesAfterFailedSync(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if isSettled(q, it) {
-		t.Errorf("the watermarks passed a removal that is not durable: %v", marksOf(q, true))
+		t.Errorf("the watermarks passed a removal that is not durable: %v", watermarksOf(q, true))
 	}
 	sim.FailWhen(nil)
 	mustFinish(t, o, it)
 	if !isSettled(q, it) {
-		t.Errorf("the watermarks %v have not passed the finished file", marksOf(q, true))
+		t.Errorf("the watermarks %v have not passed the finished file", watermarksOf(q, true))
 	}
 }
 

@@ -56,7 +56,7 @@ func (o *Outbox) visitHeld(q *Queue, e disk.Entry, visit func(size int64)) error
 	return nil
 }
 
-// statContent returns the metadata of a queue's entry, or of its body if the entry is a marker.
+// statContent returns the metadata of a queue's entry, or of its body if the entry is a queue link.
 func (o *Outbox) statContent(q *Queue, entry string) (disk.Stat, error) {
 	st, err := q.dir.Stat(entry)
 	if err != nil || st.Mode&fs.ModeSymlink == 0 {

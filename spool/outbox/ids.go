@@ -135,8 +135,9 @@ func (s *idAllocator) runs() []uint64 { return append(slices.Clone(s.earlier), s
 // before reports whether a has waited longer than b. Files of earlier runs come first, regardless
 // of their timestamps.
 func (s *idAllocator) before(a, b fileKey) bool {
-	if aNow, bNow := a.epoch == s.epoch, b.epoch == s.epoch; aNow != bNow {
-		return bNow
+	aIsEarlier, bIsEarlier := a.epoch != s.epoch, b.epoch != s.epoch
+	if aIsEarlier != bIsEarlier {
+		return aIsEarlier
 	}
 	if a.seq != b.seq {
 		return a.seq < b.seq
@@ -172,24 +173,24 @@ func (s *idAllocator) claimedAt(epoch, seq uint64) time.Time {
 //
 // The watermark of this run comes last. Watermarks of earlier runs are included only if earlier is set.
 // closed reports that the watermarks permanently close all earlier runs.
-func (q *Queue) Watermarks(earlier bool) (marks []spool.Watermark, closed bool) {
+func (q *Queue) Watermarks(earlier bool) (watermarks []spool.Watermark, closed bool) {
 	settled := q.o.ids.watermark() // read before the queue, so that later files have higher ids
-	oldest, newest := q.lowestSeqs()
+	earlierSeq, currentSeq := q.lowestSeqs()
 	if earlier && !q.o.adopter.remaining.Load() {
-		marks, closed = q.o.ids.earlierMarks(oldest)
+		watermarks, closed = q.o.ids.earlierWatermarks(earlierSeq)
 	}
-	if newest > 0 {
-		settled = min(settled, newest-1)
+	if currentSeq > 0 {
+		settled = min(settled, currentSeq-1)
 	}
 	if settled >= firstSeq {
-		marks = append(marks, spool.Watermark{Epoch: q.o.ids.epoch, Seq: settled})
+		watermarks = append(watermarks, spool.Watermark{Epoch: q.o.ids.epoch, Seq: settled})
 	}
-	return marks, closed
+	return watermarks, closed
 }
 
-// earlierMarks returns the watermarks of earlier runs for a queue whose lowest seq from those runs
+// earlierWatermarks returns the watermarks of earlier runs for a queue whose lowest seq from those runs
 // is oldest. If oldest is 0, the queue has no such files, and all earlier runs are closed.
-func (s *idAllocator) earlierMarks(oldest uint64) (marks []spool.Watermark, closed bool) {
+func (s *idAllocator) earlierWatermarks(oldest uint64) (watermarks []spool.Watermark, closed bool) {
 	if oldest == 1 {
 		return nil, false
 	}
@@ -197,30 +198,30 @@ func (s *idAllocator) earlierMarks(oldest uint64) (marks []spool.Watermark, clos
 	if oldest > 0 {
 		last = oldest - 1
 	}
-	marks = make([]spool.Watermark, 0, len(s.earlier)+1)
+	watermarks = make([]spool.Watermark, 0, len(s.earlier)+1)
 	for _, epoch := range s.earlier {
-		marks = append(marks, spool.Watermark{Epoch: epoch, Seq: last})
+		watermarks = append(watermarks, spool.Watermark{Epoch: epoch, Seq: last})
 	}
-	return marks, oldest == 0
+	return watermarks, oldest == 0
 }
 
 // lowestSeqs returns the queue's lowest seq from earlier runs and from this run, or 0 where there is
-// none. Until the directory has been scanned completely, old is 1.
-func (q *Queue) lowestSeqs() (old, now uint64) {
+// none. Until the directory has been scanned completely, earlier is 1.
+func (q *Queue) lowestSeqs() (earlier, current uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	held := q.lowestWaitingLocked()
-	q.retained.oldest(func(k fileKey) { held.add(diskFile{fileKey: k}, k.epoch == q.o.ids.epoch) })
-	return held.earlierSeq, held.currentSeq
+	lowest := q.lowestWaitingLocked()
+	q.retained.oldest(func(k fileKey) { lowest.add(diskFile{fileKey: k}, k.epoch == q.o.ids.epoch) })
+	return lowest.earlierSeq, lowest.currentSeq
 }
 
 // lowestWaitingLocked is lowestSeqs without the retained files. Only the seqs of the result are valid.
 func (q *Queue) lowestWaitingLocked() diskBacklog {
-	held := q.onDisk
+	lowest := q.onDisk
 	if !q.scanned {
-		held.earlierSeq = 1
+		lowest.earlierSeq = 1
 	}
-	count := func(k fileKey) { held.add(diskFile{fileKey: k}, k.epoch == q.o.ids.epoch) }
+	count := func(k fileKey) { lowest.add(diskFile{fileKey: k}, k.epoch == q.o.ids.epoch) }
 	for k := range q.dequeued {
 		count(k)
 	}
@@ -239,5 +240,5 @@ func (q *Queue) lowestWaitingLocked() diskBacklog {
 			count(q.loaded[i].fileKey)
 		}
 	}
-	return held
+	return lowest
 }

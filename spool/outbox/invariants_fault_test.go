@@ -105,11 +105,11 @@ func TestClockJumpAffectsNeitherOrderNorWatermarks(t *testing.T) {
 			t.Errorf("run %d: %v", run, names)
 		}
 		q, _ := m.o.Queue(queueA)
-		reported = append(reported, marksOf(q, true)...)
+		reported = append(reported, watermarksOf(q, true)...)
 		first := slices.IndexFunc(items, func(it Item) bool { return it.Name == all[0] })
 		m.finishAll(queueA, items[first:first+1])
 		all = slices.DeleteFunc(all, func(name string) bool { return name == all[0] })
-		reported = append(reported, marksOf(q, true)...)
+		reported = append(reported, watermarksOf(q, true)...)
 		m.close()
 	}
 }
@@ -143,7 +143,7 @@ func TestScanAccountsForConcurrentChanges(t *testing.T) {
 			t.Fatalf("the queue counts %d files, there are %d", got, len(left))
 		}
 		items, _ := m.take(queueA, 1+round%5)
-		for _, mark := range marksOf(q, true) {
+		for _, mark := range watermarksOf(q, true) {
 			des, err := os.ReadDir(q.dir.Path())
 			m.must(err)
 			for _, de := range des {
@@ -259,8 +259,8 @@ func TestWatermarksWaitForPendingIDs(t *testing.T) {
 	}
 	m.o.ids.end(p)
 	for range 3 { // files above the pending id may be delayed but not lost
-		if marks := marksOf(a, true); len(marks) > 0 && marks[len(marks)-1].Seq >= m.o.claims.unfinished.files[0].id.Seq {
-			t.Errorf("the watermarks %+v have passed a pending id", marks)
+		if watermarks := watermarksOf(a, true); len(watermarks) > 0 && watermarks[len(watermarks)-1].Seq >= m.o.claims.unfinished.files[0].id.Seq {
+			t.Errorf("the watermarks %+v have passed a pending id", watermarks)
 		}
 		items, _ := m.take(queueA, 5)
 		m.finishAll(queueA, items)
@@ -390,9 +390,9 @@ func TestOpenSyncsChangesOfKilledProcess(t *testing.T) {
 	})
 }
 
-// A claim of version 1 keeps its id, so a scan cannot recognize it as pending by its seq. Its markers
+// A claim of version 1 keeps its id, so a scan cannot recognize it as pending by its seq. Its queue links
 // must not be removed as stale while they have no body yet.
-func TestMarkersOfUnfinishedV1ClaimAreNotStale(t *testing.T) {
+func TestQueueLinksOfUnfinishedV1ClaimAreNotStale(t *testing.T) {
 	m := newSimulation(t, 0)
 	m.must(m.open())
 	m.write("new", "one")

@@ -112,7 +112,7 @@ func (it Item) errChanged() error {
 	return fmt.Errorf("%s: %w", it.Name, ErrChanged)
 }
 
-// sharedDir returns the directory that the queue's markers point into.
+// sharedDir returns the directory that queue links point into.
 func (q *Queue) sharedDir() disk.Dir { return q.o.bodies.dir.Dir }
 
 // locate returns the directory and the name of the item's content.
@@ -144,7 +144,7 @@ type File struct {
 	isLongTransfer bool          // the file is counted in the transfers of its queue
 }
 
-// Open opens an item's file for reading. It follows no symbolic links other than markers. The
+// Open opens an item's file for reading. It follows no symbolic links other than queue links. The
 // caller must close the File.
 //
 // Open returns ErrChanged or ErrDiffers if the file no longer matches the item, ErrDiffers if its size is not that
@@ -234,7 +234,7 @@ func (f *File) Unchanged() error {
 }
 
 // loadItem builds the item for a queue entry and reports whether it is available. A missing file was
-// delivered after its name was read. An invalid marker still yields an item, so that opening it
+// delivered after its name was read. An invalid queue link still yields an item, so that opening it
 // reports the error.
 func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	if w.item != nil {
@@ -259,20 +259,20 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if it.body != "" {
-			if err := q.removeStaleMarker(it); err != nil {
+			if err := q.removeStaleQueueLink(it); err != nil {
 				return it, false, err
 			}
 		}
 		q.forgetMissing(it)
 		return it, false, nil
-	case errors.Is(err, errInvalidMarker):
+	case errors.Is(err, errInvalidQueueLink):
 		return it, true, nil
 	case err != nil:
 		return it, false, err
 	case busy:
 		// The run that claimed the file may have been killed before it checked for a writer, or
 		// while it waited for the writer.
-		q.o.writers.hold(it)
+		q.o.writers.waitFor(it)
 		return it, false, nil
 	}
 	return it, true, nil

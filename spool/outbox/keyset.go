@@ -7,7 +7,7 @@ import "slices"
 type keySet struct {
 	ids    *idAllocator // defines the order
 	files  []diskFile
-	shared int // how many of the files are markers
+	shared int // how many of the files are queue links
 }
 
 func (s *keySet) search(k fileKey) (i int, found bool) {

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// A move renames a file or a marker to a new id. The target of a marker stays valid. Files are
+// A move renames a file or a queue link to a new id. The target of a queue link stays valid. Files are
 // moved on fail-over, after a modification and on retry. The new id is above every watermark sent
 // so far, so the collector cannot mistake the file for a settled one.
 
@@ -156,7 +156,7 @@ func (mv *mover) needsPositionRecord(m *move, it Item) bool {
 func (mv *mover) sync(m *move) error {
 	for _, it := range m.after {
 		if m.target.kind != deadLetters {
-			m.target.hold(it)
+			m.target.withhold(it)
 		} else {
 			m.target.unsealed.track(it.unsealed())
 		}
@@ -201,7 +201,7 @@ func (mv *mover) syncDirs(m *move) error {
 }
 
 // removeOldRecords removes the digest and position records that files had before they got new ids. The
-// records of a shared file stay, because their names do not depend on the marker.
+// records of a shared file stay, because their names do not depend on the queue link.
 func (mv *mover) removeOldRecords(items []Item) {
 	var ids []digestID
 	for _, it := range items {

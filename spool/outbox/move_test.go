@@ -22,7 +22,7 @@ func TestMovedFilesHaveHigherIDs(t *testing.T) {
 			t.Fatalf("moved to %s: %+v, was %+v", name, it, was)
 		}
 		if !isSettled(q, was) || isSettled(to, it) {
-			t.Errorf("watermarks %v at the source and %v at the target", marksOf(q, true), marksOf(to, true))
+			t.Errorf("watermarks %v at the source and %v at the target", watermarksOf(q, true), watermarksOf(to, true))
 		}
 		if _, err := q.Open(was); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("the old id is still there: %v", err)

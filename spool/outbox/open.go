@@ -82,7 +82,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		o.bodies.load,
 		o.dead.load,
 		o.loadPositions,
-		o.checkMarkers, // needs all queues and dead letters
+		o.checkQueueLinks, // needs all queues and dead letters
 		o.announceQueued,
 	)
 	if err != nil {
@@ -306,7 +306,7 @@ func (o *Outbox) loadPositions() error {
 	return nil
 }
 
-func (o *Outbox) checkMarkers() error {
+func (o *Outbox) checkQueueLinks() error {
 	check := linkCheck{relay: o.dirs.relay, bodies: o.bodies, queues: append(o.queues.all(), o.dead.dirs.all()...),
 		epoch: o.ids.epoch, hasPlans: o.claims.copier.needed, log: o.log}
 	err := check.run()

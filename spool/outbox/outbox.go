@@ -110,7 +110,7 @@ func (o *Outbox) TrimVersions() {
 func (o *Outbox) Ordered() bool { return o.cfg.Ordered }
 
 // AgeLoop stores what a restart needs to know the ages of waiting files, until ctx ends. It stores the origins of moved
-// files within a second, as Close does too. With Config.MaxAge, it stores a checkpoint every 32nd of MaxAge while files
+// files within a second, as Close does too. With Config.MaxAge, it stores an age point every 32nd of MaxAge while files
 // wait, and when it ends. Files of a run that is killed sooner count their age from the next start.
 func (o *Outbox) AgeLoop(ctx context.Context) {
 	var wg sync.WaitGroup

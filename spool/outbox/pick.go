@@ -84,7 +84,7 @@ func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func
 }
 
 // MayBeCopy reports whether other collectors may have the file of an item that is not shared. That applies
-// to a resent file, and to every file on a file system without markers, where a copy leaves no record.
+// to a resent file, and to every file on a file system without queue links, where a copy leaves no record.
 func (o *Outbox) MayBeCopy(it Item) bool {
 	if o.links.unsupported {
 		return true

@@ -85,7 +85,7 @@ func parseEntry(e disk.Entry) (queueEntry, bool) {
 // parseNamedEntry is like parseEntry, and also returns the file's own name.
 func parseNamedEntry(e disk.Entry) (w queueEntry, name string, ok bool) {
 	epoch, seq, name, ok := spool.CutFileName(e.Name)
-	return queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)}, name, ok && (isMarker(e) || e.Type.IsRegular())
+	return queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isQueueLink(e)}, name, ok && (isQueueLink(e) || e.Type.IsRegular())
 }
 
 // diskFile is what a queue counts of a file that is only on disk.
@@ -103,7 +103,7 @@ type diskBacklog struct {
 }
 
 // add counts one more file.
-func (l *diskBacklog) add(k diskFile, now bool) {
+func (l *diskBacklog) add(k diskFile, isOfThisRun bool) {
 	l.files++
 	if k.shared {
 		l.shared++
@@ -112,7 +112,7 @@ func (l *diskBacklog) add(k diskFile, now bool) {
 		l.urgent++
 	}
 	low := &l.earlierSeq
-	if now {
+	if isOfThisRun {
 		low = &l.currentSeq
 	}
 	if *low == 0 || k.seq < *low {
@@ -121,8 +121,8 @@ func (l *diskBacklog) add(k diskFile, now bool) {
 }
 
 // before reports whether any of the files may have waited longer than k.
-func (l *diskBacklog) before(k fileKey, now bool) bool {
-	if now {
+func (l *diskBacklog) before(k fileKey, isOfThisRun bool) bool {
+	if isOfThisRun {
 		return l.earlierSeq > 0 || (l.currentSeq > 0 && l.currentSeq < k.seq)
 	}
 	return l.earlierSeq > 0 && l.earlierSeq < k.seq
@@ -202,17 +202,17 @@ func (q *Queue) signal() {
 	}
 }
 
-// add adds a claimed or moved file while its id is still pending. seen reports that the item's
+// add adds a claimed or moved file while its id is still pending. hasStat reports that the item's
 // metadata is current.
-func (q *Queue) add(it Item, seen bool) {
+func (q *Queue) add(it Item, hasStat bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.announceLocked(it)
 	delete(q.incoming, it.key())
 	delete(q.dequeued, it.key()) // a remnant of an earlier attempt may have been dequeued
-	q.noteReleasedLocked(it)
+	q.recordReleasedLocked(it)
 	w := it.entry()
-	if !seen {
+	if !hasStat {
 		w.item = nil
 	}
 	q.addLocked(w)
@@ -225,8 +225,8 @@ func (q *Queue) expect(it Item) {
 	if it.ID.Epoch == q.o.ids.epoch {
 		return
 	}
-	q.o.bodies.markerMu.Lock() // keeps removeStaleMarker from removing the new marker as stale
-	defer q.o.bodies.markerMu.Unlock()
+	q.o.bodies.linkMu.Lock() // keeps removeStaleQueueLink from removing the new queue link as stale
+	defer q.o.bodies.linkMu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.incoming == nil {
@@ -252,7 +252,7 @@ func (q *Queue) expects(k fileKey) bool {
 // addLocked inserts a file into memory in order, unless it is already there or must stay on disk. If
 // memory is full, the newest normal file is evicted.
 func (q *Queue) addLocked(w queueEntry) {
-	limit := q.o.queues.share(q.o.cfg.Limits.Names)
+	limit := q.o.queues.limitPerQueue(q.o.cfg.Limits.Names)
 	if q.mustStayOnDiskLocked(w, limit) {
 		q.leaveOnDiskLocked(w.onDisk())
 		return
@@ -274,9 +274,9 @@ func (q *Queue) mustStayOnDiskLocked(w queueEntry, limit int) bool {
 	if w.urgent {
 		return q.urgent >= limit
 	}
-	now := w.epoch == q.o.ids.epoch
-	mayFollowUnscanned := now && !q.scanned
-	return mayFollowUnscanned || q.onDisk.before(w.fileKey, now)
+	isOfThisRun := w.epoch == q.o.ids.epoch
+	mayFollowUnscanned := isOfThisRun && !q.scanned
+	return mayFollowUnscanned || q.onDisk.before(w.fileKey, isOfThisRun)
 }
 
 func (q *Queue) insertLocked(w queueEntry) {
@@ -287,7 +287,7 @@ func (q *Queue) insertLocked(w queueEntry) {
 	if i > 0 && q.loaded[i-1].fileKey == w.fileKey {
 		return
 	}
-	if len(q.loaded) >= q.o.queues.itemShare(q.o.cfg.Limits.Items) {
+	if len(q.loaded) >= q.o.queues.itemLimitPerQueue(q.o.cfg.Limits.Items) {
 		w.item = nil // examined again when it is dequeued
 	}
 	q.loaded = slices.Insert(q.loaded, i, w)
@@ -296,12 +296,12 @@ func (q *Queue) insertLocked(w queueEntry) {
 
 // leaveOnDiskLocked leaves a file on disk for the next scan.
 func (q *Queue) leaveOnDiskLocked(k diskFile) {
-	now := k.epoch == q.o.ids.epoch
-	q.onDisk.add(k, now)
+	isOfThisRun := k.epoch == q.o.ids.epoch
+	q.onDisk.add(k, isOfThisRun)
 	if q.addedSinceScan != nil {
-		q.addedSinceScan.add(k, now)
+		q.addedSinceScan.add(k, isOfThisRun)
 	}
-	if !now {
+	if !isOfThisRun {
 		return
 	}
 	if len(q.aboveWatermark) == cap(q.aboveWatermark) { // prune before the slice grows
@@ -315,13 +315,13 @@ func (q *Queue) aboveLocked(upTo uint64) []diskFile {
 	return slices.DeleteFunc(q.aboveWatermark, func(k diskFile) bool { return k.seq <= upTo })
 }
 
-// hold records a file that is in the directory but not yet available to Dequeue.
-func (q *Queue) hold(it Item) {
+// withhold records a file that is in the directory but not yet available to Dequeue.
+func (q *Queue) withhold(it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.announceLocked(it)
 	q.dequeued[it.key()] = it.Shared()
-	q.noteReleasedLocked(it)
+	q.recordReleasedLocked(it)
 	q.unsealed.trackLocked(it.unsealed())
 }
 
@@ -346,11 +346,11 @@ func (q *Queue) Return(items ...Item) {
 	for i, it := range items {
 		ws[i] = it.entry()
 	}
-	q.putBack(ws)
+	q.returnEntries(ws)
 	q.signal()
 }
 
-func (q *Queue) putBack(ws []queueEntry) {
+func (q *Queue) returnEntries(ws []queueEntry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range ws {
@@ -366,12 +366,12 @@ func (q *Queue) putBack(ws []queueEntry) {
 // examined keep their positions. An urgent file may precede older files that are only on disk. In an
 // ordered outbox, no file is dequeued after a file that could not be examined.
 func (q *Queue) Dequeue(ctx context.Context, n int) ([]Item, error) {
-	return q.take(ctx, n, q.pop, q.continueScan)
+	return q.dequeueWith(ctx, n, q.pop, q.continueScan)
 }
 
-// take dequeues up to n items. pop supplies entries from memory, and refill reports whether it has
+// dequeueWith dequeues up to n items. pop supplies entries from memory, and refill reports whether it has
 // loaded more.
-func (q *Queue) take(ctx context.Context, n int, pop func(n int) []queueEntry, refill func(context.Context) (bool, error)) (items []Item, err error) {
+func (q *Queue) dequeueWith(ctx context.Context, n int, pop func(n int) []queueEntry, refill func(context.Context) (bool, error)) (items []Item, err error) {
 	if err := q.o.calls.enter(); err != nil {
 		return nil, err
 	}
@@ -379,7 +379,7 @@ func (q *Queue) take(ctx context.Context, n int, pop func(n int) []queueEntry, r
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
 	var failed []queueEntry
-	defer func() { q.putBack(failed) }()
+	defer func() { q.returnEntries(failed) }()
 	var errs []error
 	for len(items) < n {
 		if err := ctx.Err(); err != nil {

@@ -99,16 +99,15 @@ func (s *queueSet) all() []*Queue {
 	return slices.AppendSeq(make([]*Queue, 0, len(s.byName)), maps.Values(s.byName))
 }
 
-// share returns one queue's share of a limit. The limit is divided among the queues, but each gets
-// at least an eighth.
-func (s *queueSet) share(limit int) int {
+// limitPerQueue divides a limit among the queues, but gives each at least an eighth.
+func (s *queueSet) limitPerQueue(limit int) int {
 	return max(1, limit/int(min(8, max(1, s.size.Load()))))
 }
 
-// itemShare is like share for Limits.Items. An item only saves system calls, so the queues together get at
-// most eight times the limit.
-func (s *queueSet) itemShare(limit int) int {
-	return min(s.share(limit), max(1, 8*limit/int(max(1, s.size.Load()))))
+// itemLimitPerQueue is like limitPerQueue for Limits.Items. An item only saves system calls, so the queues
+// together get at most eight times the limit.
+func (s *queueSet) itemLimitPerQueue(limit int) int {
+	return min(s.limitPerQueue(limit), max(1, 8*limit/int(max(1, s.size.Load()))))
 }
 
 // load opens the queues of earlier runs and makes them durable. It removes empty queues, because their

@@ -11,25 +11,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// The link count of a marker is the number of queues that need its file. A copy of the outbox that
+// The link count of a queue link is the number of queues that need its file. A copy of the outbox that
 // does not preserve hard links, such as rsync -a, resets every count to 1, and the first delivery
 // would then remove a file that other queues need. Open detects and repairs this.
 
 const (
 	// linksName is the directory in .relay that holds the witness: one symbolic link with two
-	// names. A copy that separates the markers also separates these names.
+	// names. A copy that separates the queue links also separates these names.
 	linksName = "links"
-	// relinkName is a temporary directory in .relay. During a repair it holds one new marker per shared file.
+	// relinkName is a temporary directory in .relay. During a repair it holds one new queue link per shared file.
 	relinkName = "relink"
 )
 
-// linkCheck is one check of the markers. It runs in Open, when nothing else uses the outbox.
+// linkCheck is one check of the queue links. It runs in Open, when nothing else uses the outbox.
 type linkCheck struct {
 	relay    disk.Dir
 	bodies   *bodyStore
 	queues   []*Queue // including the directories of dead letters
 	epoch    uint64   // of this run
-	hasPlans bool     // some bodies may have a copy plan instead of markers
+	hasPlans bool     // some bodies may have a copy plan instead of queue links
 	log      *slog.Logger
 
 	result linkState
@@ -37,11 +37,11 @@ type linkCheck struct {
 
 // linkState is the result of a linkCheck.
 type linkState struct {
-	unsupported bool         // the file system does not support markers
-	orphans     intake.Count // shared files without a marker
+	unsupported bool         // the file system does not support queue links
+	orphans     intake.Count // shared files without a queue link
 }
 
-// run makes sure that the link counts of all markers are correct. It reads the queues only
+// run makes sure that the link counts of all queue links are correct. It reads the queues only
 // if the witness is broken or missing. An interrupted repair is repeated by the next Open, because
 // the witness is written last.
 func (lc *linkCheck) run() error {
@@ -49,7 +49,7 @@ func (lc *linkCheck) run() error {
 		if err := lc.removeWitness(); err != nil {
 			return err
 		}
-		orphans, err := lc.repairMarkers()
+		orphans, err := lc.repairQueueLinks()
 		if err != nil {
 			return fmt.Errorf("restore the hard links between the queues of a copied outbox: %w", err)
 		}
@@ -111,9 +111,9 @@ func (lc *linkCheck) writeWitness() error {
 	return d.Link(name+"-1", d, name+"-2")
 }
 
-// repairMarkers relinks the markers unless their link counts are correct. It returns the number of
-// shared files that have no marker at all.
-func (lc *linkCheck) repairMarkers() (orphans int, err error) {
+// repairQueueLinks relinks the queue links unless their link counts are correct. It returns the number of
+// shared files that have no queue link at all.
+func (lc *linkCheck) repairQueueLinks() (orphans int, err error) {
 	if err := clearDir(lc.relay, relinkName); err != nil {
 		return 0, err
 	}
@@ -125,9 +125,9 @@ func (lc *linkCheck) repairMarkers() (orphans int, err error) {
 		return 0, err
 	}
 	defer func() { _ = d.Close() }()
-	markers := 0
-	err = lc.eachMarker(func(q *Queue, name, body string) error {
-		markers++
+	relinked := 0
+	err = lc.eachQueueLink(func(q *Queue, name, body string) error {
+		relinked++
 		return lc.relink(d, q, name, body)
 	})
 	if err != nil {
@@ -139,28 +139,28 @@ func (lc *linkCheck) repairMarkers() (orphans int, err error) {
 	if err := errors.Join(syncQueues(lc.queues), removeEntries(d), d.Sync()); err != nil {
 		return 0, err
 	}
-	if markers > 0 {
-		lc.log.Warn("restored the hard links between queues, which were lost when the outbox was copied", "markers", markers)
+	if relinked > 0 {
+		lc.log.Warn("restored the hard links between queues, which were lost when the outbox was copied", "markers", relinked)
 	}
 	return orphans, nil
 }
 
-// linkCountsAreCorrect reports whether each shared file has as many markers as their link count
+// linkCountsAreCorrect reports whether each shared file has as many queue links as their link count
 // says. It changes nothing and uses constant memory: each file gets a random weight, and each
-// marker contributes that weight divided by its link count. The totals agree if the counts are correct.
+// queue link contributes that weight divided by its link count. The totals agree if the counts are correct.
 func (lc *linkCheck) linkCountsAreCorrect() (bool, error) {
 	seed := maphash.MakeSeed()
 	weight := func(body string) uint64 { return maphash.String(seed, body)>>32 + 1 }
 	var total uint64
 	byLinks := map[uint64]uint64{}
-	err := lc.eachMarkedBody(func(body string) error {
+	err := lc.eachLinkedBody(func(body string) error {
 		total += weight(body)
 		return nil
 	})
 	if err != nil {
 		return false, err
 	}
-	err = lc.eachMarker(func(q *Queue, name, body string) error {
+	err = lc.eachQueueLink(func(q *Queue, name, body string) error {
 		st, err := q.dir.Stat(name)
 		byLinks[max(1, st.Links)] += weight(body)
 		return err
@@ -174,8 +174,8 @@ func (lc *linkCheck) linkCountsAreCorrect() (bool, error) {
 	return total == 0, err
 }
 
-// relink replaces a marker with a hard link to the new marker of its file in d. It creates new
-// markers because the node may not own the copied ones, and then may not link them.
+// relink replaces a queue link with a hard link to the new queue link of its file in d. It creates new
+// queue links because the node may not own the copied ones, and then may not link them.
 func (lc *linkCheck) relink(d disk.Dir, q *Queue, name, body string) error {
 	const next = "next"
 	err := d.Symlink(bodyPrefix+body, body)
@@ -189,11 +189,11 @@ func (lc *linkCheck) relink(d disk.Dir, q *Queue, name, body string) error {
 		err = d.Rename(next, q.dir.Dir, name)
 	case !disk.IsUnsupported(err):
 	case first:
-		err = nil // it becomes the only marker
+		err = nil // it becomes the only queue link
 	default:
 		err = lc.bodies.copyInto(q, body, name)
 	}
-	// A rename does nothing if the directory scan returned the marker a second time.
+	// A rename does nothing if the directory scan returned the queue link a second time.
 	return errors.Join(err, disk.RemoveIfExists(d, next))
 }
 
@@ -212,10 +212,10 @@ func linkCounted(d disk.Dir, from, to string) error {
 	return nil
 }
 
-// reportOrphans reports the shared files that have no new marker in d. Their names and recipients
+// reportOrphans reports the shared files that have no new queue link in d. Their names and recipients
 // are unknown, so they stay where they are.
 func (lc *linkCheck) reportOrphans(d disk.Dir) (orphans int, err error) {
-	err = lc.eachMarkedBody(func(body string) error {
+	err = lc.eachLinkedBody(func(body string) error {
 		_, err := d.Stat(body)
 		if errors.Is(err, fs.ErrNotExist) {
 			orphans++
@@ -230,8 +230,8 @@ func (lc *linkCheck) reportOrphans(d disk.Dir) (orphans int, err error) {
 	return orphans, err
 }
 
-// eachMarkedBody visits the files in shared/ that need a marker. A file with a copy plan needs none.
-func (lc *linkCheck) eachMarkedBody(visit func(body string) error) error {
+// eachLinkedBody visits the files in shared/ that need a queue link. A file with a copy plan needs none.
+func (lc *linkCheck) eachLinkedBody(visit func(body string) error) error {
 	return disk.Each(lc.bodies.dir, func(e disk.Entry) error {
 		if !isBody(e.Name) {
 			return nil
@@ -245,15 +245,15 @@ func (lc *linkCheck) eachMarkedBody(visit func(body string) error) error {
 	})
 }
 
-// eachMarker visits the markers whose files exist.
-func (lc *linkCheck) eachMarker(visit func(q *Queue, name, body string) error) error {
+// eachQueueLink visits the queue links whose files exist.
+func (lc *linkCheck) eachQueueLink(visit func(q *Queue, name, body string) error) error {
 	for _, q := range lc.queues {
 		err := disk.Each(q.dir, func(e disk.Entry) error {
 			if w, ok := parseEntry(e); !ok || !w.shared {
 				return nil
 			}
 			body, err := q.bodyOf(e.Name)
-			if errors.Is(err, errInvalidMarker) {
+			if errors.Is(err, errInvalidQueueLink) {
 				return nil // its delivery reports the error
 			}
 			if err != nil {

@@ -16,9 +16,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// outboxWithMarkers returns a closed outbox. Files a and b each wait in c@x and c@y, and have a
-// third marker: that of a was moved to c@moved, and that of b is a dead letter.
-func outboxWithMarkers(t *testing.T) outboxDir {
+// outboxWithQueueLinks returns a closed outbox. Files a and b each wait in c@x and c@y, and have a
+// third queue link: that of a was moved to c@moved, and that of b is a dead letter.
+func outboxWithQueueLinks(t *testing.T) outboxDir {
 	t.Helper()
 	d := newOutboxDir(t)
 	d.moveIn("a", "a")
@@ -90,19 +90,19 @@ func wantAllDelivered(t *testing.T, d outboxDir) {
 
 func TestCopiedOutboxLosesNoFiles(t *testing.T) {
 	t.Run("separate links", func(t *testing.T) {
-		wantAllDelivered(t, copyOutbox(t, outboxWithMarkers(t), separateLink))
+		wantAllDelivered(t, copyOutbox(t, outboxWithQueueLinks(t), separateLink))
 	})
 	t.Run("written by a release without a witness", func(t *testing.T) {
-		d := copyOutbox(t, outboxWithMarkers(t), separateLink)
+		d := copyOutbox(t, outboxWithQueueLinks(t), separateLink)
 		want(t, "remove", os.RemoveAll(d.join(relayName, linksName)), nil)
 		wantAllDelivered(t, d)
 	})
 	t.Run("linked to the source, as by cp -al", func(t *testing.T) {
 		needLinux(t)
-		wantAllDelivered(t, copyOutbox(t, outboxWithMarkers(t), os.Link))
+		wantAllDelivered(t, copyOutbox(t, outboxWithQueueLinks(t), os.Link))
 	})
 	t.Run("onto a file system without hard links", func(t *testing.T) {
-		d, sim := copyOutbox(t, outboxWithMarkers(t), separateLink), disktest.New(t)
+		d, sim := copyOutbox(t, outboxWithQueueLinks(t), separateLink), disktest.New(t)
 		sim.FailWhen(func(op disktest.Op) error {
 			if op.Kind == "link" {
 				return syscall.EPERM
@@ -114,8 +114,8 @@ func TestCopiedOutboxLosesNoFiles(t *testing.T) {
 	})
 }
 
-func TestInterruptedRepairOfMarkersIsCompleted(t *testing.T) {
-	source := outboxWithMarkers(t)
+func TestInterruptedRepairOfQueueLinksIsCompleted(t *testing.T) {
+	source := outboxWithQueueLinks(t)
 	for powerCut, stride := range map[bool]int{false: tier.Sample(t, 5, 1), true: 1} {
 		for step, reached := 1, true; reached; step += stride {
 			t.Run(fmt.Sprint(powerCut, step), func(t *testing.T) {
@@ -134,9 +134,9 @@ func TestInterruptedRepairOfMarkersIsCompleted(t *testing.T) {
 	}
 }
 
-func TestIntactMarkersAreNotTouched(t *testing.T) {
+func TestIntactQueueLinksAreNotTouched(t *testing.T) {
 	for _, witness := range []bool{true, false} {
-		d, sim := outboxWithMarkers(t), disktest.New(t)
+		d, sim := outboxWithQueueLinks(t), disktest.New(t)
 		if !witness {
 			want(t, "remove", os.RemoveAll(d.join(relayName, linksName)), nil)
 		}
@@ -150,7 +150,7 @@ func TestIntactMarkersAreNotTouched(t *testing.T) {
 }
 
 func TestCopyWithoutSymbolicLinksIsReported(t *testing.T) {
-	d := copyOutbox(t, outboxWithMarkers(t), func(_, _ string) error { return nil })
+	d := copyOutbox(t, outboxWithQueueLinks(t), func(_, _ string) error { return nil })
 	for range 2 {
 		o := d.mustOpen()
 		want(t, "reported files", o.Stats().Rejected[intake.Orphaned].N, 2)

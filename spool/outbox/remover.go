@@ -16,8 +16,8 @@ import (
 // remover removes or archives the content of the files that leave their last queue. It is safe for
 // concurrent use with different items.
 //
-// The body of a shared file is durably gone before its last marker is removed, so a crash never leaves a
-// body without a marker.
+// The body of a shared file is durably gone before its last queue link is removed, so a crash never leaves a
+// body without a queue link.
 type remover struct {
 	archive   *archive    // nil if delivered files are removed
 	logsOrder atomic.Bool // the outbox is ordered, or an inbox has used its positions in this run

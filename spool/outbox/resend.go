@@ -40,7 +40,7 @@ type resender struct {
 	records      *resentRecords
 	ids          *idAllocator
 	claims       *claimer
-	queues, dead *queueSet // their markers lead to the shared files that are not archived yet
+	queues, dead *queueSet // their queue links lead to the shared files that are not archived yet
 	bodies       *bodyStore
 	digests      *digestStore
 	positions    *positionStore

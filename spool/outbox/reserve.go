@@ -9,7 +9,7 @@ import (
 )
 
 // reserveName is a directory of empty directories. On a full disk, removing one frees space for the
-// queue or marker that a claim needs. Without claims, no file could leave and free more space.
+// queue directory or the queue link that a claim needs. Without claims, no file could leave and free more space.
 const (
 	reserveName  = "reserve"
 	reserveSlots = 8

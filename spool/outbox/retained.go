@@ -135,8 +135,8 @@ func (q *Queue) Release(files []*RetainedFile) {
 	q.signal()
 }
 
-// reclaim turns the retained files among items into dequeued items.
-func (q *Queue) reclaim(items []Item) {
+// unretain turns the retained files among items into dequeued items.
+func (q *Queue) unretain(items []Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, it := range items {
@@ -149,9 +149,9 @@ func (q *Queue) reclaim(items []Item) {
 	}
 }
 
-// noteReleasedLocked keeps the flag Released of an item that enters the queue, also if the item is evicted
+// recordReleasedLocked keeps the flag Released of an item that enters the queue, also if the item is evicted
 // from memory.
-func (q *Queue) noteReleasedLocked(it Item) {
+func (q *Queue) recordReleasedLocked(it Item) {
 	if it.Released {
 		q.released.add(diskFile{fileKey: it.key(), shared: it.Shared()})
 	}

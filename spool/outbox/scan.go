@@ -117,7 +117,7 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 	})
 	q.mu.Unlock()
 	r.found = r.found[:known+len(kept)]
-	if limit := q.o.queues.share(q.o.cfg.Limits.Names); len(r.found) > r.trimmed+limit {
+	if limit := q.o.queues.limitPerQueue(q.o.cfg.Limits.Names); len(r.found) > r.trimmed+limit {
 		r.trim(limit)
 	}
 }
@@ -152,7 +152,7 @@ func (r *loadScan) trim(limit int) {
 
 // loadFound makes the files found so far available in memory.
 func (q *Queue) loadFound(r *loadScan) {
-	r.trim(q.o.queues.share(q.o.cfg.Limits.Names))
+	r.trim(q.o.queues.limitPerQueue(q.o.cfg.Limits.Names))
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// A file whose claim an earlier run left unfinished may have been claimed again since it was

@@ -181,7 +181,7 @@ func (s *sealer) continueScan(now time.Time) (files []unsealedFile) {
 		if w.shared {
 			f.body, err = q.bodyOf(w.name)
 			if err != nil {
-				continue // the marker is gone, or its delivery reports the error
+				continue // the queue link is gone, or its delivery reports the error
 			}
 		}
 		files = append(files, f)

@@ -81,10 +81,10 @@ func TestDigestFollowsItsFile(t *testing.T) {
 		copies bool
 		size   int
 	}{
-		"one queue": {[]string{testQueue}, false, 10},
-		"large":     {[]string{testQueue}, false, largeFile + 10},
-		"markers":   {[]string{testQueue, "c@y"}, false, 10},
-		"copies":    {[]string{testQueue, "c@y"}, true, 10},
+		"one queue":   {[]string{testQueue}, false, 10},
+		"large":       {[]string{testQueue}, false, largeFile + 10},
+		"queue links": {[]string{testQueue, "c@y"}, false, 10},
+		"copies":      {[]string{testQueue, "c@y"}, true, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newOutboxDir(t)

@@ -91,8 +91,8 @@ func read(q *Queue, it Item) (string, error) {
 	return string(text), errors.Join(err, f.Unchanged(), f.Close())
 }
 
-func (p *fakeCollector) settle(marks []spool.Watermark) {
-	for _, m := range marks {
+func (p *fakeCollector) settle(watermarks []spool.Watermark) {
+	for _, m := range watermarks {
 		p.watermarks[m.Epoch] = max(p.watermarks[m.Epoch], m.Seq)
 	}
 }

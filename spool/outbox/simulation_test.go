@@ -297,11 +297,11 @@ func (m *simulation) serve(q *Queue) (bool, error) {
 	delete(m.sent, q.name)
 	err := m.finish(q, sent)
 	items, takeErr := q.Dequeue(ctx, 3)
-	marks := marksOf(q, true)
+	watermarks := watermarksOf(q, true)
 	if m.stopped.Load() {
 		return false, errStopped
 	}
-	p.settle(marks)
+	p.settle(watermarks)
 	err = errors.Join(err, takeErr)
 	var done, changed []Item
 	for _, it := range items {

@@ -48,14 +48,14 @@ func (o *Outbox) Stats() Stats {
 	if foreign := o.foreign.count(); foreign.N > 0 {
 		s.Rejected[intake.Foreign] = foreign
 	}
-	markers, mostMarkers, retainedMarkers, known := 0, 0, 0, true
+	links, mostLinks, retainedLinks, known := 0, 0, 0, true
 	for _, q := range o.Queues() {
 		d, delivered := q.counts()
 		s.Retained += delivered.Retained - delivered.Shared
 		s.Claimed += d.Files - d.Shared
-		markers += d.Shared
-		mostMarkers = max(mostMarkers, d.Shared)
-		retainedMarkers += delivered.Shared
+		links += d.Shared
+		mostLinks = max(mostLinks, d.Shared)
+		retainedLinks += delivered.Shared
 		known = known && !d.AtLeast
 		if !d.Oldest.IsZero() && (s.Oldest.IsZero() || d.Oldest.Before(s.Oldest)) {
 			s.Oldest = d.Oldest
@@ -63,10 +63,10 @@ func (o *Outbox) Stats() Stats {
 	}
 	shared := int(o.bodies.count.Load())
 	if known {
-		shared = min(shared, markers+retainedMarkers) // the other bodies belong to dead letters
+		shared = min(shared, links+retainedLinks) // the other bodies belong to dead letters
 	}
-	s.Confirmed = s.Retained + min(retainedMarkers, max(0, shared-markers))
-	waiting := min(shared, max(mostMarkers, shared-retainedMarkers))
+	s.Confirmed = s.Retained + min(retainedLinks, max(0, shared-links))
+	waiting := min(shared, max(mostLinks, shared-retainedLinks))
 	s.Claimed += waiting
 	s.Retained += shared - waiting
 	s.IsCounted = s.IsCounted && known

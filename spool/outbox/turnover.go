@@ -66,7 +66,7 @@ func (t *turnover) reset() {
 	t.partial = 0
 }
 
-// addCopies counts the further copies of a file on a file system without markers.
+// addCopies counts the further copies of a file on a file system without queue links.
 func (t *turnover) addCopies(size int64, n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -142,7 +142,7 @@ func (q *Queue) forgetMissing(it Item) {
 	mayBeStale := q.mayHaveStaleNames
 	q.mu.Unlock()
 	switch {
-	case q.kind != deliveryQueue, it.Shared() && it.FromEarlierRun: // a crash leaves markers without a body
+	case q.kind != deliveryQueue, it.Shared() && it.FromEarlierRun: // a crash leaves queue links without a body
 	case mayBeStale && !it.Shared():
 		q.o.cfg.Observer.Held(it.Name, 1, 0) // its delivery has been counted, and forget counts it again
 	default:

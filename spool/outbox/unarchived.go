@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// A shared file enters the archive when its last marker is removed. Until then, collectors may have
+// A shared file enters the archive when its last queue link is removed. Until then, collectors may have
 // received a file that the archive lacks, so a resend reads such a file from shared/.
 
 // unarchivedPrefix precedes the name of the body in [Archived.Path]. No archived name starts with a dot.
@@ -27,19 +27,19 @@ func (f Archived) Unarchived() bool { return strings.HasPrefix(f.Path, unarchive
 // recipient that is not Fixed stands for its whole cluster.
 func (f Archived) IsPendingFor(to intake.Recipient) bool {
 	cluster, _, _ := strings.Cut(to.Queue, "@")
-	return slices.ContainsFunc(f.markers, func(m pendingMarker) bool {
-		return m.queue == to.Queue || (!to.Fixed && strings.HasPrefix(m.queue, cluster+"@"))
+	return slices.ContainsFunc(f.queueLinks, func(l pendingQueueLink) bool {
+		return l.queue == to.Queue || (!to.Fixed && strings.HasPrefix(l.queue, cluster+"@"))
 	})
 }
 
-// pendingMarker is a marker of an unarchived file in a queue or among the queue's dead letters.
-type pendingMarker struct {
+// pendingQueueLink is a queue link of an unarchived file in a queue or among the queue's dead letters.
+type pendingQueueLink struct {
 	queue string
 	id    spool.ID
 }
 
 // unarchivedFiles returns the shared files whose names match, except for the copies of an earlier resend.
-// Their time of archiving is the last change of their markers, which is the claim, a move, or the latest delivery.
+// Their time of archiving is the last change of their queue links, which is the claim, a move, or the latest delivery.
 func (rs *resender) unarchivedFiles(ctx context.Context, archive *disk.Tree, matches func(name string) bool) ([]Archived, error) {
 	if err := rs.calls.enter(); err != nil {
 		return nil, err
@@ -47,19 +47,19 @@ func (rs *resender) unarchivedFiles(ctx context.Context, archive *disk.Tree, mat
 	defer rs.calls.leave()
 	positions := rs.positions.open()
 	defer positions.close()
-	// Markers move while they are listed: between pools and queues, and from both to the dead letters.
+	// Queue links move while they are listed: between pools and queues, and from both to the dead letters.
 	pools := slices.DeleteFunc(rs.queues.all(), func(q *Queue) bool { return !strings.HasSuffix(q.name, "@") })
 	var files []Archived
 	index := map[string]int{}
 	for _, q := range slices.Concat(pools, rs.queues.all(), pools, rs.dead.all()) {
 		err := disk.Each(q.dir, func(e disk.Entry) error {
 			epoch, seq, name, ok := spool.CutFileName(e.Name)
-			if !ok || !isMarker(e) || !matches(name) {
+			if !ok || !isQueueLink(e) || !matches(name) {
 				return ctx.Err()
 			}
 			f, st, err := q.unarchivedFile(e.Name, name, positions)
-			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errInvalidMarker) {
-				return nil // the marker has left or is stale, or its delivery reports the error
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errInvalidQueueLink) {
+				return nil // the queue link has left or is stale, or its delivery reports the error
 			}
 			if err != nil || rs.records.isRedundantCopy(archive, name, st) {
 				return err
@@ -68,8 +68,8 @@ func (rs *resender) unarchivedFiles(ctx context.Context, archive *disk.Tree, mat
 				index[f.Path] = len(files)
 				files = append(files, f)
 			}
-			markers := &files[index[f.Path]].markers
-			*markers = append(*markers, pendingMarker{q.name, spool.ID{Epoch: epoch, Seq: seq}})
+			links := &files[index[f.Path]].queueLinks
+			*links = append(*links, pendingQueueLink{q.name, spool.ID{Epoch: epoch, Seq: seq}})
 			return ctx.Err()
 		})
 		if err != nil {
@@ -79,12 +79,12 @@ func (rs *resender) unarchivedFiles(ctx context.Context, archive *disk.Tree, mat
 	return files, nil
 }
 
-func (q *Queue) unarchivedFile(marker, name string, positions positionRecords) (f Archived, st disk.Stat, err error) {
-	body, err := q.bodyOf(marker)
+func (q *Queue) unarchivedFile(entry, name string, positions positionRecords) (f Archived, st disk.Stat, err error) {
+	body, err := q.bodyOf(entry)
 	if err != nil {
 		return f, st, err
 	}
-	link, err := q.dir.Stat(marker)
+	link, err := q.dir.Stat(entry)
 	if err != nil {
 		return f, st, err
 	}
@@ -116,8 +116,8 @@ func (rs *resender) withoutListed(archive *disk.Tree, unarchived, listed []Archi
 
 // findIn returns the name under which an unarchived file has entered the archive, or "".
 func (f Archived) findIn(archive *disk.Tree) (path string) {
-	for _, m := range f.markers { // the last marker gives the suffix
-		found := findArchived(archive, Item{ID: m.id, Name: f.Name, Size: f.Size, MTime: f.modified})
+	for _, l := range f.queueLinks { // the last queue link gives the suffix
+		found := findArchived(archive, Item{ID: l.id, Name: f.Name, Size: f.Size, MTime: f.modified})
 		hasSuffix := found != "" && found != f.Name
 		if path == "" || hasSuffix {
 			path = found
@@ -144,14 +144,14 @@ func (rs *resender) openOriginal(ctx context.Context, archive *disk.Tree, f Arch
 }
 
 // A shared file belongs in the archive if any collector has received it, even if an operator drops its
-// last marker. The first delivery therefore sets the nanoseconds of the markers' modification time to
-// receivedNanos. All markers of a file are one inode, so this needs one system call and no space. If the
+// last queue link. The first delivery therefore sets the nanoseconds of the queue links' modification time to
+// receivedNanos. All queue links of a file are one inode, so this needs one system call and no space. If the
 // flag is lost, a drop deletes the file.
 const receivedNanos = 999_999_999
 
-func wasReceived(marker disk.Stat) bool { return marker.MTime.Nanosecond() == receivedNanos }
+func wasReceived(queueLink disk.Stat) bool { return queueLink.MTime.Nanosecond() == receivedNanos }
 
-// flagReceived records in the markers of a shared file that a collector has received the file.
+// flagReceived records in the queue links of a shared file that a collector has received the file.
 func (q *Queue) flagReceived(it Item) {
 	_ = q.dir.SetLinkTime(it.fileName(), time.Unix(time.Now().Unix()-1, receivedNanos)) // not every system can do this
 }

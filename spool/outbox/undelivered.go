@@ -73,7 +73,7 @@ func (s nameSearch) add(name string) {
 	}
 }
 
-// addQueued adds the name of a file or a marker. A shared file keeps a marker until its body is gone.
+// addQueued adds the name of a file or a queue link. A shared file keeps a queue link until its body is gone.
 func (s nameSearch) addQueued(_ disk.Dir, e disk.Entry) error {
 	if _, _, name, ok := spool.CutFileName(e.Name); ok {
 		s.add(name)

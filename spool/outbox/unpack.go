@@ -107,7 +107,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 	d, at := q.locate(it)
 	st, err := d.Stat(at)
 	if errors.Is(err, fs.ErrNotExist) {
-		return disk.RemoveIfExists(q.dir, it.fileName()) // the marker's file was already returned
+		return disk.RemoveIfExists(q.dir, it.fileName()) // the queue link's file was already returned
 	}
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ type unsealedFiles struct {
 type unsealedFile struct {
 	fileKey
 	name  string // of the queue entry
-	body  string // "" unless the entry is a marker
+	body  string // "" unless the entry is a queue link
 	since time.Time
 }
 
@@ -65,7 +65,7 @@ func (u *unsealedFiles) trackLocked(f unsealedFile) {
 	switch {
 	case u.kind == v1Claims:
 		return
-	case len(u.files) < u.queues.share(u.limits.Names):
+	case len(u.files) < u.queues.limitPerQueue(u.limits.Names):
 		if u.files == nil {
 			u.files = map[fileKey]unsealedFile{}
 		}

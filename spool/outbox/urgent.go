@@ -25,7 +25,7 @@ func (q *Queue) HasUrgent() bool {
 // DequeueUrgent is like Dequeue, but dequeues only urgent files. It finds the files of earlier runs
 // only after the first Dequeue.
 func (q *Queue) DequeueUrgent(ctx context.Context, n int) ([]Item, error) {
-	return q.take(ctx, n, q.popUrgent, q.scanForUrgent)
+	return q.dequeueWith(ctx, n, q.popUrgent, q.scanForUrgent)
 }
 
 // scanForUrgent loads the urgent files that are only on disk, and reports whether it found any. Dequeue

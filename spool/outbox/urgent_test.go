@@ -52,8 +52,8 @@ func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
 		}
 		want(t, "names in memory", len(q.loaded), limits.Names)
 		mustFinishIn(t, q, urgent...)
-		marks, _ := q.Watermarks(true)
-		for _, m := range marks {
+		watermarks, _ := q.Watermarks(true)
+		for _, m := range watermarks {
 			if id := first[0].ID; m.Epoch == id.Epoch && m.Seq >= id.Seq {
 				t.Errorf("watermark %v has passed %s", m, id)
 			}

@@ -10,7 +10,7 @@ import (
 
 // isSettled reports whether a watermark of the queue has passed the item.
 func isSettled(q *Queue, it Item) bool {
-	return slices.ContainsFunc(marksOf(q, true), func(m spool.Watermark) bool {
+	return slices.ContainsFunc(watermarksOf(q, true), func(m spool.Watermark) bool {
 		return m.Epoch == it.ID.Epoch && m.Seq >= it.ID.Seq
 	})
 }
@@ -66,12 +66,12 @@ func TestUnrecordedEpochHasNoWatermark(t *testing.T) {
 	mustFinish(t, o, items[0])
 	q := mustQueue(t, o, testQueue)
 	if isSettled(q, items[1]) {
-		t.Errorf("the watermarks pass a pending file: %v", marksOf(q, true))
+		t.Errorf("the watermarks pass a pending file: %v", watermarksOf(q, true))
 	}
 	mustFinish(t, o, items[1])
-	for _, m := range marksOf(q, true) {
+	for _, m := range watermarksOf(q, true) {
 		if m.Epoch == items[0].ID.Epoch {
-			t.Errorf("the watermarks %v include the unrecorded epoch", marksOf(q, true))
+			t.Errorf("the watermarks %v include the unrecorded epoch", watermarksOf(q, true))
 		}
 	}
 }
@@ -81,15 +81,15 @@ func TestEarlierWatermarksAreReturnedOnlyOnRequest(t *testing.T) {
 	d.write("a", "1")
 	o := d.mustOpen()
 	mustFinish(t, o, mustPick(t, o, 1)...)
-	want(t, "marks", len(marksOf(mustQueue(t, o, testQueue), false)), 1)
+	want(t, "watermarks", len(watermarksOf(mustQueue(t, o, testQueue), false)), 1)
 	mustClose(t, o)
 	o = d.mustOpen()
 	q := mustQueue(t, o, testQueue)
-	want(t, "marks of earlier runs", len(marksOf(q, true))-len(marksOf(q, false)), 1)
+	want(t, "watermarks of earlier runs", len(watermarksOf(q, true))-len(watermarksOf(q, false)), 1)
 }
 
-// marksOf returns the first result of Watermarks.
-func marksOf(q *Queue, earlier bool) []spool.Watermark {
-	marks, _ := q.Watermarks(earlier)
-	return marks
+// watermarksOf returns the first result of Watermarks.
+func watermarksOf(q *Queue, earlier bool) []spool.Watermark {
+	watermarks, _ := q.Watermarks(earlier)
+	return watermarks
 }

@@ -18,10 +18,11 @@ type writers struct {
 	preread             prereadBudget
 
 	mu    sync.Mutex
-	files []heldFile // guarded by mu
+	files []busyFile // guarded by mu
 }
 
-type heldFile struct {
+// busyFile is a claimed file that had a writer at its last check.
+type busyFile struct {
 	Item
 	lastActive time.Time // when the file was last seen open or changed; zero before the first check
 }
@@ -40,13 +41,13 @@ func (w *writers) find(f disk.File, it Item, queues int) (_ Item, busy bool, err
 	return it, busy, err
 }
 
-func (w *writers) add(files ...heldFile) {
+func (w *writers) add(files ...busyFile) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.files = append(w.files, files...)
 }
 
-func (w *writers) takeAll() []heldFile {
+func (w *writers) takeAll() []busyFile {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	files := w.files
@@ -64,9 +65,9 @@ func (w *writers) due() time.Time {
 	return time.Now().Add(w.grace)
 }
 
-// hold withholds a file until a later Pick finds that its writer is done.
-func (w *writers) hold(it Item) {
-	w.add(heldFile{Item: it})
+// waitFor withholds a file until a later Pick finds that its writer is done.
+func (w *writers) waitFor(it Item) {
+	w.add(busyFile{Item: it})
 	w.finder.Signal()
 }
 
@@ -86,7 +87,7 @@ func (w *writers) releaseDone() {
 
 // isDone reports whether a file that had a writer is now closed and has been unchanged for Grace,
 // or for SettleUnseen where leases do not work.
-func (w *writers) isDone(h *heldFile) bool {
+func (w *writers) isDone(h *busyFile) bool {
 	f, st, err := h.queue.open(h.Item)
 	if errors.Is(err, spool.ErrInUse) {
 		h.lastActive = time.Time{}

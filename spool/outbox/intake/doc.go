@@ -7,4 +7,25 @@
 //
 // The package changes nothing in the directory. The caller claims a file by renaming it away, and
 // calls [Finder.ClaimFailed] if that fails or [Finder.PutBack] if it undoes the claim.
+//
+// # Terms
+//
+// A pass is one listing of the whole directory or tree, spread over as many calls of Find as it needs.
+//
+// The settle time is how long a closed file must stay unchanged before it is ready. A file that the Finder will check
+// again at a set time is observed.
+//
+// A lease (fcntl F_SETLEASE) shows whether a file is closed: the kernel grants a read lease only while no process has
+// the file open for writing.
+//
+// A share is a directory on a network file system.
+//
+// The line is the order in which an ordered directory hands out its files. Only the first file is checked. While that
+// file keeps the others waiting, it holds the line.
+//
+// The files of a kept directory are copied and stay in place; see [Kept].
+//
+// An entry is left out if it is not meant to be sent, such as a hidden file.
+//
+// A [Checkpoint] follows the entries that the directory had at one moment, so that a command can wait for them.
 package intake

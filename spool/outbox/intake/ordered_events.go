@@ -20,11 +20,11 @@ const (
 type orderedEvent struct {
 	name string
 	at   time.Time
-	eventMark
+	eventID
 }
 
-// eventMark identifies an event. The zero value is no event.
-type eventMark struct {
+// eventID identifies an event. The zero value is no event.
+type eventID struct {
 	serial uint64
 	kind   evidence
 }
@@ -37,9 +37,9 @@ type eventMark struct {
 // until reset is called. It is safe for concurrent use.
 type orderedEvents struct {
 	mu     sync.Mutex
-	max    int                  // of names
-	fifo   []orderedEvent       // includes replaced events
-	latest map[string]eventMark // identifies each name's last event
+	max    int                // of names
+	fifo   []orderedEvent     // includes replaced events
+	latest map[string]eventID // identifies each name's last event
 	serial uint64
 	lost   bool
 }
@@ -59,13 +59,13 @@ func (q *orderedEvents) add(name string, kind evidence) bool {
 		return false
 	}
 	if len(q.fifo) >= 2*len(q.latest)+1024 {
-		q.fifo = slices.DeleteFunc(q.fifo, func(e orderedEvent) bool { return q.latest[e.name] != e.eventMark })
+		q.fifo = slices.DeleteFunc(q.fifo, func(e orderedEvent) bool { return q.latest[e.name] != e.eventID })
 	}
 	if q.latest == nil {
-		q.latest = map[string]eventMark{}
+		q.latest = map[string]eventID{}
 	}
 	q.serial++
-	q.latest[name] = eventMark{q.serial, kind}
+	q.latest[name] = eventID{q.serial, kind}
 	q.fifo = append(q.fifo, orderedEvent{name, time.Now(), q.latest[name]})
 	return true
 }
@@ -85,7 +85,7 @@ func (q *orderedEvents) next() (orderedEvent, bool) {
 	for len(q.fifo) > 0 {
 		e := q.fifo[0]
 		q.fifo = q.fifo[1:]
-		if q.latest[e.name] != e.eventMark {
+		if q.latest[e.name] != e.eventID {
 			continue // a later event has replaced it
 		}
 		delete(q.latest, e.name)

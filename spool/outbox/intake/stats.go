@@ -111,7 +111,7 @@ type reasonRecords struct {
 	leftOut     map[Reason]Count // in the last pass
 	leftOutNext map[Reason]Count // in the current pass
 	ahead       int              // entries that the pass has not reached
-	holder      string           // the file of an ordered directory that holds back the ahead entries; "" for none
+	blocker     string           // the file of an ordered directory that holds back the ahead entries; "" for none
 	isCounted   bool
 	fallbacks   map[string]string
 }
@@ -248,18 +248,18 @@ func (rs *reasonRecords) setAhead(n int) {
 	rs.ahead = n
 }
 
-// setLine is setAhead for an ordered directory. holder is the file that holds the n files back, or "".
-func (rs *reasonRecords) setLine(holder string, n int) {
+// setLine is setAhead for an ordered directory. blocker is the file that holds the n files back, or "".
+func (rs *reasonRecords) setLine(blocker string, n int) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.holder, rs.ahead = holder, n
+	rs.blocker, rs.ahead = blocker, n
 }
 
 // front returns the file that holds back an ordered directory, and its reason. name is "" if none does.
 func (rs *reasonRecords) front() (name string, why Reason) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	return rs.holder, rs.files[rs.holder].Reason
+	return rs.blocker, rs.files[rs.blocker].Reason
 }
 
 // setFallback records an unavailable feature and reports whether its description changed.
@@ -290,7 +290,7 @@ func (rs *reasonRecords) stats(now time.Time) Stats {
 	for why, n := range rs.extra {
 		s.add(why, Count{N: n})
 	}
-	if rs.holder != "" && rs.ahead > 0 {
+	if rs.blocker != "" && rs.ahead > 0 {
 		s.Unclaimed = 0
 		s.add(Behind, Count{N: rs.ahead})
 	}

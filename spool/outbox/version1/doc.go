@@ -1,4 +1,4 @@
-// Package version1 handles version 1 of the outbox format, which has this layout below .relay:
+// Package version1 handles version 1 of the outbox format, which had no queues. It has this layout below .relay:
 //
 //	claimed/<id>.<name>                a claimed file
 //	claimed/@<collector>/<id>.<name>   a claimed file that is bound to a collector

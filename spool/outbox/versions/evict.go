@@ -139,6 +139,6 @@ func (st *store) takePrevious(s Slot) time.Time {
 func (st *store) setRecurring(v *version) {
 	if !v.recurs && !v.released {
 		v.recurs = true
-		st.createMarker(recurringName(v.Digest))
+		st.createFlag(recurringName(v.Digest))
 	}
 }

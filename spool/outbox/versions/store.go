@@ -91,7 +91,7 @@ func (st *store) assign(s Slot, of Version) (v *version, f disk.File, err error)
 	}
 	st.touch(v)
 	st.hold(s, v)
-	st.createMarker(slotName(s, of.Digest))
+	st.createFlag(slotName(s, of.Digest))
 	if !previous.IsZero() {
 		st.setRecurring(v)
 	}
@@ -104,10 +104,10 @@ func (st *store) touch(v *version) {
 	st.byAge.MoveToBack(v.age)
 }
 
-// createMarker creates an empty file. If that fails, a restart forgets what the name records.
-func (st *store) createMarker(name string) {
-	if marker, err := st.create(name); err == nil {
-		_ = marker.Close()
+// createFlag creates a flag file. If that fails, a restart forgets what the name records.
+func (st *store) createFlag(name string) {
+	if flag, err := st.create(name); err == nil {
+		_ = flag.Close()
 	}
 }
 

@@ -9,41 +9,41 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// bodyPrefix is the part of a marker's target that precedes the name of the body.
+// bodyPrefix is the part of a queue link's target that precedes the name of the body.
 const bodyPrefix = "../../" + sharedName + "/"
 
-func isMarker(e disk.Entry) bool { return e.Type&fs.ModeSymlink != 0 }
+func isQueueLink(e disk.Entry) bool { return e.Type&fs.ModeSymlink != 0 }
 
-// bodyOf returns the name of the body that a marker points to. An unreadable marker must not cause
+// bodyOf returns the name of the body that a queue link points to. An unreadable queue link must not cause
 // any removal.
-func (q *Queue) bodyOf(marker string) (string, error) {
-	target, err := q.dir.Readlink(marker)
+func (q *Queue) bodyOf(entry string) (string, error) {
+	target, err := q.dir.Readlink(entry)
 	if err != nil {
 		return "", err
 	}
 	body, ok := strings.CutPrefix(target, bodyPrefix)
 	if !ok || !isBody(body) {
-		return "", fmt.Errorf("%s: %w", marker, errInvalidMarker)
+		return "", fmt.Errorf("%s: %w", entry, errInvalidQueueLink)
 	}
 	return body, nil
 }
 
-// errInvalidMarker is returned for a marker with an invalid target. Some versions of btrfs leave such
-// markers after a power cut.
-var errInvalidMarker = errors.New("symbolic link does not point to a file in .relay/shared")
+// errInvalidQueueLink is returned for a queue link with an invalid target. Some versions of btrfs leave such
+// links after a power cut.
+var errInvalidQueueLink = errors.New("symbolic link does not point to a file in .relay/shared")
 
-// createMarker creates a file's marker in a queue. The first marker is a symbolic link, and the others are
+// createQueueLink creates the queue link of an item. A file's first queue link is a symbolic link, and the others are
 // hard links to it. The node owns the symbolic link, so it is always permitted to link it. The link
 // count is the number of queues that still have the file.
-func (cl *claimer) createMarker(f *claim, it Item) error {
+func (cl *claimer) createQueueLink(f *claim, it Item) error {
 	q := it.queue
 	if len(f.items) == 0 {
-		return wrapNoMarkers(cl.reserve.retryIfFull(func() error { return q.dir.Symlink(bodyPrefix+it.body, it.fileName()) }))
+		return wrapNoQueueLinks(cl.reserve.retryIfFull(func() error { return q.dir.Symlink(bodyPrefix+it.body, it.fileName()) }))
 	}
 	first := f.items[0]
 	err := cl.reserve.retryIfFull(func() error { return first.queue.dir.Link(first.fileName(), q.dir.Dir, it.fileName()) })
 	if err != nil {
-		return wrapNoMarkers(err)
+		return wrapNoQueueLinks(err)
 	}
 	if cl.countsLinks {
 		return nil
@@ -55,7 +55,7 @@ func (cl *claimer) createMarker(f *claim, it Item) error {
 	return nil
 }
 
-// checkLinkedTwice checks that the file system reports the link count of a marker that has two names. Otherwise
+// checkLinkedTwice checks that the file system reports the link count of a queue link that has two names. Otherwise
 // the first receipt would remove a body that other queues need.
 func checkLinkedTwice(d disk.Dir, name string) error {
 	st, err := d.Stat(name)
@@ -63,14 +63,14 @@ func checkLinkedTwice(d disk.Dir, name string) error {
 		return err
 	}
 	if st.Links != 2 {
-		return fmt.Errorf("%w: link counts are not reported", errNoMarkers)
+		return fmt.Errorf("%w: link counts are not reported", errNoQueueLinks)
 	}
 	return nil
 }
 
-// removeV1Markers removes the markers of an earlier attempt to claim a file of version 1, which keeps its
+// removeV1QueueLinks removes the queue links of an earlier attempt to claim a file of version 1, which keeps its
 // id. They would distort the link count, and the table may have named other collectors then.
-func (cl *claimer) removeV1Markers(c *claimBatch, f *claim) error {
+func (cl *claimer) removeV1QueueLinks(c *claimBatch, f *claim) error {
 	if f.id.Seq >= firstSeq {
 		return nil
 	}
@@ -94,11 +94,11 @@ func (cl *claimer) removeV1Markers(c *claimBatch, f *claim) error {
 	return nil
 }
 
-// removeStaleMarker removes a marker without a body, unless its claim is in progress. Such a marker is
+// removeStaleQueueLink removes a queue link without a body, unless its claim is in progress. Such a queue link is
 // stale: its claim never completed, or the file is settled.
-func (q *Queue) removeStaleMarker(it Item) error {
-	q.o.bodies.markerMu.Lock()
-	defer q.o.bodies.markerMu.Unlock()
+func (q *Queue) removeStaleQueueLink(it Item) error {
+	q.o.bodies.linkMu.Lock()
+	defer q.o.bodies.linkMu.Unlock()
 	if q.expects(it.key()) {
 		return nil
 	}
