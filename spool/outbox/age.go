@@ -17,6 +17,9 @@ import (
 // The time in an id cannot show that a file has exceeded Config.MaxAge: a clock that was weeks behind
 // at the claim looks exactly like a file that has waited for weeks. Ages are therefore measured in
 // running time, which is the monotonic time for which the outbox has been open, summed over all runs.
+//
+// An age is too low by at most a 32nd of MaxAge or one second, which is the interval between two age points. A kill
+// also loses the time since the last age point.
 
 // agesName is the file in .relay that holds the age points, oldest first:
 //

@@ -24,6 +24,10 @@ import (
 //
 // A plan without its file is stale: the claim either never happened or is complete. If the file
 // exists, the next run executes the plan before any queue makes the file available.
+//
+// Nothing records that the copies belong together, because that would cost a synced file. The caller of a move
+// therefore treats a file as shared if the rules name several clusters for it; see Outbox.MayBeCopy. The first
+// delivered copy is archived, and each copy counts as a claimed file.
 
 // errNoQueueLinks is returned when the file system does not support queue links.
 var errNoQueueLinks = errors.New("the file system lacks symbolic links, hard links or link counts")

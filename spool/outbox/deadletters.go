@@ -22,6 +22,9 @@ import (
 // All methods are safe for concurrent use. After the outbox is closed, they return spool.ErrClosed.
 //
 // A reason is durable before its dead letter, and is removed only after the dead letter has durably left.
+//
+// A request lists the directory and opens only the selected entries. An index would avoid the listing, but its
+// memory would grow with the number of dead letters.
 type DeadLetters struct {
 	calls   *callGate
 	spoolID spool.SpoolID

@@ -30,7 +30,8 @@ const digestsName = "digests"
 // digestRecord is the SHA-256 that a file must have. There are two kinds:
 //
 //   - A seal has the modification time that the file had when it was hashed. A file with another modification
-//     time was written on purpose, so the seal does not apply.
+//     time was written on purpose, so the seal does not apply. A copy of the outbox that does not preserve times
+//     is therefore sealed again without a check.
 //   - A receipt has the size of the content that a collector has received. It always applies; see receipt.go.
 //
 // The stored form is "1" for a seal or "2" for a receipt, followed by the unpadded base64url encoding of
@@ -42,6 +43,9 @@ const digestsName = "digests"
 //
 // It is the target of a symbolic link. Its 59 bytes fit into an ext4 inode, so a record needs no
 // block. Where the file system has no symbolic links, it is the content of a regular file.
+//
+// The price is one inode per record. An extended attribute would need write access to the file, and rsync -a would
+// drop it. A log would need an index and compaction.
 type digestRecord struct {
 	sum       spool.Digest
 	isReceipt bool

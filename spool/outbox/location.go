@@ -10,6 +10,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
+// If the outbox's directory is replaced, the node opens the new directory as a second outbox. The old outbox runs until
+// it is empty, because a service may still write to it. If parts of .relay are removed, the node reopens the outbox.
+
 // CheckLocation returns nil if the outbox is still at its path and has all its directories. It restores a
 // missing spool-id file. It returns ErrMoved, ErrRemounted, ErrRemoved, or another error if nothing is at
 // the path.

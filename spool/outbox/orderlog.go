@@ -30,6 +30,10 @@ import (
 //
 // The id and the name lead to the file's name in the archive. The runs order positions if the clock was
 // set back between two runs. The log is never synced, and the archive is usable without it.
+//
+// The order of archiving is not enough, because a shared file enters the archive when its slowest collector has it.
+// An extended attribute would need write access to the file, and a position in the archived name would change the
+// names that other tools read.
 const (
 	orderLogName  = ".relay-order"
 	segmentPrefix = "v1-"

@@ -18,7 +18,11 @@ import (
 
 // The age of a file follows from its id, and a move gives the file a new id. The outbox therefore remembers the origin of
 // a moved file, which is the id from which its age counts. Files that move together get consecutive ids and are usually
-// of a similar age, so one span of ids stands for many files.
+// of a similar age, so one span of ids stands for many files. An age is kept to within a second or 1 %, and a kill
+// loses the spans of the last second.
+//
+// The new id cannot hold the age, because it must exceed the watermarks. A record for each file would slow every
+// delivery of mode one, whose files all move once.
 
 // originsName is the file in .relay that holds the spans. Each id is <epoch>.<seq>, as in a queue:
 //

@@ -20,7 +20,11 @@ import (
 //
 // The record is a symbolic link, or a regular file where the file system has no symbolic links. The order log and
 // inboxes that replace files need positions. A resent copy has the position of its original. If that is unknown, it
-// has the epoch 0 and the time at which the original was archived.
+// has the epoch 0 and the time at which the original was archived. Runs are numbered (epochs.go), so positions keep
+// their order if the clock is set back.
+//
+// A backlog in mode one moves every file once. That move writes no records for a collector that ignores positions;
+// see [Queue.Distribute].
 const positionsName = "positions"
 
 // positionStore reads and writes the position records. A file whose record is missing counts from its move,

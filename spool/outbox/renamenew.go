@@ -10,6 +10,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
+// NFS and FUSE may lack a rename that refuses to replace its target. An archive then needs hard links, so that it
+// cannot overwrite files; see disk.Tree.PutNew. A file that was claimed too early cannot return to its name safely
+// there, so it waits in its queue.
+
 // CheckArchive returns a *spool.RemedyError that wraps spool.ErrUnsafe if the directory at path is
 // on a network or FUSE file system that cannot hold an archive. On such a file system it creates and
 // removes a hidden file. A directory that cannot be examined is not an error here; Open reports it.

@@ -20,8 +20,10 @@ import (
 //	R2 write .relay/resent/<hash> for each copy       holds the path of the original; see [Archived.Path]
 //	R3 claim the copies under the original names      from here on they are ordinary queued files
 //
-// A hard link would save the copy, but would change the ctime from which the archive counts a file's
-// age. The record of R2 keeps Finish from archiving the file a second time. It is not synced: without
+// A rename would remove the file from the archive until its second delivery. A hard link would change the
+// ctime from which the archive counts a file's age.
+//
+// The record of R2 keeps Finish from archiving the file a second time. It is not synced: without
 // it, the archive only gains a second copy. The hash covers the copy's inode, size and modification
 // time and its name, which all survive a move to another queue.
 const (
@@ -184,7 +186,7 @@ func (rs *resender) claimCopies(ctx context.Context, files []Archived, stats []d
 	return nil
 }
 
-// resendRecipients returns the queues for the copy of a file. It omits those that are still due to get the original.
+// resendRecipients returns the queues for the copy of a file. It omits a queue that still has the original.
 func resendRecipients(f Archived, copied disk.Stat, admit func(intake.File) intake.File) ([]intake.Recipient, error) {
 	routed := admit(intake.File{Name: f.Name, Stat: copied})
 	if len(routed.To) == 0 {

@@ -10,6 +10,8 @@ import (
 
 // reserveName is a directory of empty directories. On a full disk, removing one frees space for the
 // queue directory or the queue link that a claim needs. Without claims, no file could leave and free more space.
+// If one of several collectors is unavailable, its queue links stay, so only as many files can be claimed as the
+// reserve has space for.
 const (
 	reserveName  = "reserve"
 	reserveSlots = 8

@@ -15,7 +15,8 @@ import (
 
 // A restart forgets which files were retained. If their inbox is lost too, they must still be flagged as possible
 // duplicates. Each queue that retains files therefore stores an upper bound of their seqs, whatever their epochs.
-// A bound that is too high only flags a file needlessly.
+// A bound that is too high only flags a file needlessly. The stored receipts cannot replace the bound, because a
+// shared file has one receipt for all its queues.
 
 // retainedName is the directory in .relay that has a file for each such queue, with the queue's name:
 //

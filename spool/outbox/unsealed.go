@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// These delays decide when a file counts as waiting, and is therefore sealed.
+// These delays decide when a file counts as waiting, and is therefore sealed. A dead letter is sealed without delay.
 const (
-	// sealDelayStalled applies when no file has left the queue for at least this long.
+	// sealDelayStalled applies when no file has left the queue for at least this long, and the queue has no
+	// long transfer.
 	sealDelayStalled = 300 * time.Millisecond
 	// sealDelayMoving applies when the queue is moving. A burst that drains sooner is never sealed.
 	sealDelayMoving = 5 * time.Second

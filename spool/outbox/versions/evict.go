@@ -6,6 +6,11 @@ import (
 	"time"
 )
 
+// A full cache keeps the names that recur. Evicting the least recently used version fails completely when names are
+// sent in rounds, and lets unique names displace every base. A new name therefore displaces only versions whose names
+// were seen once, chosen at random. A returning name also displaces versions that are older than its own previous
+// delivery, so the cache follows a change of names. The record of evicted names is only in memory.
+
 const (
 	// staleAfter is the age at which any version gives way. It spares the files of a monthly job.
 	staleAfter = 40 * 24 * time.Hour
