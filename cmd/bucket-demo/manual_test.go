@@ -15,7 +15,7 @@ import (
 )
 
 // This test follows "Your own service in the chain" in the manual, changing only the directory and
-// the ports. A file sent to the new service must reach the warehouse. It is the only quick test
+// the ports. A file sent to the new service must reach the warehouse. It is the only standard test
 // that runs the whole demo.
 func TestTheManualsServiceWorks(t *testing.T) {
 	tier.NoRace(t) // TestDemoLosesNothing runs the same code of the demo

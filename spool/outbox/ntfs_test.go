@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -40,6 +41,7 @@ func pickFor(t *testing.T, o *Outbox, period time.Duration) (items []Item) {
 }
 
 func TestOpenFileOnWindowsWaitsAloneAndLeavesSoonAfterItsClose(t *testing.T) {
+	tier.Quick(t, "On Windows")
 	held := 2 * time.Minute
 	if onWindows { // each of the many retries is slow under Wine
 		held = 12 * time.Second

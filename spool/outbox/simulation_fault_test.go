@@ -112,7 +112,7 @@ func countDiskOps(t *testing.T, setUp func(t *testing.T) *simulation) int {
 	return n
 }
 
-// sample has the distances between the disk operations at which the quick tier injects a fault.
+// sample has the distances between the disk operations at which the standard tier injects a fault.
 type sample struct {
 	powerCut int // the cut that loses all unsynced changes, and so reveals a missing sync
 	others   int

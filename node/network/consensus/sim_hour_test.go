@@ -11,7 +11,7 @@ import (
 // Seven nodes, five of them voters, suffer every kind of fault for more than half of the time.
 // Between faults and at the end, all nodes must have the same state and every acknowledged write.
 //
-// A round takes 20 simulated minutes, so BUCKET_RELAY_ROUNDS=18 simulates six hours. The quick tier
+// A round takes 20 simulated minutes, so BUCKET_RELAY_ROUNDS=18 simulates six hours. The standard tier
 // sets raft's multiplier to 5, so that its timers fire less often.
 func TestSimHoursOfFaults(t *testing.T) {
 	tier.Full(t)

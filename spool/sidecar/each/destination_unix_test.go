@@ -72,7 +72,7 @@ func TestDestinationKeepsTheOrder(t *testing.T) {
 	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.cfg.Ordered, d.cfg.Subdirectories, d.cfg.Parallel = true, false, 4
-		d.put(".relay/"+spool.NumberedMarker, "")
+		d.put(".relay/"+spool.NumberedFlag, "")
 		want := []string{"z.csv", "z.csv.md5", "a.csv", "a.csv.md5"}
 		for i, name := range want {
 			d.put(spool.NumberedName(uint64(i+1), name), name)
@@ -259,7 +259,7 @@ func scenariosFor(s *remotetest.Server, multipart bool) []scenario {
 func isFake(t *testing.T) bool { return strings.Contains(t.Name(), "fake") }
 
 // atEveryStep runs each scenario with a fault at step 1, 2 and so on, until interrupt reports that the
-// delivery ended before the fault. After each fault, the file must arrive once and whole. The quick tier
+// delivery ended before the fault. After each fault, the file must arrive once and whole. The standard tier
 // takes every stride-th step.
 func atEveryStep(t *testing.T, s *remotetest.Server, multipart bool, stride int, interrupt func(d *delivery, n int) (reached bool)) {
 	for _, c := range scenariosFor(s, multipart) {
@@ -303,6 +303,7 @@ func TestDestinationSurvivesABrokenConnectionAtEveryStep(t *testing.T) {
 }
 
 func TestDestinationSurvivesAPowerCutAtEveryStep(t *testing.T) {
+	tier.Quick(t, "Uploaded files")
 	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		to := checkedOnce{s.Open(t)}
 		atEveryStep(t, s, false, 1, func(d *delivery, n int) bool {

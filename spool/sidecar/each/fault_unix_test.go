@@ -12,13 +12,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 // everyStep runs a scenario with a fault at disk operation 1, 2 and so on, until the scenario ends
 // before it reaches the fault. The scenario returns its number of operations, which must reach
-// atLeast. The quick tier takes every stride-th operation, beginning at one that depends on the
+// atLeast. The standard tier takes every stride-th operation, beginning at one that depends on the
 // name of the test.
 func everyStep(t *testing.T, atLeast, stride int, scenario func(t *testing.T, d *disktest.Disk, n int) (changes int)) {
 	previous := 0
@@ -26,7 +27,8 @@ func everyStep(t *testing.T, atLeast, stride int, scenario func(t *testing.T, d 
 		changes := 0
 		t.Run(fmt.Sprint(n), func(t *testing.T) { changes = scenario(t, disktest.New(t), n) })
 		if changes < n || t.Failed() {
-			if max(changes, previous) < atLeast && !t.Failed() {
+			isTooShort := max(changes, previous) < atLeast && !tier.IsQuickRun(t) // a quick run can step over the end
+			if isTooShort && !t.Failed() {
 				t.Fatalf("only %d disk operations; the scenario is too short to be meaningful", changes)
 			}
 			return
@@ -35,7 +37,7 @@ func everyStep(t *testing.T, atLeast, stride int, scenario func(t *testing.T, d 
 	}
 }
 
-// strideFor returns the stride of the quick tier for a way to interrupt a runner. Power cuts are the
+// strideFor returns the stride of the standard tier for a way to interrupt a runner. Power cuts are the
 // most frequent, because they test the syncs as well as the order of the steps.
 func strideFor(how string, powerCuts int) int {
 	if how == "power cut" {

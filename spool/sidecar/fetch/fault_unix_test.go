@@ -112,12 +112,13 @@ func (s *story) tell(fail func(n int) error, restart func()) (steps int) {
 }
 
 func TestEachVersionArrivesOnceAfterAFaultAtEveryStep(t *testing.T) {
+	tier.Quick(t, "Fetched files")
 	powerCut := func(w *world, _ int) { w.disk.Restore(nil, w.cfg.Out) }
 	revive := func(w *world, _ int) { w.disk.Revive() }
 	for name, c := range map[string]struct {
 		fault   error
 		restart func(w *world, step int)
-		stride  int // of the quick tier
+		stride  int // of the standard tier
 	}{
 		"power cut": {disktest.ErrPowerCut, powerCut, 2}, // the eager node takes the other steps
 		"power cut that keeps some changes": {disktest.ErrPowerCut, func(w *world, step int) {
