@@ -16,7 +16,7 @@ import (
 
 func TestNodeNamesTheFileInFrontOfABlockedKey(t *testing.T) {
 	n, in := mustOpenForEach(t)
-	for _, name := range []string{".relay/" + spool.NumberedMarker, "000000000001.17-created", "000000000002.17-cancelled"} {
+	for _, name := range []string{".relay/" + spool.NumberedFlag, "000000000001.17-created", "000000000002.17-cancelled"} {
 		nodetest.MustWrite(t, filepath.Join(in, name), "")
 	}
 	ctx, stop := context.WithCancel(t.Context())

@@ -97,7 +97,7 @@ func (n *Node) removeFlagsAfterLeaving() {
 		return
 	}
 	if _, err := n.networkFlags.visit(n.config(), diskguard.CheckWait, safepath.Remove); err != nil {
-		n.log.Warn("cannot remove a marker; at its next start, this node would wait for the network that it has left", "err", err, "remedy", "remove the file")
+		n.log.Warn("cannot remove a flag file; at its next start, this node would wait for the network that it has left", "err", err, "remedy", "remove the file")
 	}
 }
 

@@ -65,8 +65,8 @@ func TestNewNodeSendsInheritedQueuesOnce(t *testing.T) {
 			t.Errorf("node %s after %+v", shop.Status().NodeID, reset)
 		}
 		for path, d := range shop.mounts.Saved() {
-			if slices.Contains(reset.Inherited, d.ID) || datadir.MarkedName(path) != "shop-2" {
-				t.Errorf("%s has the id %s, and the name %q", path, d.ID, datadir.MarkedName(path))
+			if slices.Contains(reset.Inherited, d.ID) || datadir.ReadNameFile(path) != "shop-2" {
+				t.Errorf("%s has the id %s, and the name %q", path, d.ID, datadir.ReadNameFile(path))
 			}
 		}
 		for _, s := range shop.Spools().Spools {

@@ -12,9 +12,9 @@ const (
 	NumberBytes = numberDigits + 1
 	// MaxNumber is the highest number that fits. The first number is 1.
 	MaxNumber = 999_999_999_999
-	// NumberedMarker is the name of a flag file in the directory .relay of an inbox. The file
+	// NumberedFlag is the name of a flag file in the directory .relay of an inbox. The file
 	// exists if the inbox was numbered when a node last opened it.
-	NumberedMarker = "numbered"
+	NumberedFlag = "numbered"
 
 	numberDigits = 12
 )

@@ -30,6 +30,6 @@ const (
 	UnknownSender = "_unknown"
 )
 
-// BySenderMarker is the name of a flag file in the directory .relay of an inbox. The file exists if
+// BySenderFlag is the name of a flag file in the directory .relay of an inbox. The file exists if
 // the inbox had a directory for each sender when a node last opened it.
-const BySenderMarker = "by-sender"
+const BySenderFlag = "by-sender"

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// TreeMarker is the name of a flag file in the directory .relay of an inbox that accepts a tree.
-const TreeMarker = "tree"
+// TreeFlag is the name of a flag file in the directory .relay of an inbox that accepts a tree.
+const TreeFlag = "tree"
 
 // Acceptance says which entries an inbox accepts. Each level includes the lower levels. The log of a copied directory
 // stores the numbers.

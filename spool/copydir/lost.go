@@ -10,8 +10,8 @@ import (
 
 const (
 	needsLogFlag = "needs-log"
-	// MarkerPath is the path in an outbox of the flag file that distinguishes a lost log from a first start.
-	MarkerPath = stateName + "/" + needsLogFlag
+	// NeedsLogPath is the path in an outbox of the flag file that distinguishes a lost log from a first start.
+	NeedsLogPath = stateName + "/" + needsLogFlag
 )
 
 // ErrLogLost is the [Status.Err] of a copier that cannot know which files were sent or skipped. It continues when the log

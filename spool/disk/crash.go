@@ -13,7 +13,7 @@ const (
 	PointClaimed       CrashPoint = "U1.claimed"        // claim durable, nothing offered
 	PointBodyMoved     CrashPoint = "U1.body-moved"     // queue links durable, file moved to shared/, not yet synced
 	PointMoved         CrashPoint = "U1.moved"          // renamed to a new id, maybe in another queue, not yet synced
-	PointDoneMarker    CrashPoint = "U1.done-marker"    // claimed, its .done file still there
+	PointDoneFile      CrashPoint = "U1.done-marker"    // claimed, its .done file still there
 	PointBeforeRemove  CrashPoint = "U4.before-remove"  // all receipts in, claim still there
 	PointRemoved       CrashPoint = "U6.removed"        // removed from its queue, not yet synced
 	PointBodyRemoved   CrashPoint = "U6.body-removed"   // removed from shared/, durably; the last queue link still there

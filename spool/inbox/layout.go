@@ -116,9 +116,9 @@ const trackingFlag = "acknowledge-processed"
 // tracks its files. Every start repeats this, so the change need not be durable.
 func (l layout) writeFlagFiles() error {
 	return errors.Join(
-		setFlagFile(l.dirs.relay, spool.NumberedMarker, l.cfg.Numbered),
-		setFlagFile(l.dirs.relay, spool.BySenderMarker, l.cfg.BySender),
-		setFlagFile(l.dirs.relay, spool.TreeMarker, l.cfg.Tree),
+		setFlagFile(l.dirs.relay, spool.NumberedFlag, l.cfg.Numbered),
+		setFlagFile(l.dirs.relay, spool.BySenderFlag, l.cfg.BySender),
+		setFlagFile(l.dirs.relay, spool.TreeFlag, l.cfg.Tree),
 		setFlagFile(l.dirs.relay, trackingFlag, l.cfg.AcknowledgeProcessed),
 	)
 }

@@ -140,7 +140,7 @@ func TestFlagFileSaysWhetherTheInboxIsNumbered(t *testing.T) {
 		if err := mustInbox(t, dir, func(c *Config) { c.Numbered = is }).Close(); err != nil {
 			t.Fatal(err)
 		}
-		_, err := os.Stat(filepath.Join(dir, relayDir, spool.NumberedMarker))
+		_, err := os.Stat(filepath.Join(dir, relayDir, spool.NumberedFlag))
 		want(t, "the flag file exists", err == nil, is)
 	}
 }

@@ -71,7 +71,7 @@ func (r *doneRecords) remove(claimed []*claim) error {
 	if !r.enabled || len(claimed) == 0 {
 		return nil
 	}
-	disk.Crash(disk.PointDoneMarker)
+	disk.Crash(disk.PointDoneFile)
 	var errs []error
 	for _, f := range claimed {
 		errs = append(errs, disk.RemoveIfExists(r.dir, f.doneRecordName()))

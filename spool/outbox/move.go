@@ -181,7 +181,7 @@ func (mv *mover) sync(m *move) error {
 }
 
 // syncDirs syncs the directories that a move has changed. The target precedes the source: a file that a power
-// cut leaves in both directories is sent under one id, but a file in neither would be lost.
+// cut leaves in both directories is at worst sent twice, but a file in neither would be lost.
 func (mv *mover) syncDirs(m *move) error {
 	if m.positioned {
 		mv.positions.sync()

@@ -61,7 +61,7 @@ func (lc *linkCheck) run() error {
 	linksAreUncounted := err == nil && !lc.hasWitness()
 	lc.result.unsupported = disk.IsUnsupported(err) || linksAreUncounted
 	if err != nil {
-		lc.log.Debug("cannot write the hard link witness, so the next start checks all markers", "err", err)
+		lc.log.Debug("cannot write the hard link witness, so the next start checks all queue links", "err", err)
 	}
 	return nil
 }

@@ -154,16 +154,16 @@ func OpenInherited(dir string) (*Index[bool], error) {
 	return ids, nil
 }
 
-// NameMarker is the path in an outbox or inbox of a file with the name of the node that last opened it. The file shows
+// NameFile is the path in an outbox or inbox of a file with the name of the node that last opened it. The file shows
 // whose directory it was after the data directory and the configuration are gone.
-const NameMarker = ".relay/node-name"
+const NameFile = ".relay/node-name"
 
-// MarkedName returns the name in the [NameMarker] of an outbox or inbox, or "" if it is unknown.
-func MarkedName(path string) string {
-	flagFile := filepath.Join(path, NameMarker)
-	if info, err := os.Lstat(flagFile); err != nil || !info.Mode().IsRegular() || info.Size() > sector {
+// ReadNameFile returns the name in the [NameFile] of an outbox or inbox, or "" if it is unknown.
+func ReadNameFile(path string) string {
+	file := filepath.Join(path, NameFile)
+	if info, err := os.Lstat(file); err != nil || !info.Mode().IsRegular() || info.Size() > sector {
 		return ""
 	}
-	raw, _ := safepath.ReadFile(flagFile)
+	raw, _ := safepath.ReadFile(file)
 	return strings.TrimSpace(string(raw))
 }

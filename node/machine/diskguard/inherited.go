@@ -27,12 +27,12 @@ func (m *Mounts) RenewInherited(path string, idAt, renew func(path string) (spoo
 	return nil
 }
 
-// MarkWith makes [Mounts.Record] write the [datadir.NameMarker]. Call it before any directory is opened.
+// MarkWith makes [Mounts.Record] write the [datadir.NameFile]. Call it before any directory is opened.
 func (m *Mounts) MarkWith(nodeName string) { m.nodeName = nodeName }
 
 // writeNameFlag ignores errors, because a full disk must not keep a directory closed. The next start retries.
 func (m *Mounts) writeNameFlag(path string) {
-	if m.nodeName != "" && datadir.MarkedName(path) != m.nodeName {
-		_ = safepath.ReplaceFile(filepath.Join(path, datadir.NameMarker), []byte(m.nodeName+"\n"), 0o644, -1, -1)
+	if m.nodeName != "" && datadir.ReadNameFile(path) != m.nodeName {
+		_ = safepath.ReplaceFile(filepath.Join(path, datadir.NameFile), []byte(m.nodeName+"\n"), 0o644, -1, -1)
 	}
 }

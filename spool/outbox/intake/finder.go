@@ -453,7 +453,7 @@ func (f *Finder) record(name string, st disk.Stat, why Reason, inPass bool) {
 	if why.Outcome() == LeftOut {
 		f.checkpoints.markDone(name)
 	}
-	if f.cfg.Kept != nil && slices.Contains([]Reason{Link, Special, Temporary, DoneMarker}, why) {
+	if f.cfg.Kept != nil && slices.Contains([]Reason{Link, Special, Temporary, DoneFlag}, why) {
 		f.records.forget(name)
 		if mayBeRenamed {
 			why = AwaitsRename // a flush waits for it

@@ -30,20 +30,20 @@ func (r Reason) AsLeftOut() Reason {
 	case AwaitsRename, AwaitsDirRename:
 		return Temporary
 	case OrphanedDoneFile:
-		return DoneMarker
+		return DoneFlag
 	}
 	return r
 }
 
 // Reasons for which an entry is left out. Their codes appear in the API.
 var (
-	Hidden     = Reason{Kind: Intended, Code: "hidden", Text: "is hidden: its name begins with a dot"}
-	EmptyDir   = Reason{Kind: Intended, Code: "empty-directory", Text: "is an empty directory"}
-	Link       = Reason{Kind: Intended, Code: "link", Text: "is a symbolic link"}
-	Special    = Reason{Kind: Intended, Code: "special", Text: "is a socket, a FIFO or a device"}
-	Temporary  = Reason{Kind: Intended, Code: "temporary", Text: "has a temporary name in its path; final_names can allow the name"}
-	OwnEntry   = Reason{Kind: Intended, Code: "own", Text: "belongs to the node's own configuration, secrets or state"}
-	DoneMarker = Reason{Kind: Intended, Code: "done-file", Text: "is a .done file"}
+	Hidden    = Reason{Kind: Intended, Code: "hidden", Text: "is hidden: its name begins with a dot"}
+	EmptyDir  = Reason{Kind: Intended, Code: "empty-directory", Text: "is an empty directory"}
+	Link      = Reason{Kind: Intended, Code: "link", Text: "is a symbolic link"}
+	Special   = Reason{Kind: Intended, Code: "special", Text: "is a socket, a FIFO or a device"}
+	Temporary = Reason{Kind: Intended, Code: "temporary", Text: "has a temporary name in its path; final_names can allow the name"}
+	OwnEntry  = Reason{Kind: Intended, Code: "own", Text: "belongs to the node's own configuration, secrets or state"}
+	DoneFlag  = Reason{Kind: Intended, Code: "done-file", Text: "is a .done file"}
 )
 
 // keptReason returns the reason that an entry has in a directory that keeps its files. Links and temporary files are

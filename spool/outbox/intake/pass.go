@@ -176,7 +176,7 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 		if _, err := f.dir.Stat(name); err != nil {
 			f.leaveInPlace(r, e.Name, disk.Stat{}, OrphanedDoneFile)
 		} else if f.cfg.Kept != nil { // an outbox removes it with its file
-			f.records.countLeftOut(e.Name, DoneMarker)
+			f.records.countLeftOut(e.Name, DoneFlag)
 		}
 		return
 	}

@@ -89,7 +89,7 @@ func (c Config) LeftOutReason(e Entry, isKept bool) Reason {
 	case !isKept, e.Stat.Mode.IsDir():
 		return Reason{}
 	case e.Stat.Mode.IsRegular() && c.isDoneFile(e.Name):
-		return DoneMarker
+		return DoneFlag
 	}
 	return keptReason(checkType(e.Stat.Mode))
 }
@@ -100,7 +100,7 @@ func (c Config) RoutedReason(name string, routed File) Reason {
 	isTemporary := routed.InTempDir || isTemporaryName(name, routed.Final)
 	switch {
 	case c.isDoneFile(name):
-		return DoneMarker
+		return DoneFlag
 	case isTemporary && c.Ready != DoneFile:
 		return Temporary
 	case len(routed.To) == 0 && routed.Reason.Kind == Intended:

@@ -40,7 +40,7 @@ func (in *input) fileID(f disk.File) spool.FileID {
 func (in *input) nameAtSender() string {
 	dir, base := path.Split(in.path)
 	if _, name, ok := spool.SplitNumberedName(base); ok {
-		if _, err := in.inbox.Stat(relayDir + "/" + spool.NumberedMarker); err == nil {
+		if _, err := in.inbox.Stat(relayDir + "/" + spool.NumberedFlag); err == nil {
 			base = name
 		}
 	}

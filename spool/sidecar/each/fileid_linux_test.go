@@ -24,7 +24,7 @@ func TestCopiesWithoutAnIDInTheirTagShareADerivedID(t *testing.T) {
 		file, mtime := filepath.Join(dir, "input"), time.Unix(p.seconds, 0)
 		mustSucceed(t, os.WriteFile(file, []byte(p.content), 0o600), os.Chtimes(file, mtime, mtime), os.Mkdir(filepath.Join(dir, relayDir), 0o700))
 		if p.isNumbered {
-			mustSucceed(t, os.WriteFile(filepath.Join(dir, relayDir, spool.NumberedMarker), nil, 0o600))
+			mustSucceed(t, os.WriteFile(filepath.Join(dir, relayDir, spool.NumberedFlag), nil, 0o600))
 		}
 		root, err := disk.Open(dir)
 		mustSucceed(t, err)

@@ -32,7 +32,7 @@ func newOrderedFixture(t *testing.T, script string) *fixture {
 	if err := os.Mkdir(filepath.Join(w.in, relayDir), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.MustWrite(t, filepath.Join(w.in, relayDir, spool.NumberedMarker), "")
+	nodetest.MustWrite(t, filepath.Join(w.in, relayDir, spool.NumberedFlag), "")
 	return w
 }
 

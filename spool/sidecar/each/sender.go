@@ -11,7 +11,7 @@ import (
 
 // hasSenderDirectories reports whether a flag file says that the inbox has a directory for each sender.
 func hasSenderDirectories(inbox string) bool {
-	_, err := os.Lstat(filepath.Join(inbox, relayDir, spool.BySenderMarker))
+	_, err := os.Lstat(filepath.Join(inbox, relayDir, spool.BySenderFlag))
 	return err == nil
 }
 

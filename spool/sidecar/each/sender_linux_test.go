@@ -88,7 +88,7 @@ func TestDirectoryNamesTheSenderOfAFileWithoutATag(t *testing.T) {
 	t.Parallel()
 	w := newSenderFixture(t, "")
 	w.cfg.Ordered, w.cfg.BySender = false, false
-	nodetest.MustWrite(t, filepath.Join(w.in, relayDir, spool.BySenderMarker), "")
+	nodetest.MustWrite(t, filepath.Join(w.in, relayDir, spool.BySenderFlag), "")
 	if err := os.Mkdir(filepath.Join(w.in, "shop"), 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func (c collector) addCopies(cfg config.Config) (omitted []string, _ error) {
 			return nil, fmt.Errorf("%w; mount or restore the copied directory, or close it", err)
 		}
 		// This flag file makes a member wait if it is restored without the record.
-		if needsLogFlag := filepath.Join(u.Spool, copydir.MarkerPath); exists(needsLogFlag) {
+		if needsLogFlag := filepath.Join(u.Spool, copydir.NeedsLogPath); exists(needsLogFlag) {
 			if err := c.add(needsLogFlag, KindFile); err != nil {
 				return nil, err
 			}

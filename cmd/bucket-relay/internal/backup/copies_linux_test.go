@@ -15,7 +15,7 @@ func TestBackupHasTheRecordOfACopiedDirectoryButNoFiles(t *testing.T) {
 	data, copied := t.TempDir(), t.TempDir()
 	u := config.Uploader{Copy: copied, Spool: filepath.Join(data, config.CopiesDir, "1"), HasDefaultSpool: true}
 	record := filepath.Join(u.Spool, copydir.LogPath)
-	needsLogFlag := filepath.Join(u.Spool, copydir.MarkerPath)
+	needsLogFlag := filepath.Join(u.Spool, copydir.NeedsLogPath)
 	files := []string{record, needsLogFlag, filepath.Join(u.Spool, ".relay/queues/q/a"), filepath.Join(copied, "a")}
 	for _, path := range files {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {

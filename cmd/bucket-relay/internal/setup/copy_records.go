@@ -65,7 +65,7 @@ func (n Installed) HoldUnrecordedCopies() (held []string, _ error) {
 		if !u.HasDefaultSpool || exists(filepath.Join(u.Spool, copydir.LogPath)) {
 			continue
 		}
-		if err := in.writeCopyState(filepath.Join(u.Spool, copydir.MarkerPath), func(io.Writer) error { return nil }); err != nil {
+		if err := in.writeCopyState(filepath.Join(u.Spool, copydir.NeedsLogPath), func(io.Writer) error { return nil }); err != nil {
 			return held, err
 		}
 		held = append(held, u.Copy)
@@ -89,7 +89,7 @@ func (n Installed) LostRecord(dir string) (u config.Uploader, err error) {
 		return u, fmt.Errorf("%s has its record in %s; %s", dir, u.Spool, otherDataDirHint)
 	case !errors.Is(err, fs.ErrNotExist):
 		return u, err
-	case !exists(filepath.Join(u.Spool, copydir.MarkerPath)):
+	case !exists(filepath.Join(u.Spool, copydir.NeedsLogPath)):
 		return u, fmt.Errorf("no node waits for the record of %s in %s; start the node first; %s", dir, u.Spool, otherDataDirHint)
 	}
 	return u, nil
@@ -101,7 +101,7 @@ const otherDataDirHint = "if the node uses another data directory, set BUCKET_RE
 func ReplaceRecord(u config.Uploader, write func(io.Writer) error) error {
 	var in installer
 	if os.Geteuid() == 0 {
-		in.owner = perm.OwnerOf(filepath.Join(u.Spool, copydir.MarkerPath))
+		in.owner = perm.OwnerOf(filepath.Join(u.Spool, copydir.NeedsLogPath))
 	}
 	return in.writeCopyState(filepath.Join(u.Spool, copydir.LogPath), write)
 }

@@ -17,8 +17,8 @@ const (
 	imageLedger    = "22222222-2222-4222-8222-222222222222"
 	imageUnmounted = "33333333-3333-4333-8333-333333333333"
 
-	imageOutboxNameFile = "srv/out/tracking/" + datadir.NameMarker
-	imageInboxNameFile  = "srv/in/truck-17/" + datadir.NameMarker
+	imageOutboxNameFile = "srv/out/tracking/" + datadir.NameFile
+	imageInboxNameFile  = "srv/in/truck-17/" + datadir.NameFile
 )
 
 // mustMakeImage returns a machine on which the site truck-17 has run, without the given paths.

@@ -42,7 +42,7 @@ func (p Plan) findPrevious() previousNode {
 	n.name = cmp.Or(n.id.Name, configuredName(p.ConfigFile))
 	n.recorded = recordedIDs(n.dataDir)
 	for _, path := range p.spoolCandidates(n.dataDir) {
-		d := usedDir{path: path, ids: idsAt(path), owner: cmp.Or(datadir.MarkedName(path), n.name)}
+		d := usedDir{path: path, ids: idsAt(path), owner: cmp.Or(datadir.ReadNameFile(path), n.name)}
 		if slices.ContainsFunc(d.ids, func(id string) bool { return slices.Contains(n.recorded, id) }) {
 			d.owner = cmp.Or(n.id.Name, d.owner) // a closed directory keeps its .relay/node-name when the node is renamed
 			n.name = cmp.Or(n.name, d.owner)

@@ -59,7 +59,7 @@ func (in *installer) shareContent(dir *os.File, s sharing, users []*userdb.User,
 		return err
 	}
 	isHidden := spool.IsHidden
-	if s.isTree || exists(filepath.Join(s.dir, ".relay", spool.TreeMarker)) {
+	if s.isTree || exists(filepath.Join(s.dir, ".relay", spool.TreeFlag)) {
 		isHidden = spool.IsReserved
 	}
 	return walkExcept(s.dir, s.subdirectories, isHidden, func(name string, isDir bool) error {

@@ -76,7 +76,7 @@ func TestShareGivesAccessToOneUser(t *testing.T) {
 
 func TestShareIncludesTheHiddenFilesOfATree(t *testing.T) {
 	dir, _ := privateTree(t)
-	nodetest.MustWrite(t, filepath.Join(dir, ".relay", spool.TreeMarker), "")
+	nodetest.MustWrite(t, filepath.Join(dir, ".relay", spool.TreeFlag), "")
 	if _, err := Share(guest, dir); errors.Is(err, errors.ErrUnsupported) {
 		t.Skip(err)
 	} else if err != nil {

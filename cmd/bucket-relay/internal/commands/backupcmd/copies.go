@@ -31,7 +31,7 @@ func (r *restored) warnOfRepeats(ctx context.Context, cfg config.Config, draft c
 			continue
 		}
 		record, recordErr := draft.ReadFile(filepath.Join(u.Spool, copydir.LogPath))
-		_, flagErr := draft.ReadFile(filepath.Join(u.Spool, copydir.MarkerPath))
+		_, flagErr := draft.ReadFile(filepath.Join(u.Spool, copydir.NeedsLogPath))
 		hasNeedsLogFlag := flagErr == nil
 		switch {
 		case recordErr == nil:
