@@ -78,10 +78,10 @@ func (u *Uploader) find(name string) (handle, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if p := u.router.pools[fsm.ClusterName(cluster)]; p != nil && p.files.Name() == name {
-		return handle{p.files, &p.turn, p.wake, nil}, nil
+		return handle{files: p.files, turn: &p.turn, wake: p.wake}, nil
 	}
 	if q := u.queues[name]; q != nil && q.attached() {
-		return handle{q.dir.files, &q.turn, q.wake, q}, nil
+		return handle{files: q.dir.files, turn: &q.turn, wake: q.wake, queue: q}, nil
 	}
 	return handle{}, fmt.Errorf("%w: %s", ErrNoQueue, name)
 }

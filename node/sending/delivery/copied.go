@@ -17,7 +17,8 @@ func (r Routes) ForCopier() copydir.Routes {
 	out := copydir.Routes{Final: r.Final, Urgent: r.Urgent, Targets: map[string][]string{}, Listed: map[string]bool{}}
 	for name, cl := range r.Table.Clusters {
 		for _, c := range cl.Collectors {
-			out.Listed[outbox.QueueName(string(name), "")], out.Listed[outbox.QueueName(string(name), string(c.ID))] = true, true
+			out.Listed[outbox.QueueName(string(name), "")] = true
+			out.Listed[outbox.QueueName(string(name), string(c.ID))] = true
 		}
 	}
 	for _, name := range r.Selectable() {
@@ -91,8 +92,10 @@ func (u *Uploader) resolvePools(f outbox.Staged) (resolved []intake.Recipient) {
 		if cluster, collector, _ := outbox.CutQueueName(to.Queue); collector == "" {
 			chosen, _ = u.router.recipientsIn(u.router.Table.Clusters[fsm.ClusterName(cluster)], f.Name, false)
 		}
-		if resolved = append(resolved, chosen...); len(chosen) == 0 {
+		if len(chosen) == 0 {
 			resolved = append(resolved, to)
+		} else {
+			resolved = append(resolved, chosen...)
 		}
 	}
 	slices.SortFunc(resolved, func(a, b intake.Recipient) int { return cmp.Compare(a.Queue, b.Queue) })

@@ -85,9 +85,10 @@ func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed
 			f.setDiffering(&differingError{cause: errs[i], state: cmp.Or(f.outcome, spool.ProcessingPending)})
 			differing = append(differing, f)
 		case err != nil || errs[i] != nil:
-			f.item, failed = items[i], append(failed, f)
-			if isOpen := errors.Is(errs[i], outbox.ErrBusy) || errors.Is(errs[i], spool.ErrInUse); err == nil && !isOpen {
-				err = errs[i]
+			f.item = items[i]
+			failed = append(failed, f)
+			if isOpen := errors.Is(errs[i], outbox.ErrBusy) || errors.Is(errs[i], spool.ErrInUse); !isOpen {
+				err = cmp.Or(err, errs[i]) // the status reports the first disk error
 			}
 		}
 	}

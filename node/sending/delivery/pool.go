@@ -117,15 +117,18 @@ func (p *pool) distribute() error {
 			n = 1
 		}
 		items, err := p.files.Dequeue(p.u.ctx, min(n, schedule.MaxBatchFiles))
-		if err == nil && len(items) == 0 {
+		if err != nil {
+			p.files.Return(items...)
+			return err
+		}
+		if len(items) == 0 {
 			return nil
 		}
-		if err == nil && q != nil {
-			err = p.moveTo(items, q)
-		} else {
+		if q == nil { // the file was only dequeued to complete the count
 			p.files.Return(items...)
+			continue
 		}
-		if err != nil {
+		if err := p.moveTo(items, q); err != nil {
 			return err
 		}
 	}

@@ -66,12 +66,16 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 		return o, release, err
 	}
 	o.Body = src
+	release = func() { _ = src.Close() }
 	if mode == hashStreamed && !src.Sealed() { // a sealed file is verified before it is sent
-		o.Unchanged, err = src.Unchanged, src.Unchanged()
-	} else if o.Digest, err = r.hashLarge(ctx, f, src, mode); err == nil {
-		err = src.Verify(*o.Digest)
+		o.Unchanged = src.Unchanged
+		return o, release, src.Unchanged()
 	}
-	return o, func() { _ = src.Close() }, err
+	o.Digest, err = r.hashLarge(ctx, f, src, mode)
+	if err != nil {
+		return o, release, err
+	}
+	return o, release, src.Verify(*o.Digest)
 }
 
 // readSmall sets the digest and the body of a small file's offer. It takes ownership of src.
@@ -82,17 +86,7 @@ func (r *reader) readSmall(o *link.Offer, src *outbox.File) (release func(), err
 		return nil, errors.Join(src.Verify(sum), src.Close())
 	}
 	buf := r.buffers.get(src.Size())
-	if _, err = io.ReadFull(src, *buf); err == nil {
-		err = src.Unchanged()
-	}
-	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
-		err = cmp.Or(src.Unchanged(), fmt.Errorf("%w: the file was truncated", outbox.ErrChanged))
-	}
-	sum := spool.Digest(sha256.Sum256(*buf))
-	o.Digest = &sum
-	if err == nil {
-		err = src.Verify(sum)
-	}
+	o.Digest, err = readVerified(src, *buf)
 	if src.Size() > schedule.MaxBufferedSize {
 		r.buffers.put(buf)
 		o.Body = src
@@ -101,6 +95,25 @@ func (r *reader) readSmall(o *link.Offer, src *outbox.File) (release func(), err
 	_ = src.Close()
 	o.Body = bytes.NewReader(*buf)
 	return func() { r.buffers.put(buf) }, err
+}
+
+// readVerified fills buf with a small file, and returns its digest if the file is unchanged and matches its record.
+func readVerified(src *outbox.File, buf []byte) (*spool.Digest, error) {
+	_, err := io.ReadFull(src, buf)
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
+		return nil, cmp.Or(src.Unchanged(), fmt.Errorf("%w: the file was truncated", outbox.ErrChanged))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := src.Unchanged(); err != nil {
+		return nil, err
+	}
+	sum := spool.Digest(sha256.Sum256(buf))
+	if err := src.Verify(sum); err != nil {
+		return nil, err
+	}
+	return &sum, nil
 }
 
 // hashLarge returns the digest of a large file. It is cached for as long as the file is unchanged.

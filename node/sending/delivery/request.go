@@ -147,7 +147,8 @@ func (r *request) open(f *file) (o link.Offer, release func(), err error) {
 // files of an ordered queue, and would duplicate a file that has had a receipt.
 func (r *request) reopen(f *file) (o link.Offer, release func(), err error) {
 	u, files := r.from.u, r.from.dir.files
-	if f.item, err = files.Recheck(u.ctx, f.item, f.damage); err != nil {
+	f.item, err = files.Recheck(u.ctx, f.item, f.damage)
+	if err != nil {
 		return o, nil, err
 	}
 	f.digest = nil

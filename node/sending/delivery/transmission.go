@@ -100,7 +100,8 @@ func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Resul
 	case !mayBlamePatch(first):
 		return result
 	default:
-		if f.patch.stalls++; f.patch.stalls < maxPatchStalls {
+		f.patch.stalls++
+		if f.patch.stalls < maxPatchStalls {
 			return result
 		}
 	}
