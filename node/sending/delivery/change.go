@@ -65,12 +65,12 @@ func (u *Uploader) HasQueue(name string) bool {
 	return err == nil
 }
 
-// handle gives access to a queue or a pool. Holding turn suspends its loop.
+// handle gives access to a queue or a pool. Holding workMu suspends its loop.
 type handle struct {
-	files *outbox.Queue
-	turn  *sync.Mutex
-	wake  chan struct{}
-	queue *queue // nil for a pool
+	files  *outbox.Queue
+	workMu *sync.Mutex
+	wake   chan struct{}
+	queue  *queue // nil for a pool
 }
 
 func (u *Uploader) find(name string) (handle, error) {
@@ -78,10 +78,10 @@ func (u *Uploader) find(name string) (handle, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if p := u.router.pools[fsm.ClusterName(cluster)]; p != nil && p.files.Name() == name {
-		return handle{files: p.files, turn: &p.turn, wake: p.wake}, nil
+		return handle{files: p.files, workMu: &p.workMu, wake: p.wake}, nil
 	}
 	if q := u.queues[name]; q != nil && q.attached() {
-		return handle{files: q.dir.files, turn: &q.turn, wake: q.wake, queue: q}, nil
+		return handle{files: q.dir.files, workMu: &q.workMu, wake: q.wake, queue: q}, nil
 	}
 	return handle{}, fmt.Errorf("%w: %s", ErrNoQueue, name)
 }
@@ -184,8 +184,8 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	if err != nil {
 		return Changed{}, err
 	}
-	h.turn.Lock()
-	defer func() { h.turn.Unlock(); signal(h.wake) }()
+	h.workMu.Lock()
+	defer func() { h.workMu.Unlock(); signal(h.wake) }()
 	var c Changed
 	if h.queue != nil {
 		h.queue.setChanging(true)

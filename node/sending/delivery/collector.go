@@ -40,10 +40,10 @@ type collector struct {
 	cancelProbe context.CancelFunc // ends the last probe; nil before the first
 	legacy      bool               // the collector runs bucket-relay for Node.js
 	failure     *link.Error        // the last failure; nil after a success, and never nil while the breaker is open
-	// hasEarlierMarks is set once the collector has the final watermarks of earlier epochs.
-	hasEarlierMarks  bool
-	ignoresPositions bool        // according to the last receipt
-	receipts         receiptKind // of the last receipt
+	// hasEarlierWatermarks is set once the collector has the final watermarks of earlier epochs.
+	hasEarlierWatermarks bool
+	ignoresPositions     bool        // according to the last receipt
+	receipts             receiptKind // of the last receipt
 	// returns counts the signs that another process or inbox may have taken the collector's place.
 	returns int
 }
@@ -73,7 +73,7 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 	}
 	if e.endpoint.Address != c.endpoint.Address || e.endpoint.Node != c.endpoint.Node { // another process
 		c.schedule.Recover()
-		c.failure, c.hasEarlierMarks = nil, false
+		c.failure, c.hasEarlierWatermarks = nil, false
 	}
 	if !c.listed || e.token != c.token { // the collector has returned to the table, or has a new token
 		c.schedule.RestartBackoff(now)
@@ -127,7 +127,7 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 				c.receipts = retainingReceipt
 			}
 			c.ignoresPositions = !r.results[i].Receipt.UsesPositions
-			c.hasEarlierMarks = c.hasEarlierMarks || r.closesEarlier
+			c.hasEarlierWatermarks = c.hasEarlierWatermarks || r.closesEarlier
 			c.markHealthy()
 			return
 		}

@@ -231,23 +231,23 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 		return healthy
 	case !r.pauseOf(p.cluster, "").OK():
 		return r.pauseOf(p.cluster, "")
-	case len(r.members[p.cluster]) == 0:
+	case len(r.listed[p.cluster]) == 0:
 		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no collectors", p.cluster),
 			message.Format("start a collector in that cluster, or move the files to another cluster with %s",
 				message.Run("queue move", message.Queue(p.files.Name())).With("--to", message.Choice("CLUSTER@"))))
 	case period.closed && !p.files.HasUrgent():
 		return period.condition(&p.u.cfg)
-	case !slices.ContainsFunc(r.members[p.cluster], func(q *queue) bool { return q.available(now) }):
-		return noneAvailable(p.cluster, r.members[p.cluster])
+	case !slices.ContainsFunc(r.listed[p.cluster], func(q *queue) bool { return q.available(now) }):
+		return noneAvailable(p.cluster, r.listed[p.cluster])
 	}
 	return healthy
 }
 
 // noneAvailable describes a cluster whose collectors accept no files. It names the first paused inbox.
-func noneAvailable(cluster fsm.ClusterName, members []*queue) spool.Condition {
+func noneAvailable(cluster fsm.ClusterName, queues []*queue) spool.Condition {
 	c := spool.Waiting(spool.CodeRetrying, message.Format("no collector of cluster %s is accepting files", cluster),
 		message.Format("if this persists, check the collectors of cluster %s and their nodes", message.Cluster(cluster)))
-	for _, q := range members {
+	for _, q := range queues {
 		if pause := q.inboxPause(); pause != nil {
 			c.SetReason("%s; %s", c.ReasonText(), pause)
 			c.SetRemedy("%s", resumeRemedy(q.id))

@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// pathOf returns a path of the content of a queued file. The path of a shared file is a marker.
+// pathOf returns a path of the content of a queued file. The path of a shared file is a queue link.
 func (b *fixture) pathOf(name string) string {
 	b.t.Helper()
 	paths, _ := filepath.Glob(filepath.Join(b.dir, ".relay", "queues", "*", "*."+name))

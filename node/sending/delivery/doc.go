@@ -5,13 +5,13 @@
 //  1. A producer renames the file into the outbox, and the claim loop finds it (claim.go).
 //  2. The rules select clusters, and each cluster's mode selects collectors (router.go).
 //  3. The file is renamed into the collector's queue, which is a directory. If there are several
-//     recipients, each queue gets a marker instead.
+//     recipients, each queue gets a queue link instead.
 //  4. The queue's loop loads the first files of the directory into its schedule, and starts the
 //     requests that the schedule allows (loop.go, package schedule). Urgent files go first.
 //  5. A request reads its files and sends them over the collector's link, with their digests and
 //     the queue's watermarks (request.go, reader.go, package link).
 //  6. The result of each file decides what becomes of it (triage.go).
-//  7. A published file is removed from the queue (directory.go). The last queue to release it
+//  7. A published file is removed from the queue (queuedir.go). The last queue to release it
 //     deletes the data. Any other file is retried, given to another collector (failover.go,
 //     standin.go), or made a dead letter.
 //

@@ -91,7 +91,7 @@ func (r *recorder) superseded(req *request) {
 
 // outcomes records the new states of retained files. Like delivered, it waits for the history. A file that is
 // pending again, because its dead letter is retried, gets no event.
-func (r *recorder) outcomes(query *query, changes []change) {
+func (r *recorder) outcomes(query *query, changes []stateChange) {
 	if !r.history.Keeps() {
 		return
 	}

@@ -36,10 +36,10 @@ func (q *queue) loop() {
 // work does everything that is due. It returns the time until more work is due, or 0 if none is
 // scheduled.
 func (q *queue) work() time.Duration {
-	if !q.turn.TryLock() {
-		return 0 // suspended; the holder of turn wakes the loop
+	if !q.workMu.TryLock() {
+		return 0 // suspended; the holder of workMu wakes the loop
 	}
-	defer q.turn.Unlock()
+	defer q.workMu.Unlock()
 	began := time.Now()
 	q.startProbe()
 	if q.attached() {
@@ -156,15 +156,15 @@ func expiredReason(maxAge time.Duration, lastFailure string) string {
 func expiryInterval(maxAge time.Duration) time.Duration { return max(time.Second, maxAge/8) }
 
 // load reads as many files into memory as the schedule asks for. It loads urgent files last, because
-// takeUrgent finds the files of earlier runs only after take has scanned the directory.
+// dequeueUrgent finds the files of earlier runs only after dequeue has scanned the directory.
 func (q *queue) load() {
-	q.loadWith(q.schedule.ToLoad, q.dir.take)
+	q.loadWith(q.schedule.ToLoad, q.dir.dequeue)
 	if q.dir.files.HasUrgent() {
-		q.loadWith(q.schedule.UrgentToLoad, q.dir.takeUrgent)
+		q.loadWith(q.schedule.UrgentToLoad, q.dir.dequeueUrgent)
 	}
 }
 
-func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context, int) ([]outbox.Item, error)) {
+func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Context, int) ([]outbox.Item, error)) {
 	now := time.Now()
 	q.mu.Lock()
 	n, fixed := min(wanted(q.loaded), q.retention.roomLocked(q.loaded)), routing.IsAll(q.collector.mode)
@@ -173,7 +173,7 @@ func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context,
 	if n == 0 || held || q.u.closing.Load() || now.Before(q.loadAt) {
 		return
 	}
-	items, err := take(q.u.ctx, n)
+	items, err := dequeue(q.u.ctx, n)
 	if err != nil {
 		q.loadAt = q.dir.retryAt()
 	}

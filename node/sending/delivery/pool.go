@@ -22,10 +22,10 @@ type pool struct {
 	cluster fsm.ClusterName
 	files   *outbox.Queue
 	wake    chan struct{} // capacity 1: a collector has capacity, or the table changed
-	turn    sync.Mutex    // held while distributing; other holders must wake loop afterwards
+	workMu  sync.Mutex    // held while distributing; other holders must wake loop afterwards
 	fault   error         // last error moving files or making dead letters; guarded by Uploader.mu
 	// inUse holds the files that another program has open until the end of a round, so that the files behind them
-	// move. inUseErr is the error of such a file. Both are guarded by turn.
+	// move. inUseErr is the error of such a file. Both are guarded by workMu.
 	inUse    []outbox.Item
 	inUseErr error
 
@@ -53,7 +53,7 @@ func (p *pool) loop() {
 		case <-files:
 		case <-timer.C:
 		}
-		if !p.turn.TryLock() {
+		if !p.workMu.TryLock() {
 			continue
 		}
 		err := errors.Join(p.expire(), p.distributeUrgent(), p.distribute())
@@ -61,7 +61,7 @@ func (p *pool) loop() {
 			p.files.Return(p.inUse...)
 			err, p.inUse, p.inUseErr = cmp.Or(err, p.inUseErr), nil, nil
 		}
-		p.turn.Unlock()
+		p.workMu.Unlock()
 		p.u.mu.Lock()
 		p.fault = err
 		p.u.mu.Unlock()
@@ -137,7 +137,7 @@ func (p *pool) distribute() error {
 
 // candidatesLocked returns the collectors that may get the pool's files. The caller must hold the uploader's mutex.
 func (p *pool) candidatesLocked() []*queue {
-	return p.u.router.preferOtherNodes(p.u.router.members[p.cluster])
+	return p.u.router.preferOtherNodes(p.u.router.listed[p.cluster])
 }
 
 // moveTo moves files to the queue of a collector.

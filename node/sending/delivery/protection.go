@@ -12,16 +12,16 @@ import (
 
 // preferOtherNodes returns the collectors of a cluster in mode one that may get files. It leaves out the collectors
 // on this node that acknowledge processed files, if another collector is healthy and accepts files.
-func (r *router) preferOtherNodes(members []*queue) []*queue {
+func (r *router) preferOtherNodes(queues []*queue) []*queue {
 	isHere := func(q *queue) bool { return r.RetainingHere[q.id] }
-	if len(r.RetainingHere) == 0 || !slices.ContainsFunc(members, isHere) {
-		return members
+	if len(r.RetainingHere) == 0 || !slices.ContainsFunc(queues, isHere) {
+		return queues
 	}
-	others := slices.DeleteFunc(slices.Clone(members), isHere)
+	others := slices.DeleteFunc(slices.Clone(queues), isHere)
 	if slices.ContainsFunc(others, (*queue).acceptsUrgent) {
 		return others
 	}
-	return members
+	return queues
 }
 
 // isOwnAddress reports whether a host:port belongs to this machine. It resolves no names.
@@ -43,7 +43,7 @@ func (q *queue) receipts() receiptKind {
 func (r *router) unprotected(q *queue) message.Text {
 	kind := q.receipts()
 	asksForRetention := func(other *queue) bool { return other.receipts() == retainingReceipt }
-	clusterRetainsNothing := kind == finalReceipt && !slices.ContainsFunc(r.members[q.cluster], asksForRetention)
+	clusterRetainsNothing := kind == finalReceipt && !slices.ContainsFunc(r.listed[q.cluster], asksForRetention)
 	if kind == noReceipt || clusterRetainsNothing {
 		return nil
 	}

@@ -36,8 +36,8 @@ type query struct {
 	files  []*retainedFile // oldest first
 }
 
-// change is a new state of a retained file.
-type change struct {
+// stateChange is a new state of a retained file.
+type stateChange struct {
 	file *retainedFile
 	to   spool.Processing
 }
@@ -174,7 +174,7 @@ func (qu *query) run() {
 
 // applyLocked records the response and schedules the next query. It returns the new states, and the files
 // that the caller must remove.
-func (qu *query) applyLocked(states []spool.Processing, err error, now time.Time) (changes []change, finished []*retainedFile) {
+func (qu *query) applyLocked(states []spool.Processing, err error, now time.Time) (changes []stateChange, finished []*retainedFile) {
 	h := qu.holder
 	receiptsForgotten := h.query != qu
 	if receiptsForgotten || (h.from.u.ctx.Err() != nil && err != nil) {
@@ -209,7 +209,7 @@ func (h *holder) recordFailure(e *link.Error, now time.Time) {
 }
 
 // recordStatesLocked records the states in a response, and returns those that have changed.
-func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (changes []change) {
+func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (changes []stateChange) {
 	h, rt := qu.holder, &qu.holder.from.retention
 	h.failure, h.failures, h.quickRetries = nil, 0, 0
 	for i, f := range qu.files {
@@ -223,7 +223,7 @@ func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (c
 		if is == was || confirmsReceipt {
 			continue
 		}
-		changes, h.leads = append(changes, change{f, is}), append(h.leads, f)
+		changes, h.leads = append(changes, stateChange{f, is}), append(h.leads, f)
 		switch is.State {
 		case spool.ProcessingDone:
 			rt.processed, rt.lastFinished = rt.processed+1, now

@@ -27,7 +27,7 @@ func newLargeHolder(b *retainFixture, n int) (*holder, func(isDone func(i int) b
 	b.consume("a", spool.ProcessingDone)
 	b.advance(time.Hour)
 	q := b.up.queues["c@a"]
-	q.turn.Lock() // the test takes the place of the loop
+	q.workMu.Lock() // the test takes the place of the loop
 	h := q.retention.holders[0]
 	items := make([]outbox.Item, n)
 	for i := range items {

@@ -28,11 +28,11 @@ type queue struct {
 	name    string        // of the directory
 	wake    chan struct{} // capacity 1: the loop has something to do
 
-	turn   sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
-	loadAt time.Time  // guarded by turn: earliest time of the next load after a disk error
+	workMu sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
+	loadAt time.Time  // guarded by workMu: earliest time of the next load after a disk error
 
 	mu        sync.Mutex // guards the fields below; never held across I/O
-	dir       *directory // nil before the first file; set once, so it is read without mu afterwards
+	dir       *queueDir  // nil before the first file; set once, so it is read without mu afterwards
 	running   bool       // the loop has been started
 	pause     spool.Condition
 	resumedAt time.Time // when the last pause ended
@@ -64,7 +64,7 @@ func (q *queue) attach(files *outbox.Queue) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.dir == nil {
-		q.dir = &directory{files: files, cluster: q.cluster, collector: q.id, events: q.u.events, stopped: q.u.stopped}
+		q.dir = &queueDir{files: files, cluster: q.cluster, collector: q.id, events: q.u.events, stopped: q.u.stopped}
 		q.startLoopLocked()
 		signal(q.wake)
 	}
@@ -241,7 +241,7 @@ func (q *queue) release(n int, kept []*file) {
 }
 
 // unload returns the files in memory to the directory, and waits for requests in flight. The caller
-// must hold turn.
+// must hold workMu.
 func (q *queue) unload(ctx context.Context) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -256,7 +256,7 @@ func (q *queue) unload(ctx context.Context) error {
 }
 
 // tryUnload returns the waiting files to the directory, and reports whether no file is left in memory.
-// The caller must hold turn.
+// The caller must hold workMu.
 func (q *queue) tryUnload() bool {
 	q.mu.Lock()
 	files := q.schedule.Remove(func(*file, bool) bool { return true })

@@ -10,7 +10,7 @@ import (
 
 func TestRemedyFitsTheReasonWhyFilesStay(t *testing.T) {
 	t.Parallel()
-	r := router{members: map[fsm.ClusterName][]*queue{"drained": {nil}}}
+	r := router{listed: map[fsm.ClusterName][]*queue{"drained": {nil}}}
 	r.Rules = ruleset{rule: func(name string) []fsm.ClusterName { return []fsm.ClusterName{fsm.ClusterName(name)} }}
 	r.Table.Clusters = map[fsm.ClusterName]fsm.Cluster{
 		"empty":   {Name: "empty"},

@@ -29,13 +29,13 @@ type request struct {
 	after  string // idempotency key of the last retained file of an ordered queue, or ""
 
 	// The receiving collector when the request started:
-	link            link.Link
-	generation      int
-	node            string
-	legacy          bool
-	hasEarlierMarks bool
-	failure         *link.Error // nil unless the request is a trial
-	receipts        receiptKind
+	link                 link.Link
+	generation           int
+	node                 string
+	legacy               bool
+	hasEarlierWatermarks bool
+	failure              *link.Error // nil unless the request is a trial
+	receipts             receiptKind
 
 	// Set by send:
 	closesEarlier bool           // the request carried the final watermarks of all earlier epochs
@@ -52,7 +52,7 @@ func newRequestLocked(scheduled schedule.Request[*file], from, to *queue, period
 	c := &to.collector
 	return &request{
 		Request: scheduled, from: from, to: to, period: period,
-		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierMarks: c.hasEarlierMarks, failure: c.failure,
+		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierWatermarks: c.hasEarlierWatermarks, failure: c.failure,
 		receipts: c.receipts,
 	}
 }
@@ -83,7 +83,7 @@ func (r *request) start() {
 // their resources are free when the next request starts.
 func (r *request) send() {
 	began := time.Now()
-	marks := r.watermarks()
+	watermarks := r.watermarks()
 	r.results = make([]spool.Result, len(r.Files))
 	t := transmission{r: r, files: make([]*file, 0, len(r.Files)), offers: make([]link.Offer, 0, len(r.Files))}
 	var releases []func()
@@ -100,7 +100,7 @@ func (r *request) send() {
 			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
 			continue
 		}
-		o.Cluster, o.Settled, o.InOrder, o.After = string(r.from.cluster), marks, r.InOrder, r.after
+		o.Cluster, o.Settled, o.InOrder, o.After = string(r.from.cluster), watermarks, r.InOrder, r.after
 		if isForwarded := o.Hops != ""; isForwarded && !r.InOrder {
 			o.Position.Run = 0 // an earlier hop may have reordered the versions
 		}
@@ -165,12 +165,12 @@ func (r *request) keyOf(f *file) string {
 
 // watermarks returns the watermarks for the receiving collector. Once it has the final ones of
 // earlier epochs, it gets only the watermark of the current epoch.
-func (r *request) watermarks() (marks []spool.Watermark) {
+func (r *request) watermarks() (watermarks []spool.Watermark) {
 	if r.toStandIn() {
-		return standInMarks(r.from.dir.files)
+		return standInWatermarks(r.from.dir.files)
 	}
-	marks, r.closesEarlier = r.from.dir.files.Watermarks(!r.hasEarlierMarks)
-	return marks
+	watermarks, r.closesEarlier = r.from.dir.files.Watermarks(!r.hasEarlierWatermarks)
+	return watermarks
 }
 
 func (r *request) hashModeOf(f *file) hashMode {

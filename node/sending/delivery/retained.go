@@ -103,7 +103,7 @@ func (rt *retention) lastKeyLocked() string {
 }
 
 // work forgets the receipts that are no longer valid, and starts the queries that are due. The caller must
-// hold turn.
+// hold workMu.
 func (rt *retention) work() {
 	q := rt.q
 	q.mu.Lock()
@@ -135,7 +135,7 @@ func (rt *retention) holdsOrderLocked() bool {
 }
 
 // recoverFrom forgets the receipts of a holder, so that its files are sent again. An ordered queue first
-// waits for its request, and then loads all its files again. The caller must hold turn.
+// waits for its request, and then loads all its files again. The caller must hold workMu.
 func (rt *retention) recoverFrom(h *holder) {
 	q, ordered := rt.q, rt.q.u.outbox.Ordered()
 	if ordered {
@@ -174,7 +174,7 @@ const (
 func (s scope) includes(h *holder) bool { return s == allFiles || !h.isLiveStandIn() }
 
 // forget forgets receipts for an operator, and returns the number of files that stay retained. The caller must
-// hold turn, and must have unloaded the queue.
+// hold workMu, and must have unloaded the queue.
 func (rt *retention) forget(s scope) (kept int) {
 	var files []*outbox.RetainedFile
 	rt.q.mu.Lock()

@@ -14,8 +14,8 @@ import (
 // router chooses the queues for a file. Uploader.mu guards it.
 type router struct {
 	Routes
-	members map[fsm.ClusterName][]*queue // the queues of each cluster's collectors, in the order of the table
-	pools   map[fsm.ClusterName]*pool
+	listed map[fsm.ClusterName][]*queue // the queues of each cluster's collectors, in the order of the table
+	pools  map[fsm.ClusterName]*pool
 
 	// The remaining fields matter only for an ordered outbox; see chooseInOrder.
 	ordered   bool
@@ -83,23 +83,23 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 	if len(cl.Collectors) == 0 {
 		return nil, reasonNoCollectors(cl.Name)
 	}
-	var members []*queue
-	for i, q := range r.members[cl.Name] {
+	var queues []*queue
+	for i, q := range r.listed[cl.Name] {
 		if cl.Collectors[i].State != fsm.StateDraining || old {
-			members = append(members, q)
+			queues = append(queues, q)
 		}
 	}
-	if len(members) == 0 {
+	if len(queues) == 0 {
 		return nil, reasonAllDraining(cl.Name)
 	}
 	if routing.IsAll(cl.Mode) {
-		to := make([]intake.Recipient, len(members))
-		for i, q := range members {
+		to := make([]intake.Recipient, len(queues))
+		for i, q := range queues {
 			to[i] = intake.Recipient{Queue: q.name, Fixed: true}
 		}
 		return to, intake.Reason{}
 	}
-	if q := r.choose(cl, members, name, old); q != nil {
+	if q := r.choose(cl, queues, name, old); q != nil {
 		q.promise()
 		return []intake.Recipient{{Queue: q.name}}, intake.Reason{}
 	}
@@ -108,43 +108,43 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 
 // choose returns the collector for a file in mode one or key, or nil if the file should wait
 // in the pool.
-func (r *router) choose(cl fsm.Cluster, members []*queue, name string, old bool) *queue {
+func (r *router) choose(cl fsm.Cluster, queues []*queue, name string, old bool) *queue {
 	if r.ordered {
-		return r.chooseInOrder(cl, members, name)
+		return r.chooseInOrder(cl, queues, name)
 	}
 	if cl.Mode == fsm.ModeKey || old {
-		return preferred(members, routing.KeyOf(cl, name), time.Now())
+		return preferred(queues, routing.KeyOf(cl, name), time.Now())
 	}
 	if !r.pauseOf(cl.Name, "").OK() {
 		return nil
 	}
-	members = r.preferOtherNodes(members)
+	queues = r.preferOtherNodes(queues)
 	if r.Urgent != nil && r.Urgent(name) {
-		return forUrgent(members)
+		return forUrgent(queues)
 	}
 	if p := r.pools[cl.Name]; p != nil && !p.files.Empty() {
 		return nil // do not overtake the files in the pool
 	}
-	q, _ := leastFull(members, false)
+	q, _ := leastFull(queues, false)
 	return q
 }
 
 // forUrgent returns the collector for urgent files in mode one, or nil if none is healthy. If all
 // queues are full, any of them will do, because urgent files overtake the others.
-func forUrgent(members []*queue) *queue {
-	members = slices.DeleteFunc(slices.Clone(members), func(q *queue) bool { return !q.acceptsUrgent() })
-	if q, _ := leastFull(members, false); q != nil || len(members) == 0 {
+func forUrgent(queues []*queue) *queue {
+	queues = slices.DeleteFunc(slices.Clone(queues), func(q *queue) bool { return !q.acceptsUrgent() })
+	if q, _ := leastFull(queues, false); q != nil || len(queues) == 0 {
 		return q
 	}
-	return members[rand.IntN(len(members))]
+	return queues[rand.IntN(len(queues))]
 }
 
 // preferred chooses by rendezvous hashing among the available collectors, or among all collectors if
 // none is available.
-func preferred(members []*queue, key string, now time.Time) *queue {
-	available := slices.DeleteFunc(slices.Clone(members), func(q *queue) bool { return !q.available(now) })
+func preferred(queues []*queue, key string, now time.Time) *queue {
+	available := slices.DeleteFunc(slices.Clone(queues), func(q *queue) bool { return !q.available(now) })
 	if len(available) == 0 {
-		available = members
+		available = queues
 	}
 	best, highest := available[0], uint64(0)
 	for _, q := range available { // unlike Prefer, this hashes each collector once
@@ -157,13 +157,13 @@ func preferred(members []*queue, key string, now time.Time) *queue {
 
 // leastFull returns the least full collector and how many files it can accept, or nil if none
 // has capacity. Ties are broken randomly. See [queue.capacity] for bulk.
-func leastFull(members []*queue, bulk bool) (best *queue, capacity int) {
+func leastFull(queues []*queue, bulk bool) (best *queue, capacity int) {
 	now := time.Now()
-	alone := !slices.ContainsFunc(members, func(q *queue) bool { return q.available(now) })
+	alone := !slices.ContainsFunc(queues, func(q *queue) bool { return q.available(now) })
 	least := 1.0
-	first := rand.IntN(max(len(members), 1))
-	for i := range members {
-		q := members[(i+first)%len(members)]
+	first := rand.IntN(max(len(queues), 1))
+	for i := range queues {
+		q := queues[(i+first)%len(queues)]
 		if n, full := q.capacity(now, bulk, alone); n > 0 && full < least {
 			best, capacity, least = q, n, full
 		}
@@ -199,7 +199,7 @@ func (r *router) boundRecipients(f intake.File, id fsm.CollectorID) ([]intake.Re
 // others returns the cluster of q and its other available collectors.
 func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.CollectorID) {
 	cl = r.Table.Clusters[q.cluster]
-	available := slices.DeleteFunc(slices.Clone(r.members[q.cluster]), func(other *queue) bool { return other == q || !other.available(now) })
+	available := slices.DeleteFunc(slices.Clone(r.listed[q.cluster]), func(other *queue) bool { return other == q || !other.available(now) })
 	if cl.Mode == fsm.ModeOne {
 		available = r.preferOtherNodes(available)
 	}

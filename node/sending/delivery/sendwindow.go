@@ -137,9 +137,9 @@ func (q *queue) lateLocked(oldest time.Time) (late time.Duration) {
 
 // lateLocked is like [queue.lateLocked]. The caller must hold the uploader's mutex.
 func (p *pool) lateLocked(oldest time.Time) time.Duration {
-	members, paused := p.u.router.members[p.cluster], 0
+	queues, paused := p.u.router.listed[p.cluster], 0
 	resumedAt := p.resumedAt
-	for _, q := range members {
+	for _, q := range queues {
 		q.mu.Lock()
 		resumedAt = later(resumedAt, q.resumedAt)
 		if !q.pause.OK() {
@@ -147,7 +147,7 @@ func (p *pool) lateLocked(oldest time.Time) time.Duration {
 		}
 		q.mu.Unlock()
 	}
-	allQueuesPaused := paused > 0 && paused == len(members)
+	allQueuesPaused := paused > 0 && paused == len(queues)
 	switch {
 	case oldest.IsZero() || !p.u.router.pauseOf(p.cluster, "").OK() || allQueuesPaused:
 		return 0

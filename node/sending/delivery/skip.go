@@ -40,8 +40,8 @@ func (u *Uploader) Skip(ctx context.Context, queue, name string, dryRun bool) (S
 	if err != nil || dryRun {
 		return skipped, err
 	}
-	q.turn.Lock()
-	defer func() { q.turn.Unlock(); signal(q.wake) }()
+	q.workMu.Lock()
+	defer func() { q.workMu.Unlock(); signal(q.wake) }()
 	if err := q.unload(ctx); err != nil {
 		return Skipped{}, err
 	}
@@ -84,7 +84,7 @@ func (q *queue) fileToSkip(name string) (file, error) {
 }
 
 // takeFault describes the failure of a disk operation that the queue will not retry, and forgets it.
-func (d *directory) takeFault(op string) string {
+func (d *queueDir) takeFault(op string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	text := fmt.Sprintf("%s: %v", op, d.faults[op])

@@ -78,7 +78,7 @@ func (fo *failover) settleIfEmpty(standIn *queue) {
 	if q := fo.q; q.dir.files.Empty() {
 		ctx, cancel := context.WithTimeout(q.u.ctx, settleTimeout)
 		defer cancel()
-		sendWatermarks(ctx, standIn, standInMarks(q.dir.files))
+		sendWatermarks(ctx, standIn, standInWatermarks(q.dir.files))
 	}
 }
 
@@ -163,11 +163,11 @@ func standInKey(queue string, id spool.ID) string {
 	return id.String()
 }
 
-// standInMarks returns a queue's watermarks in the epochs that stand-ins know.
-func standInMarks(files *outbox.Queue) []spool.Watermark {
-	marks, _ := files.Watermarks(true)
-	for i := range marks {
-		marks[i].Epoch = standInEpoch(files.Name(), marks[i].Epoch)
+// standInWatermarks returns a queue's watermarks in the epochs that stand-ins know.
+func standInWatermarks(files *outbox.Queue) []spool.Watermark {
+	watermarks, _ := files.Watermarks(true)
+	for i := range watermarks {
+		watermarks[i].Epoch = standInEpoch(files.Name(), watermarks[i].Epoch)
 	}
-	return marks
+	return watermarks
 }

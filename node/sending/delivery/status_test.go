@@ -134,7 +134,7 @@ func TestStatusReportsAFailingFileAtAHealthyCollector(t *testing.T) {
 
 func TestStatusReportsAnUnreadableFile(t *testing.T) {
 	q := newIdleQueue()
-	q.dir = &directory{}
+	q.dir = &queueDir{}
 	q.schedule.Delay(&file{item: outbox.Item{Name: "secret"}, code: codeUnreadable, reason: "permission denied"}, time.Now())
 	if c := (diagnosis{q, 1}).condition(); c.Status != spool.StatusStuck || !strings.Contains(c.Reason, "secret") || c.Remedy == "" {
 		t.Errorf("reported as %+v", c)

@@ -22,7 +22,7 @@ import (
 // Goroutines: claimLoop claims files, each queue and each pool runs a loop, and each request has its
 // own goroutine.
 //
-// Lock order: the turn of a queue or pool, Uploader.mu, queue.mu, and then directory.mu or
+// Lock order: the workMu of a queue or pool, Uploader.mu, queue.mu, and then queueDir.mu or
 // OpenFiles.mu. No goroutine holds the mu of two queues. With any mu held, call only the outbox
 // methods that never wait for the disk (such as Len, Depth and Retain), because the outbox calls admit under
 // its own lock.
@@ -106,13 +106,13 @@ func (u *Uploader) SetRoutes(r Routes) {
 	u.outbox.SetUrgent(r.Urgent)
 	u.mu.Lock()
 	now, network := time.Now(), u.cfg.Network()
-	u.router.Routes, u.router.members = r, map[fsm.ClusterName][]*queue{}
+	u.router.Routes, u.router.listed = r, map[fsm.ClusterName][]*queue{}
 	listed := map[*queue]bool{}
 	for name, cl := range r.Table.Clusters {
 		for _, c := range cl.Collectors {
 			q := u.queueLocked(name, c.ID)
 			listed[q] = true
-			u.router.members[name] = append(u.router.members[name], q)
+			u.router.listed[name] = append(u.router.listed[name], q)
 			entry := tableEntry{
 				listed: true, draining: c.State == fsm.StateDraining, node: c.Node, token: c.Token, endpoint: link.EndpointOf(network, c),
 				mode: routing.ModeOf(cl.Mode), failoverAfter: failoverAfterOf(cl),
@@ -124,7 +124,7 @@ func (u *Uploader) SetRoutes(r Routes) {
 		if !listed[q] { // the queue remains, and other collectors take the files that may be reassigned
 			q.updateCollector(func(c *collector) { c.unlist(r.Table.Clusters[q.cluster], now) })
 		}
-		q.configure(len(u.router.members[q.cluster]), u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
+		q.configure(len(u.router.listed[q.cluster]), u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
 	}
 	u.wakeQueuesLocked() // a queue also depends on the entries and pauses of its stand-ins
 	for _, p := range u.router.pools {

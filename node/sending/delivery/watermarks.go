@@ -29,15 +29,15 @@ func sendFinalWatermarks(ctx context.Context, queues []*queue) {
 	group.SetLimit(settleParallel)
 	for _, q := range queues {
 		q.mu.Lock()
-		dir, withEarlier, standIns := q.dir, !q.collector.hasEarlierMarks, q.failover.standIns
+		dir, withEarlier, standIns := q.dir, !q.collector.hasEarlierWatermarks, q.failover.standIns
 		q.mu.Unlock()
 		if dir == nil {
 			continue
 		}
-		marks, _ := dir.files.Watermarks(withEarlier)
-		group.Go(func() error { sendWatermarks(ctx, q, marks); return nil })
+		watermarks, _ := dir.files.Watermarks(withEarlier)
+		group.Go(func() error { sendWatermarks(ctx, q, watermarks); return nil })
 		for _, standIn := range standIns {
-			group.Go(func() error { sendWatermarks(ctx, standIn, standInMarks(dir.files)); return nil })
+			group.Go(func() error { sendWatermarks(ctx, standIn, standInWatermarks(dir.files)); return nil })
 		}
 	}
 	_ = group.Wait() // always nil
@@ -45,14 +45,14 @@ func sendFinalWatermarks(ctx context.Context, queues []*queue) {
 
 // sendWatermarks sends watermarks to the collector of a queue, if it is healthy. A failure only
 // costs the collector some disk space.
-func sendWatermarks(ctx context.Context, to *queue, marks []spool.Watermark) {
+func sendWatermarks(ctx context.Context, to *queue, watermarks []spool.Watermark) {
 	to.mu.Lock()
 	target, healthy := to.collector.link, to.collector.healthy()
 	to.mu.Unlock()
 	if !healthy {
 		return
 	}
-	if err := target.Settle(ctx, to.u.outbox.SpoolID(), marks); err != nil {
+	if err := target.Settle(ctx, to.u.outbox.SpoolID(), watermarks); err != nil {
 		to.u.cfg.Logger.Debug("cannot send the final watermarks", "collector", to.id, "err", err)
 	}
 }

@@ -31,9 +31,9 @@ const (
 	opMove         = "cannot move files to another collector"
 )
 
-// directory performs the disk operations of one queue and remembers which of them fail. It is safe
+// queueDir performs the disk operations of one queue and remembers which of them fail. It is safe
 // for concurrent use with different files. The caller must not hold a lock during an operation.
-type directory struct {
+type queueDir struct {
 	files     *outbox.Queue
 	cluster   fsm.ClusterName
 	collector fsm.CollectorID
@@ -49,15 +49,15 @@ type directory struct {
 	vanishedSample string           // the name of one of them
 }
 
-// take dequeues up to n files. It may return files together with an error.
-func (d *directory) take(ctx context.Context, n int) ([]outbox.Item, error) {
+// dequeue returns the next files, at most n. It may return files together with an error.
+func (d *queueDir) dequeue(ctx context.Context, n int) ([]outbox.Item, error) {
 	items, err := d.files.Dequeue(ctx, n)
 	d.setFault(opRead, err)
 	return items, err
 }
 
-// takeUrgent is like take for urgent files.
-func (d *directory) takeUrgent(ctx context.Context, n int) ([]outbox.Item, error) {
+// dequeueUrgent is like dequeue for urgent files.
+func (d *queueDir) dequeueUrgent(ctx context.Context, n int) ([]outbox.Item, error) {
 	items, err := d.files.DequeueUrgent(ctx, n)
 	d.setFault(opRead, err)
 	return items, err
@@ -65,14 +65,14 @@ func (d *directory) takeUrgent(ctx context.Context, n int) ([]outbox.Item, error
 
 // mayHaveRetained reports whether a file was retained until its receipt was forgotten, or may have been retained by
 // an earlier run. It never waits for the disk.
-func (d *directory) mayHaveRetained(f *file) bool {
+func (d *queueDir) mayHaveRetained(f *file) bool {
 	return f.item.Released || d.files.RetainedEarlier(f.item)
 }
 
 // removeDelivered removes delivered files. It returns their number, and the files that stay because they have
 // changed since they were sent, or because they differ from their receipts. If a removal fails for another reason,
 // the directory keeps the file for takeDueRemovals, so the file is never sent to another collector.
-func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed int, changed, differing []*file) {
+func (d *queueDir) removeDelivered(ctx context.Context, files []*file) (removed int, changed, differing []*file) {
 	items := itemsOf(files)
 	errs, err := d.files.Finish(ctx, items)
 	var failed []*file
@@ -107,14 +107,14 @@ func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed
 
 // pendingRemovals returns the number of delivered files that could not be removed, and the time of
 // the next attempt. Either a process has them open, or the disk has failed.
-func (d *directory) pendingRemovals() (n int, retryAt time.Time) {
+func (d *queueDir) pendingRemovals() (n int, retryAt time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.unremoved), d.removeAt
 }
 
 // takeDueRemovals returns the files that could not be removed, if the next attempt is due.
-func (d *directory) takeDueRemovals() (files []*file) {
+func (d *queueDir) takeDueRemovals() (files []*file) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.unremoved) > 0 && !time.Now().Before(d.removeAt) {
@@ -124,7 +124,7 @@ func (d *directory) takeDueRemovals() (files []*file) {
 }
 
 // dropVanished removes the remaining queue entries of files that another program has deleted.
-func (d *directory) dropVanished(ctx context.Context, files []*file) {
+func (d *queueDir) dropVanished(ctx context.Context, files []*file) {
 	if len(files) == 0 {
 		return
 	}
@@ -141,7 +141,7 @@ func (d *directory) dropVanished(ctx context.Context, files []*file) {
 	d.vanished += len(files)
 }
 
-func (d *directory) logVanished() {
+func (d *queueDir) logVanished() {
 	d.mu.Lock()
 	n, sample := d.vanished, d.vanishedSample
 	d.vanished = 0
@@ -151,7 +151,7 @@ func (d *directory) logVanished() {
 
 // deadLetter turns files into dead letters, each with its last failure as the reason. It returns
 // the files that are still in the queue because of a disk error.
-func (d *directory) deadLetter(ctx context.Context, files []*file) (kept []*file) {
+func (d *queueDir) deadLetter(ctx context.Context, files []*file) (kept []*file) {
 	if len(files) == 0 {
 		return nil
 	}
@@ -179,7 +179,7 @@ func (d *directory) deadLetter(ctx context.Context, files []*file) (kept []*file
 
 // renew assigns new ids to files that have changed after they were offered, because an id
 // identifies exactly one content. See [outbox.Queue.Move] for the results.
-func (d *directory) renew(ctx context.Context, files []*file) (renewed, failed []outbox.Item) {
+func (d *queueDir) renew(ctx context.Context, files []*file) (renewed, failed []outbox.Item) {
 	items := itemsOf(files)
 	for i, f := range files {
 		items[i].Note, items[i].Released = &file{attempts: f.attempts}, false
@@ -190,7 +190,7 @@ func (d *directory) renew(ctx context.Context, files []*file) (renewed, failed [
 }
 
 // setFault records the failure of a disk operation. A nil err clears it.
-func (d *directory) setFault(op string, err error) {
+func (d *queueDir) setFault(op string, err error) {
 	if d.stopped(err) {
 		return
 	}
@@ -210,14 +210,14 @@ func (d *directory) setFault(op string, err error) {
 }
 
 // retryAt returns when to repeat an operation that has just failed.
-func (d *directory) retryAt() time.Time {
+func (d *queueDir) retryAt() time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return time.Now().Add(d.backoff.Next(retry.Poll))
 }
 
 // fault describes one disk operation that is failing, or returns nil if there is none.
-func (d *directory) fault() error {
+func (d *queueDir) fault() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.faults) == 0 {
