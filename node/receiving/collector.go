@@ -64,7 +64,10 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	if err != nil {
 		return nil, err
 	}
-	record := recorder{in.cfg.History, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID)), c.Acknowledge == config.AcknowledgeProcessed}
+	record := recorder{
+		history: in.cfg.History, collector: string(c.ID), queue: httpapi.QueueName(string(c.Cluster), string(c.ID)),
+		asksToRetain: c.Acknowledge == config.AcknowledgeProcessed,
+	}
 	cfg := inbox.Config{
 		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, Tree: c.Tree, BySender: c.BySender, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,

@@ -41,7 +41,12 @@ type EachStatus struct {
 // withBacklog returns the status with its backlog, given the files that are still in the inbox.
 func (s EachStatus) withBacklog(unread inbox.Unread) EachStatus {
 	include := func(files int, since time.Time) {
-		if s.Backlog += max(0, files); files > 0 && !since.IsZero() && (s.BacklogSince.IsZero() || since.Before(s.BacklogSince)) {
+		if files <= 0 {
+			return
+		}
+		s.Backlog += files
+		isOldest := s.BacklogSince.IsZero() || since.Before(s.BacklogSince)
+		if !since.IsZero() && isOldest {
 			s.BacklogSince = since
 		}
 	}
@@ -85,7 +90,9 @@ func (s EachStatus) following(last EachStatus, unread inbox.Unread) EachStatus {
 		s.uncheckedSince = cmp.Or(last.uncheckedSince, time.Now())
 	}
 	if s.leavesOldest(unread) {
-		if s.leftSince, s.leftFile = time.Now(), unread.Oldest; last.leftFile.Equal(unread.Oldest) {
+		s.leftFile = unread.Oldest
+		s.leftSince = time.Now()
+		if last.leftFile.Equal(unread.Oldest) {
 			s.leftSince = last.leftSince
 		}
 	}
@@ -97,7 +104,8 @@ func (s EachStatus) following(last EachStatus, unread inbox.Unread) EachStatus {
 func (s EachStatus) leavesOldest(unread inbox.Unread) bool {
 	a := s.Activity
 	isExplained := !s.Blocker.OK() || s.Order != each.OrderStatus{}
-	return !a.Started.IsZero() && !unread.Oldest.IsZero() && !isExplained && (a.Tasks == 0 || a.CaughtUp.After(unread.Oldest))
+	isFree := a.Tasks == 0 || a.CaughtUp.After(unread.Oldest)
+	return !a.Started.IsZero() && !unread.Oldest.IsZero() && !isExplained && isFree
 }
 
 // ageIssues returns the issues of the files that `bucket-relay each` has not finished, although it is not blocked.

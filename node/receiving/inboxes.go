@@ -239,7 +239,8 @@ func (in *Inboxes) listen(ctx context.Context, c config.Collector) (*listen.List
 	ln, err := listen.TCP(ctx, in.cfg.Machine, net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), listen.DefaultLimits())
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if delete(in.unbound, c.Spool); err != nil && !dial.Is(err, syscall.EADDRINUSE) {
+	delete(in.unbound, c.Spool)
+	if err != nil && !dial.Is(err, syscall.EADDRINUSE) {
 		in.unbound[c.Spool] = err
 	}
 	return ln, err

@@ -80,7 +80,8 @@ func (r *retention) published(p inbox.Publication, senderOf func(inbox.Publicati
 		return
 	}
 	e := r.epochLocked(id)
-	if e.files++; e.sender == "" {
+	e.files++
+	if e.sender == "" {
 		e.sender = senderOf(p)
 	}
 }

@@ -94,8 +94,10 @@ func (r *role) resendCopied(ctx context.Context, req httpapi.Resend, pattern spo
 		}
 		return tally.selects(f, resend.Skips(f))
 	}})
-	if tally.Copied += tally.Files - before; err == nil && !req.DryRun {
-		tally.Queued += tally.Files - before
+	selected := tally.Files - before
+	tally.Copied += selected
+	if err == nil && !req.DryRun {
+		tally.Queued += selected
 	}
 	return err
 }

@@ -153,17 +153,19 @@ func (r *role) locateFetched(ctx context.Context, search *trace.Search) error {
 		found = slices.Delete(found, 0, max(0, len(found)-maxFetchedSteps))
 	}
 	claim, isByID := search.ClaimOfID(r.name)
-	matches := func(name string) bool { return search.Wanted.Matches(spool.ID{}, name) || isByID && name == claim.Name }
+	matches := func(name string) bool { return search.Wanted.Matches(spool.ID{}, name) || (isByID && name == claim.Name) }
 	err := fetch.FindOrigins(ctx, r.path(), matches, func(o fetch.Origin) error {
 		if isByID && (o.As != claim.Name || o.At.After(claim.At)) { // later versions must not displace the wanted one
 			return ctx.Err()
 		}
-		if found = append(found, o); len(found) > 2*maxFetchedSteps {
+		found = append(found, o)
+		if len(found) > 2*maxFetchedSteps {
 			trim()
 		}
 		return ctx.Err()
 	})
-	if trim(); isByID {
+	trim()
+	if isByID {
 		found = originOf(claim, found)
 	}
 	for _, o := range found {
@@ -235,9 +237,10 @@ func (r *role) fetchDeadLetters(selects outbox.DeadSelector) deadletter.Store {
 // status reports, so that the other dead letters can still be listed.
 func (r *role) eachFetchDead(ctx context.Context, visit func(fetch.DeadLetter) error) (err error) {
 	_ = fetch.DeadLetters{Outbox: r.path()}.Each(ctx, func(d fetch.DeadLetter) error {
-		if err == nil {
-			err = visit(d)
+		if err != nil { // Each continues with the next fetcher
+			return err
 		}
+		err = visit(d)
 		return err
 	})
 	return cmp.Or(err, ctx.Err())

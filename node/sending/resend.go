@@ -31,8 +31,10 @@ func checkResend(req *httpapi.Resend) (selection httpapi.Resend, err error) {
 	if req.Since.After(now) {
 		return selection, httpapi.Problemf(httpapi.ErrInvalid, "since (%s) is in the future; the node's time is %s", req.Since.UTC().Format(time.RFC3339), now.Format(time.RFC3339))
 	}
-	if selection = *req; req.Until.IsZero() || req.Until.After(now) {
-		req.Until, selection.Until = now, time.Time{}
+	selection = *req
+	if req.Until.IsZero() || req.Until.After(now) {
+		req.Until = now
+		selection.Until = time.Time{}
 	}
 	if err := req.Check(); err != nil {
 		return selection, httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
@@ -55,7 +57,8 @@ func (o *Outboxes) serveResend(w http.ResponseWriter, r *admin.Request) error {
 			w.Header().Set("Content-Type", "application/x-ndjson")
 			// If the client disconnects, the request's context ends.
 			_ = json.NewEncoder(w).Encode(state)
-			_, written = http.NewResponseController(w).Flush(), time.Now()
+			_ = http.NewResponseController(w).Flush()
+			written = time.Now()
 		}
 	}
 	done, err := o.resend(r.Context(), selection, report)
@@ -67,7 +70,9 @@ func (o *Outboxes) serveResend(w http.ResponseWriter, r *admin.Request) error {
 		r.ChangeLog().Info("archived files resent by request", "outbox", req.Spool, "since", req.Since, "until", req.Until, "match", req.Match,
 			"to", req.To, "files", done.Queued, "left", done.Files-done.Queued)
 	}
-	if done.Done, done.Until = true, req.Until; !req.Progress {
+	done.Done = true
+	done.Until = req.Until
+	if !req.Progress {
 		return admin.WriteJSON(w, done)
 	}
 	report(done)
@@ -88,19 +93,23 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 	}
 	resends, files := make([]*delivery.Resend, len(roles)), make([][]outbox.Archived, len(roles))
 	for i, r := range roles {
-		if resends[i], err = r.uploader.NewResend(req.To, req.IgnoreRules); err != nil {
+		resends[i], err = r.uploader.NewResend(req.To, req.IgnoreRules)
+		if err != nil {
 			return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 		}
 		if r.copying != nil {
 			continue
 		}
-		if files[i], err = r.outbox.Archived(ctx, req.Since, req.Until, pattern.Matches); err != nil {
+		files[i], err = r.outbox.Archived(ctx, req.Since, req.Until, pattern.Matches)
+		if err != nil {
 			return tally.Resent, fmt.Errorf("%w: cannot read the archive of outbox %s: %w", httpapi.ErrUnavailable, r.name, err)
 		}
 		files[i] = slices.DeleteFunc(files[i], func(f outbox.Archived) bool {
 			return resends[i].IsPending(f) || !tally.selects(f, resends[i].Skips(f))
 		})
-		tally.Ordered = tally.Ordered || r.outbox.Ordered() && len(files[i]) > 0
+		if r.outbox.Ordered() && len(files[i]) > 0 {
+			tally.Ordered = true
+		}
 	}
 	for i, r := range roles {
 		if r.copying == nil {
@@ -133,7 +142,7 @@ func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	remedy := message.Format("only archived files can be resent; to archive future files, run %s on the sender", add.Mention())
 	for _, r := range o.dirs.roles() {
 		switch {
-		case r.former || name != "" && r.name != name:
+		case r.former || (name != "" && r.name != name):
 		case r.copying != nil:
 			roles = append(roles, r)
 		case r.cfg.Archive == "" && name != "":
@@ -172,7 +181,8 @@ type resendTally struct {
 // selects counts a matching file and reports whether it is resent. skipped is why it is not.
 func (t *resendTally) selects(f outbox.Archived, skipped string) bool {
 	if skipped != "" {
-		if t.Skipped++; t.Skipped <= maxResendExamples {
+		t.Skipped++
+		if t.Skipped <= maxResendExamples {
 			t.Problems = append(t.Problems, "skipped "+f.Name+": "+skipped)
 		}
 		return false
@@ -197,8 +207,11 @@ func (t *resendTally) selects(f outbox.Archived, skipped string) bool {
 func (t *resendTally) Done(f outbox.Archived, err error) {
 	if err == nil {
 		t.Queued++
-	} else if t.Failed++; t.Failed <= maxResendExamples {
-		t.Problems = append(t.Problems, fmt.Sprintf("cannot resend %s: %v", f.Path, err))
+	} else {
+		t.Failed++
+		if t.Failed <= maxResendExamples {
+			t.Problems = append(t.Problems, fmt.Sprintf("cannot resend %s: %v", f.Path, err))
+		}
 	}
 	t.Waiting("")
 }

@@ -47,10 +47,10 @@ func openBareDir(path string) (*bareDir, error) {
 		return nil, err
 	}
 	origin, err := mount.OriginOf(path)
-	if err == nil {
-		err = disk.CheckPathLeadsTo(disk.Open, path, nearest) // a mount may have come in between
-	}
 	if err != nil {
+		return nil, errors.Join(err, nearest.Close())
+	}
+	if err := disk.CheckPathLeadsTo(disk.Open, path, nearest); err != nil { // a mount may have come in between
 		return nil, errors.Join(err, nearest.Close())
 	}
 	return newBareDir(nearest, origin, below), nil

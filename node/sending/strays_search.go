@@ -59,10 +59,11 @@ func readStrayReport() (map[string]strayRecord, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	var report strayReport
-	if err == nil {
-		err = json.Unmarshal(text, &report)
+	if err != nil {
+		return nil, err
 	}
+	var report strayReport
+	err = json.Unmarshal(text, &report)
 	return report.Outboxes, err
 }
 
@@ -118,8 +119,10 @@ func searchOutbox(path string, sent outbox.Selection) (found strayRecord, err er
 func countLayers(path string, sent outbox.Selection) (found strayRecord, err error) {
 	for _, parent := range mount.CoveredFrom(path) {
 		layer, layerErr := countCovered(parent, path, sent)
-		if err = errors.Join(err, layerErr); layer.Files > 0 {
-			layer.Files, layer.Hidden = layer.Files+found.Files, true
+		err = errors.Join(err, layerErr)
+		if layer.Files > 0 {
+			layer.Files += found.Files
+			layer.Hidden = true
 			found = layer
 		}
 	}

@@ -57,21 +57,24 @@ func (t ownToken) noCollectorRemedy() message.Text {
 func (t ownToken) explainQueue(q delivery.QueueStatus) spool.Condition {
 	c, failing := q.Condition, q.State == delivery.StateBackoff
 	isPool := q.Collector == ""
+	isForbidden := failing && q.Code == link.CodeForbidden
+	isWaitingPool := isPool && c.Status == spool.StatusWaiting
 	switch {
 	case c.OK():
 		return c
-	case t.lacksScope(q.Cluster) && (isPool || q.State == delivery.StateGone || failing && q.Code == link.CodeForbidden):
+	case t.lacksScope(q.Cluster) && (isPool || q.State == delivery.StateGone || isForbidden):
 		c.SetReason("%s", scopeReason(q.Cluster))
 		c.SetRemedy("%s; the queued files are kept", t.remedies.Scope("--send", q.Cluster))
 	case t.rejection != "" && failing && q.Code == link.CodeNoToken:
 		c.SetRemedy("%s", t.remedies.Rejected())
-	case t.rejection != "" && (failing || isPool && c.Status == spool.StatusWaiting):
+	case t.rejection != "" && (failing || isWaitingPool):
 		c.SetReason("%s; %s", c.ReasonText(), t.rejection)
 		c.SetRemedy("%s", t.remedies.Rejected())
 	default:
 		return c
 	}
-	if c.Code = spool.CodeToken; q.Depth.Files > 0 {
+	c.Code = spool.CodeToken
+	if q.Depth.Files > 0 {
 		c.Status = spool.StatusStuck
 	}
 	return c

@@ -86,7 +86,8 @@ func (r *role) locateQueued(ctx context.Context, search *trace.Search, explain f
 			Step: httpapi.StepWaiting, Now: true, At: trace.Time(p.Since), Name: p.Name, ID: p.ID.String(), Spool: r.name, Queue: p.Queue,
 			Attempts: file.Attempts, Next: trace.Time(file.NextAttempt),
 		}
-		if step.SetCondition(explain(p.Queue, file.Condition)); file.Retained {
+		step.SetCondition(explain(p.Queue, file.Condition))
+		if file.Retained {
 			step = asRetained(step, file)
 		} else {
 			step.Retained = search.WasRetained(step.ID, p.Queue)

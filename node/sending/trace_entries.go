@@ -42,7 +42,10 @@ func (o *Outboxes) locateEntries(ctx context.Context, r *role, search *trace.Sea
 		cfg = r.cfg
 	}
 	routes := o.Router.routesOf(cfg, table).ForCopier()
-	t := entryTrace{r, search, o.opener.intakeOf(r.cfg), routes.Admit, o.unclaimedSteps(r, table), o.ownToken(r)}
+	t := entryTrace{
+		role: r, search: search, settings: o.opener.intakeOf(r.cfg), admit: routes.Admit,
+		steps: o.unclaimedSteps(r, table), token: o.ownToken(r),
+	}
 	open := o.opener.openerFor(r.cfg)
 	if r.copying != nil {
 		open = o.opener.openDir

@@ -43,7 +43,7 @@ func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all [
 		if remedy := s.remedy(why, count.Sample); remedy != nil {
 			c.SetRemedy("%s", remedy)
 		}
-		all = append(all, Unclaimed{c, count.N, count.Sample, why})
+		all = append(all, Unclaimed{Condition: c, Files: count.N, Sample: count.Sample, why: why})
 	}
 	slices.SortFunc(all, func(a, b Unclaimed) int { return cmp.Compare(a.why.Text, b.why.Text) })
 	return all

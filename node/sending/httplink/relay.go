@@ -197,10 +197,12 @@ func sendEach(ctx context.Context, offers []link.Offer, send func(context.Contex
 	results := make([]spool.Result, len(offers))
 	var unsent error
 	for i, o := range offers {
-		if results[i].Err = unsent; unsent != nil {
+		if unsent != nil {
+			results[i].Err = unsent
 			continue
 		}
-		if results[i] = send(ctx, o); results[i].Err == nil {
+		results[i] = send(ctx, o)
+		if results[i].Err == nil {
 			continue
 		}
 		if e := *link.ErrorOf(results[i].Err); !e.FileSpecific() && e.Code != link.CodeSource {

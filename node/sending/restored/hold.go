@@ -171,22 +171,33 @@ func (h *Hold) updateHoldLocked(o Observation, now time.Time) bool {
 func (h *Hold) save() bool {
 	h.saving.Lock()
 	defer h.saving.Unlock()
-	h.mu.Lock()
-	raw, err := json.Marshal(h.record)
-	h.mu.Unlock()
-	if err == nil && !bytes.Equal(raw, h.written) {
-		err = h.file.Write(raw)
-	}
+	err := h.writeIfChanged()
 	if err != nil && h.saveErr == nil {
 		h.log.Warn("cannot record which sites have returned after the restore, will retry", "err", err, "remedy", "check the disk of data_dir")
 	}
 	h.saveErr = err
 	if err != nil {
-		h.written = nil
-		return false
+		h.written = nil // the content of the file is unknown
+	}
+	return err == nil
+}
+
+// writeIfChanged writes the record unless the file has it already. The caller must hold saving.
+func (h *Hold) writeIfChanged() error {
+	h.mu.Lock()
+	raw, err := json.Marshal(h.record)
+	h.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	if bytes.Equal(raw, h.written) {
+		return nil
+	}
+	if err := h.file.Write(raw); err != nil {
+		return err
 	}
 	h.written = raw
-	return true
+	return nil
 }
 
 // reportTime returns how long a running site may need to notice the member. The outage is no longer than the age of the
