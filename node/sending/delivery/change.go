@@ -52,7 +52,7 @@ func (u *Uploader) count(ctx context.Context, name string, s scope) (c Changed, 
 	d, err := h.files.Count(ctx)
 	delivered := h.files.Delivered()
 	if h.queue != nil {
-		c.AtStandIns, shared = h.queue.retention.countExcluded(s)
+		c.AtStandIns, shared = h.queue.countExcluded(s)
 	}
 	retained := max(0, delivered.Retained-c.AtStandIns)
 	c.Files, c.Delivered = d.Files+retained, retained+delivered.Released
@@ -65,12 +65,20 @@ func (u *Uploader) HasQueue(name string) bool {
 	return err == nil
 }
 
-// handle gives access to a queue or a pool. Holding workMu suspends its loop.
+// handle gives access to a queue or a pool.
 type handle struct {
 	files  *outbox.Queue
 	workMu *sync.Mutex
 	wake   chan struct{}
 	queue  *queue // nil for a pool
+}
+
+// suspend waits until the loop of the queue or pool is idle, and keeps it idle until resume.
+func (h handle) suspend() { h.workMu.Lock() }
+
+func (h handle) resume() {
+	h.workMu.Unlock()
+	signal(h.wake)
 }
 
 func (u *Uploader) find(name string) (handle, error) {
@@ -100,7 +108,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 			return Changed{}, fmt.Errorf("%w: %w", ErrTarget, err)
 		}
 	}
-	again := &reroute{u: u, ordered: u.outbox.Ordered()}
+	again := &reroute{env: &u.environment, uploader: u, ordered: u.outbox.Ordered()}
 	c, err := u.eachWaiting(ctx, name, before, exceptAtStandIns, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		passed := slices.Clone(items)
 		for i, it := range items {
@@ -184,8 +192,8 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	if err != nil {
 		return Changed{}, err
 	}
-	h.workMu.Lock()
-	defer func() { h.workMu.Unlock(); signal(h.wake) }()
+	h.suspend()
+	defer h.resume()
 	var c Changed
 	if h.queue != nil {
 		h.queue.setChanging(true)
@@ -193,7 +201,7 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 		if err := h.queue.unload(ctx); err != nil {
 			return Changed{}, err
 		}
-		c.AtStandIns = h.queue.retention.forget(s)
+		c.AtStandIns = h.queue.forgetReceipts(s)
 	}
 	var stay []outbox.Item
 	behindNewer := false // in an ordered queue, a file that stays holds back the later files

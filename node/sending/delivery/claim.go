@@ -23,7 +23,7 @@ func (u *Uploader) claimLoop() {
 		case <-u.outbox.Wake():
 		case <-timer.C:
 		}
-		for more := true; more && u.ctx.Err() == nil && !u.closing.Load(); {
+		for more := true; more && u.acceptsWork(); {
 			var err error
 			if more, err = u.claimBatch(); err == nil || u.stopped(err) {
 				u.claimErr.Store(nil)
@@ -89,7 +89,7 @@ func (u *Uploader) attach(files *outbox.Queue) {
 	case collector != "":
 		u.queueLocked(cluster, fsm.CollectorID(collector)).attach(files)
 	case u.router.pools[cluster] == nil && u.ctx.Err() == nil:
-		p := &pool{u: u, cluster: cluster, files: files, wake: make(chan struct{}, 1)}
+		p := &pool{env: &u.environment, uploader: u, cluster: cluster, files: files, wake: make(chan struct{}, 1)}
 		u.router.pools[cluster] = p
 		u.wg.Go(p.loop)
 	}

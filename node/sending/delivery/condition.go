@@ -51,21 +51,21 @@ func (d diagnosis) condition() spool.Condition {
 
 // sending returns the reason why the queue sends nothing, or why some files wait.
 func (d diagnosis) sending() spool.Condition {
-	q, period := d.q, d.q.u.period.Load()
+	q, period := d.q, d.q.env.period.Load()
 	switch state := q.stateLocked(); {
 	case state == StateGone:
 		return d.unlisted()
 	case state == StatePaused:
 		return q.pause
 	case state == StateBackoff:
-		return period.annotate(d.failing(), &q.u.cfg)
+		return period.annotate(d.failing(), &q.env.cfg)
 	case period.closed && d.files > q.schedule.FilesInFlight():
-		return period.condition(&q.u.cfg)
+		return period.condition(&q.env.cfg)
 	case q.dir == nil:
 		return healthy
 	}
 	if n, _ := q.dir.pendingRemovals(); n > 0 {
-		return spool.Waiting(spool.CodeStillOpen, "cannot remove delivered files yet, because a process has them open", openFilesRemedy(q.u.outbox))
+		return spool.Waiting(spool.CodeStillOpen, "cannot remove delivered files yet, because a process has them open", openFilesRemedy(q.env.outbox))
 	}
 	if f, _, ok := q.schedule.FirstDelayed(); ok {
 		files := "1 file"
@@ -83,7 +83,7 @@ func (d diagnosis) inUseRemedy(f *file) message.Text {
 	case f.code != link.CodeInUse:
 		return nil
 	case f.readErr != nil:
-		return openFilesRemedy(d.q.u.outbox)
+		return openFilesRemedy(d.q.env.outbox)
 	}
 	return message.Format("if this persists, close %s in the program that reads the inbox of %s", f.item.Name, d.collector())
 }
@@ -163,7 +163,7 @@ func (d diagnosis) command(name string) message.Command {
 // holdsFilesInDoubt reports whether files wait for a failing collector only because the cluster
 // never fails over.
 func (d diagnosis) holdsFilesInDoubt() bool {
-	if d.q.collector.failoverAfter != fsm.FailoverNever || !d.q.failover.activeLocked() {
+	if d.q.collector.failoverAfter != fsm.FailoverNever || !d.q.failsOverLocked() {
 		return false
 	}
 	for f := range d.q.schedule.Waiting() {
@@ -179,7 +179,7 @@ func (d diagnosis) holdsFilesInDoubt() bool {
 func (d diagnosis) stuckFiles() spool.Condition {
 	q := d.q
 	if fault := q.diskFaultLocked(); fault != nil {
-		return diskCondition(fault, q.u.outbox)
+		return diskCondition(fault, q.env.outbox)
 	}
 	for f := range q.schedule.Delayed() {
 		if c := d.stuckFile(f); !c.OK() {
@@ -193,11 +193,11 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 	q := d.q
 	switch f.code {
 	case codeUnreadable:
-		remedy := message.Format("give user %s read access to the file, which is in the .relay directory of %s", userdb.OwnName(), q.u.outbox.Text())
+		remedy := message.Format("give user %s read access to the file, which is in the .relay directory of %s", userdb.OwnName(), q.env.outbox.Text())
 		if errors.Is(f.readErr, syscall.EMFILE) {
 			remedy = message.Of(intake.RemedyOpenFiles)
 		} else if errors.Is(f.readErr, syscall.EACCES) && !message.ThisSystem.IsWindows() {
-			remedy = intake.AccessRemedy(userdb.OwnName(), q.u.outbox.Dir())
+			remedy = intake.AccessRemedy(userdb.OwnName(), q.env.outbox.Dir())
 		}
 		return spool.Stuck(spool.CodeUnreadable, message.Format("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
 	case link.CodeNoExtendedNames:
@@ -205,9 +205,9 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 			message.Format("upgrade the node of %s; the files are then delivered within a minute", d.collector())).WithCause(f.code)
 	case link.CodeLegacyName:
 		remedy := message.Format("replace %s with a bucket-relay node", d.collector())
-		if !q.u.outbox.Ordered() { // unpacking and renaming would change the order
+		if !q.env.outbox.Ordered() { // unpacking and renaming would change the order
 			remedy = message.Format("%s, or stop %s, run %s as user %s and give the files shorter names",
-				remedy, message.ThisNode(), message.Run("queue unpack", message.Path(q.u.outbox.Dir())), userdb.OwnName())
+				remedy, message.ThisNode(), message.Run("queue unpack", message.Path(q.env.outbox.Dir())), userdb.OwnName())
 		}
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
 	case link.CodeNoTree:
@@ -221,12 +221,12 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 	return healthy
 }
 
-// poolCondition explains why files wait in a pool. The caller must hold the uploader's mutex.
-func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
-	r, period, now := &p.u.router, p.u.period.Load(), time.Now()
+// conditionLocked explains why files wait in a pool. The caller must hold the uploader's mutex.
+func (p *pool) conditionLocked(r *router, depth outbox.Depth) spool.Condition {
+	period, now := p.env.period.Load(), time.Now()
 	switch {
 	case p.fault != nil:
-		return diskCondition(fmt.Errorf("cannot distribute files to the collectors: %w", p.fault), p.u.outbox)
+		return diskCondition(fmt.Errorf("cannot distribute files to the collectors: %w", p.fault), p.env.outbox)
 	case depth.Files == 0:
 		return healthy
 	case !r.pauseOf(p.cluster, "").OK():
@@ -236,7 +236,7 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 			message.Format("start a collector in that cluster, or move the files to another cluster with %s",
 				message.Run("queue move", message.Queue(p.files.Name())).With("--to", message.Choice("CLUSTER@"))))
 	case period.closed && !p.files.HasUrgent():
-		return period.condition(&p.u.cfg)
+		return period.condition(&p.env.cfg)
 	case !slices.ContainsFunc(r.listed[p.cluster], func(q *queue) bool { return q.available(now) }):
 		return noneAvailable(p.cluster, r.listed[p.cluster])
 	}

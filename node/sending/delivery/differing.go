@@ -73,7 +73,7 @@ func (r *request) examineDiffering() {
 		f, result := r.Files[i], &r.results[i]
 		differs := &differingError{cause: link.ErrorOf(result.Err).Err, state: states[n].State}
 		if isDigestConflict(result.Err) {
-			suggestsLateWriter := final && f.item.Size > 0 && !r.from.dir.mayHaveRetained(f)
+			suggestsLateWriter := final && f.item.Size > 0 && !r.from.mayHaveRetained(f)
 			if suggestsLateWriter {
 				continue
 			}
@@ -88,7 +88,7 @@ func (r *request) examineDiffering() {
 	if len(conflicts) > 0 {
 		// The receipts keep a retry, a resend and the other queues from using the content. The dead letter
 		// reports a failing disk.
-		_ = r.from.dir.files.RecordReceipts(conflicts)
+		_ = r.from.files.RecordReceipts(conflicts)
 	}
 }
 
@@ -99,11 +99,10 @@ func isDigestConflict(err error) bool {
 // askStates returns one state per idempotency key, which is zero if the query fails. final reports that the
 // queue is known to retain no files for the receiving collector.
 func (r *request) askStates(keys []string) (states []spool.Processing, final bool) {
-	u := r.from.u
-	if r.legacy || u.cfg.MaxAge > 0 {
+	if r.legacy || r.env.cfg.MaxAge > 0 {
 		return make([]spool.Processing, len(keys)), true
 	}
-	states, err := r.link.Ask(u.ctx, string(r.from.cluster), keys)
+	states, err := r.link.Ask(r.env.ctx, string(r.from.cluster), keys)
 	if err != nil {
 		return make([]spool.Processing, len(keys)), link.ErrorOf(err).Code == link.CodeNotAcknowledged
 	}

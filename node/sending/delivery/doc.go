@@ -10,7 +10,7 @@
 //     requests that the schedule allows (loop.go, package schedule). Urgent files go first.
 //  5. A request reads its files and sends them over the collector's link, with their digests and
 //     the queue's watermarks (request.go, reader.go, package link).
-//  6. The result of each file decides what becomes of it (triage.go).
+//  6. The result of each file decides what becomes of it (results.go, triage.go).
 //  7. A published file is removed from the queue (queuedir.go). The last queue to release it
 //     deletes the data. Any other file is retried, given to another collector (failover.go,
 //     standin.go), or made a dead letter.
@@ -29,8 +29,31 @@
 //
 // [Uploader] is the entry point, and its comment has the lock order. A queue (queue.go) serves one
 // collector in one cluster. A pool (pool.go) holds the files that any collector of a cluster may
-// take. Both report a [QueueStatus] (status.go), whose reasons and remedies are in condition.go.
+// take. Both report a [QueueStatus] (status.go), whose reasons and remedies are in condition.go. Queues,
+// pools and requests share one environment (environment.go), which needs no lock.
 //
 // The package knows neither the wire protocol nor where the table comes from. The layout on disk
 // belongs to package outbox.
+//
+// # Terms
+//
+// A queue link is the symbolic link that stands for a shared file in a queue's directory. A shared file has several
+// recipients, and its content is in .relay/shared.
+//
+// A fixed file must go to the collector of its queue, as in mode all or in an ordered outbox.
+//
+// A file is in doubt if its collector may have published it, but the queue has no receipt. A stand-in is another
+// collector of the cluster that gets such a file while the file stays in its queue.
+//
+// A trial request tests whether a failing collector works again, and carries one file. A probe carries no file.
+//
+// A promise counts a file that the router has assigned to a queue, and that the running claim has not yet renamed.
+//
+// A retained file has a receipt, and stays in its queue until it is processed. Its holder is the collector that issued
+// the receipt. A released file was retained until the queue forgot the receipt. A recall recovers forgotten receipts
+// with a query instead of an upload.
+//
+// A lead is a retained file whose state has just changed. The next query asks for its neighbors.
+//
+// A differing copy is a queued file whose content is no longer the content that a collector received under its id.
 package delivery

@@ -14,8 +14,8 @@ import (
 // syncAhead syncs the files before they are sent, if the collector is likely to ask for their retention. A power
 // cut then cannot damage a file that the collector has published. It costs no more than a sync after the receipt.
 func (r *request) syncAhead() {
-	if r.from.u.cfg.MaxAge <= 0 && r.expectsRetention() {
-		r.synced, r.storeErr = true, r.from.dir.files.SyncContent(itemsOf(r.Files))
+	if r.env.cfg.MaxAge <= 0 && r.expectsRetention() {
+		r.synced, r.storeErr = true, r.from.files.SyncContent(itemsOf(r.Files))
 	}
 }
 
@@ -23,7 +23,7 @@ func (r *request) syncAhead() {
 // the earlier runs of the queue decide.
 func (r *request) expectsRetention() bool {
 	if r.receipts == noReceipt {
-		return r.from.dir.files.HasRetainedEarlier()
+		return r.from.files.HasRetainedEarlier()
 	}
 	return r.receipts == retainingReceipt
 }
@@ -45,7 +45,7 @@ func (r *request) storeReceipts() {
 	if len(items) == 0 {
 		return
 	}
-	files := r.from.dir.files
+	files := r.from.files
 	files.RecordRetained(highest)
 	if !r.synced {
 		r.storeErr = files.SyncContent(items)
@@ -62,7 +62,7 @@ type unstored struct {
 
 // unstoredSince returns since when the holder has had files that may not be durable. It is zero if it has none.
 func (h *holder) unstoredSince() time.Time {
-	if h.unstored.err == nil || len(h.files) == 0 || h.from.dir.files.Compare(h.idOf(h.files[0]), h.unstored.upTo) > 0 {
+	if h.unstored.err == nil || len(h.files) == 0 || h.from.files.Compare(h.idOf(h.files[0]), h.unstored.upTo) > 0 {
 		return time.Time{}
 	}
 	return h.unstored.since

@@ -10,13 +10,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
-// failover gives the files of a queue to other collectors of its cluster. A file that the queue's
-// collector certainly has not published moves to another queue (this file). A file in doubt stays
-// and is sent to a stand-in (standin.go).
-type failover struct {
-	q *queue
+// A queue gives files to other collectors of its cluster in two ways. A file that the queue's collector certainly has
+// not published moves to another queue (this file). A file in doubt stays, and is sent to a stand-in (standin.go).
 
-	// Guarded by q.mu:
+// failover is the state that a queue needs for both ways. The queue's mutex guards it.
+type failover struct {
 	reassignAt  time.Time // no reassignment before this time, because a move has failed
 	standInBusy bool      // a request to a stand-in is in flight
 	standIns    []*queue  // the queues of the collectors that have acted as stand-ins
@@ -25,36 +23,27 @@ type failover struct {
 // substitutes returns the queue's cluster and its other available collectors, if the queue has
 // files that may fail over and its collector is failing or has left the table. Otherwise it returns
 // no collectors.
-func (fo *failover) substitutes(now time.Time) (fsm.Cluster, []fsm.CollectorID) {
-	q := fo.q
+func (q *queue) substitutes(now time.Time) (fsm.Cluster, []fsm.CollectorID) {
 	q.mu.Lock()
-	_, movable := fo.deadlineLocked(now) // otherwise each offline site of a broadcast would examine all others
+	_, movable := q.failoverDeadlineLocked(now) // otherwise each offline site of a broadcast would examine all others
 	q.mu.Unlock()
-	if !movable || q.u.closing.Load() {
+	if !movable || q.env.closing.Load() {
 		return fsm.Cluster{}, nil
 	}
-	return fo.others(now)
+	return q.uploader.alternativesTo(q, now)
 }
 
-// others returns the queue's cluster and its other available collectors.
-func (fo *failover) others(now time.Time) (fsm.Cluster, []fsm.CollectorID) {
-	u := fo.q.u
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.router.others(fo.q, now)
-}
+// failsOverLocked reports whether files should leave for other collectors.
+func (q *queue) failsOverLocked() bool { return !q.collector.healthy() && q.pause.OK() }
 
-// activeLocked reports whether files should leave for other collectors.
-func (fo *failover) activeLocked() bool { return !fo.q.collector.healthy() && fo.q.pause.OK() }
-
-// deadlineLocked returns the earliest time at which a file may go to another collector. ok is false
+// failoverDeadlineLocked returns the earliest time at which a file may go to another collector. ok is false
 // if no file may.
-func (fo *failover) deadlineLocked(now time.Time) (first time.Time, ok bool) {
-	if !fo.activeLocked() {
+func (q *queue) failoverDeadlineLocked(now time.Time) (first time.Time, ok bool) {
+	if !q.failsOverLocked() {
 		return first, false
 	}
-	for f := range fo.q.schedule.Waiting() {
-		at, movable := f.movableAt(fo.q.collector.standInDelay())
+	for f := range q.schedule.Waiting() {
+		at, movable := f.movableAt(q.collector.standInDelay())
 		if !at.After(now) {
 			at = now.Add(retry.Poll.Limit()) // already due, but no collector could take it
 		}
@@ -68,14 +57,14 @@ func (fo *failover) deadlineLocked(now time.Time) (first time.Time, ok bool) {
 // reassign moves files that are not in doubt away from a collector that is failing or has left the
 // table. In mode key a file goes to the next collector for its routing key, otherwise to the pool.
 // It reports whether it moved any file, in which case more may be on disk.
-func (fo *failover) reassign() bool {
-	q, now := fo.q, time.Now()
-	cl, others := fo.substitutes(now)
+func (q *queue) reassign() bool {
+	now := time.Now()
+	cl, others := q.substitutes(now)
 	if len(others) == 0 {
 		return false
 	}
 	q.mu.Lock()
-	if now.Before(fo.reassignAt) {
+	if now.Before(q.failover.reassignAt) {
 		q.mu.Unlock()
 		return false
 	}
@@ -95,19 +84,19 @@ func (fo *failover) reassign() bool {
 	}
 	moved := 0
 	for id, part := range byCollector {
-		moved += fo.move(part, id, false)
+		moved += q.move(part, id, false)
 	}
 	return moved > 0
 }
 
 // passOn moves files that the collector has refused individually to other collectors at once. A
 // file that all collectors have refused waits here for a backoff and then starts a new round.
-func (fo *failover) passOn(files []*file) {
+func (q *queue) passOn(files []*file) {
 	if len(files) == 0 {
 		return
 	}
-	q, now := fo.q, time.Now()
-	cl, others := fo.others(now)
+	now := time.Now()
+	cl, others := q.uploader.alternativesTo(q, now)
 	byCollector := map[fsm.CollectorID][]*file{}
 	var refusedByAll []*file
 	for _, f := range files {
@@ -119,7 +108,7 @@ func (fo *failover) passOn(files []*file) {
 		}
 	}
 	for id, part := range byCollector {
-		fo.move(part, id, true)
+		q.move(part, id, true)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -133,8 +122,7 @@ func (fo *failover) passOn(files []*file) {
 // move moves files to the queue of a collector, or to the pool if to is empty, and returns how many
 // it moved. The files must not be in the schedule. A file that stays returns to it. refused
 // means that this collector refused them individually, so the next queue must not pass them back.
-func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
-	q := fo.q
+func (q *queue) move(files []*file, to fsm.CollectorID, refused bool) int {
 	items := itemsOf(files)
 	for i, f := range files {
 		next := f.forNextQueue()
@@ -145,19 +133,19 @@ func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 	}
 	var moved []outbox.Item
 	left := items
-	target, err := q.u.outbox.Queue(outbox.QueueName(string(q.cluster), string(to)))
+	target, err := q.env.outbox.Queue(outbox.QueueName(string(q.cluster), string(to)))
 	if err == nil {
 		q.mu.Lock()
 		reason := q.collector.failureText()
 		q.mu.Unlock()
-		moved, left, err = q.u.events.move(q.u.ctx, q.dir.files, target, items, reason)
+		moved, left, err = q.env.events.move(q.env.ctx, q.dir.files, target, items, reason)
 		target.Return(moved...)
-		q.u.attach(target) // also without moved files: moves that are not durable yet appear later
+		q.uploader.attach(target) // also without moved files: moves that are not durable yet appear later
 	}
 	q.dir.setFault(opMove, err)
 	if err != nil {
 		q.mu.Lock()
-		fo.reassignAt = q.dir.retryAt()
+		q.failover.reassignAt = q.dir.retryAt()
 		q.mu.Unlock()
 	}
 	kept := make([]*file, len(left))

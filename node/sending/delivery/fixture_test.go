@@ -239,8 +239,9 @@ func (b *fixture) queues() []QueueStatus {
 
 // newIdleQueue returns a queue for a healthy collector, whose loop does not run.
 func newIdleQueue() *queue {
-	q := newQueue(&Uploader{cfg: Config{MaxConn: 8}, outbox: &outbox.Outbox{}}, "c", "a")
-	q.u.period.Store(&sendPeriod{})
+	u := &Uploader{environment: environment{cfg: Config{MaxConn: 8}, outbox: &outbox.Outbox{}}}
+	u.period.Store(&sendPeriod{})
+	q := newQueue(&u.environment, u, "c", "a", spool.Condition{})
 	q.collector.listed = true
 	return q
 }

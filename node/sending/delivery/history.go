@@ -102,7 +102,7 @@ func (r *recorder) outcomes(query *query, changes []stateChange) {
 	events := make([]history.Event, 0, len(changes))
 	for _, c := range changes {
 		if kind, ok := kinds[c.to.State]; ok {
-			it := h.from.dir.files.ItemOf(&c.file.RetainedFile)
+			it := h.from.files.ItemOf(&c.file.RetainedFile)
 			events = append(events, history.Event{
 				At: now, Kind: kind, Name: it.Name, ID: h.keyOf(c.file), Size: it.Size,
 				Spool: r.outbox, Queue: h.to.name, Peer: query.target.node, Taken: it.Taken(), Reason: c.to.Reason,

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 	"unique"
@@ -13,10 +14,12 @@ import (
 )
 
 // holder lists the retained files of a queue that one collector has. That is the queue's own collector or a
-// stand-in. The mutex of the queue from guards it.
+// stand-in. The mutex of the queue that retains the files guards it.
 type holder struct {
-	from *queue // retains the files
-	to   *queue // the queue of the collector; equal to from, except for a stand-in
+	env       *environment
+	from      *queueDir // has the files
+	to        *queue    // the queue of the collector
+	isStandIn bool      // from belongs to another queue than to
 
 	holding
 	target queryTarget
@@ -98,19 +101,19 @@ func (h *holder) setTarget(t queryTarget, now time.Time) {
 
 // isLiveStandIn reports whether the holder is a stand-in that is in the table and responds to queries.
 func (h *holder) isLiveStandIn() bool {
-	return h.to != h.from && h.distrust == "" && h.failures < reportedFailures
+	return h.isStandIn && h.distrust == "" && h.failures < reportedFailures
 }
 
 // name names the collector for an operator.
 func (h *holder) name() message.Text {
-	return message.Collector(h.to.id, h.from.u.nodeName(h.target.node))
+	return message.Collector(h.to.id, h.env.nodeName(h.target.node))
 }
 
-func (h *holder) idOf(f *retainedFile) spool.ID { return h.from.dir.files.IDOf(&f.RetainedFile) }
+func (h *holder) idOf(f *retainedFile) spool.ID { return h.from.files.IDOf(&f.RetainedFile) }
 
 // keyOf returns the idempotency key under which the collector knows a file.
 func (h *holder) keyOf(f *retainedFile) string {
-	if h.to != h.from {
+	if h.isStandIn {
 		return standInKey(h.from.name, h.idOf(f))
 	}
 	return h.idOf(f).String()
@@ -118,7 +121,16 @@ func (h *holder) keyOf(f *retainedFile) string {
 
 // search returns the index at which the file with this id is or would be.
 func (h *holder) search(id spool.ID) (i int, found bool) {
-	return slices.BinarySearchFunc(h.files, id, func(f *retainedFile, id spool.ID) int { return h.from.dir.files.Compare(h.idOf(f), id) })
+	return slices.BinarySearchFunc(h.files, id, func(f *retainedFile, id spool.ID) int { return h.from.files.Compare(h.idOf(f), id) })
+}
+
+// retain retains the files of a request whose receipts ask for it.
+func (h *holder) retain(r *request, items []outbox.Item, now time.Time) {
+	h.target.node, h.target.link = r.node, r.link
+	h.add(h.from.files.Retain(items), now)
+	if r.storeErr != nil {
+		h.unstored = unstored{err: r.storeErr, upTo: h.idOf(h.files[len(h.files)-1]), since: cmp.Or(h.unstoredSince(), now)}
+	}
 }
 
 // add adds files that have just got their receipts. If the holder was not waiting for the consumer, the
@@ -156,7 +168,7 @@ func (h *holder) setState(f *retainedFile, p spool.Processing) {
 // takeFinished removes and returns the files in a final state. An ordered queue finishes files only from its
 // front, so that a repeat is an unbroken sequence.
 func (h *holder) takeFinished() (finished []*retainedFile) {
-	n, ordered := 0, h.from.u.outbox.Ordered()
+	n, ordered := 0, h.env.outbox.Ordered()
 	for ; len(finished) < h.behind; n++ {
 		if f := h.files[n]; f.state().State.Final() {
 			finished, h.bytes = append(finished, f), h.bytes-f.Size()

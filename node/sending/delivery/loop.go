@@ -20,7 +20,7 @@ func (q *queue) loop() {
 			arrivals = q.dir.files.Wake()
 		}
 		select {
-		case <-q.u.ctx.Done():
+		case <-q.env.ctx.Done():
 			return
 		case <-q.wake:
 		case <-arrivals:
@@ -44,14 +44,14 @@ func (q *queue) work() time.Duration {
 	q.startProbe()
 	if q.attached() {
 		q.retryRemovals()
-		q.retention.work()
+		q.checkHolders()
 		q.expire()
 		q.load()
-		q.retention.startRecall()
+		q.startRecall()
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
 		q.reassignAll()
-		q.failover.startStandIn()
+		q.startStandIn()
 	}
 	q.wakePool()
 	return q.sleepTime(began)
@@ -60,8 +60,8 @@ func (q *queue) work() time.Duration {
 // reassignAll moves files to other collectors, and loads the next ones, until no file moves.
 func (q *queue) reassignAll() {
 	for {
-		moved := q.failover.reassign()
-		if !moved || q.u.ctx.Err() != nil {
+		moved := q.reassign()
+		if !moved || q.env.ctx.Err() != nil {
 			return
 		}
 		q.load()
@@ -80,16 +80,16 @@ func (q *queue) startProbe() {
 		q.schedule.Suspect(now)
 	}
 	wantsProbe := recheck || q.neededLocked()
-	if q.u.closing.Load() || !wantsProbe {
+	if q.env.closing.Load() || !wantsProbe {
 		return
 	}
 	if started := q.schedule.StartProbe(now); !started {
 		return
 	}
 	target, generation := q.collector.link, q.collector.generation
-	ctx, cancel := context.WithCancel(q.u.ctx)
+	ctx, cancel := context.WithCancel(q.env.ctx)
 	q.collector.cancelProbe = cancel
-	q.u.wg.Go(func() {
+	q.env.spawn(func() {
 		defer cancel()
 		err := target.Probe(ctx)
 		q.mu.Lock()
@@ -111,7 +111,7 @@ const recheckDelay = 10 * time.Second
 func (q *queue) recheckAtLocked() (at time.Time, ok bool) {
 	at, ok = q.schedule.RetryAt()
 	needsTrial := q.collector.listed && q.schedule.Health().State == schedule.Failing
-	hasTrialFile := q.loaded > 0 && !q.u.period.Load().closed
+	hasTrialFile := q.loaded > 0 && !q.env.period.Load().closed
 	if !ok || !needsTrial || hasTrialFile {
 		return at, false
 	}
@@ -119,14 +119,14 @@ func (q *queue) recheckAtLocked() (at time.Time, ok bool) {
 }
 
 // retryRemovals removes delivered files whose removal failed earlier, if the retry is due.
-func (q *queue) retryRemovals() { q.removeDelivered(q.u.ctx, q.dir.takeDueRemovals()) }
+func (q *queue) retryRemovals() { q.removeDelivered(q.env.ctx, q.dir.takeDueRemovals()) }
 
 // codeMaxAge is the code of dead letters that exceeded Config.MaxAge.
 const codeMaxAge = "max-age"
 
 // expire turns files older than Config.MaxAge into dead letters.
 func (q *queue) expire() {
-	maxAge := q.u.cfg.MaxAge
+	maxAge := q.env.cfg.MaxAge
 	if maxAge <= 0 {
 		return
 	}
@@ -142,7 +142,7 @@ func (q *queue) expire() {
 			f.code, f.reason = codeMaxAge, expiredReason(maxAge, f.reason)
 		}
 	}
-	q.release(len(expired), q.dir.deadLetter(q.u.ctx, expired))
+	q.release(len(expired), q.dir.deadLetter(q.env.ctx, expired))
 }
 
 func expiredReason(maxAge time.Duration, lastFailure string) string {
@@ -170,10 +170,10 @@ func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Conte
 	n, fixed := min(wanted(q.loaded), q.retention.roomLocked(q.loaded)), routing.IsAll(q.collector.mode)
 	held := q.retention.holdsOrderLocked()
 	q.mu.Unlock()
-	if n == 0 || held || q.u.closing.Load() || now.Before(q.loadAt) {
+	if n == 0 || held || q.env.closing.Load() || now.Before(q.loadAt) {
 		return
 	}
-	items, err := dequeue(q.u.ctx, n)
+	items, err := dequeue(q.env.ctx, n)
 	if err != nil {
 		q.loadAt = q.dir.retryAt()
 	}
@@ -184,7 +184,7 @@ func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Conte
 		if it.FromVersion1() {
 			it.Fixed = fixed
 		}
-		it.Fixed = it.Fixed || q.u.outbox.Ordered()
+		it.Fixed = it.Fixed || q.env.outbox.Ordered()
 		f := newFile(it, now)
 		f.duplicate = f.duplicate || q.dir.files.RetainedEarlier(it)
 		if it.Released && it.Note == nil && !it.Fixed {
@@ -200,46 +200,48 @@ func (q *queue) startRequests() {
 	defer q.mu.Unlock()
 	now := time.Now()
 	q.schedule.Advance(now)
-	if !q.stateLocked().allowsRequests() || q.u.closing.Load() || q.retention.holdsOrderLocked() {
+	if !q.stateLocked().allowsRequests() || q.env.closing.Load() || q.retention.holdsOrderLocked() {
 		return
 	}
-	period := q.u.period.Load()
+	period := q.env.period.Load()
 	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
 	q.schedule.SetUrgentOnly(period.closed || q.retention.recall != recallOff)
-	q.schedule.SetOutboxRequests(int(q.u.requests.Load()))
+	q.schedule.SetOutboxRequests(int(q.env.requests.Load()))
 	for {
-		scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })
+		scheduled, ok := q.env.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })
 		if !ok {
 			return
 		}
-		r := newRequestLocked(scheduled, q, q, period)
+		r := q.newRequestLocked(scheduled, q.dir, period)
 		if scheduled.InOrder {
-			q.order.sending, r.after = new(*scheduled.Files[0]), q.retention.lastKeyLocked()
+			q.order.sending = new(*scheduled.Files[0])
+			r.after = q.retention.lastKeyLocked()
 		}
-		r.start()
+		q.startLocked(r)
 	}
+}
+
+// startLocked starts the goroutine of a request for files of this queue.
+func (q *queue) startLocked(r *request) {
+	r.begin()
+	q.env.spawn(func() {
+		r.perform()
+		q.finish(r)
+		q.env.uploads.end(r)
+	})
 }
 
 // wakePool wakes the cluster's pool if this queue may have capacity, or if the pool has urgent files,
 // which need none. A full queue wakes it too, because a collector on this node may now be the only choice.
 func (q *queue) wakePool() {
 	q.mu.Lock()
-	listed, mayHaveCapacity := q.collector.listed, !q.schedule.Health().OK() || q.capacityLocked() > 0 || q.retention.fullLocked()
+	listed := q.collector.listed
+	mayHaveCapacity := !q.schedule.Health().OK() || q.capacityLocked() > 0 || q.retention.fullLocked()
 	inPooledMode := !routing.IsAll(q.collector.mode)
 	q.mu.Unlock()
 	mayTakeFiles := mayHaveCapacity || inPooledMode
-	if !listed || !mayTakeFiles {
-		return
-	}
-	q.u.mu.Lock()
-	defer q.u.mu.Unlock()
-	p := q.u.router.pools[q.cluster]
-	if p == nil {
-		return
-	}
-	mayFillQueue := mayHaveCapacity && !p.files.Empty()
-	if mayFillQueue || p.files.HasUrgent() {
-		signal(p.wake)
+	if listed && mayTakeFiles {
+		q.uploader.wakePool(q.cluster, mayHaveCapacity)
 	}
 }
 
@@ -248,7 +250,7 @@ func (q *queue) wakePool() {
 func (q *queue) sleepTime(began time.Time) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.u.closing.Load() {
+	if q.env.closing.Load() {
 		return 0
 	}
 	now := time.Now()
@@ -265,9 +267,10 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 	recheckAt, ok := q.recheckAtLocked()
 	consider(recheckAt, ok)
 	consider(q.loadAt, q.loadAt.After(began))
-	consider(q.failover.deadlineLocked(now))
-	consider(q.retention.deadlineLocked())
-	consider(now.Add(expiryInterval(q.u.cfg.MaxAge)), q.u.cfg.MaxAge > 0 && q.loaded > 0)
+	consider(q.failoverDeadlineLocked(now))
+	queryAt, ok := q.retention.deadlineLocked()
+	consider(queryAt, ok && q.mayAskLocked(q.env.period.Load()))
+	consider(now.Add(expiryInterval(q.env.cfg.MaxAge)), q.env.cfg.MaxAge > 0 && q.loaded > 0)
 	if q.dir != nil {
 		n, at := q.dir.pendingRemovals()
 		consider(at, n > 0)
@@ -276,53 +279,4 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 		return 0
 	}
 	return max(first.Sub(now), time.Millisecond)
-}
-
-// dispose updates the directory for the files of a finished request that do not stay in the
-// schedule. Receipts are recorded even while the uploader stops.
-func (q *queue) dispose(t *triage) {
-	ctx := context.WithoutCancel(q.u.ctx)
-	q.removeDelivered(ctx, t.delivered)
-	q.dir.dropVanished(ctx, t.vanished)
-	q.release(len(t.vanished), nil)
-	q.release(len(t.dead), q.dir.deadLetter(q.u.ctx, t.dead))
-	q.renew(ctx, t.changed)
-	q.failover.passOn(t.refused)
-}
-
-// removeDelivered removes delivered files. A file that has changed since it was sent is sent again
-// under a new id, unless it was retained. In that case it becomes a dead letter.
-func (q *queue) removeDelivered(ctx context.Context, files []*file) {
-	if len(files) == 0 {
-		return
-	}
-	removed, changed, differing := q.dir.removeDelivered(ctx, files)
-	q.release(removed, nil)
-	signal(q.wake) // also if none was removed, so that the loop schedules the retry
-	q.renew(ctx, changed)
-	q.release(len(differing), q.dir.deadLetter(ctx, differing))
-}
-
-// renew gives changed files new ids and schedules them again.
-func (q *queue) renew(ctx context.Context, files []*file) {
-	if len(files) == 0 {
-		return
-	}
-	renewed, failed := q.dir.renew(ctx, files)
-	if q.u.outbox.Ordered() { // the new ids follow the ids of the files on disk
-		q.dir.files.Return(renewed...)
-		renewed = nil
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	now := time.Now()
-	q.loaded -= len(files) - len(renewed) - len(failed) // the outbox offers the rest again later
-	for _, it := range renewed {
-		q.schedule.Add(newFile(it, now))
-	}
-	for _, it := range failed {
-		f := newFile(it, now)
-		q.schedule.Delay(f, now.Add(q.schedule.Backoff(f.attempts, 0)))
-	}
-	signal(q.wake)
 }

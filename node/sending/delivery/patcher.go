@@ -131,6 +131,9 @@ func (p *patcher) encode(ctx context.Context, s versions.Slot, o link.Offer) (li
 	return o, f
 }
 
+// forget drops the version in a slot, because the collector has rejected a patch from it.
+func (p *patcher) forget(s versions.Slot) { p.cache.Forget(s) }
+
 // record notes the version that a queue's collector has after a receipt. The offer's body is the whole file.
 func (p *patcher) record(ctx context.Context, queue string, o link.Offer, r spool.Receipt) {
 	if r.Superseded { // the inbox still has the same file

@@ -18,12 +18,13 @@ import (
 // had capacity, and files reassigned from a failed collector. They go to the least full collector,
 // so a faster collector gets more.
 type pool struct {
-	u       *Uploader
-	cluster fsm.ClusterName
-	files   *outbox.Queue
-	wake    chan struct{} // capacity 1: a collector has capacity, or the table changed
-	workMu  sync.Mutex    // held while distributing; other holders must wake loop afterwards
-	fault   error         // last error moving files or making dead letters; guarded by Uploader.mu
+	env      *environment
+	uploader *Uploader // chooses the collectors; its methods are at the end of this file
+	cluster  fsm.ClusterName
+	files    *outbox.Queue
+	wake     chan struct{} // capacity 1: a collector has capacity, or the table changed
+	workMu   sync.Mutex    // held while distributing; other holders must wake loop afterwards
+	fault    error         // last error moving files or making dead letters; guarded by Uploader.mu
 	// inUse holds the files that another program has open until the end of a round, so that the files behind them
 	// move. inUseErr is the error of such a file. Both are guarded by workMu.
 	inUse    []outbox.Item
@@ -38,7 +39,7 @@ func (p *pool) loop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	// Scan once, so that files from an earlier run are counted even if no collector takes files.
-	first, _ := p.files.Dequeue(p.u.ctx, 1) // a lasting error recurs in distribute
+	first, _ := p.files.Dequeue(p.env.ctx, 1) // a lasting error recurs in distribute
 	p.files.Return(first...)
 	var backoff retry.Backoff
 	for {
@@ -47,7 +48,7 @@ func (p *pool) loop() {
 			wake, files = nil, nil // returned files would wake the loop at once
 		}
 		select {
-		case <-p.u.ctx.Done():
+		case <-p.env.ctx.Done():
 			return
 		case <-wake:
 		case <-files:
@@ -59,20 +60,19 @@ func (p *pool) loop() {
 		err := errors.Join(p.expire(), p.distributeUrgent(), p.distribute())
 		if p.inUseErr != nil {
 			p.files.Return(p.inUse...)
-			err, p.inUse, p.inUseErr = cmp.Or(err, p.inUseErr), nil, nil
+			err = cmp.Or(err, p.inUseErr)
+			p.inUse, p.inUseErr = nil, nil
 		}
 		p.workMu.Unlock()
-		p.u.mu.Lock()
-		p.fault = err
-		p.u.mu.Unlock()
+		p.uploader.setPoolFault(p, err)
 		timer.Stop()
 		if err != nil {
 			timer.Reset(backoff.Next(retry.Poll))
 			continue
 		}
 		backoff.Reset()
-		if p.u.cfg.MaxAge > 0 && p.files.Len() > 0 {
-			timer.Reset(expiryInterval(p.u.cfg.MaxAge))
+		if p.env.cfg.MaxAge > 0 && p.files.Len() > 0 {
+			timer.Reset(expiryInterval(p.env.cfg.MaxAge))
 		}
 	}
 }
@@ -80,14 +80,12 @@ func (p *pool) loop() {
 // distributeUrgent moves the urgent files to healthy collectors, regardless of their capacity. Any
 // error is a disk error.
 func (p *pool) distributeUrgent() error {
-	for p.files.HasUrgent() && p.u.ctx.Err() == nil && !p.u.closing.Load() {
-		p.u.mu.Lock()
-		q, paused := forUrgent(p.candidatesLocked()), !p.u.router.pauseOf(p.cluster, "").OK()
-		p.u.mu.Unlock()
-		if q == nil || paused {
+	for p.files.HasUrgent() && p.env.acceptsWork() {
+		q := p.uploader.queueForUrgent(p.cluster)
+		if q == nil {
 			return nil
 		}
-		items, err := p.files.DequeueUrgent(p.u.ctx, schedule.MaxBatchFiles)
+		items, err := p.files.DequeueUrgent(p.env.ctx, schedule.MaxBatchFiles)
 		if err != nil || len(items) == 0 {
 			p.files.Return(items...)
 			return err
@@ -103,20 +101,15 @@ func (p *pool) distributeUrgent() error {
 // capacity, it still checks for files, because a queue wakes only a pool that is not empty. Any
 // error is a disk error.
 func (p *pool) distribute() error {
-	for p.u.ctx.Err() == nil && !p.u.closing.Load() {
-		p.u.mu.Lock()
-		q, n := leastFull(p.candidatesLocked(), true)
-		if !p.u.router.pauseOf(p.cluster, "").OK() {
-			q = nil
-		}
-		p.u.mu.Unlock()
+	for p.env.acceptsWork() {
+		q, n := p.uploader.queueForPool(p.cluster)
 		if q == nil {
 			if d := p.files.Depth(); d.Files > 0 || !d.AtLeast {
 				return nil
 			}
 			n = 1
 		}
-		items, err := p.files.Dequeue(p.u.ctx, min(n, schedule.MaxBatchFiles))
+		items, err := p.files.Dequeue(p.env.ctx, min(n, schedule.MaxBatchFiles))
 		if err != nil {
 			p.files.Return(items...)
 			return err
@@ -135,54 +128,88 @@ func (p *pool) distribute() error {
 	return nil
 }
 
-// candidatesLocked returns the collectors that may get the pool's files. The caller must hold the uploader's mutex.
-func (p *pool) candidatesLocked() []*queue {
-	return p.u.router.preferOtherNodes(p.u.router.listed[p.cluster])
-}
-
 // moveTo moves files to the queue of a collector.
 func (p *pool) moveTo(items []outbox.Item, to *queue) error {
-	files, err := p.u.outbox.Queue(to.name)
+	files, err := p.env.outbox.Queue(to.name)
 	if err != nil {
 		p.files.Return(items...)
 		return err
 	}
 	move := p.files.Move
-	to.mu.Lock()
-	if to.collector.ignoresPositions {
+	if to.ignoresPositions() {
 		move = p.files.Distribute
 	}
-	to.mu.Unlock()
-	moved, left, err := move(p.u.ctx, items, files)
-	if errors.Is(err, spool.ErrInUse) && !p.u.outbox.Ordered() {
+	moved, left, err := move(p.env.ctx, items, files)
+	if errors.Is(err, spool.ErrInUse) && !p.env.outbox.Ordered() {
 		p.inUse, p.inUseErr = append(p.inUse, left...), err
 		left, err = nil, nil
 	}
 	p.files.Return(left...)
 	files.Return(moved...)
-	p.u.attach(files)
+	p.uploader.attach(files)
 	return err
 }
 
 // expire turns files older than MaxAge into dead letters. Any error is a disk error.
 func (p *pool) expire() error {
-	maxAge := p.u.cfg.MaxAge
-	for maxAge > 0 && p.u.ctx.Err() == nil {
+	maxAge := p.env.cfg.MaxAge
+	for maxAge > 0 && p.env.ctx.Err() == nil {
 		if oldest := p.files.AgedFrom(); oldest.IsZero() || time.Since(oldest) < maxAge {
 			return nil
 		}
-		items, err := p.files.Dequeue(p.u.ctx, schedule.MaxBatchFiles)
+		items, err := p.files.Dequeue(p.env.ctx, schedule.MaxBatchFiles)
 		isOld := func(it outbox.Item) bool { return time.Since(it.AgedFrom) >= maxAge }
 		old := slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isOld(it) })
 		p.files.Return(slices.DeleteFunc(items, isOld)...)
 		reasons := slices.Repeat([]outbox.Reason{{Code: codeMaxAge, Cluster: string(p.cluster),
 			Reason: "older than max_age (" + maxAge.String() + "); no collector of the cluster was available"}}, len(old))
-		left, deadErr := p.files.DeadLetter(p.u.ctx, old, reasons)
-		p.u.events.deadLetters(p.files.Name(), old, reasons, left)
+		left, deadErr := p.files.DeadLetter(p.env.ctx, old, reasons)
+		p.env.events.deadLetters(p.files.Name(), old, reasons, left)
 		p.files.Return(left...)
 		if err = errors.Join(err, deadErr); err != nil || len(old) == 0 {
 			return err
 		}
 	}
 	return nil
+}
+
+// queueForUrgent returns the queue for the next urgent files of a cluster's pool, or nil if they must wait.
+func (u *Uploader) queueForUrgent(cluster fsm.ClusterName) *queue {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if !u.router.pauseOf(cluster, "").OK() {
+		return nil
+	}
+	return forUrgent(u.router.preferOtherNodes(u.router.listed[cluster]))
+}
+
+// queueForPool returns the queue for the next files of a cluster's pool and its capacity, or nil if they must wait.
+func (u *Uploader) queueForPool(cluster fsm.ClusterName) (q *queue, capacity int) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if !u.router.pauseOf(cluster, "").OK() {
+		return nil, 0
+	}
+	return leastFull(u.router.preferOtherNodes(u.router.listed[cluster]), true)
+}
+
+// setPoolFault records the result of a pool's last round for the status.
+func (u *Uploader) setPoolFault(p *pool, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	p.fault = err
+}
+
+// wakePool wakes the pool of a cluster if it has files that a queue may take. Urgent files need no capacity.
+func (u *Uploader) wakePool(cluster fsm.ClusterName, mayHaveCapacity bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	p := u.router.pools[cluster]
+	if p == nil {
+		return
+	}
+	mayFillQueue := mayHaveCapacity && !p.files.Empty()
+	if mayFillQueue || p.files.HasUrgent() {
+		signal(p.wake)
+	}
 }

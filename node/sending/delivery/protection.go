@@ -25,12 +25,12 @@ func (r *router) preferOtherNodes(queues []*queue) []*queue {
 }
 
 // isOwnAddress reports whether a host:port belongs to this machine. It resolves no names.
-func (u *Uploader) isOwnAddress(address string) bool {
+func (e *environment) isOwnAddress(address string) bool {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return strings.HasPrefix(address, "localhost:")
 	}
-	return at.Addr().IsLoopback() || (u.cfg.OwnAddrs != nil && slices.Contains(u.cfg.OwnAddrs(), at.Addr().Unmap()))
+	return at.Addr().IsLoopback() || (e.cfg.OwnAddrs != nil && slices.Contains(e.cfg.OwnAddrs(), at.Addr().Unmap()))
 }
 
 func (q *queue) receipts() receiptKind {
@@ -47,6 +47,12 @@ func (r *router) unprotected(q *queue) message.Text {
 	if kind == noReceipt || clusterRetainsNothing {
 		return nil
 	}
+	return q.unprotected(kind, r.RetainingHere[q.id])
+}
+
+// unprotected is [router.unprotected] for a queue whose cluster retains files. kind describes the collector's last
+// receipt, and isHere says that the collector runs on this node.
+func (q *queue) unprotected(kind receiptKind, isHere bool) message.Text {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	name := diagnosis{q: q}.collector()
@@ -63,11 +69,11 @@ func (r *router) unprotected(q *queue) message.Text {
 		return message.Format("%s does not acknowledge processed files, unlike other collectors of its cluster; run %s, "+
 			"or for a site run %s; its node needs release 0.5.0", name, message.AddAtCollector(q.id, string(q.cluster)+",processed"),
 			message.RunOnMember("sites set", site).With("--collect", message.Word(string(q.cluster)+",processed")))
-	case q.u.cfg.MaxAge > 0:
+	case q.env.cfg.MaxAge > 0:
 		return message.Of("the outbox has max_age, so it deletes each file at its receipt")
-	case r.RetainingHere[q.id]:
+	case isHere:
 		return message.Format("%s runs on this node, so both copies of a file are on one machine", name)
-	case q.u.isOwnAddress(q.collector.endpoint.Address):
+	case q.env.isOwnAddress(q.collector.endpoint.Address):
 		return message.Format("%s runs on this machine, so both copies of a file are on one machine", name)
 	}
 	return nil

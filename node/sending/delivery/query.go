@@ -42,35 +42,86 @@ type stateChange struct {
 	to   spool.Processing
 }
 
-// mayQuery reports whether a query may start at queryAt. The collector's health does not matter: a queue
-// that is full has no file for a trial request.
-func (h *holder) mayQuery() bool {
-	q := h.from
-	return h.awaitsQuery() && h.target.acceptsQueries() && q.mayAskLocked(q.u.period.Load())
-}
-
-// awaitsQuery reports whether the holder has valid receipts, and its last query has ended.
-func (h *holder) awaitsQuery() bool {
-	return len(h.files) > 0 && h.distrust == "" && !h.querying
-}
-
-// startQuery starts a query if one is due.
-func (h *holder) startQuery(now time.Time) {
-	if !h.mayQuery() || now.Before(h.queryAt) {
+// startQueryLocked starts a query to a holder if one is due.
+func (q *queue) startQueryLocked(h *holder, now time.Time) {
+	if !q.mayAskLocked(q.env.period.Load()) {
 		return
+	}
+	if qu := h.beginQuery(now); qu != nil {
+		q.env.spawn(func() { q.runQuery(qu) })
+	}
+}
+
+// runQuery sends a query and acts on the response.
+func (q *queue) runQuery(qu *query) {
+	h := qu.holder
+	states, err := qu.target.link.Ask(q.env.ctx, string(q.cluster), qu.keys())
+
+	q.mu.Lock()
+	now := time.Now()
+	changes, finished := h.applyResponse(qu, states, err, now)
+	q.retention.countOutcomesLocked(changes, now)
+	q.loaded += len(finished)
+	q.mu.Unlock()
+
+	q.env.events.outcomes(qu, changes)
+	q.removeFinished(finished)
+	if len(finished) > 0 && h.isStandIn {
+		q.settleIfEmpty(h.to)
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	h.querying = false
+	signal(q.wake)
+}
+
+// removeFinished deletes or archives retained files. It continues while the uploader stops, as after a final receipt.
+func (q *queue) removeFinished(finished []*retainedFile) {
+	for batch := range slices.Chunk(finished, maxFinishBatch) {
+		files := make([]*file, len(batch))
+		for i, f := range batch {
+			files[i] = &file{item: q.dir.files.ItemOf(&f.RetainedFile), outcome: f.state().State}
+		}
+		q.removeDelivered(context.WithoutCancel(q.env.ctx), files)
+	}
+}
+
+// keys returns the idempotency keys of the query's files.
+func (qu *query) keys() []string {
+	keys := make([]string, len(qu.files))
+	for i, f := range qu.files {
+		keys[i] = qu.holder.keyOf(f)
+	}
+	return keys
+}
+
+// mayQuery reports whether the holder allows a query at queryAt: its receipts are valid, and its last query has ended.
+// The collector's health does not matter, because a queue that is full has no file for a trial request.
+func (h *holder) mayQuery() bool {
+	hasValidReceipts := len(h.files) > 0 && h.distrust == ""
+	return hasValidReceipts && !h.querying && h.target.acceptsQueries()
+}
+
+// beginQuery returns the query that is due, or nil. The caller must run it.
+func (h *holder) beginQuery(now time.Time) *query {
+	if !h.mayQuery() || now.Before(h.queryAt) {
+		return nil
 	}
 	var files []*retainedFile
 	if len(h.leads) == 0 {
 		files = h.sample()
 	} else {
-		files, h.leads = h.neighbors(), nil
+		files = h.neighbors()
+		h.leads = nil
 		if len(files) == 0 {
 			h.queryAt = now.Add(h.nextPause())
-			return
+			return nil
 		}
 	}
-	h.query, h.querying = &query{holder: h, target: h.target, files: files}, true
-	h.from.u.wg.Go(h.query.run)
+	h.query = &query{holder: h, target: h.target, files: files}
+	h.querying = true
+	return h.query
 }
 
 // nextPause returns the time until the next round.
@@ -149,42 +200,18 @@ func (h *holder) neighbors() (files []*retainedFile) {
 	return files
 }
 
-// run sends the query and acts on the response.
-func (qu *query) run() {
-	h, q := qu.holder, qu.holder.from
-	keys := make([]string, len(qu.files))
-	for i, f := range qu.files {
-		keys[i] = h.keyOf(f)
-	}
-	states, err := qu.target.link.Ask(q.u.ctx, string(q.cluster), keys)
-
-	q.mu.Lock()
-	changes, finished := qu.applyLocked(states, err, time.Now())
-	q.loaded += len(finished)
-	q.mu.Unlock()
-
-	q.u.events.outcomes(qu, changes)
-	qu.finish(finished)
-
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	h.querying = false
-	signal(q.wake)
-}
-
-// applyLocked records the response and schedules the next query. It returns the new states, and the files
+// applyResponse records the response to a query and schedules the next query. It returns the new states, and the files
 // that the caller must remove.
-func (qu *query) applyLocked(states []spool.Processing, err error, now time.Time) (changes []stateChange, finished []*retainedFile) {
-	h := qu.holder
+func (h *holder) applyResponse(qu *query, states []spool.Processing, err error, now time.Time) (changes []stateChange, finished []*retainedFile) {
 	receiptsForgotten := h.query != qu
-	if receiptsForgotten || (h.from.u.ctx.Err() != nil && err != nil) {
+	if receiptsForgotten || (h.env.ctx.Err() != nil && err != nil) {
 		return nil, nil
 	}
 	h.query = nil
 	if err != nil {
 		h.recordFailure(link.ErrorOf(err), now)
 	} else {
-		changes = qu.recordStatesLocked(states, now)
+		changes = h.recordStates(qu.files, states)
 	}
 	if len(changes) > 0 {
 		h.backoff.Reset()
@@ -208,11 +235,10 @@ func (h *holder) recordFailure(e *link.Error, now time.Time) {
 	h.failures++
 }
 
-// recordStatesLocked records the states in a response, and returns those that have changed.
-func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (changes []stateChange) {
-	h, rt := qu.holder, &qu.holder.from.retention
+// recordStates records the states in a response, and returns those that have changed.
+func (h *holder) recordStates(files []*retainedFile, states []spool.Processing) (changes []stateChange) {
 	h.failure, h.failures, h.quickRetries = nil, 0, 0
-	for i, f := range qu.files {
+	for i, f := range files {
 		was, is := f.state(), states[i]
 		if is.State == spool.ProcessingUnknown {
 			h.distrust = causeUnknown
@@ -223,31 +249,11 @@ func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (c
 		if is == was || confirmsReceipt {
 			continue
 		}
-		changes, h.leads = append(changes, stateChange{f, is}), append(h.leads, f)
-		switch is.State {
-		case spool.ProcessingDone:
-			rt.processed, rt.lastFinished = rt.processed+1, now
-		case spool.ProcessingDiscarded:
-			rt.discarded, rt.lastFinished = rt.discarded+1, now
-		}
+		changes = append(changes, stateChange{f, is})
+		h.leads = append(h.leads, f)
 	}
 	if h.distrust == "" {
 		h.recoveries = 0
 	}
 	return changes
-}
-
-// finish deletes or archives files. It continues while the uploader stops, as after a final receipt.
-func (qu *query) finish(finished []*retainedFile) {
-	h, q := qu.holder, qu.holder.from
-	for batch := range slices.Chunk(finished, maxFinishBatch) {
-		files := make([]*file, len(batch))
-		for i, f := range batch {
-			files[i] = &file{item: q.dir.files.ItemOf(&f.RetainedFile), outcome: f.state().State}
-		}
-		q.removeDelivered(context.WithoutCancel(q.u.ctx), files)
-	}
-	if len(finished) > 0 && h.to != q {
-		q.failover.settleIfEmpty(h.to)
-	}
 }

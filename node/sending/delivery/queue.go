@@ -20,13 +20,14 @@ import (
 // The queue does the locking and connects its parts: the directory holds the files, the schedule
 // decides what to send, the collector tracks health, failover gives files to other collectors, and
 // retention keeps delivered files until they are processed.
-// The methods in this file are the queue's inputs. Those in loop.go do its work.
+// The methods in this file are the queue's inputs. Those in loop.go start its work, and those in results.go end it.
 type queue struct {
-	u       *Uploader
-	cluster fsm.ClusterName
-	id      fsm.CollectorID
-	name    string        // of the directory
-	wake    chan struct{} // capacity 1: the loop has something to do
+	env      *environment
+	uploader *Uploader // finds the other queues and the pool; its methods take Uploader.mu, so mu must not be held
+	cluster  fsm.ClusterName
+	id       fsm.CollectorID
+	name     string        // of the directory
+	wake     chan struct{} // capacity 1: the loop has something to do
 
 	workMu sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
 	loadAt time.Time  // guarded by workMu: earliest time of the next load after a disk error
@@ -46,17 +47,15 @@ type queue struct {
 	totals    Totals
 }
 
-func newQueue(u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID) *queue {
+func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID, pause spool.Condition) *queue {
 	s := schedule.New[*file](schedule.Config{
-		MaxRequests: u.cfg.MaxConn, Rate: u.cfg.Rate, Ordered: u.outbox.Ordered(), Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		MaxRequests: env.cfg.MaxConn, Rate: env.cfg.Rate, Ordered: env.outbox.Ordered(), Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 	})
-	q := &queue{
-		u: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
-		schedule: s, collector: collector{id: id, log: u.cfg.Logger, schedule: s, unlistedSince: time.Now()},
+	return &queue{
+		env: env, uploader: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
+		pause: pause, schedule: s, collector: collector{id: id, log: env.cfg.Logger, schedule: s, unlistedSince: time.Now()},
+		retention: retention{limit: MaxRetained, ordered: env.outbox.Ordered()},
 	}
-	q.failover.q, q.retention.q = q, q
-	q.retention.limit = MaxRetained
-	return q
 }
 
 // attach gives the queue its directory and starts to empty it.
@@ -64,7 +63,7 @@ func (q *queue) attach(files *outbox.Queue) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.dir == nil {
-		q.dir = &queueDir{files: files, cluster: q.cluster, collector: q.id, events: q.u.events, stopped: q.u.stopped}
+		q.dir = &queueDir{files: files, name: q.name, cluster: q.cluster, collector: q.id, events: q.env.events, stopped: q.env.stopped}
 		q.startLoopLocked()
 		signal(q.wake)
 	}
@@ -81,6 +80,15 @@ func (q *queue) updateCollector(update func(*collector)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	update(&q.collector)
+	q.wakeLocked()
+}
+
+// endBackoff makes the next attempt at the collector, and each failed query, due at once.
+func (q *queue) endBackoff(now time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.schedule.EndBackoff(now)
+	q.retention.endBackoffLocked(now)
 	q.wakeLocked()
 }
 
@@ -123,6 +131,20 @@ func (q *queue) acceptsUrgent() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.stateLocked() == StateOK && !q.retention.fullLocked()
+}
+
+// ignoresPositions reports whether the collector's last receipt has said that it does not order versions.
+func (q *queue) ignoresPositions() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.collector.ignoresPositions
+}
+
+// pauseState reports whether the queue is paused, and when its last pause ended.
+func (q *queue) pauseState() (isPaused bool, resumedAt time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return !q.pause.OK(), q.resumedAt
 }
 
 // capacity returns how many more files the collector can accept and how full its queue is, from 0
@@ -170,7 +192,7 @@ func (q *queue) availableLocked(now time.Time, alone bool) bool {
 
 // mayAskLocked reports whether the queue may ask collectors for the states of files, in a query or a recall.
 func (q *queue) mayAskLocked(period *sendPeriod) bool {
-	return q.pause.OK() && !period.closed && !q.u.closing.Load()
+	return q.pause.OK() && !period.closed && !q.env.closing.Load()
 }
 
 // diskFaultLocked describes one disk operation of the queue that is failing, or returns nil if there is none.
@@ -216,9 +238,9 @@ func (q *queue) wakeLocked() {
 // startLoopLocked starts the loop, which is not needed until there is a file to send or a collector
 // to probe.
 func (q *queue) startLoopLocked() {
-	if !q.running && q.u.ctx.Err() == nil {
+	if !q.running && q.env.ctx.Err() == nil {
 		q.running = true
-		q.u.wg.Go(q.loop)
+		q.env.spawn(q.loop)
 	}
 }
 

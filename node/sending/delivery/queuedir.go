@@ -35,6 +35,7 @@ const (
 // for concurrent use with different files. The caller must not hold a lock during an operation.
 type queueDir struct {
 	files     *outbox.Queue
+	name      string // of the queue
 	cluster   fsm.ClusterName
 	collector fsm.CollectorID
 	events    *recorder

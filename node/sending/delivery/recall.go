@@ -32,18 +32,17 @@ func (f *file) recallable() bool {
 }
 
 // startRecall starts a recall if one is due. It ends the recalls when no waiting file needs one.
-func (rt *retention) startRecall() {
-	q := rt.q
+func (q *queue) startRecall() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	period := q.u.period.Load()
-	if rt.recall != recallDue || q.order.sending != nil || !q.mayAskLocked(period) {
+	period := q.env.period.Load()
+	if q.retention.recall != recallDue || q.order.sending != nil || !q.mayAskLocked(period) {
 		return
 	}
-	rt.recall = recallOff
-	ordered := q.u.outbox.Ordered()
+	q.retention.recall = recallOff
+	ordered := q.env.outbox.Ordered()
 	waitsForDelayedFile := ordered && q.schedule.NumDelayed() > 0
-	if !q.collector.healthy() || rt.holdsOrderLocked() || waitsForDelayedFile {
+	if !q.collector.healthy() || q.retention.holdsOrderLocked() || waitsForDelayedFile {
 		return
 	}
 	room := link.MaxAsk
@@ -60,16 +59,16 @@ func (rt *retention) startRecall() {
 	if len(files) == 0 {
 		return
 	}
-	rt.recall = recallInFlight
+	q.retention.recall = recallInFlight
 	if ordered {
 		q.order.sending = new(*files[0])
 	}
-	q.u.wg.Go(newRequestLocked(schedule.Request[*file]{Files: files, InOrder: ordered}, q, q, period).recall)
+	r := q.newRequestLocked(schedule.Request[*file]{Files: files, InOrder: ordered}, q.dir, period)
+	q.env.spawn(func() { q.recall(r) })
 }
 
 // recall retains those files of the request that the collector knows. The others return to the schedule.
-func (r *request) recall() {
-	q := r.from
+func (q *queue) recall(r *request) {
 	r.results = r.recallReceipts()
 	r.storeReceipts()
 	t := &triage{now: time.Now()}
@@ -81,15 +80,16 @@ func (r *request) recall() {
 			unknown = append(unknown, f)
 		}
 	}
-	q.retention.retainLocked(r, t)
+	q.retainLocked(r, t)
 	q.schedule.Requeue(unknown)
-	q.order.sending, q.retention.recall = nil, recallOff
+	q.order.sending = nil
+	q.retention.recall = recallOff
 	if len(unknown) < len(r.Files) {
 		q.retention.recall = recallDue
 	}
 	signal(q.wake)
 	q.mu.Unlock()
-	q.u.events.delivered(r, t.now)
+	q.env.events.delivered(r, t.now)
 }
 
 // recallReceipts returns a repeated receipt for each file that the collector knows, and an error for the others.
@@ -99,7 +99,7 @@ func (r *request) recallReceipts() []spool.Result {
 	for i, f := range r.Files {
 		keys[i] = f.item.ID.String()
 	}
-	states, err := r.link.Ask(r.from.u.ctx, string(r.from.cluster), keys)
+	states, err := r.link.Ask(r.env.ctx, string(r.from.cluster), keys)
 	if err != nil {
 		return results // the uploads report the failure
 	}
@@ -117,8 +117,7 @@ func (r *request) recallReceipts() []spool.Result {
 // repeatReceipt builds the receipt of a file that the collector knows. A query compares no digest, so the file
 // must match its stored receipt. A file without one is sent, and the collector compares it.
 func (r *request) repeatReceipt(f *file, key string) spool.Result {
-	u := r.from.u
-	o, release, err := u.reader.open(u.ctx, r.from.dir.files, f, hashFirst)
+	o, release, err := r.env.reader.open(r.env.ctx, r.from.files, f, hashFirst)
 	if release != nil {
 		defer release()
 	}

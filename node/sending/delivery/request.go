@@ -17,12 +17,14 @@ const (
 	minStreamedSize = 16 << 20 // smallest file hashed while it is sent; hashing it first costs 10 ms
 )
 
-// request reads the files that a schedule has chosen, sends them and processes the results. It runs
-// in its own goroutine.
+// request reads the files that a schedule has chosen and sends them. It runs in its own goroutine, which owns the
+// files meanwhile. The queue that has the files starts the request, and acts on its results (results.go).
 type request struct {
 	schedule.Request[*file]
-	from *queue // owns the files
-	to   *queue // the queue of the receiving collector; equal to from, except for a stand-in
+	env       *environment
+	from      *queueDir // has the files
+	to        *queue    // the queue of the receiving collector
+	toStandIn bool      // from belongs to another queue than to
 
 	period *sendPeriod // in which the files were chosen
 	turn   patchTurn
@@ -47,36 +49,47 @@ type request struct {
 	storeErr error // why the retained files or their receipts may not be durable
 }
 
-// newRequestLocked returns a request that the schedule of to has started. The caller holds to.mu.
-func newRequestLocked(scheduled schedule.Request[*file], from, to *queue, period *sendPeriod) *request {
-	c := &to.collector
+// newRequestLocked returns a request to this queue's collector. from is the queue's own directory, unless the collector
+// acts as a stand-in.
+func (q *queue) newRequestLocked(scheduled schedule.Request[*file], from *queueDir, period *sendPeriod) *request {
+	c := &q.collector
 	return &request{
-		Request: scheduled, from: from, to: to, period: period,
-		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierWatermarks: c.hasEarlierWatermarks, failure: c.failure,
-		receipts: c.receipts,
+		Request: scheduled, env: q.env, from: from, to: q, toStandIn: from != q.dir, period: period,
+		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy,
+		hasEarlierWatermarks: c.hasEarlierWatermarks, failure: c.failure, receipts: c.receipts,
 	}
 }
-
-func (r *request) toStandIn() bool { return r.to != r.from }
 
 // isResumable reports whether the request is an upload that can be resumed, if its file has the given size.
 func (r *request) isResumable(size int64) bool {
 	return len(r.Files) == 1 && !r.legacy && size >= minResumedSize
 }
 
-func (r *request) start() {
-	r.from.u.requests.Add(1)
-	r.turn = r.from.u.patcher.enqueue(r.to.name, r.Files)
-	r.from.u.wg.Go(func() {
-		r.turn.await(r.sendContext())
-		r.syncAhead()
-		r.send()
-		r.from.u.patcher.endTurn(r.turn)
-		r.storeReceipts()
-		r.examineDiffering()
-		r.finish()
-		r.from.u.uploads.end(r)
-	})
+// begin counts the request as in flight, and takes its turn among the requests for the same names. It never waits for
+// the disk.
+func (r *request) begin() {
+	r.env.requests.Add(1)
+	r.turn = r.env.patcher.enqueue(r.to.name, r.Files)
+}
+
+// perform sends the files and sets one result for each. The caller must hold no lock.
+func (r *request) perform() {
+	r.turn.await(r.sendContext())
+	r.syncAhead()
+	r.send()
+	r.env.patcher.endTurn(r.turn)
+	r.storeReceipts()
+	r.examineDiffering()
+}
+
+// end counts the request as finished, and records its receipts in the history. It must precede the removal of the files.
+func (r *request) end(now time.Time) {
+	r.env.requests.Add(-1)
+	r.env.events.delivered(r, now)
+	r.env.events.superseded(r)
+	if slices.ContainsFunc(r.results, func(result spool.Result) bool { return result.Receipt.UsesPositions }) {
+		r.env.outbox.ArchivePositions()
+	}
 }
 
 // send opens the files and sends the readable ones. It closes them before it returns, so that
@@ -85,7 +98,7 @@ func (r *request) send() {
 	began := time.Now()
 	watermarks := r.watermarks()
 	r.results = make([]spool.Result, len(r.Files))
-	t := transmission{r: r, files: make([]*file, 0, len(r.Files)), offers: make([]link.Offer, 0, len(r.Files))}
+	t := transmission{r: r, env: r.env, files: make([]*file, 0, len(r.Files)), offers: make([]link.Offer, 0, len(r.Files))}
 	var releases []func()
 	for i, f := range r.Files {
 		if len(t.offers) < i && r.InOrder { // an earlier file could not be read
@@ -104,9 +117,9 @@ func (r *request) send() {
 		if isForwarded := o.Hops != ""; isForwarded && !r.InOrder {
 			o.Position.Run = 0 // an earlier hop may have reordered the versions
 		}
-		o.Executable = r.from.u.cfg.SendsExecutableBit && f.item.IsExecutable()
+		o.Executable = r.env.cfg.SendsExecutableBit && f.item.IsExecutable()
 		o.Resume = f.resume && r.isResumable(o.Size)
-		if r.toStandIn() {
+		if r.toStandIn {
 			o.Key, o.PossibleDuplicate = r.keyOf(f), true
 		}
 		f.flagged, f.patch.saved = o.PossibleDuplicate, 0
@@ -121,12 +134,13 @@ func (r *request) send() {
 	for _, release := range releases {
 		release()
 	}
-	r.took, r.windowClosed = time.Since(began)-t.local, r.interrupted()
+	r.took = time.Since(began) - t.local
+	r.windowClosed = r.interrupted()
 }
 
 // open opens a file as [reader.open] does.
 func (r *request) open(f *file) (o link.Offer, release func(), err error) {
-	o, release, err = r.from.u.reader.open(r.from.u.ctx, r.from.dir.files, f, r.hashModeOf(f))
+	o, release, err = r.env.reader.open(r.env.ctx, r.from.files, f, r.hashModeOf(f))
 	if err != nil {
 		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
 	}
@@ -146,18 +160,17 @@ func (r *request) open(f *file) (o link.Offer, release func(), err error) {
 // reopen opens a file that was repaired or touched. The file keeps its id. A new id would put it behind all other
 // files of an ordered queue, and would duplicate a file that has had a receipt.
 func (r *request) reopen(f *file) (o link.Offer, release func(), err error) {
-	u, files := r.from.u, r.from.dir.files
-	f.item, err = files.Recheck(u.ctx, f.item, f.damage)
+	f.item, err = r.from.files.Recheck(r.env.ctx, f.item, f.damage)
 	if err != nil {
 		return o, nil, err
 	}
 	f.digest = nil
-	return u.reader.open(u.ctx, files, f, hashFirst)
+	return r.env.reader.open(r.env.ctx, r.from.files, f, hashFirst)
 }
 
 // keyOf returns the idempotency key under which the receiving collector knows a file.
 func (r *request) keyOf(f *file) string {
-	if r.toStandIn() {
+	if r.toStandIn {
 		return standInKey(r.from.name, f.item.ID)
 	}
 	return f.item.ID.String()
@@ -166,10 +179,10 @@ func (r *request) keyOf(f *file) string {
 // watermarks returns the watermarks for the receiving collector. Once it has the final ones of
 // earlier epochs, it gets only the watermark of the current epoch.
 func (r *request) watermarks() (watermarks []spool.Watermark) {
-	if r.toStandIn() {
-		return standInWatermarks(r.from.dir.files)
+	if r.toStandIn {
+		return standInWatermarks(r.from.files)
 	}
-	watermarks, r.closesEarlier = r.from.dir.files.Watermarks(!r.hasEarlierWatermarks)
+	watermarks, r.closesEarlier = r.from.files.Watermarks(!r.hasEarlierWatermarks)
 	return watermarks
 }
 
@@ -192,66 +205,22 @@ func mayStream(f *file) bool {
 	return f.item.Size >= minStreamedSize && isFirstUpload && f.digest == nil
 }
 
-// finish records the results and acts on the result of each file.
-func (r *request) finish() {
-	q, u := r.from, r.from.u
-	lostOrder := r.afterUnknown()
-	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: r.InOrder, stopping: u.ctx.Err() != nil || r.windowClosed || lostOrder}
-	if r.toStandIn() {
-		r.to.mu.Lock()
-		r.recordLocked(t.now, t.stopping)
-		r.to.mu.Unlock()
-		q.mu.Lock()
-		r.Files[0].resume = r.Files[0].resume || r.windowClosed
-		t.sortStandIn(r)
-		q.retention.retainLocked(r, t)
-		q.mu.Unlock()
-	} else {
-		q.mu.Lock() // one critical section, so that no request overtakes the requeued files
-		r.recordLocked(t.now, t.stopping)
-		switch {
-		case r.InOrder:
-			q.order.sending = nil
-			t.sortInOrder(r)
-		case r.windowClosed:
-			t.sortInterrupted(r)
-		default:
-			t.sort(r)
-		}
-		q.retention.retainLocked(r, t)
-		if lostOrder {
-			q.retention.distrustAllLocked(causeUnknown)
-		}
-		q.mu.Unlock()
-	}
-	u.requests.Add(-1)
-	u.events.delivered(r, t.now)
-	u.events.superseded(r)
-	if slices.ContainsFunc(r.results, func(result spool.Result) bool { return result.Receipt.UsesPositions }) {
-		u.outbox.ArchivePositions()
-	}
-	q.dispose(t)
-	if r.toStandIn() {
-		q.failover.endStandIn(r.to, len(t.delivered) > 0)
-	}
-}
-
 // retains reports whether the queue keeps the i-th file until it is processed. With max_age it keeps none,
 // because it would have to turn delivered files into dead letters.
 func (r *request) retains(i int) bool {
-	return r.results[i].Err == nil && r.results[i].Receipt.Retain && r.from.u.cfg.MaxAge <= 0
+	return r.results[i].Err == nil && r.results[i].Receipt.Retain && r.env.cfg.MaxAge <= 0
 }
 
 // onlyConfirms reports whether the i-th file was sent only because the queue had forgotten its receipt, and the
 // collector still had it. Such an offer is flagged, but it has published nothing.
 func (r *request) onlyConfirms(i int) bool {
 	f := r.Files[i]
-	return r.repeatsOwnReceipt(i) && f.attempts == 0 && r.from.dir.mayHaveRetained(f)
+	return r.repeatsOwnReceipt(i) && f.attempts == 0 && r.from.mayHaveRetained(f)
 }
 
 // repeatsOwnReceipt reports whether the queue's own collector already had the i-th file.
 func (r *request) repeatsOwnReceipt(i int) bool {
-	return r.results[i].Receipt.Duplicate && !r.toStandIn()
+	return r.results[i].Receipt.Duplicate && !r.toStandIn
 }
 
 // afterUnknown reports whether the collector has rejected the request because it lacks an earlier file. That
@@ -260,32 +229,6 @@ func (r *request) afterUnknown() bool {
 	return r.after != "" && slices.ContainsFunc(r.results, func(result spool.Result) bool {
 		return result.Err != nil && link.ErrorOf(result.Err).Code == link.CodeAfterUnknown
 	})
-}
-
-// recordLocked updates the schedule, the health and the totals of the receiving collector, and wakes
-// its queue, so that the next request starts during the disk updates. The caller holds r.to.mu.
-func (r *request) recordLocked(now time.Time, stopping bool) {
-	q := r.to
-	var summary schedule.Result
-	if !stopping {
-		summary = r.summarize()
-	}
-	q.schedule.SetPath(schedule.Path(r.link.Path())) // the request may have measured it
-	q.schedule.Finish(now, r.Request, summary)
-	q.u.cfg.OpenFiles.release(r.Descriptors)
-	q.collector.recordResponse(r, now, stopping)
-	for i, f := range r.Files {
-		if err := r.results[i].Err; err == nil {
-			f.flagged = f.flagged && !r.onlyConfirms(i)
-			q.totals.countDelivery(f, now)
-			if r.results[i].Receipt.Superseded {
-				q.totals.Superseded++
-			}
-		} else if code := link.ErrorOf(err).Code; !r.windowClosed && code != link.CodeBehind {
-			q.totals.countFailure(code, 1)
-		}
-	}
-	q.wakeLocked()
 }
 
 // summarize returns what the schedule needs to measure throughput. Local failures are ignored.

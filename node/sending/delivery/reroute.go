@@ -19,10 +19,11 @@ import (
 // In an ordered outbox, a file stays if its route leads to the same queue, because it would return behind
 // later files. A file that stays for any other reason holds back all later files.
 type reroute struct {
-	u       *Uploader
-	from    *outbox.Queue
-	ordered bool
-	held    bool // an earlier file of an ordered queue has stayed
+	env      *environment
+	uploader *Uploader
+	from     *outbox.Queue
+	ordered  bool
+	held     bool // an earlier file of an ordered queue has stayed
 
 	// The files of the current batch that are routed but not moved yet:
 	direct map[string][]outbox.Item // by their only destination
@@ -36,7 +37,7 @@ type reroute struct {
 
 // batch moves files, and returns their number and the files that stay.
 func (r *reroute) batch(ctx context.Context, from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
-	*r = reroute{u: r.u, ordered: r.ordered, from: from, held: r.held, direct: map[string][]outbox.Item{}}
+	*r = reroute{env: r.env, uploader: r.uploader, ordered: r.ordered, from: from, held: r.held, direct: map[string][]outbox.Item{}}
 	for _, it := range items {
 		shared := r.isShared(it)
 		if !r.ordered && !shared {
@@ -80,16 +81,16 @@ func (r *reroute) mayOvertake(to []intake.Recipient) bool {
 func (r *reroute) flush(ctx context.Context) {
 	for _, name := range slices.Sorted(maps.Keys(r.direct)) {
 		items := r.direct[name]
-		target, err := r.u.outbox.Queue(name)
+		target, err := r.env.outbox.Queue(name)
 		if err != nil {
 			r.count(len(items), 0, items, err)
 			continue
 		}
-		n, left, err := r.u.moveTo(ctx, r.from, target, items)
+		n, left, err := r.uploader.moveTo(ctx, r.from, target, items)
 		r.count(len(items), n, left, err)
 	}
 	if len(r.asNew) > 0 {
-		n, left, err := r.u.events.reroute(ctx, r.u.outbox, r.from, r.asNew, r.admit)
+		n, left, err := r.env.events.reroute(ctx, r.env.outbox, r.from, r.asNew, r.admit)
 		r.count(len(r.asNew), n, left, err)
 	}
 	clear(r.direct)
@@ -109,17 +110,17 @@ func (r *reroute) leadsBack(to []intake.Recipient) bool {
 	return slices.ContainsFunc(to, func(to intake.Recipient) bool { return to.Queue == r.from.Name() })
 }
 
-// withRouter calls route with the router, in which the source queue does not keep its routing keys.
-func (r *reroute) withRouter(route func(*router)) {
-	r.u.mu.Lock()
-	defer r.u.mu.Unlock()
-	r.u.router.emptied = r.u.queues[r.from.Name()]
-	route(&r.u.router)
-	r.u.router.emptied = nil
+// withRouter calls route with the router, in which the queue named emptied does not keep its routing keys.
+func (u *Uploader) withRouter(emptied string, route func(*router)) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.router.emptied = u.queues[emptied]
+	route(&u.router)
+	u.router.emptied = nil
 }
 
 func (r *reroute) admit(f intake.File) (routed intake.File) {
-	r.withRouter(func(rt *router) { routed = rt.admit(f) })
+	r.uploader.withRouter(r.from.Name(), func(rt *router) { routed = rt.admit(f) })
 	return routed
 }
 
@@ -130,10 +131,10 @@ func (r *reroute) isShared(it outbox.Item) bool {
 		return true
 	}
 	var clusters []fsm.ClusterName
-	r.withRouter(func(rt *router) { clusters, _ = rt.Rules.Clusters(it.Name, it.Size) })
+	r.uploader.withRouter(r.from.Name(), func(rt *router) { clusters, _ = rt.Rules.Clusters(it.Name, it.Size) })
 	own, _, _ := outbox.CutQueueName(r.from.Name())
 	isOther := func(name fsm.ClusterName) bool { return string(name) != own }
-	return slices.Contains(clusters, fsm.ClusterName(own)) && slices.ContainsFunc(clusters, isOther) && r.u.outbox.MayBeCopy(it)
+	return slices.Contains(clusters, fsm.ClusterName(own)) && slices.ContainsFunc(clusters, isOther) && r.env.outbox.MayBeCopy(it)
 }
 
 // route returns the new recipients of a file, or nil if it has none.
@@ -146,7 +147,7 @@ func (r *reroute) route(it outbox.Item, shared bool) (to []intake.Recipient) {
 	if it.Shared() && it.Fixed && !r.ordered { // the cluster had mode all when the file was claimed
 		return nil
 	}
-	r.withRouter(func(rt *router) {
+	r.uploader.withRouter(r.from.Name(), func(rt *router) {
 		cl, ok := rt.clusterForShared(r.from.Name())
 		if clusters, _ := rt.Rules.Clusters(it.Name, it.Size); ok && slices.Contains(clusters, cl.Name) {
 			to, _ = rt.recipientsIn(cl, it.Name, false)

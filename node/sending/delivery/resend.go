@@ -23,7 +23,8 @@ const maxResendBytes = 64 << 20
 
 // Resend sends archived files of one outbox again. It is not safe for concurrent use.
 type Resend struct {
-	u           *Uploader
+	env         *environment
+	uploader    *Uploader
 	to          string // the only queue, or "" for the queues that the rules choose
 	ignoreRules bool
 	queues      map[string]bool // that have received files
@@ -45,7 +46,7 @@ func (u *Uploader) NewResend(to string, ignoreRules bool) (*Resend, error) {
 			return nil, err
 		}
 	}
-	return &Resend{u: u, to: to, ignoreRules: ignoreRules, queues: map[string]bool{}}, nil
+	return &Resend{env: &u.environment, uploader: u, to: to, ignoreRules: ignoreRules, queues: map[string]bool{}}, nil
 }
 
 func (u *Uploader) clusterOf(id fsm.CollectorID) (fsm.ClusterName, bool) {
@@ -67,9 +68,7 @@ func (r *Resend) Skips(f outbox.Archived) (reason string) {
 	if r.ignoreRules {
 		return ""
 	}
-	r.u.mu.Lock()
-	routes := r.u.router.Routes
-	r.u.mu.Unlock()
+	routes := r.uploader.routes()
 	if routes.Filter != nil && !routes.Filter.MatchString(f.Name) {
 		return reasonFilter.Text
 	}
@@ -89,9 +88,7 @@ func (r *Resend) IsPending(f outbox.Archived) bool {
 	if !f.Unarchived() {
 		return false
 	}
-	r.u.mu.Lock()
-	routes := r.u.router.Routes
-	r.u.mu.Unlock()
+	routes := r.uploader.routes()
 	if name, _, _ := outbox.CutQueueName(r.to); r.to != "" {
 		return f.IsPendingFor(intake.Recipient{Queue: r.to, Fixed: routing.IsAll(routes.Table.Clusters[fsm.ClusterName(name)].Mode)})
 	}
@@ -111,7 +108,7 @@ func (r *Resend) IsPending(f outbox.Archived) bool {
 func (r *Resend) admit(f intake.File) intake.File {
 	routed := intake.File{To: []intake.Recipient{{Queue: r.to, Fixed: !strings.HasSuffix(r.to, "@")}}}
 	if r.to == "" {
-		routed = r.u.admit(f)
+		routed = r.uploader.admit(f)
 	}
 	for _, to := range routed.To {
 		r.queues[to.Queue] = true
@@ -135,7 +132,7 @@ type ResendProgress interface {
 func (r *Resend) Run(ctx context.Context, files []outbox.Archived, progress ResendProgress) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.u.ctx, cancel)()
+	defer context.AfterFunc(r.env.ctx, cancel)()
 	pending := map[string]bool{} // names that may still be queued
 	for len(files) > 0 {
 		if pending[files[0].Name] {
@@ -171,9 +168,9 @@ func cutResendBatch(files []outbox.Archived, pending map[string]bool) (n int) {
 func (r *Resend) queueBatch(ctx context.Context, batch []outbox.Archived, progress ResendProgress) (err error) {
 	var errs []error
 	queue := func() bool {
-		mayFreeSpace := r.u.outbox.Stats().Claimed > 0
-		errs, err = r.u.outbox.Resend(ctx, batch, r.admit)
-		r.u.endClaim()
+		mayFreeSpace := r.env.outbox.Stats().Claimed > 0
+		errs, err = r.env.outbox.Resend(ctx, batch, r.admit)
+		r.uploader.endClaim()
 		return !errors.Is(err, spool.ErrFull) || errs != nil || !mayFreeSpace
 	}
 	if err := poll(ctx, queue, progress, "for queued files to be delivered, because the outbox's disk is nearly full"); err != nil {
@@ -184,7 +181,7 @@ func (r *Resend) queueBatch(ctx context.Context, batch []outbox.Archived, progre
 	}
 	for i, f := range batch {
 		progress.Done(f, errs[i])
-		if errs[i] != nil && r.u.outbox.Ordered() {
+		if errs[i] != nil && r.env.outbox.Ordered() {
 			return fmt.Errorf("%s could not be queued, and an ordered outbox sends no later file without it", f.Path)
 		}
 	}
@@ -193,7 +190,7 @@ func (r *Resend) queueBatch(ctx context.Context, batch []outbox.Archived, progre
 
 // isSending reports whether a queue of the resend has files from before a time and is delivering them.
 func (r *Resend) isSending(before time.Time) bool {
-	return slices.ContainsFunc(r.u.Status(), func(q QueueStatus) bool {
+	return slices.ContainsFunc(r.uploader.Status(), func(q QueueStatus) bool {
 		isUsed := r.queues[q.Name] || r.queues[outbox.QueueName(string(q.Cluster), "")]
 		hasEarlierFiles := q.Depth.Files > 0 && !q.Depth.Oldest.After(before)
 		return isUsed && q.Condition.OK() && hasEarlierFiles

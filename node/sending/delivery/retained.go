@@ -1,10 +1,10 @@
 package delivery
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -12,12 +12,12 @@ import (
 // MaxRetained is the most files that a queue retains. A queue with that many sends no further files.
 const MaxRetained = 100_000
 
-// retention keeps the delivered files of a queue until their collectors report them as processed. It
-// retains files and forgets their receipts (this file), lists them by collector (holder.go), asks for
-// their states (query.go), and recalls forgotten receipts (recall.go). The queue's mutex guards it.
+// retention keeps the delivered files of a queue until their collectors report them as processed. It lists
+// them by collector (holder.go), and the queue's mutex guards it. The queue retains files and forgets their receipts
+// (this file), asks for their states (query.go), and recalls forgotten receipts (recall.go).
 type retention struct {
-	q       *queue
 	limit   int       // MaxRetained, except in tests
+	ordered bool      // the outbox is ordered
 	holders []*holder // never removed; empty until the queue retains its first file
 	recall  recallState
 
@@ -35,13 +35,13 @@ const (
 
 // retainLocked takes the files whose receipts ask for it out of t.delivered, and retains them. It runs in
 // the critical section that ends the request, so that an ordered queue retains its files in order.
-func (rt *retention) retainLocked(r *request, t *triage) {
+func (q *queue) retainLocked(r *request, t *triage) {
 	var items []outbox.Item
 	for i, f := range r.Files {
 		if r.retains(i) {
 			items = append(items, f.item)
-			if r.repeatsOwnReceipt(i) && f.mayHaveReceipt() && rt.recall == recallOff {
-				rt.recall = recallDue
+			if r.repeatsOwnReceipt(i) && f.mayHaveReceipt() && q.retention.recall == recallOff {
+				q.retention.recall = recallDue
 			}
 		}
 	}
@@ -54,24 +54,19 @@ func (rt *retention) retainLocked(r *request, t *triage) {
 			t.delivered = append(t.delivered, f)
 		}
 	}
-	q := rt.q
 	q.loaded -= len(items)
-	h := rt.holderLocked(r.to)
-	h.target.node, h.target.link = r.node, r.link
-	h.add(q.dir.files.Retain(items), t.now)
-	if r.storeErr != nil {
-		h.unstored = unstored{err: r.storeErr, upTo: h.idOf(h.files[len(h.files)-1]), since: cmp.Or(h.unstoredSince(), t.now)}
-	}
+	q.retention.holderLocked(r).retain(r, items, t.now)
 	signal(q.wake)
 }
 
-// holderLocked returns the holder for the collector of the queue to, creating it if needed.
-func (rt *retention) holderLocked(to *queue) *holder {
-	i := slices.IndexFunc(rt.holders, func(h *holder) bool { return h.to == to })
-	if i < 0 {
-		i, rt.holders = len(rt.holders), append(rt.holders, &holder{from: rt.q, to: to})
+// holderLocked returns the holder for the collector that has received a request, creating it if needed.
+func (rt *retention) holderLocked(r *request) *holder {
+	if i := slices.IndexFunc(rt.holders, func(h *holder) bool { return h.to == r.to }); i >= 0 {
+		return rt.holders[i]
 	}
-	return rt.holders[i]
+	h := &holder{env: r.env, from: r.from, to: r.to, isStandIn: r.toStandIn}
+	rt.holders = append(rt.holders, h)
+	return h
 }
 
 // countLocked returns the number of retained files.
@@ -102,22 +97,21 @@ func (rt *retention) lastKeyLocked() string {
 	return h.keyOf(h.files[len(h.files)-1])
 }
 
-// work forgets the receipts that are no longer valid, and starts the queries that are due. The caller must
+// checkHolders forgets the receipts that are no longer valid, and starts the queries that are due. The caller must
 // hold workMu.
-func (rt *retention) work() {
-	q := rt.q
+func (q *queue) checkHolders() {
 	q.mu.Lock()
-	holders := rt.holders
+	holders := q.retention.holders
 	q.mu.Unlock()
 	for _, h := range holders {
 		target := h.to.queryTarget()
 		q.mu.Lock()
 		h.setTarget(target, time.Now())
-		h.startQuery(time.Now())
+		q.startQueryLocked(h, time.Now())
 		distrusted := h.distrust != ""
 		q.mu.Unlock()
 		if distrusted {
-			rt.recoverFrom(h)
+			q.recoverFrom(h)
 		}
 	}
 }
@@ -131,13 +125,13 @@ func (rt *retention) distrustAllLocked(cause string) {
 
 // holdsOrderLocked reports whether an ordered queue must start no request, because its retained files have to go first.
 func (rt *retention) holdsOrderLocked() bool {
-	return len(rt.holders) > 0 && rt.holders[0].distrust != "" && rt.q.u.outbox.Ordered()
+	return len(rt.holders) > 0 && rt.holders[0].distrust != "" && rt.ordered
 }
 
 // recoverFrom forgets the receipts of a holder, so that its files are sent again. An ordered queue first
 // waits for its request, and then loads all its files again. The caller must hold workMu.
-func (rt *retention) recoverFrom(h *holder) {
-	q, ordered := rt.q, rt.q.u.outbox.Ordered()
+func (q *queue) recoverFrom(h *holder) {
+	ordered := q.env.outbox.Ordered()
 	if ordered {
 		if unloaded := q.tryUnload(); !unloaded {
 			return // the end of the request wakes the loop
@@ -153,11 +147,11 @@ func (rt *retention) recoverFrom(h *holder) {
 		q.loadAt = time.Now().Add(retry.Work.Delay(h.recoveries, nil))
 	}
 	repeated := h.recoveries > 1
-	files := rt.forgetLocked(h)
+	files := q.retention.forgetLocked(h)
 	q.mu.Unlock()
 	q.dir.files.Release(files)
 	if len(files) > 0 && !repeated { // the queue's condition reports a repetition
-		q.u.cfg.Logger.Warn("sending retained files again", "queue", q.name, "holder", name, "files", len(files), "cause", cause)
+		q.env.cfg.Logger.Warn("sending retained files again", "queue", q.name, "holder", name, "files", len(files), "cause", cause)
 	}
 }
 
@@ -173,27 +167,28 @@ const (
 
 func (s scope) includes(h *holder) bool { return s == allFiles || !h.isLiveStandIn() }
 
-// forget forgets receipts for an operator, and returns the number of files that stay retained. The caller must
+// forgetReceipts forgets receipts for an operator, and returns the number of files that stay retained. The caller must
 // hold workMu, and must have unloaded the queue.
-func (rt *retention) forget(s scope) (kept int) {
+func (q *queue) forgetReceipts(s scope) (kept int) {
 	var files []*outbox.RetainedFile
-	rt.q.mu.Lock()
-	for _, h := range rt.holders {
+	q.mu.Lock()
+	for _, h := range q.retention.holders {
 		if s.includes(h) {
-			files, h.recoveries = append(files, rt.forgetLocked(h)...), 0
+			files = append(files, q.retention.forgetLocked(h)...)
+			h.recoveries = 0
 		}
 	}
-	kept = rt.countLocked()
-	rt.q.mu.Unlock()
-	rt.q.dir.files.Release(files)
+	kept = q.retention.countLocked()
+	q.mu.Unlock()
+	q.dir.files.Release(files)
 	return kept
 }
 
 // countExcluded returns the number of retained files that are outside a scope, and how many of them are shared.
-func (rt *retention) countExcluded(s scope) (files, shared int) {
-	rt.q.mu.Lock()
-	defer rt.q.mu.Unlock()
-	for _, h := range rt.holders {
+func (q *queue) countExcluded(s scope) (files, shared int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, h := range q.retention.holders {
 		if s.includes(h) {
 			continue
 		}
@@ -227,6 +222,20 @@ func (rt *retention) doubtSinceLocked(now time.Time) time.Time {
 		return now
 	}
 	return rt.forgottenAt
+}
+
+// countOutcomesLocked counts the files that a query has found processed or discarded.
+func (rt *retention) countOutcomesLocked(changes []stateChange, now time.Time) {
+	for _, c := range changes {
+		switch c.to.State {
+		case spool.ProcessingDone:
+			rt.processed++
+			rt.lastFinished = now
+		case spool.ProcessingDiscarded:
+			rt.discarded++
+			rt.lastFinished = now
+		}
+	}
 }
 
 // deadlineLocked returns when the next query is due. ok is false if no query is scheduled.

@@ -27,11 +27,11 @@ func (rt *retention) statusLocked() Retained {
 			continue
 		}
 		s.Files, s.Bytes, s.Failed, s.Behind = s.Files+len(h.files), s.Bytes+h.bytes, s.Failed+h.failed, s.Behind+h.behind
-		files := rt.q.dir.files
+		files := h.from.files
 		if since := files.ItemOf(&h.files[0].RetainedFile).Since; s.Oldest.IsZero() || since.Before(s.Oldest) {
-			s.Oldest, s.Holder, s.HolderNode = since, h.to.id, rt.q.u.nodeName(h.target.node)
+			s.Oldest, s.Holder, s.HolderNode = since, h.to.id, h.env.nodeName(h.target.node)
 		}
-		if h.to != rt.q {
+		if h.isStandIn {
 			s.AtStandIns += len(h.files)
 			if s.StandIns == nil {
 				s.StandIns = h.name()
@@ -53,7 +53,7 @@ func (rt *retention) fileStatusLocked(id spool.ID) (s FileStatus, ok bool) {
 		if i, found := h.search(id); found {
 			f := h.files[i]
 			return FileStatus{
-				Condition: h.condition(), Claimed: rt.q.dir.files.ItemOf(&f.RetainedFile).Since,
+				Condition: h.condition(), Claimed: h.from.files.ItemOf(&f.RetainedFile).Since,
 				Retained: true, Holder: h.to.name, Processing: f.state(),
 			}, true
 		}
@@ -74,7 +74,7 @@ func (d diagnosis) withRetained(c spool.Condition) spool.Condition {
 			queries = hc
 		}
 	}
-	closed := q.u.period.Load().closed // no queries are sent
+	closed := q.env.period.Load().closed // no queries are sent
 	switch {
 	case queries.Status == spool.StatusStuck, c.OK() && !queries.OK() && !closed:
 		return queries
@@ -89,7 +89,7 @@ func (d diagnosis) withRetained(c spool.Condition) spool.Condition {
 // retainedFilesKeepKeys reports whether the queue keeps its routing keys because of its retained files.
 func (d diagnosis) retainedFilesKeepKeys() bool {
 	q := d.q
-	return q.u.outbox.Ordered() && !routing.IsAll(q.collector.mode) && q.retention.countLocked() > 0
+	return q.env.outbox.Ordered() && !routing.IsAll(q.collector.mode) && q.retention.countLocked() > 0
 }
 
 // keepsRoutingKeys describes a draining collector that still gets the new files of an ordered outbox. Another
@@ -114,12 +114,12 @@ func (h *holder) condition() spool.Condition {
 		} else if e.Code == codeWrongCollector {
 			c.SetRemedy("%s", wrongCollectorRemedy(h.to.id))
 		}
-	case h.recoveries >= reportedFailures && len(h.files)+h.from.dir.files.Delivered().Released > 0:
+	case h.recoveries >= reportedFailures && len(h.files)+h.from.files.Delivered().Released > 0:
 		c = spool.Waiting(spool.CodeRetained, message.Format("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),
 			"check that its inbox is on a persistent disk, and that only one collector responds at its address")
 	case !h.unstoredSince().IsZero():
 		c = spool.Waiting(spool.CodeRetained, "retained files may not survive a power cut, because they or their receipts could not be synced: "+disk.RootCauseText(h.unstored.err),
-			message.Format("%s; this warning ends when the files are processed", diskRemedy(h.from.u.outbox)))
+			message.Format("%s; this warning ends when the files are processed", diskRemedy(h.env.outbox)))
 		c.Since = h.unstored.since
 	default:
 		return healthy
@@ -143,7 +143,7 @@ func (h *holder) isHeldUpByFailures() bool {
 		return false
 	}
 	areMajority := h.failed+h.behind > len(h.files)/2
-	blockOrder := h.from.u.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed
+	blockOrder := h.env.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed
 	return areMajority || blockOrder
 }
 

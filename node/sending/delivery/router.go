@@ -76,8 +76,8 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
 	return to, intake.Reason{}
 }
 
-// recipientsIn returns a file's recipients in one cluster. old marks a file claimed in format
-// version 1. Such a file may also go to draining collectors. It bypasses the pool, because it keeps
+// recipientsIn returns a file's recipients in one cluster. old says that the file was claimed in
+// format version 1. Such a file may also go to draining collectors. It bypasses the pool, because it keeps
 // its id only while it stays in one queue.
 func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, intake.Reason) {
 	if len(cl.Collectors) == 0 {

@@ -101,14 +101,14 @@ func (p *sendPeriod) annotate(c spool.Condition, cfg *Config) spool.Condition {
 // the beginning in every window.
 func (r *request) sendContext() context.Context {
 	if f := r.Files[0]; f.Urgent() || !r.isResumable(f.item.Size) {
-		return r.from.u.ctx
+		return r.env.ctx
 	}
 	return r.period.ctx
 }
 
 // interrupted reports whether the end of the send window has stopped the request.
 func (r *request) interrupted() bool {
-	return r.results[0].Err != nil && r.sendContext().Err() != nil && r.from.u.ctx.Err() == nil
+	return r.results[0].Err != nil && r.sendContext().Err() != nil && r.env.ctx.Err() == nil
 }
 
 // sortInterrupted keeps the file of an interrupted request for the next window. The attempt does not
@@ -125,7 +125,7 @@ func (q *queue) lateLocked(oldest time.Time) (late time.Duration) {
 	if !q.pause.OK() {
 		return 0
 	}
-	late = q.u.lateSince(oldest, q.resumedAt)
+	late = q.env.lateSince(oldest, q.resumedAt)
 	for f := range q.schedule.Waiting() { // urgent files come first, and need no window
 		if !f.Urgent() {
 			break
@@ -136,25 +136,24 @@ func (q *queue) lateLocked(oldest time.Time) (late time.Duration) {
 }
 
 // lateLocked is like [queue.lateLocked]. The caller must hold the uploader's mutex.
-func (p *pool) lateLocked(oldest time.Time) time.Duration {
-	queues, paused := p.u.router.listed[p.cluster], 0
+func (p *pool) lateLocked(r *router, oldest time.Time) time.Duration {
+	queues, paused := r.listed[p.cluster], 0
 	resumedAt := p.resumedAt
 	for _, q := range queues {
-		q.mu.Lock()
-		resumedAt = later(resumedAt, q.resumedAt)
-		if !q.pause.OK() {
+		isPaused, queueResumedAt := q.pauseState()
+		resumedAt = later(resumedAt, queueResumedAt)
+		if isPaused {
 			paused++
 		}
-		q.mu.Unlock()
 	}
 	allQueuesPaused := paused > 0 && paused == len(queues)
 	switch {
-	case oldest.IsZero() || !p.u.router.pauseOf(p.cluster, "").OK() || allQueuesPaused:
+	case oldest.IsZero() || !r.pauseOf(p.cluster, "").OK() || allQueuesPaused:
 		return 0
 	case p.files.HasUrgent(): // no collector is healthy, or the urgent files would have left
 		return max(0, time.Since(later(oldest, resumedAt)))
 	}
-	return p.u.lateSince(oldest, resumedAt)
+	return p.env.lateSince(oldest, resumedAt)
 }
 
 // setPausedLocked records when the pool's pause ends. The caller must hold the uploader's mutex.
@@ -165,11 +164,11 @@ func (p *pool) setPausedLocked(paused bool) {
 	p.paused = paused
 }
 
-func (u *Uploader) lateSince(oldest, resumedAt time.Time) time.Duration {
+func (e *environment) lateSince(oldest, resumedAt time.Time) time.Duration {
 	if oldest.IsZero() {
 		return 0
 	}
-	return u.cfg.SendWindow.OpenTime(later(oldest, resumedAt), time.Now())
+	return e.cfg.SendWindow.OpenTime(later(oldest, resumedAt), time.Now())
 }
 
 func later(a, b time.Time) time.Time {

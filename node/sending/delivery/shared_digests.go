@@ -23,8 +23,11 @@ type sharedDigest struct {
 }
 
 // get returns the result of the first successful call of hash for the content.
-func (s *sharedDigests) get(id outbox.ContentID, hash func() (*spool.Digest, error)) (_ *spool.Digest, err error) {
-	d := s.entry(id)
+func (s *sharedDigests) get(id outbox.ContentID, hash func() (*spool.Digest, error)) (*spool.Digest, error) {
+	return s.entry(id).get(hash)
+}
+
+func (d *sharedDigest) get(hash func() (*spool.Digest, error)) (_ *spool.Digest, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.sum == nil {

@@ -40,15 +40,23 @@ func (u *Uploader) Skip(ctx context.Context, queue, name string, dryRun bool) (S
 	if err != nil || dryRun {
 		return skipped, err
 	}
-	q.workMu.Lock()
-	defer func() { q.workMu.Unlock(); signal(q.wake) }()
-	if err := q.unload(ctx); err != nil {
+	h.suspend()
+	defer h.resume()
+	if err := q.skip(ctx, skipped); err != nil {
 		return Skipped{}, err
 	}
-	items, err := h.files.Dequeue(ctx, 1)
+	return skipped, nil
+}
+
+// skip makes a file a dead letter, if it is still the first of the queue. The caller must hold workMu.
+func (q *queue) skip(ctx context.Context, skipped Skipped) error {
+	if err := q.unload(ctx); err != nil {
+		return err
+	}
+	items, err := q.dir.files.Dequeue(ctx, 1)
 	if err != nil || len(items) == 0 || items[0].ID != skipped.ID {
-		h.files.Return(items...)
-		return Skipped{}, cmp.Or(err, skipError("%s has left queue %s meanwhile", skipped.Name, message.Queue(queue)))
+		q.dir.files.Return(items...)
+		return cmp.Or(err, skipError("%s has left queue %s meanwhile", skipped.Name, message.Queue(q.name)))
 	}
 	f := newFile(items[0], time.Now())
 	f.code, f.reason = codeSkipped, "skipped by an operator"
@@ -61,10 +69,10 @@ func (u *Uploader) Skip(ctx context.Context, queue, name string, dryRun bool) (S
 	mayHaveArrived := f.item.FromEarlierRun && !f.blocks
 	f.duplicate = f.duplicate || mayHaveArrived
 	if kept := q.dir.deadLetter(ctx, []*file{f}); len(kept) > 0 {
-		h.files.Return(items...)
-		return Skipped{}, cmp.Or(ctx.Err(), errors.New(q.dir.takeFault(opDeadLetter)))
+		q.dir.files.Return(items...)
+		return cmp.Or(ctx.Err(), errors.New(q.dir.takeFault(opDeadLetter)))
 	}
-	return skipped, nil
+	return nil
 }
 
 // fileToSkip returns the first file of the queue if Skip may skip it.

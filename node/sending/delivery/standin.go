@@ -28,25 +28,19 @@ type standInState struct {
 
 // startStandIn starts a request to a stand-in for files that have been in doubt for failover_after.
 // A queue has at most one such request in flight.
-func (fo *failover) startStandIn() {
-	q, now := fo.q, time.Now()
-	cl, others := fo.substitutes(now)
+func (q *queue) startStandIn() {
+	now := time.Now()
+	cl, others := q.substitutes(now)
 	if len(others) == 0 {
 		return
 	}
-	period := q.u.period.Load()
-	id, due := fo.takeDue(cl, others, period, now)
+	period := q.env.period.Load()
+	id, due := q.takeDue(cl, others, period, now)
 	if len(due) == 0 {
 		return
 	}
-	q.u.mu.Lock()
-	standIn := q.u.queueLocked(q.cluster, id)
-	q.u.mu.Unlock()
-
-	standIn.mu.Lock()
-	scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return standIn.schedule.Borrow(due, free) })
-	r := newRequestLocked(scheduled, q, standIn, period)
-	standIn.mu.Unlock()
+	standIn := q.uploader.queueOf(q.cluster, id)
+	r, ok := standIn.standInFor(q.dir, due, period)
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -54,41 +48,48 @@ func (fo *failover) startStandIn() {
 	if !ok {
 		return
 	}
-	fo.standInBusy = true
-	if !slices.Contains(fo.standIns, standIn) {
-		fo.standIns = append(fo.standIns, standIn)
+	q.failover.standInBusy = true
+	if !slices.Contains(q.failover.standIns, standIn) {
+		q.failover.standIns = append(q.failover.standIns, standIn)
 	}
-	r.start()
+	q.startLocked(r)
+}
+
+// standInFor returns a request that carries the first of another queue's files to this queue's collector. ok is false,
+// and the request has no files, if the process has no file descriptors left for them.
+func (q *queue) standInFor(from *queueDir, files []*file, period *sendPeriod) (r *request, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	scheduled, ok := q.env.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Borrow(files, free) })
+	return q.newRequestLocked(scheduled, from, period), ok
 }
 
 // endStandIn ends the request to a stand-in, after the directory has been updated.
-func (fo *failover) endStandIn(standIn *queue, deliveredAny bool) {
-	q := fo.q
+func (q *queue) endStandIn(standIn *queue, deliveredAny bool) {
 	if deliveredAny {
-		fo.settleIfEmpty(standIn)
+		q.settleIfEmpty(standIn)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	fo.standInBusy = false
+	q.failover.standInBusy = false
 	signal(q.wake)
 }
 
 // settleIfEmpty sends a stand-in the watermarks of an empty queue, because no later request will carry them.
-func (fo *failover) settleIfEmpty(standIn *queue) {
-	if q := fo.q; q.dir.files.Empty() {
-		ctx, cancel := context.WithTimeout(q.u.ctx, settleTimeout)
+func (q *queue) settleIfEmpty(standIn *queue) {
+	if q.dir.files.Empty() {
+		ctx, cancel := context.WithTimeout(q.env.ctx, settleTimeout)
 		defer cancel()
-		sendWatermarks(ctx, standIn, standInWatermarks(q.dir.files))
+		standIn.sendWatermarks(ctx, standInWatermarks(q.dir.files))
 	}
 }
 
 // takeDue removes files that are due for the same stand-in from the schedule: small files, or one
 // large file. It returns none while a request to a stand-in is in flight.
-func (fo *failover) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time) (standIn fsm.CollectorID, due []*file) {
-	q := fo.q
+func (q *queue) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time) (standIn fsm.CollectorID, due []*file) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if fo.standInBusy {
+	if q.failover.standInBusy {
 		return "", nil
 	}
 	var batch standInBatch
@@ -97,7 +98,7 @@ func (fo *failover) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *se
 		if !isDue || !batch.hasRoomFor(f) {
 			return false
 		}
-		id := fo.chooseStandInLocked(f, cl, others, now)
+		id := q.collector.chooseStandIn(f, cl, others, now)
 		if id == "" || !batch.mayGoTo(id) {
 			return false
 		}
@@ -130,10 +131,10 @@ func (b *standInBatch) add(f *file, standIn fsm.CollectorID) {
 	b.standIn, b.files, b.hasLarge = standIn, b.files+1, schedule.IsLarge(f.item.Size)
 }
 
-// chooseStandInLocked returns the collector to offer a file to, or "" if the file has to wait. The
+// chooseStandIn returns the collector that gets a file instead of c, or "" if the file has to wait. The
 // choice depends on the file's name, so a restart tends to repeat it and causes no further copy.
-func (fo *failover) chooseStandInLocked(f *file, cl fsm.Cluster, others []fsm.CollectorID, now time.Time) fsm.CollectorID {
-	if s := f.standIn; s.id != "" && now.Sub(s.since) < fo.q.collector.failoverAfter {
+func (c *collector) chooseStandIn(f *file, cl fsm.Cluster, others []fsm.CollectorID, now time.Time) fsm.CollectorID {
+	if s := f.standIn; s.id != "" && now.Sub(s.since) < c.failoverAfter {
 		if slices.Contains(others, s.id) {
 			return s.id
 		}
@@ -141,7 +142,8 @@ func (fo *failover) chooseStandInLocked(f *file, cl fsm.Cluster, others []fsm.Co
 	}
 	untried := f.untried(others)
 	if len(untried) == 0 { // every stand-in has failed once: start another round after a backoff
-		f.tried, f.standIn.retryAt = nil, now.Add(fo.q.schedule.Backoff(f.attempts, 0))
+		f.tried = nil
+		f.standIn.retryAt = now.Add(c.schedule.Backoff(f.attempts, 0))
 		return ""
 	}
 	return preferredFor(f, cl, untried)

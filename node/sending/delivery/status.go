@@ -103,8 +103,8 @@ func (u *Uploader) Status() []QueueStatus {
 	for _, p := range u.router.pools {
 		depth := p.files.Depth()
 		all = append(all, QueueStatus{
-			Name: p.files.Name(), Cluster: p.cluster, Depth: depth, Condition: poolCondition(p, depth), HasDirectory: true,
-			Late: p.lateLocked(depth.Oldest),
+			Name: p.files.Name(), Cluster: p.cluster, Depth: depth, Condition: p.conditionLocked(&u.router, depth), HasDirectory: true,
+			Late: p.lateLocked(&u.router, depth.Oldest),
 		})
 	}
 	slices.SortFunc(all, func(a, b QueueStatus) int { return cmp.Compare(a.Name, b.Name) })
@@ -118,13 +118,22 @@ func (u *Uploader) FormerCollectors() map[string]string {
 	defer u.mu.Unlock()
 	nodes := map[string]string{}
 	for _, q := range u.queues {
-		q.mu.Lock()
-		if !q.collector.listed && q.hasFilesLocked() && q.nodeNameLocked() != "" {
-			nodes[q.name] = q.nodeNameLocked()
+		if node := q.formerNode(); node != "" {
+			nodes[q.name] = node
 		}
-		q.mu.Unlock()
 	}
 	return nodes
+}
+
+// formerNode returns the name of the collector's last known node, if the collector has left the table and the queue
+// still has files. Otherwise it returns "".
+func (q *queue) formerNode() string {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.collector.listed || !q.hasFilesLocked() {
+		return ""
+	}
+	return q.nodeNameLocked()
 }
 
 // hasFilesLocked reports whether the queue has queued or retained files.
@@ -133,15 +142,7 @@ func (q *queue) hasFilesLocked() bool {
 }
 
 // nodeNameLocked returns the name of the collector's last known node, or "".
-func (q *queue) nodeNameLocked() string { return q.u.nodeName(q.collector.node) }
-
-// nodeName returns the name of a node of the table, or "".
-func (u *Uploader) nodeName(node string) string {
-	if u.cfg.NodeName != nil && node != "" {
-		return u.cfg.NodeName(node)
-	}
-	return ""
-}
+func (q *queue) nodeNameLocked() string { return q.env.nodeName(q.collector.node) }
 
 func (q *queue) status() QueueStatus {
 	q.mu.Lock()
@@ -159,7 +160,7 @@ func (q *queue) status() QueueStatus {
 	}
 	s.Retained = q.retention.statusLocked()
 	d := diagnosis{q, s.Depth.Files}
-	s.Condition, s.Ordered = d.inOrder(d.condition()), q.u.outbox.Ordered()
+	s.Condition, s.Ordered = d.inOrder(d.condition()), q.env.outbox.Ordered()
 	if first, ok := q.firstLocked(); ok && first.blocks {
 		s.BlockedBy = first.item.Name
 	}
@@ -193,7 +194,7 @@ func (u *Uploader) FileStatus(queue string, id spool.ID) FileStatus {
 		return q.fileStatus(id)
 	}
 	if p := u.router.pools[fsm.ClusterName(cluster)]; p != nil {
-		return FileStatus{Condition: poolCondition(p, p.files.Depth())}
+		return FileStatus{Condition: p.conditionLocked(&u.router, p.files.Depth())}
 	}
 	return FileStatus{Condition: healthy}
 }
@@ -205,7 +206,7 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 	if retained, ok := q.retention.fileStatusLocked(id); ok {
 		return retained
 	}
-	period := q.u.period.Load()
+	period := q.env.period.Load()
 	held := period.closed
 	for f := range q.schedule.Waiting() {
 		if f.item.ID == id {
@@ -215,7 +216,7 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 	if !q.pause.OK() || held {
 		return s // no attempt is scheduled, whatever failed before
 	}
-	if q.u.outbox.Ordered() {
+	if q.env.outbox.Ordered() {
 		return q.fileStatusInOrderLocked(s, id)
 	}
 	if q.collector.failing() {

@@ -27,11 +27,15 @@ func (u *Uploader) Totals() Totals {
 	defer u.mu.Unlock()
 	sum := Totals{DeadLetters: u.events.dead.Load(), Failures: map[string]uint64{}}
 	for _, q := range u.queues {
-		q.mu.Lock()
-		sum.merge(&q.totals)
-		q.mu.Unlock()
+		q.addTotalsTo(&sum)
 	}
 	return sum
+}
+
+func (q *queue) addTotalsTo(sum *Totals) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	sum.merge(&q.totals)
 }
 
 func (t *Totals) countDelivery(f *file, now time.Time) {

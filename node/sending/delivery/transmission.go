@@ -32,6 +32,7 @@ type patchState struct {
 // alone, and the files between such files are sent together.
 type transmission struct {
 	r      *request
+	env    *environment
 	files  []*file
 	offers []link.Offer // one per file, with the whole file as its body
 
@@ -53,7 +54,7 @@ func (t *transmission) run() {
 
 // tryPatch sends the i-th offer, after the offers before it, if it has a useful patch.
 func (t *transmission) tryPatch(i int) {
-	u, f := t.r.from.u, t.files[i]
+	f := t.files[i]
 	if f.patch.blockedWhole {
 		f.patch.blockedWhole = false
 		return
@@ -65,7 +66,7 @@ func (t *transmission) tryPatch(i int) {
 		return
 	}
 	began := time.Now()
-	o, stored := u.patcher.encode(u.ctx, t.r.turn.slots[f], t.offers[i])
+	o, stored := t.env.patcher.encode(t.env.ctx, t.r.turn.slots[f], t.offers[i])
 	t.local += time.Since(began)
 	if stored == nil {
 		return
@@ -96,7 +97,7 @@ func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Resul
 	first := link.ErrorOf(result.Err)
 	switch {
 	case first.Code == link.CodePatchRejected:
-		t.r.from.u.patcher.cache.Forget(t.r.turn.slots[f])
+		t.env.patcher.forget(t.r.turn.slots[f])
 	case !mayBlamePatch(first):
 		return result
 	default:
@@ -105,7 +106,7 @@ func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Resul
 			return result
 		}
 	}
-	t.r.from.u.cfg.Logger.Debug("sending the whole file instead of a patch", "item", whole.Key, "name", whole.Name, "err", first)
+	t.env.cfg.Logger.Debug("sending the whole file instead of a patch", "item", whole.Key, "name", whole.Name, "err", first)
 	if result = t.send([]link.Offer{whole})[0]; result.Err == nil {
 		return result
 	}
@@ -142,22 +143,22 @@ func (t *transmission) send(offers []link.Offer) []spool.Result {
 		}
 	}
 	if o := offers[0]; len(offers) == 1 && o.BodySize() > schedule.MaxBufferedSize {
-		o.Body = t.r.from.u.uploads.watch(t.r, o)
+		o.Body = t.env.uploads.watch(t.r, o)
 		return t.r.link.Send(t.r.sendContext(), []link.Offer{o})
 	}
 	results := t.r.link.Send(t.r.sendContext(), offers)
-	t.r.from.u.uploads.countUnwatched(offers, results)
+	t.env.uploads.countUnwatched(offers, results)
 	return results
 }
 
 // add records the next results. As in [link.Link.Send], the remaining offers are not sent after a failure of the
 // collector as a whole, or after any failure in an ordered queue.
 func (t *transmission) add(results []spool.Result) {
-	u, began := t.r.from.u, time.Now()
+	began := time.Now()
 	var unsent error
 	for i, result := range results {
 		if result.Err == nil {
-			u.patcher.record(u.ctx, t.r.to.name, t.offers[len(t.results)+i], result.Receipt)
+			t.env.patcher.record(t.env.ctx, t.r.to.name, t.offers[len(t.results)+i], result.Receipt)
 		} else if e := *link.ErrorOf(result.Err); t.r.InOrder {
 			unsent = link.ErrBehind
 		} else if !e.FileSpecific() && e.Code != link.CodeSource {

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -22,28 +20,17 @@ import (
 // Goroutines: claimLoop claims files, each queue and each pool runs a loop, and each request has its
 // own goroutine.
 //
-// Lock order: the workMu of a queue or pool, Uploader.mu, queue.mu, and then queueDir.mu or
-// OpenFiles.mu. No goroutine holds the mu of two queues. With any mu held, call only the outbox
-// methods that never wait for the disk (such as Len, Depth and Retain), because the outbox calls admit under
-// its own lock.
+// Lock order: the workMu of a queue or pool, Uploader.mu, queue.mu, and then queueDir.mu, patcher.mu or
+// OpenFiles.mu. Only the methods of a type take its locks, and no goroutine holds the mu of two queues. With any mu
+// held, call only the outbox methods that never wait for the disk (such as Len, Depth and Retain), because the outbox
+// calls admit under its own lock.
 type Uploader struct {
-	cfg      Config
-	outbox   *outbox.Outbox
+	environment
 	openLink link.Opener
-	reader   *reader
-	patcher  *patcher
-	events   *recorder
-	uploads  uploads
+	cancel   context.CancelFunc // ends ctx
 
-	ctx      context.Context // canceled by Close
-	cancel   context.CancelFunc
-	wg       sync.WaitGroup
-	closing  atomic.Bool  // no new work starts
-	requests atomic.Int64 // in flight
-
-	period        atomic.Pointer[sendPeriod] // the state of the send window; never nil
-	routesChanged atomic.Bool                // claims in format version 1 must be routed again
-	claimErr      atomic.Pointer[error]      // why the last claim failed; nil if it succeeded
+	routesChanged atomic.Bool           // claims in format version 1 must be routed again
+	claimErr      atomic.Pointer[error] // why the last claim failed; nil if it succeeded
 
 	mu       sync.Mutex // guards the fields below
 	router   router
@@ -60,9 +47,11 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 		cfg.OpenFiles = NewOpenFiles(0)
 	}
 	u := &Uploader{
-		cfg: cfg, outbox: ob, openLink: open, reader: newReader(), ctx: ctx, cancel: cancel,
-		events: &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
-		queues: map[string]*queue{}, patcher: newPatcher(ob.Versions(), cfg.Logger),
+		environment: environment{
+			cfg: cfg, outbox: ob, ctx: ctx, reader: newReader(), patcher: newPatcher(ob.Versions(), cfg.Logger),
+			events: &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
+		},
+		openLink: open, cancel: cancel, queues: map[string]*queue{},
 		router: router{
 			pools: map[fsm.ClusterName]*pool{}, known: map[fsm.ClusterName][]*queue{}, ordered: ob.Ordered(), outboxKey: ob.SpoolID().String(),
 		},
@@ -166,11 +155,29 @@ func (u *Uploader) EndBackoff() {
 	defer u.mu.Unlock()
 	now := time.Now()
 	for _, q := range u.queues {
-		q.updateCollector(func(c *collector) {
-			c.schedule.EndBackoff(now)
-			q.retention.endBackoffLocked(now)
-		})
+		q.endBackoff(now)
 	}
+}
+
+// routes returns the argument of the last SetRoutes.
+func (u *Uploader) routes() Routes {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.router.Routes
+}
+
+// alternativesTo returns the cluster of q and its other available collectors.
+func (u *Uploader) alternativesTo(q *queue, now time.Time) (fsm.Cluster, []fsm.CollectorID) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.router.others(q, now)
+}
+
+// queueOf is queueLocked for a caller without the mutex.
+func (u *Uploader) queueOf(cluster fsm.ClusterName, id fsm.CollectorID) *queue {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.queueLocked(cluster, id)
 }
 
 // queueLocked returns the queue of a collector in a cluster, creating it if needed. A new queue has
@@ -179,9 +186,9 @@ func (u *Uploader) queueLocked(cluster fsm.ClusterName, id fsm.CollectorID) *que
 	name := outbox.QueueName(string(cluster), string(id))
 	q := u.queues[name]
 	if q == nil {
-		q = newQueue(u, cluster, id)
-		q.pause = u.router.pauseOf(cluster, id)
-		u.queues[name], u.router.known[cluster] = q, append(u.router.known[cluster], q)
+		q = newQueue(&u.environment, u, cluster, id, u.router.pauseOf(cluster, id))
+		u.queues[name] = q
+		u.router.known[cluster] = append(u.router.known[cluster], q)
 		if u.down[id] {
 			q.updateCollector(func(c *collector) { c.setGossip(true, time.Now()) })
 		}
@@ -201,9 +208,4 @@ func signal(c chan struct{}) {
 	case c <- struct{}{}:
 	default:
 	}
-}
-
-// stopped reports whether err only means that the uploader has stopped.
-func (u *Uploader) stopped(err error) bool {
-	return u.ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, spool.ErrClosed))
 }

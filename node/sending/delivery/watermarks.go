@@ -28,31 +28,36 @@ func sendFinalWatermarks(ctx context.Context, queues []*queue) {
 	var group errgroup.Group
 	group.SetLimit(settleParallel)
 	for _, q := range queues {
-		q.mu.Lock()
-		dir, withEarlier, standIns := q.dir, !q.collector.hasEarlierWatermarks, q.failover.standIns
-		q.mu.Unlock()
-		if dir == nil {
-			continue
-		}
-		watermarks, _ := dir.files.Watermarks(withEarlier)
-		group.Go(func() error { sendWatermarks(ctx, q, watermarks); return nil })
-		for _, standIn := range standIns {
-			group.Go(func() error { sendWatermarks(ctx, standIn, standInWatermarks(dir.files)); return nil })
-		}
+		q.startFinalWatermarks(ctx, &group)
 	}
 	_ = group.Wait() // always nil
 }
 
-// sendWatermarks sends watermarks to the collector of a queue, if it is healthy. A failure only
+// startFinalWatermarks adds one request to group for the queue's collector, and one for each of its stand-ins.
+func (q *queue) startFinalWatermarks(ctx context.Context, group *errgroup.Group) {
+	q.mu.Lock()
+	dir, withEarlier, standIns := q.dir, !q.collector.hasEarlierWatermarks, q.failover.standIns
+	q.mu.Unlock()
+	if dir == nil {
+		return
+	}
+	watermarks, _ := dir.files.Watermarks(withEarlier)
+	group.Go(func() error { q.sendWatermarks(ctx, watermarks); return nil })
+	for _, standIn := range standIns {
+		group.Go(func() error { standIn.sendWatermarks(ctx, standInWatermarks(dir.files)); return nil })
+	}
+}
+
+// sendWatermarks sends watermarks to the queue's collector, if it is healthy. A failure only
 // costs the collector some disk space.
-func sendWatermarks(ctx context.Context, to *queue, watermarks []spool.Watermark) {
-	to.mu.Lock()
-	target, healthy := to.collector.link, to.collector.healthy()
-	to.mu.Unlock()
+func (q *queue) sendWatermarks(ctx context.Context, watermarks []spool.Watermark) {
+	q.mu.Lock()
+	target, healthy := q.collector.link, q.collector.healthy()
+	q.mu.Unlock()
 	if !healthy {
 		return
 	}
-	if err := target.Settle(ctx, to.u.outbox.SpoolID(), watermarks); err != nil {
-		to.u.cfg.Logger.Debug("cannot send the final watermarks", "collector", to.id, "err", err)
+	if err := target.Settle(ctx, q.env.outbox.SpoolID(), watermarks); err != nil {
+		q.env.cfg.Logger.Debug("cannot send the final watermarks", "collector", q.id, "err", err)
 	}
 }
