@@ -11,7 +11,7 @@ type Arrival struct {
 }
 
 // publishedFunc returns the function for inbox.Config.Published. It records the files in the history and in
-// the collector's retention, and reports each to [Config.Arrived].
+// the collector's retentionObserver, and reports each to [Config.Arrived].
 func (in *Inboxes) publishedFunc(r *role, record recorder) func([]inbox.Publication) {
 	senderOf := func(p inbox.Publication) string { return in.names.of(p.Sender, "", record.eventOf(p).Peer) }
 	return func(all []inbox.Publication) {

@@ -33,9 +33,9 @@ type role struct {
 	listener  *listen.Listener // nil if the collector opens no port
 	contacted atomic.Int64     // when a sender was last authorized, in Unix seconds; 0 for never
 	monitor   disk.Monitor
-	stalled   atomic.Bool    // the result of the last isStalled
-	check     diskguard.Task // runs checkLocked
-	retention retention      // used only with `acknowledge: processed`
+	stalled   atomic.Bool       // the result of the last isStalled
+	check     diskguard.Task    // runs checkLocked
+	retention retentionObserver // used only with `acknowledge: processed`
 
 	checking longlock.Mutex               // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
@@ -139,36 +139,52 @@ func (s stalledInbox) AcknowledgesProcessed() bool { return s.acknowledgesProces
 
 // checkOne checks one inbox and waits at most timeout for the result.
 func (in *Inboxes) checkOne(r *role, timeout time.Duration) {
-	r.check.Run(timeout, func() {
-		r.checking.Lock()
-		defer r.checking.Unlock()
-		if !r.closed {
-			_ = r.monitor.Run(func() error { return in.checkLocked(r) }) // the inbox reports the error
-		}
-	})
+	r.check.Run(timeout, func() { r.checkInbox(in.life, in.cfg.Mounts) })
 }
 
-func (in *Inboxes) checkLocked(r *role) error {
-	defer r.refreshEachLocked()
-	var box *inbox.Inbox
-	var err error
-	if r.open == nil {
-		box, err = r.inbox.Load().Follow(in.life)
-	} else if box, err = r.open(); err == nil {
-		r.open = nil
-	} else {
-		box = inbox.Unavailable(err)
+// checkInbox opens the inbox, or follows it to a new directory, unless the collector is closed.
+func (r *role) checkInbox(life context.Context, mounts *diskguard.Mounts) {
+	r.checking.Lock()
+	defer r.checking.Unlock()
+	if !r.closed {
+		_ = r.monitor.Run(func() error { return r.checkLocked(life, mounts) }) // the inbox reports the error
 	}
-	isReopened := box != nil && r.inbox.Swap(box) != box // perhaps with the same ledger on another disk
+}
+
+func (r *role) checkLocked(life context.Context, mounts *diskguard.Mounts) error {
+	defer r.refreshEachLocked()
+	box, err := r.nextInboxLocked(life)
+	if box == nil {
+		return err
+	}
+	previous := r.inbox.Swap(box)
 	if err != nil || box.Err() != nil {
 		return err
 	}
 	id, err := box.LedgerID()
-	if was := r.ledger.Load(); err == nil && (isReopened || was == nil || *was != id) {
-		r.ledger.Store(&id)
-		in.cfg.Mounts.Record(r.cfg.Spool, id.String())
+	if err != nil {
+		return err
 	}
-	return err
+	isReopened := previous != box // perhaps with the same ledger on another disk
+	if was := r.ledger.Load(); isReopened || was == nil || *was != id {
+		r.ledger.Store(&id)
+		mounts.Record(r.cfg.Spool, id.String())
+	}
+	return nil
+}
+
+// nextInboxLocked returns the inbox that handles requests from now on. With an error, it may return an inbox that
+// reports the error, or nil if the present inbox stays.
+func (r *role) nextInboxLocked(life context.Context) (*inbox.Inbox, error) {
+	if r.open == nil {
+		return r.inbox.Load().Follow(life)
+	}
+	box, err := r.open()
+	if err != nil {
+		return inbox.Unavailable(err), err
+	}
+	r.open = nil
+	return box, nil
 }
 
 // Close stops listening, lets running requests finish until ctx ends, aborts the others, and closes

@@ -12,4 +12,12 @@
 // that retain nothing ([Unprotected]).
 //
 // Package httpapi/transfer implements the protocol, and package spool/inbox keeps the files on disk.
+//
+// # Terms
+//
+// A role is one running collector: an inbox and its HTTP endpoint.
+//
+// A ledger is an inbox's record of the files that it has published, by which it recognizes a repeated file.
+//
+// A file is unprotected if its inbox has `acknowledge: processed`, but its sender has not retained a copy.
 package receiving

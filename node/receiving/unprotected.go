@@ -32,7 +32,7 @@ func (u *Unprotected) add(files int, sender string) {
 	}
 }
 
-// retention finds the senders that retain nothing. A request does not say whether its sender retains files,
+// retentionObserver finds the senders that retain nothing. A request does not say whether its sender retains files,
 // because that would cost bytes without the setting. The collector infers it:
 //
 //   - A file whose idempotency key is not an item id is unprotected until a query names it, as those of
@@ -41,7 +41,7 @@ func (u *Unprotected) add(files int, sender string) {
 //     without any query retains nothing.
 //
 // The zero value is ready to use. Safe for concurrent use.
-type retention struct {
+type retentionObserver struct {
 	mu      sync.Mutex
 	epochs  map[outboxEpoch]*epochFiles
 	unasked map[string]string // the senders of the files that are not from an outbox, by idempotency key
@@ -71,7 +71,7 @@ const (
 )
 
 // published records a file. senderOf is called only if the name is needed.
-func (r *retention) published(p inbox.Publication, senderOf func(inbox.Publication) string) {
+func (r *retentionObserver) published(p inbox.Publication, senderOf func(inbox.Publication) string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id, err := spool.ParseID(spool.BareKey(p.ID))
@@ -88,7 +88,7 @@ func (r *retention) published(p inbox.Publication, senderOf func(inbox.Publicati
 
 // addUnaskedLocked records a file that is not from an outbox. At maxUnasked, the recorded files become
 // unprotected for good.
-func (r *retention) addUnaskedLocked(key, sender string) {
+func (r *retentionObserver) addUnaskedLocked(key, sender string) {
 	if _, isTaken := r.unasked[key]; isTaken || key == "" {
 		r.others.add(1, sender)
 		return
@@ -103,7 +103,7 @@ func (r *retention) addUnaskedLocked(key, sender string) {
 }
 
 // asked records a query.
-func (r *retention) asked(keys []string) {
+func (r *retentionObserver) asked(keys []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, key := range keys {
@@ -116,10 +116,10 @@ func (r *retention) asked(keys []string) {
 }
 
 // settled records the watermarks of an outbox.
-func (r *retention) settled(id spool.SpoolID, marks []spool.Watermark) {
+func (r *retentionObserver) settled(id spool.SpoolID, watermarks []spool.Watermark) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, m := range marks {
+	for _, m := range watermarks {
 		if e := r.epochs[outboxEpoch{id, m.Epoch}]; e != nil && e.behavior == undetermined && m.Seq >= e.firstSeq {
 			e.behavior = settlesUnasked
 		}
@@ -127,7 +127,7 @@ func (r *retention) settled(id spool.SpoolID, marks []spool.Watermark) {
 }
 
 // unprotected returns the files that are known to be unprotected.
-func (r *retention) unprotected() Unprotected {
+func (r *retentionObserver) unprotected() Unprotected {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	total := r.withEpochsLocked()
@@ -138,7 +138,7 @@ func (r *retention) unprotected() Unprotected {
 }
 
 // withEpochsLocked returns r.others together with the unprotected files of the observed epochs.
-func (r *retention) withEpochsLocked() Unprotected {
+func (r *retentionObserver) withEpochsLocked() Unprotected {
 	total := r.others
 	for _, e := range r.epochs {
 		if e.behavior == settlesUnasked {
@@ -149,7 +149,7 @@ func (r *retention) withEpochsLocked() Unprotected {
 }
 
 // epochLocked returns the record of a file's epoch. At maxEpochs, the observation of all epochs starts again.
-func (r *retention) epochLocked(id spool.ID) *epochFiles {
+func (r *retentionObserver) epochLocked(id spool.ID) *epochFiles {
 	key := outboxEpoch{id.Spool, id.Epoch}
 	if e := r.epochs[key]; e != nil {
 		return e
@@ -161,10 +161,10 @@ func (r *retention) epochLocked(id spool.ID) *epochFiles {
 	return r.epochs[key]
 }
 
-// observedInbox reports the queries and watermarks that reach an inbox to its retention.
+// observedInbox reports the queries and watermarks that reach an inbox to its retentionObserver.
 type observedInbox struct {
 	trackingInbox
-	retention *retention
+	retention *retentionObserver
 }
 
 func (in observedInbox) States(keys []string) ([]spool.Processing, error) {
@@ -172,7 +172,7 @@ func (in observedInbox) States(keys []string) ([]spool.Processing, error) {
 	return in.trackingInbox.States(keys)
 }
 
-func (in observedInbox) Settle(id spool.SpoolID, marks []spool.Watermark) {
-	in.retention.settled(id, marks)
-	in.trackingInbox.Settle(id, marks)
+func (in observedInbox) Settle(id spool.SpoolID, watermarks []spool.Watermark) {
+	in.retention.settled(id, watermarks)
+	in.trackingInbox.Settle(id, watermarks)
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
-func publishFrom(r *retention, sender, key string) {
+func publishFrom(r *retentionObserver, sender, key string) {
 	r.published(inbox.Publication{Receipt: spool.Receipt{ID: key}}, func(inbox.Publication) string { return sender })
 }
 
 func TestSendersThatRetainNothingAreRecognized(t *testing.T) {
-	var r retention
+	var r retentionObserver
 	older, newer := spool.NewSpoolID(), spool.NewSpoolID()
 	id := func(s spool.SpoolID, seq uint64) string { return spool.ID{Spool: s, Epoch: 1, Seq: seq}.String() }
 	settle := func(s spool.SpoolID, seq uint64) { r.settled(s, []spool.Watermark{{Epoch: 1, Seq: seq}}) }
@@ -38,7 +38,7 @@ func TestSendersThatRetainNothingAreRecognized(t *testing.T) {
 }
 
 func TestUnaskedFilesAreBoundedAndKeepTheirCount(t *testing.T) {
-	var r retention
+	var r retentionObserver
 	for i := range maxUnasked + 10 {
 		publishFrom(&r, "laptop", fmt.Sprint("key-", i))
 	}
@@ -48,7 +48,7 @@ func TestUnaskedFilesAreBoundedAndKeepTheirCount(t *testing.T) {
 }
 
 func TestRetentionIsBoundedAndKeepsItsCount(t *testing.T) {
-	var r retention
+	var r retentionObserver
 	id := spool.ID{Spool: spool.NewSpoolID(), Seq: 1}
 	for id.Epoch = range uint64(maxEpochs + 10) {
 		publishFrom(&r, fmt.Sprint("n", id.Epoch%10), id.String())
