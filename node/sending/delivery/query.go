@@ -235,7 +235,7 @@ func (h *holder) recordFailure(e *link.Error, now time.Time) {
 	h.failures++
 }
 
-// recordStates records the states in a response, and returns those that have changed.
+// recordStates records the states in a response, and returns the changes.
 func (h *holder) recordStates(files []*retainedFile, states []spool.Processing) (changes []stateChange) {
 	h.failure, h.failures, h.quickRetries = nil, 0, 0
 	for i, f := range files {
