@@ -66,7 +66,7 @@ func (o *Outboxes) Check() {
 }
 
 // run gives a directory a role that has just been opened.
-func (o *Outboxes) run(d *directory, next state, r *role) {
+func (o *Outboxes) run(d *outboxDir, next state, r *role) {
 	o.dirs.enter(d, next, r, nil)
 	o.Router.route() // the table may have changed since the role was opened
 }
@@ -104,7 +104,7 @@ func (o *Outboxes) openPending(timeout time.Duration) error {
 }
 
 // beginAttempt starts to open a pending directory.
-func (o *Outboxes) beginAttempt(d *directory, timeout time.Duration) {
+func (o *Outboxes) beginAttempt(d *outboxDir, timeout time.Duration) {
 	monitor := d.opening
 	a := &attempt{cfg: d.cfg, deadline: time.Now().Add(timeout)}
 	former := o.dirs.formerStaging(d.cfg)
@@ -126,7 +126,7 @@ func (o *Outboxes) beginAttempt(d *directory, timeout time.Duration) {
 }
 
 // collect applies the result of a directory's finished attempt, if any.
-func (o *Outboxes) collect(d *directory) {
+func (o *Outboxes) collect(d *outboxDir) {
 	a := d.attempt
 	if a == nil || !diskguard.ClosedBy(a.done, time.Now()) {
 		return
@@ -147,7 +147,7 @@ func (o *Outboxes) collect(d *directory) {
 
 // checkLocation decides whether an outbox is open or away. If its directory was replaced, it opens the new one and
 // drains the previous one alongside it.
-func (o *Outboxes) checkLocation(d *directory) {
+func (o *Outboxes) checkLocation(d *outboxDir) {
 	r := d.role
 	err := r.outbox.CheckLocation()
 	if err != nil {
@@ -165,7 +165,7 @@ func (o *Outboxes) checkLocation(d *directory) {
 	switch {
 	case err == nil:
 		o.dirs.enter(d, stateOpen, r, nil)
-	case isRemoved && time.Since(d.removed) < removeTime && r.outbox.IsAt(d.spool):
+	case isRemoved && time.Since(d.removed) < removeTime && r.outbox.IsAt(d.configuredPath):
 		// Another program may still be removing the outbox recursively. Recreating the outbox's
 		// directories now would make that removal fail.
 	case errors.Is(err, outbox.ErrMoved):
@@ -185,7 +185,7 @@ func (o *Outboxes) checkLocation(d *directory) {
 }
 
 // openInPlace opens the directory now at an outbox's path. It returns nil if that is not usable yet.
-func (o *Outboxes) openInPlace(d *directory, cause error) *role {
+func (o *Outboxes) openInPlace(d *outboxDir, cause error) *role {
 	o.releasePath(d)
 	next, err := o.opener.openMounted(o.life, d.cfg)
 	if err != nil {
@@ -198,15 +198,15 @@ func (o *Outboxes) openInPlace(d *directory, cause error) *role {
 
 // releasePath closes any other role whose directory is now at d's path. That happens when a link is
 // switched back or two outboxes swap directories.
-func (o *Outboxes) releasePath(d *directory) {
+func (o *Outboxes) releasePath(d *outboxDir) {
 	for _, other := range o.dirs.in(stateOpen, stateAway, stateDraining) {
 		r := other.role
 		switch {
-		case other == d || !r.outbox.IsAt(d.spool):
+		case other == d || !r.outbox.IsAt(d.configuredPath):
 		case other.state == stateDraining:
 			o.finishDraining(other)
 		case errors.Is(r.outbox.CheckLocation(), outbox.ErrMoved):
-			o.dirs.enter(other, stateAway, r, fmt.Errorf("its directory was moved to %s", d.spool)) // Check reopens it in its turn
+			o.dirs.enter(other, stateAway, r, fmt.Errorf("its directory was moved to %s", d.configuredPath)) // Check reopens it in its turn
 			r.closeWithin(o.life, replacedCloseTime)
 		}
 	}
@@ -214,10 +214,10 @@ func (o *Outboxes) releasePath(d *directory) {
 
 // drainPrevious gives an outbox its next role, and adds its previous directory to the list. If MaxFormer directories are
 // draining already, it closes the first empty one, or else the oldest.
-func (o *Outboxes) drainPrevious(d *directory, next *role) {
+func (o *Outboxes) drainPrevious(d *outboxDir, next *role) {
 	d.role.copying.stop()
 	if others := o.dirs.in(stateDraining); len(others) >= MaxFormer {
-		if i := slices.IndexFunc(others, func(other *directory) bool { return other.role.isDrained() }); i >= 0 {
+		if i := slices.IndexFunc(others, func(other *outboxDir) bool { return other.role.isDrained() }); i >= 0 {
 			o.finishDraining(others[i])
 		} else {
 			o.postpone(others[0])
@@ -225,11 +225,8 @@ func (o *Outboxes) drainPrevious(d *directory, next *role) {
 	}
 	former := o.formerRole(d.role.cfg, d.role)
 	former.moved = time.Now()
-	previous := &directory{view: view{state: stateDraining, since: former.moved, cfg: d.cfg, spool: d.spool, role: former}}
-	o.dirs.locked(func() { // in one step, so that a report has each file once
-		o.dirs.list = append(o.dirs.list, previous)
-		d.role = next
-	})
+	previous := &outboxDir{view: view{state: stateDraining, since: former.moved, cfg: d.cfg, configuredPath: d.configuredPath, role: former}}
+	o.dirs.replaceRole(d, next, previous)
 	o.run(d, stateOpen, next)
 }
 
@@ -245,7 +242,7 @@ func (o *Outboxes) formerRole(c config.Uploader, r *role) *role {
 }
 
 // checkDraining closes a draining directory that is empty or gone.
-func (o *Outboxes) checkDraining(d *directory) {
+func (o *Outboxes) checkDraining(d *outboxDir) {
 	switch err := d.role.outbox.CheckIntact(); {
 	case errors.Is(err, outbox.ErrGone):
 		o.finishDraining(d)
@@ -257,14 +254,14 @@ func (o *Outboxes) checkDraining(d *directory) {
 }
 
 // finishDraining closes and forgets a draining directory.
-func (o *Outboxes) finishDraining(d *directory) {
+func (o *Outboxes) finishDraining(d *outboxDir) {
 	r := d.role
 	o.dirs.forget(d)
 	r.closeWithin(o.life, replacedCloseTime)
 }
 
 // postpone closes a draining directory, which then waits to be reopened.
-func (o *Outboxes) postpone(d *directory) {
+func (o *Outboxes) postpone(d *outboxDir) {
 	o.dirs.updateRecord(d)
 	if d.path == "" {
 		o.finishDraining(d)
@@ -293,7 +290,7 @@ func (o *Outboxes) openWaiting() {
 }
 
 // openFormer opens a waiting directory. It returns neither a role nor an error if the directory needs no draining.
-func (o *Outboxes) openFormer(d *directory) (*role, error) {
+func (o *Outboxes) openFormer(d *outboxDir) (*role, error) {
 	id, err := outbox.ReadSpoolID(d.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -319,7 +316,7 @@ func (o *Outboxes) openFormer(d *directory) (*role, error) {
 
 // missingFormer returns the error for a former outbox that is not at its path. It returns nil if the
 // directory was empty or is open at another path.
-func (o *Outboxes) missingFormer(d *directory) error {
+func (o *Outboxes) missingFormer(d *outboxDir) error {
 	if d.isDrained || slices.ContainsFunc(o.dirs.roles(), func(r *role) bool { return r.outbox.SpoolID().String() == d.record.ID }) {
 		return nil
 	}

@@ -46,7 +46,7 @@ type leftovers struct {
 
 // countLeftovers counts the files of the closed and orphaned directories, and forgets ended directories. An orphaned
 // directory without another use stays in the list, so that it is drained or reported as missing when its outbox returns.
-func (ds *directories) countLeftovers() {
+func (ds *outboxDirs) countLeftovers() {
 	for _, d := range ds.in(stateClosed, stateOrphaned) {
 		next := ds.count(d)
 		ds.locked(func() { d.view = next })
@@ -59,14 +59,14 @@ func (ds *directories) countLeftovers() {
 }
 
 // count returns the view of a directory with a new count. It waits at most diskguard.CheckWait.
-func (ds *directories) count(d *directory) view {
+func (ds *outboxDirs) count(d *outboxDir) view {
 	v := d.view
 	if v.record.ID == "" || !ds.ownsPath(d) {
 		v.left = leftovers{isEnded: true}
 		return v
 	}
 	v.left = leftovers{reuse: ds.reuseOf(&v)}
-	v.left.isMoving = slices.ContainsFunc(ds.in(statePending), func(next *directory) bool { return next.cfg.Copy != "" && next.cfg.Copy == v.record.Copy })
+	v.left.isMoving = slices.ContainsFunc(ds.in(statePending), func(next *outboxDir) bool { return next.cfg.Copy != "" && next.cfg.Copy == v.record.Copy })
 	counted := v // a task that hangs keeps this copy
 	open := ds.roles()
 	if !d.counting.Run(diskguard.CheckWait, func() { counted.count(ds.mounts.Host(), open) }) {
@@ -74,13 +74,13 @@ func (ds *directories) count(d *directory) view {
 		return v
 	}
 	if counted.left.err == nil {
-		counted.strays = strayRecord{Abandoned: v.strays.Abandoned}
+		counted.strays = v.strays.withoutFiles()
 	}
 	return counted
 }
 
 // reuseOf returns the use that accounts for the visible files of a directory. It does not access the disk.
-func (ds *directories) reuseOf(v *view) reuse {
+func (ds *outboxDirs) reuseOf(v *view) reuse {
 	if ds.isInbox != nil && ds.isInbox(v.path) {
 		return reusedAsInbox
 	}

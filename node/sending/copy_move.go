@@ -15,7 +15,7 @@ import (
 )
 
 // formerStaging returns the closed outboxes of a copied directory.
-func (ds *directories) formerStaging(c config.Uploader) []view {
+func (ds *outboxDirs) formerStaging(c config.Uploader) []view {
 	return slices.DeleteFunc(ds.views(stateClosed), func(v view) bool { return c.Copy == "" || v.record.Copy != c.Copy })
 }
 
@@ -52,7 +52,7 @@ func isMoving(removed config.Uploader, next []config.Uploader) bool {
 }
 
 // isMovingIn reports whether a pending outbox waits only for a move that has neither failed nor stalled.
-func (d *directory) isMovingIn() bool {
+func (d *outboxDir) isMovingIn() bool {
 	isRunning := d.attempt != nil && d.attempt.isMove
 	return isRunning && errors.Is(d.cause, diskguard.ErrOpening) && !diskguard.IsStalled(d.opening)
 }

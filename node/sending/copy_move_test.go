@@ -24,13 +24,13 @@ func TestSlowMoveFailsNeitherReloadNorWait(t *testing.T) {
 	next := r.cfg
 	next.Copy = t.TempDir()
 	next.Spool = t.TempDir()
-	d := o.dirs.ensure(next.Spool)
+	d := o.dirs.ensureCurrentAt(next.Spool)
 	d.attempt = &attempt{isMove: true, done: make(chan struct{})}
 	defer func() { d.attempt = nil }()
 	if done := o.Reload([]config.Uploader{next}, func() {}); len(done.Retried) > 0 || len(done.Left) != 1 {
 		t.Errorf("got %+v", done)
 	}
-	former := o.dirs.at(r.cfg.Spool)
+	former := o.dirs.currentAt(r.cfg.Spool)
 	former.record.Copy = next.Copy
 	o.dirs.countLeftovers()
 	former.left.Files = 1

@@ -7,7 +7,7 @@
 //
 // # Directories
 //
-// Each directory that is or was an outbox has one value of type directory, which is in one state:
+// Each directory that is or was an outbox has one value of type outboxDir, which is in one state:
 //
 //	         configured            opened          path unusable
 //	closed ─────────────▶ pending ───────▶ open ◀───────────────▶ away
@@ -35,4 +35,23 @@
 //
 // Subpackage delivery decides what to send, and httplink connects it to the collectors. Package spool/outbox keeps the
 // files on disk.
+//
+// # Terms
+//
+// A role is an open outbox together with the goroutines and connections that empty it.
+//
+// The spool id is the UUID in an outbox's .relay. It identifies the directory wherever the directory is moved.
+//
+// A former directory was an outbox until another directory took its path. Any other directory is current.
+//
+// A record is what the node stores about a directory for its next start (records.go). A view is the part of an
+// outboxDir that other goroutines may copy.
+//
+// Leftovers are the unsent files in a closed or orphaned directory.
+//
+// Stray files were written to the path of an outbox while its disk was not mounted. The mount hides them.
+//
+// A managed outbox follows from a site's right to send to a cluster, and is not in the configuration file.
+//
+// A held outbox leaves its files unclaimed, because the table may still lack some of their recipients.
 package sending

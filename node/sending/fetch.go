@@ -153,7 +153,9 @@ func (r *role) locateFetched(ctx context.Context, search *trace.Search) error {
 		found = slices.Delete(found, 0, max(0, len(found)-maxFetchedSteps))
 	}
 	claim, isByID := search.ClaimOfID(r.name)
-	matches := func(name string) bool { return search.Wanted.Matches(spool.ID{}, name) || (isByID && name == claim.Name) }
+	matches := func(name string) bool {
+		return search.Wanted.Matches(spool.ID{}, name) || (isByID && name == claim.Name)
+	}
 	err := fetch.FindOrigins(ctx, r.path(), matches, func(o fetch.Origin) error {
 		if isByID && (o.As != claim.Name || o.At.After(claim.At)) { // later versions must not displace the wanted one
 			return ctx.Err()

@@ -42,7 +42,7 @@ func (b Backlog) isWaiting() bool { return b.Partial || b.Unsent > 0 }
 
 // Flusher empties the outboxes of a stopping node, and counts the files that stay. Safe for concurrent use.
 type Flusher struct {
-	dirs    *directories
+	dirs    *outboxDirs
 	log     *slog.Logger
 	quiet   atomic.Pointer[time.Duration] // how long Flush waits for a further file; nil before Flush
 	flushed atomic.Bool                   // Flush has left nothing to send

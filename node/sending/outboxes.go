@@ -75,7 +75,7 @@ type Config struct {
 // Outboxes opens and closes the outboxes as their directories and the configuration change, and reports on them. Safe
 // for concurrent use.
 //
-// The mutexes are locked in the order Outboxes.changing, Router.mu, directories.mu. Only the first is held while an
+// The mutexes are locked in the order Outboxes.changing, Router.mu, outboxDirs.mu. Only the first is held while an
 // outbox is opened or closed. A status report does not need that mutex, so a hung disk cannot block
 // the report.
 type Outboxes struct {
@@ -84,7 +84,7 @@ type Outboxes struct {
 
 	life    context.Context // ends when the node closes
 	node    *Config         // as given to New; dirs has the current outboxes
-	dirs    *directories
+	dirs    *outboxDirs
 	opener  *opener
 	names   nameCache
 	moved   chan struct{} // capacity 1: an outbox may have been replaced
@@ -96,7 +96,7 @@ type Outboxes struct {
 // New loads the saved state from the data directory. It opens no outbox. The context "life" must
 // end when the node begins to close.
 func New(life context.Context, cfg Config) (*Outboxes, error) {
-	dirs, err := loadDirectories(cfg)
+	dirs, err := loadOutboxDirs(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (o *Outboxes) CollectorPause(id fsm.CollectorID) (httpapi.Pause, bool) {
 // hung disk.
 func (o *Outboxes) Monitor(path string) *disk.Monitor {
 	for _, v := range o.dirs.views(stateOpen, stateAway) {
-		if v.spool == path {
+		if v.configuredPath == path {
 			return v.role.monitor
 		}
 	}
@@ -190,7 +190,7 @@ func (o *Outboxes) closeAttempts(ctx context.Context) error {
 }
 
 // schedule registers the rescan schedule of an outbox, replacing any previous one.
-func (o *Outboxes) schedule(d *directory, c config.Uploader) {
+func (o *Outboxes) schedule(d *outboxDir, c config.Uploader) {
 	schedule, err := config.ParseCron(c.CronTime)
 	if err != nil { // Load has checked the schedule
 		d.role.log.Error("cannot schedule the rescans of the outbox", "err", err)

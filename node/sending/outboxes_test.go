@@ -80,7 +80,7 @@ func TestOutboxIsNotRecreatedDuringItsRemoval(t *testing.T) {
 	if err := os.RemoveAll(r.cfg.Spool + "/.relay/done"); err != nil {
 		t.Fatal(err)
 	}
-	o.checkLocation(o.dirs.at(r.cfg.Spool))
+	o.checkLocation(o.dirs.currentAt(r.cfg.Spool))
 	if err := r.outbox.CheckLocation(); !errors.Is(err, outbox.ErrRemoved) {
 		t.Errorf("the outbox was reopened: %v", err)
 	}

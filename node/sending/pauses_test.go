@@ -52,7 +52,7 @@ func TestOutboxStaysPausedWhileAReloadRemovesIt(t *testing.T) {
 	if _, err := apitest.NewClient(t, h).Pause(t.Context(), httpapi.PauseChange{Kind: httpapi.PauseOutbox, Name: "out"}); err != nil {
 		t.Fatal(err)
 	}
-	o.dirs.locked(func() { o.dirs.cfg = nil }) // as Reload does before it closes an outbox
+	o.dirs.setConfiguration(nil) // as Reload does before it closes an outbox
 	o.Router.route()
 	queues := o.Statuses()[0].Queues
 	if i := slices.IndexFunc(queues, func(q delivery.QueueStatus) bool { return q.Collector == "c1" }); i < 0 || queues[i].State != delivery.StatePaused {

@@ -40,7 +40,7 @@ func TestReleasedStateFilesSurviveAnUpgradeAndADowngrade(t *testing.T) {
 	for name, text := range releasedFiles {
 		nodetest.MustWrite(t, filepath.Join(cfg.DataDir, name), text)
 	}
-	ds, err := loadDirectories(cfg)
+	ds, err := loadOutboxDirs(cfg)
 	must(err)
 	ds.followConfiguration()
 	states := map[string]state{}
@@ -53,7 +53,7 @@ func TestReleasedStateFilesSurviveAnUpgradeAndADowngrade(t *testing.T) {
 	}
 
 	cfg.DataDir = t.TempDir() // an unchanged file would not be written
-	empty, err := loadDirectories(cfg)
+	empty, err := loadOutboxDirs(cfg)
 	must(err)
 	ds.files = empty.files
 	ds.save()

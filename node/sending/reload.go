@@ -29,16 +29,12 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	defer o.changing.Unlock()
 	was := o.Configuration()
 	isOld := func(c config.Uploader) bool { return indexOf(was, c.Spool) >= 0 }
-	o.Router.mu.Lock() // route must not see the new names without their pauses
-	if err := o.Router.pauses.rename(newNames(was, next)); err != nil {
+	kept := slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool { return !isOld(c) })
+	if err := o.Router.reconfigure(kept, newNames(was, next)); err != nil {
 		done.Failed = append(done.Failed, health.Failure{Cause: "pauses", Reason: message.Format("cannot keep the pauses of renamed outboxes (%v); pause them again", err)})
 	}
-	o.dirs.locked(func() {
-		o.dirs.cfg = slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool { return !isOld(c) })
-	})
-	o.Router.mu.Unlock()
 	for _, d := range o.dirs.in() {
-		if indexOf(next, d.spool) < 0 {
+		if indexOf(next, d.configuredPath) < 0 {
 			done.Left = append(done.Left, o.drop(d, isMoving(d.cfg, next))...)
 		}
 	}
@@ -46,16 +42,16 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 		i := indexOf(was, c.Spool)
 		return i < 0 || c.SameButRules(was[i])
 	})
-	var reopening []*directory
+	var reopening []*outboxDir
 	for _, c := range changed {
-		if d := o.dirs.at(c.Spool); d != nil && d.role != nil {
+		if d := o.dirs.currentAt(c.Spool); d != nil && d.role != nil {
 			d.role.closeWithin(o.life, diskguard.ReloadWait)
 			o.schedule(d, c)
 			reopening = append(reopening, d)
 		}
 	}
 	between()
-	o.dirs.locked(func() { o.dirs.cfg = slices.Clone(next) })
+	o.dirs.setConfiguration(slices.Clone(next))
 	for _, d := range o.dirs.in(stateDraining) {
 		if o.dirs.isReusedFormer(d) {
 			o.postpone(d)
@@ -69,7 +65,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	o.dirs.survey()
 	for _, d := range o.dirs.in(statePending) {
 		if d.isMovingIn() {
-			done.Left = append(done.Left, message.Format("the staging area of %s is still moving to %s; copying continues afterwards", d.cfg.Copy, d.spool))
+			done.Left = append(done.Left, message.Format("the staging area of %s is still moving to %s; copying continues afterwards", d.cfg.Copy, d.configuredPath))
 			continue
 		}
 		s := d.pendingStatus()
@@ -91,7 +87,7 @@ func newNames(was, next []config.Uploader) map[string]string {
 }
 
 // drop closes an outbox that was removed from the configuration, and describes any files left in it.
-func (o *Outboxes) drop(d *directory, filesFollow bool) []message.Text {
+func (o *Outboxes) drop(d *outboxDir, filesFollow bool) []message.Text {
 	o.rescans.Remove(d.rescans)
 	r := d.role
 	if r == nil {
@@ -109,7 +105,7 @@ func (o *Outboxes) drop(d *directory, filesFollow bool) []message.Text {
 	if d.state == stateDraining {
 		o.postpone(d)
 	} else {
-		o.dirs.locked(func() { d.record.HadFiles = files+st.Retained > 0 }) // the first count may fail
+		o.dirs.setHadFiles(d, files+st.Retained > 0) // the first count may fail
 		o.dirs.enter(d, stateClosed, nil, nil)
 		r.closeWithin(o.life, replacedCloseTime)
 	}
@@ -130,12 +126,12 @@ func (o *Outboxes) drop(d *directory, filesFollow bool) []message.Text {
 
 // reopen opens an outbox that was closed for its new settings. It returns a description of any failure, and
 // Check retries.
-func (o *Outboxes) reopen(d *directory) (failed []message.Text) {
+func (o *Outboxes) reopen(d *outboxDir) (failed []message.Text) {
 	next, err := o.opener.openMounted(o.life, d.cfg)
 	if err != nil {
 		o.dirs.enter(d, stateAway, d.role, fmt.Errorf("cannot open the outbox with its new settings: %w", err))
 		return []message.Text{message.Format("cannot open outbox %s with its new settings: %s; the node keeps retrying",
-			message.OutboxDir(d.spool), message.OfError(err).Within(d.spool))}
+			message.OutboxDir(d.configuredPath), message.OfError(err).Within(d.configuredPath))}
 	}
 	o.run(d, stateOpen, next)
 	return nil

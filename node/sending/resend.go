@@ -158,7 +158,7 @@ func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	for _, c := range o.Configuration() {
 		keepsFiles := c.Archive != "" || c.Copy != ""
 		isSelected := name == "" || name == c.Name
-		isOpen := slices.ContainsFunc(open, func(v view) bool { return v.spool == c.Spool })
+		isOpen := slices.ContainsFunc(open, func(v view) bool { return v.configuredPath == c.Spool })
 		if keepsFiles && isSelected && !isOpen {
 			return nil, message.Errorf("%w: outbox %s is not open; %s shows why", httpapi.ErrUnavailable, c.Name, message.Run("spools"))
 		}

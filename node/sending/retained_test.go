@@ -166,7 +166,7 @@ func TestOutboxWithRetainedFilesIsNotEmpty(t *testing.T) {
 	if r.isDrained() {
 		t.Error("the outbox counts as drained")
 	}
-	if warnings := o.drop(o.dirs.at(r.cfg.Spool), false); len(warnings) != 1 || !strings.Contains(warnings[0].String(), "delivered and not processed") {
+	if warnings := o.drop(o.dirs.currentAt(r.cfg.Spool), false); len(warnings) != 1 || !strings.Contains(warnings[0].String(), "delivered and not processed") {
 		t.Errorf("removing the outbox warns: %q", warnings)
 	}
 }

@@ -20,7 +20,7 @@ type Router struct {
 	node          *Config
 	nodeName      string
 	life          context.Context // ends when the node closes
-	dirs          *directories
+	dirs          *outboxDirs
 	network       Network
 	pauses        *pauses
 	retainingHere func() map[fsm.CollectorID]bool // may be nil
@@ -81,6 +81,17 @@ func (rt *Router) route() {
 		}
 		r.uploader.SetDown(down)
 	}
+}
+
+// reconfigure replaces the configuration of the outboxes, and transfers the pauses of the outboxes whose names change.
+// It does both in one step, because route must not see the new names without their pauses. An error concerns only the
+// pauses.
+func (rt *Router) reconfigure(cfg []config.Uploader, newNames map[string]string) error {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	err := rt.pauses.rename(newNames)
+	rt.dirs.setConfiguration(cfg)
+	return err
 }
 
 // SetDown gives the uploaders the current set of failed collectors.

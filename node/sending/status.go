@@ -162,12 +162,12 @@ func (o *Outboxes) statusOf(v view) Status {
 			fmt.Sprintf("check that user %s can remove files from %s and that its disk works", userdb.OwnName(), r.cfg.Archive))))
 	}
 	if diskguard.IsStalled(r.monitor) {
-		s.Issues = slices.Insert(s.Issues, 0, diskguard.StallIssue(s.subject(), outboxDirs(r.cfg)))
+		s.Issues = slices.Insert(s.Issues, 0, diskguard.StallIssue(s.subject(), outboxPaths(r.cfg)))
 	}
 	if v.state != stateDraining {
 		s.Issues = slices.Concat(o.Router.pauses.issues(s.subject()), v.strayIssues(r.cfg), s.Issues)
 		for _, former := range o.dirs.views(stateWaiting) {
-			if former.spool == v.spool {
+			if former.configuredPath == v.configuredPath {
 				s.Issues = append(s.Issues, s.subject().Issue(former.formerKey, former.waitingCondition()))
 			}
 		}
@@ -208,10 +208,10 @@ func (o *Outboxes) unclaimedSteps(r *role, table fsm.Table) unclaimedSteps {
 
 // pendingStatus reports a pending directory.
 func (v *view) pendingStatus() Status {
-	s := Status{Config: v.cfg, Name: v.cfg.Name, Path: v.spool, Pending: true}
+	s := Status{Config: v.cfg, Name: v.cfg.Name, Path: v.configuredPath, Pending: true}
 	issue := diskguard.ErrorIssue(s.subject(), s.Path, v.cause, v.since)
 	if diskguard.IsStalled(v.opening) {
-		issue = diskguard.StallIssue(s.subject(), outboxDirs(v.cfg))
+		issue = diskguard.StallIssue(s.subject(), outboxPaths(v.cfg))
 	}
 	strays := v.strayIssues(v.cfg)
 	if len(strays) > 0 && v.strays.Hidden { // spools shows only the first issue
@@ -222,8 +222,8 @@ func (v *view) pendingStatus() Status {
 	return s
 }
 
-// outboxDirs names the directories that an outbox uses.
-func outboxDirs(c config.Uploader) string {
+// outboxPaths names the directories that an outbox uses.
+func outboxPaths(c config.Uploader) string {
 	return strings.TrimSuffix(c.Spool+" or "+c.Archive, " or ")
 }
 

@@ -152,9 +152,9 @@ func (w *strayWatch) check(c config.Uploader, r *role, mounts *diskguard.Mounts)
 }
 
 // checkStrays counts the stray files of the outboxes that have some, or whose disks may be missing.
-func (ds *directories) checkStrays() {
+func (ds *outboxDirs) checkStrays() {
 	for _, d := range ds.in(stateClosed, statePending, stateOpen, stateAway) {
-		c, isConfigured := ds.configured(d.spool)
+		c, isConfigured := ds.configured(d.configuredPath)
 		mayHaveStrays := d.strays.Files > 0 || d.state == stateAway || diskguard.AwaitsMount(d.cause)
 		if d.watch == nil && isConfigured && mayHaveStrays {
 			d.watch = new(strayWatch)
@@ -181,7 +181,7 @@ func (ds *directories) checkStrays() {
 }
 
 // findEarlierStrays takes over the stray files that root finds at the start.
-func (ds *directories) findEarlierStrays() {
+func (ds *outboxDirs) findEarlierStrays() {
 	var found map[string]strayRecord
 	var err error
 	if ds.mounts.Host() != nil {
@@ -202,7 +202,7 @@ func (ds *directories) findEarlierStrays() {
 	ds.adoptStrays(found)
 }
 
-func (ds *directories) adoptStrays(found map[string]strayRecord) {
+func (ds *outboxDirs) adoptStrays(found map[string]strayRecord) {
 	for _, d := range ds.list {
 		record, isFound := found[d.path]
 		isNewOutbox := ds.mounts.Saved()[d.path].ID == ""

@@ -56,12 +56,12 @@ func (o *Outboxes) selectSpools(wanted []string) (spools []string, _ error) {
 		if v.isFinished() {
 			continue
 		}
-		for _, name := range []string{v.cfg.Name, v.source(), v.spool} {
-			known[name] = append(known[name], v.spool)
+		for _, name := range []string{v.cfg.Name, v.source(), v.configuredPath} {
+			known[name] = append(known[name], v.configuredPath)
 		}
 		dirs = append(dirs, v.source())
 		if len(wanted) == 0 {
-			spools = append(spools, v.spool)
+			spools = append(spools, v.configuredPath)
 		}
 	}
 	if len(dirs) == 0 {
@@ -85,7 +85,7 @@ func (v *view) isFinished() bool {
 }
 
 // source returns the directory in which the producer puts its files.
-func (v *view) source() string { return cmp.Or(v.cfg.Copy, v.record.Copy, v.spool) }
+func (v *view) source() string { return cmp.Or(v.cfg.Copy, v.record.Copy, v.configuredPath) }
 
 // waiter is the state of one wait. An outbox that is opened again gets a new drain.
 type waiter struct {
@@ -106,8 +106,8 @@ func (w *waiter) poll() httpapi.Waited {
 	var state httpapi.Waited
 	isSeen := map[string]bool{}
 	for _, v := range w.o.dirs.views() {
-		if slices.Contains(w.spools, v.spool) && !v.isFinished() {
-			isSeen[v.spool] = true
+		if slices.Contains(w.spools, v.configuredPath) && !v.isFinished() {
+			isSeen[v.configuredPath] = true
 			state.Directories = append(state.Directories, w.describe(v))
 		}
 	}
@@ -121,7 +121,7 @@ func (w *waiter) poll() httpapi.Waited {
 }
 
 func (w *waiter) describe(v view) httpapi.WaitedDirectory {
-	out := httpapi.WaitedDirectory{Name: v.cfg.Name, Path: v.source(), Copied: v.source() != v.spool, Outcome: httpapi.WaitPending}
+	out := httpapi.WaitedDirectory{Name: v.cfg.Name, Path: v.source(), Copied: v.source() != v.configuredPath, Outcome: httpapi.WaitPending}
 	out.Account.Counting = true
 	switch {
 	case v.role != nil:

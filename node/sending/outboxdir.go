@@ -29,10 +29,10 @@ const (
 // isFormer reports whether another directory has taken the outbox's path.
 func (s state) isFormer() bool { return s == stateDraining || s == stateWaiting || s == stateOrphaned }
 
-// directory is all that the node knows about one directory that is or was an outbox. Only the holder of
+// outboxDir is all that the node knows about one directory that is or was an outbox. Only the holder of
 // Outboxes.changing uses it. Other goroutines get a copy of its view.
-type directory struct {
-	view // written under directories.mu
+type outboxDir struct {
+	view // written under outboxDirs.mu
 
 	attempt  *attempt       // running or not collected yet, else nil
 	watch    *strayWatch    // nil unless stray files are being counted
@@ -49,32 +49,32 @@ type view struct {
 	role    *role         // nil unless it is open, away or draining
 	opening *disk.Monitor // observes the attempts while it is pending
 
-	cfg       config.Uploader // of its outbox, as of the last followConfiguration
-	spool     string          // the configured path of its outbox
-	path      string          // equals spool unless it is former; then it is where it was last seen, or "" if that is unknown
-	formerKey string          // its entry in datadir.FormersFile
-	isDrained bool            // it is former and had nothing left to send, so it may disappear
+	cfg            config.Uploader // of its outbox, as of the last followConfiguration
+	configuredPath string          // of its outbox
+	path           string          // equals configuredPath, unless it is former: then where it was last seen, or ""
+	formerKey      string          // its entry in datadir.FormersFile
+	isDrained      bool            // it is former and had nothing left to send, so it may disappear
 
 	record outboxRecord // zero if it has never been open
 	left   leftovers    // the last count while it is closed or orphaned
 	strays strayRecord  // the files underneath its mount
 }
 
-// directories is the list of all directories, with the configuration that decides their states. The methods views, roles,
+// outboxDirs is the list of all directories, with the configuration that decides their states. The methods views, roles,
 // configured and configuration are safe for concurrent use and never wait for a disk. All others need Outboxes.changing.
-type directories struct {
-	files   stateFiles
+type outboxDirs struct {
+	files   recordFiles
 	mounts  *diskguard.Mounts
 	isInbox func(path string) bool // may be nil
 	log     *slog.Logger
 
 	mu   sync.Mutex        // guards the fields below, and the view of each directory
 	cfg  []config.Uploader // with the rules as last loaded
-	list []*directory      // the configured directories come first, in the order of cfg
+	list []*outboxDir      // the configured directories come first, in the order of cfg
 }
 
 // views returns a snapshot of the directories in the given states, or of all if no state is given.
-func (ds *directories) views(states ...state) (all []view) {
+func (ds *outboxDirs) views(states ...state) (all []view) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	for _, d := range ds.in(states...) {
@@ -84,7 +84,7 @@ func (ds *directories) views(states ...state) (all []view) {
 }
 
 // roles returns the roles of the directories that are open, away or draining.
-func (ds *directories) roles() (all []*role) {
+func (ds *outboxDirs) roles() (all []*role) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	for _, d := range ds.list {
@@ -96,7 +96,7 @@ func (ds *directories) roles() (all []*role) {
 }
 
 // configured returns the configuration of the outbox at a path, with the rules as last loaded.
-func (ds *directories) configured(path string) (config.Uploader, bool) {
+func (ds *outboxDirs) configured(path string) (config.Uploader, bool) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	i := indexOf(ds.cfg, path)
@@ -106,14 +106,14 @@ func (ds *directories) configured(path string) (config.Uploader, bool) {
 	return ds.cfg[i], true
 }
 
-func (ds *directories) configuration() []config.Uploader {
+func (ds *outboxDirs) configuration() []config.Uploader {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	return slices.Clone(ds.cfg)
 }
 
 // in returns the directories in the given states, or all if no state is given.
-func (ds *directories) in(states ...state) (all []*directory) {
+func (ds *outboxDirs) in(states ...state) (all []*outboxDir) {
 	for _, d := range ds.list {
 		if len(states) == 0 || slices.Contains(states, d.state) {
 			all = append(all, d)
@@ -122,34 +122,55 @@ func (ds *directories) in(states ...state) (all []*directory) {
 	return all
 }
 
-// at returns the directory that is or was configured with a path, or nil. It is never a former one.
-func (ds *directories) at(path string) *directory {
+// currentAt returns the current directory of the outbox that is or was configured with a path, or nil. A directory is
+// current if it is not former, so a path has at most one.
+func (ds *outboxDirs) currentAt(path string) *outboxDir {
 	for _, d := range ds.list {
-		if d.spool == path && !d.state.isFormer() {
+		if d.configuredPath == path && !d.state.isFormer() {
 			return d
 		}
 	}
 	return nil
 }
 
-// ensure is like at, but adds a closed directory if there is none.
-func (ds *directories) ensure(path string) *directory {
-	d := ds.at(path)
+// ensureCurrentAt is like currentAt, but adds a closed directory if there is none.
+func (ds *outboxDirs) ensureCurrentAt(path string) *outboxDir {
+	d := ds.currentAt(path)
 	if d == nil {
-		d = &directory{view: view{state: stateClosed, spool: path, path: path, opening: new(disk.Monitor)}}
+		d = &outboxDir{view: view{state: stateClosed, configuredPath: path, path: path, opening: new(disk.Monitor)}}
 		ds.locked(func() { ds.list = append(ds.list, d) })
 	}
 	return d
 }
 
-func (ds *directories) locked(change func()) {
+// setConfiguration replaces the configuration. The states change at the next followConfiguration.
+func (ds *outboxDirs) setConfiguration(cfg []config.Uploader) {
+	ds.locked(func() { ds.cfg = cfg })
+}
+
+// setHadFiles records whether a directory has files, for the time when it cannot be read.
+func (ds *outboxDirs) setHadFiles(d *outboxDir, hadFiles bool) {
+	ds.locked(func() { d.record.HadFiles = hadFiles })
+}
+
+// replaceRole gives a directory its next role, and adds the former directory that has taken over the previous role. It
+// does both in one step, so that a report has each file once.
+func (ds *outboxDirs) replaceRole(d *outboxDir, next *role, former *outboxDir) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	ds.list = append(ds.list, former)
+	d.role = next
+}
+
+// locked runs change with mu held. Only the methods of outboxDirs call it.
+func (ds *outboxDirs) locked(change func()) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	change()
 }
 
 // enter changes the state of a directory. The caller closes the role that the directory loses.
-func (ds *directories) enter(d *directory, next state, r *role, cause error) {
+func (ds *outboxDirs) enter(d *outboxDir, next state, r *role, cause error) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	if d.state != next {
@@ -165,21 +186,21 @@ func (ds *directories) enter(d *directory, next state, r *role, cause error) {
 }
 
 // forget removes a directory from the list. The caller closes its role.
-func (ds *directories) forget(d *directory) {
+func (ds *outboxDirs) forget(d *outboxDir) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	d.role = nil
-	ds.list = slices.DeleteFunc(ds.list, func(other *directory) bool { return other == d })
+	ds.list = slices.DeleteFunc(ds.list, func(other *outboxDir) bool { return other == d })
 }
 
 // followConfiguration gives the directories without a role the states that the configuration implies.
-func (ds *directories) followConfiguration() {
-	var ordered []*directory
+func (ds *outboxDirs) followConfiguration() {
+	var ordered []*outboxDir
 	for _, c := range ds.cfg {
-		ordered = append(ordered, ds.ensure(c.Spool))
+		ordered = append(ordered, ds.ensureCurrentAt(c.Spool))
 	}
 	for _, d := range ds.list {
-		c, isConfigured := ds.configured(d.spool)
+		c, isConfigured := ds.configured(d.configuredPath)
 		if isConfigured {
 			ds.locked(func() { d.cfg = c })
 		}
@@ -201,7 +222,7 @@ func (ds *directories) followConfiguration() {
 }
 
 // isReusedFormer reports whether a former directory has another use. Draining it would remove the files of that use.
-func (ds *directories) isReusedFormer(d *directory) bool {
+func (ds *outboxDirs) isReusedFormer(d *outboxDir) bool {
 	v := d.view
 	if v.state != stateOrphaned {
 		v.record.HadFiles = !v.isDrained
@@ -210,9 +231,9 @@ func (ds *directories) isReusedFormer(d *directory) bool {
 }
 
 // orphan makes a waiting directory orphaned. Its files are counted with the last settings of its outbox.
-func (ds *directories) orphan(d *directory) {
+func (ds *outboxDirs) orphan(d *outboxDir) {
 	record := outboxRecord{ID: d.record.ID, HadFiles: !d.isDrained}
-	if closed := ds.at(d.spool); closed != nil {
+	if closed := ds.currentAt(d.configuredPath); closed != nil {
 		record.outboxSettings = closed.record.outboxSettings
 	}
 	ds.locked(func() { d.record = record })
@@ -220,7 +241,7 @@ func (ds *directories) orphan(d *directory) {
 }
 
 // survey updates and saves the records of all directories, and counts the files that no role sends.
-func (ds *directories) survey() {
+func (ds *outboxDirs) survey() {
 	for _, d := range ds.in(stateOpen, stateAway, stateDraining) {
 		ds.updateRecord(d)
 	}
@@ -231,7 +252,7 @@ func (ds *directories) survey() {
 }
 
 // close saves the records for the next start. The roles must be closed.
-func (ds *directories) close() {
+func (ds *outboxDirs) close() {
 	ds.checkStrays()
 	for _, d := range ds.list {
 		if d.watch != nil {
@@ -242,7 +263,7 @@ func (ds *directories) close() {
 	for _, d := range ds.in(stateOpen, stateAway) { // a sandbox may hide their files at the next start
 		ds.updateRecord(d)
 		b := d.role.backlog()
-		ds.locked(func() { d.record.HadFiles = b.Unsent+b.Failed+b.Retained > 0 })
+		ds.setHadFiles(d, b.Unsent+b.Failed+b.Retained > 0)
 	}
 	ds.save()
 }
