@@ -152,7 +152,7 @@ var links = []struct {
 	files   int
 	// best is the files per second that the profile allows with 30 requests.
 	best  float64
-	quick bool // small enough to run in the quick tier
+	quick bool // small enough to run in the standard tier
 }{
 	{"loopback", profile{roundTrip: 2 * time.Millisecond, shared: 12 << 20}, 12_000, 9500, false},
 	{"20 ms", profile{roundTrip: 20 * time.Millisecond, shared: 20 << 20}, 12_000, 15_900, false},

@@ -62,7 +62,7 @@ func TestConformanceWithCompression(t *testing.T) {
 		"older": linktest.StartOlderCollector, "legacy": linktest.StartLegacyCollector,
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "acknowledging" || name == "legacy" { // the quick tier tests these collectors only without compression
+			if name == "acknowledging" || name == "legacy" { // the standard tier tests these collectors only without compression
 				tier.Full(t)
 			}
 			linktest.Run(t, func(t *testing.T) link.Opener {
