@@ -87,7 +87,7 @@ func TestMemberWithoutItsDataWaitsForTheOthers(t *testing.T) {
 		lost     []string
 		evidence string
 	}{
-		"from init":  {true, []string{"in/.relay", "out/.relay"}, "network.bootstrap_once"},
+		"from init":     {true, []string{"in/.relay", "out/.relay"}, "network.bootstrap_once"},
 		"by flag files": {false, nil, networkFlag},
 	} {
 		simnet.Run(t, name, func(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
