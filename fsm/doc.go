@@ -32,8 +32,8 @@
 //
 // The kind selects the body type. An unknown kind, version or field, trailing data or a wrong
 // checksum results in [ErrUnknownCommand]. The replica then stops, because other replicas may have
-// applied the command. A new field or meaning therefore requires a new version, which may be
-// proposed only when all nodes support it. See [Command.Level].
+// applied the command. A new field or meaning therefore requires a new feature level, and may be
+// proposed only when all raft servers support that level. See [Command.Level].
 //
 // # Snapshot
 //

@@ -66,7 +66,7 @@ func Through(conn net.Conn, r Relay) *Conn {
 		c.state.least = Of(conn).Measure().RoundTrip
 		c.state.smoothed, c.state.variation = c.state.least, c.state.least/2
 	}
-	r.Beyond = max(r.Beyond, r.Total-c.state.least)
+	c.relay.Beyond = max(r.Beyond, r.Total-c.state.least)
 	c.near = isNear(c.to, c.state.least)
 	if !c.near {
 		requestBBR(socket)

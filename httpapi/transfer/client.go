@@ -223,7 +223,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 // send calls x.send, and compares tallies unless the inbox is known not to replace files.
 func (c *Client) send(ctx context.Context, x *exchange, via *http.Transport, req *http.Request, to link.Endpoint) error {
 	if !x.peer.ignoresPositions.Load() {
-		c.stateTally(req, to)
+		c.setTallyHeader(req, to)
 	}
 	if err := x.send(ctx, via, req); err != nil {
 		return err

@@ -49,7 +49,7 @@ func inboxID(ledger *spool.SpoolID) string {
 func (c *Client) InboxState(ctx context.Context, to link.Endpoint) (InboxState, error) {
 	c.peers.get(to.Address).replaces.Store(false)
 	req := c.newRequest(methodWho, to, "")
-	c.stateTally(req, to)
+	c.setTallyHeader(req, to)
 	resp, body, err := fetch(ctx, c.oneShot, req, to, firstByteTimeout)
 	if err != nil {
 		return InboxState{}, err

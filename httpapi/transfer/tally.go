@@ -24,8 +24,8 @@ type tallyingInbox interface {
 	Tally(outbox spool.SpoolID) (spool.Tally, bool)
 }
 
-// stateTally adds the confirmed tally to a request.
-func (c *Client) stateTally(req *http.Request, to link.Endpoint) {
+// setTallyHeader adds the confirmed tally to a request.
+func (c *Client) setTallyHeader(req *http.Request, to link.Endpoint) {
 	if c.tallies != nil {
 		req.Header.Set(headerTally, c.tallies.Outbox().String()+"="+formatTally(c.tallies.Confirmed(to.TableID)))
 	}
@@ -58,7 +58,8 @@ func (s *statedTally) parse(text string) error {
 	return nil
 }
 
-// confirmTally adds the inbox's tally to the response to an authorized request, after its files are published.
+// confirmTally adds the inbox's tally to the response to an authorized request, after its files are published. It
+// stores nothing, so the inbox records a rollback only with the next file.
 func (c *Collector) confirmTally(w http.ResponseWriter, r *http.Request) {
 	var stated statedTally
 	p := headerParser{h: r.Header}

@@ -152,12 +152,13 @@ func warnOfRegexp(k checker, name string, re *regexp.Regexp, effect string) {
 	}
 }
 
-// warnOfShellPatterns checks match or exclude. other names the corresponding regular expression.
-func warnOfShellPatterns(k checker, other string, texts []string) {
-	name := shellSettings[other]
+// warnOfShellPatterns checks match or exclude. The caller selects the setting by its counterpart for regular
+// expressions, filter or ignore.
+func warnOfShellPatterns(k checker, regexpSetting string, texts []string) {
+	name := shellSettings[regexpSetting]
 	for _, text := range texts {
 		if anchoredOrEscaped.MatchString(text) {
-			k.problem(name, "write a shell pattern such as '*.csv', or use "+other, "%s %s looks like a regular expression, but is a shell pattern", name, quote(text))
+			k.problem(name, "write a shell pattern such as '*.csv', or use "+regexpSetting, "%s %s looks like a regular expression, but is a shell pattern", name, quote(text))
 		}
 	}
 }

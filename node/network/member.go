@@ -23,8 +23,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network/site"
 )
 
-// commandLevel is the highest version of the replicated commands that this program understands. It
-// is gossiped, so that later versions can detect when all members support a command.
+// commandLevel is the highest feature level of the replicated commands that this program understands. It
+// is gossiped, so that later releases can detect when all members support a command.
 const commandLevel = fsm.LevelSendOptions
 
 // announceTimeout bounds how long gossip may take to announce that the node is stopping.

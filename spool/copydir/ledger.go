@@ -317,6 +317,8 @@ func (l *ledger) eachCurrent(ctx context.Context, from uint64, visit func(entry,
 	return ctx.Err()
 }
 
+// commit appends the pending changes to the log, and syncs it. The lists Dropped and Staged are written only together
+// with another change.
 func (l *ledger) commit() error {
 	t := l.pending
 	for key := range l.changed {

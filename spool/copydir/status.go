@@ -12,7 +12,7 @@ import (
 // RestlessTime is how long a file may be open or keep changing before it is reported.
 const RestlessTime = 10 * time.Minute
 
-// Status is a snapshot of a Copier.
+// Status is a snapshot of a Copier. showStatus publishes it after a step, and showProgress updates its counts during a step.
 type Status struct {
 	// Stats describes the files that are not ready or cannot be sent.
 	intake.Stats

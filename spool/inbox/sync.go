@@ -63,15 +63,15 @@ func (y *syncer) pauseSyncfs(t time.Time) {
 	y.syncfsPausedUntil = t
 }
 
-// sync performs S3 for a group. It sets rejection for each item that cannot be synced.
-func (y *syncer) sync(group []*staging) {
-	if y.shouldSyncTogether(len(group)) {
-		if handled := y.syncTogether(group); handled {
+// sync performs S3 for the files of one request. It sets rejection for each item that cannot be synced.
+func (y *syncer) sync(batch []*staging) {
+	if y.shouldSyncTogether(len(batch)) {
+		if handled := y.syncTogether(batch); handled {
 			return
 		}
 	}
 	var wg sync.WaitGroup
-	for _, s := range group {
+	for _, s := range batch {
 		wg.Go(func() { s.rejection = s.sync() })
 	}
 	wg.Wait()

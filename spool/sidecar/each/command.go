@@ -213,7 +213,7 @@ func (l *commandLog) lastLine() string {
 	return strings.ToValidUTF8(line[strings.LastIndexByte(line, '\n')+1:], "?")
 }
 
-// streamWriter records one output stream of a command in an commandLog and forwards it.
+// streamWriter records one output stream of a command in a commandLog and forwards it.
 type streamWriter struct {
 	log      *commandLog
 	to       io.Writer // may be nil

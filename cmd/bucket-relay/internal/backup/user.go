@@ -71,20 +71,28 @@ func (e Entry) withUser(saved Permissions, user *userdb.User) Permissions {
 		return acl
 	}
 	p.ACL, p.DefaultACL = replace(p.ACL), replace(p.DefaultACL)
-	isOwn, isRoots := p.User == saved.User, p.User.ID == 0
-	if isOwn {
+
+	// The node's own entries change their owner. Root's files, such as the configuration, stay with root, and the node
+	// reads them through its group.
+	belongsToNode := p.User == saved.User
+	isReadThroughGroup := p.User.ID == 0 && e.Kind == KindFile && saved.Group.ID != 0
+	if belongsToNode {
 		p.User = account
 	}
-	isGroupsFile := isRoots && e.Kind == KindFile && saved.Group.ID != 0
-	if p.Group != saved.Group || !isOwn && !isGroupsFile {
+	needsNewGroup := p.Group == saved.Group && (belongsToNode || isReadThroughGroup)
+	if !needsNewGroup {
 		return p
 	}
 	if user.HasOwnGroup() {
 		p.Group = accountOf(uint32(user.GID), true)
 		return p
 	}
-	p.Group = accountOf(0, true) // the other users of a shared group must gain nothing
-	if isGroupsFile && p.Mode&0o040 != 0 {
+
+	// The new user shares its group with other users, who must gain nothing. Root's group takes the entry, and an ACL
+	// entry keeps the node's read access.
+	p.Group = accountOf(0, true)
+	groupCanRead := p.Mode&0o040 != 0
+	if isReadThroughGroup && groupCanRead {
 		p.ACL = withReader(p, account)
 	}
 	return p

@@ -37,7 +37,7 @@ func connect(ctx context.Context, cmd *cobra.Command, notes io.Writer) (*httpapi
 	if err != nil {
 		return nil, err
 	}
-	if needsOwnNode(cmd) && !local.MayBe(nodeID) {
+	if needsOwnNode(cmd) && !local.MayHaveID(nodeID) {
 		client.Close()
 		return connectWith(credentials.Find, cmd, local.Address) // the command reports that the node is down
 	}

@@ -128,7 +128,7 @@ func mayRejectHeader(err error) bool {
 	return e.code == "SignatureDoesNotMatch" || !isKnown && !e.isAboutRegion() && (e.status == http.StatusBadRequest || e.status == http.StatusNotImplemented)
 }
 
-// failure turns an error of this package into an remote.Failure. It passes nil, a Failure and an error of
+// failure turns an error of this package into a remote.Failure. It passes nil, a Failure and an error of
 // the local disk through.
 func (c *client) failure(err error) error {
 	if _, isLocal := errors.AsType[*fs.PathError](err); err == nil || isLocal || remote.CauseOf(err) != "" {

@@ -76,7 +76,7 @@ func badName(err error) error {
 	return &remote.Failure{Cause: remote.Rejected, Reason: "the server does not accept the name", Remedy: "send the file again with a shorter or simpler name"}
 }
 
-// failure turns an error of a request into an remote.Failure, and marks a connection that is no longer
+// failure turns an error of a request into a remote.Failure, and marks a connection that is no longer
 // usable. It passes nil, a localError and a Failure through.
 func (s *Server) failure(c *conn, err error) error {
 	if _, isLocal := errors.AsType[localError](err); isLocal || err == nil || remote.CauseOf(err) != "" {

@@ -45,7 +45,7 @@ type hostKeys struct {
 }
 
 // readHostKeys reads known_hosts files, of which at least one must exist. Like OpenSSH, it skips the
-// lines that it cannot parse. It returns an remote.Failure.
+// lines that it cannot parse. It returns a remote.Failure.
 func readHostKeys(address string, files []string) (*hostKeys, error) {
 	k := &hostKeys{files: files}
 	k.host, k.port, _ = net.SplitHostPort(address) // New has joined them

@@ -42,8 +42,8 @@ func FindLocalNode() LocalNode {
 	return LocalNode{ConfigFile: file, Address: setup.LocalAddress(http), DataDir: cmp.Or(dataDir, defaultDir)}
 }
 
-// MayBe reports whether the node with an id can stand for the local node: it is that node, or the local node has never run.
-func (n LocalNode) MayBe(nodeID string) bool {
+// MayHaveID reports whether the node with an id can stand for the local node: it is that node, or the local node has never run.
+func (n LocalNode) MayHaveID(nodeID string) bool {
 	id, err := datadir.ReadIdentity(filepath.Join(n.DataDir, datadir.IdentityFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return true
@@ -75,7 +75,7 @@ func isOnThisMachine(ctx context.Context, address string) bool {
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		address = host
 	}
-	var machine *dial.Machine // on which the process runs
+	var machine *dial.Machine // nil means the machine on which the process runs
 	found, err := machine.LookupHost(ctx, strings.Trim(address, "[]"))
 	isForeign := func(text string) bool {
 		ip, _ := netip.ParseAddr(text) // the zero address is foreign

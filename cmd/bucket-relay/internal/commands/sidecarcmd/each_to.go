@@ -30,7 +30,7 @@ type destinationFlags struct {
 	serverFlags
 }
 
-// destination is an remote.Destination that holds connections.
+// destination is a remote.Destination that holds connections.
 type destination interface {
 	remote.Destination
 	io.Closer
