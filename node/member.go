@@ -85,7 +85,7 @@ func (n *Node) checkFollower(r *http.Request, site, networkID string, index uint
 	return nil
 }
 
-// restoreLoop follows the return of the sites to a restored member.
+// restoreLoop follows the return of the sites to a new generation.
 func (n *Node) restoreLoop() {
 	n.outboxes.Router.Restored.Loop(n.life, func() (restored.Observation, bool) {
 		m, err := n.network.Member()
@@ -93,7 +93,10 @@ func (n *Node) restoreLoop() {
 			return restored.Observation{}, false
 		}
 		unadopted, isKnown := m.Orphans().Unadopted()
-		return restored.Observation{Table: n.Table(), Unadopted: unadopted, HasToken: m.View().HasToken, ActiveSince: n.network.Names().ActiveSince}, isKnown
+		return restored.Observation{
+			Table: n.Table(), Unadopted: unadopted, Elsewhere: m.Orphans().UnadoptedElsewhere, HasToken: m.Orphans().HasToken,
+			ActiveSince: n.network.Names().ActiveSince,
+		}, isKnown
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/network/fleet"
+	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
@@ -48,7 +49,10 @@ func (n *Node) waiting(m *network.Member) *fleet.Waiting {
 	if !m.IsWaiting() {
 		return nil
 	}
-	hold := func() ([]string, error) {
+	hold := func(isForSnapshot bool) ([]string, error) {
+		if isForSnapshot {
+			return n.outboxes.Router.Hold("sites adopt", sending.WhySnapshot)
+		}
 		return n.outboxes.Router.Hold("sites adopt", "the table may still lack inboxes")
 	}
 	return &fleet.Waiting{HadOtherNodes: n.hadNetworkFlag, HoldOutboxes: hold, Form: m.FormAlone}

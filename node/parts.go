@@ -107,9 +107,13 @@ func (n *Node) openParts() (err error) {
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
 		Mounts: n.mounts, Own: n.own, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
 		Catalog: n.catalog, RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, IsInbox: n.isInbox, Poller: n.env.Poller,
-		HasCollector: n.inboxes.Has,
+		HasCollector: n.inboxes.Has, Generation: func() uint64 { return n.id.Get().NetworkGeneration },
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	n.network.BeforeForeignTable(n.outboxes.Router.Restored.BeforeForeignTable)
+	return nil
 }
 
 // connectReporting constructs the parts that only use other parts and need no closing.

@@ -48,6 +48,8 @@ type Member struct {
 	leftovers leftoverWatch
 	advertise *advertiseWatch
 	removed   atomic.Pointer[[]string] // node ids; see findRemoved
+	// hasForeignTable is set once this member, as the leader, has installed a table of another network.
+	hasForeignTable atomic.Bool
 
 	stop context.CancelFunc // ends the loops
 	wg   sync.WaitGroup
@@ -77,8 +79,8 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 		Dir: filepath.Join(cfg.DataDir, datadir.RaftDir), Listen: cfg.Raft, Advertise: cfg.Advertised(cfg.Raft),
 		Expect: s.expected(), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
 		Contested: contested.recorder(time.Now()),
-		SyncDelay: s.syncDelay,
-		Members:   view, Ask: s.clients.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{s.machine, s.guard}, Logger: log.With("component", "raft"),
+		SyncDelay: s.syncDelay, BeforeForeign: m.prepareForeignTable,
+		Members: view, Ask: s.clients.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{s.machine, s.guard}, Logger: log.With("component", "raft"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
@@ -93,6 +95,14 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 	m.start(lifetime, contested)
 	m.log.Info("raft and gossip started", "raft", m.peer.Addr(), "gossip", m.pool.Addr(), "network_id", id.NetworkID)
 	return m, nil
+}
+
+// prepareForeignTable implements consensus.Config.BeforeForeign.
+func (m *Member) prepareForeignTable(table fsm.Table) {
+	m.hasForeignTable.Store(true)
+	if m.beforeForeign != nil {
+		m.beforeForeign(table)
+	}
 }
 
 func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) error {

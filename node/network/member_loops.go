@@ -69,7 +69,8 @@ func (m *Member) publishView(known map[string]string, gaps *gapFilter) (wait tim
 		}
 	}
 	current, _ := m.tables.get()
-	if isReplaying(current, view, m.id.Get().NodeID) {
+	// The catalogue of another network lacks this member too, until the leader's next check adds it.
+	if isReplaying(current, view, m.id.Get().NodeID) && !m.hasForeignTable.Load() {
 		return 0
 	}
 	wait = gaps.delay(current, view.Table, time.Now(), func(c fsm.Collector) time.Duration {

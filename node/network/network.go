@@ -63,7 +63,8 @@ type deps struct {
 	names   *naming.Book
 	wait    networkWait // see Network.WaitForNetwork
 
-	syncDelay func() time.Duration // see Network.DelaySyncs
+	syncDelay     func() time.Duration // see Network.DelaySyncs
+	beforeForeign func(fsm.Table)      // see Network.BeforeForeignTable
 
 	roster     *site.Roster        // nil unless the node is a client with a token
 	addresses  *fleet.Addresses    // nil unless the node is a member
@@ -142,6 +143,10 @@ func (n *Network) WaitForNetwork(evidence string) { n.wait = networkWait{evidenc
 // DelaySyncs makes each sync of raft's store take longer by the current result of delay, which may be nil. Simulations
 // call it before Open.
 func (n *Network) DelaySyncs(delay func() time.Duration) { n.syncDelay = delay }
+
+// BeforeForeignTable sets a function that the leader calls before it installs a table of another network. Call
+// BeforeForeignTable before Open.
+func (n *Network) BeforeForeignTable(f func(fsm.Table)) { n.beforeForeign = f }
 
 // OnSuccession sets a function that is called when a collector of this node is listed under another node,
 // which this node is about to replace. The function must not block. Call OnSuccession before Open.

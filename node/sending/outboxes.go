@@ -16,7 +16,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
-	"github.com/bucket-relay/bucket-relay/node/sending/restored"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
@@ -60,6 +59,8 @@ type Config struct {
 	Own       *disk.Own // the node's own files, which no outbox sends; may be nil
 	History   *history.Log
 	Logger    *slog.Logger
+	// Generation, if not nil, returns the generation of a member's network.
+	Generation func() uint64
 	// CheckDirectory, if not nil, returns why an outbox or archive must not be opened.
 	CheckDirectory func(path string) error
 	// IsInbox, if not nil, reports whether a directory is one of the node's inboxes.
@@ -106,7 +107,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 	}
 	o := &Outboxes{life: life, node: &cfg, dirs: dirs, names: nameCache{load: cfg.NodeNames}, moved: make(chan struct{}, 1)}
 	o.Router = &Router{node: o.node, nodeName: cfg.NodeName, life: life, dirs: dirs, network: cfg.Network, pauses: paused, retainingHere: cfg.RetainingHere, reroute: make(chan struct{}, 1)}
-	o.Router.Restored, err = restored.Open(cfg.DataDir, o.Router.routeSoon, cfg.Logger)
+	o.Router.Restored, err = openHold(cfg, o.Router.routeSoon)
 	if err != nil {
 		return nil, err
 	}

@@ -67,11 +67,12 @@ func (rt *Router) serveResume(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
 	}
+	ended, _ := rt.pauses.get(c.Kind, c.Name)
 	err = rt.pauses.remove(c.Kind, names)
 	if err != nil && !errors.Is(err, httpapi.ErrNotFound) {
 		return err
 	}
-	if wasHeld := rt.resumeRestored(c); err != nil && !wasHeld {
+	if wasHeld := rt.resumeRestored(c, ended); err != nil && !wasHeld {
 		return err
 	}
 	rt.route()

@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/node/sending/restored"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -22,6 +23,19 @@ const (
 	codeAwaitsSites    intake.Code = "awaits-sites"
 	codeAwaitsAdoption intake.Code = "awaits-adoption"
 )
+
+// WhySnapshot is the reason of the pause that lasts until `sites adopt` has restored its snapshot.
+const WhySnapshot = "the snapshot is not restored yet"
+
+// openHold opens the hold of a node.
+func openHold(cfg Config, onChange func()) (*restored.Hold, error) {
+	generation := cfg.Generation
+	if generation == nil {
+		generation = func() uint64 { return 0 }
+	}
+	saved, _ := cfg.Network.Table()
+	return restored.Open(restored.Config{DataDir: cfg.DataDir, Generation: generation, SavedIndex: saved.Index, OnChange: onChange, Logger: cfg.Logger})
+}
 
 // restoredRules gives a file no cluster if one of its clusters has mode all.
 type restoredRules struct {
@@ -61,13 +75,17 @@ func restoredRemedy(code intake.Code, outbox string) message.Text {
 	resume := message.Run("resume", message.Word(httpapi.PauseOutbox), message.Outbox(outbox))
 	now := message.Format("%s sends the files now, but only to the inboxes that are listed", resume)
 	if code == codeAwaitsAdoption {
-		return message.Format("run %s while these sites are on; %s", message.Run("sites adopt"), now)
+		return message.Format("run %s on the member that these sites use, while they are on; %s", message.Run("sites adopt"), now)
 	}
-	return message.Format("wait for up to two minutes; %s", now)
+	return message.Format("wait for up to two minutes, once the network has a leader; %s", now)
 }
 
-// resumeRestored ends the hold of the outbox that a request names, and reports whether it had one.
-func (rt *Router) resumeRestored(change httpapi.PauseChange) bool {
+// resumeRestored ends the hold of the outbox that a request names, and reports whether it had one. ended is the pause
+// that the request has ended, if any.
+func (rt *Router) resumeRestored(change httpapi.PauseChange, ended httpapi.Pause) bool {
+	if ended.Why == WhySnapshot { // the command ends its own pause, and the snapshot may lack the newer sites
+		return false
+	}
 	for _, c := range rt.dirs.configuration() {
 		if change.Kind == httpapi.PauseOutbox && c.Name == change.Name {
 			return rt.Restored.Resume(c.Spool)

@@ -110,6 +110,7 @@ func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 		Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table.WithoutPartial(),
 		Urgent: c.Nexthop.Urgent(), Paused: rt.pauses.of(c.Name),
 	}
+	rt.Restored.Follow(table)
 	if unadopted, isHeld := rt.Restored.Holds(c.Spool, table.Index); isHeld {
 		routes.Rules = restoredRules{routes.Rules, routes.Table, reasonRestored(unadopted)}
 	}

@@ -101,6 +101,8 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 				if text, err := hub.cli(append(adopt, "--yes")...); err == nil || !strings.Contains(text, "nothing was changed") {
 					t.Errorf("a second run has restored the snapshot again: %v\n%s", err, text)
 				}
+				hub.awaitOutput([]string{"spools"}, "is held after the restore", "resume outbox "+prices.name)
+				hub.mustChange("resume", "outbox", prices.name)
 			}
 
 			awaitFiles(t, names, orders)

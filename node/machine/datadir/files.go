@@ -45,7 +45,7 @@ const (
 	AbsentFile = "absent.json"
 	// BackupFile describes a member's latest backup; see package backupcheck.
 	BackupFile = "backup.json"
-	// RestoreFile records the return of the sites to a restored member; see package restored.
+	// RestoreFile records the return of the sites to a new generation; see package restored.
 	RestoreFile = "restore.json"
 	// ServersFile has the addresses of members that a site has learned; see package site.
 	ServersFile = "servers.json"

@@ -47,6 +47,8 @@ type Config struct {
 	// Contested, including while it replays its log after a restart. It runs on raft's goroutine
 	// and must return at once.
 	Contested func(put fsm.CollectorPut, holder string, at time.Time)
+	// BeforeForeign, if not nil, is called before the leader installs a table that comes from another network id.
+	BeforeForeign func(fsm.Table)
 	// Logger receives the messages of this package and of raft.
 	Logger *slog.Logger
 	// Network opens the listener and dials peers.

@@ -112,6 +112,9 @@ func (p *Peer) restore(ctx context.Context, raw []byte, target restoreTarget) er
 		return err
 	}
 	defer done()
+	if view.NetworkID != target.networkID && p.cfg.BeforeForeign != nil {
+		p.cfg.BeforeForeign(view.Table)
+	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: int64(len(b)), Index: target.after}
 	err = p.engine.calls.await(ctx, func() raft.Future {
 		return doneFuture{p.engine.raft.Restore(meta, bytes.NewReader(b), 0)}

@@ -18,7 +18,8 @@ type Waiting struct {
 	// HadOtherNodes is set if the member's directories show that its former network had other nodes.
 	HadOtherNodes bool
 	// HoldOutboxes durably keeps the outboxes from routing files. It returns the names of the outboxes that it has paused.
-	HoldOutboxes func() ([]string, error)
+	// isForSnapshot is set if the caller restores a snapshot next, and then resumes the outboxes.
+	HoldOutboxes func(isForSnapshot bool) ([]string, error)
 	// Form forms a network with only this member, and returns when that network accepts changes.
 	Form func(context.Context) error
 }
@@ -52,7 +53,7 @@ func (a Admin) adoptWaiting(r *admin.Request, req httpapi.SiteAdoption) (httpapi
 		return plan, err
 	}
 	if a.Waiting.HadOtherNodes || len(callers) > 0 || plan.Network != "" {
-		plan.Paused, err = a.Waiting.HoldOutboxes()
+		plan.Paused, err = a.Waiting.HoldOutboxes(req.FormOnly)
 		if err != nil {
 			return plan, fmt.Errorf("pause the outboxes: %w", err)
 		}

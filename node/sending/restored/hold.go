@@ -31,45 +31,62 @@ const (
 
 // Observation is the state of a member that has a leader and serves sites.
 type Observation struct {
-	Table       fsm.Table
-	Unadopted   []string                              // the names of the sites that wait for an adoption
+	Table     fsm.Table
+	Unadopted []string // the names of the sites that wait for an adoption
+	// Elsewhere returns the names of the sites that wait for an adoption, and have contacted another member since a time.
+	Elsewhere   func(since time.Time) []string
 	HasToken    func(id string) bool                  // reports whether the network has a record of a token
 	ActiveSince func(fsm.CollectorID, time.Time) bool // reports whether the table had an inbox before a time
 }
 
-// Hold follows the return of the sites after a restore. On a node that was not restored, it holds and reports nothing.
-// Safe for concurrent use.
+// Config configures a Hold. All fields are required.
+type Config struct {
+	DataDir string
+	// Generation returns the generation of the member's network. It changes before the table does, and must not block.
+	Generation func() uint64
+	// SavedIndex is the index of the table with which the node starts.
+	SavedIndex uint64
+	// OnChange is called without a lock when [Hold.Loop] changes the result of [Hold.Holds]. It must not block.
+	OnChange func()
+	Logger   *slog.Logger
+}
+
+// Hold follows the return of the sites to a new generation. In a network's first generation, it holds and reports
+// nothing. Safe for concurrent use.
 type Hold struct {
-	log      *slog.Logger
-	onChange func()
-	wake     chan struct{} // capacity 1
+	cfg  Config
+	wake chan struct{} // capacity 1
 
 	saving  longlock.Mutex // guards the fields below; acquired before mu
-	file    *datadir.File  // nil if the node was not restored
+	file    *datadir.File
 	written []byte
 	saveErr error
 
 	mu         sync.Mutex // guards the fields below; never held during I/O
-	record     record
-	unadopted  []string  // sorted
-	reportBy   time.Time // zero until the first observation
+	generation uint64     // the last result of cfg.Generation
+	record     record     // has no Version if the node has never had a hold
+	unadopted  []string   // sorted
+	reportBy   time.Time  // zero until the first observation
 	registerBy time.Time
 	endIndex   uint64 // of the table that has ended the hold in this process
 }
 
-// Open reads the record in a data directory. onChange is called without a lock when [Hold.Loop] changes the result
-// of [Hold.Holds], and must not block.
-func Open(dataDir string, onChange func(), log *slog.Logger) (*Hold, error) {
-	path := filepath.Join(dataDir, datadir.RestoreFile)
+// Open reads the record in a data directory. It starts a hold if the member has not had a table of its generation yet.
+func Open(cfg Config) (*Hold, error) {
+	path := filepath.Join(cfg.DataDir, datadir.RestoreFile)
 	r, err := readRecord(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return &Hold{record: record{HasEnded: true}}, nil
-	}
-	if err != nil {
+		r = record{HasEnded: true}
+	} else if err != nil {
 		return nil, fmt.Errorf("%w; remove the file to start without waiting for the sites that the backup lacks", err)
 	}
 	r.Started = cmp.Or(r.Started, time.Now().UTC().Truncate(time.Second))
-	return &Hold{log: log, onChange: onChange, wake: make(chan struct{}, 1), file: datadir.NewFile(path), record: r}, nil
+	h := &Hold{cfg: cfg, wake: make(chan struct{}, 1), file: datadir.NewFile(path), generation: cfg.Generation(), record: r}
+	if r.Generation != h.generation && cfg.SavedIndex < h.generation {
+		h.startLocked()
+		h.save() // before the node saves a table of this generation
+	}
+	return h, nil
 }
 
 // Holds reports whether the files of mode all must stay in the outbox at path, and which sites wait for an adoption.
@@ -97,9 +114,6 @@ func (h *Hold) Resume(path string) bool {
 
 // Loop ends the hold and finds the late inboxes, until ctx ends. observe reports false while the member cannot serve sites.
 func (h *Hold) Loop(ctx context.Context, observe func() (Observation, bool)) {
-	if h.file == nil {
-		return
-	}
 	defer h.save()
 	for ctx.Err() == nil {
 		if o, isServing := observe(); isServing {
@@ -119,6 +133,13 @@ func (h *Hold) Loop(ctx context.Context, observe func() (Observation, bool)) {
 	}
 }
 
+func (h *Hold) wakeLoop() {
+	select {
+	case h.wake <- struct{}{}:
+	default:
+	}
+}
+
 func (h *Hold) holdsLocked(path string) bool {
 	return !h.record.HasEnded && !slices.Contains(h.record.Resumed, path)
 }
@@ -130,41 +151,60 @@ func (h *Hold) isIdle() bool {
 }
 
 func (h *Hold) update(o Observation) {
+	elsewhere := o.Elsewhere(h.earliestContact())
 	h.mu.Lock()
+	hadEnded := h.record.HasEnded
+	h.followLocked(o.Table)
 	h.record.updateInboxes(o, time.Now().UTC())
-	hasChanged := h.updateHoldLocked(o, time.Now())
+	previous := h.unadopted
+	h.updateHoldLocked(o, elsewhere, time.Now())
+	hasChanged := hadEnded != h.record.HasEnded || !slices.Equal(previous, h.unadopted)
 	h.mu.Unlock()
 	if hasChanged {
 		h.save() // after a crash, the record must show that files may have left
-		h.onChange()
+		h.cfg.OnChange()
 	}
 }
 
-// updateHoldLocked reports whether the result of Holds has changed.
-func (h *Hold) updateHoldLocked(o Observation, now time.Time) bool {
+// earliestContact returns the time after which a site's contact with another member prolongs the hold.
+func (h *Hold) earliestContact() time.Time {
+	began := startOf(h.cfg.Generation())
+	if time.Since(began) > awaitTime {
+		return time.Now().Add(-awaitTime)
+	}
+	return began
+}
+
+func (h *Hold) updateHoldLocked(o Observation, elsewhere []string, now time.Time) {
 	if h.record.HasEnded {
-		return false
+		return
 	}
 	if h.reportBy.IsZero() {
 		wait := reportTime(now.Sub(h.record.Saved))
 		h.reportBy = now.Add(wait)
 		h.registerBy = h.reportBy.Add(registerTime)
-		h.log.Info("holding files of mode all while the sites report after the restore", "duration", wait.Round(time.Second))
+		h.cfg.Logger.Info("holding files of mode all while the sites report after the restore", "duration", wait.Round(time.Second))
 	}
-	previous := h.unadopted
-	h.unadopted = h.record.unadoptedSites(o)
+	if len(elsewhere) > 0 { // only the other member knows which inboxes these sites will register
+		h.reportBy = now.Add(registerTime)
+	}
+	h.unadopted = h.record.unadoptedSites(o, elsewhere)
 	if len(h.unadopted) > 0 && now.After(h.reportBy) {
 		h.registerBy = now.Add(registerTime)
 	}
 	awaitsInbox := h.record.awaitsNamedInbox() && now.Before(h.registerBy)
 	if now.Before(h.reportBy) || len(h.unadopted) > 0 || awaitsInbox {
-		return !slices.Equal(previous, h.unadopted)
+		return
 	}
+	h.endLocked(o.Table.Index, now)
+	h.cfg.Logger.Info("files of mode all are no longer held after the restore")
+}
+
+// endLocked ends the hold for the table with the given index, and for all later tables.
+func (h *Hold) endLocked(index uint64, now time.Time) {
 	h.record.HasEnded = true
-	h.endIndex = o.Table.Index
+	h.endIndex = index
 	h.record.Released = cmp.Or(h.record.Released, now.UTC())
-	h.log.Info("files of mode all are no longer held after the restore")
-	return true
 }
 
 // save writes the record if it has changed, and reports whether it is durable. Loop retries after a failure.
@@ -173,7 +213,7 @@ func (h *Hold) save() bool {
 	defer h.saving.Unlock()
 	err := h.writeIfChanged()
 	if err != nil && h.saveErr == nil {
-		h.log.Warn("cannot record which sites have returned after the restore, will retry", "err", err, "remedy", "check the disk of data_dir")
+		h.cfg.Logger.Warn("cannot record which sites have returned after the restore, will retry", "err", err, "remedy", "check the disk of data_dir")
 	}
 	h.saveErr = err
 	if err != nil {
@@ -185,12 +225,13 @@ func (h *Hold) save() bool {
 // writeIfChanged writes the record unless the file has it already. The caller must hold saving.
 func (h *Hold) writeIfChanged() error {
 	h.mu.Lock()
+	hasRecord := h.record.Version != 0
 	raw, err := json.Marshal(h.record)
 	h.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	if bytes.Equal(raw, h.written) {
+	if !hasRecord || bytes.Equal(raw, h.written) {
 		return nil
 	}
 	if err := h.file.Write(raw); err != nil {
@@ -201,7 +242,7 @@ func (h *Hold) writeIfChanged() error {
 }
 
 // reportTime returns how long a running site may need to notice the member. The outage is no longer than the age of the
-// backup. A negative age means that a clock is wrong.
+// backup, which is maximal if there is none. A negative age means that a clock is wrong.
 func reportTime(backupAge time.Duration) time.Duration {
 	if backupAge < 0 {
 		return connectTime + retry.Offline.Limit()

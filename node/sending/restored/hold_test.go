@@ -27,18 +27,29 @@ type member struct {
 	dir  string
 	stop func()
 
-	lacksToken, lacksLeader atomic.Bool
-	prices                  atomic.Pointer[fsm.Cluster]
+	savedIndex uint64
+
+	generation                              atomic.Uint64
+	lacksToken, lacksLeader, waitsElsewhere atomic.Bool
+	prices                                  atomic.Pointer[fsm.Cluster]
 }
 
 func runMember(t *testing.T, test func(*member)) {
-	synctest.Test(t, func(t *testing.T) {
-		m := &member{t: t, dir: t.TempDir()}
+	runStopped(t, func(m *member) {
 		raw, err := NewRecord(testGeneration, time.Now().Add(-24*time.Hour))
 		m.must(err)
 		m.must(os.WriteFile(filepath.Join(m.dir, datadir.RestoreFile), raw, 0o600))
-		m.list(fsm.ModeAll, "known")
 		m.start()
+		test(m)
+	})
+}
+
+// runStopped runs a test with a member that has no record and has not started.
+func runStopped(t *testing.T, test func(*member)) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &member{t: t, dir: t.TempDir()}
+		m.generation.Store(testGeneration)
+		m.list(fsm.ModeAll, "known")
 		defer func() { m.stop() }()
 		test(m)
 	})
@@ -54,21 +65,31 @@ func (m *member) must(err error) {
 func (m *member) list(mode fsm.Mode, inboxes ...string) {
 	prices := fsm.Cluster{Name: "prices", Mode: mode}
 	for _, name := range inboxes {
-		prices.Collectors = append(prices.Collectors, fsm.Collector{ID: fsm.CollectorID(name), Cluster: "prices", Node: "n-" + name})
+		prices.Collectors = append(prices.Collectors, fsm.Collector{ID: fsm.CollectorID(name), Cluster: "prices", Node: "n-" + name, External: name != "member"})
 	}
 	m.prices.Store(&prices)
 }
 
+func (m *member) table() fsm.Table {
+	return fsm.Table{Index: m.generation.Load(), Clusters: map[fsm.ClusterName]fsm.Cluster{"prices": *m.prices.Load()}}
+}
+
 func (m *member) observe() (Observation, bool) {
 	return Observation{
-		Table:       fsm.Table{Index: testGeneration, Clusters: map[fsm.ClusterName]fsm.Cluster{"prices": *m.prices.Load()}},
+		Table: m.table(),
+		Elsewhere: func(time.Time) []string {
+			if m.waitsElsewhere.Load() {
+				return []string{"shop"}
+			}
+			return nil
+		},
 		HasToken:    func(string) bool { return !m.lacksToken.Load() },
 		ActiveSince: func(id fsm.CollectorID, _ time.Time) bool { return id == "known" },
 	}, !m.lacksLeader.Load()
 }
 
 func (m *member) start() {
-	hold, err := Open(m.dir, func() {}, slog.New(slog.DiscardHandler))
+	hold, err := Open(Config{DataDir: m.dir, Generation: m.generation.Load, SavedIndex: m.savedIndex, OnChange: func() {}, Logger: slog.New(slog.DiscardHandler)})
 	m.must(err)
 	ctx, cancel := context.WithCancel(m.t.Context())
 	var wg sync.WaitGroup
@@ -83,7 +104,8 @@ func (m *member) start() {
 func (m *member) wantHeldAfter(d time.Duration, want bool) {
 	m.t.Helper()
 	time.Sleep(d)
-	if _, got := m.Holds("/out", testGeneration); got != want {
+	m.Follow(m.table())
+	if _, got := m.Holds("/out", m.table().Index); got != want {
 		m.t.Fatalf("held: %t, want %t", got, want)
 	}
 }
@@ -185,7 +207,7 @@ func TestDamagedRecordFailsWithARemedy(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, datadir.RestoreFile), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Open(dir, nil, nil); err == nil || !strings.Contains(err.Error(), "remove the file") {
+		if _, err := Open(Config{DataDir: dir}); err == nil || !strings.Contains(err.Error(), "remove the file") {
 			t.Errorf("%q: %v", content, err)
 		}
 	}

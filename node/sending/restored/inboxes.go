@@ -51,11 +51,15 @@ type gap struct {
 // gapLifetime is how long a gap is reported. Without an archive, no command can close it.
 const gapLifetime = 24 * time.Hour
 
-// RecordPoll awaits the inboxes of a site that has a table from before the restore. It does not block.
+// RecordPoll awaits the inboxes of a site that has a table from before the restore. While all outboxes are held, it
+// does so for any table, because another member may have updated the site. It does not block.
 func (h *Hold) RecordPoll(p Poll) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if isReturning := p.Index > 0 && p.Index < h.record.Generation; !isReturning {
+	h.enterGenerationLocked()
+	holdsAll := !h.record.HasEnded && h.record.Released.IsZero()
+	mayBeReturning := p.Index < h.record.Generation || holdsAll
+	if p.Index == 0 || !mayBeReturning {
 		return
 	}
 	for _, cluster := range collectedClusters(p.Token) {
@@ -64,10 +68,7 @@ func (h *Hold) RecordPoll(p Poll) {
 			h.record.Awaited[key] = awaitedInbox{Node: p.Node, Cluster: cluster, Site: p.Site, Token: p.Token.ID, Since: time.Now().UTC()}
 		}
 	}
-	select {
-	case h.wake <- struct{}{}:
-	default:
-	}
+	h.wakeLoop()
 }
 
 // Gaps returns the open gaps of the last day, sorted by inbox. It does not block.
@@ -126,8 +127,8 @@ func (r *record) recordReturn(o Observation, c fsm.Collector, now time.Time) {
 
 // unadoptedSites returns the sorted names of the sites that wait for an adoption. It includes the sites that have
 // reported and were switched off before their inbox was listed.
-func (r *record) unadoptedSites(o Observation) []string {
-	names := slices.Clone(o.Unadopted)
+func (r *record) unadoptedSites(o Observation, elsewhere []string) []string {
+	names := slices.Concat(o.Unadopted, elsewhere)
 	for _, in := range r.Awaited {
 		if in.needsAdoption(o) {
 			names = append(names, in.Site)

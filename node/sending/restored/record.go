@@ -14,18 +14,20 @@ const recordVersion = 1
 // record is the content of restore.json.
 type record struct {
 	Version    int       `json:"version"`
-	Generation uint64    `json:"generation"`        // the first index after the restore
-	Saved      time.Time `json:"saved"`             // the time of the backup
-	Started    time.Time `json:"started,omitzero"`  // the member's first start after the restore
-	Released   time.Time `json:"released,omitzero"` // when the hold ended for the first outbox
-	HasEnded   bool      `json:"ended,omitempty"`   // the hold has ended for all outboxes
-	Resumed    []string  `json:"resumed,omitempty"` // the paths of the outboxes that an operator has resumed
+	Generation uint64    `json:"generation"`         // the first index after the restore
+	Saved      time.Time `json:"saved,omitzero"`     // the time of the backup, if there is one
+	Started    time.Time `json:"started,omitzero"`   // the member's first start after the restore
+	Released   time.Time `json:"released,omitzero"`  // when the hold ended for the first outbox
+	HasEnded   bool      `json:"ended,omitempty"`    // the hold has ended for all outboxes
+	LacksSites bool      `json:"no_sites,omitempty"` // no table has shown a site so far
+	Resumed    []string  `json:"resumed,omitempty"`  // the paths of the outboxes that an operator has resumed
 
 	Awaited map[string]awaitedInbox `json:"awaited,omitempty"` // by node id and cluster
 	Gaps    map[fsm.CollectorID]gap `json:"gaps,omitempty"`
 }
 
 // NewRecord returns the content of restore.json for a member that starts a generation from a backup of the given time.
+// Such a member holds its files even if its table has no sites, because the backup may predate the first site.
 func NewRecord(generation uint64, saved time.Time) ([]byte, error) {
 	return json.Marshal(record{Version: recordVersion, Generation: generation, Saved: saved})
 }

@@ -39,7 +39,11 @@ collectors are blocked.
 'rejoin' keeps a member's revocations, and lists the other changes that the
 chosen node had not received. To lose the fewest, choose the node with the
 highest generation, then term, then index. Without --yes, the command prints
-them and changes nothing. Outboxes and inboxes are not affected.
+them and changes nothing. Outboxes and inboxes keep their files.
+
+The chosen node may not know the newest sites. If the network has sites, each
+member therefore holds its files of mode all for about a minute, and then until
+every site that has reported is adopted. 'bucket-relay status' names such sites.
 
 The command fails if the node is running. Unless you give --force, it also fails
 if another voter or standby voter responds, or if a node at its address rejects
@@ -99,6 +103,7 @@ func printRecovery(w io.Writer, r node.Recovery) {
 		return
 	}
 	fmt.Fprintln(w, "this node is now the only voter; start it")
+	fmt.Fprintln(w, "if the network has sites, files of mode all then wait about a minute for them, and until all are adopted")
 	if len(names) > 0 {
 		fmt.Fprintf(w, "then, for each of the other members (%s, and any further one that 'bucket-relay health' lists):\n", strings.Join(names, ", "))
 		fmt.Fprintln(w, "  if it has its data directory, start it and run 'bucket-relay rejoin' there")

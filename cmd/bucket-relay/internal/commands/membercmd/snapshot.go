@@ -85,7 +85,8 @@ The snapshot is verified before it is sent to the node. A snapshot of another
 network is rejected unless you give --force, in which case this network
 continues with the other network's state. It keeps its own id, so the sites of
 the other network still reject it. To replace the only member of a network, use
-'bucket-relay sites adopt --snapshot FILE' instead.
+'bucket-relay sites adopt --snapshot FILE' instead. If the other network has
+sites, the leader holds its files of mode all as it does after that command.
 
 The command waits up to 10 seconds for a leader, for example after a restart.`,
 		Example: `  sudo bucket-relay snapshot inspect network.snap

@@ -40,7 +40,9 @@ If other nodes may return, the command pauses the outboxes until you resume them
 
 --snapshot also restores the clusters, collectors, rights and revocations.
 Without it, a revoked site has access again unless you name it in --revoke, and
-a collector misses the files that are sent before it has registered again.`,
+a collector misses the files that are sent before it has registered again. In
+both cases, files of mode all wait about a minute for the sites, and then until
+every site that has reported is adopted.`,
 		Example: `  sudo bucket-relay sites adopt
   sudo bucket-relay sites adopt --snapshot network.snap --yes
   sudo bucket-relay sites adopt --revoke a --yes`,
@@ -131,6 +133,7 @@ func printAdoption(c *cli.Call, w io.Writer, result httpapi.AdoptedSites, saved 
 	case saved.NetworkID != "":
 		fmt.Fprintln(w, "a device that is newer than the snapshot takes over from the site's former device, whose token is revoked")
 		fmt.Fprintln(w, "repeat each 'sites revoke' that is newer than the snapshot")
+		fmt.Fprintln(w, "if the network has sites, files of mode all wait about a minute for them, and then until all are adopted")
 		fmt.Fprintln(w, "a site with newer rights keeps them; after it has reconnected, "+c.Suggest("sites", "adopt")+" lists them")
 	default:
 		fmt.Fprintln(w, "without a snapshot, earlier revocations are lost: revoke each stolen or replaced device again")
