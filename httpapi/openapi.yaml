@@ -1343,6 +1343,8 @@ components:
         collector: { type: string }
         durability: { type: string }
         superseded: { type: boolean, description: the inbox has kept a newer version instead of this file }
+        harmless: { type: boolean, description: 'that version has the same content, or comes from the same outbox' }
+        winner: { type: string, description: 'the sender of that version, unless it is harmless' }
         settled: { type: boolean, description: 'the file was delivered long ago, and the collector only knows its id' }
     Credentials:
       description: The certificate of a client node, and the public parts of the network keys.
@@ -1954,7 +1956,7 @@ components:
       type: object
       required: [kind, reason, entries]
       properties:
-        kind: { type: string, description: 'Hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded, reserved, own, needs-tree or unmounted. Later versions may add kinds.' }
+        kind: { type: string, description: 'Hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded, conflict, reserved, own, needs-tree or unmounted. Later versions may add kinds.' }
         reason: { type: string, description: 'human-readable; it continues a sentence that begins with one entry' }
         entries: { type: integer }
         sample: { type: string, description: 'the path of one of the entries' }
@@ -2865,6 +2867,7 @@ components:
         claimed_hops: { type: array, items: { type: string } }
         copied: { type: boolean, description: 'Reports that `spool` is a copied directory, in which the file stays.' }
         superseded: { type: boolean, description: 'Reports that the inbox has kept a newer version instead of the delivered or received file.' }
+        winner: { type: string, description: 'Names the sender of that version, unless the version has the file''s content or comes from its outbox.' }
         taken_over: { type: boolean, description: 'Reports that the inbox already had the file from another program, so it was not sent.' }
         saved_bytes: { type: integer, format: int64, description: 'The size of a delivered file minus the size of its patch, before compression. It is omitted if the file was sent whole.' }
         repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }

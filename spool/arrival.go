@@ -29,8 +29,10 @@ type Arrival struct {
 	Digest *Digest
 	// MTime is the modification time of the published file. Zero means the current time.
 	MTime time.Time
-	// Position orders the versions of a file from one outbox.
+	// Position orders the versions of a file from one node.
 	Position Position
+	// Wins makes the item replace the version of any other outbox in an inbox that replaces files.
+	Wins bool
 	// Confirmed is the highest tally that the inbox has stated to the item's outbox, or nil if that outbox keeps none.
 	// The collector sets it.
 	Confirmed *Tally
@@ -119,9 +121,13 @@ type Receipt struct {
 	// Settled reports that the sender had already declared the item settled. The inbox has
 	// therefore dropped its record of the item, and knows only the id.
 	Settled bool `json:"settled,omitempty"`
-	// Superseded reports that the inbox replaces files, and has kept a newer version instead of this item. A
-	// repeated receipt does not have it.
+	// Superseded reports that the inbox replaces files, and has kept another version instead of this item. Either
+	// Harmless or Winner is then set. An inbox up to version 0.8.0 sets neither, and omits Superseded in a repeated receipt.
 	Superseded bool `json:"superseded,omitempty"`
+	// Harmless reports that the kept version comes from the item's own outbox, or has the item's content.
+	Harmless bool `json:"harmless,omitempty"`
+	// Winner is the [Arrival.From] of a kept version that is not harmless, or [UnknownSender].
+	Winner string `json:"winner,omitempty"`
 	// UsesPositions reports that the collector orders versions by [Arrival.Position]. The link sets it.
 	UsesPositions bool `json:"-"`
 	// Duplicate reports that the item had been published before. The receipt repeats the first one.
@@ -135,6 +141,14 @@ type Receipt struct {
 	// Legacy reports that the peer is the collector of bucket-relay for Node.js, which issues no
 	// receipts.
 	Legacy bool `json:"-"`
+}
+
+// VersionOf describes the version of a [Receipt.Winner] for a message.
+func VersionOf(winner string) string {
+	if winner == UnknownSender {
+		return "the version of an unknown sender"
+	}
+	return "the version of " + winner
 }
 
 // Progress reports how much of an item an inbox has received.

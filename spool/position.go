@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -26,6 +27,11 @@ func (p Position) IsZero() bool { return p == Position{} }
 
 // IsExact reports whether the outbox knows the file's place.
 func (p Position) IsExact() bool { return p.Run != 0 }
+
+// Compare orders two positions of one outbox like [cmp.Compare].
+func (p Position) Compare(other Position) int {
+	return cmp.Or(cmp.Compare(p.Run, other.Run), cmp.Compare(p.Seq, other.Seq))
+}
 
 // String returns the text form, or "" for the zero value.
 func (p Position) String() string {

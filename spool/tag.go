@@ -7,11 +7,12 @@ import (
 )
 
 // The tag of a file is the extended attribute that an inbox sets when it publishes the file. It has
-// up to seven lines, of which only the first is always present:
+// up to eight lines, of which only the first is always present:
 //
 //	<hops>
 //	<id> <modification time>   only in an inbox that replaces files
 //	^<arrival> <position>      the same; microseconds since 1970, and the [Position] if it is known
+//	!                          the same, and only with [Arrival.Wins]
 //	#<tracking id>             only in an inbox that acknowledges processed files
 //	=<file id>                 the same; each derives an id for other files
 //	@<name of the sender>
@@ -19,6 +20,8 @@ import (
 const (
 	// PositionTag precedes the time of arrival and the [Position] in a tag.
 	PositionTag = "\n^"
+	// WinsTag is the line of a tag that stands for [Arrival.Wins].
+	WinsTag = "\n!"
 	// TrackingTag precedes the [TrackingID] in a tag.
 	TrackingTag = "\n#"
 	// FileIDTag precedes the [FileID] in a tag.

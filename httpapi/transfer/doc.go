@@ -110,7 +110,8 @@
 // "Relay-Position: <run>.<seq>" states a file's [spool.Position]. A collector that replaces files has
 // "Relay-Positions: ?1" in its responses, and a sender omits positions once a collector has responded without it.
 // The type of a compact batch with positions ends in "; positions=1". If the inbox keeps a newer version, the receipt
-// has "superseded":true.
+// has "superseded":true, and either "harmless":true or the name of that version's sender in "winner".
+// With "Relay-Wins: ?1", a file replaces the version of any other outbox. A compact batch cannot state that.
 //
 // # Trees
 //

@@ -23,6 +23,7 @@ const (
 	headerMTime             = "Relay-Mtime"
 	headerPosition          = "Relay-Position"
 	headerPositions         = "Relay-Positions" // in every response of a collector that orders versions by headerPosition
+	headerWins              = "Relay-Wins"
 	headerCluster           = "Relay-Cluster"
 	headerDigestFollows     = "Relay-Digest-Follows"
 	headerHops              = "Relay-Hops"
@@ -94,6 +95,9 @@ func (o offerHeaders) each(add func(name, value string)) {
 	if len(o.Settled) > 0 {
 		add(headerSettled, formatWatermarks(o.Settled))
 	}
+	if o.Wins {
+		add(headerWins, formatBool(true))
+	}
 	if o.Digest != nil {
 		add(headerDigest, formatDigest(*o.Digest))
 	}
@@ -119,6 +123,7 @@ func parseOffer(h http.Header) (offerHeaders, error) {
 	p.read(headerHops, func(s string) (err error) { o.Hops, err = parseHops(s); return })
 	p.read(headerPossibleDuplicate, func(s string) (err error) { o.PossibleDuplicate, err = parseBool(s); return })
 	p.read(headerSettled, func(s string) (err error) { o.Settled, err = parseWatermarks(s); return })
+	p.read(headerWins, func(s string) (err error) { o.Wins, err = parseBool(s); return })
 	if p.err == nil && o.Settled != nil && o.Key == "" {
 		p.err = fmt.Errorf("%w: %s needs %s", httpapi.ErrBadHeader, headerSettled, headerKey)
 	}
@@ -153,7 +158,7 @@ var headerFormats = map[string]string{
 	headerBase:   "the format of " + headerDigest, headerBaseProof: "the format of " + headerDigest,
 	headerMTime: "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
 	headerPosition:      "two hexadecimal numbers with a dot between them",
-	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0", headerExecutable: "?1 or ?0",
+	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0", headerExecutable: "?1 or ?0", headerWins: "?1 or ?0",
 	headerOffset: "a number of bytes", headerLength: "a number of bytes", "Content-Length": "a number of bytes",
 }
 

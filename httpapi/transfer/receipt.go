@@ -57,6 +57,9 @@ func validateReceipt(r spool.Receipt, status int) (spool.Receipt, error) {
 	if r.ID == "" {
 		return spool.Receipt{}, errors.New("the receipt has no id")
 	}
+	if r.Winner != "" && spool.CheckName(r.Winner) != nil { // the sender stores and prints it
+		r.Winner = spool.UnknownSender
+	}
 	r.Duplicate = status == http.StatusOK
 	return r, nil
 }

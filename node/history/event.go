@@ -70,6 +70,8 @@ type Event struct {
 	MTime int64 `json:"mtime,omitempty"`
 	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
 	Superseded bool `json:"superseded,omitempty"`
+	// Winner is as in [spool.Receipt].
+	Winner string `json:"winner,omitempty"`
 	// TakenOver reports that the inbox already had the file from another program, so it was not sent.
 	TakenOver bool `json:"taken_over,omitempty"`
 	// Saved is Size minus the size of the patch, if a delivered file was sent as one.
@@ -131,7 +133,7 @@ func (e *Event) appendTo(b []byte) []byte {
 	for _, f := range [...]struct{ key, value string }{
 		{`,"name":`, e.Name}, {`,"as":`, e.As}, {`,"id":`, e.ID}, {`,"spool":`, e.Spool}, {`,"queue":`, e.Queue},
 		{`,"to":`, e.To}, {`,"peer":`, e.Peer}, {`,"sender":`, e.Sender}, {`,"token":`, e.Token}, {`,"hops":`, e.Hops},
-		{`,"former_id":`, e.FormerID}, {`,"reason":`, e.Reason},
+		{`,"former_id":`, e.FormerID}, {`,"reason":`, e.Reason}, {`,"winner":`, e.Winner},
 	} {
 		if f.value != "" {
 			b = appendText(b, f.key, f.value)

@@ -42,7 +42,7 @@ func (r recorder) eventOf(p inbox.Publication) history.Event {
 	e := history.Event{
 		At: p.At, Kind: history.Received, Name: p.Name, ID: p.ID, Size: p.Size, SHA: p.SHA256, Spool: r.collector, Queue: r.queue,
 		Verified: from.Proof == spool.ProofMember || from.Proof == spool.ProofToken, Peer: from.Node, Sender: from.Name, Token: from.Token,
-		Hops: p.Hops, PossibleDuplicate: p.PossibleDuplicate, MTime: history.Seconds(p.MTime), Superseded: p.Superseded,
+		Hops: p.Hops, PossibleDuplicate: p.PossibleDuplicate, MTime: history.Seconds(p.MTime), Superseded: p.Superseded, Winner: p.Winner,
 	}
 	if r.asksToRetain {
 		_, err := spool.ParseID(p.ID) // only an outbox retains files

@@ -9,7 +9,10 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -20,7 +23,7 @@ type Account struct {
 	// TrafficBytes is as in [delivery.Progress].
 	TrafficBytes int64
 
-	unaccepting []string // see copydir.Status
+	remedies map[string]message.Text // by the text of a reason
 }
 
 // account is the only place that computes an Account. It never waits for a disk.
@@ -31,16 +34,23 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 	}
 	st := r.outbox.Stats()
 	if r.copying != nil {
+		a.remedies = map[string]message.Text{copydir.Unaccepted.Text: acceptRemedy(copied.Unaccepting)}
+		a.addLosses(copied.Losses, r.cfg.Copy)
 		a.addEntries(copied.Stats)
-		a.unaccepting = copied.Unaccepting
 		a.Delivered, a.DeliveredBytes = copied.Account.Delivered.Files, copied.Account.Delivered.Bytes
 		a.ToGo += copied.Account.ToGo.Files
 		a.ToGoBytes += copied.Account.ToGo.Bytes
 		a.Failed += copied.Account.Failed.Files
 		a.Directories = copied.Account.Directories
 	} else {
+		conflicts := r.outbox.Conflicts()
+		conflicts.Forget(func(l outbox.Loss) bool { return time.Since(l.At) >= outbox.ConflictTime }) // no later version may ever follow
+		a.remedies = map[string]message.Text{}
+		a.addLosses(conflicts.Count(func(outbox.Loss) bool { return true }), "")
 		a.addEntries(st.Stats)
-		a.Delivered, a.DeliveredBytes = st.Finished+st.Confirmed, st.FinishedBytes+retained.Bytes
+		lostFiles, lostBytes := conflicts.Lost()
+		a.Delivered = max(0, st.Finished+st.Confirmed-lostFiles)
+		a.DeliveredBytes = max(0, st.FinishedBytes+retained.Bytes-lostBytes)
 		blocked := min(countBlocked(queues), st.Claimed)
 		a.ToGo += st.Claimed + st.Retained - st.Confirmed - blocked
 		a.Failed += st.Dead + blocked + int(r.fetchDead.Load())
@@ -59,7 +69,39 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 	return a
 }
 
-// addEntries counts the entries that are still with a finder.
+// RenderedReasons returns the reasons with their remedies.
+func (a *Account) RenderedReasons(render func(message.Text) string) []httpapi.LeftOut {
+	all := slices.Clone(a.Reasons)
+	for i, l := range all {
+		if remedy := a.remedies[l.Reason]; remedy != nil {
+			all[i] = httpapi.LeftOut{Kind: l.Kind, Reason: l.Reason, Entries: l.Entries, Sample: l.Sample, Remedy: render(remedy)}
+		}
+	}
+	return all
+}
+
+// addLosses counts the files that an inbox has not stored. copied is the copied directory, or "" for an outbox.
+func (a *Account) addLosses(losses []outbox.LossCount, copied string) {
+	for _, count := range losses {
+		why := copydir.ConflictReason(count.Example.Winner)
+		a.LeftOut += count.Files
+		a.Reasons = append(a.Reasons, httpapi.LeftOut{Kind: string(why.Code), Reason: why.Text, Entries: count.Files, Sample: count.Example.Name})
+		a.remedies[why.Text] = conflictRemedy(count.Example, copied)
+	}
+}
+
+// conflictRemedy names the winner, because the command status prints no reason.
+func conflictRemedy(l outbox.Loss, copied string) message.Text {
+	cluster, id, _ := outbox.CutQueueName(l.Queue)
+	replace := message.Of("send the file again with the current modification time")
+	if copied != "" {
+		replace = message.Format("run %s", message.Run("wait", message.Path(copied)).With("--repair"))
+	}
+	return message.Format("to replace %s, %s; to keep the versions of all senders, first run %s",
+		spool.VersionOf(l.Winner), replace, message.AddAtCollector(id, cluster+",by-sender"))
+}
+
+// addEntries counts the entries that are still with a finder, and sorts all reasons.
 func (a *Account) addEntries(st intake.Stats) {
 	a.Counting = !st.IsCounted
 	a.ToGo, a.ToGoBytes = st.Unclaimed, st.ToGoBytes

@@ -1,14 +1,11 @@
 package sending
 
 import (
-	"slices"
 	"sync"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -52,15 +49,4 @@ func acceptRemedy(targets []string) message.Text {
 		return message.Format("for the whole tree, run %s on the node of each inbox that lacks the option; that needs version 0.8.0 or later", add.Mention())
 	}
 	return message.Format("for the whole tree, run %s; that needs version 0.8.0 or later", add)
-}
-
-// RenderedReasons returns the reasons with their remedies.
-func (a *Account) RenderedReasons(render func(message.Text) string) []httpapi.LeftOut {
-	all := slices.Clone(a.Reasons)
-	for i, l := range all {
-		if l.Kind == string(copydir.Unaccepted.Code) {
-			all[i] = httpapi.LeftOut{Kind: l.Kind, Reason: l.Reason, Entries: l.Entries, Sample: l.Sample, Remedy: render(acceptRemedy(a.unaccepting))}
-		}
-	}
-	return all
 }

@@ -108,6 +108,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	own.MaxLoaded = c.Window
 	own.MaxAge = c.MaxAge
 	own.SendsExecutableBit = c.Tree
+	own.IsCopied = c.Copy != ""
 	own.Spool = c.Name
 	own.Logger = log
 	own.Rate = c.Rate

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // Amount is a number of files and their size.
@@ -28,6 +30,7 @@ type Account struct {
 	Skipped    Amount // at set-up
 	Unaccepted Amount // by a target that does not accept a tree
 	Discarded  Amount // a copy has left the outbox without a receipt
+	Lost       Amount // an inbox has kept the version of another outbox
 	// Directories counts the directories of a tree among Delivered, ToGo and Failed.
 	Directories int
 }
@@ -157,9 +160,9 @@ func (c *Copies) listDiscarded() map[sum][]int64 {
 	return sizes
 }
 
-// account combines the records with the copies. It is safe for concurrent use, and holds both mutexes so that a file
+// account combines the records with the copies and their losses. It is safe for concurrent use, and holds both mutexes so that a file
 // that moves between them is counted once. The totals change with each record, so a status needs no walk and no step.
-func (s *recordSet) account(copies *Copies) Account {
+func (s *recordSet) account(copies *Copies, conflicts *outbox.Conflicts) (Account, []outbox.LossCount) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	copies.mu.Lock()
@@ -178,5 +181,15 @@ func (s *recordSet) account(copies *Copies) Account {
 			a.Discarded.add(r.Size, 1)
 		}
 	}
-	return a
+	losses := conflicts.Count(func(l outbox.Loss) bool {
+		key := sumOf(l.Name)
+		r := s.get(key)
+		if _, isHeld := copies.byName[key]; isHeld || !r.hasLost(l) || a.columnOf(r) != &a.Delivered {
+			return false
+		}
+		a.add(r, -1)
+		a.Lost.add(r.Size, 1)
+		return true
+	})
+	return a, losses
 }

@@ -131,7 +131,7 @@ func (c *Copier) removeCheckpoint(p *Checkpoint) {
 // Resend durably adds files to the backlog again, including skipped files. After an error, it may have added some of them.
 func (c *Copier) Resend(ctx context.Context, req Resend) error {
 	return c.call(ctx, func() error {
-		err := c.feeds.resend(ctx, req, c.cfg.excludes)
+		err := c.feeds.resend(ctx, req, c.cfg.excludes, c.cfg.Outbox.Conflicts())
 		if err != nil {
 			c.reset(err)
 		}
@@ -276,6 +276,7 @@ func (c *Copier) findVersions(ctx context.Context) (more bool, err error) {
 	c.history.forgetQuiet(&c.ledger.records)
 	c.ledger.recordSetUp(c.cfg.scope(), *pass)
 	c.dir.forgetFinished()
+	c.ledger.forgetLosses(c.cfg.Outbox.Conflicts())
 	absenceErr := c.pipeline.absences.applyPass(ctx, *pass)
 	originErr := c.dir.updateOrigin(c.mounts, *pass)
 	return more, cmp.Or(absenceErr, originErr)

@@ -15,10 +15,13 @@ type Resend struct {
 	// Selects is called for each file that some of these targets are not still due to get. At is when its version was found.
 	Selects func(outbox.Archived) bool
 	DryRun  bool
+	// Wins makes each file replace the version of any other outbox, if it arrives within [outbox.ConflictTime]. An inbox
+	// up to version 0.8.0 ignores it.
+	Wins bool
 }
 
 // resend implements [Copier.Resend].
-func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name string) bool) error {
+func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name string) bool, conflicts *outbox.Conflicts) error {
 	err := s.ledger.eachCurrent(ctx, 0, func(e entry, r record) error {
 		if e.Lane == laneRepeat || r.AbsentAt != 0 || excludes(e.Name) {
 			return nil
@@ -29,6 +32,11 @@ func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name str
 			return nil
 		}
 		s.repeat(entry{Name: e.Name, To: targets}, r)
+		if req.Wins {
+			for _, target := range targets {
+				conflicts.SetWins(e.Name, target)
+			}
+		}
 		isOmitted := func(target string) bool { return !slices.Contains(targets, target) }
 		if r.is(isDiscarded) && !slices.ContainsFunc(s.resendTargets("", e, r), isOmitted) { // any of them may lack the file
 			s.ledger.setDiscarded(r.Key, false)
@@ -40,6 +48,9 @@ func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name str
 		return s.ledger.commitIfLarge()
 	})
 	if err != nil {
+		return err
+	}
+	if err := conflicts.Sync(); err != nil {
 		return err
 	}
 	return s.ledger.commit()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -20,6 +21,8 @@ type Status struct {
 	Err     error
 	Backlog Backlog
 	Account Account
+	// Losses has the files of Account.Lost, which Stats omits.
+	Losses []outbox.LossCount
 	// Recorded counts the files that have been sent or skipped, or are in the backlog. It includes deleted files.
 	Recorded int
 	// Unsent counts the recorded files that could not be copied in their turn, because they were deleted or unreadable, for example.
@@ -117,7 +120,7 @@ func (c *Copier) Status() Status {
 	v.Stats = v.finder.Stats()
 	v.Backlog = c.currentView().Backlog // read in the order in which files move, to miss none
 	maps.Copy(v.Waiting, v.withheld)
-	v.Account = v.records.account(c.cfg.Copies)
+	v.Account, v.Losses = v.records.account(c.cfg.Copies, c.cfg.Outbox.Conflicts())
 	v.Unaccepting = v.records.unacceptingTargets()
 	for why, count := range map[intake.Reason]intake.Count{
 		Unaccepted:      {N: v.Account.Unaccepted.Files, Sample: v.last.unaccepted},
@@ -174,6 +177,10 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 				found[e.Name] = Unaccepted
 			case r.IsSkipped:
 				found[e.Name] = reasonSkipped
+			case !c.cfg.Copies.isQueued(r.Key):
+				if winner := winnerOver(c.cfg.Outbox.Conflicts(), e.Name, r); winner != "" {
+					found[e.Name] = ConflictReason(winner)
+				}
 			}
 			return nil
 		})

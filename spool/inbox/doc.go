@@ -142,6 +142,7 @@
 //	     | 01, only for 'f'; absent in rows of version 0.3.0 or earlier
 //	     | 02, only for an 'i' that must be published in order
 //	     | provenance, only in a PREPARED row; absent in rows of version 0.4.0 or earlier
+//	     | 04 and length (2) the winner, only for a superseded item; absent in rows of version 0.8.0 or earlier
 //	     | checksum (4)
 //
 //	provenance  03 | time in microseconds (8) | 01 if a possible duplicate, else 00

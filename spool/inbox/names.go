@@ -186,7 +186,7 @@ func (n *renamer) isTaken(name string) (bool, error) {
 // is unknown. The function between is called between any two renames, as a crash point for tests.
 func (n *renamer) rename(group []*staging, between func()) (done, failed []*staging, err error) {
 	for try := 0; len(group) > 0; try++ {
-		var taken []*staging
+		var taken, superseded []*staging
 		for i, s := range group {
 			if try+i > 0 {
 				between()
@@ -196,10 +196,10 @@ func (n *renamer) rename(group []*staging, between func()) (done, failed []*stag
 				failed = append(failed, s)
 				continue
 			}
-			unpublished, err := n.renameOne(s.row)
+			unpublished, err := n.renameOne(s)
 			if errors.Is(err, errSuperseded) {
-				unpublished = false
-				err = n.supersede(&s.row)
+				superseded = append(superseded, s)
+				err = nil
 			}
 			switch {
 			case err == nil:
@@ -213,6 +213,9 @@ func (n *renamer) rename(group []*staging, between func()) (done, failed []*stag
 				s.rejection = err
 				failed = append(failed, s)
 			}
+		}
+		if err := n.supersede(superseded); err != nil {
+			return done, failed, err
 		}
 		var rejected []*staging
 		if group, rejected, err = n.renumber(taken); err != nil {
@@ -244,7 +247,8 @@ func (n *renamer) renumber(taken []*staging) (again, rejected []*staging, err er
 
 // renameOne moves one item into the inbox. After an error, unpublished reports that the item is
 // definitely not in the inbox: the stage file still exists, or another process removed it.
-func (n *renamer) renameOne(r row) (unpublished bool, err error) {
+func (n *renamer) renameOne(s *staging) (unpublished bool, err error) {
+	r := s.row
 	if spool.IsDirectory(r.name) {
 		return true, n.createDirectory(r.publishedAs)
 	}
@@ -255,7 +259,7 @@ func (n *renamer) renameOne(r row) (unpublished bool, err error) {
 		if err := n.in.layout.checkWindowsPath(r.publishedAs); err != nil { // an earlier file of the group may differ only in case
 			return true, err
 		}
-		if err := n.in.tags.checkVersion(r); err != nil {
+		if err := n.in.tags.checkVersion(s); err != nil {
 			return true, err
 		}
 	}
@@ -282,14 +286,4 @@ func (n *renamer) renameOne(r row) (unpublished bool, err error) {
 		return true, fmt.Errorf("%q: %w", r.publishedAs, spool.ErrDirectoryInTheWay)
 	}
 	return true, n.in.dirs.nameError(err)
-}
-
-// supersede performs S6 for a superseded item. The result is the same as if the item had been published just before the
-// newer version. After an error, the state of the item is unknown.
-func (n *renamer) supersede(r *row) error {
-	r.superseded = true
-	if err := n.in.dirs.stage.Remove(r.key.stageName()); err != nil {
-		return err
-	}
-	return n.in.dirs.stage.Sync() // recovery would publish a stage file that returns
 }

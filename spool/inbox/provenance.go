@@ -44,19 +44,20 @@ func (p Provenance) appendTo(b []byte) []byte {
 	return appendTexts(b, p.Sender.Token, p.Sender.Name, p.Sender.Node, p.Hops)
 }
 
-// decodeProvenance decodes the end of a row. The result is zero if the row has no provenance.
-func decodeProvenance(b []byte) (p Provenance) {
+// cutProvenance is the inverse of appendTo, and returns the bytes after the provenance. p is zero if the row has none.
+func cutProvenance(b []byte) (p Provenance, rest []byte) {
 	const fixed = 1 + 8 + 1 + 1
 	if len(b) < fixed || b[0] != provenanceByte {
-		return p
+		return p, b
 	}
 	p.At = time.UnixMicro(int64(binary.BigEndian.Uint64(b[1:])))
 	p.PossibleDuplicate = b[9] == 1
 	p.Sender.Proof = spool.Proof(b[10])
-	if _, ok := cutTexts(b[fixed:], &p.Sender.Token, &p.Sender.Name, &p.Sender.Node, &p.Hops); !ok {
-		return Provenance{}
+	rest, ok := cutTexts(b[fixed:], &p.Sender.Token, &p.Sender.Name, &p.Sender.Node, &p.Hops)
+	if !ok {
+		return Provenance{}, nil
 	}
-	return p
+	return p, rest
 }
 
 // publishedAt records when the row's file was renamed into the inbox. The time never goes back, so the

@@ -175,7 +175,7 @@ type row struct {
 	// inOrder is set for an item from an outbox whose arrival had InOrder set.
 	inOrder    bool
 	provenance Provenance // zero in a DELIVERED row
-	superseded bool       // the inbox has kept a newer version instead; not stored
+	supersession
 }
 
 // inOrderByte marks the row of an item from an outbox as inOrder. It is the byte after the texts,
@@ -227,7 +227,7 @@ func (r row) encode() []byte {
 	if r.inOrder {
 		b = append(b, inOrderByte)
 	}
-	b = r.provenance.appendTo(b)
+	b = r.supersession.appendTo(r.provenance.appendTo(b))
 	return binary.BigEndian.AppendUint32(b, rowSum(r.key, b))
 }
 
@@ -278,7 +278,8 @@ func decodeRow(k itemKey, b []byte) (row, error) {
 	if next := firstByte(rest); next == scopeAware || next == inOrderByte {
 		rest = rest[1:]
 	}
-	r.provenance = decodeProvenance(rest)
+	r.provenance, rest = cutProvenance(rest)
+	r.supersession = decodeSupersession(rest)
 	if r.publishedAs == "" {
 		r.publishedAs = r.name
 	}
@@ -297,7 +298,10 @@ func firstByte(b []byte) byte {
 
 // receipt is the receipt of the row's item.
 func (r row) receipt(duplicate bool) spool.Receipt {
-	return spool.Receipt{ID: r.idempotencyKey, Name: r.name, PublishedAs: r.publishedAs, Size: r.size, SHA256: r.digest, Duplicate: duplicate, Superseded: r.superseded}
+	return spool.Receipt{
+		ID: r.idempotencyKey, Name: r.name, PublishedAs: r.publishedAs, Size: r.size, SHA256: r.digest, Duplicate: duplicate,
+		Superseded: r.isSuperseded, Harmless: r.isSuperseded && r.winner == "", Winner: r.winner,
+	}
 }
 
 // matches reports whether an arrival matches the row. It ignores fields that the sender left unset.

@@ -58,6 +58,8 @@ type staging struct {
 	tag   string // only with tagStore.inLedger, like inode
 	inode uint64
 
+	comparison comparison // with the version that supersedes the item
+
 	step           stagingStep
 	flush          backgroundSync
 	nameDurable    bool   // the entry in stage/ is durable: S4 is done
@@ -274,6 +276,7 @@ func (s *staging) finalize() error {
 		return diskError(err)
 	}
 	disk.Crash(disk.PointStageWritten)
+	s.compareAhead()
 	return nil
 }
 

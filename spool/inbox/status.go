@@ -48,7 +48,7 @@ type counts struct {
 
 // addPublished counts an item that is in the inbox.
 func (c *counts) addPublished(r row) {
-	if r.superseded {
+	if r.isSuperseded {
 		return
 	}
 	c.published.Add(1)

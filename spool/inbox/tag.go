@@ -39,7 +39,7 @@ type tagStore struct {
 func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	tag := a.Hops
 	if t.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
-		tag += version{id: k.id(), mtime: a.MTime, position: a.Position, arrived: time.Now()}.tagLines()
+		tag += version{id: k.id(), mtime: a.MTime, position: a.Position, arrived: time.Now(), wins: a.Wins}.tagLines()
 	}
 	if t.cfg.AcknowledgeProcessed {
 		tag += spool.TrackingTag + string(k.trackingID()) + spool.FileIDTag + string(k.fileID(a))

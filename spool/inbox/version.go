@@ -19,12 +19,14 @@ import (
 // resend gives an old version a new id. A sender that states no positions gets spool.ErrNewer (newer-there) if its id
 // and its time disagree, and keeps the file.
 //
-// Different outboxes share only the clock. The modification time decides and not the time of the claim, because a
-// stopped member claims its files late. The modification time counts as no later than the claim and the arrival, so one
-// wrong time cannot block later versions.
+// The outboxes of one node share its clock, so the time of the first claim orders their versions. The sender's name
+// identifies the node, because a site gets a new id when it is invited again.
 //
-// A superseded version gets a row and a receipt, as if it had arrived just before the newer one. Ordered queues,
-// retained files and older senders therefore need no further outcome.
+// Between different nodes, the modification time decides and not the time of the claim, because a stopped member claims
+// its files late. The modification time counts as no later than the claim and the arrival, so one wrong time cannot
+// block later versions.
+//
+// superseded.go has the steps for a version that is not published.
 
 // errSuperseded is returned for a staged file that gets a receipt but does not replace the newer version.
 var errSuperseded = errors.New("the inbox has a newer version")
@@ -36,11 +38,18 @@ type version struct {
 	mtime    time.Time
 	position spool.Position // zero if the sender has stated none
 	arrived  time.Time      // by the inbox's clock; zero in a tag of version 0.6.0 or earlier
+	wins     bool           // see spool.Arrival.Wins
+
+	sender, hops string // from the other lines of the tag
 }
 
 // tagLines returns the version as lines of a tag.
 func (v version) tagLines() string {
-	return fmt.Sprintf("\n%s %d%s%d %s", v.id, v.mtime.UnixNano(), spool.PositionTag, v.arrived.UnixMicro(), v.position)
+	lines := fmt.Sprintf("\n%s %d%s%d %s", v.id, v.mtime.UnixNano(), spool.PositionTag, v.arrived.UnixMicro(), v.position)
+	if v.wins {
+		return lines + spool.WinsTag
+	}
+	return lines
 }
 
 func versionOf(tag string) (v version, ok bool) {
@@ -55,6 +64,9 @@ func versionOf(tag string) (v version, ok bool) {
 		v.arrived = time.UnixMicro(n)
 	}
 	v.position, _ = spool.ParsePosition(position) // it is optional
+	v.wins = strings.Contains(tag, spool.WinsTag)
+	v.sender = spool.SenderOf(tag)
+	v.hops = spool.HopsOf(tag)
 	v.id, err = spool.ParseID(id)
 	return v, err == nil
 }
@@ -81,13 +93,11 @@ func (v version) written() time.Time {
 // supersedes reports whether the published version v is newer than a staged version.
 func (v version) supersedes(staged version) bool {
 	if v.id.Spool != staged.id.Spool {
-		// The clock of v's sender may be ahead, but v was written before it arrived.
-		arrivedEarlier := !v.arrived.IsZero() && v.arrived.Before(staged.written())
-		return v.written().After(staged.written()) && !arrivedEarlier
+		return v.supersedesOtherOutbox(staged)
 	}
 	switch {
 	case staged.position.IsExact() && v.position.IsExact():
-		return cmp.Or(cmp.Compare(v.position.Run, staged.position.Run), cmp.Compare(v.position.Seq, staged.position.Seq)) > 0
+		return v.position.Compare(staged.position) > 0
 	case staged.position.IsExact() && staged.position.Seq > v.latestSeq():
 		return false
 	case v.mtime.Equal(staged.mtime):
@@ -96,10 +106,42 @@ func (v version) supersedes(staged version) bool {
 	return v.written().After(staged.written())
 }
 
-// checkVersion returns errSuperseded or spool.ErrNewer if the file that a staged file would replace is newer. It runs
-// right before the rename, because that file may not be published yet when the group is prepared. An unreadable file
-// is replaced.
-func (t *tagStore) checkVersion(r row) error {
+// supersedesOtherOutbox is supersedes for the versions of two outboxes.
+func (v version) supersedesOtherOutbox(staged version) bool {
+	hasNodeOrder := v.isFromNodeOf(staged) && staged.position.IsExact()
+	switch {
+	case staged.wins:
+		return false
+	case hasNodeOrder && staged.position.Seq > v.latestSeq():
+		return false
+	case hasNodeOrder && v.position.IsExact():
+		found := spool.TimeOfSeq(staged.position.Seq)
+		wasClockAhead := spool.TimeOfSeq(v.position.Seq).After(staged.arrived) && !found.After(staged.arrived)
+		return !wasClockAhead || v.arrived.After(found)
+	}
+	// The clock of v's sender may be ahead, but v was written before it arrived.
+	arrivedEarlier := !v.arrived.IsZero() && v.arrived.Before(staged.written())
+	return v.written().After(staged.written()) && !arrivedEarlier
+}
+
+// isFromNodeOf reports whether two versions come from one node. Senders without a name of their own may share the
+// substitute, so their node ids must be the same too.
+func (v version) isFromNodeOf(other version) bool {
+	if v.sender == "" || !strings.EqualFold(v.sender, other.sender) {
+		return false
+	}
+	hasOwnName := !strings.HasPrefix(v.sender, "_")
+	return hasOwnName || (v.hops != "" && v.hops == other.hops)
+}
+
+// checkVersion returns errSuperseded or spool.ErrNewer if the file that a staged file would replace is newer. With
+// errSuperseded, it has set the supersession of the row. It runs right before the rename, because that file may not be
+// published yet when the group is prepared. An unreadable file is replaced.
+func (t *tagStore) checkVersion(s *staging) error {
+	r := &s.row
+	if r.isSuperseded { // recovery has found the row between the two steps of its S6
+		return errSuperseded
+	}
 	tag, err := t.tagAt(t.dirs.root, r.publishedAs, r.publishedAs)
 	if err != nil {
 		return diskError(err)
@@ -117,8 +159,13 @@ func (t *tagStore) checkVersion(r row) error {
 	}
 	// Without a position, a retry of an old version looks like a deliberate return to it. The sender keeps the file.
 	mayBeLater := staged.id.Epoch != existing.id.Epoch || staged.id.Seq > existing.latestSeq()
-	if staged.id.Spool == existing.id.Spool && staged.position.IsZero() && mayBeLater {
+	isOwnOutbox := staged.id.Spool == existing.id.Spool
+	if isOwnOutbox && staged.position.IsZero() && mayBeLater {
 		return spool.ErrNewer
+	}
+	r.isSuperseded = true
+	if !isOwnOutbox && !s.comparison.hasContentOf(t.dirs.root, *r) {
+		r.winner = cmp.Or(existing.sender, spool.UnknownSender)
 	}
 	return errSuperseded
 }

@@ -31,6 +31,7 @@
 //	    versions/                         copies of delivered files, as bases for patches; see package versions
 //	    old/                              claims of version 1 that are not yet in queues
 //	    ages                              how long files have waited, for Config.MaxAge; see age.go
+//	    conflicts                         the versions that an inbox has not stored; see conflicts.go
 //	    in-network                        a flag file; belongs to package node
 //	    node-name                         the node that last opened the outbox; belongs to package node
 //	    origins                           when moved files were first claimed; see origin.go

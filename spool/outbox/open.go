@@ -82,6 +82,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		o.bodies.load,
 		o.dead.load,
 		o.loadPositions,
+		o.loadConflicts,
 		o.checkQueueLinks, // needs all queues and dead letters
 		o.announceQueued,
 	)

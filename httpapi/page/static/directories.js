@@ -12,7 +12,7 @@ const LEFT_OUT = new Map(Object.entries({
   link: ['link', 'links'], special: ['special file', 'special files'], 'empty-directory': ['empty directory', 'empty directories'],
   temporary: ['temporary name', 'temporary names'], system: ['system entry', 'system entries'], 'done-file': ['.done file', '.done files'],
   pattern: ['by a pattern'], rules: ['by the rules'], skipped: ['skipped at set-up'], 'needs-tree': ['for an inbox without tree'],
-  reserved: ['reserved name', 'reserved names'], own: ["of the node's own"],
+  reserved: ['reserved name', 'reserved names'], own: ["of the node's own"], conflict: ['in conflict with another version', 'in conflict with other versions'],
 }));
 
 // directoryList hides its card while the network has no outbox.

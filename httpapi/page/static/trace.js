@@ -16,7 +16,7 @@ const box = document.querySelector('#trace');
 const stepTexts = {
   fetched: (s) => `was fetched into outbox ${s.spool} from ${s.from}`,
   taken: (s) => (s.copied ? `was copied from ${s.spool}` : `was picked up from outbox ${s.spool}`),
-  delivered: (s) => (s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}${saved(s)}${superseded(s)}`),
+  delivered: (s) => (s.winner ? `was left out by ${recipient(s)}${onPeer(s)}${superseded(s)}` : s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}${saved(s)}${superseded(s)}`),
   received: (s) => (s.superseded ? `reached ${recipient(s)}${superseded(s)}` : `was published in the inbox of ${recipient(s)}`),
   moved: (s) => `was moved from ${shortName(s.collector_name) || `queue ${s.queue}`} to ${shortName(s.to_name) || s.to}`,
   'set-aside': () => 'became a dead letter',
@@ -46,7 +46,7 @@ const onPeer = (s) => (s.peer && !s.collector_name ? ` on ${s.peer}` : '');
 
 const saved = (s) => (s.saved_bytes ? ` (a patch saved ${size(s.saved_bytes)})` : '');
 
-const superseded = (s) => (s.superseded ? ', which kept a newer version' : '');
+const superseded = (s) => (s.superseded ? `, which kept ${s.winner ? `the version of ${s.winner}` : 'a newer version'}` : '');
 
 const search = latestOnly();
 

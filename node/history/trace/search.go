@@ -135,6 +135,7 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 	}
 	step.Retained = e.Retained && e.Kind == history.Delivered
 	step.SavedBytes, step.Superseded = e.Saved, e.Superseded
+	step.Winner = e.Winner
 	step.TakenOver = e.TakenOver
 	step.Repeated = e.Repeated
 	if e.Kind == history.Received {

@@ -17,10 +17,12 @@ import (
 type Config struct {
 	// SendsExecutableBit is set for the outbox of a copied tree. Other outboxes ignore the modes of their files.
 	SendsExecutableBit bool
-	MaxConn            int           // maximum concurrent requests per collector; at least 1
-	MaxLoaded          int           // files in memory, shared by the collectors
-	MaxAge             time.Duration // older files become dead letters; 0 means no limit
-	Rate               int64         // rate limit of the links in bytes per second; 0 for no limit
+	// IsCopied is set for the outbox of a copied directory, whose last copy of a name is always the present version.
+	IsCopied  bool
+	MaxConn   int           // maximum concurrent requests per collector; at least 1
+	MaxLoaded int           // files in memory, shared by the collectors
+	MaxAge    time.Duration // older files become dead letters; 0 means no limit
+	Rate      int64         // rate limit of the links in bytes per second; 0 for no limit
 	// SendWindow says when files without high priority may be sent. The zero value is always open.
 	SendWindow sendwindow.Windows
 	// HasCentralWindow says that the centre has chosen SendWindow, so the remedy is a command on a member.

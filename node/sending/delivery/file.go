@@ -36,6 +36,9 @@ type file struct {
 	standIn    standInState
 	patch      patchState
 
+	firstClaim spool.Position // of its last offer, like wins
+	wins       bool
+
 	outcome spool.ProcessingState // the final state of a retained file; otherwise empty
 }
 

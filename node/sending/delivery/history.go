@@ -62,7 +62,7 @@ func (r *recorder) delivered(req *request, now time.Time) {
 			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256, Saved: f.patch.saved,
 			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Taken(), Attempts: f.attempts, Reason: f.reason,
 			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate, Retained: req.retains(i), MTime: history.Seconds(f.item.MTime),
-			Superseded: receipt.Superseded,
+			Superseded: receipt.Superseded, Winner: receipt.Winner,
 		}
 		if receipt.PublishedAs != e.Name {
 			e.As = receipt.PublishedAs
@@ -73,20 +73,6 @@ func (r *recorder) delivered(req *request, now time.Time) {
 		events = append(events, e)
 	}
 	r.history.Record(events)
-}
-
-// superseded logs one line for the files of a finished request of which the inbox had newer versions.
-func (r *recorder) superseded(req *request) {
-	var names []string
-	for i, f := range req.Files {
-		if req.results[i].Receipt.Superseded {
-			names = append(names, f.item.Name)
-		}
-	}
-	if len(names) > 0 {
-		r.log.Info("the inbox has kept a newer version of the file", "name", names[0], "files", len(names), "collector", req.to.id,
-			"remedy", "to publish this version anyway, put it into the outbox again with the current modification time")
-	}
 }
 
 // outcomes records the new states of retained files. Like delivered, it waits for the history. A file that is

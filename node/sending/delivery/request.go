@@ -78,6 +78,7 @@ func (r *request) perform() {
 	r.syncAhead()
 	r.send()
 	r.env.patcher.endTurn(r.turn)
+	r.recordConflicts()
 	r.storeReceipts()
 	r.examineDiffering()
 }
@@ -86,7 +87,6 @@ func (r *request) perform() {
 func (r *request) end(now time.Time) {
 	r.env.requests.Add(-1)
 	r.env.events.delivered(r, now)
-	r.env.events.superseded(r)
 	if slices.ContainsFunc(r.results, func(result spool.Result) bool { return result.Receipt.UsesPositions }) {
 		r.env.outbox.ArchivePositions()
 	}
@@ -114,7 +114,10 @@ func (r *request) send() {
 			continue
 		}
 		o.Cluster, o.Settled, o.InOrder, o.After = string(r.from.cluster), watermarks, r.InOrder, r.after
-		if isForwarded := o.Hops != ""; isForwarded && !r.InOrder {
+		f.firstClaim = o.Position
+		f.wins = r.env.outbox.Conflicts().Wins(r.offered(f))
+		o.Wins = f.wins
+		if isForwarded := o.Hops != "" && !r.env.cfg.IsCopied; isForwarded && !r.InOrder {
 			o.Position.Run = 0 // an earlier hop may have reordered the versions
 		}
 		o.Executable = r.env.cfg.SendsExecutableBit && f.item.IsExecutable()

@@ -112,6 +112,7 @@ var leftOutWords = map[string][2]string{
 	"own":             {"of the node's own", "of the node's own"},
 	"reserved":        {"reserved name", "reserved names"},
 	"needs-tree":      {"for an inbox without tree", "for an inbox without tree"},
+	"conflict":        {"in conflict with another version", "in conflict with other versions"},
 	"skipped":         {"skipped at set-up", "skipped at set-up"},
 }
 

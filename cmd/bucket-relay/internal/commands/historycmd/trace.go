@@ -300,6 +300,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 		if s.TakenOver {
 			return "was taken over by " + recipient + peer + ", whose inbox already had it"
 		}
+		if s.Winner != "" {
+			return "was left out by " + recipient + peer + ", which kept " + spool.VersionOf(s.Winner) + attemptsText(s)
+		}
 		if s.Superseded {
 			return "was delivered to " + recipient + peer + ", which kept a newer version" + attemptsText(s)
 		}
@@ -310,6 +313,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 	case httpapi.StepReceived:
 		if s.TakenOver {
 			return "was already in the inbox of " + recipient + publishedAs(s) + ", and counts as a delivery" + fromSender(s)
+		}
+		if s.Winner != "" {
+			return "reached " + recipient + fromSender(s) + ", but the inbox kept " + spool.VersionOf(s.Winner)
 		}
 		if s.Superseded {
 			return "reached " + recipient + fromSender(s) + ", but the inbox kept a newer version"

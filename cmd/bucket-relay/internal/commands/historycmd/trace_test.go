@@ -42,6 +42,8 @@ func TestSupersededVersionIsNotShownAsPublished(t *testing.T) {
 		annotatedName(httpapi.Delivery{Name: "a", Superseded: true}):                     "a (superseded)",
 		describeStep(httpapi.Step{Step: httpapi.StepDelivered, Superseded: true}, false): "which kept a newer version",
 		describeStep(httpapi.Step{Step: httpapi.StepReceived, Superseded: true}, false):  "the inbox kept a newer version",
+		describeStep(httpapi.Step{Step: httpapi.StepDelivered, Winner: "north"}, false):  "which kept the version of north",
+		describeStep(httpapi.Step{Step: httpapi.StepReceived, Winner: "north"}, false):   "the inbox kept the version of north",
 	} {
 		if !strings.HasSuffix(got, want) {
 			t.Errorf("%q does not end in %q", got, want)

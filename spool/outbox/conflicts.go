@@ -1,0 +1,253 @@
+package outbox
+
+import (
+	"cmp"
+	"hash/maphash"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// An inbox that replaces files gives a receipt for a version that it has not stored, because it has kept the version
+// of another outbox. Such a file has lost a conflict. It leaves its queue like any other file, so the outbox stores the
+// loss first (conflictlog.go). The receipt of a later version ends the loss.
+
+const (
+	// ConflictTime is how long a request to win stays valid, and how long an outbox without originals reports a loss.
+	ConflictTime = 24 * time.Hour
+	// recentSlots is the number of deliveries that are remembered, so that a late receipt of an earlier version is harmless.
+	recentSlots = 1024
+)
+
+// Loss is a version that an inbox has not stored, and that no later version has followed.
+type Loss struct {
+	Name  string `json:"name"`
+	Queue string `json:"queue"` // of the inbox
+	// Winner is as in [spool.Receipt].
+	Winner   string         `json:"winner,omitempty"`
+	SHA256   spool.Digest   `json:"sha256,omitzero"`
+	Position spool.Position `json:"position,omitzero"`
+	At       time.Time      `json:"at,omitzero"`
+}
+
+// LossCount counts the names that have lost against one sender.
+type LossCount struct {
+	Files   int
+	Example Loss // has the first of the names
+}
+
+// Offered is a version that was sent to an inbox.
+type Offered struct {
+	Name, Queue string
+	Position    spool.Position
+	Wins        bool // as in [spool.Arrival]
+}
+
+// Conflicts has the losses of an outbox, and the names that are to win their next conflict. It is safe for concurrent
+// use. Only Sync waits for the disk.
+type Conflicts struct {
+	log conflictLog
+
+	mu        sync.Mutex        // guards the fields below; acquired before conflictLog.mu
+	losses    map[string][]Loss // by name, with one loss for each queue
+	wins      map[queuedName]time.Time
+	recent    [recentSlots]recentDelivery
+	seed      maphash.Seed
+	lostFiles int // since Open, like lostBytes
+	lostBytes int64
+}
+
+type queuedName struct{ name, queue string }
+
+type recentDelivery struct {
+	hash     uint64 // of the queuedName
+	position spool.Position
+}
+
+// Conflicts returns the conflicts of the outbox's files.
+func (o *Outbox) Conflicts() *Conflicts { return o.conflicts }
+
+func (o *Outbox) loadConflicts() error {
+	c := &Conflicts{losses: map[string][]Loss{}, wins: map[queuedName]time.Time{}, seed: maphash.MakeSeed()}
+	c.log = conflictLog{relay: o.dirs.relay, calls: &o.calls, logger: o.log, snapshot: c.snapshot}
+	o.conflicts = c
+	return c.log.load(c.applyLocked)
+}
+
+// Record applies the receipt of a version. It returns the winner if the version has lost, and whether that is a new loss.
+// An inbox up to version 0.8.0 does not say whose version it has kept. The winner is then [spool.UnknownSender], unless
+// the outbox remembers that it has delivered a later version.
+func (c *Conflicts) Record(v Offered, r spool.Receipt) (winner string, isNew bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if v.Wins {
+		c.changeLocked(conflictLine{Loss: Loss{Name: v.Name, Queue: c.winningQueueLocked(v)}, Wins: true, IsEnded: true})
+	}
+	hash := maphash.Comparable(c.seed, queuedName{v.Name, v.Queue})
+	recent := &c.recent[hash%recentSlots]
+	isOvertaken := recent.hash == hash && recent.position.Compare(v.Position) > 0
+	switch {
+	case isOvertaken:
+		return r.Winner, false
+	case r.Superseded && !r.Harmless:
+		winner = cmp.Or(r.Winner, spool.UnknownSender)
+		loss := Loss{Name: v.Name, Queue: v.Queue, Winner: winner, SHA256: r.SHA256, Position: v.Position, At: time.Now()}
+		return winner, c.loseLocked(loss, r.Size)
+	}
+	*recent = recentDelivery{hash, v.Position}
+	for _, l := range c.losses[v.Name] {
+		order := v.Position.Compare(l.Position)
+		isRepeated := order == 0 && r.Duplicate // an inbox up to version 0.8.0 repeats a receipt without Superseded
+		if l.Queue == v.Queue && order >= 0 && !isRepeated {
+			c.endLocked(l)
+			break
+		}
+	}
+	return "", false
+}
+
+// loseLocked stores a loss, unless a later version has lost too. It reports whether the loss is new.
+func (c *Conflicts) loseLocked(loss Loss, size int64) (isNew bool) {
+	isNew, isCounted := true, false
+	for _, l := range c.losses[loss.Name] {
+		order := loss.Position.Compare(l.Position)
+		isCounted = isCounted || order == 0
+		if l.Queue == loss.Queue && order < 0 {
+			return false
+		}
+		if l.Queue == loss.Queue && l.SHA256 == loss.SHA256 {
+			isNew = false
+		}
+	}
+	if !isCounted {
+		c.lostFiles++
+		c.lostBytes += size
+	}
+	c.changeLocked(conflictLine{Loss: loss}) // also if it is known, because an earlier run may not have synced it
+	return isNew
+}
+
+// SetWins makes the next version of a name in a queue replace the version of any other outbox. The queue may be a pool.
+// Sync makes the request durable.
+func (c *Conflicts) SetWins(name, queue string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.changeLocked(conflictLine{Loss: Loss{Name: name, Queue: queue, At: time.Now()}, Wins: true})
+}
+
+// Wins reports whether a version is to be sent with [spool.Arrival.Wins].
+func (c *Conflicts) Wins(v Offered) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.wins) > 0 && time.Since(c.wins[queuedName{v.Name, c.winningQueueLocked(v)}]) < ConflictTime
+}
+
+// winningQueueLocked returns the queue under which SetWins may have been called for a version.
+func (c *Conflicts) winningQueueLocked(v Offered) string {
+	if _, ok := c.wins[queuedName{v.Name, v.Queue}]; ok {
+		return v.Queue
+	}
+	cluster, _, _ := CutQueueName(v.Queue)
+	return QueueName(cluster, "")
+}
+
+// Losses returns the losses of a name.
+func (c *Conflicts) Losses(name string) []Loss {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.losses[name])
+}
+
+// Count counts each name once, with the first of its losses that selects accepts. selects must not call c.
+func (c *Conflicts) Count(selects func(Loss) bool) []LossCount {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	byWinner := map[string]LossCount{}
+	for name, losses := range c.losses {
+		i := slices.IndexFunc(losses, selects)
+		if i < 0 {
+			continue
+		}
+		count := byWinner[losses[i].Winner]
+		if count.Files == 0 || name < count.Example.Name {
+			count.Example = losses[i]
+		}
+		count.Files++
+		byWinner[losses[i].Winner] = count
+	}
+	return slices.Collect(maps.Values(byWinner))
+}
+
+// Lost returns the versions that have lost at some inbox since Open. [Turnover.Finished] includes them.
+func (c *Conflicts) Lost() (files int, bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lostFiles, c.lostBytes
+}
+
+// Forget ends the obsolete losses, and the expired requests to win. isObsolete must not call c.
+func (c *Conflicts) Forget(isObsolete func(Loss) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.wins, func(_ queuedName, at time.Time) bool { return time.Since(at) >= ConflictTime })
+	var obsolete []Loss
+	for _, losses := range c.losses {
+		for _, l := range losses {
+			if isObsolete(l) {
+				obsolete = append(obsolete, l)
+			}
+		}
+	}
+	for _, l := range obsolete {
+		c.endLocked(l)
+	}
+}
+
+// Sync makes the earlier changes durable. On a full disk, it logs a warning instead, and a later call stores them.
+func (c *Conflicts) Sync() error { return c.log.sync() }
+
+func (c *Conflicts) endLocked(l Loss) {
+	c.changeLocked(conflictLine{Loss: Loss{Name: l.Name, Queue: l.Queue}, IsEnded: true})
+}
+
+func (c *Conflicts) changeLocked(line conflictLine) {
+	c.applyLocked(line)
+	c.log.add(line)
+}
+
+func (c *Conflicts) applyLocked(line conflictLine) {
+	if line.Wins {
+		key := queuedName{line.Name, line.Queue}
+		c.wins[key] = line.At
+		if line.IsEnded {
+			delete(c.wins, key)
+		}
+		return
+	}
+	losses := slices.DeleteFunc(c.losses[line.Name], func(l Loss) bool { return l.Queue == line.Queue })
+	if !line.IsEnded {
+		losses = append(losses, line.Loss)
+	}
+	c.losses[line.Name] = losses
+	if len(losses) == 0 {
+		delete(c.losses, line.Name)
+	}
+}
+
+// snapshot returns the lines that describe the present state.
+func (c *Conflicts) snapshot() (lines []conflictLine) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, losses := range c.losses {
+		for _, l := range losses {
+			lines = append(lines, conflictLine{Loss: l})
+		}
+	}
+	for key, at := range c.wins {
+		lines = append(lines, conflictLine{Loss: Loss{Name: key.name, Queue: key.queue, At: at}, Wins: true})
+	}
+	return lines
+}
