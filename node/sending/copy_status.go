@@ -109,7 +109,11 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 			message.Of("they are sent when they are finished; for a log or a database, match the file with `exclude`, and let its program write rotated files or dumps"), st.Restless)
 	}
 	if st.Missed.N > 0 {
-		warn("missed", "files were deleted or renamed before they could be copied",
+		reason := "files were deleted or renamed before they could be copied"
+		if len(s.Config.SendLast) > 0 {
+			reason += ", and no marker is sent without its data"
+		}
+		warn("missed", reason,
 			message.Of("the node's log has their names; if they were temporary files, match them with `exclude`, which ends this warning; "+
 				"otherwise restore them, and keep files for longer or raise copy_buffer; this warning ends after a day"), st.Missed)
 	}

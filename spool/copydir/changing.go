@@ -5,11 +5,10 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // A version may be skipped only where nothing is lost: the inbox replaces files, or the next version extends it. There, a
-// version is withheld while an earlier version is queued, and during a pause that grows while the file keeps changing.
+// version is withheld while an earlier version is queued, and during a pause of intake.Interval after that version was queued.
 
 // maxChanging bounds changeHistory. Further files have no pause.
 const maxChanging = 16384
@@ -26,13 +25,16 @@ type changes struct {
 	changedAt      time.Time
 	interval       time.Duration // between the last two changes
 	queuedAt       time.Time
-	pause          time.Duration
-	pauses         int // since the file began to change
+	size           int64 // of the latest version
+	isPaused       bool  // the file was still changing at queuedAt
 }
 
 // pauseEnd also ends the pause when the file has missed its next change.
 func (h changes) pauseEnd() time.Time {
-	end, quiet := h.queuedAt.Add(h.pause), h.changedAt.Add(2*h.interval)
+	if !h.isPaused {
+		return time.Time{}
+	}
+	end, quiet := h.queuedAt.Add(intake.Interval(h.size)), h.changedAt.Add(2*h.interval)
 	if quiet.Before(end) {
 		return quiet
 	}
@@ -42,8 +44,8 @@ func (h changes) pauseEnd() time.Time {
 // changeHistory has the files that have changed recently, by the keys of their records.
 type changeHistory map[sum]changes
 
-// recordChange is called when a new version replaces old.
-func (history changeHistory) recordChange(old record) {
+// recordChange is called when a new version of the given size replaces old.
+func (history changeHistory) recordChange(old record, size int64) {
 	h, isKnown := history[old.Key]
 	if old.Version == 0 || (!isKnown && len(history) >= maxChanging) {
 		return
@@ -51,7 +53,8 @@ func (history changeHistory) recordChange(old record) {
 	if old.IsRead {
 		h.previousSize, h.previousDigest = old.Size, old.Digest
 	}
-	h.interval = min(time.Since(h.changedAt), retry.Changing.Limit())
+	h.interval = min(time.Since(h.changedAt), intake.MaxInterval)
+	h.size = size
 	h.changedAt = time.Now()
 	history[old.Key] = h
 }
@@ -62,12 +65,7 @@ func (history changeHistory) recordQueued(key sum) {
 	if !isKnown || h.queuedAt.After(h.changedAt) {
 		return
 	}
-	if hasStopped := time.Since(h.changedAt) >= 2*h.interval; hasStopped {
-		h.pauses, h.pause = 0, 0
-	} else {
-		h.pauses++
-		h.pause = retry.Changing.Delay(h.pauses, nil)
-	}
+	h.isPaused = time.Since(h.changedAt) < 2*h.interval
 	h.queuedAt = time.Now()
 	history[key] = h
 }
@@ -76,6 +74,6 @@ func (history changeHistory) recordQueued(key sum) {
 func (history changeHistory) forgetQuiet(records *recordSet) {
 	maps.DeleteFunc(history, func(key sum, h changes) bool {
 		r := records.get(key)
-		return r == nil || (time.Since(h.changedAt) > retry.Changing.Limit() && !r.isUnqueued())
+		return r == nil || (time.Since(h.changedAt) > intake.MaxInterval && !r.isUnqueued())
 	})
 }

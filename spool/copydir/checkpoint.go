@@ -17,19 +17,20 @@ type Checkpoint struct {
 	state CheckpointState
 
 	// Run owns the remaining fields.
-	finder   *intake.Finder
-	found    *intake.Checkpoint // of finder
-	head     uint64             // the versions below this seq are awaited; 0 until found is reached
-	changed  map[sum]uint64     // the awaited versions from head on
-	last     sum                // the key of the newest awaited version at the last search
-	isCopied bool               // all awaited versions are queued or withheld
-	unpaused uint64             // the versions below this seq have no pause
+	finder      *intake.Finder
+	found       *intake.Checkpoint // of finder
+	head        uint64             // the versions below this seq are awaited; 0 until found is reached
+	changed     map[sum]uint64     // the awaited versions from head on
+	last        sum                // the key of the newest awaited version at the last search
+	isCopied    bool               // all awaited versions are queued or withheld
+	unpaused    uint64             // the versions below this seq have no pause
+	lostMarkers map[string]bool    // they count in Lost, and are not awaited
 }
 
 // CheckpointState is the progress of a [Checkpoint].
 type CheckpointState struct {
 	IsScanned bool
-	// Lost counts the files that have vanished before they were copied.
+	// Lost counts the files that have vanished before they were copied, and the markers whose data has.
 	Lost int
 	// Barrier is set when the checkpoint is reached, and follows the copies from then on.
 	Barrier *outbox.Barrier
@@ -120,6 +121,9 @@ func (p *Checkpoint) awaitsWithheld(all []withheldCopy, isMarker func(name strin
 		if !isMarker(w.Name) {
 			return w.Version < p.unpaused
 		}
+		if w.Lacks != "" && p.lostMarkers[w.Name] {
+			return false
+		}
 		return w.Version < p.head || p.changed[sumOf(w.Name)] == w.Version
 	})
 }
@@ -191,6 +195,22 @@ func (c *checkpoints) followVersion(old record, next uint64) {
 		if p.head != 0 && p.awaits(&old) {
 			p.changed[old.Key] = next
 		}
+	}
+}
+
+// countLostMarker is called for an incomplete marker. Unless that is final, the checkpoint's own files may complete it.
+func (c *checkpoints) countLostMarker(name string, isFinal bool) {
+	for _, p := range c.open {
+		isFollowing := p.state.IsScanned && p.state.Barrier == nil
+		isCertain := isFinal || p.isCopied
+		if !isFollowing || !isCertain || p.lostMarkers[name] {
+			continue
+		}
+		if p.lostMarkers == nil {
+			p.lostMarkers = map[string]bool{}
+		}
+		p.lostMarkers[name] = true
+		p.setState(CheckpointState{IsScanned: true, Lost: p.state.Lost + 1})
 	}
 }
 

@@ -45,6 +45,7 @@ type blockers struct {
 	isComplete bool                  // all files that are not recorded yet are known
 	lacking    map[targetPath]string // a file that the target lacks, by the directory of a marker
 	queued     map[targetPath]bool   // the withheld names of which the target's queue has a version
+	vanished   *vanishedData         // nil without markers
 }
 
 // addLacking lets a file block the markers above it. The markers of one directory do not block each other.
@@ -59,8 +60,8 @@ func (b blockers) addLacking(target, name string) {
 	}
 }
 
-// markerReason returns why a target cannot get a marker yet. The reason is zero if it can.
-func (b blockers) markerReason(marker, target string, hasPassed bool) intake.Reason {
+// pendingFor returns a file or directory that is unfinished or has failed, and that a marker waits for. It may be "".
+func (b blockers) pendingFor(marker string) string {
 	dir := path.Dir(marker)
 	blocker := b.lacking[targetPath{"", dir}]
 	for parent := dir; parent != "."; parent = path.Dir(parent) {
@@ -68,13 +69,26 @@ func (b blockers) markerReason(marker, target string, hasPassed bool) intake.Rea
 			blocker = parent
 		}
 	}
-	if blocker != "" {
+	return blocker
+}
+
+// hasRecordedData reports whether the finder has handed over all files that it knows of a marker's data.
+func (b blockers) hasRecordedData(marker string) bool {
+	return b.isComplete && b.pendingFor(marker) == ""
+}
+
+// markerReason returns why a target cannot get a marker yet. The reason is zero if it can.
+func (b blockers) markerReason(w withheldCopy, target string, hasPassed bool) intake.Reason {
+	if w.Lacks != "" {
+		return reasonIncomplete(w.Lacks)
+	}
+	if blocker := b.pendingFor(w.Name); blocker != "" {
 		return intake.Reason{Code: codeMarkerBlocked, Text: "is sent last, and waits for " + blocker + ", which is unfinished or has failed; `exclude` can leave that out"}
 	}
-	if name := b.lacking[targetPath{target, dir}]; name != "" {
+	if name := b.lacking[targetPath{target, path.Dir(w.Name)}]; name != "" {
 		return intake.Reason{Code: "marker", Text: "is sent last, and waits until an inbox has " + name}
 	}
-	if !b.isComplete || !hasPassed {
+	if !b.isComplete || !hasPassed || w.IsUnscanned {
 		return reasonMarkerScan
 	}
 	return intake.Reason{}

@@ -170,7 +170,8 @@ func (c *Copier) newPipeline() *pipeline {
 	p := &pipeline{}
 	p.absences = &absences{ledger: c.ledger, dir: c.dir, missed: &c.missed, torn: c.torn, onGone: c.checkpoints.countLoss}
 	p.outcomes = &readOutcomes{ledger: c.ledger, dir: c.dir, absences: p.absences, torn: c.torn, outboxDir: c.cfg.Outbox.Dir()}
-	p.writer = &copyWriter{dir: c.dir, history: c.history, checkMode: c.store.checkMode}
+	unsettled := &unsettledFiles{dir: c.dir, byName: map[string]unsettledFile{}}
+	p.writer = &copyWriter{dir: c.dir, unsettled: unsettled, history: c.history, checkMode: c.store.checkMode}
 	p.reads = &largeReads{
 		ledger: c.ledger,
 		feeds:  c.feeds,
@@ -206,6 +207,8 @@ func (c *Copier) newPipeline() *pipeline {
 		outcomes:   p.outcomes,
 		history:    c.history,
 		backlog:    &c.backlog,
+		unsettled:  unsettled,
+		torn:       c.torn,
 		onVersion:  c.checkpoints.followVersion,
 		onProgress: c.showProgress,
 	}
@@ -221,6 +224,15 @@ func (c *Copier) newPipeline() *pipeline {
 		isMarker:  c.cfg.isMarker,
 		isFull:    c.buffers.isFull,
 		isAwaited: c.checkpoints.hasEndedPause,
+	}
+	p.releaser.incomplete = &incompleteMarkers{
+		ledger:   c.ledger,
+		dir:      c.dir,
+		withheld: c.withheld,
+		passes:   &c.passes,
+		outcomes: p.outcomes,
+		logger:   c.cfg.Logger,
+		onLost:   c.checkpoints.countLostMarker,
 	}
 	return p
 }

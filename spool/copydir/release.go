@@ -15,17 +15,18 @@ const releaseShare = 20
 
 // releaser queues the withheld copies whose wait has ended.
 type releaser struct {
-	ledger    *ledger
-	feeds     *feedSet
-	dir       *sourceDir
-	withheld  *withheldSet
-	outbox    *outbox.Outbox
-	history   changeHistory
-	passes    *markerPasses
-	last      *releaseCheck
-	isMarker  func(name string) bool
-	isFull    func(target string) bool
-	isAwaited func(version uint64) bool // by a checkpoint
+	ledger     *ledger
+	feeds      *feedSet
+	dir        *sourceDir
+	withheld   *withheldSet
+	outbox     *outbox.Outbox
+	history    changeHistory
+	passes     *markerPasses
+	incomplete *incompleteMarkers
+	last       *releaseCheck
+	isMarker   func(name string) bool
+	isFull     func(target string) bool
+	isAwaited  func(version uint64) bool // by a checkpoint
 }
 
 // releaseCheck is the result of the last check of the withheld copies.
@@ -61,10 +62,13 @@ func (r *releaser) releaseDue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := r.reviewMarkers(all, found); err != nil {
+		return err
+	}
 	pause := min(releaseShare*time.Since(began), measurePause)
 	*r.last = releaseCheck{notBefore: time.Now().Add(pause), reasons: map[string]intake.Reason{}}
 	var due []withheldCopy
-	for _, w := range all {
+	for _, w := range r.ledger.allWithheld() {
 		free := r.check(w, found)
 		if part, ok := r.withheld.split(w, free); ok {
 			due = append(due, part)
@@ -79,11 +83,24 @@ func (r *releaser) releaseDue(ctx context.Context) error {
 	return r.withheld.queue(ctx, due)
 }
 
+// reviewMarkers finds the incomplete markers, and commits.
+func (r *releaser) reviewMarkers(all []withheldCopy, found blockers) error {
+	for _, w := range all {
+		if !r.isMarker(w.Name) {
+			continue
+		}
+		if err := r.incomplete.review(w, found); err != nil {
+			return err
+		}
+	}
+	return r.ledger.commit()
+}
+
 // check returns the targets that can get a copy now, and records why the other targets cannot.
 func (r *releaser) check(w withheldCopy, found blockers) (free []string) {
 	return slices.DeleteFunc(w.To.list(), func(target string) bool {
 		why := r.waitReason(w, target, found)
-		if why.Text != "" {
+		if why.Text != "" && r.last.reasons[w.Name].Code != codeMarkerIncomplete {
 			r.last.reasons[w.Name] = why
 		}
 		return why.Text != ""
@@ -93,7 +110,7 @@ func (r *releaser) check(w withheldCopy, found blockers) (free []string) {
 // waitReason returns why a target cannot get a copy yet. The reason is zero if it can. A pause schedules the next check.
 func (r *releaser) waitReason(w withheldCopy, target string, found blockers) intake.Reason {
 	if r.isMarker(w.Name) {
-		return found.markerReason(w.Name, target, r.passes.hasPassed(w.File))
+		return found.markerReason(w, target, r.passes.hasPassed(w.File))
 	}
 	end := r.history[sumOf(w.Name)].pauseEnd()
 	switch {
@@ -111,10 +128,9 @@ func (r *releaser) waitReason(w withheldCopy, target string, found blockers) int
 // findBlockers examines the queues, the finder and the log. Only Run moves files between them, so it misses none.
 func (r *releaser) findBlockers(ctx context.Context, all []withheldCopy) (blockers, error) {
 	b := blockers{isMarker: r.isMarker, markerDirs: map[string]bool{}, lacking: map[targetPath]string{}, queued: map[targetPath]bool{}}
-	for _, w := range all {
-		if r.isMarker(w.Name) {
-			b.markerDirs[path.Dir(w.Name)] = true
-		}
+	markers := slices.DeleteFunc(slices.Clone(all), func(w withheldCopy) bool { return !r.isMarker(w.Name) })
+	for _, w := range markers {
+		b.markerDirs[path.Dir(w.Name)] = true
 	}
 	isTarget := map[string]bool{}
 	for _, w := range all {
@@ -141,12 +157,13 @@ func (r *releaser) findBlockers(ctx context.Context, all []withheldCopy) (blocke
 	for name := range b.pending {
 		b.addLacking("", name)
 	}
+	b.vanished = newVanishedData(r.ledger, r.dir, markers)
 	return b, r.addBacklog(ctx, b, isTarget)
 }
 
-// addBacklog adds the files that some targets have yet to take from the log.
+// addBacklog adds the files that some targets have yet to take from the log, and the files that have vanished.
 func (r *releaser) addBacklog(ctx context.Context, b blockers, isTarget map[string]bool) error {
-	first := r.ledger.head
+	first := b.vanished.firstSeq()
 	var feeds []*feed
 	for _, f := range r.ledger.feeds {
 		if isTarget[f.Target] && f.Cursor < r.ledger.head {
@@ -156,11 +173,14 @@ func (r *releaser) addBacklog(ctx context.Context, b blockers, isTarget map[stri
 	}
 	return r.ledger.eachCurrent(ctx, first, func(e entry, current record) error {
 		pools := r.feeds.lazyPools(e, current)
+		var due []string
 		for _, f := range feeds {
 			if f.wants(e, pools) {
 				b.addLacking(f.Target, e.Name)
+				due = append(due, f.Target)
 			}
 		}
-		return nil
+		b.vanished.add(e, current, due)
+		return r.ledger.commitIfLarge()
 	})
 }

@@ -23,6 +23,8 @@ type scanner struct {
 	feeds      *feedSet
 	reads      *largeReads
 	outcomes   *readOutcomes
+	unsettled  *unsettledFiles
+	torn       tornFiles
 	history    changeHistory
 	backlog    *backlog
 	onVersion  func(old record, next uint64) // is called for each new version
@@ -31,6 +33,7 @@ type scanner struct {
 
 // discover records the next ready files, and reports whether the finder has more work.
 func (s *scanner) discover(ctx context.Context) (more bool, err error) {
+	s.unsettled.forgetOld()
 	ready, more, err := s.dir.find(ctx, s.feeds.route)
 	if err != nil {
 		return false, err
@@ -70,6 +73,8 @@ func (s *scanner) admit(ctx context.Context, f *intake.File) error {
 
 // examine compares a ready file with its record, and adds the entry that it needs.
 func (s *scanner) examine(ctx context.Context, f *intake.File) error {
+	_, wasTorn := s.torn[f.Name]
+	s.unsettled.update(ctx, f, wasTorn)
 	key := sumOf(f.Name)
 	old := *cmp.Or(s.ledger.records.get(key), &record{})
 	isSame, err := s.hasContent(ctx, f, old)
@@ -94,7 +99,7 @@ func (s *scanner) addVersion(f *intake.File, key sum, old record, found recordFl
 	seq := s.ledger.addEntry(e)
 	r := record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: seq, flags: found | isDue}
 	r.setExecutable(s.dir.isExecutable(f.Stat))
-	s.history.recordChange(old)
+	s.history.recordChange(old, f.Stat.Size)
 	s.onVersion(old, seq)
 	s.ledger.setRecord(r)
 	s.backlog.add(f.Stat.Size, time.Now())

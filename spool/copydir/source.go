@@ -115,8 +115,26 @@ func (s Source) read(ctx context.Context, v remote.Version, have *io.SectionRead
 			return cmp.Or(err, ctx.Err())
 		}
 		offset += int64(n)
+		if endsSlice := offset%batchBytes < int64(n); endsSlice && hasChanged(f) {
+			return remote.ErrChanged
+		}
 	}
 	return nil
+}
+
+// hasChanged lets the read of a large file end early. checkUnchanged makes the final decision.
+func hasChanged(f disk.File) bool {
+	st, err := f.Stat()
+	return err == nil && (st.Size != f.Opened().Size || !st.MTime.Equal(f.Opened().MTime))
+}
+
+// lacks reports whether a name is certainly no regular file now.
+func (s Source) lacks(name string) bool {
+	st, err := s.Tree.Stat(name)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe)
+	}
+	return !st.Mode.IsRegular()
 }
 
 // checkUnchanged opens the file again, because only an open makes NFS ask its server. A lease blocks writers, so it is

@@ -30,6 +30,11 @@ type withheldCopy struct {
 	Digest  sum       `json:"digest"`
 	At      time.Time `json:"at"`
 	To      targetSet `json:"to"` // empty when the copy has ended
+
+	// The remaining fields apply to a marker; see incomplete.go.
+	WrittenAt   time.Time `json:"written_at,omitzero"`
+	IsUnscanned bool      `json:"unscanned,omitempty"` // some of its data may have no record yet
+	Lacks       string    `json:"lacks,omitempty"`     // a file that has vanished before the targets got it
 }
 
 func byVersion(a, b withheldCopy) int { return cmp.Compare(a.Version, b.Version) }

@@ -106,17 +106,17 @@ func TestRecreatedMarkerOrEmptyFileIsNew(t *testing.T) {
 	})
 }
 
-func TestPauseGrowsWhileAFileKeepsGrowing(t *testing.T) {
+func TestGrowingFileIsSentAtIntervals(t *testing.T) {
 	run(t, func(r *rig) {
 		r.start()
 		file := "log="
 		var got []string
-		for range 40 {
+		for range 41 {
 			file += "x"
 			r.change(file)
 			got = append(got, r.take(first)...)
 		}
-		if len(got) < 4 || len(got) > 6 {
+		if len(got) < 10 || len(got) > 14 {
 			r.t.Errorf("got %q within two minutes", got)
 		}
 		p := r.NewCheckpoint()

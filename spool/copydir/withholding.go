@@ -38,6 +38,10 @@ func (h *withholding) withhold(staged string, e entry, r record, read content, t
 	now = without(targets, later)
 	if len(later) > 0 {
 		w := withheldCopy{File: staged, Name: e.Name, Version: r.Version, Size: r.Size, Digest: read.digest}
+		if h.isMarker(e.Name) {
+			w.WrittenAt = writtenAt(e, read)
+			w.IsUnscanned = true
+		}
 		now, err = h.keep(w, now, later)
 	}
 	h.supersede(earlier, read, targets) // afterwards, so that the account always has a copy
@@ -45,6 +49,14 @@ func (h *withholding) withhold(staged string, e entry, r record, read content, t
 		h.history.recordQueued(r.Key)
 	}
 	return now, err
+}
+
+// writtenAt returns when a version was written. The clock of a share may be ahead, so the entry limits the time.
+func writtenAt(e entry, read content) time.Time {
+	if found := time.UnixMilli(e.At); found.Before(read.changed) {
+		return found
+	}
+	return read.changed
 }
 
 // pausedTargets returns the targets from which a version is withheld, because the next version may replace it.

@@ -1,6 +1,7 @@
 package copydir
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"hash"
@@ -13,38 +14,39 @@ import (
 
 // content describes the bytes of a version that has been read.
 type content struct {
-	digest sum
-	prefix sum // the digest of as many bytes as the previous version had; zero if that is unknown
+	digest  sum
+	prefix  sum       // the digest of as many bytes as the previous version had; zero if that is unknown
+	changed time.Time // of the original; only copyWriter.write sets it
 }
 
 // stagedWriter receives the content of a file from Source.Read.
 type stagedWriter struct {
-	file       disk.File   // nil if only the digest is needed
-	pause      func() bool // nil for a small file; see largeRead
+	file       disk.File     // nil if only the digest is needed
+	memory     *bytes.Buffer // replaces file for a capture; see unsettledFiles
+	pause      func() bool   // nil for a small file; see largeRead
 	prefixSize int64
 
 	digest   hash.Hash
 	prefix   sum
 	written  int64
 	modified time.Time
+	changed  time.Time
 	tag      string // has the hops of a file that an inbox has published
 	isClone  bool
 }
 
 // begin is called with the open original before its content is written.
 func (w *stagedWriter) begin(original disk.File) {
-	if w.file == nil {
-		return
-	}
 	st := original.Opened()
 	w.modified = st.MTime
-	w.isClone = st.Size >= minCloneSize && disk.Clone(w.file, original)
+	w.changed = st.Changed()
+	w.isClone = w.file != nil && st.Size >= minCloneSize && disk.Clone(w.file, original)
 }
 
 // end is called with the open original after the last check for writers. On SMB, reading the tag breaks the lease that
 // this check needs.
 func (w *stagedWriter) end(original disk.File) {
-	if w.file != nil {
+	if w.file != nil || w.memory != nil {
 		w.tag = original.Tag()
 	}
 }
@@ -63,6 +65,9 @@ func (w *stagedWriter) Write(p []byte) (int, error) {
 	}
 	w.digest.Write(rest)
 	w.written += int64(len(p))
+	if w.memory != nil {
+		return w.memory.Write(p)
+	}
 	if w.file == nil || w.isClone {
 		return len(p), nil
 	}
@@ -85,6 +90,7 @@ func (e entry) stagedMode() fs.FileMode {
 // copyWriter copies recorded versions from the copied directory to the outbox's disk.
 type copyWriter struct {
 	dir       *sourceDir
+	unsettled *unsettledFiles
 	history   changeHistory
 	checkMode func(staged disk.File, mode fs.FileMode) error // only for a tree
 }
@@ -118,10 +124,11 @@ func (c *copyWriter) write(ctx context.Context, e entry, r record, to copyPlace)
 			return read, err
 		}
 	}
-	read, err = c.dir.readInto(ctx, r.versionOf(e), w)
+	read, err = c.unsettled.readInto(ctx, r.versionOf(e), w)
 	if err != nil {
 		return read, err
 	}
+	read.changed = w.changed
 	if r.IsRead && read.digest != r.Digest {
 		return read, remote.ErrChanged
 	}

@@ -41,8 +41,6 @@ const (
 	AwaitMetered
 	// Imminent is for a query on the LAN about an event that is due within a few round trips, such as a new connection.
 	Imminent
-	// Changing is for the next version of a file that keeps changing.
-	Changing
 
 	policyCount
 )
@@ -62,7 +60,6 @@ func (p Policy) curve() curve {
 		Await:        {time.Second, 30 * time.Second, 30 * time.Second},
 		AwaitMetered: {time.Minute, 5 * time.Minute, meteredLimit},
 		Imminent:     {5 * time.Millisecond, 5 * time.Millisecond, 500 * time.Millisecond},
-		Changing:     {10 * time.Second, 5 * time.Minute, 5 * time.Minute},
 	}[p]
 }
 

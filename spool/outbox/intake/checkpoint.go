@@ -70,6 +70,22 @@ func (s *checkpoints) isActive() bool {
 	return slices.ContainsFunc(s.open, func(c *Checkpoint) bool { return !c.isIdleLocked() })
 }
 
+func (s *checkpoints) isAnyOpen() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.open) > 0
+}
+
+// awaits reports whether a checkpoint waits for an entry.
+func (s *checkpoints) awaits(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.open, func(c *Checkpoint) bool {
+		_, isAwaited := c.names[name]
+		return isAwaited
+	})
+}
+
 func (s *checkpoints) update(change func(*Checkpoint)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

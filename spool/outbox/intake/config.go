@@ -12,6 +12,7 @@ type Readiness string
 const (
 	// Auto takes a file at once when it was renamed in and has no writer. Any other file must be
 	// closed and unchanged for Grace, or unchanged for SettleUnseen if its writers cannot be seen.
+	// A kept file that never settles is taken once in each Interval.
 	Auto Readiness = "auto"
 	// DoneFile takes a file when <name>.done is beside it.
 	DoneFile Readiness = "done-file"
@@ -27,6 +28,8 @@ func (r Readiness) ChecksWriters() bool { return r == Auto || r == Quiet }
 
 // DoneSuffix is the suffix of the file that declares another file complete in DoneFile mode.
 const DoneSuffix = ".done"
+
+const defaultSettle = time.Second
 
 // DefaultSettleUnseen is twice the time for which a Linux client of a network file system keeps
 // written data in its cache by default (vm.dirty_expire_centisecs).
@@ -94,7 +97,7 @@ func (c Config) Defaults() Config {
 		c.Ready = Auto
 	}
 	if c.Settle <= 0 {
-		c.Settle = time.Second
+		c.Settle = defaultSettle
 	}
 	if c.Grace <= 0 {
 		c.Grace = c.Settle

@@ -23,7 +23,8 @@
 // The line is the order in which an ordered directory hands out its files. Only the first file is checked. While that
 // file keeps the others waiting, it holds the line.
 //
-// The files of a kept directory are copied and stay in place; see [Kept].
+// The files of a kept directory are copied and stay in place; see [Kept]. Such a file is changing if it is closed and
+// changed too often to settle. It is then taken once in each [Interval].
 //
 // An entry is left out if it is not meant to be sent, such as a hidden file.
 //

@@ -35,6 +35,8 @@ type File struct {
 	Final bool
 	// InTempDir reports that a directory in the file's path has a temporary name.
 	InTempDir bool
+	// IsChanging reports that a kept file is ready although it has not settled. It was closed a moment ago.
+	IsChanging bool
 
 	movedIn bool      // the file was renamed in and has had no event since
 	since   time.Time // when the settle time began, on the monotonic clock
@@ -45,6 +47,7 @@ type File struct {
 	retried bool          // its reason is kept until the claim succeeds
 	checks  int           // checks since the last event
 	content *contentCheck // nil unless only the content can show a writer
+	run     changeRun
 }
 
 // Recipient is a destination queue of a file. Copy plans store this struct on disk.
@@ -392,7 +395,10 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		f.observe(r, file, st, why, after)
 		return
 	}
-	if why, after := f.checker.checkReady(file, st); why.Text != "" {
+	hasChanged := !file.Stat.Same(st)
+	why, after := f.checker.checkReady(file, st)
+	file.IsChanging = f.isVersionDue(file, why, hasChanged)
+	if why.Text != "" && !file.IsChanging {
 		f.observe(r, file, st, why, after)
 		return
 	}
@@ -476,10 +482,14 @@ func (f *Finder) forget(name string) {
 	f.records.forget(name)
 }
 
-// Claimed removes a file from Stats after the caller has renamed it away.
+// Claimed removes a file from Stats after the caller has renamed it away. A changing file is observed again, because its
+// last change may cause neither an event nor other metadata.
 func (f *Finder) Claimed(file *File) {
 	f.records.forget(file.Name)
 	f.checkpoints.markDone(file.Name)
+	if file.IsChanging {
+		f.observe(&findState{}, &File{Name: file.Name, Stat: file.Stat, since: time.Now()}, file.Stat, Settling, f.cfg.Grace)
+	}
 }
 
 // ClaimStarted is Claimed for a claim that may still be undone. It is followed by ClaimSucceeded, PutBack or

@@ -37,7 +37,8 @@ func (f *Finder) BeginReading(file *File) {
 // Recheck checks a name again soon. It must not be called during Find, and ScheduleWake must follow.
 func (f *Finder) Recheck(name string) {
 	now := time.Now()
-	f.observe(&findState{}, &File{Name: name, since: now}, disk.Stat{MTime: now}, Settling, min(f.cfg.Grace, maxCheckPause))
+	file := &File{Name: name, since: now, run: changeRun{isRetry: true}}
+	f.observe(&findState{}, file, disk.Stat{MTime: now}, Settling, min(f.cfg.Grace, maxCheckPause))
 }
 
 // Reasons returns why the matching files are not taken, for up to limit files.
@@ -60,6 +61,9 @@ func (f *Finder) Leave(name string, why Reason, since time.Time) {
 
 // IsListing reports whether a pass has open directories. It must not be called during Find.
 func (f *Finder) IsListing() bool { return f.pass != nil }
+
+// IsLocal reports whether a file is on a disk of this host. It must not be called during Find.
+func (f *Finder) IsLocal(file *File) bool { return f.checker.volumeOf(file.Name, file.Stat).IsLocal() }
 
 // HasLostWatch reports whether events have ended because the directory was removed or unmounted.
 func (f *Finder) HasLostWatch() bool { return f.lostWatch.Load() }

@@ -1,0 +1,98 @@
+package copydir
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
+)
+
+const (
+	// maxTick is the coarsest resolution of file times, which FAT has. A change within one tick may keep the stamp.
+	maxTick = 2 * time.Second
+	// maxCaptured bounds the content that unsettledFiles holds.
+	maxCaptured = 8 << 20
+)
+
+// unsettledFiles reads the files that are taken while they keep changing. Their stamps may be too young to reveal a further
+// change, so each file is read twice. Small files are read into memory as soon as they are found, because the next change
+// may come before the sync of step P1 has ended.
+type unsettledFiles struct {
+	dir      *sourceDir
+	byName   map[string]unsettledFile
+	captured int64 // at least the bytes in byName
+}
+
+type unsettledFile struct {
+	etag    string
+	foundAt time.Time
+	capture *stagedWriter // has the content in memory; may be nil
+}
+
+// update is called for each ready file. wasTorn reports that the file has changed during its last read.
+func (u *unsettledFiles) update(ctx context.Context, f *intake.File, wasTorn bool) {
+	delete(u.byName, f.Name)
+	hasRoom := u.captured+f.Stat.Size <= maxCaptured
+	needsCapture := wasTorn && hasRoom && u.dir.finder.IsLocal(f) // on SMB, a capture would break the lease of the next read
+	if !f.IsChanging && !needsCapture {
+		return
+	}
+	v := versionOf(f.Name, f.Stat)
+	file := unsettledFile{etag: v.ETag, foundAt: time.Now()}
+	if hasRoom {
+		w := &stagedWriter{memory: bytes.NewBuffer(make([]byte, 0, f.Stat.Size))}
+		if _, err := u.readTwice(ctx, v, w); err == nil { // otherwise step P2 finds the error
+			file.capture = w
+			u.captured += f.Stat.Size
+		}
+	}
+	u.byName[f.Name] = file
+}
+
+// forgetOld drops the files whose stamps have become reliable.
+func (u *unsettledFiles) forgetOld() {
+	u.captured = 0
+	for name, file := range u.byName {
+		if time.Since(file.foundAt) > maxTick {
+			delete(u.byName, name)
+		} else if file.capture != nil {
+			u.captured += file.capture.written
+		}
+	}
+}
+
+// readInto is sourceDir.readInto for a version that may be unsettled.
+func (u *unsettledFiles) readInto(ctx context.Context, v remote.Version, w *stagedWriter) (content, error) {
+	file, isUnsettled := u.byName[v.Name]
+	if !isUnsettled || file.etag != v.ETag {
+		return u.dir.readInto(ctx, v, w)
+	}
+	if file.capture == nil {
+		return u.readTwice(ctx, v, w)
+	}
+	w.digest = sha256.New()
+	w.modified = file.capture.modified
+	w.changed = file.capture.changed
+	w.tag = file.capture.tag
+	_, err := w.Write(file.capture.memory.Bytes())
+	return content{digest: sum(w.digest.Sum(nil)), prefix: w.prefix}, err
+}
+
+// readTwice returns the content that the file had between two reads, when it was closed.
+func (u *unsettledFiles) readTwice(ctx context.Context, v remote.Version, w *stagedWriter) (content, error) {
+	first, err := u.dir.readInto(ctx, v, w)
+	if err != nil {
+		return first, err
+	}
+	second, err := u.dir.readInto(ctx, v, &stagedWriter{pause: w.pause})
+	if err != nil {
+		return first, err
+	}
+	if second.digest != first.digest {
+		return first, remote.ErrChanged
+	}
+	return first, nil
+}
