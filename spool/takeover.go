@@ -1,11 +1,14 @@
 package spool
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 // MaxCandidates is the most files in one [Takeover].
 const MaxCandidates = 512
 
-// Candidate is a copied file that another program may have put into an inbox.
+// Candidate is a copied file that an inbox may have.
 type Candidate struct {
 	Name string `json:"name"`
 	Size int64  `json:"size"`
@@ -13,15 +16,36 @@ type Candidate struct {
 	SHA256 Digest `json:"sha256,omitzero"`
 	// Seq identifies the version in its copied directory. It is set together with SHA256.
 	Seq uint64 `json:"seq,omitempty"`
+	// Mode is compared only in a verification, and only by an inbox that accepts a tree.
+	Mode Mode `json:"-"`
 }
+
+// Mode says whether a [Candidate] is executable. The numbers are sent over the network.
+type Mode uint8
+
+// The modes of a candidate.
+const (
+	ModeAny Mode = iota // the sender does not send modes
+	ModePlain
+	ModeExecutable
+)
 
 // ID returns the id of a file that was taken over, for the histories of both ends. No run of an outbox has its epoch.
 func (c Candidate) ID(outbox SpoolID) ID { return ID{Spool: outbox, Epoch: 1, Seq: c.Seq} }
 
 // Takeover asks an inbox which of some files it had before. Without files, it asks only whether there are any.
+//
+// A verification also compares the files that the sender has delivered, from any of its outboxes. A file of another
+// sender counts as missing.
 type Takeover struct {
+	// Outbox is a random id in a verification. The inbox reuses the hash of a large file only for the same id.
 	Outbox SpoolID
 	Files  []Candidate
+	// IsVerification selects the second form. The inbox records nothing about it, and is never fresh.
+	IsVerification bool
+	// HashesAhead makes a verification hash each file before it responds [MatchSize]. Both ends can then read a large
+	// file at the same time.
+	HashesAhead bool
 	// Origin has the fields Sender, From and Hops, which the collector sets.
 	Origin Arrival
 }
@@ -38,6 +62,25 @@ const (
 	MatchSize    Match = "size"    // the sender should ask again with the digest
 	MatchPending Match = "pending" // the sender should ask again at once, and the inbox then continues
 	MatchSame    Match = "same"    // the inbox has the file on stable storage
+
+	// Only a verification has these results.
+	MatchDiffers Match = "differs" // the sender's file has another content or mode, or cannot be read
+	MatchRenamed Match = "renamed" // the content is there under another name, such as NAME~2
+	MatchRefused Match = "refused" // the inbox does not accept the name
+)
+
+// ErrUnverifiable is returned when an inbox cannot verify files, because of its version or its settings. A retry does
+// not help.
+var ErrUnverifiable = errors.New("the inbox cannot compare files")
+
+// Obstacle says why an inbox cannot verify files.
+type Obstacle string
+
+// The obstacles.
+const (
+	ObstacleNumbered  Obstacle = "numbered"  // the inbox changes every name
+	ObstacleAnonymous Obstacle = "anonymous" // the sender has presented no credentials
+	ObstacleUntagged  Obstacle = "untagged"  // the inbox cannot tell the files of its senders apart
 )
 
 // Matches is the response to a [Takeover].
@@ -45,4 +88,8 @@ type Matches struct {
 	// IsFresh reports that the inbox has nothing that the sender could take over. Files is then empty.
 	IsFresh bool    `json:"fresh,omitempty"`
 	Files   []Match `json:"files,omitempty"`
+	// Replaces reports, in a verification, that a delivery would replace a file that differs.
+	Replaces bool `json:"replaces,omitempty"`
+	// Obstacle is set if the inbox cannot verify files. Files is then empty.
+	Obstacle Obstacle `json:"obstacle,omitempty"`
 }

@@ -227,7 +227,9 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 	case r.Method == methodAsk && root:
 		return c.ask(r, body)
 	case r.Method == methodAsk && r.URL.Path == "/"+takeoverPath && c.cfg.TakeOver != nil:
-		return c.takeOver(r, body)
+		return c.takeOver(r, body, readTakeover)
+	case r.Method == methodAsk && r.URL.Path == "/"+verifyPath && c.cfg.TakeOver != nil:
+		return c.takeOver(r, body, readVerification)
 	case (r.Method == http.MethodGet || r.Method == http.MethodHead) && root:
 		return c.describe, c.checkPause()
 	}

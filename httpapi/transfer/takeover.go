@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
@@ -32,12 +33,26 @@ type takeoverQuery struct {
 
 // TakeOver asks a collector which files its inbox had before. Unless the inbox is fresh, the result has a valid match for
 // each file. The request is safe for every kind of collector.
+//
+// A collector that cannot respond to the query causes ErrNoTakeover, or [spool.ErrUnverifiable] in a verification.
 func (c *Client) TakeOver(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover) (spool.Matches, error) {
+	if q.IsVerification {
+		return c.verify(ctx, to, cluster, q)
+	}
 	query, err := json.Marshal(takeoverQuery{q.Outbox.String(), q.Files})
 	if err != nil {
 		return spool.Matches{}, err
 	}
-	req := c.newRequest(methodAsk, to, takeoverPath)
+	body, err := c.askForMatches(ctx, to, cluster, takeoverPath, query)
+	if err != nil {
+		return spool.Matches{}, err
+	}
+	return decodeMatches(body, q.Files)
+}
+
+// askForMatches sends a query to a path, and returns the body of the response.
+func (c *Client) askForMatches(ctx context.Context, to link.Endpoint, cluster, path string, query []byte) ([]byte, error) {
+	req := c.newRequest(methodAsk, to, path)
 	if c.name != "" {
 		req.Header.Set(headerSender, c.name)
 	}
@@ -46,19 +61,19 @@ func (c *Client) TakeOver(ctx context.Context, to link.Endpoint, cluster string,
 	}
 	resp, body, err := c.sendQuery(ctx, req, to, cluster, query, takeoverTimeout)
 	if err != nil {
-		return spool.Matches{}, err
+		return nil, err
 	}
 	if resp.StatusCode/100 != 2 {
 		rejection := queryRejection(to, resp, body)
 		if rejection.Code == link.CodeNotAcknowledged || rejection.Code == link.CodeQueryBlocked {
-			return spool.Matches{}, ErrNoTakeover
+			return nil, ErrNoTakeover
 		}
-		return spool.Matches{}, rejection
+		return nil, rejection
 	}
 	if resp.Header.Get("Content-Type") != matchesType {
-		return spool.Matches{}, ErrNoTakeover
+		return nil, ErrNoTakeover
 	}
-	return decodeMatches(body, q.Files)
+	return body, nil
 }
 
 func decodeMatches(body []byte, files []spool.Candidate) (spool.Matches, error) {
@@ -66,23 +81,32 @@ func decodeMatches(body []byte, files []spool.Candidate) (spool.Matches, error) 
 	if err := json.Unmarshal(body, &m); err != nil || m.IsFresh {
 		return spool.Matches{IsFresh: err == nil}, err
 	}
+	if err := checkMatches(m, files); err != nil {
+		return spool.Matches{}, err
+	}
+	return m, nil
+}
+
+// checkMatches checks that each file has a result that fits its query. The results in others are valid for any file.
+func checkMatches(m spool.Matches, files []spool.Candidate, others ...spool.Match) error {
 	if len(m.Files) != len(files) {
-		return spool.Matches{}, fmt.Errorf("the collector returned %d results for %d files", len(m.Files), len(files))
+		return fmt.Errorf("the collector returned %d results for %d files", len(m.Files), len(files))
 	}
 	for i, match := range m.Files {
 		positive := spool.MatchSame
 		if files[i].SHA256 == (spool.Digest{}) {
 			positive = spool.MatchSize
 		}
-		if match != positive && match != spool.MatchNone && match != spool.MatchPending {
-			return spool.Matches{}, fmt.Errorf("the collector returned the invalid result %.20q", match)
+		isCommon := match == positive || match == spool.MatchNone || match == spool.MatchPending
+		if !isCommon && !slices.Contains(others, match) {
+			return fmt.Errorf("the collector returned the invalid result %.20q", match)
 		}
 	}
-	return m, nil
+	return nil
 }
 
-// takeOver responds with the inbox's result for each file.
-func (c *Collector) takeOver(r *http.Request, body io.Reader) (responseFunc, error) {
+// takeOver responds with the inbox's result for each file. read decodes the form of the query.
+func (c *Collector) takeOver(r *http.Request, body io.Reader, read func(io.Reader) (spool.Takeover, error)) (responseFunc, error) {
 	o, err := parseOffer(r.Header)
 	if err != nil {
 		return nil, err
@@ -95,7 +119,7 @@ func (c *Collector) takeOver(r *http.Request, body io.Reader) (responseFunc, err
 	if err != nil {
 		return nil, err
 	}
-	q, err := readTakeover(body)
+	q, err := read(body)
 	if err != nil {
 		return nil, err
 	}

@@ -27,6 +27,8 @@ const uncomparedTime = 5 * time.Second
 
 const duplicatesRemedy = "if the inbox had some of the files, remove the duplicates"
 
+var errNotInTable = errors.New("the inbox is not in the table")
+
 // takeover asks inboxes for the files of a copied directory that they had before. Safe for concurrent use.
 type takeover struct {
 	node   *Config
@@ -48,10 +50,58 @@ func (t takeover) ask(ctx context.Context, target string, files []spool.Candidat
 	return t.askAll(ctx, cl, files)
 }
 
+// verify implements copydir.Config.Verify.
+func (t takeover) verify(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error) {
+	return t.askToVerify(ctx, target, spool.Takeover{Outbox: spool.NewSpoolID(), Files: files})
+}
+
+// askToVerify sends a verification to the inbox of a target, and repeats it until no file is pending.
+func (t takeover) askToVerify(ctx context.Context, target string, q spool.Takeover) (spool.Matches, error) {
+	cluster, id, _ := outbox.CutQueueName(target)
+	if id == "" {
+		return spool.Matches{}, fmt.Errorf("%w: the inboxes of cluster %s share the files, so none has all of them", spool.ErrUnverifiable, cluster)
+	}
+	table, _ := t.node.Network.Table()
+	collectors := table.Clusters[fsm.ClusterName(cluster)].Collectors
+	at := slices.IndexFunc(collectors, func(c fsm.Collector) bool { return string(c.ID) == id })
+	if at < 0 {
+		return spool.Matches{}, errNotInTable
+	}
+	q.IsVerification = true
+	return t.askUntilDecided(ctx, link.EndpointOf(t.node.Network.ID(), collectors[at]), cluster, q)
+}
+
+// askUntilDecided repeats a verification for the files that are pending.
+func (t takeover) askUntilDecided(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover) (spool.Matches, error) {
+	files := q.Files
+	all := spool.Matches{Files: slices.Repeat([]spool.Match{spool.MatchPending}, len(files))}
+	for {
+		var open []int
+		q.Files = nil
+		for i, match := range all.Files {
+			if match == spool.MatchPending {
+				open = append(open, i)
+				q.Files = append(q.Files, files[i])
+			}
+		}
+		response, err := t.query(ctx, to, cluster, q)
+		if err != nil {
+			return spool.Matches{}, err
+		}
+		all.Replaces = response.Replaces
+		for n, match := range response.Files {
+			all.Files[open[n]] = match
+		}
+		if !slices.Contains(response.Files, spool.MatchPending) {
+			return all, nil
+		}
+	}
+}
+
 // askAll asks inboxes that need each file only once. An unreachable inbox does not stop the others.
 func (t takeover) askAll(ctx context.Context, cl fsm.Cluster, files []spool.Candidate) (spool.Matches, error) {
 	all := spool.Matches{IsFresh: true, Files: slices.Repeat([]spool.Match{spool.MatchNone}, len(files))}
-	failure := errors.New("the inbox is not in the table")
+	failure := errNotInTable
 	unreachable := map[fsm.CollectorID]error{}
 	for _, c := range cl.Collectors {
 		var open []int

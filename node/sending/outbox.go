@@ -208,6 +208,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(o.openerFor(r.cfg)), Logger: r.log, SendLast: r.cfg.Markers(), Copies: copies, Origin: mountOrigin,
 		MountPoint: o.hostMountPoint, MountsBelow: o.node.Mounts.Host().PointsBelow, IsFormerID: o.node.Mounts.IsInherited,
 		TakeOver: takeover{node: o.node, query: r.links.TakeOver, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
+		Verify:   takeover{node: o.node, query: r.links.TakeOver}.verify,
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r, c.SetInbox)
 	if r.cfg.Tree {

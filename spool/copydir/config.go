@@ -28,6 +28,9 @@ type Config struct {
 	Enqueue func(from disk.Dir, files []outbox.Staged) error
 	// TakeOver asks a target which of the files it had before. No match is pending. Calls may be concurrent.
 	TakeOver func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)
+	// Verify is like TakeOver, but also compares the files that this node has delivered, and records nothing. It returns
+	// [spool.ErrUnverifiable] for a shared cluster, and for an inbox that is too old or cannot compare files.
+	Verify func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)
 	// SendLast matches the markers. It may be empty.
 	SendLast spool.Patterns
 	// BufferBytes limits the copies that wait for one target. The last file may exceed it.

@@ -13,6 +13,7 @@
 //	arrival.go     decides whether an upload is new, and starts or resumes it
 //	base.go        opens a published file as the base of a patch
 //	takeover.go    compares copied files with the files that another program has left
+//	verify.go      extends that comparison to the files that the sender has delivered
 //	processed.go   reports whether files are processed, and forgets lost files
 //	status.go      reports counters, errors and warnings
 //	recover.go     recovers after a crash or a disk error

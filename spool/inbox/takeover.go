@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -20,6 +21,8 @@ const (
 	maxSurveyed = 1000
 	// hashStep is the number of bytes between two checks of the time.
 	hashStep = 1 << 20
+	// hashBufferBytes is the size of one read.
+	hashBufferBytes = 128 << 10
 	// maxPartialHashes bounds partialHashes.
 	maxPartialHashes = 4096
 )
@@ -30,7 +33,7 @@ var (
 )
 
 // TakeOver compares copied files with the files that another program has put into the inbox. It syncs the equal files,
-// and changes nothing. It returns after about [spool.TakeoverTime].
+// and changes nothing. For a verification, see verify.go. It returns after about [spool.TakeoverTime].
 //
 // An unreadable file is an error if a delivery would double it. Every error can be retried.
 func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
@@ -38,6 +41,9 @@ func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
 		return spool.Matches{}, err
 	}
 	defer in.index.leave()
+	if q.IsVerification {
+		return in.verify(q)
+	}
 	if !in.cfg.allowsTakeover() || q.Origin.Sender.Proof == spool.ProofNone {
 		return spool.Matches{IsFresh: true}, nil
 	}
@@ -76,10 +82,12 @@ type takeover struct {
 	deadline time.Time
 	created  time.Time // of the ledger, if published files have no tags; otherwise zero
 	taken    []Publication
+	buffer   []byte
 }
 
 func (in *Inbox) newTakeover(q spool.Takeover) (*takeover, error) {
 	t := &takeover{Takeover: q, in: in, tree: disk.NewTree(in.dirs.root.Dir), deadline: in.cfg.seams.now().Add(spool.TakeoverTime)}
+	t.buffer = make([]byte, hashBufferBytes)
 	hasTags := in.tags.inLedger || (!in.dirs.hasWindowsNames && !lacksTags(in.cfg.Dir))
 	if !hasTags {
 		st, err := in.dirs.relay.Stat(ledgerIDFile)
@@ -184,21 +192,34 @@ func (t *takeover) compare(c spool.Candidate) (spool.Match, error) {
 	return t.compareContent(c, path, f)
 }
 
-// compareContent continues to hash a file, and syncs it if it is equal.
-func (t *takeover) compareContent(c spool.Candidate, path string, f disk.File) (spool.Match, error) {
+// hash continues to hash a file. If the time is up, it suspends the hash and returns it incomplete.
+func (t *takeover) hash(path string, f disk.File) (partialHash, error) {
 	disk.KeepAccessTime(f)
 	key := partialKey{t.Outbox, path}
 	h := t.in.hashes.resume(key, f.Opened())
-	for h.offset < h.file.Size {
+	for !h.isComplete() {
 		step := min(hashStep, h.file.Size-h.offset)
-		if _, err := io.CopyN(h, io.NewSectionReader(f, h.offset, step), step); err != nil {
-			return spool.MatchNone, err
+		n, err := io.CopyBuffer(h, io.NewSectionReader(f, h.offset, step), t.buffer)
+		if err != nil || n < step {
+			return h, cmp.Or(err, io.ErrUnexpectedEOF)
 		}
 		h.offset += step
-		if h.offset < h.file.Size && t.isOverdue() {
+		if !h.isComplete() && t.isOverdue() {
 			t.in.hashes.suspend(key, h)
-			return spool.MatchPending, nil
+			break
 		}
+	}
+	return h, nil
+}
+
+// compareContent continues to hash a file, and syncs it if it is equal.
+func (t *takeover) compareContent(c spool.Candidate, path string, f disk.File) (spool.Match, error) {
+	h, err := t.hash(path, f)
+	if err != nil {
+		return spool.MatchNone, err
+	}
+	if !h.isComplete() {
+		return spool.MatchPending, nil
 	}
 	if spool.Digest(h.Sum(nil)) != c.SHA256 {
 		return spool.MatchNone, nil
@@ -247,12 +268,19 @@ func (t *takeover) confirm() error {
 	if len(t.taken) == 0 {
 		return nil
 	}
-	if err := t.tree.Sync(); err != nil {
-		t.in.publisher.fail(err) // the error may concern its renames too
-		return diskError(err)
+	if err := t.syncNames(); err != nil {
+		return err
 	}
 	if t.in.cfg.TakenOver != nil {
 		t.in.cfg.TakenOver(t.taken)
+	}
+	return nil
+}
+
+func (t *takeover) syncNames() error {
+	if err := t.tree.Sync(); err != nil {
+		t.in.publisher.fail(err) // the error may concern its renames too
+		return diskError(err)
 	}
 	return nil
 }
@@ -273,6 +301,8 @@ type partialHash struct {
 	file   disk.Stat
 	offset int64
 }
+
+func (h partialHash) isComplete() bool { return h.offset == h.file.Size }
 
 // resume removes and returns the hash of an unchanged file, or starts a new hash.
 func (p *partialHashes) resume(key partialKey, file disk.Stat) partialHash {

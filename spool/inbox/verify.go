@@ -1,0 +1,261 @@
+package inbox
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// A verification compares the files of another program, as a takeover does, and the files that the sender has
+// delivered. The owner of a file is checked before its size or content can affect the result, so a file of another
+// sender looks like a missing file. Directories have no owner.
+
+// writebackTime is the age at which the operating system has certainly written a file of another program to the disk.
+const writebackTime = 10 * time.Minute
+
+// verification is one call of TakeOver that is a verification.
+type verification struct {
+	*takeover
+	// parent is the directory of the previous file, because most files share it. It is nil for the top.
+	parent     disk.Dir
+	parentPath string
+
+	hasUnsyncedNames bool
+}
+
+func (in *Inbox) verify(q spool.Takeover) (spool.Matches, error) {
+	t, err := in.newTakeover(q)
+	if err != nil {
+		return spool.Matches{}, err
+	}
+	v := &verification{takeover: t}
+	defer v.closeParent()
+	if obstacle := v.obstacle(); obstacle != "" {
+		return spool.Matches{Obstacle: obstacle}, nil
+	}
+	matches := make([]spool.Match, len(q.Files))
+	for i, c := range q.Files {
+		if i > 0 && v.isOverdue() {
+			matches[i] = spool.MatchPending
+			continue
+		}
+		matches[i], err = v.verify(c)
+		if err != nil {
+			return spool.Matches{}, fmt.Errorf("the inbox cannot check its file %q: %s", c.Name, disk.RootCauseText(err))
+		}
+	}
+	if v.hasUnsyncedNames {
+		if err := v.syncNames(); err != nil {
+			return spool.Matches{}, err
+		}
+	}
+	return spool.Matches{Files: matches, Replaces: in.cfg.OnConflict == ConflictReplace}, nil
+}
+
+// obstacle returns why the inbox cannot verify the sender's files, or "".
+func (v *verification) obstacle() spool.Obstacle {
+	lacksTags := !v.created.IsZero()
+	switch {
+	case v.in.cfg.Numbered:
+		return spool.ObstacleNumbered
+	case v.Origin.Sender.Proof == spool.ProofNone:
+		return spool.ObstacleAnonymous
+	case lacksTags && !v.in.isFromSender("", v.Origin):
+		return spool.ObstacleUntagged
+	}
+	return ""
+}
+
+func (v *verification) verify(c spool.Candidate) (spool.Match, error) {
+	a := v.Origin
+	a.Name = c.Name
+	wanted := v.in.layout.pathOf(a)
+	if v.in.layout.checkName(a) != nil {
+		return spool.MatchRefused, nil
+	}
+	if v.in.layout.checkWindowsPath(wanted) != nil {
+		return spool.MatchNone, nil // the cause may be the name of another sender's file
+	}
+	if spool.IsDirectory(wanted) {
+		st, err := v.tree.Stat(strings.TrimSuffix(wanted, "/"))
+		if err != nil || !st.Mode.IsDir() {
+			return spool.MatchNone, v.unlessMissing(err)
+		}
+		return positiveMatch(c), nil
+	}
+	match, err := v.compareAt(wanted, c)
+	isAbsent := match == spool.MatchNone || match == spool.MatchDiffers
+	if err != nil || !isAbsent || v.in.cfg.OnConflict != ConflictSuffix {
+		return match, err
+	}
+	return v.findRenamed(wanted, c, match)
+}
+
+// positiveMatch returns the result for a file in which no difference was found.
+func positiveMatch(c spool.Candidate) spool.Match {
+	if c.SHA256 == (spool.Digest{}) {
+		return spool.MatchSize
+	}
+	return spool.MatchSame
+}
+
+// findRenamed looks for the content under the names that a delivery gets after a conflict, and otherwise returns
+// fallback. Without this search, every repair would add another copy.
+func (v *verification) findRenamed(wanted string, c spool.Candidate, fallback spool.Match) (spool.Match, error) {
+	names := newRenamer(v.in)
+	first, err := names.usablePath(wanted)
+	if err != nil {
+		return fallback, nil // the delivery reports the name
+	}
+	free, err := names.numberedName(first)
+	if err != nil {
+		return fallback, nil
+	}
+	for other, number := first, 2; other != free; number++ {
+		if other != wanted {
+			switch match, err := v.compareAt(other, c); {
+			case err != nil, match == spool.MatchPending, match == spool.MatchSize:
+				return match, err
+			case match == spool.MatchSame:
+				return spool.MatchRenamed, nil
+			}
+		}
+		other = spool.SuffixedName(first, strconv.Itoa(number))
+	}
+	return fallback, nil
+}
+
+// compareAt compares a candidate with the file at a path.
+func (v *verification) compareAt(at string, c spool.Candidate) (spool.Match, error) {
+	dir, err := v.openParent(at)
+	if err != nil {
+		return spool.MatchNone, v.unlessMissing(err)
+	}
+	f, err := dir.Open(path.Base(at))
+	if err != nil {
+		return spool.MatchNone, v.unlessMissing(err)
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	st, tag := f.Opened(), f.Tag()
+	if v.in.tags.inLedger {
+		tag, err = v.in.tags.storedTag(at, st)
+	}
+	switch {
+	case err != nil, !v.mayCompare(tag):
+		return spool.MatchNone, err
+	case st.Size != c.Size, !v.hasMode(st, c.Mode):
+		return spool.MatchDiffers, nil
+	case c.SHA256 == (spool.Digest{}) && !v.HashesAhead:
+		return spool.MatchSize, nil
+	}
+	if match := v.compareDigest(at, f, c); match != spool.MatchSame {
+		return match, nil
+	}
+	if now, err := dir.Stat(path.Base(at)); err != nil || !now.Same(st) {
+		return spool.MatchDiffers, nil
+	}
+	if v.mayBeUnsynced(tag, st) {
+		v.tree.MarkUnsynced(at)
+		v.hasUnsyncedNames = true
+		return spool.MatchSame, v.sync(at, f)
+	}
+	return spool.MatchSame, nil
+}
+
+// compareDigest continues to hash a file. It keeps the hash of a large file that the sender may ask for again.
+func (v *verification) compareDigest(at string, f disk.File, c spool.Candidate) spool.Match {
+	h, err := v.hash(at, f)
+	switch {
+	case err != nil:
+		v.in.log.Warn("cannot read a file for a verification, so it counts as different", "name", at, "err", err, "remedy", "check the disk of the inbox")
+		return spool.MatchDiffers
+	case !h.isComplete():
+		return spool.MatchPending
+	case spool.Digest(h.Sum(nil)) == c.SHA256:
+		return spool.MatchSame
+	}
+	if h.file.Size > hashStep {
+		v.in.hashes.suspend(partialKey{v.Outbox, at}, h)
+	}
+	if c.SHA256 == (spool.Digest{}) {
+		return spool.MatchSize
+	}
+	return spool.MatchDiffers
+}
+
+// mayCompare reports whether the file with a tag comes from the sender or from another program.
+func (v *verification) mayCompare(tag string) bool {
+	if tag == "" || v.in.isFromSender(tag, v.Origin) {
+		return true
+	}
+	// The node may have had another name. A sender with a token proves its node id only with a certificate.
+	node := lastHopOf(v.Origin.Hops)
+	if v.Origin.Sender.Proof == spool.ProofToken {
+		node = v.Origin.Sender.Node
+	}
+	return node != "" && node == lastHopOf(spool.HopsOf(tag))
+}
+
+func lastHopOf(hops string) string {
+	return strings.TrimSpace(hops[strings.LastIndexByte(hops, ',')+1:])
+}
+
+// hasMode reports whether a file has the executable bit that a delivery would give it.
+func (v *verification) hasMode(st disk.Stat, mode spool.Mode) bool {
+	if mode == spool.ModeAny || !v.in.cfg.Tree || v.in.dirs.hasWindowsNames {
+		return true
+	}
+	delivered := v.in.layout.modeOf(spool.Arrival{Executable: mode == spool.ModeExecutable})
+	return spool.IsExecutable(st.Mode) == spool.IsExecutable(delivered)
+}
+
+// mayBeUnsynced reports whether another program has written a file recently. A published file is already durable.
+func (v *verification) mayBeUnsynced(tag string, st disk.Stat) bool {
+	isPublished := tag != "" || (!v.created.IsZero() && st.Changed().After(v.created))
+	return !isPublished && v.in.cfg.seams.now().Sub(st.Changed()) < writebackTime
+}
+
+// unlessMissing returns nil for an error that counts as a missing file. The owner of an unreadable file is unknown.
+func (v *verification) unlessMissing(err error) error {
+	for _, missing := range []error{nil, fs.ErrNotExist, fs.ErrPermission, spool.ErrUnsafe, spool.ErrNotRegular, disk.ErrOwnFile} {
+		if errors.Is(err, missing) {
+			return nil
+		}
+	}
+	if errors.Is(v.in.dirs.nameError(err), spool.ErrName) {
+		return nil
+	}
+	return err
+}
+
+// openParent returns the directory of a path. It stays open until the next call.
+func (v *verification) openParent(at string) (disk.Dir, error) {
+	dir := path.Dir(at)
+	if dir == "." {
+		return v.tree.Dir, nil
+	}
+	if v.parent != nil && v.parentPath == dir {
+		return v.parent, nil
+	}
+	opened, err := v.tree.OpenDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	v.closeParent()
+	v.parent = opened
+	v.parentPath = dir
+	return opened, nil
+}
+
+func (v *verification) closeParent() {
+	if v.parent != nil {
+		_ = v.parent.Close() // it was only read
+	}
+}
