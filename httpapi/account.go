@@ -47,6 +47,11 @@ type LeftOut struct {
 type Wait struct {
 	// Directories has paths or names of outboxes and copied directories. The default is all of them.
 	Directories []string `json:"directories,omitempty"`
+	// Verify then compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails
+	// the directory. The request must not name an outbox.
+	Verify bool `json:"verify,omitempty"`
+	// Repair implies Verify. It also sends the files that are missing or differ, and compares them again.
+	Repair bool `json:"repair,omitempty"`
 }
 
 // WaitOutcome is the state of a wait.
@@ -61,7 +66,7 @@ const (
 
 // Waited is the state of a wait.
 type Waited struct {
-	Done        bool              `json:"done"` // all directories are delivered, or one has failed
+	Done        bool              `json:"done"` // all directories are delivered, or one has failed; with verify, none is pending
 	Directories []WaitedDirectory `json:"directories"`
 }
 
@@ -74,6 +79,8 @@ type WaitedDirectory struct {
 	Reason  string      `json:"reason,omitempty"` // explains the outcome if the status of the outbox does not
 	Account Account     `json:"account"`          // it includes the files that have appeared since the wait began
 	LeftOut []LeftOut   `json:"left_out,omitempty"`
+	// Verification is set when the comparison of a copied directory has begun.
+	Verification *Verification `json:"verification,omitempty"`
 }
 
 // Outcome returns the worst outcome of the directories.
@@ -89,7 +96,11 @@ func (w Waited) Outcome() WaitOutcome {
 
 // Wait returns when the files that some directories have now are delivered or left out, or when one has failed. It calls
 // progress about once a second. After an error it returns the last state that it received. A node of version 0.7.0 or
-// older returns ErrNotFound.
+// older returns ErrNotFound, and so does version 0.8.0 for a verification.
 func (c *Client) Wait(ctx context.Context, w Wait, progress func(Waited)) (Waited, error) {
-	return postAndFollow(ctx, c, "/v1/wait", w, 0, func(state Waited) bool { return state.Done }, progress)
+	state, err := postAndFollow(ctx, c, "/v1/wait", w, 0, func(state Waited) bool { return state.Done }, progress)
+	if w.Verify || w.Repair {
+		return state, checkVerified(state, err)
+	}
+	return state, err
 }

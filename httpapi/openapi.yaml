@@ -203,6 +203,7 @@ paths:
       tags: [node]
       x-right: operate
       summary: Scan directories, and wait until their present files are delivered or left out
+      description: With `verify` or `repair`, the node then compares each copied directory with its inboxes by SHA-256.
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:
@@ -1731,6 +1732,13 @@ components:
         scopes: { type: array, items: { type: string } }
         site: { type: string, description: 'the name in an invitation that no listed device uses' }
         key: { type: string, description: 'id of the network key; omitted if it is unknown' }
+    Difference:
+      description: 'A file that an inbox does not have as it is in the copied directory.'
+      type: object
+      required: [kind, path]
+      properties:
+        kind: { type: string, description: 'Missing, differs, renamed, refused, changing or unreadable. Later versions may add kinds.' }
+        path: { type: string }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
       type: object
@@ -3089,17 +3097,43 @@ components:
       properties:
         files: { type: integer }
         oldest: { type: string, format: date-time, description: 'arrival time of the oldest file, if there is one' }
+    Verification:
+      description: 'The comparison of a copied directory with its inboxes. It omits the entries that are left out, except for the kinds discarded and needs-tree.'
+      type: object
+      required: [stage, compared_files, compared_bytes]
+      properties:
+        stage: { type: string, description: 'comparing, sending or done' }
+        compared_files: { type: integer, description: 'a file counts again when it is compared again' }
+        compared_bytes: { type: integer, format: int64 }
+        inboxes: { type: array, items: { $ref: '#/components/schemas/VerifiedInbox' }, description: 'Has the results in the stage done. It is empty if no file was compared, or if the directory cannot be read.' }
+    VerifiedInbox:
+      description: 'The result of a verification for one inbox.'
+      type: object
+      required: [queue, files, identical]
+      properties:
+        queue: { type: string, description: 'CLUSTER@ID; the id is empty for a cluster whose inboxes share the files' }
+        name: { type: string, description: 'of the collector, such as "files on b"' }
+        node: { type: string }
+        files: { type: integer, description: 'that the inbox should have, including the empty directories of a tree' }
+        identical: { type: integer }
+        resent: { type: integer, description: 'by a repair' }
+        different: { type: object, additionalProperties: { type: integer }, description: 'Counts the other files by the kind of their difference.' }
+        differences: { type: array, items: { $ref: '#/components/schemas/Difference' }, description: 'Has the first 20 of these files, sorted by path.' }
+        replaces: { type: boolean, description: 'Reports whether the inbox replaces files. Otherwise a repair cannot correct a file that differs.' }
+        error: { type: string, description: 'Why the inbox has not compared all files.' }
     Wait:
       description: 'A request to scan directories, and to wait for the files that they have now.'
       type: object
       properties:
         directories: { type: array, items: { type: string }, description: 'Has paths or names of outboxes and copied directories. The default is all of them.' }
+        verify: { type: boolean, description: 'Then compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails the directory. The request must not name an outbox.' }
+        repair: { type: boolean, description: 'Implies `verify`. It also sends the files that are missing or differ, and compares them again.' }
     Waited:
       description: 'The state of a wait.'
       type: object
       required: [done, directories]
       properties:
-        done: { type: boolean, description: 'all directories are delivered, or one has failed' }
+        done: { type: boolean, description: 'all directories are delivered, or one has failed; with verify, none is pending' }
         directories: { type: array, items: { $ref: '#/components/schemas/WaitedDirectory' } }
     WaitedDirectory:
       description: 'The state of one directory of a wait.'
@@ -3113,6 +3147,7 @@ components:
         reason: { type: string, description: 'explains the outcome if the status of the outbox does not' }
         account: { $ref: '#/components/schemas/Account' }
         left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' } }
+        verification: { $ref: '#/components/schemas/Verification' }
     Waiting:
       description: 'Counts the files that remain in an outbox for the same reason. Files that the filter excludes and files that are being written have the status ok.'
       type: object

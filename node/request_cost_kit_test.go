@@ -80,6 +80,10 @@ func worstInboxRequests(t *testing.T) map[string][]costlyRequest {
 			{name: "too many ids", body: "\xff\xff\xff\x7f" + fill("\x01", 60<<10)},
 			{name: "too many bytes", body: fill("\x00\x01k", 1<<20)},
 		},
+		"RELAY-ASK /verify": {
+			{name: "too many files", body: fill("\x00", takeoverBytes)},
+			{name: "repeated names", body: fill("\x00", 17) + "\x00\x00\xe8\x07\x00" + fill("x/", 1000) + fill("\x00\xe8\x07\x01\x00x", 3000)},
+		},
 		"RELAY-ASK /existing": append(worstDocuments(reflect.TypeFor[takeover](), takeoverBytes),
 			costlyRequest{name: "compressed files", body: `{"files":[` + fill("{},", takeoverBytes) + `{}]}`, isCompressed: true},
 			costlyRequest{name: "an invalid outbox", body: `{"outbox":"` + fill("\x7f", takeoverBytes) + `"}`},

@@ -80,7 +80,7 @@ type Obstacle string
 const (
 	ObstacleNumbered  Obstacle = "numbered"  // the inbox changes every name
 	ObstacleAnonymous Obstacle = "anonymous" // the sender has presented no credentials
-	ObstacleUntagged  Obstacle = "untagged"  // the inbox cannot tell the files of its senders apart
+	ObstacleUntagged  Obstacle = "untagged"  // the inbox does not know the sender of a file
 )
 
 // Matches is the response to a [Takeover].

@@ -21,7 +21,7 @@ import (
 //	file: flags (1 byte), bytes shared with the previous name, length of the rest, size (3 uvarints),
 //	      rest of the name, SHA-256 (32 bytes, with flagDigest)
 //
-// The response is that of a takeover.
+// The response has the format of a takeover's response.
 
 // verifyPath is the path of methodAsk for a verification, without its slash.
 const verifyPath = "verify"

@@ -2,6 +2,7 @@ package sending
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -12,10 +13,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // waitHeartbeat is the longest time between two states of a wait, so that the client can notice a node that hangs.
 const waitHeartbeat = time.Second
+
+// minWaitPause is the first pause between two checks of a wait.
+const minWaitPause = 10 * time.Millisecond
 
 // serveWait streams the state of some directories until their present files are delivered or left out, or one has failed.
 func (o *Outboxes) serveWait(w http.ResponseWriter, r *admin.Request) error {
@@ -27,15 +32,17 @@ func (o *Outboxes) serveWait(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return err
 	}
-	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}, rechecks: map[*role]<-chan struct{}{}}
-	wait.render = func(t message.Text) string {
-		text, _ := r.Renderer().Sentence(t.String(), message.Detail{Reason: t})
-		return text
+	wait := o.newWaiter(r, spools)
+	if req.Verify || req.Repair {
+		if err := o.checkVerifiable(req, spools); err != nil {
+			return err
+		}
+		wait.verifier = o.newVerifier(r, req.Repair)
 	}
 	defer wait.close()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	var written time.Time
-	pollUntil(r.Context(), progressInterval, func() bool {
+	pollWait(r.Context(), func() bool {
 		state := wait.poll()
 		if state.Done || time.Since(written) >= waitHeartbeat {
 			written = time.Now()
@@ -46,6 +53,14 @@ func (o *Outboxes) serveWait(w http.ResponseWriter, r *admin.Request) error {
 		return state.Done || o.life.Err() != nil
 	})
 	return nil
+}
+
+// pollWait returns when done is true or ctx ends. Its pause grows with the time that has passed, so that a short wait
+// ends promptly.
+func pollWait(ctx context.Context, done func() bool) {
+	for began := time.Now(); !done() && ctx.Err() == nil; {
+		sidecar.Sleep(ctx, min(minWaitPause+time.Since(began)/32, progressInterval))
+	}
 }
 
 // selectSpools returns the paths of the outboxes with the given names or directories, or of all outboxes.
@@ -94,6 +109,16 @@ type waiter struct {
 	drains   map[*role]*drain
 	rechecks map[*role]<-chan struct{} // precede the drains
 	render   func(message.Text) string
+	verifier *verifier // nil in a plain wait
+}
+
+func (o *Outboxes) newWaiter(r *admin.Request, spools []string) *waiter {
+	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}, rechecks: map[*role]<-chan struct{}{}}
+	wait.render = func(t message.Text) string {
+		text, _ := r.Renderer().Sentence(t.String(), message.Detail{Reason: t})
+		return text
+	}
+	return wait
 }
 
 func (w *waiter) close() {
@@ -117,6 +142,9 @@ func (w *waiter) poll() httpapi.Waited {
 		}
 	}
 	state.Done = state.Outcome() != httpapi.WaitPending
+	if w.verifier != nil { // a failure must not end the repair of another directory
+		state.Done = !slices.ContainsFunc(state.Directories, func(d httpapi.WaitedDirectory) bool { return d.Outcome == httpapi.WaitPending })
+	}
 	return state
 }
 
@@ -126,6 +154,7 @@ func (w *waiter) describe(v view) httpapi.WaitedDirectory {
 	switch {
 	case v.role != nil:
 		w.describeOpen(v, &out)
+		w.verifier.extend(v, &out)
 	case v.state == stateWaiting:
 		out.Reason = v.waitingCondition().Reason
 	case v.state != statePending:

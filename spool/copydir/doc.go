@@ -29,6 +29,8 @@
 // A refill sends all current files to an inbox that replaces files and lacks them. In a takeover, an inquiry asks a target
 // which files it already has from another program, and yields a verdict for each file. A fresh target has no such files.
 //
+// A [Verification] compares the directory with its targets on request, beside the copier. It reads the files in groups.
+//
 // # Steps
 //
 //	P1 append an entry for each new version, sync                      scanner.go

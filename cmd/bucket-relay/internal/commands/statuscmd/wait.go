@@ -38,31 +38,49 @@ appear after the scan are not awaited. Without a directory, the command covers
 all outboxes and copied directories of the node.
 
 The output lists the entries that are left out, such as hidden files and links.
-They do not arrive. Use --strict before you delete the originals.
+They do not arrive, and --strict makes them an error.
+
+With --verify, the node then compares every other file of a copied directory
+with each inbox, by the SHA-256 of what is on both disks now. That changes
+nothing. Use --verify --strict before you delete the originals.
+
+With --repair, the node also sends the files that are missing or differ, waits
+for them, and compares them again. Do not use it if a program takes the files
+out of the inbox. A file that differs is only sent to an inbox with 'replace' or
+'tree'. Neither flag works for an outbox, a cluster in mode one or key, a
+numbered inbox, or an inbox of version 0.8.0 or earlier. A file that has arrived
+as NAME~2 counts as a difference.
 
 The exit code is 0 if everything has arrived or is left out. It is 1 if a file
 has failed, the timeout has passed, or the node stops or cannot be reached. An
-unreachable inbox, a pause and a closed send window only prolong the wait.`,
+unreachable inbox, a pause and a closed send window only prolong the wait. With
+--verify or --repair, a remaining difference or an inbox that cannot respond
+also gives 1.`,
 		Example: `  sudo bucket-relay wait
   sudo bucket-relay wait /srv/A --timeout 2h && echo arrived
-  sudo bucket-relay wait /srv/A --strict --json`,
+  sudo bucket-relay wait /srv/A --strict --json
+  sudo bucket-relay wait /srv/exports --verify --strict
+  sudo bucket-relay wait /srv/exports --repair --timeout 6h`,
 		Args: cobra.ArbitraryArgs,
 	}
 	timeout := cli.DurationFlag(cmd, "timeout", 0, "how long to wait; 0 means no limit")
 	strict := cmd.Flags().Bool("strict", false, "fail if an entry is left out")
+	verify := cmd.Flags().Bool("verify", false, "then compare each copied directory with its inboxes")
+	repair := cmd.Flags().Bool("repair", false, "like --verify, and send what is missing or differs")
 	cli.NoCompletion(cmd, "timeout")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		if *timeout < 0 {
 			return cli.Usage(errors.New("--timeout must not be negative"))
 		}
 		w := &waiting{Call: c, line: console.NewLine(c.Stderr), shown: map[string]bool{}, earlier: map[string]httpapi.Account{}}
+		w.asked = httpapi.Wait{Verify: *verify || *repair, Repair: *repair}
 		state, err := w.run(ctx, *timeout, *strict)
 		result := waitResult{OK: err == nil, Directories: append([]httpapi.WaitedDirectory{}, state.Directories...)}
 		if err != nil {
 			result.Error = cli.Explain(err)
 			w.showProblems(ctx, state)
 		}
-		return cmp.Or(cli.Show(c, result, nil, printWaited), err)
+		return cmp.Or(cli.Show(c, result, nil, w.print), err)
 	})
 }
 
@@ -76,6 +94,7 @@ type waitResult struct {
 // waiting is one run of wait.
 type waiting struct {
 	*cli.Call
+	asked    httpapi.Wait // without the directories
 	line     *console.Line
 	states   int             // received so far
 	shown    map[string]bool // the problems that have been printed
@@ -110,6 +129,8 @@ func (w *waiting) follow(ctx context.Context, timeout time.Duration) (httpapi.Wa
 	switch {
 	case err == nil:
 		return state, nil
+	case errors.Is(context.Cause(ctx), errTimeout) && slices.ContainsFunc(state.Directories, isComparing):
+		return state, errors.New("the timeout has passed before all files were compared")
 	case ctx.Err() != nil:
 		return state, context.Cause(ctx)
 	case errors.Is(err, httpapi.ErrNotFound):
@@ -126,7 +147,9 @@ func (w *waiting) request(ctx context.Context, progress func(httpapi.Waited)) (h
 	if err != nil {
 		return httpapi.Waited{}, err
 	}
-	return w.Node.Wait(ctx, httpapi.Wait{Directories: directoriesOf(w.Args, spools.Spools)}, progress)
+	req := w.asked
+	req.Directories = directoriesOf(w.Args, spools.Spools)
+	return w.Node.Wait(ctx, req, progress)
 }
 
 // directoriesOf replaces each argument that leads to one of the node's directories with the node's path for it.
@@ -176,6 +199,12 @@ func (w *waiting) showProgress(ctx context.Context, state httpapi.Waited) {
 		sum.Counting = sum.Counting || a.Counting
 	}
 	w.states++
+	if slices.ContainsFunc(state.Directories, isComparing) {
+		if !w.JSON {
+			w.showComparison(state)
+		}
+		return
+	}
 	if w.states%5 == 0 && sum.BytesPerS == 0 {
 		w.showProblems(ctx, state)
 	}
@@ -242,6 +271,9 @@ func (w *waiting) showOnce(dir string, p httpapi.ListedProblem) {
 // checkDelivered returns the error for the last state of a wait.
 func checkDelivered(state httpapi.Waited, isStrict bool) error {
 	for _, d := range state.Directories {
+		if d.Outcome == httpapi.WaitFailed && d.Verification != nil {
+			return fmt.Errorf("%s is not verified: %s", d.Path, cmp.Or(d.Reason, "some files have failed"))
+		}
 		if d.Outcome == httpapi.WaitFailed {
 			return fmt.Errorf("%s is not delivered: %s", d.Path, cmp.Or(d.Reason, "some files have failed"))
 		}
@@ -258,17 +290,24 @@ func checkDelivered(state httpapi.Waited, isStrict bool) error {
 	return nil
 }
 
-func printWaited(w io.Writer, result waitResult) {
+func (w *waiting) print(out io.Writer, result waitResult) {
 	var remedies view.Remedies
 	for _, d := range result.Directories {
 		a := d.Account
 		a.BytesPerS, a.LeftS = 0, 0
-		fmt.Fprintf(w, "%s: %s\n", console.Printable(d.Path), view.Progress(a, d.Copied))
+		if d.Verification != nil && len(d.Verification.Inboxes) > 0 {
+			printVerified(out, d, w.asked.Repair)
+		} else {
+			fmt.Fprintf(out, "%s: %s\n", console.Printable(d.Path), view.Progress(a, d.Copied))
+			if w.asked.Verify {
+				fmt.Fprintf(out, "  not verified%s\n", whyUnverified(d))
+			}
+		}
 		if d.Outcome == httpapi.WaitDelivered && a.ToGo > 0 {
-			fmt.Fprintf(w, "  %s appeared or changed during the wait\n", console.Count(a.ToGo, "file has", "files have"))
+			fmt.Fprintf(out, "  %s appeared or changed during the wait\n", console.Count(a.ToGo, "file has", "files have"))
 		}
 		if text := view.LeftOut(d.LeftOut, &remedies); text != "" {
-			fmt.Fprintf(w, "  %s\n", text)
+			fmt.Fprintf(out, "  %s\n", text)
 		}
 	}
 }

@@ -1,0 +1,143 @@
+package statuscmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// isComparing reports whether the node is reading the directory for a verification.
+func isComparing(d httpapi.WaitedDirectory) bool {
+	return d.Verification != nil && d.Verification.Stage == httpapi.VerificationComparing
+}
+
+// showComparison shows the progress of the directories that are being compared.
+func (w *waiting) showComparison(state httpapi.Waited) {
+	var files, allFiles int
+	var bytes, allBytes int64
+	for _, d := range state.Directories {
+		if !isComparing(d) {
+			continue
+		}
+		_, total := d.Account.Bytes()
+		allFiles += d.Account.Files()
+		allBytes += total
+		files += min(d.Verification.ComparedFiles, d.Account.Files())
+		bytes += min(d.Verification.ComparedBytes, total)
+	}
+	w.line.Show(float64(bytes)/float64(max(allBytes, 1)), func() string {
+		return fmt.Sprintf("compared %d/%d files, %s of %s", files, allFiles, console.Bytes(bytes), console.Bytes(allBytes))
+	})
+}
+
+// printVerified prints the result for each inbox of a directory.
+func printVerified(w io.Writer, d httpapi.WaitedDirectory, repairs bool) {
+	inboxes := d.Verification.Inboxes
+	for _, in := range inboxes {
+		dir, place := console.Printable(d.Path), console.Printable(placeOf(in, inboxes))
+		if in.Error != "" {
+			fmt.Fprintf(w, "%s: not verified %s: %s\n", dir, place, console.Printable(in.Error))
+		} else {
+			fmt.Fprintf(w, "%s: %s of %s identical %s\n", dir, grouped(in.Identical), countCompared(in.Files, d.Account), place)
+		}
+		if in.Resent > 0 {
+			fmt.Fprintf(w, "  %s sent again\n", console.Count(in.Resent, "file was", "files were"))
+		}
+		printDifferences(w, in)
+		for _, note := range notesOn(in, repairs) {
+			fmt.Fprintln(w, console.Wrap(w, "  note: ", note))
+		}
+	}
+}
+
+// whyUnverified continues the words "not verified". It returns "" if the command's error has the cause.
+func whyUnverified(d httpapi.WaitedDirectory) string {
+	switch {
+	case !d.Copied:
+		return ", because an outbox keeps no files"
+	case d.Verification != nil && d.Outcome == httpapi.WaitDelivered:
+		return ", because it has no files to compare"
+	}
+	return ""
+}
+
+func printDifferences(w io.Writer, in httpapi.VerifiedInbox) {
+	differences := slices.Clone(in.Differences)
+	slices.SortStableFunc(differences, func(a, b httpapi.Difference) int { return cmp.Compare(rankOf(a.Kind), rankOf(b.Kind)) })
+	for _, difference := range differences {
+		fmt.Fprintf(w, "  %s\n", console.Printable(difference.Kind+": "+difference.Path))
+	}
+	unlisted := -len(differences)
+	for _, n := range in.Different {
+		unlisted += n
+	}
+	if unlisted > 0 {
+		fmt.Fprintf(w, "  and %s more\n", grouped(unlisted))
+	}
+}
+
+// differenceKinds has the kinds in the order in which they are printed.
+var differenceKinds = []string{"missing", "differs", "renamed", "refused", "changing", "unreadable"}
+
+func rankOf(kind string) int { return slices.Index(differenceKinds, kind) }
+
+// notesOn explains the differences that a repair does not correct.
+func notesOn(in httpapi.VerifiedInbox, repairs bool) (notes []string) {
+	if in.Different["differs"] > 0 && !in.Replaces {
+		notes = append(notes, "the inbox does not replace files, so a file that differs is not sent again; remove it there or give the inbox the option `replace`, and use --repair")
+	}
+	if in.Different["renamed"] > 0 {
+		notes = append(notes, "a renamed file has arrived as NAME~2 or similar, because its name was taken; rename it in the inbox, or give the inbox the option `replace` and use --repair")
+	}
+	if in.Different["refused"] > 0 {
+		notes = append(notes, "the inbox does not accept the path of a refused file; it may lack the option `tree` or `subdirectories`")
+	}
+	if in.Different["changing"] > 0 {
+		notes = append(notes, "a changing file was modified here during the comparison; run the command again when it is complete")
+	}
+	if in.Different["unreadable"] > 0 {
+		notes = append(notes, "this node cannot read an unreadable file; check its permissions and its disk")
+	}
+	if repairs && in.Different["missing"] > 0 {
+		notes = append(notes, "a file is still missing if the inbox has rejected it, or a program there has taken it")
+	}
+	return notes
+}
+
+// placeOf names an inbox, as in "on b". It adds the cluster if the node has several of the inboxes.
+func placeOf(in httpapi.VerifiedInbox, all []httpapi.VerifiedInbox) string {
+	cluster, id, _ := httpapi.CutQueueName(in.Queue)
+	sharesNode := func(other httpapi.VerifiedInbox) bool { return other.Node == in.Node && other.Queue != in.Queue }
+	switch {
+	case id == "":
+		return "in the cluster " + cluster
+	case in.Node == "" || slices.ContainsFunc(all, sharesNode):
+		return "in " + cmp.Or(in.Name, in.Queue)
+	}
+	return "on " + in.Node
+}
+
+// countCompared returns a count with its noun and verb, as in "1,271 files are".
+func countCompared(n int, a httpapi.Account) string {
+	singular, plural := "file is", "files are"
+	if a.Directories > 0 {
+		singular, plural = "entry is", "entries are"
+	}
+	if n == 1 {
+		return "1 " + singular
+	}
+	return grouped(n) + " " + plural
+}
+
+// grouped formats a number that is not negative, as in "1,271".
+func grouped(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+}
