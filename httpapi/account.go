@@ -81,6 +81,15 @@ type WaitedDirectory struct {
 	LeftOut []LeftOut   `json:"left_out,omitempty"`
 	// Verification is set when the comparison of a copied directory has begun.
 	Verification *Verification `json:"verification,omitempty"`
+	// Unasked has the inboxes that could not be asked whether they have lost files. They do not change the outcome.
+	Unasked []UnaskedInbox `json:"unasked,omitempty"`
+}
+
+// UnaskedInbox is an inbox that may replace files, and has not responded to a wait.
+type UnaskedInbox struct {
+	Collector string `json:"collector"` // its id
+	Name      string `json:"name"`
+	Reason    string `json:"reason"`
 }
 
 // Outcome returns the worst outcome of the directories.

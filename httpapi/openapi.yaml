@@ -3083,6 +3083,14 @@ components:
       properties:
         version: { type: string, description: 'changes with the list' }
         sites: { type: array, items: { type: string }, description: 'Holds the sorted node ids. It is omitted if the request named the current version.' }
+    UnaskedInbox:
+      description: 'An inbox that may replace files, and has not responded to a wait.'
+      type: object
+      required: [collector, name, reason]
+      properties:
+        collector: { type: string, description: 'its id' }
+        name: { type: string }
+        reason: { type: string }
     Unprotected:
       description: 'Counts the files that an inbox with `acknowledge: processed` has published since it was opened, and that no sender retains. They do not survive the loss of the inbox.'
       type: object
@@ -3148,6 +3156,7 @@ components:
         account: { $ref: '#/components/schemas/Account' }
         left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' } }
         verification: { $ref: '#/components/schemas/Verification' }
+        unasked: { type: array, items: { $ref: '#/components/schemas/UnaskedInbox' }, description: 'Has the inboxes that could not be asked whether they have lost files. They do not change the outcome.' }
     Waiting:
       description: 'Counts the files that remain in an outbox for the same reason. Files that the filter excludes and files that are being written have the status ok.'
       type: object

@@ -41,7 +41,7 @@ type Takeover struct {
 	// Outbox is a random id in a verification. The inbox reuses the hash of a large file only for the same id.
 	Outbox SpoolID
 	Files  []Candidate
-	// IsVerification selects the second form. The inbox records nothing about it, and is never fresh.
+	// IsVerification selects the second form. The inbox records nothing about it. Only a query without files can be fresh.
 	IsVerification bool
 	// HashesAhead makes a verification hash each file before it responds [MatchSize]. Both ends can then read a large
 	// file at the same time.

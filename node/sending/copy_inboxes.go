@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending/httplink"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -44,7 +45,7 @@ type inboxWatch struct {
 	unanswered atomic.Int64 // the inboxes that have never responded
 
 	mu      sync.Mutex
-	watched map[watchedInbox]context.CancelFunc
+	watched map[watchedInbox]*inboxQueries
 }
 
 type watchedInbox struct {
@@ -53,10 +54,63 @@ type watchedInbox struct {
 	replacesByGrant bool // a change causes a query
 }
 
+func (in watchedInbox) queue() string { return outbox.QueueName(string(in.Cluster), string(in.ID)) }
+
+// inboxQueries has the latest response of one inbox. A wait may query the inbox while its loop does.
+type inboxQueries struct {
+	watchedInbox
+	to     link.Endpoint
+	ctx    context.Context
+	cancel context.CancelFunc
+	begun  atomic.Int64 // numbers the queries
+
+	mu       sync.Mutex
+	answered int64 // the query that has returned state, or 0
+	state    transfer.InboxState
+	reported inboxReport
+}
+
+// inboxReport is what the copier learns about an inbox.
+type inboxReport struct {
+	inbox   copydir.Inbox
+	accepts spool.Acceptance
+}
+
+// latest returns the last response, and what the copier knows. Both are zero until the inbox has responded.
+func (q *inboxQueries) latest() (_ transfer.InboxState, reported copydir.Inbox, hasResponded bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.state, q.reported.inbox, q.answered > 0
+}
+
+// store keeps a response, unless a later query has returned first.
+func (q *inboxQueries) store(number int64, state transfer.InboxState) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if number > q.answered {
+		q.answered = number
+		q.state = state
+	}
+}
+
+// reportChange calls report if the last response or the tally says something new. The mutex keeps the reports in order.
+func (q *inboxQueries) reportChange(tallies *copydir.Tallies, report func(inboxReport)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	next := inboxReport{accepts: q.state.Accepts}
+	if q.state.Replaces {
+		next.inbox = copydir.Inbox{ID: q.Node + "/" + q.state.ID, Rollbacks: tallies.Confirmed(q.to.TableID).Rollbacks}
+	}
+	if next != q.reported && q.ctx.Err() == nil {
+		q.reported = next
+		report(next)
+	}
+}
+
 func newInboxWatch(ctx context.Context, r *role, report func(queue string, in copydir.Inbox)) *inboxWatch {
 	return &inboxWatch{
 		ctx: ctx, links: r.links, tallies: r.tallies, report: report, log: r.log, slots: make(chan struct{}, maxInboxQueries),
-		watched: map[watchedInbox]context.CancelFunc{},
+		watched: map[watchedInbox]*inboxQueries{},
 	}
 }
 
@@ -72,100 +126,103 @@ func (w *inboxWatch) follow(network string, routes delivery.Routes) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for in, cancel := range w.watched {
+	for in, q := range w.watched {
 		if !wanted[in] {
-			cancel()
+			q.cancel()
 			delete(w.watched, in)
 		}
 	}
 	for in, isWanted := range wanted {
 		if isWanted && w.watched[in] == nil && w.ctx.Err() == nil {
 			ctx, cancel := context.WithCancel(w.ctx)
-			w.watched[in] = cancel
-			w.wg.Go(func() { w.queryLoop(ctx, in) })
+			q := &inboxQueries{watchedInbox: in, to: link.EndpointOf(in.network, in.Collector), ctx: ctx, cancel: cancel}
+			w.watched[in] = q
+			w.wg.Go(func() { w.queryLoop(q) })
 		}
 	}
 }
 
-func (w *inboxWatch) queryLoop(ctx context.Context, in watchedInbox) {
-	to, queue := link.EndpointOf(in.network, in.Collector), in.queue()
-	isOnSite := in.External && in.Node != ""
+func (w *inboxWatch) queryLoop(q *inboxQueries) {
+	isOnSite := q.External && q.Node != ""
 	var backoff retry.Backoff
-	var known copydir.Inbox
-	var hasReported bool
-	for state := w.firstQuery(ctx, to, queue); ctx.Err() == nil; {
-		current := copydir.Inbox{ID: in.Node + "/" + state.ID, Rollbacks: w.tallies.Confirmed(to.TableID).Rollbacks}
-		if !state.Replaces {
-			current = copydir.Inbox{}
-		}
-		if current != known || !hasReported {
-			hasReported = true
-			known = current
-			w.report(queue, current)
-		}
-		switch {
+	w.firstQuery(q)
+	for q.ctx.Err() == nil {
+		switch state, reported, _ := q.latest(); {
 		case state.Replaces:
-			w.awaitRollback(ctx, to, known, backoff.Next(retry.AwaitMetered))
+			w.awaitRollback(q, reported, backoff.Next(retry.AwaitMetered))
 		case w.setAcceptance != nil:
-			w.awaitReplace(ctx, to, backoff.Next(retry.AwaitMetered))
+			w.awaitReplace(q, backoff.Next(retry.AwaitMetered))
 		case isOnSite:
-			w.awaitReplace(ctx, to, backoff.Next(retry.Unsupported))
+			w.awaitReplace(q, backoff.Next(retry.Unsupported))
 		default:
-			w.awaitReplace(ctx, to, retry.Unsupported.Limit())
+			w.awaitReplace(q, retry.Unsupported.Limit())
 		}
-		if next, err := w.query(ctx, to, queue); err == nil { // otherwise the last response stands
-			state = next
-		}
+		_ = w.queryInTurn(q) // after a failure, the last response stands
 	}
 }
 
-// firstQuery retries until the inbox responds or ctx ends.
-func (w *inboxWatch) firstQuery(ctx context.Context, to link.Endpoint, queue string) transfer.InboxState {
-	state, err := w.query(ctx, to, queue)
+// firstQuery retries until the inbox responds or is no longer watched.
+func (w *inboxWatch) firstQuery(q *inboxQueries) {
+	err := w.queryInTurn(q)
 	if err == nil {
-		return state
+		return
 	}
 	w.unanswered.Add(1)
 	defer w.unanswered.Add(-1)
 	var backoff retry.Backoff
-	for began, isLogged := time.Now(), false; err != nil && ctx.Err() == nil; {
+	for began, isLogged := time.Now(), false; err != nil && q.ctx.Err() == nil; {
 		if !isLogged && time.Since(began) >= unansweredTime {
 			isLogged = true
-			w.log.Warn("cannot ask an inbox whether it needs the current files, will retry", "queue", queue, "err", err, "remedy", "check its node and its link")
+			w.log.Warn("cannot ask an inbox whether it needs the current files, will retry", "queue", q.queue(), "err", err, "remedy", "check its node and its link")
 		}
-		sidecar.Sleep(ctx, backoff.Next(retry.Rejected))
-		state, err = w.query(ctx, to, queue)
+		sidecar.Sleep(q.ctx, backoff.Next(retry.Rejected))
+		err = w.queryInTurn(q)
 	}
-	return state
 }
 
-func (w *inboxWatch) query(ctx context.Context, to link.Endpoint, queue string) (transfer.InboxState, error) {
+// queryInTurn is query within the limit of maxInboxQueries.
+func (w *inboxWatch) queryInTurn(q *inboxQueries) error {
 	select {
 	case w.slots <- struct{}{}:
 		defer func() { <-w.slots }()
-		state, err := w.links.InboxState(ctx, to)
-		if err == nil && w.setAcceptance != nil {
-			w.setAcceptance(queue, state.Accepts)
-		}
-		return state, err
-	case <-ctx.Done():
-		return transfer.InboxState{}, ctx.Err()
+		return w.query(q)
+	case <-q.ctx.Done():
+		return q.ctx.Err()
 	}
+}
+
+// query asks an inbox for its state, and passes that to the copier before it returns.
+func (w *inboxWatch) query(q *inboxQueries) error {
+	number := q.begun.Add(1)
+	state, err := w.links.InboxState(q.ctx, q.to)
+	if err == nil {
+		q.store(number, state)
+	}
+	q.reportChange(w.tallies, func(next inboxReport) { // also after an error, because a delivery may have shown a rollback
+		if w.setAcceptance != nil {
+			w.setAcceptance(q.queue(), next.accepts)
+		}
+		w.report(q.queue(), next.inbox)
+	})
+	return err
 }
 
 // awaitRollback waits without traffic until a delivery shows a rollback, for at most limit. A new disk shows as a rollback
 // too. The caller therefore queries the id before it reports either, or the inbox would be refilled twice.
-func (w *inboxWatch) awaitRollback(ctx context.Context, to link.Endpoint, known copydir.Inbox, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (w *inboxWatch) awaitRollback(q *inboxQueries, known copydir.Inbox, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(q.ctx, limit)
 	defer cancel()
-	w.tallies.AwaitRollback(ctx, to.TableID, known.Rollbacks)
+	w.tallies.AwaitRollback(ctx, q.to.TableID, known.Rollbacks)
 }
 
-// awaitReplace waits without traffic until a delivery shows that the inbox replaces files, for at most limit.
-func (w *inboxWatch) awaitReplace(ctx context.Context, to link.Endpoint, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// awaitReplace waits without traffic until a delivery or a wait shows that the inbox replaces files, for at most limit.
+func (w *inboxWatch) awaitReplace(q *inboxQueries, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(q.ctx, limit)
 	defer cancel()
-	for ctx.Err() == nil && !w.links.HasShownReplace(to) {
+	for ctx.Err() == nil && !w.links.HasShownReplace(q.to) {
+		if state, _, _ := q.latest(); state.Replaces {
+			return
+		}
 		sidecar.Sleep(ctx, retry.Await.Limit())
 	}
 }

@@ -54,8 +54,11 @@ func (d *drain) state() drainState {
 
 // keepLeftOut returns the entries that the drain has not awaited. A temporary name stays listed after its rename.
 func (d *drain) keepLeftOut(now []httpapi.LeftOut) []httpapi.LeftOut {
-	// A later version may end a conflict during the drain.
-	d.leftOut = slices.DeleteFunc(d.leftOut, func(l httpapi.LeftOut) bool { return l.Kind == string(copydir.CodeConflict) })
+	// During the drain, a later version may end a conflict, and a recheck may find that an inbox accepts a tree.
+	mayEnd := func(l httpapi.LeftOut) bool {
+		return l.Kind == string(copydir.CodeConflict) || l.Kind == string(copydir.Unaccepted.Code)
+	}
+	d.leftOut = slices.DeleteFunc(d.leftOut, mayEnd)
 	for _, l := range now {
 		if !slices.ContainsFunc(d.leftOut, func(kept httpapi.LeftOut) bool { return kept.Reason == l.Reason }) {
 			d.leftOut = append(d.leftOut, l)

@@ -214,6 +214,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 	if r.cfg.Tree {
 		c.inboxes.setAcceptance = c.SetAcceptance
 	}
+	c.inboxes.follow(o.node.Network.ID(), routes) // a wait must know the same inboxes as the copier
 	c.done = diskguard.Background(func() { c.Run(ctx) })
 	return c
 }

@@ -107,13 +107,13 @@ type waiter struct {
 	o        *Outboxes
 	spools   []string
 	drains   map[*role]*drain
-	rechecks map[*role]<-chan struct{} // precede the drains
+	rechecks map[*role]*recheck
 	render   func(message.Text) string
 	verifier *verifier // nil in a plain wait
 }
 
 func (o *Outboxes) newWaiter(r *admin.Request, spools []string) *waiter {
-	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}, rechecks: map[*role]<-chan struct{}{}}
+	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}, rechecks: map[*role]*recheck{}}
 	wait.render = func(t message.Text) string {
 		text, _ := r.Renderer().Sentence(t.String(), message.Detail{Reason: t})
 		return text
@@ -166,18 +166,14 @@ func (w *waiter) describe(v view) httpapi.WaitedDirectory {
 
 // describeOpen judges a drain by a later status, which shows the dead letters among its files.
 func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
-	if w.rechecks[v.role] == nil {
-		w.rechecks[v.role] = v.role.copying.recheck()
-	}
-	select {
-	case <-w.rechecks[v.role]:
-	default:
-		return
-	}
 	if w.drains[v.role] == nil {
 		w.drains[v.role] = v.role.beginDrain()
+		w.rechecks[v.role] = &recheck{copying: v.role.copying}
 	}
 	d := w.drains[v.role]
+	check := w.rechecks[v.role]
+	isRechecked := check.advance(d.state())
+	out.Unasked = check.unasked(w.render)
 	drained := d.state()
 	s := w.o.statusOf(v)
 	out.Name, out.Account = s.Name, s.Account.Account
@@ -192,9 +188,10 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
 		out.Reason = fmt.Sprintf("files were deleted, renamed or dropped before they were delivered (%d)", drained.lost)
 	case s.Copy != nil && s.Copy.IsEmpty:
 		out.Outcome, out.Reason = httpapi.WaitFailed, "it has become empty"
+	case !isRechecked && !check.isOverdue():
 	case s.Account.Failed+s.Stats.Dead > 0:
 		out.Outcome = httpapi.WaitFailed
-	case drained.isPassed && !s.mayHideFiles:
+	case drained.isPassed && isRechecked && !s.mayHideFiles:
 		out.Outcome = httpapi.WaitDelivered
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// A record is forgotten when its file has been absent for keepAbsent, and more than maxAbsent files are.
+	// Outside a tree, a record is forgotten when its file has been absent for keepAbsent, and more than maxAbsent files are.
 	keepAbsent = 90 * 24 * time.Hour
 	maxAbsent  = 100_000
 	// missedTime is how long a file that was deleted too early, or a dropped backlog, is reported.
@@ -22,11 +22,13 @@ const (
 
 // absences records which files have left the copied directory.
 type absences struct {
-	ledger *ledger
-	dir    *sourceDir
-	missed *missedFiles
-	torn   tornFiles
-	onGone func(*record) // is called before the record's flags change
+	ledger  *ledger
+	dir     *sourceDir
+	backlog *backlog
+	copies  *Copies
+	missed  *missedFiles
+	torn    tornFiles
+	onGone  func(*record) // is called before the record's flags change
 }
 
 // applyPass applies a complete pass to the records.
@@ -40,7 +42,7 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 	if err := a.missed.review(ctx, a.ledger, a.dir.excludes); err != nil {
 		return err
 	}
-	var expired []sum
+	var expired, gone []sum
 	a.missed.count.N = 0
 	a.torn.forgetUnlisted(&a.ledger.records)
 	for r := range a.ledger.records.all {
@@ -51,14 +53,17 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 			a.markGone(r)
 		}
 		mayBeRecreated := !r.is(isCurrent) && !r.IsMissed // isRecreated still needs the absence
+		hasReturned := wasListed && r.AbsentAt != 0 && !a.dir.isForgotten(*r)
 		switch {
-		case wasListed && r.AbsentAt != 0 && !mayBeRecreated:
+		case hasReturned && !mayBeRecreated:
 			returned := *r
 			returned.clearAbsence()
 			a.ledger.setRecord(returned)
 		case r.IsMissed && absence < missedTime:
 			a.missed.count.N++
 		case wasListed || !isTrusted:
+		case a.dir.IsTree && !r.IsSkipped && !a.copies.holds(r.Key):
+			gone = append(gone, r.Key)
 		case r.AbsentAt == 0:
 			absent := *r
 			absent.AbsentAt = uint32(now.Unix())
@@ -70,18 +75,61 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 			return err
 		}
 	}
-	return a.forget(expired[min(len(expired), maxAbsent):])
+	return a.forget(append(gone, expired[min(len(expired), maxAbsent):]...))
 }
 
 // forget removes records, and commits.
 func (a *absences) forget(keys []sum) error {
 	for _, key := range keys {
+		r := *a.ledger.records.get(key)
+		if r.is(isDue) {
+			a.backlog.invalidate()
+		}
+		if a.dir.IsTree && r.IsRead && !r.isDirectory() {
+			a.ledger.addTombstone(r)
+		}
 		a.ledger.setRecord(record{Key: key})
+		a.ledger.compacted -= 2 // its entry and its record are obsolete
 		if err := a.ledger.commitIfLarge(); err != nil {
 			return err
 		}
 	}
 	return a.ledger.commit()
+}
+
+// recordReplaced records the names of a tree that are gone, because a ready file has taken the place of their directory,
+// or needs a directory in their place. A pass may come too late, when the change has been reverted.
+func (a *absences) recordReplaced(ctx context.Context, ready []*intake.File) error {
+	if !a.dir.IsTree {
+		return nil
+	}
+	isReplaced := map[string]bool{} // a directory ends with a slash
+	for _, f := range ready {
+		if wasDirectory := a.dir.directories.remove(f.Name); wasDirectory {
+			isReplaced[f.Name+"/"] = true
+		}
+		a.dir.directories.addParents(f.Name)
+		for parent := range parentsOf(f.Name) {
+			if r := a.ledger.records.get(sumOf(parent)); r != nil && r.AbsentAt == 0 {
+				isReplaced[parent] = true
+			}
+		}
+	}
+	if len(isReplaced) == 0 {
+		return nil
+	}
+	return a.ledger.eachCurrent(ctx, 0, func(e entry, r record) error {
+		isGone := isReplaced[e.Name]
+		for parent := range parentsOf(e.Name) {
+			isGone = isGone || isReplaced[parent+"/"]
+		}
+		if !isGone || r.AbsentAt != 0 {
+			return nil
+		}
+		a.recordVanished(e, &r, a.awaitsFirstCopy(e, r) && !a.dir.excludes(e.Name))
+		a.ledger.setRecord(r)
+		return a.ledger.commitIfLarge()
+	})
 }
 
 // findMissed records the files that have vanished since the last pass, although a target has yet to get them.
@@ -118,7 +166,7 @@ func (a *absences) awaitsFirstCopy(e entry, r record) bool {
 	return !r.owed().isEmpty()
 }
 
-// recordVanished is called for a file that a read has not found. The caller stores the record.
+// recordVanished is called for a file that is known to be gone. The caller stores the record.
 func (a *absences) recordVanished(e entry, r *record, isFirstCopy bool) {
 	r.AbsentAt = cmp.Or(r.AbsentAt, uint32(time.Now().Unix()))
 	a.markGone(a.ledger.recordOf(e))

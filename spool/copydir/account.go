@@ -68,8 +68,9 @@ func (a *Account) addTo(column *Amount, r *record, sign int) {
 
 // Copies follows the copies in an outbox. It implements [outbox.Observer]. The buffers bound its size.
 type Copies struct {
-	changed  chan struct{} // capacity 1: a copy was discarded, or a withheld copy may be due
-	withheld atomic.Int64  // names with isWithheld
+	changed     chan struct{} // capacity 1: a copy was discarded or is dead, or a withheld copy may be due
+	withheld    atomic.Int64  // names with isWithheld
+	deadChanges atomic.Int64  // counts the dead letters that have come or gone
 
 	mu     sync.Mutex // acquired after recordSet.mu
 	byName map[sum]heldCopies
@@ -92,6 +93,10 @@ func (c *Copies) Held(name string, queued, dead int) {
 		h.queued = max(0, h.queued+queued)
 		h.dead = max(0, h.dead+dead)
 	})
+	if dead != 0 {
+		c.deadChanges.Add(1)
+		c.signal()
+	}
 	if queued < 0 && c.withheld.Load() > 0 {
 		c.signal()
 	}
@@ -126,6 +131,14 @@ func (c *Copies) isQueued(key sum) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.byName[key].queued > 0
+}
+
+// holds reports whether the outbox has any copy of a name.
+func (c *Copies) holds(key sum) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, isHeld := c.byName[key]
+	return isHeld
 }
 
 func (c *Copies) setWithheld(key sum, is bool) {

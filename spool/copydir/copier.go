@@ -85,6 +85,7 @@ func New(cfg Config, routes Routes) *Copier {
 	}
 	c.inquiries = &inquiries{
 		takeOver:      cfg.TakeOver,
+		verify:        cfg.Verify,
 		openSource:    c.openSource,
 		checksWriters: cfg.Intake.Ready.ChecksWriters(),
 		onChange:      c.signal,
@@ -292,6 +293,8 @@ func (c *Copier) copyVersions(ctx context.Context) error {
 	if err := c.advanceFeeds(ctx); err != nil {
 		return err
 	}
+	p.obsolete.drop(ctx)
+	p.doubts.endRestore()
 	return p.takeover.ask(ctx)
 }
 
@@ -381,6 +384,21 @@ func (c *Copier) call(ctx context.Context, work func() error) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// AwaitStep returns when a step has applied all earlier calls. A checkpoint then includes the refills that they have started.
+// It fails only if ctx ends or the copier stops.
+func (c *Copier) AwaitStep(ctx context.Context) error {
+	for range 2 { // a whole step runs between two calls
+		select {
+		case c.calls <- func() {}:
+		case <-c.stopped:
+			return spool.ErrClosed
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 // reset makes the next step begin with a pass. Unless the cause is in the copied directory, it also recovers as after a crash.

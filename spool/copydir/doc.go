@@ -27,7 +27,8 @@
 // marker or because its file keeps changing.
 //
 // A refill sends all current files to an inbox that replaces files and lacks them. In a takeover, an inquiry asks a target
-// which files it already has from another program, and yields a verdict for each file. A fresh target has no such files.
+// which files it already has, and yields a verdict for each file. A fresh target has no such files. A version is doubted
+// if an inbox may have it although no record shows that. A tombstone is what a tree keeps of a forgotten file.
 //
 // A [Verification] compares the directory with its targets on request, beside the copier. It reads the files in groups.
 //

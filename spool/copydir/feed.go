@@ -63,12 +63,17 @@ type feed struct {
 	IsEnded bool             `json:"ended,omitempty"`
 	// IsFresh reports that the target had no files to take over; see probedFeed.
 	IsFresh bool `json:"fresh,omitempty"`
+	// IsDoubted, in laneNormal, reports that the log was restored, and that the target has had no refill since.
+	IsDoubted bool `json:"doubted,omitempty"`
+	// OmitsSkipped, in laneRefill, leaves out the files that were skipped at set-up.
+	OmitsSkipped bool `json:"omits_skipped,omitempty"`
 
 	isFull      bool  // its next file waits for buffer space
 	nextSize    int64 // of that file
 	awaitsRead  bool  // its next file is large; see large.go
 	awaitsInbox bool  // its next file needs an inquiry; see takeover.go
 	isProbed    bool  // the target has stated IsFresh in this run
+	verifies    bool  // the probe has found that the target replaces files, and can compare its deliveries
 	isUnlisted  bool  // the routes lack its target
 }
 

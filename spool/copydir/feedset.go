@@ -179,11 +179,12 @@ func (s *feedSet) probedFeed(f *feed) *feed {
 	return nil
 }
 
-// mayExist reports whether another program may have copied an entry to the target of a feed.
+// mayExist reports whether the target of a feed may have an entry already, from another program or an earlier delivery.
 func (s *feedSet) mayExist(f *feed, e entry) bool {
 	if f.Lane == laneRepeat && !e.Follows {
 		return false
 	}
 	probed := s.probedFeed(f)
-	return probed != nil && !probed.IsFresh
+	isDoubted := e.IsDoubted && f.Lane != laneRefill && s.replaces(f.Target) // the probe may be older than the delivery
+	return probed != nil && (isDoubted || !probed.IsFresh)
 }

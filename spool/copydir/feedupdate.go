@@ -35,6 +35,7 @@ func (u *feedUpdater) update(ctx context.Context, asked requests) error {
 			u.updateInbox(f, in)
 		}
 	}
+	u.refillDoubted()
 	if err := u.updateAcceptance(ctx, asked.accepts); err != nil {
 		return err
 	}
@@ -78,20 +79,46 @@ func (u *feedUpdater) refill(f *feed, in Inbox) {
 		return
 	}
 	if hasLostFiles {
-		for _, lane := range permanentLanes() { // the refill includes their backlog
-			if live := l.feeds[feedID{f.Target, lane}]; live != nil {
-				live.Cursor, live.Joined = l.head, l.head
-				live.isFull = false
-				l.setFeed(live)
-			}
-		}
+		u.skipBacklog(f.Target)
 	}
 	if f.Joined > 1 {
 		u.logger.Info("sending the current files to an inbox that is new, has a new disk or has returned to a snapshot", "queue", f.Target)
-		l.setFeed(&feed{feedID: feedID{f.Target, laneRefill}, Joined: f.Joined, isUnlisted: f.isUnlisted})
-		u.onDue()
-		u.backlog.invalidate()
+		u.startRefill(f, false)
 	}
+}
+
+// refillDoubted compares all files with the inboxes that replace files, after a restore. Such an inbox may have later
+// versions than the log shows.
+func (u *feedUpdater) refillDoubted() {
+	for _, f := range u.ledger.feeds {
+		if !f.IsDoubted || !u.feeds.replaces(f.Target) {
+			continue
+		}
+		f.IsDoubted = false
+		u.skipBacklog(f.Target)
+		u.logger.Info("comparing the current files with an inbox, because the record of copied files was restored", "queue", f.Target)
+		running := u.ledger.feeds[feedID{f.Target, laneRefill}]
+		u.startRefill(f, running == nil || running.OmitsSkipped)
+	}
+}
+
+// skipBacklog moves the permanent feeds of a target to the end of the log. A refill includes their backlog.
+func (u *feedUpdater) skipBacklog(target string) {
+	l := u.ledger
+	for _, lane := range permanentLanes() {
+		if live := l.feeds[feedID{target, lane}]; live != nil {
+			live.Cursor, live.Joined = l.head, l.head
+			live.isFull = false
+			l.setFeed(live)
+		}
+	}
+}
+
+// startRefill takes the main feed of a target. It replaces a running refill.
+func (u *feedUpdater) startRefill(f *feed, omitsSkipped bool) {
+	u.ledger.setFeed(&feed{feedID: feedID{f.Target, laneRefill}, Joined: f.Joined, OmitsSkipped: omitsSkipped, isUnlisted: f.isUnlisted})
+	u.onDue()
+	u.backlog.invalidate()
 }
 
 // recordSettled advances Settled for the feeds whose files have all left the outbox.

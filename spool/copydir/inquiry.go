@@ -3,6 +3,7 @@ package copydir
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"iter"
 	"maps"
 	"slices"
@@ -44,24 +45,30 @@ type inquiry struct {
 	// The goroutine owns these fields until isAnswered is set.
 	verdicts map[uint64]verdict // by seq
 	isFresh  bool
+	verifies bool // the target's own deliveries are compared too; a probe finds this out
 }
 
-// verdict is the result for one file. The file is staged unless isSame or err is set.
+// verdict is the result for one file. The file is staged unless isSame, isOmitted or err is set.
 type verdict struct {
-	file    spool.Candidate
-	version remote.Version
-	isSame  bool
-	err     error // from reading the original
+	file      spool.Candidate
+	version   remote.Version
+	isSame    bool
+	isOmitted bool  // the feed does not send the file
+	err       error // from reading the original
 }
 
-func (v verdict) needsCopy() bool { return !v.isSame && v.err == nil }
+func (v verdict) needsCopy() bool { return !v.isSame && !v.isOmitted && v.err == nil }
 
 func (q *inquiry) isDone() bool { return q.isAnswered.Load() && q.gathering.Err() != nil }
+
+// queryFunc is [Config.TakeOver] or [Config.Verify].
+type queryFunc func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)
 
 // inquiries runs each inquiry in a goroutine, so that a slow target delays no step. These goroutines use neither the
 // ledger nor the finder.
 type inquiries struct {
-	takeOver      func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)
+	takeOver      queryFunc
+	verify        queryFunc
 	openSource    func() (disk.Dir, error)
 	checksWriters bool
 	onChange      func()        // an inquiry is done, or has a new error
@@ -145,16 +152,39 @@ func (s *inquiries) inquiryLoop(ctx context.Context, q *inquiry, attempted func(
 	}
 }
 
-// inquire asks by name and size, and then by digest for the files that match. A retry reads no file again.
+// inquire asks for the files of other programs, which the histories record as taken over, and then for earlier deliveries.
 func (s *inquiries) inquire(ctx context.Context, q *inquiry) error {
 	if q.isProbe {
-		matches, err := s.takeOver(ctx, q.target, nil)
-		q.isFresh = matches.IsFresh
+		return s.probe(ctx, q)
+	}
+	if err := s.compare(ctx, s.takeOver, q); err != nil || !q.verifies {
 		return err
 	}
+	if err := s.compare(ctx, s.verify, q); !errors.Is(err, spool.ErrUnverifiable) {
+		return err
+	}
+	return nil // the target gets the files again
+}
+
+// probe asks whether a target has any file to compare. Earlier deliveries count only if the target replaces files.
+func (s *inquiries) probe(ctx context.Context, q *inquiry) error {
+	matches, err := s.verify(ctx, q.target, nil)
+	if err != nil && !errors.Is(err, spool.ErrUnverifiable) {
+		return err
+	}
+	q.verifies = matches.Replaces
+	if !matches.Replaces && !matches.IsFresh {
+		matches, err = s.takeOver(ctx, q.target, nil)
+	}
+	q.isFresh = matches.IsFresh
+	return err
+}
+
+// compare asks by name and size, and then by digest for the files that match. A retry reads no file again.
+func (s *inquiries) compare(ctx context.Context, query queryFunc, q *inquiry) error {
 	for open := slices.Sorted(maps.Keys(q.verdicts)); len(open) > 0; {
 		var err error
-		open, err = s.askTarget(ctx, q, open)
+		open, err = askTarget(ctx, query, q, open)
 		if err != nil {
 			return err
 		}
@@ -166,13 +196,16 @@ func (s *inquiries) inquire(ctx context.Context, q *inquiry) error {
 }
 
 // askTarget asks about the undecided files among seqs, and returns the files that need a digest.
-func (s *inquiries) askTarget(ctx context.Context, q *inquiry, seqs []uint64) (unhashed []uint64, _ error) {
+func askTarget(ctx context.Context, query queryFunc, q *inquiry, seqs []uint64) (unhashed []uint64, _ error) {
 	seqs = slices.DeleteFunc(seqs, func(seq uint64) bool { return !q.verdicts[seq].needsCopy() })
+	if len(seqs) == 0 {
+		return nil, nil
+	}
 	files := make([]spool.Candidate, len(seqs))
 	for i, seq := range seqs {
 		files[i] = q.verdicts[seq].file
 	}
-	matches, err := s.takeOver(ctx, q.target, files)
+	matches, err := query(ctx, q.target, files)
 	if err != nil {
 		return nil, err
 	}

@@ -105,6 +105,9 @@ func (r *rig) start() {
 		TakeOver: func(context.Context, string, []spool.Candidate) (spool.Matches, error) {
 			return spool.Matches{IsFresh: true}, nil
 		},
+		Verify: func(context.Context, string, []spool.Candidate) (spool.Matches, error) {
+			return spool.Matches{}, spool.ErrUnverifiable
+		},
 		OpenSource: func(path string) (disk.Dir, error) {
 			d, err := r.openSource(path)
 			return observedDir{d, r}, err

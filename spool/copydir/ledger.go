@@ -41,6 +41,8 @@ type entry struct {
 	Repeats uint64   `json:"repeats,omitempty"` // in laneRepeat, the version
 	IsLater bool     `json:"later,omitempty"`   // in a tree, the name has had an earlier version
 	Follows bool     `json:"follows,omitempty"` // in laneRepeat, the target has not accepted the name before
+	// IsDoubted reports that an inbox may have the version, although no record shows it; see doubts.go.
+	IsDoubted bool `json:"doubted,omitempty"`
 
 	sendsBit bool // the copy that a batch makes is executable
 }
@@ -58,6 +60,7 @@ type transaction struct {
 	Withheld  []withheldCopy               `json:"withheld,omitempty"`
 	Discarded []sum                        `json:"discarded,omitempty"` // the keys of the Records that have isDiscarded
 	Staged    map[targetSet][]string       `json:"staged,omitempty"`    // the names in stage/, by their targets
+	Forgotten []byte                       `json:"forgotten,omitempty"` // see tombstones
 }
 
 func (t *transaction) items() int {
@@ -98,6 +101,9 @@ type ledger struct {
 	compacted int
 	// loadedUntil is the latest entry.At that the log had when it was opened.
 	loadedUntil int64
+	tombstones  tombstones
+	// restoredAt is zero unless this run has found a restored log, and has yet to examine the files.
+	restoredAt time.Time
 }
 
 func newLedger(dir disk.Dir) *ledger {
@@ -173,6 +179,7 @@ func (l *ledger) apply(t *transaction) {
 	for _, w := range t.Withheld {
 		l.storeWithheld(w)
 	}
+	l.tombstones.add(t.Forgotten)
 	if len(t.Staged) > 0 {
 		l.staged = t.Staged
 	}
@@ -353,6 +360,7 @@ func (l *ledger) isBloated() bool {
 func (l *ledger) compact(ctx context.Context) error {
 	next, err := replaceLog(l.dir, func(next *logFile) error {
 		t := transaction{Format: logFormat, Outbox: l.outbox, Head: l.head, SetUp: l.setUp, Dropped: l.dropped, Withheld: l.allWithheld()}
+		t.Forgotten = l.tombstones.encode()
 		t.Feeds = slices.AppendSeq(slices.Collect(maps.Values(l.feeds)), maps.Values(l.awaited))
 		err := l.eachCurrent(ctx, 0, func(e entry, r record) error {
 			if e.Lane != laneRepeat {

@@ -71,6 +71,9 @@ func (o *readOutcomes) owe(e entry, r record, targets []string, isFirstCopy bool
 
 // applyVerdict applies a verdict that needs no copy, and returns the changed record.
 func (o *readOutcomes) applyVerdict(f *feed, e entry, r record, v verdict) record {
+	if v.isOmitted {
+		return r
+	}
 	digest := sum(v.file.SHA256[:])
 	if v.isSame && r.IsRead && r.Digest != digest {
 		v.err = remote.ErrChanged

@@ -24,6 +24,8 @@ type pipeline struct {
 	reads    *largeReads
 	takeover *takeover
 	releaser *releaser
+	doubts   *doubts
+	obsolete *obsoleteLetters
 }
 
 // recover loads the ledger, and clears up after an interrupted batch.
@@ -109,6 +111,7 @@ func (c *Copier) bindToOutbox() error {
 	if !hasQueues {
 		if previous != "" {
 			c.cfg.Logger.Info("the record of copied files belongs to a lost outbox; sending the files again that it does not show as delivered")
+			c.ledger.beginRestore()
 		}
 		c.ledger.rewindFeeds()
 	}
@@ -168,7 +171,11 @@ func (c *Copier) closeDirectory() {
 
 func (c *Copier) newPipeline() *pipeline {
 	p := &pipeline{}
-	p.absences = &absences{ledger: c.ledger, dir: c.dir, missed: &c.missed, torn: c.torn, onGone: c.checkpoints.countLoss}
+	p.absences = &absences{
+		ledger: c.ledger, dir: c.dir, backlog: &c.backlog, copies: c.cfg.Copies, missed: &c.missed, torn: c.torn, onGone: c.checkpoints.countLoss,
+	}
+	p.doubts = &doubts{ledger: c.ledger, dir: c.dir, isMarker: c.cfg.isMarker}
+	p.obsolete = &obsoleteLetters{cfg: &c.cfg, ledger: c.ledger, feeds: c.feeds, dir: c.dir}
 	p.outcomes = &readOutcomes{ledger: c.ledger, dir: c.dir, absences: p.absences, torn: c.torn, outboxDir: c.cfg.Outbox.Dir()}
 	unsettled := &unsettledFiles{dir: c.dir, byName: map[string]unsettledFile{}}
 	p.writer = &copyWriter{dir: c.dir, unsettled: unsettled, history: c.history, checkMode: c.store.checkMode}
@@ -184,6 +191,7 @@ func (c *Copier) newPipeline() *pipeline {
 		ledger:    c.ledger,
 		feeds:     c.feeds,
 		inquiries: c.inquiries,
+		outbox:    c.cfg.Outbox,
 		isQueued:  c.cfg.Copies.isQueued,
 		isLeftOut: c.dir.isLeftOut,
 	}
@@ -205,6 +213,8 @@ func (c *Copier) newPipeline() *pipeline {
 		feeds:      c.feeds,
 		reads:      p.reads,
 		outcomes:   p.outcomes,
+		absences:   p.absences,
+		doubts:     p.doubts,
 		history:    c.history,
 		backlog:    &c.backlog,
 		unsettled:  unsettled,

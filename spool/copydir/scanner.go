@@ -25,6 +25,8 @@ type scanner struct {
 	outcomes   *readOutcomes
 	unsettled  *unsettledFiles
 	torn       tornFiles
+	absences   *absences
+	doubts     *doubts
 	history    changeHistory
 	backlog    *backlog
 	onVersion  func(old record, next uint64) // is called for each new version
@@ -39,6 +41,9 @@ func (s *scanner) discover(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	s.onProgress()
+	if err := s.absences.recordReplaced(ctx, ready); err != nil {
+		return false, err
+	}
 	for _, f := range ready {
 		if err := s.admit(ctx, f); err != nil {
 			return false, err
@@ -96,7 +101,7 @@ func (s *scanner) examine(ctx context.Context, f *intake.File) error {
 // addVersion adds the entry and the record of a new version. old is zero for a new name.
 func (s *scanner) addVersion(f *intake.File, key sum, old record, found recordFlags) {
 	e := entry{Name: f.Name, To: queuesOf(f.To), Lane: s.laneOf(f, old), IsLater: s.cfg.Intake.Tree && old.IsRead}
-	seq := s.ledger.addEntry(e)
+	seq := s.ledger.addEntry(s.doubts.annotate(e, f, old))
 	r := record{Key: key, Stamp: stampOf(f.Stat), Size: f.Stat.Size, Version: seq, flags: found | isDue}
 	r.setExecutable(s.dir.isExecutable(f.Stat))
 	s.history.recordChange(old, f.Stat.Size)
@@ -127,7 +132,7 @@ func (s *scanner) confirmVersion(f *intake.File, old record, found recordFlags) 
 // hasContent reports whether a file is still the recorded version. It reads an owed file in any case, so that a lasting
 // failure adds no entries.
 func (s *scanner) hasContent(ctx context.Context, f *intake.File, r record) (bool, error) {
-	if r.Version == 0 || r.Size != f.Stat.Size || s.isRecreated(f, r) {
+	if r.Version == 0 || r.Size != f.Stat.Size || s.dir.isForgotten(r) || s.isRecreated(f, r) {
 		return false, nil
 	}
 	v, isOwed := versionOf(f.Name, f.Stat), !r.owed().isEmpty()

@@ -39,6 +39,8 @@ type sourceDir struct {
 	unfinished map[string]bool         // the files with temporary names; only with Config.SendLast
 	compared   map[string]*intake.File // the large files that wait for a comparison with their records
 
+	directories directorySet // only in a tree
+
 	pass        passResult  // of the running pass
 	ended       *passResult // until the ledger has it
 	last        passResult
@@ -164,7 +166,7 @@ func (d *sourceDir) recordRouted(name string, routed intake.File) {
 func (d *sourceDir) Has(name string, st disk.Stat) bool {
 	r := d.records.get(sumOf(name))
 	d.pass.newest = latest(d.pass.newest, st.Changed())
-	if r == nil || r.Stamp != stampOf(st) || !r.owed().isEmpty() {
+	if r == nil || r.Stamp != stampOf(st) || !r.owed().isEmpty() || d.isForgotten(*r) {
 		return false
 	}
 	if d.compared[name] != nil {
@@ -188,6 +190,9 @@ func (d *sourceDir) Has(name string, st disk.Stat) bool {
 // Listed implements intake.Kept.
 func (d *sourceDir) Listed(e disk.Entry) {
 	d.pass.entries++
+	if d.IsTree {
+		d.directories.addParents(e.Name)
+	}
 	if e.Type.IsRegular() {
 		d.records.markKey(sumOf(e.Name), isListed, 0)
 	}
@@ -198,6 +203,7 @@ func (d *sourceDir) Listed(e disk.Entry) {
 func (d *sourceDir) EndPass() {
 	d.isEmpty = d.pass.entries == 0 && d.records.count > 0
 	d.nextScan = time.Now().Add(time.Duration(d.pass.entries) * scanPausePerFile)
+	d.directories.endPass()
 	d.last = d.pass
 	d.ended = new(d.pass)
 	d.pass = passResult{}
@@ -281,6 +287,9 @@ func (d *sourceDir) excludes(name string) bool { return d.cfg.excludes(name) }
 func (d *sourceDir) isLeftOut(name string) bool {
 	return d.excludes(name) || d.mounts.isUnmounted(name)
 }
+
+// isForgotten reports whether a record no longer describes its name. In a tree, a name that returns is compared again.
+func (d *sourceDir) isForgotten(r record) bool { return d.IsTree && r.AbsentAt != 0 && !r.IsSkipped }
 
 // isExecutable returns the value of record.isExecutable for a file.
 func (d *sourceDir) isExecutable(st disk.Stat) bool { return d.IsTree && spool.IsExecutable(st.Mode) }

@@ -2,8 +2,10 @@ package copydir
 
 import (
 	"context"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // inquiryBytes ends an inquiry, and so bounds the reads that an interruption repeats.
@@ -11,18 +13,23 @@ const inquiryBytes = 256 << 20
 
 // takeover decides which feeds ask their targets about which files, and lets the feeds wait for the responses.
 //
-// Another program may have copied the files that existed at set-up. Their feeds, and refills, therefore ask the target
-// before they stage a file. These files have their own lanes, so that new files pass them while the target is offline.
+// A target may already have the files that existed at set-up, and the doubted files; see doubts.go. Their feeds, and
+// refills, therefore ask the target before they stage a file. These files have their own lanes, so that new files pass
+// them while the target is offline.
 type takeover struct {
 	ledger    *ledger
 	feeds     *feedSet
 	inquiries *inquiries
+	outbox    *outbox.Outbox
 	isQueued  func(key sum) bool
 	isLeftOut func(name string) bool
 }
 
 // verdictOn returns what the target of a feed has said about an entry. If that is not known yet, it makes the feed wait.
 func (t *takeover) verdictOn(f *feed, e entry, r record) (_ verdict, isKnown bool) {
+	if f.OmitsSkipped && r.IsSkipped {
+		return verdict{isOmitted: true}, true
+	}
 	if !t.feeds.mayExist(f, e) {
 		return verdict{}, true
 	}
@@ -48,6 +55,7 @@ func (t *takeover) collect() {
 		case q.isProbe:
 			probed.isProbed = true
 			probed.IsFresh = q.isFresh
+			probed.verifies = q.verifies
 			t.ledger.setFeed(probed)
 			t.inquiries.end(f)
 		default:
@@ -60,12 +68,14 @@ func (t *takeover) collect() {
 func (t *takeover) ask(ctx context.Context) error {
 	started := map[*feed]*inquiry{}
 	for _, f := range t.ledger.feeds {
-		if !f.awaitsInbox || t.inquiries.of(f) != nil {
+		awaitsScan := f.Lane == laneRefill && t.ledger.isRestoring() // a file with an outdated stamp would be sent uncompared
+		if !f.awaitsInbox || awaitsScan || t.inquiries.of(f) != nil {
 			continue
 		}
 		probed := t.feeds.probedFeed(f)
 		q := &inquiry{target: f.Target, end: f.Cursor + 1, isProbe: probed == nil || !probed.isProbed, verdicts: map[uint64]verdict{}}
 		if !q.isProbe {
+			q.verifies = probed.verifies || t.feeds.replaces(f.Target)
 			if err := t.addCandidates(q, f); err != nil {
 				return err
 			}
@@ -84,14 +94,18 @@ func (t *takeover) addCandidates(q *inquiry, f *feed) error {
 	if err != nil {
 		return err
 	}
+	pending, err := t.pendingNames(f.Target, entries)
+	if err != nil {
+		return err
+	}
 	var bytes int64
 	for _, e := range entries {
 		if len(q.verdicts) == spool.MaxCandidates || bytes >= inquiryBytes {
 			break
 		}
 		q.end = e.Seq + 1
-		if r := t.ledger.recordOf(e); r != nil && t.isCandidate(f, e, *r) {
-			q.verdicts[e.Seq] = verdict{file: spool.Candidate{Name: e.Name, Size: r.Size}, version: r.versionOf(e)}
+		if r := t.ledger.recordOf(e); r != nil && !pending[e.Name] && t.isCandidate(f, e, *r) {
+			q.verdicts[e.Seq] = verdict{file: spool.Candidate{Name: e.Name, Size: r.Size, Mode: t.modeOf(*r)}, version: r.versionOf(e)}
 			bytes += r.Size
 		}
 	}
@@ -104,7 +118,38 @@ func (t *takeover) isCandidate(f *feed, e entry, r record) bool {
 	if !isWanted || !t.feeds.mayExist(f, e) {
 		return false
 	}
-	hasCopies := t.isQueued(r.Key) || t.ledger.withheld[e.Name] != nil
-	mayBeReplaced := f.Lane == laneRefill && hasCopies // by an earlier version
-	return !mayBeReplaced && !t.isLeftOut(e.Name)
+	isOmitted := f.OmitsSkipped && r.IsSkipped
+	return !isOmitted && !t.isLeftOut(e.Name) && !spool.IsDirectory(e.Name)
+}
+
+// pendingNames returns the names among entries of which a target has yet to get an earlier copy. That copy would replace
+// a file that the target has confirmed.
+func (t *takeover) pendingNames(target string, entries []entry) (map[string]bool, error) {
+	pending, isQueued := map[string]bool{}, map[string]bool{}
+	isForTarget := func(w withheldCopy) bool { return slices.Contains(w.To.list(), target) }
+	for _, e := range entries {
+		if slices.ContainsFunc(t.ledger.withheld[e.Name], isForTarget) {
+			pending[e.Name] = true
+		} else if t.isQueued(sumOf(e.Name)) { // for any target
+			isQueued[e.Name] = true
+		}
+	}
+	if len(isQueued) == 0 {
+		return pending, nil
+	}
+	return pending, t.outbox.EachUnconfirmed(target, func(name string, isDead bool) {
+		if isQueued[name] && !isDead {
+			pending[name] = true
+		}
+	})
+}
+
+func (t *takeover) modeOf(r record) spool.Mode {
+	switch {
+	case !t.feeds.isTree:
+		return spool.ModeAny
+	case r.isExecutable():
+		return spool.ModeExecutable
+	}
+	return spool.ModePlain
 }

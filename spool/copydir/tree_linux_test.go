@@ -141,7 +141,7 @@ func TestEmptyDirectoryThatGetsFilesIsNotMissed(t *testing.T) {
 		r.must(os.Remove(r.path("removed")))
 		r.scan()
 		r.accept(first, spool.AcceptsTree)
-		r.want(first, "filled/=", "filled/a=1")
+		r.want(first, "filled/a=1")
 		r.wantStatus("no loss", func(s Status) bool { return s.Missed.N+s.Unsent+checkpoint.State().Lost == 0 })
 		r.wantUnaccepted(0, 1)
 	})

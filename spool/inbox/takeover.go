@@ -52,7 +52,7 @@ func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
 		return spool.Matches{}, err
 	}
 	if len(q.Files) == 0 {
-		return spool.Matches{IsFresh: t.isFresh()}, nil
+		return spool.Matches{IsFresh: t.isFresh(t.isPublished)}, nil
 	}
 	matches := make([]spool.Match, len(q.Files))
 	for i, c := range q.Files {
@@ -101,8 +101,8 @@ func (in *Inbox) newTakeover(q spool.Takeover) (*takeover, error) {
 
 func (t *takeover) isOverdue() bool { return t.in.cfg.seams.now().After(t.deadline) }
 
-// isFresh reports whether the sender's part of the inbox is known to have only published files.
-func (t *takeover) isFresh() bool {
+// isFresh reports whether the sender's part of the inbox is known to have only files that the query ignores.
+func (t *takeover) isFresh(ignores func(path string) (bool, error)) bool {
 	part, prefix := t.tree, ""
 	if t.in.cfg.BySender {
 		name := t.in.layout.senderDir(t.Origin.From)
@@ -126,7 +126,7 @@ func (t *takeover) isFresh() bool {
 		if surveyed > maxSurveyed || t.isOverdue() {
 			return errNotFresh
 		}
-		if isPublished, err := t.isPublished(prefix + e.Name); err != nil || !isPublished {
+		if isIgnored, err := ignores(prefix + e.Name); err != nil || !isIgnored {
 			return errNotFresh
 		}
 		return nil

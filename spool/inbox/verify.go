@@ -40,6 +40,9 @@ func (in *Inbox) verify(q spool.Takeover) (spool.Matches, error) {
 	if obstacle := v.obstacle(); obstacle != "" {
 		return spool.Matches{Obstacle: obstacle}, nil
 	}
+	if len(q.Files) == 0 {
+		return spool.Matches{IsFresh: v.isFresh(v.isUnrelated), Replaces: in.cfg.OnConflict == ConflictReplace}, nil
+	}
 	matches := make([]spool.Match, len(q.Files))
 	for i, c := range q.Files {
 		if i > 0 && v.isOverdue() {

@@ -191,26 +191,28 @@ func (d Dead) stillDiffers(ctx context.Context) bool {
 
 // Remove permanently deletes the selected dead letters that match, and returns their number.
 func (dl *DeadLetters) Remove(ctx context.Context, selects DeadSelector, match func(Dead) bool) (int, error) {
-	return dl.eachBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) {
-		if queue == "" {
-			return dl.removeV1(ds)
+	return dl.eachBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) { return dl.remove(ctx, queue, ds) })
+}
+
+func (dl *DeadLetters) remove(ctx context.Context, queue string, ds []Dead) (int, error) {
+	if queue == "" {
+		return dl.removeV1(ds)
+	}
+	dq, err := dl.dirs.open(queue, false)
+	if err != nil {
+		return 0, err
+	}
+	items := itemsOf(ds)
+	errs, err := dq.Drop(ctx, items)
+	var gone []Item
+	for i, it := range items {
+		if errs[i] == nil && err == nil {
+			gone = append(gone, it)
 		}
-		dq, err := dl.dirs.open(queue, false)
-		if err != nil {
-			return 0, err
-		}
-		items := itemsOf(ds)
-		errs, err := dq.Drop(ctx, items)
-		var gone []Item
-		for i, it := range items {
-			if errs[i] == nil && err == nil {
-				gone = append(gone, it)
-			}
-		}
-		dq.countDead(-1, gone...)
-		dq.removeReasons(gone)
-		return len(gone), errors.Join(append(errs, err)...)
-	})
+	}
+	dq.countDead(-1, gone...)
+	dq.removeReasons(gone)
+	return len(gone), errors.Join(append(errs, err)...)
 }
 
 // eachBatch reads the selected dead letters once and passes the matching ones to do, in batches.

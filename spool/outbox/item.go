@@ -57,9 +57,10 @@ type Item struct {
 	// for reading or with O_PATH can reopen it for writing through /proc/self/fd. It can also do
 	// that after the removal, so no earlier check would help. Finish detects what such writers have
 	// written so far. Later writes are lost with the file.
-	exclusive bool
-	retained  bool     // the file is retained, or has a stored receipt
-	preread   *preread // nil unless the file is small and exclusive is set
+	exclusive  bool
+	retained   bool     // the file is retained, or has a stored receipt
+	isObsolete bool     // the file is being removed, and its inbox does not need it
+	preread    *preread // nil unless the file is small and exclusive is set
 	// rechecked is the digest that Recheck or Finish has accepted. The digest record is not rewritten, because the
 	// other queues of a shared file need it for their own Recheck.
 	rechecked *spool.Digest

@@ -79,7 +79,7 @@ func (t *turnover) addCopies(size int64, n int) {
 func (t *turnover) countRemoval(it Item, hasReceipt, isLast bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !hasReceipt {
+	if !hasReceipt && !it.isObsolete {
 		t.total.Discarded++
 	}
 	switch {
@@ -109,7 +109,8 @@ func (it Item) hasReceipt() bool { return it.retained || it.Released }
 
 // prepareDiscard shows the Observer the files that are about to leave without a receipt.
 func (o *Outbox) prepareDiscard(items []Item) error {
-	err := o.cfg.Observer.PrepareDiscard(o.dirs.root.Dir, slices.DeleteFunc(slices.Clone(items), Item.hasReceipt))
+	lost := slices.DeleteFunc(slices.Clone(items), func(it Item) bool { return it.hasReceipt() || it.isObsolete })
+	err := o.cfg.Observer.PrepareDiscard(o.dirs.root.Dir, lost)
 	if disk.IsFull(err) { // the removal may be the only way to free space
 		o.cfg.Logger.Warn("dropping files before their record is written, because the disk is full",
 			"remedy", "if the node crashes now, they count as delivered; resend them if they are needed")
@@ -121,7 +122,7 @@ func (o *Outbox) prepareDiscard(items []Item) error {
 // countRemoval records that an entry has left the outbox. It must precede forget, so that no account misses a loss.
 func (q *Queue) countRemoval(it Item, delivered, isLast bool) {
 	hasReceipt := delivered || it.hasReceipt()
-	if !hasReceipt {
+	if !hasReceipt && !it.isObsolete {
 		q.o.cfg.Observer.Discarded(it.Name, it.Size)
 	}
 	if isLast && (q.kind != deadLetters || it.Shared()) {

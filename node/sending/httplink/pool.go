@@ -30,9 +30,6 @@ func (p *Pool) TakeOver(ctx context.Context, to link.Endpoint, cluster string, q
 	return p.client.TakeOver(ctx, to, cluster, q)
 }
 
-// LastAcceptance is [transfer.Client.LastAcceptance].
-func (p *Pool) LastAcceptance(to link.Endpoint) spool.Acceptance { return p.client.LastAcceptance(to) }
-
 // HasShownReplace is [transfer.Client.HasShownReplace].
 func (p *Pool) HasShownReplace(to link.Endpoint) bool { return p.client.HasShownReplace(to) }
 

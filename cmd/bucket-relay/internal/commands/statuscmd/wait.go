@@ -37,6 +37,10 @@ or left out. Delivered means that every inbox has confirmed the file. Files that
 appear after the scan are not awaited. Without a directory, the command covers
 all outboxes and copied directories of the node.
 
+The node asks each inbox with replace or tree whether it is new or has returned
+to a snapshot, and awaits its refill. If such an inbox is off and no file is to
+go, the command succeeds and says that it could not ask.
+
 The output lists the entries that are left out, such as hidden files and links.
 They do not arrive, and --strict makes them an error.
 
@@ -309,5 +313,6 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 		if text := view.LeftOut(d.LeftOut, &remedies); text != "" {
 			fmt.Fprintf(out, "  %s\n", text)
 		}
+		printUnasked(out, d.Unasked)
 	}
 }
