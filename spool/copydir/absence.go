@@ -53,6 +53,8 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 			a.markGone(r)
 		}
 		mayBeRecreated := !r.is(isCurrent) && !r.IsMissed // isRecreated still needs the absence
+		mayBlockMarker := r.IsMissed && len(a.dir.cfg.SendLast) > 0
+		isForgettable := a.dir.IsTree && !r.IsSkipped && !mayBlockMarker
 		hasReturned := wasListed && r.AbsentAt != 0 && !a.dir.isForgotten(*r)
 		switch {
 		case hasReturned && !mayBeRecreated:
@@ -62,7 +64,7 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 		case r.IsMissed && absence < missedTime:
 			a.missed.count.N++
 		case wasListed || !isTrusted:
-		case a.dir.IsTree && !r.IsSkipped && !a.copies.holds(r.Key):
+		case isForgettable && !a.copies.holds(r.Key):
 			gone = append(gone, r.Key)
 		case r.AbsentAt == 0:
 			absent := *r

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -248,5 +249,36 @@ func TestTemporaryFileStaysHarmlessWhenItsRunIsMoved(t *testing.T) {
 		r.deleteData("run")
 		r.start()
 		r.want(first, "run/a=1", "run/DONE=")
+	})
+}
+
+// A tree forgets a missed file after a day, but a marker can stay in the backlog for longer.
+func TestTreeRemembersTheMissedDataOfAMarker(t *testing.T) {
+	run(t, func(r *rig) {
+		r.useSimulatedTimes()
+		r.write("other=0")
+		r.startWithMarkers(1)
+		withMarkers := r.adjust
+		r.adjust = func(c *Config) {
+			withMarkers(c)
+			withTree(c)
+		}
+		r.start()
+		for _, target := range r.targets {
+			r.accept(target, spool.AcceptsTree)
+		}
+		r.write("run/a=1", "run/b=2", "run/DONE=") // other fills the buffer
+		r.scan()
+		r.deleteData("run/b")
+		r.scan()
+		r.must(r.call(r.t.Context(), func() error { // a simulated day of marker scans would take a minute
+			missed := *r.ledger.records.get(sumOf("run/b"))
+			missed.AbsentAt -= uint32((missedTime + time.Hour).Seconds())
+			r.ledger.setRecord(missed)
+			return r.ledger.commit()
+		}))
+		r.scan()
+		r.want(first, "other=0", "run/a=1")
+		r.wantIncomplete(1)
 	})
 }
