@@ -139,9 +139,15 @@ func notADirectory(dir string) error {
 	return fmt.Errorf("%q: %w", dir, spool.ErrFileInTheWay)
 }
 
-// numberedName returns a free alternative for a name in use, with the first number after those in
-// use, starting at 2. Thousands may be in use, so it uses an exponential search.
+// numberedName returns a free alternative for a name in use.
 func (n *renamer) numberedName(name string) (string, error) {
+	number, err := n.freeNumber(name)
+	return spool.SuffixedName(name, strconv.Itoa(number)), err
+}
+
+// freeNumber returns the first number after the numbers that the alternatives of a name use, starting at 2. Thousands
+// may be in use, so it uses an exponential search.
+func (n *renamer) freeNumber(name string) (int, error) {
 	var err error
 	taken := func(i int) bool {
 		taken, e := n.isTaken(spool.SuffixedName(name, strconv.Itoa(i)))
@@ -159,7 +165,7 @@ func (n *renamer) numberedName(name string) (string, error) {
 			high = mid
 		}
 	}
-	return spool.SuffixedName(name, strconv.Itoa(high)), err
+	return high, err
 }
 
 // isTaken reports whether a name was chosen or is in the inbox.

@@ -87,6 +87,18 @@ func TestReceiptSaysWhoseVersionWasKept(t *testing.T) {
 	}
 }
 
+func TestSmallLeadOfAClockKeepsTheOrderOfItsNode(t *testing.T) {
+	now := time.Now()
+	foundAt := func(outbox byte, found time.Duration) version {
+		seq := spool.SeqAt(now.Add(found))
+		return version{id: spool.ID{Spool: spool.SpoolID{outbox}, Seq: seq}, position: spool.Position{Run: 1, Seq: seq}, sender: "north"}
+	}
+	later, delayed := foundAt(1, 4*time.Minute), foundAt(2, -time.Minute) // by a clock that is ten minutes ahead
+	later.arrived = now.Add(-6 * time.Minute)
+	delayed.arrived = now
+	want(t, "the later version stays", later.supersedes(delayed), true)
+}
+
 func TestIdenticalContentIsNoConflict(t *testing.T) {
 	for _, size := range []int{1, largeFile} {
 		dir := t.TempDir()

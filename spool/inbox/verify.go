@@ -20,6 +20,10 @@ import (
 // writebackTime is the age at which the operating system has certainly written a file of another program to the disk.
 const writebackTime = 10 * time.Minute
 
+// maxRenamed is the number of a name's newest alternatives, such as NAME~2, that a verification examines. A sender can
+// choose names that make the highest number arbitrarily large.
+const maxRenamed = 100
+
 // verification is one call of TakeOver that is a verification.
 type verification struct {
 	*takeover
@@ -117,20 +121,24 @@ func (v *verification) findRenamed(wanted string, c spool.Candidate, fallback sp
 	if err != nil {
 		return fallback, nil // the delivery reports the name
 	}
-	free, err := names.numberedName(first)
+	free, err := names.freeNumber(first)
 	if err != nil {
 		return fallback, nil
 	}
-	for other, number := first, 2; other != free; number++ {
-		if other != wanted {
-			switch match, err := v.compareAt(other, c); {
-			case err != nil, match == spool.MatchPending, match == spool.MatchSize:
-				return match, err
-			case match == spool.MatchSame:
-				return spool.MatchRenamed, nil
-			}
+	var others []string
+	for number := free - 1; number >= max(2, free-maxRenamed); number-- {
+		others = append(others, spool.SuffixedName(first, strconv.Itoa(number)))
+	}
+	if first != wanted {
+		others = append(others, first)
+	}
+	for _, other := range others {
+		switch match, err := v.compareAt(other, c); {
+		case err != nil, match == spool.MatchPending, match == spool.MatchSize:
+			return match, err
+		case match == spool.MatchSame:
+			return spool.MatchRenamed, nil
 		}
-		other = spool.SuffixedName(first, strconv.Itoa(number))
 	}
 	return fallback, nil
 }
@@ -165,10 +173,24 @@ func (v *verification) compareAt(at string, c spool.Candidate) (spool.Match, err
 		return spool.MatchDiffers, nil
 	}
 	if v.mayBeUnsynced(tag, st) {
-		v.tree.MarkUnsynced(at)
-		v.hasUnsyncedNames = true
-		return spool.MatchSame, v.sync(at, f)
+		return v.makeDurable(at, f)
 	}
+	return spool.MatchSame, nil
+}
+
+// makeDurable syncs an identical file. A failed sync is a result and no error, because the sender would repeat the
+// request, and the second sync would succeed without the lost pages.
+func (v *verification) makeDurable(at string, f disk.File) (spool.Match, error) {
+	err := v.sync(at, f)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, spool.ErrInUse) {
+		return spool.MatchNone, err
+	}
+	if err != nil {
+		v.in.log.Warn("cannot sync a file for a verification, so it counts as different", "name", at, "err", err, "remedy", "check the disk of the inbox")
+		return spool.MatchDiffers, nil
+	}
+	v.tree.MarkUnsynced(at)
+	v.hasUnsyncedNames = true
 	return spool.MatchSame, nil
 }
 

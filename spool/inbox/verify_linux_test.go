@@ -2,6 +2,7 @@ package inbox
 
 import (
 	"crypto/sha256"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -105,6 +106,17 @@ func TestVerificationFindsARenamedFile(t *testing.T) {
 	s.wantVerified(shop, candidateOf("a.txt", "2"), spool.MatchDiffers)
 }
 
+func TestVerificationExaminesFewAlternatives(t *testing.T) {
+	t.Parallel()
+	sparse := map[string]string{"a~2": "1"}
+	for power := range 30 { // the numbers that the exponential search visits
+		sparse[fmt.Sprint("a~", 1<<power+2)] = "1"
+		sparse[fmt.Sprint("a~", 2<<power+1)] = "1"
+	}
+	s := openSeeded(t, Config{}, sparse)
+	s.wantVerified(siteNamed("lab", "n1"), candidateOf("a", "2"), spool.MatchNone)
+}
+
 func TestVerificationOfATree(t *testing.T) {
 	t.Parallel()
 	s := openSeeded(t, Config{Tree: true, OnConflict: ConflictReplace}, map[string]string{"d/run": "1"})
@@ -167,6 +179,10 @@ func TestVerificationSyncsANewFileOfAnotherProgram(t *testing.T) {
 			}
 			return nil
 		})
+		if kind == "sync" { // after an error, the sender would ask again
+			s.wantVerified(spool.Arrival{}, candidateOf("a", "1"), spool.MatchDiffers)
+			continue
+		}
 		if got, err := s.TakeOver(spool.Takeover{IsVerification: true, Files: []spool.Candidate{candidateOf("a", "1")}}); err == nil {
 			t.Errorf("without its %s: got %v", kind, got)
 		}

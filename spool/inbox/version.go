@@ -28,6 +28,10 @@ import (
 //
 // superseded.go has the steps for a version that is not published.
 
+// maxClockLead is how far a sender's clock may be ahead before the inbox assumes that it has been corrected since. With
+// a smaller constant lead, a delayed old version would look like a version from after a correction.
+const maxClockLead = time.Hour
+
 // errSuperseded is returned for a staged file that gets a receipt but does not replace the newer version.
 var errSuperseded = errors.New("the inbox has a newer version")
 
@@ -116,7 +120,7 @@ func (v version) supersedesOtherOutbox(staged version) bool {
 		return false
 	case hasNodeOrder && v.position.IsExact():
 		found := spool.TimeOfSeq(staged.position.Seq)
-		wasClockAhead := spool.TimeOfSeq(v.position.Seq).After(staged.arrived) && !found.After(staged.arrived)
+		wasClockAhead := spool.TimeOfSeq(v.position.Seq).Sub(staged.arrived) > maxClockLead && !found.After(staged.arrived)
 		return !wasClockAhead || v.arrived.After(found)
 	}
 	// The clock of v's sender may be ahead, but v was written before it arrived.
