@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -360,5 +361,52 @@ func TestCheckpointIncludesARefillAfterAwaitStep(t *testing.T) {
 		if s := p.State(); s.Barrier != nil && s.Barrier.IsPassed() {
 			t.Error("the checkpoint has passed without the refill")
 		}
+	})
+}
+
+func TestDeadLetterStaysUntilItsSuccessorIsCopied(t *testing.T) {
+	run(t, func(r *rig) {
+		m := r.newMirror(false)
+		r.write("a=1")
+		m.start()
+		r.reject(first)
+		r.onRead.Store(new(func(string) error { return syscall.EIO }))
+		r.write("a=22")
+		r.scan()
+		r.wantDead(1)
+		r.onRead.Store(nil)
+		r.scan()
+		m.receive("a=22")
+		r.wantDead(0)
+	})
+}
+
+func TestDeadLetterStaysWhileItsSuccessorIsInTheBacklog(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a=1")
+		r.startWithBuffer(1)
+		r.SetInbox(first, Inbox{ID: "disk"})
+		r.reject(first)
+		r.write("a=22")
+		r.scan()
+		r.wantDead(1)
+	})
+}
+
+func TestCheckpointAwaitsTheSuccessorOfADroppedDeadLetter(t *testing.T) {
+	run(t, func(r *rig) {
+		m := r.newMirror(false)
+		r.write("a=1")
+		m.start()
+		p := r.NewCheckpoint()
+		defer p.Close()
+		r.wantPassed(p, false)
+		r.write("a=2")
+		r.scan()
+		r.reject(first)
+		r.wantDead(0)
+		r.wantPassed(p, false)
+		m.receive("a=2")
+		r.wantPassed(p, true)
 	})
 }

@@ -2,6 +2,9 @@ package copydir
 
 import (
 	"context"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -9,10 +12,11 @@ import (
 // obsoleteLetters drops the dead letters that a later version has made obsolete, for the inboxes that replace files. Their
 // remedies would otherwise remove the later version from the inbox. The dead letter of a deleted file stays.
 type obsoleteLetters struct {
-	cfg    *Config
-	ledger *ledger
-	feeds  *feedSet
-	dir    *sourceDir
+	cfg        *Config
+	ledger     *ledger
+	feeds      *feedSet
+	dir        *sourceDir
+	beforeDrop func() // a checkpoint that has awaited a dead letter must await the later version
 
 	listed  int64 // Copies.deadChanges at the last listing
 	letters map[outbox.DeadEntry]deadLetter
@@ -20,7 +24,7 @@ type obsoleteLetters struct {
 
 type deadLetter struct {
 	key        sum
-	version    uint64 // of the record when the dead letter was first listed; the copy is not newer
+	version    uint64 // of the record when the dead letter was first listed, or 0 if that was unread; the copy is not newer
 	isCompared bool   // its content has been compared with that version
 	hasFailed  bool   // it could not be removed
 }
@@ -35,14 +39,12 @@ func (o *obsoleteLetters) drop(ctx context.Context) {
 		}
 		switch r := o.ledger.records.get(letter.key); {
 		case r == nil || !r.is(isCurrent):
-			if o.isDisplaced(e.Name, letter.key) {
+			if o.isDisplaced(e, letter.key) {
 				isCertain[e] = true
 			}
-		case r.IsSkipped:
-		case r.Version != letter.version || !r.IsRead:
-			isCertain[e] = true
-		case !letter.isCompared:
-			isCertain[e] = false
+		case r.Version == letter.version && letter.isCompared:
+		case o.isCopiedFor(e.Queue, e.Name, r):
+			isCertain[e] = r.Version != letter.version
 		}
 	}
 	if len(isCertain) > 0 {
@@ -63,7 +65,7 @@ func (o *obsoleteLetters) list(ctx context.Context) {
 		if !isKnown {
 			letter.key = sumOf(e.Name)
 		}
-		if r := o.ledger.records.get(letter.key); r != nil && !isKnown {
+		if r := o.ledger.records.get(letter.key); r != nil && r.IsRead && !isKnown {
 			letter.version = r.Version
 		}
 		next[e] = letter
@@ -72,19 +74,43 @@ func (o *obsoleteLetters) list(ctx context.Context) {
 	o.letters = next
 }
 
-// isDisplaced reports whether a name of a tree has become a directory, or one of its directories has become a file.
-func (o *obsoleteLetters) isDisplaced(name string, key sum) bool {
+// isCopiedFor reports whether a target has a version, or the outbox has a copy of it for that target.
+func (o *obsoleteLetters) isCopiedFor(target, name string, r *record) bool {
+	if !r.IsRead || r.IsSkipped || r.is(isDiscarded) {
+		return false
+	}
+	isPassedOver := slices.Contains(r.owed().list(), target) || !o.feeds.acceptsName(target, name)
+	if isPassedOver || (r.is(isDue) && !o.hasTaken(target, r.Version)) {
+		return false
+	}
+	pools := o.feeds.routes.poolsOf(entry{Name: name, At: time.Now().UnixMilli()}, r.Size)
+	return slices.Contains(pools, poolOf(target))
+}
+
+// hasTaken reports whether all feeds of a target have passed a seq, and no file is to be repeated for it.
+func (o *obsoleteLetters) hasTaken(target string, seq uint64) bool {
+	for _, lane := range append(permanentLanes(), laneRefill) {
+		if f := o.ledger.feeds[feedID{target, lane}]; f != nil && f.Cursor <= seq {
+			return false
+		}
+	}
+	return o.ledger.feeds[feedID{target, laneRepeat}] == nil
+}
+
+// isDisplaced reports whether a name of a tree has become a directory, or one of its directories has become a file,
+// and the target has taken the new entries.
+func (o *obsoleteLetters) isDisplaced(e outbox.DeadEntry, key sum) bool {
 	if !o.dir.IsTree {
 		return false
 	}
-	for parent := range parentsOf(name) {
+	for parent := range parentsOf(e.Name) {
 		if r := o.ledger.records.get(sumOf(parent)); r != nil && r.is(isCurrent) {
-			return true
+			return o.isCopiedFor(e.Queue, parent, r)
 		}
 	}
 	r := o.ledger.records.get(key)
 	isGone := r == nil || r.AbsentAt != 0
-	return isGone && o.dir.directories.has(key)
+	return isGone && o.dir.directories.has(key) && o.hasTaken(e.Queue, o.ledger.head-1)
 }
 
 func (o *obsoleteLetters) remove(ctx context.Context, isCertain map[outbox.DeadEntry]bool) {
@@ -93,9 +119,11 @@ func (o *obsoleteLetters) remove(ctx context.Context, isCertain map[outbox.DeadE
 		return isSelected
 	}
 	var sample string
+	beforeDrop := sync.OnceFunc(o.beforeDrop)
 	n, err := o.cfg.Outbox.DeadLetters().RemoveObsolete(ctx, selects, func(d outbox.Dead) bool {
 		isObsolete := isCertain[outbox.DeadEntry{ID: d.ID, Name: d.Name, Queue: d.Queue}] || o.differs(d)
 		if isObsolete {
+			beforeDrop()
 			sample = d.Name
 		}
 		return isObsolete

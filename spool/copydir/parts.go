@@ -175,7 +175,7 @@ func (c *Copier) newPipeline() *pipeline {
 		ledger: c.ledger, dir: c.dir, backlog: &c.backlog, copies: c.cfg.Copies, missed: &c.missed, torn: c.torn, onGone: c.checkpoints.countLoss,
 	}
 	p.doubts = &doubts{ledger: c.ledger, dir: c.dir, isMarker: c.cfg.isMarker}
-	p.obsolete = &obsoleteLetters{cfg: &c.cfg, ledger: c.ledger, feeds: c.feeds, dir: c.dir}
+	p.obsolete = &obsoleteLetters{cfg: &c.cfg, ledger: c.ledger, feeds: c.feeds, dir: c.dir, beforeDrop: c.checkpoints.restart}
 	p.outcomes = &readOutcomes{ledger: c.ledger, dir: c.dir, absences: p.absences, torn: c.torn, outboxDir: c.cfg.Outbox.Dir()}
 	unsettled := &unsettledFiles{dir: c.dir, byName: map[string]unsettledFile{}}
 	p.writer = &copyWriter{dir: c.dir, unsettled: unsettled, history: c.history, checkMode: c.store.checkMode}
