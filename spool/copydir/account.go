@@ -195,7 +195,7 @@ func (s *recordSet) account(copies *Copies, conflicts *outbox.Conflicts) (Accoun
 		}
 	}
 	losses := conflicts.Count(func(l outbox.Loss) bool {
-		key := sumOf(l.Name)
+		key := sum(l.NameSHA256[:])
 		r := s.get(key)
 		if _, isHeld := copies.byName[key]; isHeld || !r.hasLost(l) || a.columnOf(r) != &a.Delivered {
 			return false

@@ -26,7 +26,7 @@ func (r *record) hasLost(l outbox.Loss) bool {
 func (l *ledger) forgetLosses(conflicts *outbox.Conflicts) {
 	conflicts.Forget(func(loss outbox.Loss) bool {
 		isTarget := l.mainFeed(loss.Queue) != nil || l.mainFeed(poolOf(loss.Queue)) != nil
-		return !isTarget || !l.records.get(sumOf(loss.Name)).hasLost(loss)
+		return !isTarget || !l.records.get(sum(loss.NameSHA256[:])).hasLost(loss)
 	})
 }
 

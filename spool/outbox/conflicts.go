@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"hash/maphash"
 	"maps"
 	"slices"
@@ -31,6 +32,8 @@ type Loss struct {
 	SHA256   spool.Digest   `json:"sha256,omitzero"`
 	Position spool.Position `json:"position,omitzero"`
 	At       time.Time      `json:"at,omitzero"`
+	// NameSHA256 is set by [Conflicts], so that a status need not hash every name.
+	NameSHA256 spool.Digest `json:"-"`
 }
 
 // LossCount counts the names that have lost against one sender.
@@ -229,6 +232,7 @@ func (c *Conflicts) applyLocked(line conflictLine) {
 	}
 	losses := slices.DeleteFunc(c.losses[line.Name], func(l Loss) bool { return l.Queue == line.Queue })
 	if !line.IsEnded {
+		line.NameSHA256 = sha256.Sum256([]byte(line.Name))
 		losses = append(losses, line.Loss)
 	}
 	c.losses[line.Name] = losses
