@@ -23,7 +23,8 @@ type Account struct {
 	// TrafficBytes is as in [delivery.Progress].
 	TrafficBytes int64
 
-	remedies map[string]message.Text // by the text of a reason
+	remedies    map[string]message.Text // by the text of a reason
+	pendingLoss outbox.Loss             // as in copydir.Status
 }
 
 // account is the only place that computes an Account. It never waits for a disk.
@@ -36,6 +37,7 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 	if r.copying != nil {
 		a.remedies = map[string]message.Text{copydir.Unaccepted.Text: acceptRemedy(copied.Unaccepting)}
 		a.addLosses(copied.Losses, r.cfg.Copy)
+		a.pendingLoss = copied.PendingLoss
 		a.addEntries(copied.Stats)
 		a.Delivered, a.DeliveredBytes = copied.Account.Delivered.Files, copied.Account.Delivered.Bytes
 		a.ToGo += copied.Account.ToGo.Files
@@ -88,6 +90,18 @@ func (a *Account) addLosses(losses []outbox.LossCount, copied string) {
 		a.Reasons = append(a.Reasons, httpapi.LeftOut{Kind: string(why.Code), Reason: why.Text, Entries: count.Files, Sample: count.Example.Name})
 		a.remedies[why.Text] = conflictRemedy(count.Example, copied)
 	}
+}
+
+// appendPendingLoss is for a wait that has passed. Its version of a file has lost, and it does not await the next version.
+func (a *Account) appendPendingLoss(leftOut []httpapi.LeftOut) []httpapi.LeftOut {
+	if a.pendingLoss.Name == "" {
+		return leftOut
+	}
+	why := copydir.ConflictReason(a.pendingLoss.Winner)
+	return append(leftOut, httpapi.LeftOut{
+		Kind: string(why.Code), Reason: why.Text, Entries: 1, Sample: a.pendingLoss.Name,
+		Remedy: "The file has changed since then, or is on its way again. Repeat the wait.",
+	})
 }
 
 // conflictRemedy names the winner, because the command status prints no reason.

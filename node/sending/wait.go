@@ -181,6 +181,9 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
 	if !drained.isScanned || d.state() != drained {   // a mount that returns restarts the drain
 		return
 	}
+	if drained.isPassed {
+		out.LeftOut = s.Account.appendPendingLoss(out.LeftOut)
+	}
 	out.LeftOut = d.keepLeftOut(out.LeftOut)
 	switch {
 	case drained.lost > 0:

@@ -3,7 +3,6 @@ package copydir
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -153,12 +152,15 @@ func (c *Copies) setWithheld(key sum, is bool) {
 }
 
 func (c *Copies) clearWithheld() {
-	c.mu.Lock()
-	keys := slices.Collect(maps.Keys(c.byName))
-	c.mu.Unlock()
-	for _, key := range keys {
+	for key := range c.snapshot() {
 		c.setWithheld(key, false)
 	}
+}
+
+func (c *Copies) snapshot() map[sum]heldCopies {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.byName)
 }
 
 func (c *Copies) listDiscarded() map[sum][]int64 {
@@ -175,7 +177,7 @@ func (c *Copies) listDiscarded() map[sum][]int64 {
 
 // account combines the records with the copies and their losses. It is safe for concurrent use, and holds both mutexes so that a file
 // that moves between them is counted once. The totals change with each record, so a status needs no walk and no step.
-func (s *recordSet) account(copies *Copies, conflicts *outbox.Conflicts) (Account, []outbox.LossCount) {
+func (s *recordSet) account(copies *Copies, conflicts *outbox.Conflicts) (_ Account, losses []outbox.LossCount, pending outbox.Loss) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	copies.mu.Lock()
@@ -194,15 +196,21 @@ func (s *recordSet) account(copies *Copies, conflicts *outbox.Conflicts) (Accoun
 			a.Discarded.add(r.Size, 1)
 		}
 	}
-	losses := conflicts.Count(func(l outbox.Loss) bool {
+	losses = conflicts.Count(func(l outbox.Loss) bool {
 		key := sum(l.NameSHA256[:])
 		r := s.get(key)
-		if _, isHeld := copies.byName[key]; isHeld || !r.hasLost(l) || a.columnOf(r) != &a.Delivered {
+		if _, isHeld := copies.byName[key]; isHeld || r.isPending() {
+			if pending.Name == "" || l.Name < pending.Name {
+				pending = l
+			}
+			return false
+		}
+		if !r.hasLost(l) || a.columnOf(r) != &a.Delivered {
 			return false
 		}
 		a.add(r, -1)
 		a.Lost.add(r.Size, 1)
 		return true
 	})
-	return a, losses
+	return a, losses, pending
 }

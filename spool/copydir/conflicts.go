@@ -22,11 +22,25 @@ func (r *record) hasLost(l outbox.Loss) bool {
 	return r != nil && r.IsRead && r.Digest == sum(l.SHA256[:])
 }
 
-// forgetLosses ends the losses of earlier versions, and the losses at inboxes that no longer get files.
-func (l *ledger) forgetLosses(conflicts *outbox.Conflicts) {
+// isPending reports whether the file may have changed, or has yet to be queued. r may be nil.
+func (r *record) isPending() bool {
+	if r == nil {
+		return false
+	}
+	return r.is(isWithFinder) || (r.is(isCurrent) && r.isUnqueued())
+}
+
+// forgetLosses ends the losses of earlier versions once no later version is on its way, and the losses at inboxes that no
+// longer get files.
+func (l *ledger) forgetLosses(conflicts *outbox.Conflicts, copies *Copies) {
+	held := copies.snapshot() // Copies.mu is acquired before the mutex of conflicts
 	conflicts.Forget(func(loss outbox.Loss) bool {
 		isTarget := l.mainFeed(loss.Queue) != nil || l.mainFeed(poolOf(loss.Queue)) != nil
-		return !isTarget || !l.records.get(sum(loss.NameSHA256[:])).hasLost(loss)
+		key := sum(loss.NameSHA256[:])
+		r := l.records.get(key)
+		_, isHeld := held[key]
+		isValid := isHeld || r.isPending() || r.hasLost(loss)
+		return !isTarget || !isValid
 	})
 }
 

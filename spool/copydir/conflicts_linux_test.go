@@ -81,3 +81,17 @@ func TestLossEndsWithItsVersionOrItsInbox(t *testing.T) {
 		})
 	}
 }
+
+func TestLossIsPendingUntilTheNextVersionArrives(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a=1")
+		r.start()
+		r.arriveAtRival(first, "1")
+		r.write("a=2")
+		r.scan()
+		r.scan()
+		r.wantStatus("a pending loss", func(s Status) bool { return s.PendingLoss.Name == "a" })
+		r.want(first, "a=2")
+		r.wantStatus("no loss", func(s Status) bool { return s.PendingLoss.Name == "" && len(s.Losses) == 0 })
+	})
+}

@@ -277,7 +277,7 @@ func (c *Copier) findVersions(ctx context.Context) (more bool, err error) {
 	c.history.forgetQuiet(&c.ledger.records)
 	c.ledger.recordSetUp(c.cfg.scope(), *pass)
 	c.dir.forgetFinished()
-	c.ledger.forgetLosses(c.cfg.Outbox.Conflicts())
+	c.ledger.forgetLosses(c.cfg.Outbox.Conflicts(), c.cfg.Copies)
 	absenceErr := c.pipeline.absences.applyPass(ctx, *pass)
 	originErr := c.dir.updateOrigin(c.mounts, *pass)
 	return more, cmp.Or(absenceErr, originErr)

@@ -23,6 +23,8 @@ type Status struct {
 	Account Account
 	// Losses has the files of Account.Lost, which Stats omits.
 	Losses []outbox.LossCount
+	// PendingLoss is one of the losses that Losses omits, because the file has changed or is on its way again. It may be zero.
+	PendingLoss outbox.Loss
 	// Recorded counts the files that have been sent or skipped, or are in the backlog. It includes deleted files.
 	Recorded int
 	// Unsent counts the recorded files that could not be copied in their turn, because they were deleted or unreadable, for example.
@@ -120,7 +122,7 @@ func (c *Copier) Status() Status {
 	v.Stats = v.finder.Stats()
 	v.Backlog = c.currentView().Backlog // read in the order in which files move, to miss none
 	maps.Copy(v.Waiting, v.withheld)
-	v.Account, v.Losses = v.records.account(c.cfg.Copies, c.cfg.Outbox.Conflicts())
+	v.Account, v.Losses, v.PendingLoss = v.records.account(c.cfg.Copies, c.cfg.Outbox.Conflicts())
 	v.Unaccepting = v.records.unacceptingTargets()
 	for why, count := range map[intake.Reason]intake.Count{
 		Unaccepted:      {N: v.Account.Unaccepted.Files, Sample: v.last.unaccepted},
