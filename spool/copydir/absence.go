@@ -53,7 +53,8 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 			a.markGone(r)
 		}
 		mayBeRecreated := !r.is(isCurrent) && !r.IsMissed // isRecreated still needs the absence
-		mayBlockMarker := r.IsMissed && len(a.dir.cfg.SendLast) > 0
+		isLacking := r.IsMissed || r.isUnqueued()         // a file that only a refill needs is not missed
+		mayBlockMarker := isLacking && len(a.dir.cfg.SendLast) > 0
 		isForgettable := a.dir.IsTree && !r.IsSkipped && !mayBlockMarker
 		hasReturned := wasListed && r.AbsentAt != 0 && !a.dir.isForgotten(*r)
 		switch {

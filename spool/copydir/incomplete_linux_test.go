@@ -279,3 +279,32 @@ func TestTreeRemembersTheMissedDataOfAMarker(t *testing.T) {
 		r.wantIncomplete(1)
 	})
 }
+
+func TestTreeHoldsAMarkerWhoseDataVanishesDuringARefill(t *testing.T) {
+	run(t, func(r *rig) {
+		pattern, err := spool.ParsePattern("DONE")
+		r.must(err)
+		r.adjust = func(c *Config) {
+			withTree(c)
+			c.SendLast = spool.Patterns{pattern}
+			c.BufferBytes = minCost
+		}
+		r.useSimulatedTimes()
+		r.write("stays=1", "run/DONE=")
+		r.start()
+		r.accept(first, spool.AcceptsTree)
+		r.SetInbox(first, Inbox{ID: "disk"})
+		r.want(first, "stays=1", "run/DONE=")
+		r.write("run/a=1")
+		r.scan()
+		r.write("run/b=2", "run/c=3")
+		r.scan()
+		r.want(first, "run/a=1", "run/b=2", "run/c=3")
+		r.SetInbox(first, Inbox{ID: "new disk"})
+		r.settle()
+		r.wantNext(first, "stays=1")
+		r.deleteData("run")
+		r.scan()
+		r.want(first, "run/a=1")
+	})
+}
