@@ -410,3 +410,21 @@ func TestCheckpointAwaitsTheSuccessorOfADroppedDeadLetter(t *testing.T) {
 		r.wantPassed(p, true)
 	})
 }
+
+func TestRefillSendsTheEmptyFilesThatWereDue(t *testing.T) {
+	run(t, func(r *rig) {
+		m := r.newMirror(false)
+		r.write("a=1", "old=", "signal=")
+		m.start()
+		m.receive("a=1", "old=", "signal=")
+		r.must(os.Remove(r.path("signal")))
+		r.scan()
+		r.ScanOnSchedule()
+		r.settle()
+		r.writeLater("signal=")
+		r.scan()
+		restore := m.backUp()
+		restore()
+		m.receive("signal=")
+	})
+}

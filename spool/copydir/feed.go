@@ -67,6 +67,8 @@ type feed struct {
 	IsDoubted bool `json:"doubted,omitempty"`
 	// OmitsSkipped, in laneRefill, leaves out the files that were skipped at set-up.
 	OmitsSkipped bool `json:"omits_skipped,omitempty"`
+	// DueFrom, in laneRefill, is the seq at which the backlog of the permanent feeds began, or 0; see skipBacklog.
+	DueFrom uint64 `json:"due_from,omitempty"`
 
 	isFull      bool  // its next file waits for buffer space
 	nextSize    int64 // of that file

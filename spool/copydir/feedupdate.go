@@ -78,12 +78,13 @@ func (u *feedUpdater) refill(f *feed, in Inbox) {
 	if !isNew && !hasLostFiles {
 		return
 	}
+	var dueFrom uint64
 	if hasLostFiles {
-		u.skipBacklog(f.Target)
+		dueFrom = u.skipBacklog(f.Target)
 	}
 	if f.Joined > 1 {
 		u.logger.Info("sending the current files to an inbox that is new, has a new disk or has returned to a snapshot", "queue", f.Target)
-		u.startRefill(f, false)
+		u.startRefill(f, false, dueFrom)
 	}
 }
 
@@ -95,28 +96,38 @@ func (u *feedUpdater) refillDoubted() {
 			continue
 		}
 		f.IsDoubted = false
-		u.skipBacklog(f.Target)
+		dueFrom := u.skipBacklog(f.Target)
 		u.logger.Info("comparing the current files with an inbox, because the record of copied files was restored", "queue", f.Target)
 		running := u.ledger.feeds[feedID{f.Target, laneRefill}]
-		u.startRefill(f, running == nil || running.OmitsSkipped)
+		u.startRefill(f, running == nil || running.OmitsSkipped, dueFrom)
 	}
 }
 
-// skipBacklog moves the permanent feeds of a target to the end of the log. A refill includes their backlog.
-func (u *feedUpdater) skipBacklog(target string) {
+// skipBacklog moves the permanent feeds of a target to the end of the log. A refill includes their backlog. The result
+// is the seq from which markers and empty files may have been due.
+func (u *feedUpdater) skipBacklog(target string) (dueFrom uint64) {
 	l := u.ledger
+	dueFrom = l.head
 	for _, lane := range permanentLanes() {
 		if live := l.feeds[feedID{target, lane}]; live != nil {
+			if lane == laneNormal || lane == laneUrgent {
+				dueFrom = min(dueFrom, max(1, live.Cursor))
+			}
 			live.Cursor, live.Joined = l.head, l.head
 			live.isFull = false
 			l.setFeed(live)
 		}
 	}
+	return dueFrom
 }
 
 // startRefill takes the main feed of a target. It replaces a running refill.
-func (u *feedUpdater) startRefill(f *feed, omitsSkipped bool) {
-	u.ledger.setFeed(&feed{feedID: feedID{f.Target, laneRefill}, Joined: f.Joined, OmitsSkipped: omitsSkipped, isUnlisted: f.isUnlisted})
+func (u *feedUpdater) startRefill(f *feed, omitsSkipped bool, dueFrom uint64) {
+	id := feedID{f.Target, laneRefill}
+	if running := u.ledger.feeds[id]; running != nil && running.DueFrom != 0 {
+		dueFrom = min(cmp.Or(dueFrom, u.ledger.head), max(running.DueFrom, running.Cursor))
+	}
+	u.ledger.setFeed(&feed{feedID: id, Joined: f.Joined, OmitsSkipped: omitsSkipped, DueFrom: dueFrom, isUnlisted: f.isUnlisted})
 	u.onDue()
 	u.backlog.invalidate()
 }

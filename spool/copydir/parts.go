@@ -194,6 +194,7 @@ func (c *Copier) newPipeline() *pipeline {
 		outbox:    c.cfg.Outbox,
 		isQueued:  c.cfg.Copies.isQueued,
 		isLeftOut: c.dir.isLeftOut,
+		isMarker:  c.cfg.isMarker,
 	}
 	p.updater = &feedUpdater{
 		ledger:    c.ledger,

@@ -23,6 +23,7 @@ type takeover struct {
 	outbox    *outbox.Outbox
 	isQueued  func(key sum) bool
 	isLeftOut func(name string) bool
+	isMarker  func(name string) bool
 }
 
 // verdictOn returns what the target of a feed has said about an entry. If that is not known yet, it makes the feed wait.
@@ -116,6 +117,10 @@ func (t *takeover) addCandidates(q *inquiry, f *feed) error {
 func (t *takeover) isCandidate(f *feed, e entry, r record) bool {
 	isWanted := f.wants(e, t.feeds.lazyPools(e, r)) && t.feeds.acceptsName(f.Target, e.Name)
 	if !isWanted || !t.feeds.mayExist(f, e) {
+		return false
+	}
+	wasDue := f.DueFrom != 0 && e.Seq >= f.DueFrom && e.Lane == e.Lane.base()
+	if isSignal := r.Size == 0 || t.isMarker(e.Name); isSignal && wasDue { // its arrival matters, and not its content
 		return false
 	}
 	isOmitted := f.OmitsSkipped && r.IsSkipped
