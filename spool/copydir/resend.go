@@ -18,6 +18,8 @@ type Resend struct {
 	// Wins makes each file replace the version of any other outbox, if it arrives within [outbox.ConflictTime]. An inbox
 	// up to version 0.8.0 ignores it.
 	Wins bool
+
+	completes func(name string) bool // reports that no other target lacks a selected file; may be nil
 }
 
 // resend implements [Copier.Resend].
@@ -38,7 +40,8 @@ func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name str
 			}
 		}
 		isOmitted := func(target string) bool { return !slices.Contains(targets, target) }
-		if r.is(isDiscarded) && !slices.ContainsFunc(s.resendTargets("", e, r), isOmitted) { // any of them may lack the file
+		isComplete := req.completes != nil && req.completes(e.Name)
+		if r.is(isDiscarded) && (isComplete || !slices.ContainsFunc(s.resendTargets("", e, r), isOmitted)) { // any of them may lack the file
 			s.ledger.setDiscarded(r.Key, false)
 		}
 		if r.IsSkipped && r.IsRead {

@@ -65,9 +65,10 @@ type Verification struct {
 
 // postponedFile has the targets that may get a file before it is compared again.
 type postponedFile struct {
-	targets  targetSet
-	resend   targetSet // a subset of targets
-	isForAll bool      // resend has all targets of the file
+	targets    targetSet
+	resend     targetSet // a subset of targets
+	isForAll   bool      // resend has all targets of the file
+	isComplete bool      // the targets outside resend have the file
 }
 
 // NewVerification starts nothing. If repairs is set, Compare selects files for Repair.
@@ -88,6 +89,7 @@ func (v *Verification) Repair(ctx context.Context) error {
 	for key, p := range v.postponed {
 		if hasFailure { // a target that has failed gets nothing, because the wait would last until it is back
 			p.isForAll = false
+			p.isComplete = false
 			v.postponed[key] = p
 		}
 		for _, to := range p.destinations() {
@@ -99,6 +101,7 @@ func (v *Verification) Repair(ctx context.Context) error {
 			continue
 		}
 		req := Resend{To: to, Wins: true, Selects: func(f outbox.Archived) bool { return v.selectForRepair(f.Name, to) }}
+		req.completes = func(name string) bool { return v.postponed[sumOf(name)].isCompletedBy(to) }
 		if err := v.copier.Resend(ctx, req); err != nil {
 			return err
 		}
@@ -112,6 +115,11 @@ func (p postponedFile) destinations() []string {
 		return []string{""}
 	}
 	return p.resend.list()
+}
+
+// isCompletedBy reports whether every target has the file or is due to get it, after the resend to one destination.
+func (p postponedFile) isCompletedBy(to string) bool {
+	return p.isComplete && to == slices.Max(p.destinations())
 }
 
 func (v *Verification) selectForRepair(name, to string) bool {
@@ -165,8 +173,12 @@ func (v *Verification) recordOrPostpone(f *comparedFile) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	var later, resend []string
+	var identical int
 	for _, target := range f.targets {
 		result, match := v.resultLocked(target), f.matchAt(target)
+		if match == spool.MatchSame {
+			identical++
+		}
 		// An inbox that keeps its files would publish another NAME~2 at each repair.
 		isRepairable := match == spool.MatchNone || (match == spool.MatchDiffers && result.Replaces)
 		switch {
@@ -182,7 +194,21 @@ func (v *Verification) recordOrPostpone(f *comparedFile) {
 		}
 	}
 	if len(later) > 0 {
-		v.postponed[sumOf(f.Name)] = postponedFile{targetSet{}.with(later), targetSet{}.with(resend), len(resend) == len(f.targets)}
+		v.postponed[sumOf(f.Name)] = postponedFile{
+			targets:    targetSet{}.with(later),
+			resend:     targetSet{}.with(resend),
+			isForAll:   len(resend) == len(f.targets),
+			isComplete: len(resend)+identical == len(f.targets),
+		}
+	}
+}
+
+// endLosses ends the conflicts of a file at the targets that have it.
+func (v *Verification) endLosses(f *comparedFile) {
+	for _, target := range f.targets {
+		if f.matchAt(target) == spool.MatchSame {
+			v.copier.cfg.Outbox.Conflicts().Confirm(f.Name, target, f.SHA256)
+		}
 	}
 }
 

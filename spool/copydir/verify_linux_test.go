@@ -193,3 +193,34 @@ func TestVerificationFailsWithoutAnInboxOrADirectory(t *testing.T) {
 		}
 	})
 }
+
+func TestRepairEndsADiscardAtOneOfTwoInboxes(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{first, second}
+		r.write("a=1")
+		r.start()
+		r.must(r.drop(first))
+		r.want(second, "a=1")
+		inboxes := map[string]AskFunc{first: inboxesWith(), second: inboxesWith("a=1")}
+		v := r.NewVerification(func(ctx context.Context, target string, q spool.Takeover) (spool.Matches, error) {
+			return inboxes[target](ctx, target, q)
+		}, true)
+		r.mustCompare(v, true)
+		r.must(v.Repair(r.t.Context()))
+		r.settle()
+		r.want(first, "a=1")
+		r.wantAccount(Account{Delivered: Amount{1, 1}})
+	})
+}
+
+func TestIdenticalFileHasNoConflict(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("a=1")
+		r.start()
+		r.arriveAtRival(first, "1")
+		r.mustCompare(r.NewVerification(inboxesWith("a=2"), false), false)
+		r.wantAccount(Account{Lost: Amount{1, 1}})
+		r.mustCompare(r.NewVerification(inboxesWith("a=1"), false), false)
+		r.wantAccount(Account{Delivered: Amount{1, 1}})
+	})
+}

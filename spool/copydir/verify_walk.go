@@ -42,6 +42,7 @@ func (v *Verification) compareAll(ctx context.Context, selects func(*comparedFil
 				return
 			}
 			for _, f := range files {
+				v.endLosses(f)
 				record(f)
 			}
 			v.files.Add(int64(len(files)))

@@ -157,6 +157,16 @@ func (c *Conflicts) winningQueueLocked(v Offered) string {
 	return QueueName(cluster, "")
 }
 
+// Confirm ends the loss of a name at an inbox that a comparison has found to have the content that has lost.
+func (c *Conflicts) Confirm(name, queue string, content spool.Digest) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := slices.IndexFunc(c.losses[name], func(l Loss) bool { return l.Queue == queue && l.SHA256 == content })
+	if i >= 0 {
+		c.endLocked(c.losses[name][i])
+	}
+}
+
 // Losses returns the losses of a name.
 func (c *Conflicts) Losses(name string) []Loss {
 	c.mu.Lock()
