@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -83,7 +82,7 @@ func (o *obsoleteLetters) isCopiedFor(target, name string, r *record) bool {
 	if isPassedOver || (r.is(isDue) && !o.hasTaken(target, r.Version)) {
 		return false
 	}
-	pools := o.feeds.routes.poolsOf(entry{Name: name, At: time.Now().UnixMilli()}, r.Size)
+	pools := o.feeds.routes.poolsOf(entry{Name: name}, r.Size)
 	return slices.Contains(pools, poolOf(target))
 }
 
