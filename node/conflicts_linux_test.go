@@ -156,3 +156,35 @@ func TestRestoredFileReplacesTheVersionOfItsOwnNode(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitCountsALossAlthoughTheFileHasChangedSince(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w, south := copyingHub(t, "")
+		shop, north := w.addShop("shop", ", on_conflict: replace"), w.addCopier("north")
+		mustDrop(t, north.dir, "report", "north")
+		shop.awaitCopy("report", "north")
+		south.wantWaited(0, 0)
+		shop.stop()
+		south.putAged("out/report", "south", 1)
+		waited := make(chan httpapi.Waited, 1)
+		go func() {
+			state, err := south.adminClient().Wait(t.Context(), httpapi.Wait{}, ignoreProgress)
+			if err != nil {
+				t.Error(err)
+			}
+			waited <- state
+		}()
+		time.Sleep(10 * time.Second)
+		f, err := os.OpenFile(filepath.Join(south.dir, "out/report"), os.O_WRONLY|os.O_APPEND, 0)
+		w.must(err)
+		_, err = f.WriteString("more")
+		w.must(err)
+		time.Sleep(2 * time.Minute)
+		shop.start()
+		if got := (<-waited).Directories[0].LeftOut; len(got) != 1 || got[0].Kind != "conflict" {
+			t.Errorf("got %+v", got)
+		}
+		w.must(f.Close())
+	})
+}
