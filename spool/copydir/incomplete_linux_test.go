@@ -268,6 +268,8 @@ func TestTreeRemembersTheMissedDataOfAMarker(t *testing.T) {
 			r.accept(target, spool.AcceptsTree)
 		}
 		r.write("run/a=1", "run/b=2", "run/DONE=") // other fills the buffer
+		written := time.Now().Add(-2 * missedTime)
+		r.must(os.Chtimes(r.path("run/DONE"), written, written)) // before the deletion, which is backdated below
 		r.scan()
 		r.deleteData("run/b")
 		r.scan()
