@@ -99,12 +99,13 @@ func (t testbed) copySample(ctx context.Context, stateDir string) error {
 		return err
 	}
 	unknown := func(string) string { return "" }
+	emptyInbox := func(context.Context, string, []spool.Candidate) (spool.Matches, error) {
+		return spool.Matches{IsFresh: true}, nil
+	}
 	copier := copydir.New(copydir.Config{
 		Dir: t.dir, Intake: t.readiness(), Outbox: box, Copies: copies, Enqueue: box.Enqueue, BufferBytes: 1 << 20,
 		OpenSource: t.OpenDir, OpenOutbox: disk.Open, Logger: slog.New(slog.DiscardHandler),
-		TakeOver: func(context.Context, string, []spool.Candidate) (spool.Matches, error) {
-			return spool.Matches{IsFresh: true}, nil
-		},
+		TakeOver: emptyInbox, Verify: emptyInbox,
 		MountPoint: unknown, Origin: unknown, MountsBelow: func(string) []string { return nil },
 	}, copydir.Routes{Admit: admit, Targets: map[string][]string{samplePool: {samplePool}}})
 	ctx, stop := context.WithCancel(ctx)
