@@ -178,7 +178,7 @@ func verificationFailure(inboxes []httpapi.VerifiedInbox) (reason string) {
 			return "some files are not identical"
 		}
 		if !in.IsIdentical() {
-			reason = "an inbox has not compared its files"
+			reason = "an inbox could not be compared"
 		}
 	}
 	return reason

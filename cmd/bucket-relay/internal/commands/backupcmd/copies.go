@@ -35,7 +35,8 @@ func (r *restored) warnOfRepeats(ctx context.Context, cfg config.Config, draft c
 		hasNeedsLogFlag := flagErr == nil
 		switch {
 		case recordErr == nil:
-			r.warn("the copied directory %s will repeat the files that it delivered shortly before %s or later, without a duplicate flag; %s",
+			r.warn("the copied directory %s will repeat the files that it delivered shortly before %s or later, without a duplicate flag, "+
+				"except to inboxes that it can compare (`replace` or `tree`); %s",
 				u.Copy, r.Saved.Local().Format(view.ExpiryLayout), listRepeats(ctx, setup.ExistingOf(cfg, u), record, r.Saved))
 		case hasNeedsLogFlag || u.NeedsRecord:
 			r.warn("the backup has no record of the copied directory %s, so none of its files are sent until you run %s", u.Copy, cli.Suggest("confirm", u.Copy))

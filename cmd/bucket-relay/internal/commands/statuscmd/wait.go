@@ -46,14 +46,17 @@ They do not arrive, and --strict makes them an error.
 
 With --verify, the node then compares every other file of a copied directory
 with each inbox, by the SHA-256 of what is on both disks now. That changes
-nothing. Use --verify --strict before you delete the originals.
+nothing. Use --verify --strict before you delete the originals; it also fails if
+a file has appeared or changed since.
 
 With --repair, the node also sends the files that are missing or differ, waits
-for them, and compares them again. Do not use it if a program takes the files
-out of the inbox. A file that differs is only sent to an inbox with 'replace' or
-'tree'. Neither flag works for an outbox, a cluster in mode one or key, a
-numbered inbox, or an inbox of version 0.8.0 or earlier. A file that has arrived
-as NAME~2 counts as a difference.
+for them, and compares them again. They replace the files of other senders at
+the same paths. Do not use it if a program takes the files out of the inbox. A
+file that differs is only sent to an inbox with 'replace' or 'tree'.
+
+Neither flag works for an outbox, a cluster in mode one or key, a numbered
+inbox, or an inbox of version 0.8.0 or earlier. A file that has arrived as
+NAME~2 counts as a difference.
 
 The exit code is 0 if everything has arrived or is left out. It is 1 if a file
 has failed, the timeout has passed, or the node stops or cannot be reached. An
@@ -290,6 +293,9 @@ func checkDelivered(state httpapi.Waited, isStrict bool) error {
 		if isStrict && slices.ContainsFunc(d.LeftOut, isMissing) {
 			return fmt.Errorf("%s has entries that are left out, which --strict does not allow", d.Path)
 		}
+		if isStrict && d.Verification != nil && d.Account.ToGo > 0 {
+			return fmt.Errorf("%s has files that have appeared or changed since they were compared, which --strict does not allow", d.Path)
+		}
 	}
 	return nil
 }
@@ -304,7 +310,7 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 		} else {
 			fmt.Fprintf(out, "%s: %s\n", console.Printable(d.Path), view.Progress(a, d.Copied))
 			if w.asked.Verify {
-				fmt.Fprintf(out, "  not verified%s\n", whyUnverified(d))
+				fmt.Fprintf(out, "  %s\n", whyUnverified(d))
 			}
 		}
 		if d.Outcome == httpapi.WaitDelivered && a.ToGo > 0 {

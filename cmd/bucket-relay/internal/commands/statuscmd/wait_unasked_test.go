@@ -11,9 +11,9 @@ import (
 func TestWaitPrintsTheInboxesThatItCouldNotAsk(t *testing.T) {
 	unasked := slices.Repeat([]httpapi.UnaskedInbox{{Name: "files on b", Reason: "refused\x1b"}}, maxUnasked+2)
 	var out strings.Builder
-	printWaited(&out, waitResult{Directories: []httpapi.WaitedDirectory{{Unasked: unasked}}})
+	new(waiting).print(&out, waitResult{Directories: []httpapi.WaitedDirectory{{Unasked: unasked}}})
 	got := out.String()
-	named := strings.Count(got, "could not ask files on b whether it has lost files: refused")
+	named := strings.Count(got, "could not ask the inbox files on b whether it has lost files: refused")
 	if named != maxUnasked || !strings.Contains(got, "2 further inboxes") || strings.Contains(got, "\x1b") {
 		t.Errorf("got %q", got)
 	}

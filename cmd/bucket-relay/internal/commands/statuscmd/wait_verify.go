@@ -55,15 +55,15 @@ func printVerified(w io.Writer, d httpapi.WaitedDirectory, repairs bool) {
 	}
 }
 
-// whyUnverified continues the words "not verified". It returns "" if the command's error has the cause.
+// whyUnverified explains why a directory has no result for any inbox.
 func whyUnverified(d httpapi.WaitedDirectory) string {
 	switch {
 	case !d.Copied:
-		return ", because an outbox keeps no files"
+		return "not verified, because an outbox keeps no files"
 	case d.Verification != nil && d.Outcome == httpapi.WaitDelivered:
-		return ", because it has no files to compare"
+		return "it has no files to compare"
 	}
-	return ""
+	return "not verified" // the command's error has the cause
 }
 
 func printDifferences(w io.Writer, in httpapi.VerifiedInbox) {
