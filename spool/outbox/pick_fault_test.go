@@ -5,6 +5,7 @@ package outbox
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -92,7 +93,7 @@ func TestUnmovableFileDoesNotBlockOthers(t *testing.T) {
 func TestDoneFilesSurviveACrashAtEveryStep(t *testing.T) {
 	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		for _, cut := range []bool{false, true} {
-			for step := 1; ; step++ {
+			for step := range disktest.Steps(t, math.MaxInt, 1, 0) {
 				crashed := false
 				t.Run(fmt.Sprintf("queues=%d,cut=%v,step=%d", len(queues), cut, step), func(t *testing.T) {
 					crashed = crashWithDoneFile(t, queues, cut, step)

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -116,8 +116,9 @@ func TestCopiedOutboxLosesNoFiles(t *testing.T) {
 
 func TestInterruptedRepairOfQueueLinksIsCompleted(t *testing.T) {
 	source := outboxWithQueueLinks(t)
-	for powerCut, stride := range map[bool]int{false: tier.Sample(t, 5, 1), true: 1} {
-		for step, reached := 1, true; reached; step += stride {
+	for powerCut, stride := range map[bool]int{false: 5, true: 1} {
+		for step := range disktest.Steps(t, math.MaxInt, stride, 0) {
+			var reached bool
 			t.Run(fmt.Sprint(powerCut, step), func(t *testing.T) {
 				d, sim := copyOutbox(t, source, separateLink), disktest.New(t)
 				sim.FailAt(step, disktest.ErrPowerCut)
@@ -130,6 +131,9 @@ func TestInterruptedRepairOfQueueLinksIsCompleted(t *testing.T) {
 				}
 				wantAllDelivered(t, d)
 			})
+			if !reached {
+				break
+			}
 		}
 	}
 }

@@ -4,6 +4,7 @@ package outbox
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"syscall"
@@ -58,12 +59,12 @@ func TestResendSurvivesADiskErrorAtEveryStep(t *testing.T) {
 	}
 	// A second error in a row leaves the claim unfinished when Resend returns.
 	for ordered, moreErrors := range map[bool]int{false: 1, true: 0} {
-		for step, reached := 1, true; reached; step++ {
+		for step := range disktest.Steps(t, math.MaxInt, 1, 0) {
 			d, sim := newOutboxDir(t), disktest.New(t)
 			o := d.mustOpen(inArchive(archive), func(c *Config) { c.OpenDir, c.Ordered = sim.Open, ordered })
 			sim.FailAt(step, syscall.EIO, moreErrors)
 			errs, err := o.Resend(t.Context(), files, admit)
-			reached = len(sim.Ops()) >= step
+			reached := len(sim.Ops()) >= step
 			sim.FailWhen(nil)
 			want(t, "error of the retry", o.resender.finish(), nil)
 			q := mustQueue(t, o, "c@a")
@@ -82,6 +83,9 @@ func TestResendSurvivesADiskErrorAtEveryStep(t *testing.T) {
 				}
 			}
 			mustClose(t, o)
+			if !reached {
+				break
+			}
 		}
 	}
 }
