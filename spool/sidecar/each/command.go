@@ -135,7 +135,7 @@ func possibleDuplicate(tag string) string {
 
 // execute runs a command and copies its output. cmd.Process stays nil if the command did not start.
 func (r *runner) execute(cmd *exec.Cmd, attemptVar string, stdout, stderr io.Writer) error {
-	timeout := r.cfg.seams.exitTimeout
+	timeout := r.cfg.seams.outputTimeout
 	out, err := openPipe(stdout)
 	if err != nil {
 		return err

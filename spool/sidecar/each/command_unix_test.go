@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
@@ -56,10 +57,11 @@ func TestUnwritableStderrIsIgnored(t *testing.T) {
 func TestSlowReaderGetsAllOutput(t *testing.T) {
 	const size = 40_000 // more than one read, and less than a pipe holds
 	w := newFixture(t, "head -c 40000 /dev/zero")
+	w.cfg.seams.outputTimeout = 50 * time.Millisecond
 	var got bytes.Buffer
 	w.cfg.Stdout = writerFunc(func(p []byte) (int, error) {
 		if got.Len() == 0 {
-			sidecar.Sleep(t.Context(), 6*w.cfg.seams.exitTimeout)
+			sidecar.Sleep(t.Context(), 6*w.cfg.seams.outputTimeout)
 		}
 		return got.Write(p)
 	})

@@ -107,6 +107,7 @@ type seams struct {
 	backoff       func(waits int) time.Duration // nil: backoffFor
 	second        time.Duration                 // the unit of pauses and settle times; 0: one second
 	exitTimeout   time.Duration                 // 0: exitTimeout
+	outputTimeout time.Duration                 // 0: exitTimeout; a short one fails a command on a busy machine
 	checkInterval time.Duration                 // 0: checkInterval
 	lookahead     int                           // 0: lookaheadFiles
 	bounds        intake.Bounds                 // zero: intake.DefaultBounds
@@ -231,6 +232,9 @@ func (c Config) resolve() (Config, error) {
 	}
 	if c.seams.exitTimeout == 0 {
 		c.seams.exitTimeout = exitTimeout
+	}
+	if c.seams.outputTimeout == 0 {
+		c.seams.outputTimeout = exitTimeout
 	}
 	return c, nil
 }

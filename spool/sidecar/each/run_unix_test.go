@@ -267,9 +267,11 @@ func TestTimeoutEndsTheWholeGroup(t *testing.T) {
 // A background process of a command may keep the output open forever.
 func TestBackgroundProcessDoesNotBlockTheRunner(t *testing.T) {
 	w := newFixture(t, `sleep 100 & echo $RELAY_NAME`)
+	w.cfg.seams.outputTimeout = 50 * time.Millisecond
 	w.put("a")
 	w.runUntil("a done")
 	w = newFixture(t, `sleep 100 & echo $RELAY_NAME`)
+	w.cfg.seams.outputTimeout = 50 * time.Millisecond
 	w.cfg.Out, w.cfg.Tries = w.out, 1
 	w.put("a") // the output may be incomplete, so it is not published
 	w.runUntil("a set-aside")
