@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -58,7 +59,8 @@ collectors: [ { cluster: %[1]s, spool: in } ]
 `
 )
 
-// newWorld starts members with the given names, and waits until all of them are voters. Call it in [simnet.Test].
+// newWorld starts members with the given names, and waits until they have a leader and know each other's inboxes. Call
+// it in [simnet.Test].
 func newWorld(t *testing.T, members ...string) *world {
 	t.Helper()
 	w := &world{Network: simnet.Of(t), t: t}
@@ -72,7 +74,20 @@ func newWorld(t *testing.T, members ...string) *world {
 		w.members = append(w.members, w.add(name, key, fmt.Sprintf(worldMember, name, strings.Join(seeds, ", "), len(members))))
 	}
 	w.awaitLeader(w.members...)
+	w.awaitMemberInboxes()
 	return w
+}
+
+// awaitMemberInboxes waits until each member's table has the inbox of every member.
+func (w *world) awaitMemberInboxes() {
+	w.t.Helper()
+	for _, m := range w.members {
+		nodetest.Eventually(w.t, m.name+" knows the inboxes", func() (bool, string) {
+			table, _ := m.network.Table()
+			isUnknown := func(other *resident) bool { return len(table.Clusters[fsm.ClusterName(other.name)].Collectors) == 0 }
+			return !slices.ContainsFunc(w.members, isUnknown), fmt.Sprintf("%+v", table.Clusters)
+		})
+	}
 }
 
 // addSite starts a site behind NAT that may send to every cluster.
@@ -166,7 +181,6 @@ func (r *resident) stop() {
 }
 
 // editSettings replaces the first occurrence of a text in the configuration file.
-// editSettings replaces a part of the node's configuration.
 func (r *resident) editSettings(old, replacement string) {
 	file := filepath.Join(r.dir, "relay.yaml")
 	settings, err := os.ReadFile(file)
