@@ -154,6 +154,30 @@ func TestVerifyFailsForAnInboxThatCannotRespond(t *testing.T) {
 	})
 }
 
+func TestAnyMemberVerifiesAndRepairsForAnother(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a", "b", "c")
+		a, b, c := w.members[0], w.members[1], w.members[2]
+		a.restartEdited("spool: out", "copy: out")
+		b.restartEdited("spool: in", "spool: in, on_conflict: replace")
+		w.awaitOK(a, b, c)
+		wantLastState := func(request, text string) {
+			t.Helper()
+			states := strings.Split(strings.TrimSpace(c.call("POST /v1/wait?node=a "+request)), "\n")
+			if last := states[len(states)-1]; !strings.Contains(last, `"done":true`) || !strings.Contains(last, text) {
+				t.Fatalf("%s: got %s, want %s", request, last, text)
+			}
+		}
+		a.send(b, "list")
+		wantLastState(`{"verify":true}`, `"outcome":"delivered"`)
+		b.overwrite("b.list")
+		wantLastState(`{"verify":true}`, `"differs"`)
+		wantLastState(`{"repair":true}`, `"resent":1`)
+		b.awaitCopy("b.list", "list")
+	})
+}
+
 func TestVerifyRejectsAnOutbox(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
