@@ -1,19 +1,16 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
@@ -28,9 +25,6 @@ type driftRig struct {
 	backup    string               // an earlier record of the sender
 	// isUnnoticed is set after a change at an inbox that a plain wait need not notice. A repair clears it.
 	isUnnoticed bool
-	// hasNewOutbox is set once the sender may know files only from a comparison. It notices a rollback only by the
-	// deliveries of its present outbox.
-	hasNewOutbox bool
 }
 
 func newDriftRig(t *testing.T, seed uint64) *driftRig {
@@ -88,10 +82,7 @@ func (r *driftRig) snapshotInbox() {
 	r.snapshots[in] = in.snapshotInbox()
 }
 
-func (r *driftRig) rollBackInbox() {
-	r.snapshots[r.anyInbox()]()
-	r.isUnnoticed = r.isUnnoticed || r.hasNewOutbox
-}
+func (r *driftRig) rollBackInbox() { r.snapshots[r.anyInbox()]() }
 
 func (r *driftRig) backUpSender() {
 	r.sender.stop()
@@ -101,24 +92,9 @@ func (r *driftRig) backUpSender() {
 	r.sender.start()
 }
 
-func (r *driftRig) restoreSender() { r.replaceOutbox(r.backup) }
+func (r *driftRig) restoreSender() { r.replaceOutbox(r.backup, r.writeFiles) }
 
-func (r *driftRig) loseRecord() {
-	var answer strings.Builder
-	r.must(copydir.SendExisting(&answer))
-	r.replaceOutbox(answer.String())
-}
-
-// replaceOutbox gives the sender a new outbox with a record. The files change while the sender is stopped.
-func (r *driftRig) replaceOutbox(record string) {
-	path := r.recordPath()
-	r.sender.stop()
-	r.must(errors.Join(os.RemoveAll(r.outboxDir), os.MkdirAll(filepath.Dir(path), 0o750)))
-	nodetest.MustWrite(r.t, path, record)
-	r.writeFiles()
-	r.sender.start()
-	r.hasNewOutbox = true
-}
+func (r *driftRig) loseRecord() { r.replaceOutbox(r.emptyRecord(), r.writeFiles) }
 
 func (r *driftRig) areTreesEqual() bool { return r.countArrived(r.files) == len(r.files) }
 
@@ -147,7 +123,7 @@ func (r *driftRig) checkPlainWait() {
 func TestWaitVerifyAndRepairAgreeWithInboxesThatDrift(t *testing.T) {
 	tier.Quick(t, "Copied files")
 	t.Parallel()
-	for seed := range tier.Sample[uint64](t, 2, 16) {
+	for seed := range tier.Sample[uint64](t, 2, 24) {
 		simnet.Run(t, fmt.Sprint(seed), func(t *testing.T) {
 			r := newDriftRig(t, seed)
 			events := []func(){

@@ -37,6 +37,24 @@ func (r *accountRig) wantAsked() {
 	}
 }
 
+// emptyRecord returns the record that an operator creates after a loss, to send the existing files.
+func (r *accountRig) emptyRecord() string {
+	var record strings.Builder
+	r.must(copydir.SendExisting(&record))
+	return record.String()
+}
+
+// replaceOutbox gives the sender a new outbox with a record, and calls meanwhile while the sender is stopped.
+func (r *accountRig) replaceOutbox(record string, meanwhile func()) {
+	outbox := r.sender.cfg.Uploaders[0].Spool
+	path := filepath.Join(outbox, copydir.LogPath)
+	r.sender.stop()
+	r.must(errors.Join(os.RemoveAll(outbox), os.MkdirAll(filepath.Dir(path), 0o750)))
+	nodetest.MustWrite(r.t, path, record)
+	meanwhile()
+	r.sender.start()
+}
+
 func (r *resident) replaceInboxDisk() {
 	r.stop()
 	in := filepath.Join(r.dir, "in")
@@ -59,6 +77,14 @@ func TestWaitIncludesTheRefillOfAnInboxThatHasLostFiles(t *testing.T) {
 			restore := in.snapshotInbox()
 			r.write("later", 1)
 			r.wantOutcome(httpapi.WaitDelivered, ignoreProgress)
+			restore()
+		},
+		"snapshot before a comparison": func(r *accountRig, in *resident) {
+			restore := in.snapshotInbox()
+			r.write("later", 1)
+			r.wantOutcome(httpapi.WaitDelivered, ignoreProgress)
+			r.replaceOutbox(r.emptyRecord(), func() {})
+			r.wantOutcome(httpapi.WaitDelivered, ignoreProgress) // the new outbox has sent nothing
 			restore()
 		},
 	} {

@@ -41,11 +41,13 @@ type Takeover struct {
 	// Outbox is a random id in a verification. The inbox reuses the hash of a large file only for the same id.
 	Outbox SpoolID
 	Files  []Candidate
-	// IsVerification selects the second form. The inbox records nothing about it. Only a query without files can be fresh.
+	// IsVerification selects the second form. The histories record nothing about it. Only a query without files can be fresh.
 	IsVerification bool
 	// HashesAhead makes a verification hash each file before it responds [MatchSize]. Both ends can then read a large
 	// file at the same time.
 	HashesAhead bool
+	// IsTallied is set by a sender whose record will rely on the identical files. The query then counts in the [Tally].
+	IsTallied bool
 	// Origin has the fields Sender, From and Hops, which the collector sets.
 	Origin Arrival
 }

@@ -1,10 +1,10 @@
 package spool
 
-// Tally measures what an inbox has received from one outbox. Both ends store it, and it never decreases. An inbox whose
-// tally is behind the sender's has therefore lost deliveries, as after the return to a snapshot.
+// Tally measures what an inbox has confirmed to one outbox, by a receipt or by a comparison. Both ends store it, and it
+// never decreases. An inbox whose tally is behind the sender's has therefore lost files, as after the return to a snapshot.
 type Tally struct {
-	Rollbacks int64 `json:"rollbacks,omitempty"` // how often the inbox has lost deliveries
-	Files     int64 `json:"files"`               // received since the last rollback
+	Rollbacks int64 `json:"rollbacks,omitempty"` // how often the inbox has lost files
+	Files     int64 `json:"files"`               // confirmed since the last rollback
 }
 
 // IsBehind reports whether t precedes other.

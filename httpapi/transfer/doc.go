@@ -126,6 +126,9 @@
 // [Client.InboxState]. That is the highest [spool.Tally] that the collector has stated. A collector that replaces files
 // responds with "Relay-Tally: <rollbacks>.<files>". Other collectors ignore the header.
 //
+// A takeover or verification with that header adds its identical files to the tally. Versions up to 0.8.0 count only
+// deliveries.
+//
 // # Patches
 //
 // A collector with "Relay-Patches: ?1" in its responses accepts a file as a patch to the file that it replaces:

@@ -43,16 +43,23 @@ func (c *Client) TakeOver(ctx context.Context, to link.Endpoint, cluster string,
 	if err != nil {
 		return spool.Matches{}, err
 	}
-	body, err := c.askForMatches(ctx, to, cluster, takeoverPath, query)
+	body, err := c.askForMatches(ctx, to, cluster, q, query)
 	if err != nil {
 		return spool.Matches{}, err
 	}
 	return decodeMatches(body, q.Files)
 }
 
-// askForMatches sends a query to a path, and returns the body of the response.
-func (c *Client) askForMatches(ctx context.Context, to link.Endpoint, cluster, path string, query []byte) ([]byte, error) {
+// askForMatches sends query, which is the encoding of q, and returns the body of the response.
+func (c *Client) askForMatches(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover, query []byte) ([]byte, error) {
+	path := takeoverPath
+	if q.IsVerification {
+		path = verifyPath
+	}
 	req := c.newRequest(methodAsk, to, path)
+	if q.IsTallied {
+		c.setTallyHeader(req, to)
+	}
 	if c.name != "" {
 		req.Header.Set(headerSender, c.name)
 	}
@@ -73,6 +80,7 @@ func (c *Client) askForMatches(ctx context.Context, to link.Endpoint, cluster, p
 	if resp.Header.Get("Content-Type") != matchesType {
 		return nil, ErrNoTakeover
 	}
+	c.recordTally(resp, to)
 	return body, nil
 }
 
@@ -135,6 +143,9 @@ func (c *Collector) takeOver(r *http.Request, body io.Reader, read func(io.Reade
 	matches, err := c.cfg.TakeOver(q)
 	if err != nil {
 		return nil, httpapi.Problemf(httpapi.ErrUnavailable, "%v", err)
+	}
+	if err := c.countIdentical(r, matches.Files); err != nil {
+		return nil, unavailable(err)
 	}
 	return func(w http.ResponseWriter) {
 		w.Header().Set("Content-Type", matchesType)

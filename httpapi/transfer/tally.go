@@ -22,6 +22,7 @@ type Tallies interface {
 // tallyingInbox is an [Inbox] that may keep tallies; see inbox.Inbox.Tally.
 type tallyingInbox interface {
 	Tally(outbox spool.SpoolID) (spool.Tally, bool)
+	CountIdentical(outbox spool.SpoolID, confirmed spool.Tally, files int) error
 }
 
 // setTallyHeader adds the confirmed tally to a request.
@@ -58,23 +59,46 @@ func (s *statedTally) parse(text string) error {
 	return nil
 }
 
-// confirmTally adds the inbox's tally to the response to an authorized request, after its files are published. It
-// stores nothing, so the inbox records a rollback only with the next file.
-func (c *Collector) confirmTally(w http.ResponseWriter, r *http.Request) {
+// tallyOf returns the inbox, and the tally that an authorized request states, with the inbox's id for the outbox. The
+// result ok is false unless both ends keep tallies.
+func (c *Collector) tallyOf(r *http.Request) (_ tallyingInbox, _ statedTally, ok bool) {
 	var stated statedTally
 	p := headerParser{h: r.Header}
 	p.read(headerTally, stated.parse)
 	if stated.confirmed == nil {
-		return
+		return nil, stated, false
 	}
 	box, isTallying := c.cfg.Inbox().(tallyingInbox)
 	outbox, err := c.keySpaceOf(r).forQuery().outbox(stated.outbox)
-	if !isTallying || err != nil {
+	stated.outbox = outbox
+	return box, stated, isTallying && err == nil
+}
+
+// confirmTally adds the inbox's tally to the response to an authorized request, after its files are published. It
+// stores nothing, so the inbox records a rollback only with the next file.
+func (c *Collector) confirmTally(w http.ResponseWriter, r *http.Request) {
+	box, stated, ok := c.tallyOf(r)
+	if !ok {
 		return
 	}
-	if tally, ok := box.Tally(outbox); ok {
+	if tally, ok := box.Tally(stated.outbox); ok {
 		w.Header().Set(headerTally, formatTally(tally.Reconcile(*stated.confirmed)))
 	}
+}
+
+// countIdentical adds the identical files of a comparison to the inbox's tally, if the request states a tally.
+func (c *Collector) countIdentical(r *http.Request, matches []spool.Match) error {
+	var identical int
+	for _, match := range matches {
+		if match == spool.MatchSame {
+			identical++
+		}
+	}
+	box, stated, ok := c.tallyOf(r)
+	if !ok || identical == 0 {
+		return nil
+	}
+	return box.CountIdentical(stated.outbox, *stated.confirmed, identical)
 }
 
 func formatTally(t spool.Tally) string { return formatCount(t.Rollbacks) + "." + formatCount(t.Files) }

@@ -42,7 +42,7 @@ var obstacleTexts = map[spool.Obstacle]string{
 
 // verify is TakeOver for a verification.
 func (c *Client) verify(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover) (spool.Matches, error) {
-	body, err := c.askForMatches(ctx, to, cluster, verifyPath, encodeVerification(q))
+	body, err := c.askForMatches(ctx, to, cluster, q, encodeVerification(q))
 	if errors.Is(err, ErrNoTakeover) {
 		return spool.Matches{}, fmt.Errorf("%w: its node has version 0.8.0 or earlier and needs an upgrade, or a proxy rejects the method %s",
 			spool.ErrUnverifiable, methodAsk)

@@ -52,7 +52,7 @@ func (t takeover) ask(ctx context.Context, target string, files []spool.Candidat
 
 // verify implements copydir.Config.Verify.
 func (t takeover) verify(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error) {
-	return t.askToVerify(ctx, target, spool.Takeover{Outbox: spool.NewSpoolID(), Files: files})
+	return t.askToVerify(ctx, target, spool.Takeover{Outbox: spool.NewSpoolID(), Files: files, IsTallied: true})
 }
 
 // askToVerify sends a verification to the inbox of a target, and repeats it until no file is pending.
@@ -153,7 +153,7 @@ func isFromInbox(err error) bool {
 func (t takeover) askInbox(ctx context.Context, c fsm.Collector, files []spool.Candidate, open []int, matches []spool.Match) (isFresh bool, _ error) {
 	queue := outbox.QueueName(string(c.Cluster), string(c.ID))
 	for {
-		q := spool.Takeover{Outbox: t.outbox}
+		q := spool.Takeover{Outbox: t.outbox, IsTallied: true}
 		for _, i := range open {
 			q.Files = append(q.Files, files[i])
 		}

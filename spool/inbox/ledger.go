@@ -62,7 +62,7 @@ type ledgerWrite struct {
 }
 
 func (w *ledgerWrite) empty() bool {
-	return len(w.prepare)+len(w.undo)+len(w.forget)+len(w.delivered)+len(w.watermarks)+len(w.sweep) == 0
+	return len(w.prepare)+len(w.undo)+len(w.forget)+len(w.delivered)+len(w.watermarks)+len(w.sweep)+len(w.tallies) == 0
 }
 
 // write commits w and returns the epochs of w.sweep and w.watermarks that still have rows to drop.

@@ -95,12 +95,17 @@ func (p *publisher) flushWatermarks() {
 
 // forgetKeys durably deletes the rows of published items, between two groups.
 func (p *publisher) forgetKeys(keys []itemKey) error {
+	return p.runBetweenGroups(func() error { return p.deleteRows(keys) })
+}
+
+// runBetweenGroups calls write with workMu held. An error makes the inbox unavailable until it has recovered.
+func (p *publisher) runBetweenGroups(write func() error) error {
 	p.workMu.Lock()
 	defer p.workMu.Unlock()
 	if err := p.in.index.unavailableErr(); err != nil {
 		return err
 	}
-	if err := p.deleteRows(keys); err != nil {
+	if err := write(); err != nil {
 		p.fail(err)
 		return fmt.Errorf("%w: %w", spool.ErrIO, err)
 	}
@@ -166,7 +171,7 @@ func (p *publisher) finalCommit() {
 func (p *publisher) work() bool {
 	p.workMu.Lock()
 	defer p.workMu.Unlock()
-	if p.in.index.unavailableErr() != nil { // forgetKeys may have failed while it held workMu
+	if p.in.index.unavailableErr() != nil { // runBetweenGroups may have failed while it held workMu
 		return true
 	}
 	group := p.dequeue()

@@ -30,6 +30,24 @@ func (in *Inbox) Tally(outbox spool.SpoolID) (_ spool.Tally, ok bool) {
 	return tally, isLoaded && in.cfg.OnConflict == ConflictReplace
 }
 
+// CountIdentical durably adds files that a comparison has confirmed to the tally of an outbox. The sender will not send
+// them, so a return to an earlier snapshot must show in the tally. confirmed is as in [spool.Arrival].
+func (in *Inbox) CountIdentical(outbox spool.SpoolID, confirmed spool.Tally, files int) error {
+	if in.cfg.OnConflict != ConflictReplace {
+		return nil
+	}
+	if err := in.enterAvailable(); err != nil {
+		return err
+	}
+	defer in.index.leave()
+	return in.publisher.runBetweenGroups(func() error {
+		tally, _ := in.tallies.of(outbox)
+		tally = tally.Reconcile(confirmed)
+		tally.Files += int64(files)
+		return in.publisher.write(ledgerWrite{tallies: map[spool.SpoolID]spool.Tally{outbox: tally}})
+	})
+}
+
 // of returns the tally of an outbox, and reports whether the tallies were loaded from the ledger.
 func (t *tallies) of(outbox spool.SpoolID) (_ spool.Tally, isLoaded bool) {
 	t.mu.Lock()

@@ -39,6 +39,18 @@ func TestLaterDeliveriesDoNotHideARollback(t *testing.T) {
 	}
 }
 
+func TestComparisonsDoNotHideARollback(t *testing.T) {
+	in := mustInbox(t, t.TempDir(), keepsTallies)
+	for _, step := range []struct{ confirmed, want spool.Tally }{
+		{spool.Tally{}, spool.Tally{Files: 5}},
+		{spool.Tally{Files: 6}, spool.Tally{Rollbacks: 1, Files: 5}},
+	} {
+		wantErr(t, "count", in.CountIdentical(testSpool, step.confirmed, 5), nil)
+		got, _ := in.Tally(testSpool)
+		want(t, "tally", got, step.want)
+	}
+}
+
 func TestPowerCutIsNoRollback(t *testing.T) {
 	for n, isDone := 1, false; !isDone && !t.Failed(); n++ {
 		dir, fd := mustTagDir(t), disktest.New(t)
@@ -47,7 +59,8 @@ func TestPowerCutIsNoRollback(t *testing.T) {
 		var stated spool.Tally
 		if in, err := faultInbox(dir, fd, keepsTallies); err == nil {
 			stated, err = putTallied(in, testSpool, 1, stated)
-			isDone = err == nil
+			isDone = err == nil && in.CountIdentical(testSpool, stated, 2) == nil
+			stated, _ = in.Tally(testSpool)
 			_ = in.Close() // fails after the power cut
 		}
 		fd.Restore(nil, dir)
