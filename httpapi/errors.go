@@ -22,6 +22,8 @@ var (
 	ErrDigestConflict = spool.ErrDigestConflict
 	// ErrNameTaken is returned when the inbox already has a file of the same name.
 	ErrNameTaken = spool.ErrNameTaken
+	// ErrUnwritable is returned when the inbox cannot write to the path of a file, but accepts other files. It is final.
+	ErrUnwritable = spool.ErrUnwritable
 	// ErrFull is returned when a disk of the node is full. It is worth retrying.
 	ErrFull = spool.ErrFull
 	// ErrUnderWay is returned when an upload with the same idempotency key is in progress.

@@ -2208,6 +2208,7 @@ components:
         request_id: { type: string, description: 'identifies the cause in the node''s log' }
         retry_after_s: { type: integer, format: int64, description: 'seconds to wait before a retry' }
         paused: { type: boolean, description: 'an operator has paused the inbox; the detail describes the pause' }
+        obstacle: { type: string, description: 'Comes with the code "unwritable". It is the file or directory that the inbox cannot write to, as a part of the file''s name. "." stands for the sender''s own directory in the inbox.' }
         mistakes: { type: array, items: { type: string }, description: 'Lists the errors in a rejected configuration, each with its location and a remedy.' }
         structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the detail and the mistakes.' }
     ProblemList:

@@ -47,6 +47,7 @@ type Problem struct {
 	RequestID  string // identifies the cause in the log of the responding node
 	RetryAfter time.Duration
 	Paused     bool       // an operator has paused the inbox; Detail describes the pause
+	Obstacle   string     // with CodeUnwritable; see [spool.UnwritableError]
 	Mistakes   []string   // errors in a rejected configuration, each with its location and a remedy
 	Structures Structures // of Detail and Mistakes
 }
@@ -104,6 +105,7 @@ var problemKinds = []problemKind{
 	{err: spool.ErrDigestConflict, status: 422, code: "digest-conflict", title: "The idempotency key was already used for a different file"},
 	{err: spool.ErrNewer, status: 422, code: "newer-there", title: "The inbox has a newer file of this name from the same outbox"}, // wraps the next sentinel
 	{err: spool.ErrNameTaken, status: 422, code: "name-taken", title: "The inbox already has a file of this name"},
+	{err: spool.ErrUnwritable, status: 422, code: CodeUnwritable, title: "The inbox cannot write to the path of the file"},
 	{err: ErrTooLarge, status: 413, code: "too-large", detail: true, title: "The content exceeds the size limit"},
 	{err: ErrEncodedBody, status: 415, code: "encoded-body", detail: true, title: "Content-Encoding is not supported"},
 	{err: ErrBadHeader, status: 400, code: "bad-header", detail: true, title: "Malformed header or framing"},
@@ -163,6 +165,9 @@ var problemKinds = []problemKind{
 // carries an offset.
 const CodeOffset = "offset-mismatch"
 
+// CodeUnwritable is the code of [ErrUnwritable], and of the dead letters that this error causes.
+const CodeUnwritable = "unwritable"
+
 // problemOf converts err to a problem that is safe to send. If the chain has a *Problem, it returns
 // a copy. An unknown error becomes a 500 without detail.
 func problemOf(err error) *Problem {
@@ -188,6 +193,10 @@ func newProblem(k problemKind, err error) *Problem {
 		p.Detail = p.add(trimSentinel(err, k.err))
 	} else if errors.Is(k.err, spool.ErrIO) {
 		p.Detail = systemCause(err)
+	}
+	if unwritable, ok := errors.AsType[*spool.UnwritableError](err); ok { // the rest of err may have a path of the inbox
+		p.Detail = truncate(unwritable.Detail)
+		p.Obstacle = unwritable.Obstacle
 	}
 	for _, obstacle := range []error{spool.ErrFileInTheWay, spool.ErrDirectoryInTheWay} {
 		if errors.Is(err, obstacle) { // the rest of err may have a path of the inbox
@@ -291,6 +300,9 @@ type problemJSON struct {
 	RetryAfterS int64  `json:"retry_after_s,omitempty"` // seconds to wait before a retry
 	Paused      bool   `json:"paused,omitempty"`        // an operator has paused the inbox; the detail describes the pause
 
+	// Obstacle comes with the code "unwritable". It is the file or directory that the inbox cannot write to, as a part of
+	// the file's name. "." stands for the sender's own directory in the inbox.
+	Obstacle string `json:"obstacle,omitempty"`
 	// Mistakes lists the errors in a rejected configuration, each with its location and a remedy.
 	Mistakes []string `json:"mistakes,omitempty"`
 	// Structures has the structure of the detail and the mistakes.
@@ -304,7 +316,7 @@ func (p *Problem) wire() problemJSON {
 	return problemJSON{
 		Type: p.Type, Title: p.Title, Status: p.Status, Code: p.Code,
 		Detail: p.Detail, RequestID: p.RequestID, RetryAfterS: wholeSeconds(p.RetryAfter), Mistakes: p.Mistakes,
-		Paused: p.Paused, Structures: p.Structures.withOrigin(),
+		Paused: p.Paused, Obstacle: p.Obstacle, Structures: p.Structures.withOrigin(),
 	}
 }
 
@@ -317,7 +329,7 @@ func (p *Problem) UnmarshalJSON(b []byte) error {
 	*p = Problem{
 		Type: truncate(j.Type), Title: truncate(j.Title), Status: j.Status, Code: truncate(j.Code),
 		Detail: truncate(j.Detail), RequestID: truncate(j.RequestID), RetryAfter: retryAfter(j.RetryAfterS), Mistakes: j.Mistakes,
-		Paused: j.Paused, Structures: j.Structures.withOrigin(),
+		Paused: j.Paused, Obstacle: truncate(j.Obstacle), Structures: j.Structures.withOrigin(),
 	}
 	return nil
 }

@@ -91,6 +91,15 @@ func TestReadProblemAcceptsAnyBody(t *testing.T) {
 	}
 }
 
+func TestObstacleReachesTheSenderWithoutThePathOfTheInbox(t *testing.T) {
+	err := errors.Join(&spool.UnwritableError{Obstacle: "a/b", Detail: "cannot write to a/b"}, errors.New("remove /srv/secret"))
+	body, _ := ProblemOf(err).MarshalJSON()
+	p := ReadProblem(http.StatusUnprocessableEntity, nil, body)
+	if !errors.Is(p, ErrUnwritable) || p.Obstacle != "a/b" || p.Detail != "cannot write to a/b" || strings.Contains(string(body), "secret") {
+		t.Errorf("got %+v from %s", p, body)
+	}
+}
+
 func TestStorageProblemNamesItsCause(t *testing.T) {
 	for errno, want := range map[syscall.Errno]string{
 		syscall.EACCES: "may not write", syscall.EROFS: "may not write", syscall.EMFILE: "cannot store", syscall.EIO: "cannot store",

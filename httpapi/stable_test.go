@@ -52,6 +52,7 @@ func TestInboxErrorsMatchTheirCodes(t *testing.T) {
 		"digest-mismatch": ErrDigest,
 		"digest-conflict": ErrDigestConflict,
 		"name-taken":      ErrNameTaken,
+		"unwritable":      ErrUnwritable,
 		"full":            ErrFull,
 		"under-way":       ErrUnderWay,
 		"io":              ErrIO,

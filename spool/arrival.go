@@ -75,7 +75,7 @@ type Staging interface {
 	// cannot be canceled, so the file is published even if the sender has closed the connection.
 	//
 	// After ErrShort, ErrFull and ErrUnavailable, the received bytes are kept as by Keep. After
-	// ErrDigest, ErrTooLarge, ErrNameTaken and ErrIO, they are dropped. If a resumed upload has the
+	// ErrDigest, ErrTooLarge, ErrNameTaken, ErrUnwritable and ErrIO, they are dropped. If a resumed upload has the
 	// wrong digest, the bytes kept from the earlier upload may be at fault. The error is then an
 	// *OffsetError instead of ErrDigest, and the sender restarts at offset 0. See also
 	// [ErrInDoubt].

@@ -62,6 +62,9 @@ var (
 	// They are final and wrap ErrNameTaken.
 	ErrFileInTheWay      = fmt.Errorf("%w: the path needs a directory where the inbox has a file or link; move that entry out of the inbox, then retry", ErrNameTaken)
 	ErrDirectoryInTheWay = fmt.Errorf("%w: the inbox has a directory of this name; move that directory out of the inbox, then retry", ErrNameTaken)
+	// ErrUnwritable is returned when a file or directory below the inbox's top keeps an item from being published, while
+	// the inbox accepts other items. It is final. The error is an *UnwritableError.
+	ErrUnwritable = errors.New("the inbox cannot write to the file's path")
 	// ErrShort is returned when fewer bytes arrived than were announced. They are kept as by Keep.
 	ErrShort = errors.New("body is shorter than announced")
 	// ErrDigest is returned when the bytes do not have the announced digest. It is final.
@@ -82,6 +85,26 @@ var (
 	// ErrUnknown is returned when the inbox has no record of an idempotency key.
 	ErrUnknown = errors.New("unknown item")
 )
+
+// UnwritableError is an ErrUnwritable. Its fields are meant for the sender.
+type UnwritableError struct {
+	// Obstacle is the file or directory that causes the error. It is the item's name, one of the item's directories
+	// without a final slash, or WholeInbox.
+	Obstacle string
+	Detail   string // the obstacle, the cause and the remedy
+}
+
+// WholeInbox is the obstacle that stands for the sender's own directory in an inbox that separates its senders.
+const WholeInbox = "."
+
+// RemedyChildFileSystem is the remedy for another file system inside an inbox. No rename leads into that file system.
+const RemedyChildFileSystem = "give it an inbox of its own at a path outside this inbox, or replace it with an ordinary directory"
+
+// Error returns the detail.
+func (e *UnwritableError) Error() string { return e.Detail }
+
+// Unwrap returns ErrUnwritable.
+func (e *UnwritableError) Unwrap() error { return ErrUnwritable }
 
 // RemedyError is an error that says what an operator must do about it. [message.Explain] returns the cause and the
 // remedy separately, also through errors that wrap it.

@@ -133,6 +133,7 @@ func TestCollectorRejectionsReachTheClient(t *testing.T) {
 		"under way":     {spool.ErrInFlight, nil, link.Unknown, "under-way"},
 		"conflict":      {spool.ErrDigestConflict, nil, link.Permanent, "digest-conflict"},
 		"name taken":    {spool.ErrNameTaken, nil, link.Permanent, "name-taken"},
+		"unwritable":    {spool.ErrUnwritable, nil, link.Permanent, link.CodeUnwritable},
 		"io":            {spool.ErrIO, nil, link.Transient, "io"},
 		"settled":       {&spool.SettledError{ID: testID}, nil, link.Settled, link.CodeSettled},
 		"wrong cluster": {nil, func(o *link.Offer) { o.Cluster = "another" }, link.Refused, "wrong-cluster"},

@@ -5,11 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Status is a snapshot of one collector and its inbox.
@@ -99,6 +101,9 @@ func (r *role) issues() []health.Issue {
 	if err := box.UploadErr(); err != nil {
 		all = append(all, r.subject().Issue("uploads", diskguard.Explain(r.cfg.Spool, fmt.Errorf("uploads fail repeatedly: %w", err))))
 	}
+	if obstacles := box.Obstacles(); len(obstacles) > 0 {
+		all = append(all, obstacleIssue(r.subject(), obstacles))
+	}
 	if held := box.InUse(); len(held) > 0 {
 		all = append(all, r.subject().Issue("in use", spool.Waiting(spool.CodeStillOpen,
 			fmt.Sprintf("new versions wait at their senders, because the files are in use by another program (example file: %s)", held[0]),
@@ -108,6 +113,17 @@ func (r *role) issues() []health.Issue {
 		all = append(all, readerIssue(r.subject(), r.cfg.Spool, st.Unread, now))
 	}
 	return all
+}
+
+// obstacleIssue describes the entries of an inbox because of which files were rejected. It explains the first of them.
+func obstacleIssue(subject health.Subject, obstacles []inbox.Obstacle) health.Issue {
+	reason := "some files are rejected: " + obstacles[0].Reason
+	if len(obstacles) > 1 {
+		reason += fmt.Sprintf("; files for %d more paths are rejected too, such as %s", len(obstacles)-1, obstacles[1].Path)
+	}
+	retry := message.Run("dead retry").With("--all").With("--code", message.Word(httpapi.CodeUnwritable)).Mention()
+	remedy := message.Format("%s; the senders keep the files, and %s on each sender sends the dead letters again", obstacles[0].Remedy, retry)
+	return subject.Issue("obstacles", spool.Stuck(spool.CodeDisk, message.Of(reason).OneLine(), remedy))
 }
 
 // lacksReader reports whether the consumer has fallen behind. The files of a tree are meant to stay.

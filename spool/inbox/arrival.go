@@ -19,8 +19,8 @@ import (
 // calls with the same idempotency key return ErrInFlight.
 //
 // Errors: *DeliveredError and *SettledError mean that there is nothing to do. ErrName, ErrIdempotencyKey,
-// ErrTooLarge, ErrDigestConflict and ErrNameTaken are final. ErrFull, ErrInFlight, ErrUnavailable
-// and ErrIO can be retried. After Close, the error is ErrClosed.
+// ErrTooLarge, ErrDigestConflict, ErrNameTaken and ErrUnwritable are final. ErrFull, ErrInFlight,
+// ErrUnavailable and ErrIO can be retried. After Close, the error is ErrClosed.
 func (in *Inbox) Begin(a spool.Arrival) (spool.Staging, error) {
 	return in.receive(a, in.stageNew)
 }
@@ -147,6 +147,14 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 		return err
 	}
 	name := in.layout.pathOf(a)
+	if err := in.obstacles.check(name); err != nil {
+		return err
+	}
+	return in.obstacles.explain(name, in.checkTarget(name))
+}
+
+// checkTarget returns an error if the present entries of the inbox rule out a path.
+func (in *Inbox) checkTarget(name string) error {
 	if err := in.layout.checkWindowsPath(name); err != nil {
 		return err
 	}

@@ -315,21 +315,6 @@ func (d *dirs) checkSize(size int64) error {
 	return nil
 }
 
-// nameError is diskError for an operation on a name that a sender has chosen. It returns spool.ErrName if FAT rejects
-// the name, or if the name leads to the node's own files.
-//
-// Only the rename shows whether the character set of a FAT mount can store a name. The rejection must be final. A disk
-// error would be retried, and such files would fill the sender's queue.
-func (d *dirs) nameError(err error) error {
-	if disk.IsOwn(err) {
-		return fmt.Errorf("%w: in this inbox, the name leads to the node's own configuration, secrets or state; rename the file", spool.ErrName)
-	}
-	if d.fileSystem.Kind == disk.FAT && disk.IsRejectedName(err) {
-		return fmt.Errorf("%w: the inbox is on %s, and its mount cannot store this name; rename the file, or mount the disk with the option utf8", spool.ErrName, d.fileSystem.Name)
-	}
-	return diskError(err)
-}
-
 // diskError wraps a disk error in spool.ErrFull or spool.ErrIO. A file in use is not a disk error.
 func diskError(err error) error {
 	if errors.Is(err, spool.ErrInUse) {

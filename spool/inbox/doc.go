@@ -31,6 +31,7 @@
 //	syncer         sync.go                 makes stage files durable
 //	publisher      publish.go, failure.go  publishes groups, and reopens the inbox after a disk error
 //	renamer        names.go                resolves name conflicts and renames a group into the inbox
+//	obstacleSet    obstacle*.go            classifies the errors of a path, and finds the entry that causes them
 //	numbering      numbered.go             gives files their numbers
 //	ledger         ledger*.go, row.go      records the published items
 //	index          index.go                holds the state of items in memory
@@ -56,6 +57,8 @@
 //
 // The owner of an outbox id is the sender that first used it. An alias is the id that the inbox
 // records instead when another sender uses that outbox id.
+//
+// An obstacle is a file or directory below the inbox's top that keeps some items from being published.
 //
 // A group is a set of items that are published together and share one ledger transaction. A chain is
 // a run of items in a group that must be published in order. An item is in doubt if a disk error has

@@ -53,7 +53,7 @@ type uploadFailure struct {
 
 // current returns the last upload failure, or nil if it is outdated. A failure is outdated
 // after failureAge, or once another file has been published, which proves that the disk works. The
-// second rule does not apply to a permission error, which may affect only one subdirectory.
+// second rule does not apply to a permission error, which may affect only the files at the inbox's top.
 func (u *uploadFailures) current() *uploadFailure {
 	f := u.last.Load()
 	if f == nil || u.now().Sub(f.at) > failureAge {

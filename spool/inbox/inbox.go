@@ -29,6 +29,7 @@ type Inbox struct {
 	index  *index
 
 	layout    layout
+	obstacles obstacleSet
 	owners    owners
 	tallies   tallies
 	parts     partStore
@@ -125,6 +126,7 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	in.parts = partStore{cfg: &in.cfg, dirs: d, index: in.index, log: in.log}
 	tagsInLedger := cfg.OnConflict == ConflictReplace && (d.hasWindowsNames || lacksTags(cfg.Dir))
 	in.tags = tagStore{cfg: &in.cfg, dirs: d, ledger: &in.ledger, inLedger: tagsInLedger}
+	in.obstacles = obstacleSet{cfg: &in.cfg, dirs: d}
 	in.publisher = newPublisher(in)
 	in.syncer = syncer{
 		dirs:     d,

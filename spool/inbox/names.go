@@ -44,8 +44,14 @@ func hasDuplicateNames(group []*staging) bool {
 // On Windows, a file that another program has open cannot be replaced. That delays only its own new version: the content
 // is kept as a part, and the sender gets ErrInUse (in-use). Its retries then resume at the end of the file.
 //
-// Errors: ErrName, ErrNameTaken, ErrInUse, ErrIO.
+// Errors: ErrName, ErrNameTaken, ErrUnwritable, ErrInUse, ErrIO.
 func (n *renamer) choose(r *row) error {
+	err := n.assignName(r)
+	return n.in.obstacles.explain(r.path(), err)
+}
+
+// assignName is choose without the search for an obstacle.
+func (n *renamer) assignName(r *row) error {
 	if n.in.cfg.Numbered {
 		return n.in.numbers.assign(r)
 	}
@@ -216,7 +222,7 @@ func (n *renamer) rename(group []*staging, between func()) (done, failed []*stag
 			case errors.Is(err, fs.ErrExist) && try < maxNameAttempts:
 				taken = append(taken, s)
 			default:
-				s.rejection = err
+				s.rejection = n.in.obstacles.explain(s.row.publishedAs, err)
 				failed = append(failed, s)
 			}
 		}

@@ -338,6 +338,7 @@ func (p *publisher) issueReceipts(done []*staging, at time.Time) error {
 		p.published = append(p.published, s.row)
 		publications = append(publications, s.row.publication())
 		in.counts.addPublished(s.row)
+		in.obstacles.recordPublished(s.row.publishedAs)
 	}
 	in.cfg.Published(publications)
 	for _, s := range done { // S8

@@ -88,7 +88,7 @@ func (in *Inbox) Err() error {
 }
 
 // UploadErr returns the disk error with which uploads fail repeatedly, or nil. It reveals causes
-// that the inbox's own tests miss, such as a quota or an unwritable subdirectory.
+// that the inbox's own tests miss, such as a quota.
 func (in *Inbox) UploadErr() error {
 	if f := in.health.uploads.current(); f != nil && f.repeated {
 		return f.err
@@ -132,11 +132,12 @@ func (in *Inbox) warnLedgerReset() {
 	in.log.Warn(warningLedgerReset)
 }
 
-// checkDisk updates the free space, the permissions and the number of unread files.
+// checkDisk updates the free space, the permissions, the obstacles and the number of unread files.
 func (in *Inbox) checkDisk() {
 	in.updateDiskStatus()
 	denied := cmp.Or(disk.MayWrite(in.dirs.root), disk.MayWrite(in.dirs.stage))
 	in.health.access.Store(&denied)
+	in.obstacles.recheck()
 	in.scanner.step()
 }
 

@@ -85,6 +85,7 @@ const (
 	CodeInUse          = "in-use"          // another program has the file open that the offer would replace
 	CodeDigestMismatch = "digest-mismatch" // the received bytes do not match the offer's digest
 	CodeDigestConflict = "digest-conflict" // the id was published before with other content
+	CodeUnwritable     = "unwritable"      // an entry below the inbox's top keeps the file from being published
 )
 
 // Codes for files that a sender retains until they are processed.
@@ -130,6 +131,7 @@ type Error struct {
 	Code       string        // stable and kebab-case: a Code constant, or any code from the collector
 	Detail     string        // the cause for an operator, such as "connection refused"
 	Address    string        // the collector's host:port if the connection failed, otherwise ""
+	Obstacle   string        // with CodeUnwritable, the entry that causes the error; see spool.UnwritableError
 	RetryAfter time.Duration // the delay that the collector requested; 0 for none
 	Cost       Cost          // how far the attempt got
 	Err        error         // the underlying error; may be nil

@@ -1,0 +1,207 @@
+package inbox
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+)
+
+// An obstacle is a file or directory below the inbox's top that keeps some files from being published. Their rejection
+// is final. A sender would retry a disk error, and the files would fill its queue and delay all others.
+
+// cause is what an error means for the path that a sender has chosen.
+type cause uint8
+
+const (
+	causeDisk       cause = iota // the disk or the node has failed, whatever the path is
+	causeName                    // the file system cannot store the name
+	causeFileSystem              // the path leads to another file system
+	causePermission              // the node's user may not write to a directory
+	causeProtected               // an attribute, a sticky bit or a mount protects the entry
+	causeLinks                   // the directory cannot have more subdirectories
+	causeDamage                  // the directory is damaged or locked
+)
+
+// causes classifies the errors of looking up a path, creating its directories and renaming a file to it. The first
+// matching row applies, and any other error is a causeDisk. An entry of the wrong type is a name conflict; see renameOne.
+var causes = []struct {
+	matches func(error) bool
+	cause   cause
+}{
+	{disk.IsRejectedName, causeName},
+	{disk.IsCrossDevice, causeFileSystem},
+	// The inbox is on a local file system, so the errors of a lost server come from a mount inside it.
+	{isOneOf(syscall.EXDEV, syscall.ESTALE, syscall.ENOTCONN, syscall.EHOSTDOWN), causeFileSystem},
+	{isOneOf(syscall.EPERM, syscall.EBUSY, syscall.ETXTBSY), causeProtected},
+	{isOneOf(fs.ErrPermission), causePermission},
+	{isOneOf(syscall.EMLINK), causeLinks},
+	{isOneOf(damageErrors...), causeDamage},
+}
+
+func isOneOf(targets ...error) func(error) bool {
+	return func(err error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+	}
+}
+
+func causeOf(err error) cause {
+	for _, row := range causes {
+		if row.matches(err) {
+			return row.cause
+		}
+	}
+	return causeDisk
+}
+
+// nameError is diskError for an operation on a name that a sender has chosen. It returns spool.ErrName if the file system
+// rejects the name, or if the name leads to the node's own files. Only the operation shows whether the file system can
+// store a name.
+func (d *dirs) nameError(err error) error {
+	switch {
+	case disk.IsOwn(err):
+		return fmt.Errorf("%w: in this inbox, the name leads to the node's own configuration, secrets or state; rename the file", spool.ErrName)
+	case causeOf(err) != causeName:
+		return diskError(err)
+	case d.fileSystem.Kind == disk.FAT:
+		return fmt.Errorf("%w: the inbox is on %s, and its mount cannot store this name; rename the file, or mount the disk with the option utf8", spool.ErrName, d.fileSystem.Name)
+	}
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return fmt.Errorf("%w: the file system of the inbox cannot store this name (%s); rename the file", spool.ErrName, errno.Error())
+}
+
+// obstacle is an entry of the inbox, and the error that it causes.
+type obstacle struct {
+	path   string // below the inbox
+	isFile bool
+	errno  syscall.Errno
+	// isVisible reports that inspect finds the obstacle, so that no attempt is needed to see whether it still exists.
+	isVisible bool
+}
+
+// describe returns the cause and the remedy. place and user are the entry and the node's user, as the reader knows them.
+func (o obstacle) describe(place, user string) (reason, remedy string) {
+	reason = fmt.Sprintf("cannot write to the directory %s (%v)", place, o.errno)
+	if o.isFile {
+		reason = fmt.Sprintf("cannot replace the file %s (%v)", place, o.errno)
+	}
+	switch causeOf(o.errno) {
+	case causeFileSystem:
+		return fmt.Sprintf("the directory %s is on another file system, such as a mount, a ZFS dataset or a btrfs subvolume (%v)", place, o.errno), spool.RemedyChildFileSystem
+	case causeProtected:
+		return reason, "remove what protects it or its directory: the attribute immutable or append-only, a sticky bit, or a mount"
+	case causeLinks:
+		return reason, "move some subdirectories out of it, because the file system allows no more"
+	case causeDamage:
+		return reason, "check the file system, or unlock the directory if it is encrypted"
+	}
+	return reason, "give " + user + " write access to it and to everything in it"
+}
+
+// forSender returns the rejection of a file. It reveals neither the inbox's path nor its user.
+func (o obstacle) forSender(bySender bool) *spool.UnwritableError {
+	reason, remedy := o.describe(fmt.Sprintf("%q", o.path), "the user of the inbox's node")
+	e := &spool.UnwritableError{Obstacle: o.path, Detail: "in the inbox, " + reason + "; " + remedy}
+	if !bySender {
+		return e
+	}
+	e.Obstacle = spool.WholeInbox
+	if _, below, isBelow := strings.Cut(o.path, "/"); isBelow {
+		e.Obstacle = below
+	}
+	return e
+}
+
+// forOperator returns the obstacle as the inbox's own node reports it.
+func (o obstacle) forOperator(top string) Obstacle {
+	path := filepath.Join(top, filepath.FromSlash(o.path))
+	reason, remedy := o.describe(path, "user "+userdb.OwnName())
+	return Obstacle{Path: path, Reason: reason, Remedy: remedy}
+}
+
+// findObstacle returns the entry that has caused an error at a path. ok is false if the error concerns the whole inbox.
+func (d *dirs) findObstacle(path string, errno syscall.Errno) (_ obstacle, ok bool) {
+	if !d.isWritable() {
+		return obstacle{}, false
+	}
+	seen, deepest := d.inspect(path)
+	failure := causeOf(errno)
+	switch {
+	case seen.isVisible && causeOf(seen.errno) == causeFileSystem: // no other repair would help
+		return seen, true
+	case failure == causeDisk:
+		return obstacle{}, false
+	case seen.isVisible:
+		return seen, true
+	}
+	mayBeFile := failure == causeProtected || failure == causePermission
+	if st, err := d.root.Stat(path); mayBeFile && err == nil && !st.Mode.IsDir() {
+		return obstacle{path: path, isFile: true, errno: errno}, true
+	}
+	return obstacle{path: deepest, errno: errno}, deepest != ""
+}
+
+// isWritable reports whether the inbox as a whole accepts files, as far as that shows without writing.
+func (d *dirs) isWritable() bool {
+	return disk.MayWrite(d.root) == nil && disk.MayWrite(d.stage) == nil
+}
+
+// inspect examines the existing directories of a path without changing them. It returns the last of them, and the
+// obstacle that it can see, if any. Only the last directory must be writable. If its parents are closed too, as after
+// chown -R, the obstacle is the first of them.
+func (d *dirs) inspect(path string) (seen obstacle, deepest string) {
+	for end, c := range path {
+		if c != '/' {
+			continue
+		}
+		err := d.checkSubdirectory(path[:end])
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe) {
+			break
+		}
+		deepest = path[:end]
+		errno, _ := errors.AsType[syscall.Errno](err)
+		found := obstacle{path: deepest, errno: errno, isVisible: true}
+		switch failure := causeOf(errno); {
+		case failure == causeFileSystem:
+			return found, deepest
+		case failure == causeDisk, failure == causeName:
+			seen = obstacle{}
+		case !seen.isVisible:
+			seen = found
+		}
+	}
+	return seen, deepest
+}
+
+// checkSubdirectory returns the error that a rename into a directory would get, as far as that shows without writing.
+func (d *dirs) checkSubdirectory(path string) error {
+	top, err := d.root.Self()
+	if err != nil {
+		return err
+	}
+	st, err := d.root.Stat(path)
+	if err != nil {
+		return err
+	}
+	if st.Mode.IsDir() && st.Dev != top.Dev {
+		return syscall.EXDEV
+	}
+	dir, err := d.root.OpenDir(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = dir.Close() }() // nothing was written
+	// A bind mount has the same device. See checkSameFileSystem for the rename.
+	none := ".relay-" + randomHex(8)
+	if err := d.stage.Rename(none, dir, none); disk.IsCrossDevice(err) {
+		return err
+	}
+	return disk.MayWrite(dir)
+}
