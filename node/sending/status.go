@@ -40,6 +40,8 @@ type Status struct {
 	Totals   delivery.Totals
 	Fetchers []FetcherStatus
 	Copy     *CopyStatus // nil unless a directory is copied into the outbox
+	// Obstacles has the entries of inboxes because of which files are dead letters.
+	Obstacles []outbox.Obstacle
 	// WireBytes is the traffic with each collector, by the name of its queue.
 	WireBytes map[string]uint64
 	Swept     uint64 // files that were removed from the archive
@@ -114,6 +116,7 @@ func (o *Outboxes) statusOf(v view) Status {
 		Config: r.cfg, Name: r.name, Path: r.path(), Stopped: claims.Reason,
 		Stats: stats, Copy: copied, Queues: r.uploader.Status(), Totals: r.uploader.Totals(), Swept: r.swept.Load(),
 	}
+	s.Obstacles = r.outbox.DeadLetters().Obstacles()
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
 	loopback := o.node.Network.Loopback()

@@ -33,6 +33,8 @@ type Reason struct {
 	At        time.Time `json:"at"` // UTC
 	// InDoubt reports that a collector may have published the file, so a retry can duplicate it.
 	InDoubt bool `json:"in_doubt,omitempty"`
+	// Obstacle is the file or directory that the inbox could not write to; see [spool.UnwritableError].
+	Obstacle string `json:"obstacle,omitempty"`
 	// FirstClaim is the id from which the age of a moved file counts, as <epoch>.<seq>. DeadLetter sets it.
 	FirstClaim string `json:"first_claim,omitempty"`
 }

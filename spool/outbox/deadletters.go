@@ -41,6 +41,8 @@ type DeadLetters struct {
 
 	mu     sync.Mutex     // never held while the disk is used
 	counts map[string]int // guarded by mu: dead letters by queue; "" is version 1
+
+	obstacles obstacleCounts // its mutex is acquired after mu
 }
 
 // DeadEntry is the part of a dead letter that is stored in its directory entry.
@@ -112,8 +114,8 @@ func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSel
 			return ctx.Err()
 		}
 		if !exists { // only a stale queue link was left
-			dq.removeReasons([]Item{it})
 			dq.countDead(-1, it)
+			dq.removeReasons([]Item{it})
 			return ctx.Err()
 		}
 		dead := Dead{ID: it.ID, Name: it.Name, Queue: queue, Size: it.Size, Reason: readReason(dq.dir, it), item: it}
@@ -325,6 +327,7 @@ func (dl *DeadLetters) addCount(queue string, n int) {
 	dl.counts[queue] += n
 	if dl.counts[queue] <= 0 {
 		delete(dl.counts, queue)
+		dl.obstacles.forgetQueue(queue)
 	}
 }
 

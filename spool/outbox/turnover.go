@@ -228,8 +228,12 @@ func (q *Queue) endDequeuedLocked(it Item) {
 	}
 }
 
-// countDead counts items that become dead letters in this directory, or leave it if sign is -1.
+// countDead counts items that become dead letters in this directory, or leave it if sign is -1. Their reasons must
+// still exist.
 func (q *Queue) countDead(sign int, items ...Item) {
+	for _, it := range items {
+		q.o.dead.obstacles.add(q.name, readReason(q.dir, it), it.Size, sign)
+	}
 	q.o.dead.addCount(q.name, sign*len(items))
 	for _, it := range items {
 		q.o.cfg.Observer.Held(it.Name, 0, sign)

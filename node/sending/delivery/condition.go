@@ -72,14 +72,16 @@ func (d diagnosis) sending() spool.Condition {
 		if n := q.schedule.NumDelayed(); n > 1 {
 			files = strconv.Itoa(n) + " files"
 		}
-		return spool.Waiting(spool.CodeRetrying, message.Format("%s will be retried at %s: %s", files, d.collector(), cmp.Or(f.reason, "disk error")), d.inUseRemedy(f))
+		return spool.Waiting(spool.CodeRetrying, message.Format("%s will be retried at %s: %s", files, d.collector(), cmp.Or(f.reason, "disk error")), d.retryRemedy(f))
 	}
 	return healthy
 }
 
-// inUseRemedy returns the remedy for a file that another program has open, or nil if the file waits for another reason.
-func (d diagnosis) inUseRemedy(f *file) message.Text {
+// retryRemedy returns the remedy for a delayed file, or nil if its failure has no specific remedy.
+func (d diagnosis) retryRemedy(f *file) message.Text {
 	switch {
+	case f.code == codeIO:
+		return diskErrorRemedy(d.q.id)
 	case f.code != link.CodeInUse:
 		return nil
 	case f.readErr != nil:
@@ -120,6 +122,8 @@ func (d diagnosis) failing() spool.Condition {
 		c.SetRemedy("%s", resumeRemedy(q.id))
 	case codeFull:
 		c.SetRemedy("if this persists, free space on the disk of the inbox; %s shows its directory", message.RunAtCollector(q.id, "status"))
+	case codeIO:
+		c.SetRemedy("%s", diskErrorRemedy(q.id))
 	}
 	if c.Code == spool.CodeToken && d.files > 0 {
 		c.Status = spool.StatusStuck
@@ -134,6 +138,14 @@ func resumeRemedy(id fsm.CollectorID) message.Text {
 
 // codeFull is the response of a collector without space for a file.
 const codeFull = "full"
+
+// codeIO is the response of a collector whose disk has failed. Versions up to 0.8.0 use it for an obstacle too.
+const codeIO = "io"
+
+func diskErrorRemedy(id fsm.CollectorID) message.Text {
+	return message.Format("if this persists, run %s and follow the remedy; the files are kept; "+
+		"an inbox of version 0.8.0 or earlier also responds so if only one of its directories fails", message.RunAtCollector(id, "status"))
+}
 
 // Another collector responds at the address in the table. That is brief unless the node cannot update its table.
 const codeWrongCollector = "wrong-collector"

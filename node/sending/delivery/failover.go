@@ -90,7 +90,8 @@ func (q *queue) reassign() bool {
 }
 
 // passOn moves files that the collector has refused individually to other collectors at once. A
-// file that all collectors have refused waits here for a backoff and then starts a new round.
+// file that all collectors have refused waits here for a backoff and then starts a new round. If the
+// last cause was an obstacle, the file becomes a dead letter instead, because many such files would fill the queue.
 func (q *queue) passOn(files []*file) {
 	if len(files) == 0 {
 		return
@@ -98,15 +99,19 @@ func (q *queue) passOn(files []*file) {
 	now := time.Now()
 	cl, others := q.uploader.alternativesTo(q, now)
 	byCollector := map[fsm.CollectorID][]*file{}
-	var refusedByAll []*file
+	var refusedByAll, dead []*file
 	for _, f := range files {
-		if untried := f.untried(others); len(untried) > 0 {
+		switch untried := f.untried(others); {
+		case len(untried) > 0:
 			id := preferredFor(f, cl, untried)
 			byCollector[id] = append(byCollector[id], f)
-		} else {
+		case f.isUnwritable():
+			dead = append(dead, f)
+		default:
 			refusedByAll = append(refusedByAll, f)
 		}
 	}
+	q.release(len(dead), q.dir.deadLetter(q.env.ctx, dead))
 	for id, part := range byCollector {
 		q.move(part, id, true)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -23,6 +24,7 @@ type file struct {
 	blamed       int               // failed attempts that the file itself may have caused
 	mismatches   int               // digest mismatches that collectors reported
 	code, reason string            // the last failure
+	obstacle     string            // see link.Error.Obstacle; valid only with its code
 	readErr      error             // the error of reading the file, if that was the last failure
 	tried        []fsm.CollectorID // collectors that rejected the file in this round
 	blocks       bool              // the last failure blocks an ordered queue until an operator acts
@@ -83,6 +85,9 @@ func (f *file) enterDoubt(now time.Time) {
 		f.doubtSince = now
 	}
 }
+
+// isUnwritable reports whether the file's last failure was an obstacle in the inbox.
+func (f *file) isUnwritable() bool { return f.code == link.CodeUnwritable }
 
 // mobility says how a file can reach another collector of its cluster.
 type mobility uint8

@@ -164,6 +164,9 @@ func (d *queueDir) deadLetter(ctx context.Context, files []*file) (kept []*file)
 			Pending: []string{string(d.collector)}, Attempts: f.attempts,
 			InDoubt: f.duplicate || f.inDoubt() || expiredAfterRestart,
 		}
+		if f.isUnwritable() {
+			reasons[i].Obstacle = f.obstacle
+		}
 		if f.code == outbox.CodeDiffers {
 			reasons[i].Reason += "; " + differingRemedy(f.item)
 		} else if reasons[i].InDoubt {

@@ -75,6 +75,11 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 		return false
 	}
 	f.code, f.reason, f.readErr = e.Code, e.Cause(), nil
+	f.obstacle = e.Obstacle
+	if f.isUnwritable() && f.mobility() == byMove { // the obstacle is only in this inbox
+		t.refused = append(t.refused, f)
+		return false
+	}
 	if isFinal := t.sortIfFinal(f, e); isFinal {
 		return false
 	}

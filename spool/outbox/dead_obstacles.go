@@ -1,0 +1,69 @@
+package outbox
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+)
+
+// maxObstacles limits the obstacles that an outbox counts. The dead letters of further obstacles count like any others.
+const maxObstacles = 256
+
+// Obstacle sums up the dead letters of one queue that have the same [Reason.Obstacle].
+type Obstacle struct {
+	Queue, Path string
+	Reason      string // of the latest of them
+	Files       int
+	Bytes       int64
+}
+
+type obstacleKey struct{ queue, path string }
+
+// obstacleCounts follows the dead letters that have an obstacle. It is safe for concurrent use.
+type obstacleCounts struct {
+	mu    sync.Mutex
+	byKey map[obstacleKey]Obstacle
+}
+
+// add counts a new dead letter, or a former one if sign is -1.
+func (c *obstacleCounts) add(queue string, why Reason, size int64, sign int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := obstacleKey{queue, why.Obstacle}
+	o, isKnown := c.byKey[key]
+	if why.Obstacle == "" || (!isKnown && len(c.byKey) >= maxObstacles) {
+		return
+	}
+	o.Queue, o.Path = key.queue, key.path
+	o.Files += sign
+	o.Bytes += int64(sign) * size
+	if sign > 0 {
+		o.Reason = why.Reason
+	}
+	if o.Files <= 0 {
+		delete(c.byKey, key)
+		return
+	}
+	if c.byKey == nil {
+		c.byKey = map[obstacleKey]Obstacle{}
+	}
+	c.byKey[key] = o
+}
+
+// forgetQueue is called for a queue without dead letters. A reason that another program has removed cannot be subtracted.
+func (c *obstacleCounts) forgetQueue(queue string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.byKey, func(key obstacleKey, _ Obstacle) bool { return key.queue == queue })
+}
+
+// Obstacles returns the obstacles of the dead letters, sorted by queue and path. It never waits for the disk.
+func (dl *DeadLetters) Obstacles() []Obstacle {
+	c := &dl.obstacles
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.SortedFunc(maps.Values(c.byKey), func(a, b Obstacle) int {
+		return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Path, b.Path))
+	})
+}
