@@ -20,6 +20,7 @@ type batch struct {
 	feeds          *feedSet
 	dir            *sourceDir
 	buffers        *buffers
+	obstacles      *obstacles
 	backlog        *backlog
 	reads          *largeReads
 	takeover       *takeover
@@ -42,7 +43,7 @@ type turn struct {
 
 	takers      []*feed  // the feeds that have taken the entry for a target that lacks the version
 	recipients  []string // the targets of the takers that accept the name; only they get a copy
-	hasVerdict  bool     // a feed has taken the entry without a copy, as the result of an inquiry
+	hasVerdict  bool     // a feed has taken the entry without a copy, after an inquiry or because of an obstacle
 	needsDigest bool     // the feed of the skipped files has taken the entry, and the file must be read
 }
 
@@ -132,7 +133,8 @@ func (b *batch) offer(ctx context.Context, t *turn, f *feed) {
 		t.entry.sendsBit = b.feeds.sendsBit(f.Target, t.record)
 	}
 	v, canTake := b.takeover.verdictOn(f, t.entry, t.record)
-	if canTake && v.needsCopy() {
+	isBlocked := b.isBlocked(f, t.entry)
+	if canTake && v.needsCopy() && !isBlocked {
 		canTake = b.prepare(ctx, f, t.entry, t.record)
 	}
 	if !canTake {
@@ -148,12 +150,21 @@ func (b *batch) offer(ctx context.Context, t *turn, f *feed) {
 	case !v.needsCopy():
 		t.record = b.outcomes.applyVerdict(f, t.entry, t.record, v)
 		t.hasVerdict = true
+	case isBlocked:
+		t.record.owe([]string{f.Target})
+		b.ledger.setRecord(t.record)
+		t.hasVerdict = true
 	default:
 		t.takers = append(t.takers, f)
 		if b.feeds.acceptsName(f.Target, t.entry.Name) {
 			t.recipients = append(t.recipients, f.Target)
 		}
 	}
+}
+
+// isBlocked reports whether a feed passes over an entry because of an obstacle. A read that has begun still ends in a copy.
+func (b *batch) isBlocked(f *feed, e entry) bool {
+	return b.obstacles.blocks(f.Target, e.Name) && b.feeds.acceptsName(f.Target, e.Name) && !b.reads.hasReserved(f, e)
 }
 
 // prepare reports whether a feed can take an entry that it wants. Otherwise it makes the feed wait for space or for a read.

@@ -49,6 +49,7 @@ type buffers struct {
 	outbox      *outbox.Outbox
 	feeds       map[feedID]*feed          // the ledger's map
 	pausedSizes func() map[string][]int64 // of the withheld copies, by target
+	obstacles   *obstacles
 
 	usage map[string]*usage // by target; update adds the target of each feed
 }
@@ -112,6 +113,7 @@ func (b *buffers) hasRoom(f *feed, space disk.Space, size int64) bool {
 	if space.FreeBytes < space.TotalBytes/scarceShare {
 		limit /= scarceShare
 	}
+	used = max(0, used-b.obstacles.spareBytes(f.Target, limit))
 	if f.Lane.base() == laneUrgent {
 		used /= 2
 	}

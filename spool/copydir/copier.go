@@ -35,6 +35,7 @@ type Copier struct {
 	checkpoints checkpoints
 	inquiries   *inquiries
 	backlog     backlog
+	obstacles   obstacles
 	history     changeHistory
 	passes      markerPasses
 	lastRelease releaseCheck
@@ -255,6 +256,9 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 func (c *Copier) applyRequests(ctx context.Context) error {
 	asked := c.takeRequests()
 	c.checkpoints.follow(asked.checkpoints, c.dir.finder)
+	if hasOpened := c.obstacles.update(c.cfg.Outbox.DeadLetters().Obstacles(), c.cfg.BufferBytes); hasOpened {
+		c.dir.finder.Rescan()
+	}
 	c.dir.schedule(asked, asked.routes != c.feeds.routes)
 	if err := c.pipeline.updater.update(ctx, asked); err != nil {
 		return err

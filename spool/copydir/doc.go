@@ -30,6 +30,8 @@
 // which files it already has, and yields a verdict for each file. A fresh target has no such files. A version is doubted
 // if an inbox may have it although no record shows that. A tombstone is what a tree keeps of a forgotten file.
 //
+// An obstacle is a directory that an inbox cannot write to. The dead letters name it, and further files for it become owed.
+//
 // A [Verification] compares the directory with its targets on request, beside the copier. It reads the files in groups.
 //
 // # Steps

@@ -85,6 +85,7 @@ func (c *Copier) useLedger(l *ledger) {
 		outbox:      c.cfg.Outbox,
 		feeds:       l.feeds,
 		pausedSizes: c.withheld.pausedSizes,
+		obstacles:   &c.obstacles,
 		usage:       map[string]*usage{},
 	}
 }
@@ -153,6 +154,7 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) er
 		return err
 	}
 	c.dir = newSourceDir(&c.cfg, opened, identity, mounts, &c.ledger.records)
+	c.dir.isBlocked = c.obstacles.blocksAll
 	c.dir.startFinder(c.feeds.route, c.Scan)
 	c.pipeline = c.newPipeline()
 	return nil
@@ -280,6 +282,7 @@ func (c *Copier) newBatch() (*batch, *staging) {
 		feeds:          c.feeds,
 		dir:            c.dir,
 		buffers:        c.buffers,
+		obstacles:      &c.obstacles,
 		backlog:        &c.backlog,
 		reads:          p.reads,
 		takeover:       p.takeover,

@@ -161,7 +161,7 @@ func (r *releaser) findBlockers(ctx context.Context, all []withheldCopy) (blocke
 	return b, r.addBacklog(ctx, b, isTarget)
 }
 
-// addBacklog adds the files that some targets have yet to take from the log, and the files that have vanished.
+// addBacklog adds the files that some targets have yet to take from the log or are owed, and the files that have vanished.
 func (r *releaser) addBacklog(ctx context.Context, b blockers, isTarget map[string]bool) error {
 	first := b.vanished.firstSeq()
 	var feeds []*feed
@@ -178,6 +178,11 @@ func (r *releaser) addBacklog(ctx context.Context, b blockers, isTarget map[stri
 			if f.wants(e, pools) {
 				b.addLacking(f.Target, e.Name)
 				due = append(due, f.Target)
+			}
+		}
+		if current.is(isCurrent) { // the finder reports the other owed files
+			for _, target := range current.owed().list() {
+				b.addLacking(target, e.Name)
 			}
 		}
 		b.vanished.add(e, current, due)

@@ -39,6 +39,8 @@ type sourceDir struct {
 	unfinished map[string]bool         // the files with temporary names; only with Config.SendLast
 	compared   map[string]*intake.File // the large files that wait for a comparison with their records
 
+	isBlocked func(owed targetSet, name string) bool // see obstacles.blocksAll
+
 	directories directorySet // only in a tree
 
 	pass        passResult  // of the running pass
@@ -166,7 +168,7 @@ func (d *sourceDir) recordRouted(name string, routed intake.File) {
 func (d *sourceDir) Has(name string, st disk.Stat) bool {
 	r := d.records.get(sumOf(name))
 	d.pass.newest = latest(d.pass.newest, st.Changed())
-	if r == nil || r.Stamp != stampOf(st) || !r.owed().isEmpty() || d.isForgotten(*r) {
+	if r == nil || r.Stamp != stampOf(st) || !d.isBlocked(r.owed(), name) || d.isForgotten(*r) {
 		return false
 	}
 	if d.compared[name] != nil {

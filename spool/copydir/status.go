@@ -152,6 +152,7 @@ var (
 	reasonBacklog   = intake.Reason{Kind: intake.Intended, Text: "is in the backlog of the copied directory, behind the queued files"}
 	reasonSkipped   = intake.Reason{Kind: intake.Intended, Code: "skipped", Text: "existed when the directory was set up, and was skipped"}
 	reasonDiscarded = intake.Reason{Kind: intake.Intended, Code: "discarded", Text: "was removed from a queue or from the dead letters before an inbox had it; a resend to all inboxes sends it"}
+	reasonObstacle  = intake.Reason{Kind: intake.Intended, Text: "waits for a directory that an inbox cannot write to; it follows when the dead letters of that directory are retried"}
 	reasonMissed    = intake.Reason{Code: "missed", Text: "was deleted before it could be copied", Remedy: "restore the file"}
 )
 
@@ -173,6 +174,8 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 				found[e.Name] = reasonMissed
 			case c.feeds.isDue(e, r):
 				found[e.Name] = reasonBacklog
+			case !r.owed().isEmpty() && c.obstacles.blocksAll(r.owed(), e.Name):
+				found[e.Name] = reasonObstacle
 			case r.is(isDiscarded):
 				found[e.Name] = reasonDiscarded
 			case !r.unaccepted().isEmpty():

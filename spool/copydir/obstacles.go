@@ -1,0 +1,74 @@
+package copydir
+
+import (
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// spareBuffers limits the dead letters with an obstacle that do not count towards a target's buffer, in buffers. The files
+// for one obstacle can fill a whole buffer before the first of them is rejected.
+const spareBuffers = 4
+
+// obstacles keeps a directory that an inbox cannot write to from filling the buffer of that inbox. Its dead letters get
+// space of their own. Once they take half a buffer, further files for the directory are not copied but become owed. They
+// are found again when the dead letters are retried or removed.
+//
+// The dead letters are the only record, so a restart changes nothing.
+type obstacles struct {
+	bytes  map[string]int64    // of the dead letters, by target
+	closed map[targetPath]bool // the obstacles below which no file is copied
+}
+
+// update applies the outbox's counts. It reports whether files that were passed over may be copied now.
+func (o *obstacles) update(all []outbox.Obstacle, bufferBytes int64) (hasOpened bool) {
+	if len(all) == 0 && len(o.bytes) == 0 {
+		return false
+	}
+	wasClosed := o.closed
+	o.bytes = map[string]int64{}
+	o.closed = map[targetPath]bool{}
+	for _, one := range all {
+		for _, target := range targetsOfQueue(one.Queue) {
+			o.bytes[target] += max(one.Bytes, int64(one.Files)*minCost)
+		}
+	}
+	for _, one := range all {
+		for _, target := range targetsOfQueue(one.Queue) {
+			if o.bytes[target] >= bufferBytes/2 {
+				o.closed[targetPath{target, one.Path}] = true
+			}
+		}
+	}
+	for key := range wasClosed {
+		hasOpened = hasOpened || !o.closed[key]
+	}
+	return hasOpened
+}
+
+// targetsOfQueue returns the targets whose files may reach a queue.
+func targetsOfQueue(queue string) []string { return slices.Compact([]string{queue, poolOf(queue)}) }
+
+// blocks reports whether a file is not copied for a target.
+func (o *obstacles) blocks(target, name string) bool {
+	if len(o.closed) == 0 {
+		return false
+	}
+	for parent := range parentsOf(name) {
+		if o.closed[targetPath{target, parent}] {
+			return true
+		}
+	}
+	return o.closed[targetPath{target, spool.WholeInbox}]
+}
+
+// blocksAll reports whether a file is copied for none of the targets. That holds for an empty set.
+func (o *obstacles) blocksAll(targets targetSet, name string) bool {
+	return !slices.ContainsFunc(targets.list(), func(target string) bool { return !o.blocks(target, name) })
+}
+
+// spareBytes returns how much of a target's usage does not count towards a buffer of the given size.
+func (o *obstacles) spareBytes(target string, bufferBytes int64) int64 {
+	return min(o.bytes[target]/spareBuffers, bufferBytes) * spareBuffers
+}

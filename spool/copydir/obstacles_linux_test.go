@@ -1,0 +1,135 @@
+package copydir
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// rejectBelow delivers files until none follows, except that the files below a directory become dead letters. It returns
+// the delivered names.
+func (r *rig) rejectBelow(target, dir string) (delivered []string) {
+	q, err := r.box.Queue(target)
+	r.must(err)
+	for {
+		items, err := q.Dequeue(r.t.Context(), 1000)
+		r.must(err)
+		if len(items) == 0 {
+			return delivered
+		}
+		for _, it := range items {
+			if strings.HasPrefix(it.Name, dir+"/") {
+				_, err = q.DeadLetter(r.t.Context(), []outbox.Item{it}, []outbox.Reason{{Code: "unwritable", Obstacle: dir}})
+			} else {
+				delivered = append(delivered, it.Name)
+				_, err = q.Finish(r.t.Context(), []outbox.Item{it})
+			}
+			r.must(err)
+		}
+		r.settle()
+	}
+}
+
+func (r *rig) retryDead() {
+	_, err := r.box.DeadLetters().Retry(r.t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true }, nil)
+	r.must(err)
+	r.settle()
+}
+
+func filesBelow(dir string, n int) (files []string) {
+	for i := range n {
+		files = append(files, fmt.Sprintf("%s/%d=1", dir, i))
+	}
+	return files
+}
+
+func TestObstacleDoesNotFillTheBuffer(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{first, second}
+		photos := filesBelow("photos/2026", 30)
+		r.write(photos...)
+		r.startWithBuffer(4)
+		r.rejectBelow(first, "photos")
+		r.write("order=1", "photos/late=1")
+		r.scan()
+		if got := r.rejectBelow(first, "photos"); !slices.Equal(got, []string{"order"}) {
+			t.Fatalf("got %q; status %+v", got, r.Status())
+		}
+		photos = append(photos, "photos/late=1")
+		r.want(second, append(photos, "order=1")...)
+		r.wantReason("photos/late", "cannot write")
+
+		head := r.ledger.head
+		r.scan()
+		r.start()
+		if dead := r.box.Stats().Dead; dead != 4 || r.ledger.head != head {
+			t.Errorf("got %d dead letters and %d new entries, want one buffer and none", dead, r.ledger.head-head)
+		}
+		r.wantStatus("one delivered file", func(s Status) bool { return s.Account.Delivered.Files == 1 })
+
+		r.retryDead()
+		r.want(first, photos...)
+		r.want(second)
+		r.wantStatus("all files delivered", func(s Status) bool { return s.Account.Delivered.Files == len(photos)+1 })
+	})
+}
+
+func TestDeadLettersOfManyObstaclesAreBounded(t *testing.T) {
+	run(t, func(r *rig) {
+		r.startWithBuffer(1)
+		for i := range 2 * spareBuffers {
+			dir := fmt.Sprint("d", i)
+			r.write(dir + "/file=1")
+			r.scan()
+			r.rejectBelow(first, dir)
+		}
+		if dead := r.box.Stats().Dead; dead != spareBuffers+1 {
+			t.Errorf("got %d dead letters", dead)
+		}
+	})
+}
+
+// The marker and its data are both owed, and may be found again in any order.
+func TestMarkerWaitsForFilesBehindAnObstacle(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("runs/old=1")
+		r.startWithMarkers(2)
+		r.rejectBelow(first, "runs")
+		r.write("runs/new/data=1")
+		r.scan()
+		r.write("runs/new/DONE=")
+		r.scan()
+		r.want(first)
+		r.retryDead()
+		var got []string
+		for files := r.take(first); len(files) > 0; files = r.take(first) {
+			if slices.Contains(files, "runs/new/DONE=") && !slices.Contains(got, "runs/new/data=1") {
+				t.Fatalf("the marker has overtaken its data: %q, then %q", got, files)
+			}
+			got = append(got, files...)
+			r.settle()
+		}
+		if len(got) != 3 {
+			t.Errorf("got %q", got)
+		}
+	})
+}
+
+func TestMarkerAboveAnObstacleWaitsForOwedFiles(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("run/closed/old=1")
+		r.startWithMarkers(2)
+		r.rejectBelow(first, "run/closed")
+		r.write("run/closed/data=1", "run/DONE=")
+		r.scan()
+		r.want(first)
+		_, err := r.box.DeadLetters().Remove(t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true })
+		r.must(err)
+		r.settle()
+		r.wantNext(first, "run/closed/data=1")
+		r.want(first, "run/DONE=")
+	})
+}
