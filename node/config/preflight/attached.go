@@ -12,12 +12,13 @@ import (
 // Risks returns a warning for each disk or share whose failure would keep the whole service from starting. That
 // takes a unit of an earlier version, or a path in a drop-in of the operator.
 // On Windows it warns about a token that other users can read. Elsewhere the loader rejects such a file.
+// The result includes [Check.ChildFileSystems].
 func (c Check) Risks() config.Problems {
 	ps, token := c.risks(mount.ListAttached()), c.Config.Security.TokenFile
 	if isOpen, _ := service.UsersCanRead(token); isOpen && token != "" && service.IsBuiltIn { // the loader reports an error
 		ps.Add(c.Config.At("network.token_file"), message.Of("remove their access with icacls"), "other users of this machine can read %s", token)
 	}
-	return ps
+	return append(ps, c.ChildFileSystems()...)
 }
 
 func (c Check) risks(attached []mount.Attached) (ps config.Problems) {
