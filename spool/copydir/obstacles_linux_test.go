@@ -118,18 +118,24 @@ func TestMarkerWaitsForFilesBehindAnObstacle(t *testing.T) {
 	})
 }
 
-func TestMarkerAboveAnObstacleWaitsForOwedFiles(t *testing.T) {
+// The marker is copied before the obstacle is known, and no dead letter is in its directory.
+func TestWithheldMarkerWaitsForOwedFiles(t *testing.T) {
 	run(t, func(r *rig) {
-		r.write("run/closed/old=1")
-		r.startWithMarkers(2)
-		r.rejectBelow(first, "run/closed")
-		r.write("run/closed/data=1", "run/DONE=")
-		r.scan()
-		r.want(first)
-		_, err := r.box.DeadLetters().Remove(t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true })
+		r.write("runs/1=1", "runs/2=1")
+		r.startWithMarkers(4)
+		q, err := r.box.Queue(first)
 		r.must(err)
-		r.settle()
-		r.wantNext(first, "run/closed/data=1")
-		r.want(first, "run/DONE=")
+		inFlight, err := q.Dequeue(r.t.Context(), 2)
+		r.must(err)
+		r.write("runs/new/a=1", "runs/new/DONE=")
+		r.scan()
+		_, err = q.DeadLetter(r.t.Context(), inFlight, []outbox.Reason{{Obstacle: "runs"}, {Obstacle: "runs"}})
+		r.must(err)
+		r.write("runs/new/b=1")
+		r.scan()
+		r.want(first, "runs/new/a=1")
+		r.retryDead()
+		r.wantNext(first, "runs/1=1", "runs/2=1", "runs/new/b=1")
+		r.want(first, "runs/new/DONE=")
 	})
 }
