@@ -191,8 +191,12 @@ func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Chan
 	if kept := update.Reloaded.KeptKeys; kept != "" {
 		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(kept))
 	}
-	if err == nil && change.Unit != nil {
-		for _, risk := range (preflight.Check{Config: change.Next, Unit: service.Local().Unit(ctx, change.Config.File)}).Risks() {
+	if err == nil {
+		check := preflight.Check{Config: change.Next}
+		if change.Unit != nil {
+			check.Unit = service.Local().Unit(ctx, change.Config.File)
+		}
+		for _, risk := range check.Risks() {
 			fmt.Fprintf(c.Stderr, "warning: %s\n", risk)
 		}
 	}
