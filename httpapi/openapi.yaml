@@ -749,6 +749,7 @@ paths:
       parameters:
         - { name: address, in: path, required: true, schema: { type: string }, description: Host and port of the collector in the table }
         - { name: local, in: query, schema: { type: boolean }, description: Do not pass the request to another gateway }
+        - { name: Relay-Encryption, in: header, schema: { type: string, enum: [outer] }, description: "Offer to omit the TLS handshake with the collector. The gateway accepts by repeating the header, if it has the collector and has verified the caller's certificate" }
       responses:
         '101': { description: The connection leads to the collector }
         default: { $ref: '#/components/responses/Problem' }

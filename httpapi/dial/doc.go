@@ -8,7 +8,7 @@
 // [Is] tests its error number on every system.
 //
 // The package implements neither HTTP nor TLS. Raft and gossip have their own transports, which share only the
-// machine's [Stack].
+// machine's [Stack]. [Enclosed] marks a tunnel that relies on the TLS connection around it.
 //
 // Subpackage proxy connects through an HTTP proxy, and tunnel carries the connections of sites that only dial out.
 package dial

@@ -16,6 +16,8 @@ const (
 	// relayedWrite limits one write to a distant intermediary, which forwards a TLS record only when it
 	// is complete. At 16 kbit/s this size takes 2 s. It fills three packets, and a full TLS record fits in four writes.
 	relayedWrite = 3 * (1448 - recordOverhead)
+	// maxRecord is the most data that one TLS record holds (RFC 8446, section 5.1).
+	maxRecord = 16 << 10
 )
 
 // Route opens a connection to address, which is host:port, in place of d.Dial. It may connect
@@ -95,6 +97,21 @@ func (c *Conn) Progress() {
 	defer c.mu.Unlock()
 	c.progressAt = time.Now()
 	c.heardAt = c.progressAt
+}
+
+// RecordLimit returns the most data that a TLS record on this connection should hold, or 0 for no limit. A tunnel wraps
+// each record in another one. A full record does not fit, and its last bytes would take a write of their own. Writes to
+// a distant peer are cut to whole packets instead.
+func (c *Conn) RecordLimit() int {
+	if c == nil || c.relay == nil || !c.relay.Reports {
+		return 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.isNearLocked() {
+		return 0
+	}
+	return maxRecord - recordOverhead
 }
 
 // Abort closes the TCP connection below conn, and then conn. Unlike the Close method of TLS, it

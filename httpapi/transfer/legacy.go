@@ -2,12 +2,13 @@ package transfer
 
 import (
 	"bytes"
-	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
 	"path"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // bucket-relay for Node.js does not escape names. Its uploader writes the name verbatim into the
@@ -56,8 +57,8 @@ func (l Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := conn.(*tls.Conn); ok {
-		return conn, nil // the Node.js uploader has no TLS, and net/http checks for this type
+	if _, ok := conn.(dial.Secured); ok {
+		return conn, nil // the Node.js uploader has no TLS, and net/http needs the state of TLS
 	}
 	return &legacyConn{conn.(halfCloser), legacyReader{Reader: conn}}, nil
 }

@@ -55,11 +55,18 @@ func (c *Control) dialNode(ctx context.Context, address string, dial httpapi.Dia
 // dialPlain opens an unencrypted connection to a Node.js collector.
 func (c *Control) dialPlain(ctx context.Context, open keyring.Dialer) (net.Conn, error) {
 	conn, err := open(ctx)
-	if err == nil && !c.guard.MayReuse(conn) {
+	if err != nil {
+		return nil, err
+	}
+	if keyring.IsEnclosed(conn) { // this node's table is outdated
+		_ = conn.Close() // no request was sent
+		return nil, fmt.Errorf("the address %s now belongs to an inbox of the gateway", conn.RemoteAddr())
+	}
+	if !c.guard.MayReuse(conn) {
 		_ = conn.Close() // no request was sent
 		return nil, fmt.Errorf("%s: %w", conn.RemoteAddr(), httpapi.ErrPlainOnly)
 	}
-	return conn, err
+	return conn, nil
 }
 
 // checkReceiver checks that the client node on a new connection may collect for the cluster that

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -93,8 +94,12 @@ func (s *state) forMembers(auth tls.ClientAuthType, now func() time.Time) *tls.C
 //
 // If members is set, a TLS peer must have the network key, and a plaintext connection fails with
 // ErrPlain unless plain is set. Otherwise Accept admits every peer, including plaintext ones, and
-// the caller must authorize each request. After an error, the caller must close conn.
+// the caller must authorize each request. A [*dial.Enclosed] is already secured then. After an error,
+// the caller must close conn.
 func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) {
+	if _, isEnclosed := conn.(*dial.Enclosed); isEnclosed && !members {
+		return conn, nil
+	}
 	first, isProxyHeader, err := peek(conn)
 	if err != nil {
 		return nil, err

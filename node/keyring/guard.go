@@ -279,7 +279,7 @@ func (k *trackedConn) Close() error {
 
 // checkTrust returns the reason why a connection would be rejected now, or nil.
 func (g *Guard) checkTrust(conn net.Conn) error {
-	secured, ok := conn.(*tlsConn)
+	secured, ok := conn.(dial.Secured)
 	if !ok {
 		if g.Rules().Plain {
 			return nil

@@ -32,8 +32,8 @@ func routableName(address string) string {
 
 // dialTLS connects to the node with the certificate name name. It sends the host of address as the server name. If
 // that does not lead to a node's certificate, it sends name instead, as members up to version 0.6.0 require. It then
-// starts with name at that address, until a handshake fails.
-func (i *Identity) dialTLS(ctx context.Context, address, name string, dial Dialer) (*tlsConn, error) {
+// starts with name at that address, until a handshake fails. An enclosed tunnel gets no handshake; see adoptOuter.
+func (i *Identity) dialTLS(ctx context.Context, address, name string, dial Dialer) (net.Conn, error) {
 	serverNames, host := []string{name}, routableName(address)
 	if _, preferred := i.byCertName.Load(address); preferred {
 		serverNames = []string{name, host}
@@ -45,6 +45,9 @@ func (i *Identity) dialTLS(ctx context.Context, address, name string, dial Diale
 		conn, err := dial(ctx)
 		if err != nil {
 			return nil, err
+		}
+		if IsEnclosed(conn) {
+			return i.adoptOuter(conn, name)
 		}
 		secured := i.client(conn, serverName, name)
 		if err = secured.HandshakeContext(ctx); err == nil {

@@ -46,6 +46,9 @@ type Dialer struct {
 }
 
 // Dial is a [dial.Route]. It tries each gateway in turn, starting with the gateway that worked last.
+//
+// If that gateway has the collector itself, the result may be a [*dial.Enclosed]. The collector then expects no TLS
+// handshake, and the caller must check the certificate of the enclosing connection instead.
 func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
 	if _, isSite := SiteOf(address); !isSite && !t.Always {
 		return t.Access.Route.Dial(ctx, d, address)
@@ -80,7 +83,8 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 	return nil, dialError(failure)
 }
 
-// hop holds the parameters of a request that one gateway forwards to another. It is zero for other requests.
+// hop holds the parameters of a request that one gateway forwards to another. It is zero for other requests. Only
+// those may omit the inner TLS, because a gateway's connection does not authenticate the sender.
 type hop struct {
 	local   bool // the request is not forwarded again
 	waiting int  // callers that wait for the same site at another gateway
@@ -93,13 +97,20 @@ func connectAt(ctx context.Context, access httpapi.Access, server string, d dial
 		query = "?" + queryLocal
 	}
 	conn, header, err := upgradeRequest{
-		access: access, server: server, timeout: d.Timeout, withToken: true, waiting: h.waiting,
+		access: access, server: server, timeout: d.Timeout, withToken: true, waiting: h.waiting, offersOuter: !h.local,
 		target: func(time.Duration) string { return pathTunnel + "/" + url.PathEscape(address) + query },
 	}.send(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return newStream(conn, dial.Relay{From: d.From, Address: address, Beyond: parseRoundTrip(header.Get(headerRoundTrip)), Stall: d.Stall}).timing, nil
+	s := newStream(conn, dial.Relay{From: d.From, Address: address, Beyond: parseRoundTrip(header.Get(headerRoundTrip)), Stall: d.Stall})
+	outer, isVerified := verifiedState(conn)
+	wasOffered := !h.local && isVerified
+	if !wasOffered || !isOuterOnly(header) {
+		return s.timing, nil
+	}
+	s.started = true // no TLS client reads from it
+	return &dial.Enclosed{Conn: s.timing, Outer: outer}, nil
 }
 
 // gatewayError says why no gateway has connected.

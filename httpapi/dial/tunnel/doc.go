@@ -3,7 +3,8 @@
 // A [Site] keeps a parked connection to each of its servers. The [Gateway] of a member holds these
 // connections, and joins one of them to a caller that asks for a collector of the site. A [Dialer] is
 // such a caller. [Endpoints] passes a connection to the listener of a collector or of the admin API.
-// The caller and the collector then run their own TLS handshake, so a gateway sees no file.
+// The caller and the collector then run their own TLS handshake, so a gateway sees no file that is meant for another
+// node. They omit that handshake if the collector is the gateway's own.
 //
 // # Protocol
 //
@@ -14,6 +15,10 @@
 //
 // A gateway rejects a forwarded request with the header Relay-Moved if another member has got the site's next
 // connection. The first gateway repeats the request there, and passes on the header Relay-Waiting.
+//
+// A caller that has verified the gateway's certificate adds "Relay-Encryption: outer" to the second request. The
+// gateway repeats the header in its response if it has the collector, has verified the caller's certificate, and the
+// request was not forwarded. The tunnel is then enclosed. Older nodes neither send nor repeat the header.
 //
 // A parked connection carries these messages until the site has answered 'C':
 //
@@ -31,6 +36,9 @@
 //
 // A parked connection is an idle connection that a site has opened to a gateway, and that waits for a caller. A
 // gateway keeps all of its parked connections in its lot, which has one bay for each site.
+//
+// The outer TLS connects a caller or a site to a gateway. The inner TLS connects the caller to the collector. An
+// enclosed tunnel has no inner TLS, and each end identifies the other by the outer TLS.
 //
 // A listing is a gateway's copy of the list of the sites that have a tunnel to another member.
 package tunnel

@@ -1,6 +1,7 @@
 package tunnel
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"sync"
@@ -45,18 +46,35 @@ func (e *Endpoints) Listen(name string) net.Listener {
 
 // connect returns an unbuffered connection to the listener of name, or errNoEndpoint.
 func (e *Endpoints) connect(name string) (net.Conn, error) {
+	caller, accepted := net.Pipe()
+	if err := e.deliver(name, dial.Accepted(acceptedPipe{accepted})); err != nil {
+		return nil, err
+	}
+	return caller, nil
+}
+
+// connectEnclosed is connect for a caller that makes no handshake. The listener identifies the caller by outer.
+func (e *Endpoints) connectEnclosed(name string, outer tls.ConnectionState) (net.Conn, error) {
+	caller, accepted := net.Pipe()
+	if err := e.deliver(name, &dial.Enclosed{Conn: dial.Accepted(acceptedPipe{accepted}), Outer: outer}); err != nil {
+		return nil, err
+	}
+	return enclosedPipe{caller}, nil
+}
+
+// deliver waits until the listener of name accepts conn, or returns errNoEndpoint.
+func (e *Endpoints) deliver(name string, conn net.Conn) error {
 	e.mu.Lock()
 	l := e.by[name]
 	e.mu.Unlock()
 	if l == nil {
-		return nil, errNoEndpoint
+		return errNoEndpoint
 	}
-	caller, accepted := net.Pipe()
 	select {
-	case l.conns <- dial.Accepted(acceptedPipe{accepted}):
-		return caller, nil
+	case l.conns <- conn:
+		return nil
 	case <-l.closed:
-		return nil, errNoEndpoint
+		return errNoEndpoint
 	}
 }
 

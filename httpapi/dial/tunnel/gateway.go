@@ -107,7 +107,7 @@ func (g *Gateway) Park(life context.Context, w http.ResponseWriter, r *http.Requ
 		return
 	}
 	defer done()
-	conn, err := switchProtocols(w, 0)
+	conn, err := switchProtocols(w, 0, false)
 	if err != nil {
 		return // the site tries again
 	}
@@ -138,6 +138,7 @@ func (g *Gateway) Connect(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer done()
+	to.outer = offeredState(r)
 	var target net.Conn
 	h := hop{local: r.URL.Query().Has(queryLocal), waiting: parseWaiting(r.Header)}
 	whileProcessing(w, func() {
@@ -147,7 +148,7 @@ func (g *Gateway) Connect(w http.ResponseWriter, r *http.Request) {
 		reject(w, r, err)
 		return
 	}
-	caller, err := switchProtocols(w, dial.Of(target).Measure().RoundTrip)
+	caller, err := switchProtocols(w, dial.Of(target).Measure().RoundTrip, isEnclosed(target))
 	if err != nil {
 		_ = target.Close() // it carried no data
 		return

@@ -2,6 +2,7 @@ package tunnel
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -24,6 +25,8 @@ type destination struct {
 	site      string        // node id; empty unless the address is a site's
 	collector fsm.Collector // zero for an admin API
 	revoked   bool          // the token that registered the collector is revoked
+	// outer may replace the caller's handshake if the collector is this member's own. It may be nil; see offeredState.
+	outer *tls.ConnectionState
 }
 
 func (d destination) isAdmin() bool { return d.site != "" && d.collector.ID == "" }
@@ -94,13 +97,23 @@ func (g *Gateway) open(ctx context.Context, d dial.Dialer, to destination, h hop
 	case c.External:
 		return g.openClient(ctx, d, to)
 	case c.Node == g.cfg.NodeID:
-		conn, err := g.cfg.Endpoints.connect(string(c.ID))
-		if err != nil {
-			return nil, unreachable("%v", err)
-		}
-		return conn, nil
+		return g.openOwn(to)
 	}
 	return g.openMember(ctx, d, to, h.local)
+}
+
+// openOwn connects to a collector of this member.
+func (g *Gateway) openOwn(to destination) (conn net.Conn, err error) {
+	name := string(to.collector.ID)
+	if to.outer != nil {
+		conn, err = g.cfg.Endpoints.connectEnclosed(name, *to.outer)
+	} else {
+		conn, err = g.cfg.Endpoints.connect(name)
+	}
+	if err != nil {
+		return nil, unreachable("%v", err)
+	}
+	return conn, nil
 }
 
 // openSite uses a tunnel to this gateway, or else a tunnel to another member.

@@ -91,8 +91,8 @@ type relay struct {
 }
 
 // serve relays between caller and target until one of them closes, and then closes both. The caller
-// must start with a TLS handshake. A collector would judge a plain request by its source address,
-// which is the gateway's.
+// must start with a TLS handshake, unless target is an enclosedPipe. Any other collector would judge a
+// plain request by its source address, which is the gateway's.
 func serve(caller, target net.Conn) {
 	r := &relay{caller: caller, target: target}
 	r.silence, r.progress = time.AfterFunc(maxSilence, r.close), time.AfterFunc(maxSilence, r.report)
@@ -128,9 +128,9 @@ func (r *relay) close() {
 func (r *relay) copyRequests() {
 	buf := make([]byte, requestBuffer)
 	isTargetReading := true
-	for first := true; ; first = false {
+	for needsHandshake := !isEnclosed(r.target); ; needsHandshake = false {
 		n, err := r.caller.Read(buf)
-		if n == 0 || first && buf[0] != tlsHandshake {
+		if n == 0 || (needsHandshake && buf[0] != tlsHandshake) {
 			return
 		}
 		if isTargetReading {

@@ -49,6 +49,8 @@ type upgradeRequest struct {
 	timeout   time.Duration
 	withToken bool
 	waiting   int // see headerWaiting
+	// offersOuter offers to omit the inner TLS, if the gateway's certificate is verified; see headerEncryption.
+	offersOuter bool
 	// target returns the path and the query. Its argument is the round trip to the server.
 	target func(roundTrip time.Duration) string
 }
@@ -100,6 +102,9 @@ func (u upgradeRequest) exchange(conn net.Conn, timer *dial.StallTimer) (http.He
 	req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {protocol}, "User-Agent": {""}}
 	if u.waiting > 0 {
 		req.Header.Set(headerWaiting, strconv.Itoa(u.waiting))
+	}
+	if _, isVerified := verifiedState(conn); u.offersOuter && isVerified {
+		req.Header.Set(headerEncryption, outerOnly)
 	}
 	u.access.Run.AddTo(req.Header)
 	if u.withToken {
@@ -155,7 +160,7 @@ func checkUpgrade(r *http.Request) error {
 
 // switchProtocols takes the connection from the HTTP server and responds 101. The connection no longer
 // counts against the limits of its listener. After an error the connection is closed.
-func switchProtocols(w http.ResponseWriter, roundTrip time.Duration) (net.Conn, error) {
+func switchProtocols(w http.ResponseWriter, roundTrip time.Duration, omitsInner bool) (net.Conn, error) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return nil, err
@@ -165,7 +170,7 @@ func switchProtocols(w http.ResponseWriter, roundTrip time.Duration) (net.Conn, 
 		dial.Abort(conn)
 		return nil, errors.New("the caller did not wait for the response")
 	}
-	if err := confirmUpgrade(conn, roundTrip); err != nil {
+	if err := confirmUpgrade(conn, roundTrip, omitsInner); err != nil {
 		dial.Abort(conn)
 		return nil, err
 	}
@@ -173,12 +178,16 @@ func switchProtocols(w http.ResponseWriter, roundTrip time.Duration) (net.Conn, 
 }
 
 // confirmUpgrade clears the deadlines of the HTTP server, and writes the response 101.
-func confirmUpgrade(conn net.Conn, roundTrip time.Duration) error {
+func confirmUpgrade(conn net.Conn, roundTrip time.Duration, omitsInner bool) error {
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s: %dus\r\n\r\n",
+	head := fmt.Sprintf("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s: %dus\r\n",
 		protocol, headerRoundTrip, roundTrip.Microseconds())
+	if omitsInner {
+		head += headerEncryption + ": " + outerOnly + "\r\n"
+	}
+	_, err := io.WriteString(conn, head+"\r\n")
 	return err
 }
 

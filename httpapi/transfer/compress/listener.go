@@ -48,7 +48,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	c := &serverConn{Conn: conn, listener: l, w: conn}
-	if secured, ok := conn.(*tls.Conn); ok {
+	if secured, ok := conn.(tlsStater); ok {
 		return securedConn{c, secured}, nil
 	}
 	return c, nil
@@ -146,10 +146,13 @@ func (c *serverConn) CloseWrite() error {
 // NetConn returns the wrapped connection.
 func (c *serverConn) NetConn() net.Conn { return c.Conn }
 
+// tlsStater is a connection that TLS protects: its own, or that of an enclosing tunnel.
+type tlsStater interface{ ConnectionState() tls.ConnectionState }
+
 // securedConn is a serverConn over TLS.
 type securedConn struct {
 	*serverConn
-	secured *tls.Conn
+	secured tlsStater
 }
 
 // ConnectionState lets net/http set Request.TLS.
