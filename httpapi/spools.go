@@ -106,7 +106,7 @@ type Target struct {
 	DeliveredBytes uint64 `json:"delivered_bytes,omitempty"` // total size of those files
 	// WireBytes counts the bytes that the outbox has exchanged with the collector's current address,
 	// in both directions. It is measured after compression, and includes retries, HTTP and TLS, but
-	// not TCP and IP.
+	// not TCP and IP, or the TLS connection that carries a tunnel.
 	WireBytes uint64 `json:"wire_bytes,omitempty"`
 	// Patched counts the delivered files that were sent as patches.
 	Patched uint64 `json:"patched,omitempty"`
