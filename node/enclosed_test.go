@@ -30,7 +30,7 @@ import (
 )
 
 // handshakeBytes is more than one small file costs, and less than a TLS handshake.
-const handshakeBytes = 2000
+const handshakeBytes = 4000
 
 // wireBytesTo returns the bytes that the node has exchanged with the inbox of another node, inside any tunnel.
 func (r *resident) wireBytesTo(to *resident) (bytes uint64) {

@@ -5,7 +5,7 @@ import (
 	"net"
 )
 
-// Enclosed is one end of a tunnel that needs no TLS of its own. The tunnel lies inside a TLS connection between the
+// Enclosed is one end of a tunnel that needs no TLS of its own. The tunnel is inside a TLS connection between the
 // same two processes, and both have agreed to use that connection's certificates.
 type Enclosed struct {
 	net.Conn

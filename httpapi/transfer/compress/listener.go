@@ -146,7 +146,7 @@ func (c *serverConn) CloseWrite() error {
 // NetConn returns the wrapped connection.
 func (c *serverConn) NetConn() net.Conn { return c.Conn }
 
-// tlsStater is a connection that TLS protects: its own, or that of an enclosing tunnel.
+// tlsStater is a connection that TLS protects, directly or around a tunnel.
 type tlsStater interface{ ConnectionState() tls.ConnectionState }
 
 // securedConn is a serverConn over TLS.
