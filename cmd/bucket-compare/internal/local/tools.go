@@ -41,7 +41,7 @@ func quickStartTool() *tool {
 	return &tool{
 		name:     "**bucket-relay**",
 		powerCut: "no loss; [duplicates only in an interval of milliseconds](guarantees.md)",
-		backlog:  "on disk, in one queue per collector; files stay there while an inbox is full",
+		backlog:  "on disk, in one queue per inbox; files stay there while an inbox is full",
 		transfer: quickStartTransfer,
 	}
 }
