@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"hash/crc32"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -94,9 +95,9 @@ func (i Issue) Affecting(files int, oldest time.Time) Issue {
 }
 
 // ForSpool returns the issue as the condition of its outbox or inbox. The reason names the queue if
-// the subject is one.
+// the subject is one, unless it names the queue's inbox already.
 func (i Issue) ForSpool() spool.Condition {
-	if i.Kind == KindQueue {
+	if i.Kind == KindQueue && !i.namesItsInbox() {
 		i.SetReason("%s: %s", message.Queue(i.Name), i.ReasonText())
 	}
 	return i.Condition
@@ -114,9 +115,23 @@ func (i Issue) ForNode() spool.Condition {
 	case KindNode, KindFleet, KindMember, KindNetwork, KindCluster:
 		return i.Condition
 	}
+	if i.Kind == KindQueue && i.namesItsInbox() {
+		return i.Condition
+	}
 	reason := i.ReasonText().Within(i.Name) // an outbox without a name is called by its path
 	i.SetReason("%s %s: %s", i.Kind, message.Subject{Kind: message.Kind(i.Kind), ID: i.Name}, reason)
 	return i.Condition
+}
+
+// namesItsInbox reports whether the reason of a queue's issue names the queue's inbox, which has the same name.
+func (i Issue) namesItsInbox() bool {
+	for _, part := range i.ReasonText() {
+		isInbox := part.Subject != nil && part.Subject.Kind == message.KindCollector
+		if isInbox && strings.HasSuffix(i.Name, "@"+part.Subject.ID) {
+			return true
+		}
+	}
+	return false
 }
 
 // Failure is a change that a reload could not make.
