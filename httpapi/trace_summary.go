@@ -70,7 +70,7 @@ func (s TraceSummary) Text(now time.Time, limit int) string {
 		}
 	}
 	if s.Partial {
-		text += "; the sender's records are incomplete, so there may be more collectors"
+		text += "; the sender's records are incomplete, so there may be more inboxes"
 	}
 	return text
 }

@@ -181,7 +181,7 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	n.saveMounts()
 	if n.cfg.Kind() != config.KindStatic {
 		for _, id := range orphans {
-			done.Left = append(done.Left, message.Format("collector %s stays in the table, and senders queue files for it until you run %s",
+			done.Left = append(done.Left, message.Format("inbox %s stays in the table, and senders queue files for it until you run %s",
 				message.CollectorID(id), message.RunOnMember("collectors rm", message.CollectorID(id))))
 		}
 	}
@@ -195,7 +195,7 @@ func (n *Node) followMoves(before []string, after []config.Collector) ([]network
 
 // describeMove explains what happens to the unread files of an inbox that has moved.
 func describeMove(m network.Move, collectors []config.Collector) message.Text {
-	text := message.Format("collector %s moved from %s to %s and keeps its queues; unread files were not moved", message.CollectorID(m.Collector), m.From, m.To)
+	text := message.Format("inbox %s moved from %s to %s and keeps its queues; unread files were not moved", message.CollectorID(m.Collector), m.From, m.To)
 	if slices.ContainsFunc(collectors, func(c config.Collector) bool { return c.Spool == m.To && c.Acknowledge == config.AcknowledgeProcessed }) {
 		return message.Format("%s; senders deliver the files that they retain again, so move only the files that do not arrive in the new directory, such as those from curl", text)
 	}

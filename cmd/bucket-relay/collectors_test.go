@@ -69,8 +69,8 @@ func TestCollectorsRemoveAndDrain(t *testing.T) {
 		"POST /v1/clusters/images/collectors/i1/drain": {""},
 	})
 	f.runAt(t, "collectors", "rm", "i1").check(t, 0, "collector i1 is removed")
-	f.runAt(t, "drain", "i1").check(t, 0, "collector i1 is draining and receives no new files")
-	f.runAt(t, "drain", "i1", "--undo").check(t, 0, "collector i1 is active again")
+	f.runAt(t, "drain", "i1").check(t, 0, "inbox i1 is draining and receives no new files")
+	f.runAt(t, "drain", "i1", "--undo").check(t, 0, "inbox i1 is active again")
 	got := f.runAt(t, "collectors", "rm", "nobody")
 	got.check(t, 1, "")
 	got.checkStderr(t, `"nobody"`, "not found", "'bucket-relay collectors --addr "+f.url+"' lists")

@@ -40,7 +40,7 @@ func TestHealthFailsForAnUnhealthyNetwork(t *testing.T) {
 		"no failure tolerance": {`{"leader":"n1","voters":2,"warnings":["an even number of voters: add a node"]}`,
 			[]string{"leader n1, 2 voters: can lose no more nodes", "warning: an even number of voters: add a node", "not healthy"}},
 		"no leader": {`{"voters":3,"failure_tolerance":1}`,
-			[]string{"no leader, 3 voters: the table of collectors cannot be changed", "not healthy"}},
+			[]string{"no leader, 3 voters: the table of inboxes cannot be changed", "not healthy"}},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

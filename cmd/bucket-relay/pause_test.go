@@ -14,12 +14,12 @@ const (
 func TestPauseWarnsIfAnOlderNodeStopsNothing(t *testing.T) {
 	for spools, want := range map[string]string{
 		`{"spools":[{"name":"lyon","kind":"inbox"}]}`:                            "this node has no outbox",
-		`{"spools":[{"name":"o1","kind":"outbox"}]}`:                             "no outbox of this node sends to collector lyon",
+		`{"spools":[{"name":"o1","kind":"outbox"}]}`:                             "no outbox of this node sends to inbox lyon",
 		strings.Replace(sendsToLyon, `[`, `[{"name":"lyon","kind":"inbox"},`, 1): "still accepts the files of other nodes",
 	} {
 		f := newFakeNode(t, map[string][]string{"POST /v1/pause": {pausedLyon}, "GET /v1/spools": {spools}})
 		got := f.runAt(t, "pause", "collector", "lyon")
-		got.check(t, 0, "collector lyon is paused")
+		got.check(t, 0, "inbox lyon is paused")
 		got.checkStderr(t, want, "on each sending node")
 	}
 	f := newFakeNode(t, map[string][]string{"POST /v1/pause": {pausedLyon}, "GET /v1/spools": {sendsToLyon}})
@@ -50,7 +50,7 @@ func TestPauseAndResumeResolveNamesForAnOlderNode(t *testing.T) {
 
 func TestPauseAtAnotherNode(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/pause": {`{"kind":"collector","name":"i1","inbox":true,"collector_name":"files on b"}`}})
-	f.runAt(t, "pause", "collector", "b", "--node", "b").check(t, 0, "collector files on b is paused", "all senders keep their files or use other inboxes")
+	f.runAt(t, "pause", "collector", "b", "--node", "b").check(t, 0, "inbox files on b is paused", "all senders keep their files or use other inboxes")
 	if !f.received("POST /v1/pause?node=b") {
 		t.Errorf("received %q", f.requests)
 	}
@@ -63,7 +63,7 @@ func TestResumeWarnsIfAnotherPauseRemains(t *testing.T) {
 			"status":"waiting","reason_code":"paused","reason":"paused by ops","remedy":"resume outbox o1"}]}`},
 	})
 	got := f.runAt(t, "resume", "collector", "lyon")
-	got.check(t, 0, "collector lyon resumed")
+	got.check(t, 0, "inbox lyon resumed")
 	got.checkStderr(t, "queue audit@lyon is still paused by ops; resume outbox o1")
 }
 

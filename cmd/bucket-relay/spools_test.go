@@ -102,7 +102,7 @@ func TestSpoolsShowsTheAgeOfFilesInFlightAndEachRemedyOnce(t *testing.T) {
 func TestSpoolsShowsPools(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{"spools":[{"name":"o1","kind":"outbox","queued":2,
 		"pools":[{"queue":"orders@","cluster":"orders","files":2,"oldest_s":5,"status":"waiting","reason":"paused"}]}]}`}})
-	if got := f.runAt(t, "spools"); !regexp.MustCompile(`(?m)^  to any collector of orders +2 +0 +5s +waiting: paused$`).MatchString(got.out) {
+	if got := f.runAt(t, "spools"); !regexp.MustCompile(`(?m)^  to any inbox of orders +2 +0 +5s +waiting: paused$`).MatchString(got.out) {
 		t.Errorf("got\n%s", got.out)
 	}
 }

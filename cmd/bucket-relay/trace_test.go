@@ -21,11 +21,11 @@ func TestTraceDescribesEachStep(t *testing.T) {
 		`TIME (UTC)               NODE  FILE              WHAT HAPPENED`,
 		`2026-07-01 12:00:00.000  n1    a\n\x1b[31m.json  was taken from outbox out`,
 		`2026-07-01 12:00:01.000  n1    a                 was moved from queue c@c1 to c@: it was away`,
-		`2026-07-01 12:00:02.000  n1    a                 was delivered to collector c2 on n2 as a~2 after 3 attempts; last error: busy; possible duplicate: it may have been published before`,
+		`2026-07-01 12:00:02.000  n1    a                 was delivered to inbox c2 on n2 as a~2 after 3 attempts; last error: busy; possible duplicate: it may have been published before`,
 		`2026-07-01 12:00:03.000  n1    a                 disappeared from queue c@c3 for an unknown reason`,
 		`2026-07-01 12:00:04.000  n9    a                 beamed: of a later version`,
-		`now                      n1    a                 was taken from the inbox of collector c1 by 'bucket-relay each': its command runs (2 attempts)`,
-		`now                      n1    a                 is waiting in outbox out for any collector of cluster c since 2026-07-01 12:00:00: queued for sending`,
+		`now                      n1    a                 was taken from inbox c1 by 'bucket-relay each': its command runs (2 attempts)`,
+		`now                      n1    a                 is waiting in outbox out for any inbox of cluster c since 2026-07-01 12:00:00: queued for sending`,
 		`                                                 remedy: start one`)
 	got.checkStderr(t, "n1 failed to record 7 events\n", "n1 has older events that are not shown\n", "no results from n3: it does not answer in time\n")
 	if !f.received("GET /v1/trace?name=" + url.QueryEscape("a&b=c #1.json")) {

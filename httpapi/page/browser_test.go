@@ -179,7 +179,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	press(b, "#dialog", "Skip the file")
 	wantChange(t, b, s, "skip 2026/a.jpg in images@images_b of camera")
 	press(b, stuckQueue, "Move")
-	b.Want("the destinations", text("#to", `any collector of archive.*images on n1`))
+	b.Want("the destinations", text("#to", `any inbox of archive.*images on n1`))
 	b.Want("the files that the rules cannot move", text("#dialog", `4 files would stay, because`))
 	press(b, "#dialog", "Move 200 files")
 	wantChange(t, b, s, "move images@images_b to ")

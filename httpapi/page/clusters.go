@@ -134,10 +134,10 @@ func (s *survey) collectorRows() map[string]*QueueRow {
 			row.Node, row.nodeID, row.State = cmp.Or(names[c.Node], c.Address), c.Node, c.State
 			row.Unreachable = failing[row.Queue.Queue]
 			if !c.Alive {
-				row.Unreachable = fmt.Sprintf("collector %s is unreachable", row.Name)
+				row.Unreachable = fmt.Sprintf("inbox %s is unreachable", row.Name)
 			}
 			if why := lockedOut[c.Node]; why != "" { // the table lists it as alive until it misses heartbeats
-				row.Unreachable = fmt.Sprintf("collector %s receives no files, because %s", row.Name, why)
+				row.Unreachable = fmt.Sprintf("inbox %s receives no files, because %s", row.Name, why)
 			}
 			rows[row.Queue.Queue] = row
 		}
@@ -157,7 +157,7 @@ func (s *survey) failingCollectors() map[string]string {
 				queue := httpapi.QueueName(t.Cluster, t.Collector)
 				switch {
 				case t.State == httpapi.TargetBackoff:
-					failing[queue] = cmp.Or(failing[queue], t.Reason, "deliveries to collector "+s.names.ofCollector(t.Collector)+" fail")
+					failing[queue] = cmp.Or(failing[queue], t.Reason, "deliveries to inbox "+s.names.ofCollector(t.Collector)+" fail")
 				case rates[route{sp.Kind, sp.Name, queue}].FilesPerS > 0: // an idle outbox has not tested the collector
 					working[queue] = true
 				}
@@ -236,7 +236,7 @@ func newClusterRow(name string, c httpapi.Cluster, queues []QueueRow) ClusterRow
 func (c ClusterRow) availability() spool.Condition {
 	switch {
 	case c.Collectors == 0:
-		return spool.Condition{Status: spool.StatusWaiting, Reason: "the cluster has no collectors", Remedy: "start a collector in this cluster; files for it wait until then"}
+		return spool.Condition{Status: spool.StatusWaiting, Reason: "the cluster has no inboxes", Remedy: "add an inbox to this cluster; files for it wait until then"}
 	case c.Reachable == 0:
 		var reasons []string
 		for _, q := range c.queues {
@@ -244,9 +244,9 @@ func (c ClusterRow) availability() spool.Condition {
 				reasons = append(reasons, q.Unreachable)
 			}
 		}
-		return spool.Condition{Status: statusDown, Reason: firstFew(reasons, 2, "; "), Remedy: "start a collector of this cluster, or check the network path to it; files wait in their outboxes until then"}
+		return spool.Condition{Status: statusDown, Reason: firstFew(reasons, 2, "; "), Remedy: "start an inbox of this cluster, or check the network path to it; files wait in their outboxes until then"}
 	case !slices.ContainsFunc(c.queues, func(q QueueRow) bool { return q.State == fsm.StateActive && q.Unreachable == "" }):
-		return spool.Condition{Status: spool.StatusWaiting, Reason: "all reachable collectors are draining", Remedy: "stop draining a collector, or start another one"}
+		return spool.Condition{Status: spool.StatusWaiting, Reason: "all reachable inboxes are draining", Remedy: "stop draining an inbox, or start another one"}
 	}
 	return spool.Condition{Status: spool.StatusOK}
 }

@@ -45,7 +45,7 @@ func (n collectorNames) ofPause(p httpapi.Pause) string {
 		return "queue for " + n.ofQueue(cluster, collector)
 	}
 	if p.Kind == httpapi.PauseCollector {
-		return "collector " + n.ofCollector(p.Name)
+		return "inbox " + n.ofCollector(p.Name)
 	}
 	return p.Kind + " " + p.Name
 }

@@ -20,7 +20,7 @@ func titles(problems []Problem) []string {
 func TestProblemsAreListedOnceWorstFirst(t *testing.T) {
 	t.Parallel()
 	problems := viewOf(t, newStuckNetwork(), "filter=nothing").Problems.Rows
-	want := []string{"down: Cluster orders has no reachable collector", "stuck: Files for images on n3 are stuck", "stuck: 250 dead letters in camera on n2"}
+	want := []string{"down: Cluster orders has no reachable inbox", "stuck: Files for images on n3 are stuck", "stuck: 250 dead letters in camera on n2"}
 	if !slices.Equal(titles(problems), want) {
 		t.Fatalf("got %q, want %q", titles(problems), want)
 	}
@@ -43,7 +43,7 @@ func TestProblems(t *testing.T) {
 		"none": {func(*fakeNetwork) {}, nil},
 		"one of two collectors is unreachable": {
 			func(s *fakeNetwork) { s.table.Clusters["images"].Collectors[0].Alive = false },
-			[]string{"waiting: Collector images on n1 is unreachable"},
+			[]string{"waiting: Inbox images on n1 is unreachable"},
 		},
 		"a stopped node": {
 			func(s *fakeNetwork) { s.nodes[2].Error = "the node is stopped" },

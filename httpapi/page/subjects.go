@@ -139,7 +139,7 @@ func (x subjects) addCluster(p *Problem, name string) (isExplained bool) {
 	switch {
 	case x.downClusters[name]:
 		p.Status = statusDown
-		p.Title, p.similar = "Cluster "+name+" has no reachable collector", "clusters have no reachable collector"
+		p.Title, p.similar = "Cluster "+name+" has no reachable inbox", "clusters have no reachable inbox"
 		p.Files, p.OldestS = c.Files-c.AtSites, c.OldestS
 		if i := slices.IndexFunc(c.queues, func(q QueueRow) bool { return len(q.In) > 0 }); i >= 0 {
 			p.Queue = &c.queues[i]
@@ -151,9 +151,9 @@ func (x subjects) addCluster(p *Problem, name string) (isExplained bool) {
 		return false
 	case len(unexplained) == 1:
 		p.Queue = &unexplained[0]
-		p.Title, p.similar = "Collector "+p.Queue.Name+" is unreachable", "collectors are unreachable"
+		p.Title, p.similar = "Inbox "+p.Queue.Name+" is unreachable", "inboxes are unreachable"
 	default:
-		p.Title, p.similar = "Cluster "+name+" has unreachable collectors", "clusters have unreachable collectors"
+		p.Title, p.similar = "Cluster "+name+" has unreachable inboxes", "clusters have unreachable inboxes"
 	}
 	return len(reasons) > 0 && len(unexplained) == 0
 }

@@ -185,7 +185,7 @@ func (in Invitations) warnings(req httpapi.InvitationRequest, servers []string) 
 	table, _ := in.Network.Table()
 	for _, cluster := range directoriesFor(req.Send) {
 		if _, known := table.Clusters[fsm.ClusterName(cluster)]; !known && !slices.Contains(req.Collect, cluster) {
-			all = append(all, fmt.Sprintf("the cluster %s does not exist yet; files for it wait until it has a collector", cluster))
+			all = append(all, fmt.Sprintf("the cluster %s does not exist yet; files for it wait until it has an inbox", cluster))
 		}
 	}
 	return all

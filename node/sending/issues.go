@@ -86,7 +86,7 @@ func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 func (v *view) waitingCondition() spool.Condition {
 	reason := "files are waiting in the former outbox " + v.path
 	if v.cause == nil {
-		return spool.Waiting(spool.CodeNotReady, reason, "if this persists, check the collectors that the other former outboxes are waiting for")
+		return spool.Waiting(spool.CodeNotReady, reason, "if this persists, check the inboxes that the other former outboxes are waiting for")
 	}
 	failure := diskguard.Explain(v.path, v.cause)
 	return spool.Stuck(spool.CodeDisk, reason+": "+failure.Reason, failure.Remedy)
@@ -147,7 +147,7 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 func withAbsence(own, absence message.Text) message.Text {
 	movesFiles := slices.ContainsFunc(own.Steps(), func(c message.Command) bool { return c.Name == "queue move" })
 	if absence != nil && movesFiles {
-		return message.Format("%s; to restore the collector, %s", own, absence)
+		return message.Format("%s; to restore the inbox, %s", own, absence)
 	}
 	return message.First(absence, own)
 }
@@ -176,7 +176,7 @@ func formerDeviceRemedy(q delivery.QueueStatus) message.Text {
 	if !strings.Contains(q.NodeName, "~") {
 		return nil
 	}
-	return message.Format("another device has the site's name; unless that device is about to take over the collector, run %s; "+
+	return message.Format("another device has the site's name; unless that device is about to take over the inbox, run %s; "+
 		"the queued files are kept, and %s then shows how to move them", message.RunOnMember("sites rm", message.Site(q.NodeName)), message.Run("queue ls"))
 }
 
@@ -200,5 +200,5 @@ func tokenRemedy(table fsm.Table, id fsm.CollectorID) message.Text {
 			create = create.With("--collect", message.Cluster(name))
 		}
 	}
-	return message.Format("give the collector's node a token from %s that also has the other scopes of its current token; the queued files are kept", create)
+	return message.Format("give the inbox's node a token from %s that also has the other scopes of its current token; the queued files are kept", create)
 }

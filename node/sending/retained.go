@@ -164,10 +164,10 @@ func causeOfRetention(q delivery.QueueStatus) retentionCause {
 		return retentionCause{message.Format("files have failed at %s", collector), FailedRemedy(q), true}
 	case isIdle:
 		return retentionCause{message.Format("the consumer of %s has stopped finishing files", collector),
-			message.Format("start or repair the program that reads the inbox of %s", collector), true}
+			message.Format("start or repair the program that reads %s", collector), true}
 	}
 	return retentionCause{message.Format("the consumer of %s has not finished them", collector),
-		message.Format("check that the program that reads the inbox of %s runs and keeps up", collector), false}
+		message.Format("check that the program that reads %s runs and keeps up", collector), false}
 }
 
 // FailedRemedy returns the remedy for the failed files that a queue retains, or nil if it has none.

@@ -38,7 +38,7 @@ func retaining(files int, bytes int64, change func(*Status, *delivery.QueueStatu
 }
 
 func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
-	const stopped = "the consumer of collector k1 has stopped finishing files"
+	const stopped = "the consumer of inbox k1 has stopped finishing files"
 	working := func(_ *Status, q *delivery.QueueStatus) { q.Retained.LastFinished = time.Now() }
 	unreachable := func(_ *Status, q *delivery.QueueStatus) {
 		q.State, q.Condition = delivery.StateBackoff, spool.Waiting("", "connection refused", "start it")
@@ -65,7 +65,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 
 		"half of the space":            {retaining(100, 1.23e9, nil), spool.StatusWaiting, "(about 1.2 GB) use at least half of the space available to the outbox, because " + stopped, "start or repair"},
 		"most of the space":            {retaining(100, 3e9, nil), spool.StatusStuck, stopped, "/srv/out"},
-		"a slow consumer fills a disk": {retaining(100, 3e9, working), spool.StatusStuck, "collector k1 has not finished them", "keeps up"},
+		"a slow consumer fills a disk": {retaining(100, 3e9, working), spool.StatusStuck, "inbox k1 has not finished them", "keeps up"},
 		"small files use whole blocks": {retaining(3000, 3000, func(s *Status, _ *delivery.QueueStatus) { s.Space.FreeBytes = 4e6 }), spool.StatusStuck, "space", ""},
 		"most of the inodes": {retaining(2000, 1, func(s *Status, _ *delivery.QueueStatus) { s.Space.Inodes, s.Space.FreeInodes = 5000, 1000 }),
 			spool.StatusStuck, "inodes", ""},
@@ -74,14 +74,14 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"most of the files":                {retaining(delivery.MaxRetained*3/4, 1, nil), spool.StatusStuck, stopped, ""},
 		"a slow consumer paces its sender": {retaining(delivery.MaxRetained, 1, working), spool.StatusWaiting, "has not finished them", ""},
 
-		"the collector is the cause": {retaining(100, 3e9, unreachable), spool.StatusStuck, "cannot ask collector k1 which files are processed (connection refused)", "start it"},
+		"the inbox is the cause": {retaining(100, 3e9, unreachable), spool.StatusStuck, "cannot ask inbox k1 which files are processed (connection refused)", "start it"},
 		"a stand-in has the files": {retaining(100, 3e9, func(s *Status, q *delivery.QueueStatus) { unreachable(s, q); q.Retained.Holder = "k2" }),
-			spool.StatusStuck, "the consumer of collector k2 has stopped", ""},
+			spool.StatusStuck, "the consumer of inbox k2 has stopped", ""},
 		"queries fail": {retaining(100, 3e9, func(_ *Status, q *delivery.QueueStatus) {
 			q.Condition = spool.Waiting(spool.CodeRetained, "503", "check it")
 		}),
-			spool.StatusStuck, "because of a problem with collector k1 (503)", "check it"},
-		"dead letters are the cause":   {retaining(100, 3e9, failed(50, false)), spool.StatusStuck, "files have failed at collector k1", "dead ls"},
+			spool.StatusStuck, "because of a problem with inbox k1 (503)", "check it"},
+		"dead letters are the cause":   {retaining(100, 3e9, failed(50, false)), spool.StatusStuck, "files have failed at inbox k1", "dead ls"},
 		"one dead letter is not":       {retaining(100, 3e9, failed(1, false)), spool.StatusStuck, stopped, ""},
 		"unless the outbox is ordered": {retaining(100, 3e9, failed(1, true)), spool.StatusStuck, "files have failed", "dead ls"},
 

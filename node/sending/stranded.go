@@ -95,14 +95,14 @@ func (q stranded) possibleOwner() string {
 
 // clusterRemedy returns the step that follows from the cluster's mode, or nil if the cluster has no active collector.
 func (q stranded) clusterRemedy() message.Text {
-	const condition = "if the collector will not return"
+	const condition = "if the inbox will not return"
 	cluster := q.table.Clusters[q.Cluster]
 	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool { return c.State == fsm.StateDraining || q.table.IsRevoked(c.Token) })
 	switch {
 	case len(active) == 0:
 		return nil
 	case !routing.IsAll(cluster.Mode) && (q.Ordered || q.Depth.Shared == 0): // a shared file from a time of mode all needs --to
-		return message.Format("%s, give the files to the other collectors with %s", condition, message.Run("queue move", message.Queue(q.Name)))
+		return message.Format("%s, give the files to the other inboxes with %s", condition, message.Run("queue move", message.Queue(q.Name)))
 	case routing.IsAll(cluster.Mode) && q.hasOnlyCopies(active):
 		return message.Format("%s and has no successor, discard its copy of the files with %s", condition, message.Run("queue drop", message.Queue(q.Name)))
 	}

@@ -50,7 +50,7 @@ func (t ownToken) explainUnclaimed(all []Unclaimed) {
 // noCollectorRemedy is the remedy for a managed outbox whose cluster has no collector.
 func (t ownToken) noCollectorRemedy() message.Text {
 	change := message.RunOnMember("sites set", message.Site(t.remedies.Site)).With("--no-send", message.Cluster(t.managedFor)).With("--send", message.Choice("CLUSTER"))
-	return message.Format("start a collector for that cluster; if the cluster's name is wrong, run %s, which leaves the files in their directory", change)
+	return message.Format("add an inbox for that cluster; if the cluster's name is wrong, run %s, which leaves the files in their directory", change)
 }
 
 // explainQueue returns the condition of a queue, corrected if the token is the cause.

@@ -106,17 +106,17 @@ func availability(name string, cluster httpapi.Cluster, failing map[string]bool,
 			active++
 		}
 	}
-	remedy = message.First(remedy, message.Of("check the nodes of the collectors, and the network path to them; files wait in their outboxes until then"))
+	remedy = message.First(remedy, message.Of("check the nodes of the inboxes, and the network path to them; files wait in their outboxes until then"))
 	switch {
 	case total == 0:
-		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no collectors",
-			message.Format("start a collector in this cluster; files for it wait until then; if the cluster is no longer used, run %s", message.RunOnMember("clusters rm", message.Cluster(name))))
+		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no inboxes",
+			message.Format("add an inbox to this cluster; files for it wait until then; if the cluster is no longer used, run %s", message.RunOnMember("clusters rm", message.Cluster(name))))
 	case reachable == 0:
-		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no reachable collector", remedy)
+		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no reachable inbox", remedy)
 	case active == 0:
-		return spool.Waiting(spool.CodeUnavailable, "all reachable collectors of cluster "+name+" are draining", "stop draining a collector, or start another one")
+		return spool.Waiting(spool.CodeUnavailable, "all reachable inboxes of cluster "+name+" are draining", "stop draining an inbox, or start another one")
 	case reachable < total:
-		return spool.Waiting(spool.CodeUnavailable, fmt.Sprintf("only %d of the %d collectors of cluster %s can be reached", reachable, total, name), remedy)
+		return spool.Waiting(spool.CodeUnavailable, fmt.Sprintf("only %d of the %d inboxes of cluster %s can be reached", reachable, total, name), remedy)
 	}
 	return spool.Condition{}
 }

@@ -250,7 +250,7 @@ func (r renderer) location(c Command) string {
 	case r.needsLogin(c):
 		return " on " + r.origin.Node
 	case c.Collector != nil:
-		return " on " + cmp.Or(c.Node, "the node of collector "+c.Collector.ID)
+		return " on " + cmp.Or(c.Node, "the node of inbox "+c.Collector.ID)
 	case c.AnyMember && !r.reader.Member:
 		return " on a member"
 	}

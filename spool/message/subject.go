@@ -30,14 +30,14 @@ type Subject struct {
 	Name string `json:"name,omitempty"` // what people read or type instead of the id, if that is known
 }
 
-// Collector returns the phrase "collector NAME". node is the name of the collector's node, and may be empty. It is
+// Collector returns the phrase "inbox NAME". node is the name of the collector's node, and may be empty. It is
 // shown beside the id if the reader does not know the collector.
 func Collector[S ~string](id S, node string) Text {
 	s := CollectorID(id)
 	if node != "" {
 		s.Name = s.ID + " on " + node
 	}
-	return Format("collector %s", s)
+	return Format("inbox %s", s)
 }
 
 // CollectorID returns the subject for a collector.

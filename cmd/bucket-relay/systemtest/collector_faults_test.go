@@ -248,7 +248,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 		stuck = append(stuck, dropFiles(t, out.dir, cluster, fileSizes...)...)
 	}
 	awaitFiles(t, dropFiles(t, out.dir, "well", fileSizes...), healthy)
-	awaitWaiting(t, up, "empty", "has no collectors")
+	awaitWaiting(t, up, "empty", "has no inboxes")
 	awaitWaiting(t, up, "nobody-knows", "unknown")
 	if left := len(out.waiting()); left != len(stuck) {
 		t.Errorf("%d files wait in the outbox, want %d", left, len(stuck))

@@ -31,7 +31,7 @@ func TestLoopbackCollectorInANetworkOfSeveralHostsIsStuck(t *testing.T) {
 	sender.awaitCollector("c1")
 	s := newSamples(82)
 	newProducer(t, out.dir, s).drop(3)
-	for n, remedy := range map[*node]string{sender: "on node n2, set the `address` of collector c on n2", owner: "on this node, set the `address` of collector c on n2"} {
+	for n, remedy := range map[*node]string{sender: "on node n2, set the `address` of inbox c on n2", owner: "on this node, set the `address` of inbox c on n2"} {
 		nodetest.Within(t, waitLimit, n.name+" to be stuck", func() (bool, string) {
 			st := n.status()
 			return st.Status == "stuck" && strings.Contains(st.Remedy, remedy), fmt.Sprintf("%+v", st)

@@ -56,11 +56,11 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	const at = `\S+ \S+ +`
 	hop := []string{
 		at + `n1 .* was taken from outbox first`,
-		at + `n2 .* was published in the inbox of collector mid on n2, from n1 \(not verified\)`,
-		at + `n1 .* was delivered to collector mid on n2`,
+		at + `n2 .* was published in inbox mid on n2, from n1 \(not verified\)`,
+		at + `n1 .* was delivered to inbox mid on n2`,
 	}
 	p.rename(name, []byte("hello"))
-	if errText := n3.awaitTrace(name, append(hop, `now +n2 .* is in the inbox of collector mid on n2 since .*: no consumer has taken it yet`, ` +remedy: .*`)...); errText != "" {
+	if errText := n3.awaitTrace(name, append(hop, `now +n2 .* is in inbox mid on n2 since .*: no consumer has taken it yet`, ` +remedy: .*`)...); errText != "" {
 		t.Errorf("unexpected warning for a complete trace: %s", errText)
 	}
 
@@ -68,8 +68,8 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	if err := os.Rename(filepath.Join(mid.dir, name), filepath.Join(second.dir, name)); err != nil {
 		t.Fatal(err)
 	}
-	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in the inbox of collector end on n3, from n2 \(not verified\) \(unverified route: n1\)`,
-		at+`n2 .* was delivered to collector end on n3`, `now +n3 .* is in the inbox of collector end on n3 .*`, ` +remedy: .*`)
+	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in inbox end on n3, from n2 \(not verified\) \(unverified route: n1\)`,
+		at+`n2 .* was delivered to inbox end on n3`, `now +n3 .* is in inbox end on n3 .*`, ` +remedy: .*`)
 	n1.awaitTrace(name, way...)
 	if errText := client.awaitTrace(name, way...); errText != "" {
 		t.Errorf("unexpected warning from a client node: %s", errText)
@@ -77,8 +77,8 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 
 	// The client can query the members, but they cannot query the client.
 	newProducer(t, till.dir, newSamples(2)).rename("sale.json", []byte("1"))
-	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in the inbox of collector end on n3, from n4 \(not verified\)`,
-		at+`n4 .* was delivered to collector end on n3`, `now .*`, ` +remedy: .*`)
+	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in inbox end on n3, from n4 \(not verified\)`,
+		at+`n4 .* was delivered to inbox end on n3`, `now .*`, ` +remedy: .*`)
 	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from n4 \(not verified\)`, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, "no results from n4: ") ||
 		!strings.Contains(errText, "run `bucket-relay trace` on its machine, 127.") || !regexp.MustCompile(`^.*\n\nSITE .*\nn4 .*\n`).MatchString(errText) {
 		t.Errorf("warning for a file from a client node: %q", errText)
@@ -92,7 +92,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	errText := n1.awaitTrace("late.json", append(hop, at+`n2 .* was taken from outbox second`,
-		`now +n2 .* is waiting in outbox second for collector end on n3 since .*: .*; .*tr.*`, ` +remedy: start n3, .*`)...)
+		`now +n2 .* is waiting in outbox second for inbox end on n3 since .*: .*; .*tr.*`, ` +remedy: start n3, .*`)...)
 	if !strings.HasPrefix(errText, "no results from n3: ") {
 		t.Errorf("warning for a dead node: %q", errText)
 	}

@@ -95,7 +95,7 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 	}
 	pollCommand(t, "the receipt in the trace of "+files[0], func() (bool, string) {
 		got := string(up.command("trace", files[0]))
-		return strings.Contains(got, "was delivered to collector deep"), got
+		return strings.Contains(got, "was delivered to inbox deep"), got
 	})
 
 	flat.options = []string{"subdirectories: true"}

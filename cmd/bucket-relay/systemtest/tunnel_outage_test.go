@@ -29,7 +29,7 @@ func TestSiteWithARevokedTokenStopsDialingUntilItHasANewOne(t *testing.T) {
 	site.awaitBody("/v1/status", "no tunnel is open")
 	s := newSamples(1)
 	newProducer(t, out.dir, s).drop(3)
-	site.awaitBody("/v1/spools", "collector up on hub is unreachable (no server is usable: ")
+	site.awaitBody("/v1/spools", "inbox up on hub is unreachable (no server is usable: ")
 	site.awaitBody("/v1/status", `"status":"stuck"`, `"error":"no server is usable: `, "revoked")
 
 	_, renewed := hub.recordedToken(scopes...)

@@ -136,7 +136,7 @@ func TestTraceAtASiteNamesOtherSites(t *testing.T) {
 		newProducer(t, out.dir, newSamples(1)).rename(out.name+".txt", []byte("text"))
 	}
 
-	truck.awaitMatch("trace across.txt", `to collector across on shop\n`, `(?m)^shop .* ok$`)
+	truck.awaitMatch("trace across.txt", `to inbox across on shop\n`, `(?m)^shop .* ok$`)
 	shop.awaitMatch("trace across.txt", `, from truck\n`, `(?m)^truck .* ok$`)
 	if text, _ := shop.cli("trace", "across.txt"); strings.Contains(text, truck.status().NodeID) {
 		t.Errorf("the trace shows a node id:\n%s", text)

@@ -88,8 +88,8 @@ function drain(row) {
   const path = `v1/clusters/${encodeURIComponent(row.cluster)}/collectors/${encodeURIComponent(row.collector)}/drain`;
   confirm({
     title: undo ? `Stop draining ${row.name}?` : `Drain ${row.name}?`,
-    body: [p(undo ? 'The collector will receive new files again.' : `The collector will receive no new files. The ${files(row.files)} already queued for it may still be delivered to it.`),
-      p(!undo && row.retained && `Its consumer has not processed ${files(row.retained.files)} yet. Senders send such files again if the collector is removed.`)],
+    body: [p(undo ? 'The inbox will receive new files again.' : `The inbox will receive no new files. The ${files(row.files)} already queued for it may still be delivered to it.`),
+      p(!undo && row.retained && `Its consumer has not processed ${files(row.retained.files)} yet. Senders send such files again if the inbox is removed.`)],
     button: undo ? 'Stop draining' : 'Drain',
   }, async () => {
     await change('POST', undo ? `${path}?undo` : path);
@@ -101,7 +101,7 @@ export function setMode(cluster) {
   const key = el('input', { id: 'key', value: cluster.key, autocomplete: 'off', spellcheck: false });
   const part = el('p', { hidden: cluster.mode !== 'key' }, el('label', { htmlFor: 'key' }, 'Routing key pattern: a regular expression for the file name, whose first group is the routing key'), key);
   const mode = el('select', { id: 'mode', onchange: () => { part.hidden = mode.value !== 'key'; } },
-    ...[['all', 'all: each collector gets every file'], ['one', 'one: each file goes to one collector'], ['key', 'key: files with the same routing key go to the same collector']]
+    ...[['all', 'all: each inbox gets every file'], ['one', 'one: each file goes to one inbox'], ['key', 'key: files with the same routing key go to the same inbox']]
       .map(([value, text]) => el('option', { value, selected: value === cluster.mode }, text)));
   confirm({
     title: `Mode of ${cluster.name}`,
@@ -120,14 +120,14 @@ function move(row) {
   addDestinations(to, row).catch((err) => notify(`Cannot list the destinations: ${err.message}`, true));
   const status = p('Counting …');
   let counted = [];
-  const submit = confirm({ title: `Move the files queued for ${row.collector ? row.name : `any collector of ${row.cluster}`}`, body: [el('p', {}, el('label', { htmlFor: 'to' }, 'To'), to), status], button: 'Move' }, async () => {
+  const submit = confirm({ title: `Move the files queued for ${row.collector ? row.name : `any inbox of ${row.cluster}`}`, body: [el('p', {}, el('label', { htmlFor: 'to' }, 'To'), to), status], button: 'Move' }, async () => {
     let done = 0, left = 0;
     for (const c of counted) {
       const got = await call('v1/queues/move', { node: c.node }, { ...c.change, before: c.time });
       done += got.files;
       left += got.left || 0;
     }
-    notify(`${files(done)} moved${left ? `; ${files(left)} not moved (in flight, or also queued for other collectors)` : ''}.`);
+    notify(`${files(done)} moved${left ? `; ${files(left)} not moved (in flight, or also queued for other inboxes)` : ''}.`);
   });
   const recount = async () => {
     const destination = to.value;
@@ -143,7 +143,7 @@ function move(row) {
       const n = now.reduce((sum, c) => sum + c.files, 0);
       const shared = now.reduce((sum, c) => sum + c.left, 0);
       status.textContent = `${files(n)} in ${count(now.length, 'outbox', 'outboxes')}. Files that arrive after this count are not affected.`;
-      if (shared) status.append(` ${files(shared)} would stay, because files that other collectors also receive cannot be routed again. Choose a destination to move them.`);
+      if (shared) status.append(` ${files(shared)} would stay, because files that other inboxes also receive cannot be routed again. Choose a destination to move them.`);
       submit.textContent = `Move ${files(n)}`;
       submit.disabled = n === 0;
     } catch (err) {
@@ -158,7 +158,7 @@ async function addDestinations(select, row) {
   const [queues, clusters] = await Promise.all([loadAll({ list: 'queues', of: row.cluster }), loadAll({ list: 'clusters' })]);
   const options = [
     ...queues.filter((q) => q.state).map((q) => [q.queue, `${q.name}${q.unreachable ? ' (unreachable)' : ''}`]),
-    ...clusters.filter((c) => c.mode).map((c) => [`${c.name}@`, `any collector of ${c.name}`]),
+    ...clusters.filter((c) => c.mode).map((c) => [`${c.name}@`, `any inbox of ${c.name}`]),
   ];
   options.sort((a, b) => a[1].localeCompare(b[1], 'en', { numeric: true }));
   select.append(...options.filter(([value]) => value !== row.queue).map(([value, text]) => el('option', { value }, text)));
@@ -209,12 +209,12 @@ export const filesForSite = ({ queued_for: queued, retained_for: retained }) => 
 ].filter(Boolean);
 
 export function removeSite(site) {
-  const collectors = site.collectors?.length ? ` and its ${count(site.collectors.length, 'collector')}` : '';
+  const collectors = site.collectors?.length ? ` and its ${count(site.collectors.length, 'inbox', 'inboxes')}` : '';
   const held = filesForSite(site);
   confirm({
     title: `Remove site ${site.name}?`, danger: true, button: 'Remove the site',
     body: [p(`Do this only if the site is retired. The network forgets the site${collectors}. No files are deleted.`),
-      ...held, p(held.length && 'In a cluster of mode one or key, these files go to other collectors. In a cluster of mode all, they keep their queues stuck until you move or drop them.'),
+      ...held, p(held.length && 'In a cluster of mode one or key, these files go to other inboxes. In a cluster of mode all, they keep their queues stuck until you move or drop them.'),
       p(site.files ? `The site last reported ${files(site.files)} that it has not delivered.` : 'The site last reported no files in its own outboxes.'),
       p(site.retained && `The site has the second copy of ${files(site.retained.files)} that no consumer has processed yet.`)],
   }, async () => {

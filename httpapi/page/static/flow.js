@@ -43,7 +43,7 @@ function drawHub(box, lane, select) {
   }
   setChildren(box, el('b', {}, lane.name),
     el('small', {}, join(lane.clusters > 1 ? count(lane.clusters, 'cluster') : lane.mode ? `mode ${lane.mode}` : 'not in the table', lane.files_per_s && rate(lane.files_per_s))),
-    el('small', { className: lane.reachable < lane.collectors || !lane.collectors ? 'alert' : '' }, lane.collectors ? `${number(lane.reachable)} of ${number(lane.collectors)} reachable` : 'no collectors'),
+    el('small', { className: lane.reachable < lane.collectors || !lane.collectors ? 'alert' : '' }, lane.collectors ? `${number(lane.reachable)} of ${number(lane.collectors)} reachable` : 'no inboxes'),
     lane.pool && el('small', { className: 'pool' }, `${number(lane.pool)} for any inbox`));
 }
 

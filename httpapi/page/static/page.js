@@ -64,7 +64,7 @@ function draw(view) {
   if (view.site) setText($('read-only'), 'Read-only. This page shows only this site.');
   drawProblems(view);
   drawSummary(view);
-  drawFlow($('diagram'), view.flow, { select: show, empty: state.filter ? 'Nothing matches the filter.' : 'No clusters yet. A cluster is created when its first collector registers.' });
+  drawFlow($('diagram'), view.flow, { select: show, empty: state.filter ? 'Nothing matches the filter.' : 'No clusters yet. A cluster is created when its first inbox registers.' });
   drawCharts(view);
   for (const time of document.querySelectorAll('time')) setText(time, relative(time.dateTime)); // also in lists that do not reload
   const totals = { clusters: view.summary.clusters, nodes: view.summary.nodes, dead: view.summary.dead };

@@ -14,15 +14,15 @@ export function clusterList() {
     make: () => expandable(clusterBody),
     update: (e, c) => e.show(c, ...cells(c, c.mode ? `mode ${c.mode}` : 'not in the table', `${number(c.reachable)} of ${number(c.collectors)} reachable`,
       join(backlog(c.files, c.oldest_s), c.at_sites && `${number(c.at_sites)} of them at sites`), c.pool ? `${files(c.pool)} for any inbox` : '')),
-    heading: heading('Cluster', 'Mode', 'Collectors', 'Backlog', 'Unassigned'),
-    empty: 'No clusters yet. A cluster is created when its first collector registers.',
+    heading: heading('Cluster', 'Mode', 'Inboxes', 'Backlog', 'Unassigned'),
+    empty: 'No clusters yet. A cluster is created when its first inbox registers.',
   });
 }
 
 function clusterBody(row) {
   const buttons = el('p', { className: 'buttons' });
   const queues = new PagedList({
-    query: () => ({ list: 'queues', of: row.item.name, filter: state.filter }), id: (q) => q.queue, make: makeRow, update: updateQueue, empty: 'The cluster has no collectors.',
+    query: () => ({ list: 'queues', of: row.item.name, filter: state.filter }), id: (q) => q.queue, make: makeRow, update: updateQueue, empty: 'The cluster has no inboxes.',
   });
   return {
     element: el('div', {}, buttons, queues.element),
@@ -50,7 +50,7 @@ const unprotected = (u) => u?.files && `${files(u.files)} unprotected${u.senders
 const queueName = (q) => (q.collector ? q.name : `any inbox of ${q.cluster}`);
 
 function updateQueue(row, q) {
-  const place = q.collector ? (q.state ? q.name === q.collector && `on ${q.node}` : 'no longer in the table') : 'for any collector';
+  const place = q.collector ? (q.state ? q.name === q.collector && `on ${q.node}` : 'no longer in the table') : 'for any inbox';
   describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q), retained(q.retained)));
   row.firstChild.title = q.collector ? `Collector id: ${q.collector}` : '';
   setButtons(row.lastChild, queueButtons(q));

@@ -150,7 +150,7 @@ async function unknownClusters({ send = [], collect }) {
   const known = ['*', ...await existingClusters()];
   return warnings({
     warnings: [...without(send, [...known, ...collect]).map((name) => `the cluster ${name} does not exist yet; files for it wait until it has a collector`),
-      ...without(collect, known).map((name) => `the cluster ${name} does not exist yet; this site will be its first collector`)],
+      ...without(collect, known).map((name) => `the cluster ${name} does not exist yet; this site will be its first inbox`)],
   });
 }
 
@@ -273,7 +273,7 @@ export async function revokeSite(site) {
     notify(`Cannot revoke ${site.name}: ${err.message}`, true);
     return;
   }
-  const fate = (inbox) => p(inbox.fails_over ? `The other collectors of ${inbox.cluster} take over its files, except those of ordered outboxes.`
+  const fate = (inbox) => p(inbox.fails_over ? `The other inboxes of ${inbox.cluster} take over its files, except those of ordered outboxes.`
     : `Files for ${shortName(`${inbox.cluster} on ${site.name}`)} wait at their senders until a new device takes over.`);
   confirm({
     title: `Revoke ${site.name}?`, button: 'Revoke the site', danger: true,

@@ -39,7 +39,7 @@ const stepTexts = {
 
 function recipient(s) {
   const [cluster, collector] = (s.queue || `@${s.spool || ''}`).split('@');
-  return shortName(s.collector_name) || collector || `any collector of ${cluster}`;
+  return shortName(s.collector_name) || collector || `any inbox of ${cluster}`;
 }
 
 const onPeer = (s) => (s.peer && !s.collector_name ? ` on ${s.peer}` : '');
@@ -117,7 +117,7 @@ function summaryText({ delivered, missing = [], processed, unprocessed = [], par
     return all.length && `${words} ${new Intl.ListFormat('en-GB').format(names)}`;
   });
   return [`Delivered to ${number(delivered)} of ${number(delivered + missing.length)}`, processed && `processed at ${number(processed)}`, ...parts,
-    partial && "the sender's records are incomplete, so there may be more collectors"].filter(Boolean).join('; ');
+    partial && "the sender's records are incomplete, so there may be more inboxes"].filter(Boolean).join('; ');
 }
 
 // siteLine draws a site of a trace like a row in the list of sites.

@@ -34,7 +34,7 @@ func (d diagnosis) condition() spool.Condition {
 		c.SetRemedy("if this persists, check %s and the network path to it", d.collector())
 	}
 	if d.holdsFilesInDoubt() {
-		c.SetReason("%s; files that the collector may have published do not fail over (failover_after: never)", c.ReasonText())
+		c.SetReason("%s; files that the inbox may have published do not fail over (failover_after: never)", c.ReasonText())
 		if c.Status == spool.StatusWaiting && !d.q.collector.isPaused() {
 			c.SetRemedy("restore %s, or accept possible duplicates and run %s", d.collector(), d.command("queue move").With("--to", message.Choice("COLLECTOR")))
 		}
@@ -87,7 +87,7 @@ func (d diagnosis) retryRemedy(f *file) message.Text {
 	case f.readErr != nil:
 		return openFilesRemedy(d.q.env.outbox)
 	}
-	return message.Format("if this persists, close %s in the program that reads the inbox of %s", f.item.Name, d.collector())
+	return message.Format("if this persists, close %s in the program that reads %s", f.item.Name, d.collector())
 }
 
 // unlisted describes a collector that is not in the table. Package sending replaces the remedy if another
@@ -95,10 +95,10 @@ func (d diagnosis) retryRemedy(f *file) message.Text {
 func (d diagnosis) unlisted() spool.Condition {
 	q := d.q
 	if d.files == 0 {
-		return spool.Condition{Status: spool.StatusOK, Reason: "the collector is no longer registered"}
+		return spool.Condition{Status: spool.StatusOK, Reason: "the inbox is no longer registered"}
 	}
 	c := spool.Stuck(spool.CodeStranded, message.Format("%s is not registered in cluster %s", d.collector(), q.cluster),
-		message.Format("the files are kept; start a collector in cluster %s", message.Cluster(q.cluster)))
+		message.Format("the files are kept; add an inbox to cluster %s", message.Cluster(q.cluster)))
 	c.Since = q.collector.unlistedSince
 	return c
 }
@@ -238,14 +238,14 @@ func (p *pool) conditionLocked(r *router, depth outbox.Depth) spool.Condition {
 	period, now := p.env.period.Load(), time.Now()
 	switch {
 	case p.fault != nil:
-		return diskCondition(fmt.Errorf("cannot distribute files to the collectors: %w", p.fault), p.env.outbox)
+		return diskCondition(fmt.Errorf("cannot distribute files to the inboxes: %w", p.fault), p.env.outbox)
 	case depth.Files == 0:
 		return healthy
 	case !r.pauseOf(p.cluster, "").OK():
 		return r.pauseOf(p.cluster, "")
 	case len(r.listed[p.cluster]) == 0:
-		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no collectors", p.cluster),
-			message.Format("start a collector in that cluster, or move the files to another cluster with %s",
+		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no inboxes", p.cluster),
+			message.Format("add an inbox to that cluster, or move the files to another cluster with %s",
 				message.Run("queue move", message.Queue(p.files.Name())).With("--to", message.Choice("CLUSTER@"))))
 	case period.closed && !p.files.HasUrgent():
 		return period.condition(&p.env.cfg)
@@ -257,8 +257,8 @@ func (p *pool) conditionLocked(r *router, depth outbox.Depth) spool.Condition {
 
 // noneAvailable describes a cluster whose collectors accept no files. It names the first paused inbox.
 func noneAvailable(cluster fsm.ClusterName, queues []*queue) spool.Condition {
-	c := spool.Waiting(spool.CodeRetrying, message.Format("no collector of cluster %s is accepting files", cluster),
-		message.Format("if this persists, check the collectors of cluster %s and their nodes", message.Cluster(cluster)))
+	c := spool.Waiting(spool.CodeRetrying, message.Format("no inbox of cluster %s is accepting files", cluster),
+		message.Format("if this persists, check the inboxes of cluster %s and their nodes", message.Cluster(cluster)))
 	for _, q := range queues {
 		if pause := q.inboxPause(); pause != nil {
 			c.SetReason("%s; %s", c.ReasonText(), pause)

@@ -146,7 +146,7 @@ func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
 func (d diagnosis) blocked(first *file) spool.Condition {
 	c := d.stuckFile(first)
 	if c.OK() {
-		c = spool.Stuck(spool.CodeBlocked, message.Format("%s rejects it: %s", d.collector(), first.reason), "remove the cause at the collector, and the file is retried")
+		c = spool.Stuck(spool.CodeBlocked, message.Format("%s rejects it: %s", d.collector(), first.reason), "remove the cause at the inbox, and the file is retried")
 	}
 	if first.code == outbox.CodeCorrupt {
 		c = spool.Stuck(spool.CodeBlocked, first.reason, fmt.Sprintf("check the disk, then restore the content of %s and the file is sent in its position "+

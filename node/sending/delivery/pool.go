@@ -162,7 +162,7 @@ func (p *pool) expire() error {
 		old := slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isOld(it) })
 		p.files.Return(slices.DeleteFunc(items, isOld)...)
 		reasons := slices.Repeat([]outbox.Reason{{Code: codeMaxAge, Cluster: string(p.cluster),
-			Reason: "older than max_age (" + maxAge.String() + "); no collector of the cluster was available"}}, len(old))
+			Reason: "older than max_age (" + maxAge.String() + "); no inbox of the cluster was available"}}, len(old))
 		left, deadErr := p.files.DeadLetter(p.env.ctx, old, reasons)
 		p.env.events.deadLetters(p.files.Name(), old, reasons, left)
 		p.files.Return(left...)

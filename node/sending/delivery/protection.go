@@ -66,7 +66,7 @@ func (q *queue) unprotected(kind receiptKind, isHere bool) message.Text {
 		if node := q.nodeNameLocked(); node != "" {
 			site = message.Site(node)
 		}
-		return message.Format("%s does not acknowledge processed files, unlike other collectors of its cluster; run %s, "+
+		return message.Format("%s does not acknowledge processed files, unlike other inboxes of its cluster; run %s, "+
 			"or for a site run %s; its node needs release 0.5.0", name, message.AddAtCollector(q.id, string(q.cluster)+",processed"),
 			message.RunOnMember("sites set", site).With("--collect", message.Word(string(q.cluster)+",processed")))
 	case q.env.cfg.MaxAge > 0:

@@ -36,9 +36,9 @@ func TestModeOnePrefersACollectorOnAnotherNode(t *testing.T) {
 
 func TestUnprotectedFilesAreExplained(t *testing.T) {
 	for want, prepare := range map[string]func(*retainFixture){
-		"":                        func(*retainFixture) {},
-		"max_age":                 func(b *retainFixture) { b.cfg.MaxAge = time.Hour },
-		"unlike other collectors": func(b *retainFixture) { b.change("192.0.2.1", func(in *fakeInbox) { in.final = true }) },
+		"":                     func(*retainFixture) {},
+		"max_age":              func(b *retainFixture) { b.cfg.MaxAge = time.Hour },
+		"unlike other inboxes": func(b *retainFixture) { b.change("192.0.2.1", func(in *fakeInbox) { in.final = true }) },
 		"on this machine": func(b *retainFixture) {
 			b.cfg.OwnAddrs = func() []netip.Addr { return []netip.Addr{netip.MustParseAddr("192.0.2.1")} }
 		},

@@ -17,8 +17,8 @@ func TestRemedyFitsTheReasonWhyFilesStay(t *testing.T) {
 		"drained": {Name: "drained", Collectors: []fsm.Collector{{State: fsm.StateDraining}}},
 	}
 	for cluster, want := range map[string]intake.Reason{
-		"drained": {Kind: intake.NoCollector, Remedy: "start another collector", Cluster: "drained"},
-		"empty":   {Kind: intake.NoCollector, Remedy: "start a collector", Cluster: "empty"},
+		"drained": {Kind: intake.NoCollector, Remedy: "add another inbox", Cluster: "drained"},
+		"empty":   {Kind: intake.NoCollector, Remedy: "add an inbox", Cluster: "empty"},
 		"ordres":  {Kind: intake.UnknownCluster, Remedy: "correct the cluster's name", Cluster: "ordres"},
 	} {
 		got := r.admit(intake.File{Name: cluster}).Reason

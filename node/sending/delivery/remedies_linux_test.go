@@ -362,7 +362,7 @@ func TestOrderedQueueIsNotUnpackedForANodeJSCollector(t *testing.T) {
 		b.start()
 		b.complete("1")
 		b.advance(time.Minute)
-		if remedy := b.status("a").Condition.Remedy; !strings.Contains(remedy, "replace collector a") || strings.Contains(remedy, "unpack") {
+		if remedy := b.status("a").Condition.Remedy; !strings.Contains(remedy, "replace inbox a") || strings.Contains(remedy, "unpack") {
 			t.Errorf("got the remedy %q", remedy)
 		}
 	})

@@ -37,7 +37,7 @@ func (u *Uploader) NewResend(to string, ignoreRules bool) (*Resend, error) {
 	if to != "" && !strings.Contains(to, "@") {
 		cluster, ok := u.clusterOf(fsm.CollectorID(to))
 		if !ok {
-			return nil, targetError("collector %s is not registered; %s lists the names and ids", to, message.Run("collectors").With("--wide").Mention())
+			return nil, targetError("inbox %s is not registered; %s lists the names and ids", to, message.Run("collectors").With("--wide").Mention())
 		}
 		to = outbox.QueueName(string(cluster), to)
 	}

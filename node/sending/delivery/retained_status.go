@@ -97,7 +97,7 @@ func (d diagnosis) retainedFilesKeepKeys() bool {
 func (d diagnosis) keepsRoutingKeys() spool.Condition {
 	return spool.Waiting(spool.CodeDraining, message.Format("%s is draining, but still receives new files, because the outbox is ordered and earlier files are not processed yet", d.collector()),
 		message.Format("stop adding files to the outbox until the queue retains none; or run %s, "+
-			"which also gives the retained files to the other collectors, flagged as possible duplicates", d.command("queue move")))
+			"which also gives the retained files to the other inboxes, flagged as possible duplicates", d.command("queue move")))
 }
 
 // condition reports queries that keep failing, a collector that keeps losing its files, and files that are not durable.
@@ -116,7 +116,7 @@ func (h *holder) condition() spool.Condition {
 		}
 	case h.recoveries >= reportedFailures && len(h.files)+h.from.files.Delivered().Released > 0:
 		c = spool.Waiting(spool.CodeRetained, message.Format("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),
-			"check that its inbox is on a persistent disk, and that only one collector responds at its address")
+			"check that the inbox is on a persistent disk, and that only one inbox responds at its address")
 	case !h.unstoredSince().IsZero():
 		c = spool.Waiting(spool.CodeRetained, "retained files may not survive a power cut, because they or their receipts could not be synced: "+disk.RootCauseText(h.unstored.err),
 			message.Format("%s; this warning ends when the files are processed", diskRemedy(h.env.outbox)))
@@ -152,7 +152,7 @@ func (d diagnosis) full() spool.Condition {
 	rt := &d.q.retention
 	h := slices.MaxFunc(rt.holders, func(a, b *holder) int { return len(a.files) - len(b.files) })
 	c := spool.Waiting(spool.CodeRetained, message.Format("the queue sends no more files, because it retains its limit of %d files until the consumer of %s has processed them", rt.limit, h.name()),
-		message.Format("start or repair the consumer of the inbox of %s; if that inbox is never emptied, run %s", h.name(), message.AddAtCollector(h.to.id, string(d.q.cluster)+",no-processed")))
+		message.Format("start or repair the consumer of %s; if that inbox is never emptied, run %s", h.name(), message.AddAtCollector(h.to.id, string(d.q.cluster)+",no-processed")))
 	if h.isHeldUpByFailures() {
 		c.SetRemedy("the consumer of %s has failed to process files; %s", h.name(), FailedRemedy(h.to.id))
 		c = c.WithCause("failed")

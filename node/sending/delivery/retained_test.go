@@ -106,7 +106,7 @@ func TestUnreachableHolderCausesNoRepeat(t *testing.T) {
 		b.routes(to("c"), cluster("c", fsm.ModeOne, "a", "b"))
 		b.change("a", func(in *fakeInbox) { in.down = true })
 		b.advance(10 * time.Second)
-		if c := b.status("a").Condition; c.Status != spool.StatusWaiting || !strings.Contains(c.Reason, "cannot ask collector a") {
+		if c := b.status("a").Condition; c.Status != spool.StatusWaiting || !strings.Contains(c.Reason, "cannot ask inbox a") {
 			t.Errorf("condition %+v", c)
 		}
 		b.up.SetDown(map[fsm.CollectorID]bool{"a": true})
@@ -274,7 +274,7 @@ func TestFullQueueStopsAndResumes(t *testing.T) {
 		b.deliver(numbered("f", 8)...)
 		b.advance(time.Minute)
 		b.wantRetained("a", 3, 5)
-		if c := b.status("a").Condition; c.Status != spool.StatusStuck || c.Code != spool.CodeRetained || !strings.Contains(c.Remedy, "consumer of the inbox of collector a") {
+		if c := b.status("a").Condition; c.Status != spool.StatusStuck || c.Code != spool.CodeRetained || !strings.Contains(c.Remedy, "consumer of inbox a") {
 			t.Errorf("condition %+v", c)
 		}
 		b.consume("a", spool.ProcessingDone, "f0000")

@@ -126,7 +126,7 @@ func TestFileWaitsForAnUnknownOrEmptyCluster(t *testing.T) {
 		b.drop("1.a", "2.b", "3.n", "4.x")
 		b.advance(time.Second)
 		b.wantHas("a", "4.x")
-		for _, reason := range []string{"cluster none is unknown", "cluster empty has no collectors"} {
+		for _, reason := range []string{"cluster none is unknown", "cluster empty has no inboxes"} {
 			if s := b.dump(); !strings.Contains(s, reason) {
 				t.Errorf("%q is not reported:\n%s", reason, s)
 			}

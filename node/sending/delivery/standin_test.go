@@ -171,7 +171,7 @@ func TestPermanentRejectionByAStandIn(t *testing.T) {
 		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "f")
 		b.failing(map[string]error{"a": errLost, "b": failWith(link.Permanent, "too-large")})
 		b.advance(time.Minute)
-		if dead := b.dead(); len(dead) != 1 || !strings.Contains(dead[0].Reason.Reason, "delivery to collector b failed") {
+		if dead := b.dead(); len(dead) != 1 || !strings.Contains(dead[0].Reason.Reason, "delivery to inbox b failed") {
 			t.Errorf("dead letters: %+v", dead)
 		}
 		b.stop()

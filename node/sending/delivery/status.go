@@ -54,7 +54,7 @@ type Retained struct {
 	Holder     fsm.CollectorID
 	HolderNode string
 	// AtStandIns is how many of the files are at other collectors after a fail-over. StandIns describes those
-	// collectors, such as "collector b on n2 and collector c on n3".
+	// collectors, such as "inbox b on n2 and inbox c on n3".
 	AtStandIns int
 	StandIns   message.Text
 	// Behind is how many of the files are processed or discarded. An ordered queue keeps them until the

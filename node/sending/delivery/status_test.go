@@ -89,10 +89,10 @@ func TestReasonNamesTheCollectorAndItsNode(t *testing.T) {
 		err  error
 		want string
 	}{
-		{"id-1", refused, "collector invoices on depot-lyon is unreachable at 10.0.0.7:10089 (connection refused)"},
-		{"id-2", refused, "collector invoices is unreachable at 10.0.0.7:10089 (connection refused)"},
+		{"id-1", refused, "inbox invoices on depot-lyon is unreachable at 10.0.0.7:10089 (connection refused)"},
+		{"id-2", refused, "inbox invoices is unreachable at 10.0.0.7:10089 (connection refused)"},
 		{"id-1", &link.Error{Outcome: link.Refused, Status: 507, Code: "full", Detail: "the disk is full"},
-			"delivery to collector invoices on depot-lyon failed: the disk is full (full)"},
+			"delivery to inbox invoices on depot-lyon failed: the disk is full (full)"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cl := cluster("c", fsm.ModeAll, "invoices")

@@ -209,7 +209,7 @@ func (t *triage) delay(f *file, retryAfter time.Duration) {
 // receiverName names the receiving collector in a reason that a dead letter may store.
 func (r *request) receiverName() message.Text {
 	if node := r.env.nodeName(r.node); node != "" {
-		return message.Format("collector %s on %s", r.to.cluster, node)
+		return message.Format("inbox %s on %s", r.to.cluster, node)
 	}
 	return message.Collector(r.to.id, "")
 }

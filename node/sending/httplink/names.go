@@ -25,14 +25,14 @@ func needsSupport(o link.Offer, mayBeLegacy bool) bool {
 func checkName(caps link.Capabilities, o link.Offer) error {
 	switch name := o.Name; {
 	case caps.Accepts < spool.AcceptsTree && needsTree(o):
-		return &link.Error{Outcome: link.Refused, Code: link.CodeNoTree, Detail: "the collector does not accept hidden files, executable files or directories"}
+		return &link.Error{Outcome: link.Refused, Code: link.CodeNoTree, Detail: "the inbox does not accept hidden files, executable files or directories"}
 	case caps.Accepts < spool.AcceptsSubdirectories && strings.Contains(name, "/"):
-		return &link.Error{Outcome: link.Refused, Code: link.CodeNoSubdirectories, Detail: "the collector does not accept files in subdirectories"}
+		return &link.Error{Outcome: link.Refused, Code: link.CodeNoSubdirectories, Detail: "the inbox does not accept files in subdirectories"}
 	case caps.Legacy && (isExtended(name) || len(transfer.LegacyName(name)) > maxLegacyNameBytes):
 		return &link.Error{Outcome: link.Refused, Code: link.CodeLegacyName, Detail: "the Node.js collector cannot store a file under this name"}
 	case !caps.ExtendedNames && isExtended(name):
 		return &link.Error{Outcome: link.Refused, Code: link.CodeNoExtendedNames,
-			Detail: "the collector runs an older version, which rejects direction marks and names of more than 200 bytes"}
+			Detail: "the inbox runs an older version, which rejects direction marks and names of more than 200 bytes"}
 	}
 	return nil
 }

@@ -152,7 +152,7 @@ func TestIncompleteHistoryCannotTell(t *testing.T) {
 			n.n2.node = httpapi.HistoryNode{FromStart: true, Since: new(utc("07-01 22:30"))}
 		}, "unknown ?shop-2", "history only since 2026-07-01 22:30"},
 		{"inbox on a site", func(n *fakeNetwork) { n.collectAt("id-depot") }, "unknown ?shop-2", "not on a member"},
-		{"no inbox", func(n *fakeNetwork) { n.table.Clusters = nil }, "missing shop-2", "cluster sales has no collector"},
+		{"no inbox", func(n *fakeNetwork) { n.table.Clusters = nil }, "missing shop-2", "cluster sales has no inbox"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			simulate(t, nightly, "07-01 12:00", func(n *fakeNetwork) {

@@ -59,7 +59,7 @@ func (t *ruleTracker) report(v verdict, s scope, now time.Time) result {
 		}
 	case len(s.senders) == 0 && !s.hasCollector:
 		e.State = httpapi.ExpectUnknown
-		c = spool.Waiting(spool.CodeExpect, fmt.Sprintf("cluster %s has no collector, and no site that matches %s may send to it, so no file is expected", t.Cluster, strings.Join(t.From, ", ")),
+		c = spool.Waiting(spool.CodeExpect, fmt.Sprintf("cluster %s has no inbox, and no site that matches %s may send to it, so no file is expected", t.Cluster, strings.Join(t.From, ", ")),
 			message.Format("compare `cluster` with the names in %s, and `from` with those in %s", message.RunOnMember("clusters"), message.RunOnMember("sites")))
 	case len(s.senders) == 0 && s.hasBarredSites:
 		e.State = httpapi.ExpectUnknown
@@ -97,7 +97,7 @@ func (t *ruleTracker) missingCondition(v verdict, s scope) spool.Condition {
 	remedy := message.Format("check the program that writes the file at each of these senders; %s shows whether a site is silent or has waiting files", message.RunOnMember("sites"))
 	switch {
 	case !s.hasCollector:
-		remedy = message.Format("cluster %s has no collector; compare the name with %s", message.Cluster(t.Cluster), message.RunOnMember("clusters"))
+		remedy = message.Format("cluster %s has no inbox; compare the name with %s", message.Cluster(t.Cluster), message.RunOnMember("clusters"))
 	case len(t.From) == 0:
 		remedy = message.Format("check the program that writes the file; %s shows whether it waits in an outbox", message.RunOnMember("spools").With("--all"))
 	}

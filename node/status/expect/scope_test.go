@@ -32,7 +32,7 @@ func TestNameThatNoNodeHasIsReported(t *testing.T) {
 }
 
 func TestReasonNamesAClusterThatNoSiteMaySendTo(t *testing.T) {
-	for cluster, want := range map[string]string{"sale": "cluster sale has no collector", "sales": "no site that matches shop-* may send to cluster sales"} {
+	for cluster, want := range map[string]string{"sale": "cluster sale has no inbox", "sales": "no site that matches shop-* may send to cluster sales"} {
 		rule := nightly
 		rule.Cluster, rule.From = cluster, []string{"shop-*"}
 		simulate(t, rule, "07-01 12:00", func(n *fakeNetwork) {

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/health"
@@ -33,7 +34,15 @@ func (t tracker) keepStoredIDs(current map[string]observation) {
 }
 
 // variableText matches the parts of a reason that a restart can change: the node of a removed collector, and an example.
-var variableText = regexp.MustCompile(`^(collector \S+) on \S+| \(example file: .*`)
+var variableText = regexp.MustCompile(`^(inbox \S+) on \S+| \(example file: .*`)
+
+// renamed replaces the word that version 0.8.0 and older used for an inbox.
+var renamed = strings.NewReplacer("collectors", "inboxes", "collector", "inbox")
+
+// lastingText returns the part of a reason that neither a restart nor an upgrade changes.
+func lastingText(reason string) string {
+	return variableText.ReplaceAllString(renamed.Replace(reason), "$1")
+}
 
 // continues reports whether a stored event with another id describes the observed problem.
 func (o observation) continues(stored Event) bool {
@@ -44,7 +53,7 @@ func (o observation) continues(stored Event) bool {
 	if o.Kind == string(health.KindQueue) && stored.Code == "" && o.Code != "" {
 		return true // the reason may name another file or error by now
 	}
-	return stored.Reason == o.Reason || variableText.ReplaceAllString(stored.Reason, "$1") == variableText.ReplaceAllString(o.idReason, "$1")
+	return renamed.Replace(stored.Reason) == renamed.Replace(o.Reason) || lastingText(stored.Reason) == lastingText(o.idReason)
 }
 
 // siteCause identifies the cause of a stuck site. An older site reports no code, so its remedy stands for the cause.

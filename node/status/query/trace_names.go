@@ -76,7 +76,7 @@ func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 		name, node := names.OfQueue(r.Queue), names.Node(id)
 		switch {
 		case id == "":
-			r.Name = "any collector of " + cluster
+			r.Name = "any inbox of " + cluster
 		case name == "":
 			r.Name = cmp.Or(r.Name, r.Queue)
 		case len(clusters) > 1 || !clusters[cluster] || name != httpapi.CollectorName(cluster, node):

@@ -110,7 +110,7 @@ const remedyInvalidEntry = "move these entries away, or replace them with regula
 
 // Unrouted returns the reason of a file to which the rules give no cluster.
 func Unrouted(text string) Reason {
-	return Reason{Code: CodeUnrouted, Text: text, Remedy: "add a rule that matches the files, or start a collector for their cluster"}
+	return Reason{Code: CodeUnrouted, Text: text, Remedy: "add a rule that matches the files, or add an inbox for their cluster"}
 }
 
 // Unreadable returns the reason of a file that cannot be read.

@@ -3,12 +3,12 @@ package cli
 import "github.com/spf13/cobra"
 
 // CollectorHelp ends the help of each command that takes a collector.
-const CollectorHelp = `A collector is given by its node, such as shop-4, or by its id. If the node has
-several collectors, add the cluster: prices@shop-4.`
+const CollectorHelp = `A collector is an inbox. Give it by its node, such as shop-4, or by its id. If
+the node has several inboxes, add the cluster: prices@shop-4.`
 
 // WideFlag adds --wide to a command whose table names collectors.
 func WideFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("wide", false, "also show the ids of collectors")
+	return cmd.Flags().Bool("wide", false, "also show the ids of inboxes")
 }
 
 // InboxOptionsHelp explains the options of --collect.

@@ -54,7 +54,7 @@ func PauseWarning(ctx context.Context, node *httpapi.Client, p httpapi.Pause, la
 	case p.Kind != httpapi.PauseCollector:
 		return ""
 	case !slices.ContainsFunc(outboxes, sendsTo):
-		return "the pause stops no files, because no outbox of this node sends to collector " + label + remedy
+		return "the pause stops no files, because no outbox of this node sends to inbox " + label + remedy
 	case hasInbox:
 		return "the inbox still accepts the files of other nodes, because this node runs an older version" + remedy
 	}

@@ -45,3 +45,11 @@ func Failover(text string) string {
 	}
 	return text
 }
+
+// PauseKind returns the word that messages use for the kind of a pause.
+func PauseKind(kind string) string {
+	if kind == httpapi.PauseCollector {
+		return "inbox"
+	}
+	return kind
+}

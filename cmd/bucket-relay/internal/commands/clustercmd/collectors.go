@@ -154,9 +154,9 @@ func nameOr(names map[string]string, id string) string {
 func NewDrain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain COLLECTOR [--undo]",
-		Short: "Stop routing new files to a collector",
-		Long: `Stop routing new files to a collector. Files that are already queued for it are
-still delivered. You can stop the collector when 'bucket-relay spools --all'
+		Short: "Stop routing new files to an inbox",
+		Long: `Stop routing new files to an inbox. Files that are already queued for it are
+still delivered. You can close the inbox when 'bucket-relay spools --all'
 shows no files queued for it. With 'acknowledge: processed', also wait until no
 file is delivered and not processed: senders send such files again after the
 collector is removed.
@@ -170,11 +170,11 @@ run the command with --undo.
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteCollectors)),
 	}
-	undo := cmd.Flags().Bool("undo", false, "route new files to the collector again")
+	undo := cmd.Flags().Bool("undo", false, "route new files to the inbox again")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		change, key, sentence := c.Node.Drain, "drained", "collector %s is draining and receives no new files"
+		change, key, sentence := c.Node.Drain, "drained", "inbox %s is draining and receives no new files"
 		if *undo {
-			change, key, sentence = c.Node.Undrain, "active", "collector %s is active again"
+			change, key, sentence = c.Node.Undrain, "active", "inbox %s is active again"
 		}
 		found, err := lookup.FindCollector(ctx, c.Node, c.Args[0])
 		if err != nil {

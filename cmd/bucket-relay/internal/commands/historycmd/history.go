@@ -20,15 +20,15 @@ import (
 )
 
 const historyHelp = `List the deliveries that all nodes have recorded, oldest first, with time, name,
-size, SHA-256, sender and collector. A file has one line for each collector that
+size, SHA-256, sender and inbox. A file has one line for each inbox that
 has published it. The sender is the caller that authenticated. Nodes
 that a sender merely names are shown as unverified.
 
-A collector is named by its cluster and the receiving node. --to selects that
-node by name or pattern, or a collector as CLUSTER@NODE or by id. Sites are then
+An inbox is named by its cluster and the receiving node. --to selects that
+node by name or pattern, or an inbox as CLUSTER@NODE or by id. Sites are then
 queried only with --site or --all-sites.
 
-If the collector has 'acknowledge: processed', the outcome follows the name. Its
+If the inbox has 'acknowledge: processed', the outcome follows the name. Its
 time is when the sender learned it. Only the sender records the outcome, so
 --outcome queries all sites, or with more than 10 those in --site or --all-sites.
 
@@ -192,7 +192,7 @@ func warnOfUnknownCluster(ctx context.Context, c *cli.Call, name string) {
 func warnOfUnknownReceiver(ctx context.Context, c *cli.Call, to string) {
 	known := lookup.LoadCatalog(ctx, c.Node)
 	if queue, err := known.FindRegistered(to); queue == "" && err == nil && len(known.Registered) > 0 && !spool.HasWildcards(to) {
-		fmt.Fprintf(c.Stderr, "no registered collector has the name or node %s; %s lists the names\n", console.Printable(to), c.Suggest("collectors"))
+		fmt.Fprintf(c.Stderr, "no registered inbox has the name or node %s; %s lists the names\n", console.Printable(to), c.Suggest("collectors"))
 	}
 }
 

@@ -30,14 +30,14 @@ func NewTrace() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trace NAME",
 		Short: "Show where a file is and how it got there",
-		Long: `Query all nodes for the history of a file: when it was queued, which collectors
+		Long: `Query all nodes for the history of a file: when it was queued, which inboxes
 received it and under which names, what it is waiting for, or why it became a
 dead letter.
 
 NAME is the file's name with its subdirectories, such as 2026/order-17.json, or a
 file id from a log or 'bucket-relay dead ls'. If no file has exactly that name,
 order-17.json is searched for in all subdirectories. A pattern such as 'order-*'
-always searches them. If a collector renamed the file because its name was in
+always searches them. If an inbox renamed the file because its name was in
 use, trace the new name to follow the file further.
 
 An absolute path, or a path that begins with ./, names one entry of an outbox, a
@@ -49,17 +49,17 @@ each node's history, whose size is limited by the setting history_size, so old
 files may be missing. If the file is not found, the command shows how far back
 each node's history reaches. It also lists the nodes that did not respond.
 
-If the collector has 'acknowledge: processed', the sender also reports whether
+If the inbox has 'acknowledge: processed', the sender also reports whether
 the file was processed, has failed or was discarded. The time of that step is
 when the sender learned it. A site shows these steps even while it is offline.
 
 A large history is searched in parts, newest first, until the file is found. If
 older parts remain, the first line says how to continue with --before.
 
-For a file with several collectors, the first line says how many have it and
+For a file with several inboxes, the first line says how many have it and
 which lack it or have not processed it. If it goes to several sites, they are not
-queried. With more than 10 collectors, the table has only the first of those.
---wide prints all names and steps, and the ids of the collectors.
+queried. With more than 10 inboxes, the table has only the first of those.
+--wide prints all names and steps, and the ids of the inboxes.
 
 A site with a tunnel is queried if it is the only site, or if an event names it.
 With several sites, use --site for a file that has not left a site, or that went
@@ -79,7 +79,7 @@ a file would be sent, use 'bucket-relay route'.`,
 	}
 	site := cmd.Flags().String("site", "", "also query this site through its tunnel")
 	before := cmd.Flags().String("before", "", "continue an incomplete search, with the `time` that it has printed")
-	wide := cmd.Flags().Bool("wide", false, "show all collectors and steps, and the ids of collectors")
+	wide := cmd.Flags().Bool("wide", false, "show all inboxes and steps, and the ids of inboxes")
 	cli.NoCompletion(cmd, "site", "before")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		if c.Args[0] == "" { // probably an unset variable in a script
@@ -280,13 +280,13 @@ func printFailedNodes(c *cli.Call, found httpapi.Trace) {
 // describeStep describes a step, as a phrase that follows the file's name.
 func describeStep(s httpapi.Step, wide bool) string {
 	_, collector, _ := httpapi.CutQueueName(s.Queue)
-	recipient, peer := "collector "+view.WithID(s.CollectorName, collector, wide), ""
+	recipient, peer := "inbox "+view.WithID(s.CollectorName, collector, wide), ""
 	if s.CollectorName == "" {
 		peer = onNode(s.Peer)
 	}
 	queue := view.WithID(s.CollectorName, s.Queue, wide)
 	if collector == "" {
-		recipient = "any collector of cluster " + strings.TrimSuffix(s.Queue, "@")
+		recipient = "any inbox of cluster " + strings.TrimSuffix(s.Queue, "@")
 	}
 	switch s.Step {
 	case httpapi.StepFetched:
@@ -298,7 +298,7 @@ func describeStep(s httpapi.Step, wide bool) string {
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
 		if s.TakenOver {
-			return "was taken over by " + recipient + peer + ", whose inbox already had it"
+			return "was taken over by " + recipient + peer + ", which already had it"
 		}
 		if s.Winner != "" {
 			return "was left out by " + recipient + peer + ", which kept " + spool.VersionOf(s.Winner) + attemptsText(s)
@@ -312,7 +312,7 @@ func describeStep(s httpapi.Step, wide bool) string {
 		return "was delivered to " + recipient + peer + publishedAs(s) + savedText(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
 		if s.TakenOver {
-			return "was already in the inbox of " + recipient + publishedAs(s) + ", and counts as a delivery" + fromSender(s)
+			return "was already in " + recipient + publishedAs(s) + ", and counts as a delivery" + fromSender(s)
 		}
 		if s.Winner != "" {
 			return "reached " + recipient + fromSender(s) + ", but the inbox kept " + spool.VersionOf(s.Winner)
@@ -320,7 +320,7 @@ func describeStep(s httpapi.Step, wide bool) string {
 		if s.Superseded {
 			return "reached " + recipient + fromSender(s) + ", but the inbox kept a newer version"
 		}
-		return "was published in the inbox of " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
+		return "was published in " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
 	case httpapi.StepRetained, httpapi.StepProcessed, httpapi.StepFailed, httpapi.StepDiscarded:
 		return describeOutcomeStep(s, queue)
 	case httpapi.StepMoved:
@@ -355,9 +355,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 	case httpapi.StepNotTaken:
 		return fmt.Sprintf("is in %s%s but is not queued%s", sourceText(s), sinceText(s), because(s.Reason))
 	case httpapi.StepUnread:
-		return "is in the inbox of " + recipient + sinceText(s) + ": " + cmp.Or(s.Reason, "no consumer has taken it yet")
+		return "is in " + recipient + sinceText(s) + ": " + cmp.Or(s.Reason, "no consumer has taken it yet")
 	case httpapi.StepTried:
-		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s), nextRetryText(s))
+		return fmt.Sprintf("was taken from %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s), nextRetryText(s))
 	}
 	return s.Step + because(s.Reason) // a step from a newer version
 }

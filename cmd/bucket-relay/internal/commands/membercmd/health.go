@@ -32,7 +32,7 @@ number of nodes that can fail before the quorum is lost, and the problems of all
 nodes, the network and its sites, as on the web page. The command names each
 member that did not respond, and waits up to 4 s for it.
 
-Without a quorum, the table of collectors cannot change, but nodes continue to
+Without a quorum, the table of inboxes cannot change, but nodes continue to
 deliver files with their last copy of it.
 
 The exit code is 1 if the network is not healthy: it has no leader, a member is
@@ -162,7 +162,7 @@ func firstNames(names []string) string {
 func toleranceText(h httpapi.Health) string {
 	switch {
 	case h.Leader == "":
-		return "the table of collectors cannot be changed"
+		return "the table of inboxes cannot be changed"
 	case h.FailureTolerance <= 0:
 		return "can lose no more nodes"
 	}

@@ -26,7 +26,7 @@ func NewDead() *cobra.Command {
 		Use:   "dead",
 		Short: "List, retry or remove dead letters",
 		Long: `A dead letter is a file that cannot be delivered or processed, for example
-because a collector rejected it permanently. Dead letters are kept until you
+because an inbox rejected it permanently. Dead letters are kept until you
 retry or remove them.
 
 An outbox stores its dead letters and their reasons in .relay/dead/<queue>/,
@@ -46,7 +46,7 @@ func newDeadList() *cobra.Command {
 		Long: `List a node's dead letters, each with its id and the reason for the failure. Pass
 the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.
 
-A file that failed at several collectors has one row for each collector. These
+A file that failed at several inboxes has one row for each inbox. These
 rows have the same id.`,
 		Example: `  sudo bucket-relay dead ls
   sudo bucket-relay dead ls --site a
@@ -62,7 +62,7 @@ rows have the same id.`,
 		return cli.Show(c, list, err, func(w io.Writer, list deadList) {
 			printDead(w, list, isFiltered(*filter), *wide)
 			if countFiles(list.Dead) < len(list.Dead) {
-				fmt.Fprintln(c.Stderr, "rows with the same id are one file that failed at several collectors")
+				fmt.Fprintln(c.Stderr, "rows with the same id are one file that failed at several inboxes")
 			}
 			if list.More {
 				fmt.Fprintln(c.Stderr, "the list is incomplete: there are more dead letters than the node can list")
@@ -133,7 +133,7 @@ func newDeadRetry() *cobra.Command {
 	return d.command(&cobra.Command{
 		Use:   "retry ID… | --all",
 		Short: "Retry dead letters",
-		Long: `Return dead letters to the queues that they came from. Collectors that already
+		Long: `Return dead letters to the queues that they came from. Inboxes that already
 have a file do not receive it again. Dead letters of 'bucket-relay each' return
 to their inbox. Downloads of 'bucket-relay fetch' may be incomplete and are sent as
 they are, so they are retried only by id or with --code.
@@ -150,7 +150,7 @@ func newDeadRemove() *cobra.Command {
 		Aliases: []string{"remove"},
 		Short:   "Delete dead letters permanently",
 		Long: `Delete dead letters permanently. The node keeps no other copy of them, unless
-another collector has received the file and the outbox has an archive. The file
+another inbox has received the file and the outbox has an archive. The file
 is then archived. If 'bucket-relay fetch --delete' has fetched a file, it then
 deletes the original on the server too.
 
@@ -178,7 +178,7 @@ func deadFlags(cmd *cobra.Command) *httpapi.DeadFilter {
 	f := &httpapi.DeadFilter{}
 	cmd.Flags().StringVar(&f.Spool, "outbox", "", "select files of this outbox or inbox")
 	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select files for this cluster")
-	cmd.Flags().StringVar(&f.Collector, "collector", "", "select files that this collector rejected, by node or id")
+	cmd.Flags().StringVar(&f.Collector, "collector", "", "select files that this inbox rejected, by node or id")
 	cmd.Flags().StringVar(&f.Code, "code", "", "select files with this error code, such as too-large")
 	cmd.Flags().StringVar(&f.Name, "name", "", "select files whose names match this pattern, such as '*.json', or '*/*.json' in subdirectories")
 	cli.CompleteFlag(cmd, "cluster", cli.CompleteFromNode(lookup.CompleteClusters))

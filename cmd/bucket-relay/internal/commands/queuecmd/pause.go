@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
@@ -24,27 +25,27 @@ import (
 func NewPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pause outbox|queue|collector NAME",
-		Short: "Pause delivery from an outbox or queue, or to a collector",
-		Long: `Stop files from leaving an outbox or a queue, or from reaching a collector.
+		Short: "Pause delivery from an outbox or queue, or to an inbox",
+		Long: `Stop files from leaving an outbox or a queue, or from reaching an inbox.
 Transfers in flight finish. New files are still queued, and are sent when the
 pause ends: after the time given with --for, or on 'bucket-relay resume' on the
 same node. A pause survives a restart of the node.
 
-On the node that has the inbox, 'pause collector' stops all senders. They show
-the pause with its reason. On any other node, a pause holds back only that
-node's files, and the command warns if the node sends none there. In modes one
-and key, the other inboxes of the cluster take the files meanwhile.
+'pause collector' pauses an inbox. On the node that has the inbox, it stops all
+senders. They show the pause with its reason. On any other node, a pause holds
+back only that node's files, and the command warns if the node sends none there.
+In modes one and key, the other inboxes of the cluster take the files meanwhile.
 
 A paused inbox still accepts files from bucket-relay for Node.js, which would
 lose a rejected file. Files continue to age during a pause, and become dead
 letters if they exceed max_age.
 
-'bucket-relay spools' shows the names of outboxes and collectors, and
+'bucket-relay spools' shows the names of outboxes and inboxes, and
 'bucket-relay queue ls' shows the names of queues. A queue is paused in every
 outbox that has a queue of that name. The cluster alone is enough if it has only
 one queue.
 
-A collector is given as prices@shop-4, or by its id. The name of a node alone,
+An inbox is given as prices@shop-4, or by its id. The name of a node alone,
 such as shop-4, selects all its inboxes.`,
 		Example: `  sudo bucket-relay pause collector b --for 2h --why "new disk"
   sudo bucket-relay pause outbox /srv/A
@@ -129,7 +130,7 @@ func showPauses(ctx context.Context, c *cli.Call, node string, known httpapi.Cat
 	warning := cmp.Or(paused.Warning, olderNodeWarning(ctx, c, node, known, paused.Pause))
 	err := cli.Show(c, paused, nil, func(w io.Writer, paused httpapi.Paused) {
 		for _, p := range paused.All() {
-			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, pauseLabel(known, p), p)))
+			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", view.PauseKind(p.Kind), pauseLabel(known, p), p)))
 		}
 		switch {
 		case warning != "":
@@ -270,7 +271,7 @@ func showResumed(c *cli.Call, known httpapi.Catalog, kind string, ids []string) 
 		}{ids[0], ids[1:]})
 	}
 	for _, id := range ids {
-		fmt.Fprintln(c.Stdout, console.Printable(kind+" "+pauseLabel(known, httpapi.Pause{Kind: kind, Name: id})+" resumed"))
+		fmt.Fprintln(c.Stdout, console.Printable(view.PauseKind(kind)+" "+pauseLabel(known, httpapi.Pause{Kind: kind, Name: id})+" resumed"))
 	}
 	return nil
 }

@@ -23,11 +23,11 @@ const resendHelp = `Send files from the archives of a node's outboxes again, und
 names and oldest first. Run the command against the node that sent the files.
 A copied directory counts as an archive, from the time when each file was found.
 The archive stays unchanged. Files that are not archived yet, because they wait
-for another collector or are dead letters there, are included. An ordered outbox
+for another inbox or are dead letters there, are included. An ordered outbox
 repeats the order in which its files were completed.
 
-The files are routed like new files, so in a cluster of mode all every collector
-gets them again. With --to, only that collector gets the files that the rules
+The files are routed like new files, so in a cluster of mode all every inbox
+gets them again. With --to, only that inbox gets the files that the rules
 send to its cluster. Use --to to refill an inbox whose disk was lost.
 
 ` + cli.CollectorHelp + `
@@ -165,16 +165,16 @@ func resend(ctx context.Context, c *cli.Call, r httpapi.Resend, printed int) err
 }
 
 func describeResend(recipient string, found httpapi.Resent) string {
-	to := "to the collectors that the rules choose"
+	to := "to the inboxes that the rules choose"
 	if recipient != "" {
-		to = "to collector " + console.Printable(recipient)
+		to = "to inbox " + console.Printable(recipient)
 	}
 	files := console.Count(found.Files-found.Unarchived, "archived file", "archived files")
 	if found.Copied > 0 {
 		files = console.Count(found.Files-found.Unarchived, "file", "files")
 	}
 	if found.Unarchived > 0 {
-		files += " and " + console.Count(found.Unarchived, "file", "files") + " that other collectors have yet to receive"
+		files += " and " + console.Count(found.Unarchived, "file", "files") + " that other inboxes have yet to receive"
 	}
 	return fmt.Sprintf("resend %s (%s) %s, starting with %s", files,
 		console.Bytes(found.Bytes), to, console.Printable(strings.Join(found.Sample, ", ")))

@@ -26,24 +26,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-const sendHelp = `Send files directly to the collectors of a cluster, without an outbox. The
-command reads the table of collectors from a node and distributes the files
+const sendHelp = `Send files directly to the inboxes of a cluster, without an outbox. The
+command reads the table of inboxes from a node and distributes the files
 according to the cluster's mode. The source files are not changed or removed.
 
 Only regular files are sent; directories are not searched. A failed upload is
-retried until the collector has made no progress for --timeout.
+retried until the inbox has made no progress for --timeout.
 
-The exit code is 0 if every file was acknowledged by all of its collectors,
+The exit code is 0 if every file was acknowledged by all of its inboxes,
 which means that it is stored durably. With --json, the command prints one line
 of JSON for each file.
 
-Retries do not create duplicates at a collector, but a second run sends the
+Retries do not create duplicates at an inbox, but a second run sends the
 files again. If delivery must survive a crash of this machine, use an outbox.
 
 ` + sendWaitHelp + `
 
-A collector behind a tunnel is reached through the member in --addr. With
---tunnel, all collectors are, which suits a firewall or proxy that allows only
+An inbox behind a tunnel is reached through the member in --addr. With
+--tunnel, all inboxes are, which suits a firewall or proxy that allows only
 that member's port. On a node with network.tunnel, the command uses the node's
 servers in the same way.
 
@@ -73,12 +73,12 @@ func NewSend() *cobra.Command {
 		Args: cobra.MinimumNArgs(1),
 	}
 	cmd.Flags().StringVar(&o.to, "to", "", "destination cluster (required)")
-	cli.DurationVar(cmd, &o.timeout, "timeout", time.Minute, "how long to retry a collector that makes no progress")
+	cli.DurationVar(cmd, &o.timeout, "timeout", time.Minute, "how long to retry an inbox that makes no progress")
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the consumers have processed the files")
 	cli.DurationVar(cmd, &o.waitTimeout, "wait-timeout", send.MaxWait, "how long --wait waits after the last upload; at most 23h")
 	cmd.Flags().IntVar(&o.parallel, "parallel", 4, "maximum number of files in flight")
 	cmd.Flags().StringVar(&o.modeName, "compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
-	cmd.Flags().BoolVar(&o.alwaysTunnel, "tunnel", false, "connect only to the member in --addr, which relays to all collectors")
+	cmd.Flags().BoolVar(&o.alwaysTunnel, "tunnel", false, "connect only to the member in --addr, which relays to all inboxes")
 	cli.CompleteFlag(cmd, "compress", cli.OneOf("auto", "never", "always"))
 	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(lookup.CompleteClusters))
 	cli.NoCompletion(cmd, "timeout", "wait-timeout", "parallel")
@@ -96,7 +96,7 @@ func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
 	case c.Cmd.Flags().Changed("wait-timeout") && !o.wait:
 		return cli.Usage(errors.New("--wait-timeout needs --wait"))
 	case o.waitTimeout <= 0 || o.waitTimeout > send.MaxWait:
-		return cli.Usage(fmt.Errorf("--wait-timeout %s: want more than 0 and at most 23h, because a collector remembers a file for only a day", o.waitTimeout))
+		return cli.Usage(fmt.Errorf("--wait-timeout %s: want more than 0 and at most 23h, because an inbox remembers a file for only a day", o.waitTimeout))
 	}
 	mode, err := compress.ParseMode(o.modeName)
 	if err != nil {

@@ -13,18 +13,18 @@ import (
 )
 
 const sendWaitHelp = `With --wait, the command then waits until the consumers have processed the
-files. That needs collectors with 'acknowledge: processed'. The wait outlasts an
-unreachable collector. If an inbox has lost a file, the file is sent again as a
+files. That needs inboxes with 'acknowledge: processed'. The wait outlasts an
+unreachable inbox. If an inbox has lost a file, the file is sent again as a
 possible duplicate, so leave it unchanged until the command ends. The wait ends
 after --wait-timeout, and after 23 hours at the latest. If several of these exit
 codes apply, the command uses the lowest one above 0:
 
-  0  Every file was processed at all of its collectors.
+  0  Every file was processed at all of its inboxes.
   1  A file was not delivered or was lost, or a signal has ended the command.
   2  The command line is invalid.
   3  A file has failed at its consumer, or was discarded.
   4  The files were delivered, but the outcome of one is not known.
-  5  A collector does not acknowledge processed files. Nothing was sent.
+  5  An inbox does not acknowledge processed files. Nothing was sent.
 
 The first consumer decides the outcome. With 'each --out', a failure at a
 later hop only prolongs the wait, until the dead letter is retried or removed.`

@@ -64,7 +64,7 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 	machine := machineFlags(cmd)
 	flags := cmd.Flags()
 	proxy := flags.String("proxy", "", "reach the servers through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
-	noTunnel := flags.Bool("no-tunnel", false, "connect to collectors directly, and receive files on open ports")
+	noTunnel := flags.Bool("no-tunnel", false, "connect to inboxes directly, and receive files on open ports")
 	flags.BoolVar(&machine.offline, "offline", false, "do not verify the servers, for a device that is not connected yet")
 	renew := flags.Bool("renew", false, "replace only the site's token, and keep its configuration")
 	unmanaged := flags.Bool("unmanaged", false, "do not let 'sites set' open outboxes and inboxes on this machine")

@@ -38,7 +38,7 @@ directly, not by a shell. Its environment has these variables:
   RELAY_ATTEMPT             the number of the attempt, starting at 1
   RELAY_FILE_ID             the same for all attempts and all copies of a file;
                             deduplicate by it
-  RELAY_POSSIBLE_DUPLICATE  1 if another collector may also have the file,
+  RELAY_POSSIBLE_DUPLICATE  1 if another inbox may also have the file,
                             otherwise empty
 
 The command's exit code decides what happens to the file:
@@ -67,7 +67,7 @@ All files wait while the share is not mounted. A missing directory is created on
 the share, and a missing inbox is awaited. On NFS, a crash at the moment of
 publishing can repeat an output.
 
-If the collector has 'acknowledge: processed', the sender retains a file until
+If the inbox has 'acknowledge: processed', the sender retains a file until
 its command or upload has succeeded, or until 'dead rm' has removed it. With
 --out, the output must also have left the outbox.
 
@@ -82,7 +82,7 @@ to repeat. Files are processed oldest first, except for retries and with
 --parallel.
 
 With --ordered, a file starts only after the earlier files with its key are done.
-The collector needs 'numbered: true'. --key is a regular expression whose first
+The inbox needs 'numbered: true'. --key is a regular expression whose first
 group, or else whose whole match, is the key. Different keys run in parallel.
 With --by-sender, each sender's files are ordered separately. With both flags, a
 file waits only for earlier files with the same sender and the same key. Without

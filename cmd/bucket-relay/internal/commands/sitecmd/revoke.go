@@ -31,8 +31,8 @@ A token that was created while a member ran a version before 0.5.0 is found only
 if the site used it last. 'bucket-relay token ls' shows any other such token
 without a site, and 'bucket-relay token revoke' revokes it.
 
-The site keeps its name, its rights and its collectors. The files for it wait in
-the outboxes of their senders, except that the other collectors of a cluster of
+The site keeps its name, its rights and its inboxes. The files for it wait in
+the outboxes of their senders, except that the other inboxes of a cluster of
 mode one or key take them over. A revocation cannot be undone. To put the site
 back in service, run 'bucket-relay invite SITE --replace'. To retire it, run
 'bucket-relay sites rm SITE'.`,

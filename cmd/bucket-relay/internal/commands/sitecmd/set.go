@@ -222,7 +222,7 @@ func noteNewClusters(ctx context.Context, c *cli.Call, change httpapi.SiteChange
 	}
 	for _, cluster := range setup.NamedClusters(change.Send) {
 		if _, known := table.Clusters[cluster]; !known && !slices.Contains(change.Collect, cluster) {
-			fmt.Fprintf(c.Stderr, "note: the cluster %s does not exist yet; files for it wait until it has a collector\n", cluster)
+			fmt.Fprintf(c.Stderr, "note: the cluster %s does not exist yet; files for it wait until it has an inbox\n", cluster)
 		}
 	}
 	for _, cluster := range setup.NamedClusters(change.Collect) {

@@ -55,7 +55,7 @@ addresses, the last line says how many sites have learned them all.
 A name with a ~ belongs to a site that asks for the name of another node. A site
 of an older version sends no reports, and is listed under its node id.
 
-Every site that has a collector is listed. If several machines use a
+Every site that has an inbox is listed. If several machines use a
 token that was issued for one site, they are stuck until an operator removes
 them or gives each its own token. They still send and receive files.`,
 		Example: `  sudo bucket-relay sites
@@ -98,14 +98,14 @@ func newSitesRemove() *cobra.Command {
 		Aliases: []string{"remove"},
 		Short:   "Remove a retired site",
 		Long: `Remove a site that will not return from the list, the metrics and the alerts, and
-remove its collectors from the table. SITE is a name or a node id.
+remove its inboxes from the table. SITE is a name or a node id.
 
 The site must be silent or revoked. To remove a site that you have just
 stopped, add --force. A site that still runs is listed again with its next
-heartbeat, and files bypass its collectors until then.
+heartbeat, and files bypass its inboxes until then.
 
 The command does not revoke the site's token, so run 'bucket-relay sites revoke'
-first. The files that are queued for the site's collectors are not lost; see
+first. The files that are queued for the site's inboxes are not lost; see
 'bucket-relay collectors rm --help'.`,
 		Example:           `  sudo bucket-relay sites rm a`,
 		Args:              cobra.ExactArgs(1),

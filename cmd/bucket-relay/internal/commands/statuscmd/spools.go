@@ -24,22 +24,23 @@ func NewSpools() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "spools",
 		Short: "Show the status of outboxes and inboxes",
-		Long: `Show a node's spools, that is, its outboxes and inboxes. For each spool, the
+		Long: `Show a node's spools, that is, its outboxes and inboxes. For each, the
 table has the number of queued files, files in flight and dead letters, and the
-age of the oldest file. An outbox has an extra line for each collector that its
+age of the oldest file. An outbox has an extra line for each inbox that its
 rules can select or that has undelivered files, for each cluster with files that
-wait for any of its collectors, and for each 'bucket-relay fetch' that fills it.
+wait for any of its inboxes, and for each 'bucket-relay fetch' that fills it.
 
-A waiting spool resumes by itself. A stuck spool needs an operator, and is shown
-with a reason and a remedy. To find a single file, use 'bucket-relay trace'.
+A waiting outbox or inbox resumes by itself. A stuck one needs an operator, and
+is shown with a reason and a remedy. To find a single file, use
+'bucket-relay trace'.
 
-An outbox retains the files that it has delivered to a collector with
-'acknowledge: processed'. A line below the collector counts those that are not
+An outbox retains the files that it has delivered to an inbox with
+'acknowledge: processed'. A line below the inbox counts those that are not
 processed yet, and names one that has failed. They do not count as queued. A
 line that starts with 'unprotected' says which files would not survive the loss
-of that collector's machine.
+of that inbox's machine.
 
-With --all, the spools of a site come from its last report. --wide adds the ids
+With --all, the lines of a site come from its last report. --wide adds the ids
 and the addresses of inboxes.`,
 		Example: `  sudo bucket-relay spools
   sudo bucket-relay spools --all
@@ -195,7 +196,7 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 		addTarget(t, target, s.Remedy, wide)
 	}
 	for _, q := range s.Pools {
-		t.Add("  to any collector of "+q.Cluster, strconv.Itoa(q.Files), "0", "", view.Oldest(q.Files, q.OldestS), view.ConditionText(q.Condition()))
+		t.Add("  to any inbox of "+q.Cluster, strconv.Itoa(q.Files), "0", "", view.Oldest(q.Files, q.OldestS), view.ConditionText(q.Condition()))
 		if q.Remedy != s.Remedy {
 			view.AddRemedy(t, q.Remedy)
 		}

@@ -139,7 +139,7 @@ func printStatus(w io.Writer, r statusReport) {
 		d.print(out)
 	}
 	for _, p := range r.Pauses {
-		out.add("paused", p.Kind+" "+cmp.Or(httpapi.ShortName(p.CollectorName), p.Name)+strings.TrimPrefix(p.String(), "paused"))
+		out.add("paused", view.PauseKind(p.Kind)+" "+cmp.Or(httpapi.ShortName(p.CollectorName), p.Name)+strings.TrimPrefix(p.String(), "paused"))
 	}
 	for _, e := range r.Expectations {
 		if r.isListed(e) {
