@@ -57,7 +57,7 @@ func TestReleasedCollectorGetsEachCopiedVersionOnce(t *testing.T) {
 	})
 }
 
-// The remedy is in versions.md.
+// The remedy is under "Dead letters" in failures.md.
 func TestReleasedInboxRejectsACopiedVersionWithAnEarlierTime(t *testing.T) {
 	t.Parallel()
 	released := fifthRelease.binary(t)
