@@ -1497,7 +1497,7 @@ components:
         remedy: { type: string, description: 'what an operator can do' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
-        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The glossary lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
+        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The manual lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
         source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Backup:
       description: 'Describes the content of a backup that was completely written. It has no secret.'
@@ -2849,7 +2849,7 @@ components:
         remedy: { type: string, description: 'what an operator can do' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
-        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The glossary lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
+        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The manual lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
         source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Step:
       description: 'One event in a file''s history or, if `now` is set, the file''s current location.'

@@ -70,7 +70,7 @@ type Standing struct {
 	Remedy string          `json:"remedy,omitempty"` // what an operator can do
 	Detail *message.Detail `json:"detail,omitempty"`
 	Since  *time.Time      `json:"since,omitempty"` // when the status became waiting or stuck, in UTC
-	// Code identifies the kind of problem, such as paused, stranded or dead-letters. The glossary lists all codes.
+	// Code identifies the kind of problem, such as paused, stranded or dead-letters. The manual lists all codes.
 	// Version 0.5.0 omits it for some problems, and older versions always do.
 	Code spool.Code `json:"reason_code,omitempty"`
 	// Source is the kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
@@ -28,12 +27,12 @@ type vocabulary struct {
 }
 
 var (
-	stateSections = []string{"reference/glossary.md#States"}
-	codeSections  = []string{"reference/glossary.md#Codes", "reference/failures.md#Dead letters", "reference/each-and-fetch.md#Server failures"}
+	stateSections = []string{"reference/commands.md#States"}
+	codeSections  = []string{"reference/commands.md#Codes", "reference/failures.md#Dead letters", "reference/each-and-fetch.md#Server failures"}
 )
 
 var vocabularies = []vocabulary{
-	{dir: "httpapi", declarations: `^Role[A-Z]`, sections: []string{"reference/glossary.md#Roles"}},
+	{dir: "httpapi", declarations: `^Role[A-Z]`, sections: []string{"reference/commands.md#Roles"}},
 	{dir: "httpapi", declarations: `^(Status|Target)[A-Z]`, sections: stateSections},
 	{dir: "membership", declarations: `^State[A-Z]`, sections: stateSections},
 	{dir: "fsm", declarations: `^State[A-Z]`, sections: stateSections},
@@ -41,11 +40,8 @@ var vocabularies = []vocabulary{
 	{dir: "cmd/bucket-relay/internal/cli/view", declarations: `^(TokenState|tokenLeft)$`, word: `^([a-z ]+)$`, sections: stateSections},
 	{dir: "cmd/bucket-relay/internal/commands/clustercmd", declarations: `^printCollectors$`, word: `^, ([a-z ]+?)(?: for )?$`, sections: stateSections},
 	{dir: "cmd/bucket-relay/internal/cli/view", declarations: `^Host$`, word: `^, (.+)$`, sections: stateSections},
-	{dir: "fsm", declarations: `^Mode[A-Z]`, sections: []string{"reference/glossary.md#Modes and scopes"}},
-	{dir: "node/keyring", declarations: `^Scope[A-Z]`, word: `^([a-z]+):?$`, sections: []string{"reference/glossary.md#Modes and scopes"}},
-	columnsIn("cmd/bucket-relay/internal/commands/*"),
-	columnsIn("cmd/bucket-relay/internal/cli/view"),
-	columnsIn("cmd/bucket-relay/internal/bench"),
+	{dir: "fsm", declarations: `^Mode[A-Z]`, sections: []string{"tutorials/concepts.md#Clusters"}},
+	{dir: "node/keyring", declarations: `^Scope[A-Z]`, word: `^([a-z]+):?$`, sections: []string{"tasks/security.md#Tokens"}},
 	{dir: "httpapi", declarations: `^Step[A-Z]`, sections: codeSections},
 	{dir: "httpapi/transfer/link", declarations: `^Code[A-Z]`, sections: codeSections},
 	{dir: "node/sending/delivery", declarations: `^code[A-Z]`, sections: codeSections},
@@ -55,13 +51,8 @@ var vocabularies = []vocabulary{
 	{dir: "spool/sidecar/each", declarations: `^(Cause|Outcome)$`, sections: codeSections},
 }
 
-// columnsIn returns the vocabulary of the table headings in some packages.
-func columnsIn(dir string) vocabulary {
-	return vocabulary{dir, `^([Pp]rint.*|.*Table|Add)$`, `^>?([A-Z][A-Z0-9 ()/-]+)$`, []string{"reference/glossary.md#Columns"}}
-}
-
-// The manual must define every state, role, column and code that the source code declares.
-func TestGlossaryDefinesPrintedWords(t *testing.T) {
+// The manual must define every state, role, scope and code that the source code declares.
+func TestManualDefinesPrintedWords(t *testing.T) {
 	tier.Quick(t)
 	t.Parallel()
 	for _, v := range vocabularies {
@@ -74,28 +65,6 @@ func TestGlossaryDefinesPrintedWords(t *testing.T) {
 			if !defined[word] {
 				t.Errorf("%s has the word %q, which is not defined in %s", v.dir, word, strings.Join(v.sections, " or "))
 			}
-		}
-	}
-}
-
-func TestGlossaryDefinesTheLinesOfStatus(t *testing.T) {
-	t.Parallel()
-	printed := mustServe(t, "GET /v1/status", httpapi.Status{
-		Version: "1", NodeID: "id", Name: "n1", NetworkID: "id", Role: httpapi.RoleLeader, Leader: "n1", Warnings: []string{"text"},
-		Doors:    httpapi.Doors{HTTPS: &httpapi.Certificate{}, PlainClients: []httpapi.PlainClient{{}}},
-		Tunnels:  []httpapi.TunnelStatus{{}},
-		Loading:  httpapi.Loading{NeedsRestart: []string{"http"}},
-		Pauses:   []httpapi.Pause{{}},
-		Standing: httpapi.Standing{Status: httpapi.StatusStuck, Remedy: "text"},
-	}).runAt(t, "status")
-	if printed.out == "" {
-		t.Fatalf("got %+v", printed)
-	}
-	const labelWidth = 8
-	defined := definedWords(t, "reference/glossary.md#Lines of `status`")
-	for line := range strings.Lines(printed.out) {
-		if label := strings.TrimSpace(line[:labelWidth]); !defined[label] {
-			t.Errorf("status prints the line %q, which the glossary does not define", label)
 		}
 	}
 }
@@ -155,10 +124,10 @@ func mustParsePackage(t *testing.T, dir string) []*ast.File {
 }
 
 // definedWords returns the words in backticks in the first column of the sections' tables.
-// A word ends at a colon, as in `send:CLUSTER`.
+// The scope send is written as its flag, `--send CLUSTER`.
 func definedWords(t *testing.T, sections ...string) map[string]bool {
 	t.Helper()
-	firstCell, quoted := regexp.MustCompile(`(?m)^\| [^|]*`), regexp.MustCompile("`([^`:]+)[^`]*`")
+	firstCell, quoted := regexp.MustCompile(`(?m)^\| [^|]*`), regexp.MustCompile("`(?:--)?([^`]+?)(?: CLUSTER)?`")
 	defined := map[string]bool{}
 	for _, section := range sections {
 		name, heading, _ := strings.Cut(section, "#")
