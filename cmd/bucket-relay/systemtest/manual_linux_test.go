@@ -150,10 +150,16 @@ func documents(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return append(pages, filesWithExtension(t, ".md")...)
+}
+
+// filesWithExtension returns the paths of the files in the source directories that have one of the extensions.
+func filesWithExtension(t *testing.T, extensions ...string) (paths []string) {
+	t.Helper()
 	for _, dir := range []string{"cmd", "deploy", "fsm", "httpapi", "membership", "node", "spool"} {
 		err := filepath.WalkDir(filepath.Join(repoRoot, dir), func(path string, _ fs.DirEntry, err error) error {
-			if strings.HasSuffix(path, ".md") {
-				pages = append(pages, path)
+			if slices.Contains(extensions, filepath.Ext(path)) {
+				paths = append(paths, path)
 			}
 			return err
 		})
@@ -161,42 +167,61 @@ func documents(t *testing.T) []string {
 			t.Fatal(err)
 		}
 	}
-	return pages
+	return paths
 }
 
 // Every relative link in the README, the manual and the design documents must point to an existing
-// file and heading.
+// file and heading. So must every path of a manual page in the code, the packages and the alert rules.
 func TestManualLinksResolve(t *testing.T) {
 	tier.Quick(t)
 	tier.NoRace(t)
 	t.Parallel()
-	link, heading := regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`), regexp.MustCompile(`(?m)^#+ (.*)$`)
-	noAnchor := regexp.MustCompile(`[^\p{L}\p{N} _-]`)
-	anchors := map[string][]string{} // by page
+	link := regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`)
+	mention := regexp.MustCompile(`manual/((?:\w+/)?[\w-]+\.md)(#[\w-]+)?`)
+	known := pageAnchors{}
 	for _, page := range documents(t) {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, l := range link.FindAllStringSubmatch(string(text), -1) {
+		for _, l := range link.FindAllStringSubmatch(mustRead(t, page), -1) {
 			target := page
 			if l[1] != "" {
 				target = filepath.Join(filepath.Dir(page), l[1])
 			}
-			if _, err := os.Stat(target); err != nil {
-				t.Errorf("%s: %v", page, err)
-				continue
-			}
-			if l[2] != "" && anchors[target] == nil {
-				targetText, _ := os.ReadFile(target)
-				for _, h := range heading.FindAllStringSubmatch(string(targetText), -1) {
-					anchors[target] = append(anchors[target], "#"+strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-"))
-				}
-			}
-			if l[2] != "" && !slices.Contains(anchors[target], l[2]) {
-				t.Errorf("%s: %s has no heading for %s", page, target, l[2])
-			}
+			known.check(t, page, target, l[2])
 		}
+	}
+	for _, source := range filesWithExtension(t, ".go", ".js", ".json", ".service", ".sh", ".yaml") {
+		for _, m := range mention.FindAllStringSubmatch(mustRead(t, source), -1) {
+			known.check(t, source, filepath.Join(repoRoot, "deploy/manual", m[1]), m[2])
+		}
+	}
+}
+
+// pageAnchors caches the anchors of the headings of each page.
+type pageAnchors map[string][]string
+
+var (
+	pageHeading = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInAnchor = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+)
+
+// check reports a link from source whose target or anchor does not exist. The anchor may be empty.
+func (known pageAnchors) check(t *testing.T, source, target, anchor string) {
+	t.Helper()
+	if _, err := os.Stat(target); err != nil {
+		t.Errorf("%s: %v", source, err)
+		return
+	}
+	if anchor == "" {
+		return
+	}
+	if known[target] == nil {
+		prose := codeBlock.ReplaceAllString(mustRead(t, target), "") // a comment in a script is no heading
+		for _, h := range pageHeading.FindAllStringSubmatch(prose, -1) {
+			words := notInAnchor.ReplaceAllString(strings.ToLower(h[1]), "")
+			known[target] = append(known[target], "#"+strings.ReplaceAll(words, " ", "-"))
+		}
+	}
+	if !slices.Contains(known[target], anchor) {
+		t.Errorf("%s: %s has no heading for %s", source, target, anchor)
 	}
 }
 
