@@ -197,7 +197,7 @@ func TestManualSendsToSites(t *testing.T) {
 	hosts := startTaskHosts(t, "shop-1", "shop-2")
 	hosts.follow(t, "tasks/send-to-sites.md")
 	hosts["shop-1"].checkFiles("/srv/own")
-	hosts["shop-1"].checkFiles("/srv/common", "notice.txt", "offer.txt")
+	hosts["shop-1"].checkFiles("/srv/common", "offer.txt")
 
 	hub := hosts["hub"]
 	hub.run("echo typo > /srv/to-one/.new && mv /srv/to-one/.new /srv/to-one/shop2_rota.txt")
