@@ -35,7 +35,7 @@ func TestNamesChangeTheTextButNotTheID(t *testing.T) {
 		if e := got.Events[0]; e.ID != want.ID || e.Name != "prices@p-1" || e.CollectorName != "prices on shop-4" {
 			t.Errorf("got %+v, and without names %+v", e, want)
 		}
-		if !strings.Contains(got.Text, "STUCK queue prices on shop-4: collector prices on shop-4 is gone\n  remedy: run 'bucket-relay queue drop prices@shop-4'") {
+		if !strings.Contains(got.Text, "STUCK queue prices on shop-4: inbox prices on shop-4 is gone\n  remedy: run 'bucket-relay queue drop prices@shop-4'") {
 			t.Errorf("got %q", got.Text)
 		}
 	})
