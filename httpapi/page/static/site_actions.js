@@ -149,7 +149,7 @@ function rightsFields({ send = [], collect = [], options, send_options: settings
 async function unknownClusters({ send = [], collect }) {
   const known = ['*', ...await existingClusters()];
   return warnings({
-    warnings: [...without(send, [...known, ...collect]).map((name) => `the cluster ${name} does not exist yet; files for it wait until it has a collector`),
+    warnings: [...without(send, [...known, ...collect]).map((name) => `the cluster ${name} does not exist yet; files for it wait until it has an inbox`),
       ...without(collect, known).map((name) => `the cluster ${name} does not exist yet; this site will be its first inbox`)],
   });
 }
