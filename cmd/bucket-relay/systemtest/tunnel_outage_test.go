@@ -44,5 +44,5 @@ func TestSiteWithARevokedTokenStopsDialingUntilItHasANewOne(t *testing.T) {
 
 	hub.stop()
 	out.put("waits")
-	site.awaitBody("/v1/status", "queue up on hub", "check this node's servers")
+	site.awaitBody("/v1/status", "inbox up on hub", "check this node's servers")
 }

@@ -35,7 +35,7 @@ is shown with a reason and a remedy. To find a single file, use
 'bucket-relay trace'.
 
 An outbox retains the files that it has delivered to an inbox with
-'acknowledge: processed'. A line below the inbox counts those that are not
+'acknowledge: processed'. A line below the inbox counts the files that are not
 processed yet, and names one that has failed. They do not count as queued. A
 line that starts with 'unprotected' says which files would not survive the loss
 of that inbox's machine.
