@@ -16,7 +16,9 @@ const (
 	// MaxPathBytes is the length limit of a name with its directories.
 	MaxPathBytes = 1024
 	// MaxDepth is the maximum number of directories in a path.
-	MaxDepth = 16
+	MaxDepth = 64
+	// BasicDepth is the MaxDepth of versions up to 0.8.0.
+	BasicDepth = 16
 
 	// maxBasicBytes is the length limit of a basic name; see IsBasicName.
 	maxBasicBytes = 200
@@ -72,11 +74,14 @@ func checkPathLimits(path string) error {
 	if len(path) > MaxPathBytes {
 		return fmt.Errorf("%w: the path is longer than %d bytes", ErrName, MaxPathBytes)
 	}
-	if strings.Count(path, "/") > MaxDepth {
+	if Depth(path) > MaxDepth {
 		return fmt.Errorf("%w: the path has more than %d directories", ErrName, MaxDepth)
 	}
 	return nil
 }
+
+// Depth returns the number of directories in a path. A last component counts only if a slash follows it.
+func Depth(path string) int { return strings.Count(path, "/") }
 
 // IsBasicName reports whether a name or path that passes CheckPath is "basic": versions 0.2.0 and
 // 0.3.0 accept its length and characters too. Those versions reject direction marks and names of

@@ -25,6 +25,7 @@ type Identity struct {
 	Legacy        bool // it is bucket-relay for Node.js
 	Accepts       spool.Acceptance
 	ExtendedNames bool // it accepts names that fail [spool.IsBasicName]
+	DeepPaths     bool // it accepts paths that are deeper than [spool.BasicDepth]
 }
 
 // Identify asks a collector what it is. The request is safe for every kind of collector.
@@ -37,6 +38,7 @@ func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, erro
 		Legacy:        isNodeRejection(resp, body),
 		Accepts:       c.recordAcceptance(resp, to),
 		ExtendedNames: resp.Header.Get(headerExtendedNames) == formatBool(true),
+		DeepPaths:     resp.Header.Get(headerDeepPaths) == formatBool(true),
 	}, nil
 }
 

@@ -155,6 +155,7 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Method == methodWho {
 		w.Header().Set(headerExtendedNames, formatBool(true))
+		w.Header().Set(headerDeepPaths, formatBool(true))
 	}
 	if r.Method == methodWho && c.cfg.Tree {
 		w.Header().Set(headerTree, formatBool(true))

@@ -32,6 +32,7 @@ const (
 	headerTo                = "Relay-To" // applies to the whole request: <network id>/<collector id>
 	headerPossibleDuplicate = "Relay-Possible-Duplicate"
 	headerExtendedNames     = "Relay-Extended-Names" // in the response to methodWho: the collector accepts names that are not basic
+	headerDeepPaths         = "Relay-Deep-Paths"     // in the response to methodWho: the collector accepts paths up to spool.MaxDepth
 	headerSubdirectories    = "Relay-Subdirectories" // in every response of a collector that accepts names with slashes
 	headerSlowLink          = "Relay-Slow-Link"      // in a response: the request's body arrived slowly, so compression would pay
 	headerInOrder           = "Relay-In-Order"       // in a request: the first failure ends the batch; a collector that supports this repeats the header

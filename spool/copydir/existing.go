@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"regexp"
 	"strconv"
@@ -125,7 +124,7 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 		return nil
 	}
 	if errors.Is(err, remote.ErrPartial) {
-		return fmt.Errorf("%q %w", unreadable, ErrUnreadableDir)
+		return UnenteredError{unreadable}
 	}
 	return err
 }

@@ -57,7 +57,7 @@ func (s Source) List(ctx context.Context, enter func(dir string) bool, page func
 		case errors.Is(err, fs.ErrNotExist), disk.IsOwn(err):
 			return nil
 		case e.Type.IsDir():
-			listed.Kind, listed.Problem = remote.Unlisted, rejection(intake.UnreadableDir.Text)
+			listed.Kind, listed.Problem = remote.Unlisted, rejection(intake.Unentered(e.Name).Text)
 			partial = remote.ErrPartial
 		case err != nil:
 			listed.Kind, listed.Problem = remote.Irregular, rejection(disk.RootCauseText(err))

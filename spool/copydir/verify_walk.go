@@ -139,7 +139,7 @@ func (w *verifyWalk) examine(e disk.Entry) (*comparedFile, error) {
 		case err != nil:
 			return nil, fmt.Errorf("%q %s", e.Name, intake.Unreadable(err).Text)
 		case e.Type.IsDir():
-			return nil, fmt.Errorf("%q %w", e.Name, ErrUnreadableDir)
+			return nil, UnenteredError{e.Name}
 		case !st.Mode.IsRegular():
 			return nil, nil
 		}

@@ -75,6 +75,7 @@ const (
 const (
 	CodeNoSubdirectories = "no-subdirectories" // the name has a slash
 	CodeNoExtendedNames  = "no-extended-names" // the collector's release is too old for the name
+	CodeNoDeepPaths      = "no-deep-paths"     // the collector's release is too old for a path with so many directories
 	CodeNoTree           = "no-tree"           // the entry is hidden, executable or a directory
 	CodeLegacyName       = "legacy-name"       // the Node.js collector would lose the file
 )
@@ -234,7 +235,7 @@ func (e *Error) FileSpecific() bool {
 // NameUnsupported reports whether the collector cannot store the file's name until an operator acts.
 func (e *Error) NameUnsupported() bool {
 	switch e.Code {
-	case CodeNoSubdirectories, CodeNoExtendedNames, CodeNoTree, CodeLegacyName:
+	case CodeNoSubdirectories, CodeNoExtendedNames, CodeNoDeepPaths, CodeNoTree, CodeLegacyName:
 		return true
 	}
 	return false

@@ -106,11 +106,12 @@ type Capabilities struct {
 	Legacy bool
 	// Batches reports that Send can deliver several small files in one request. It implies Known.
 	Batches bool
-	// Accepts is the level that the collector has announced, and ExtendedNames reports its support
-	// for names that fail [spool.IsBasicName]. The link asks the collector only
+	// Accepts is the level that the collector has announced. ExtendedNames reports its support for names that fail
+	// [spool.IsBasicName], and DeepPaths for paths beyond [spool.BasicDepth]. The link asks the collector only
 	// when such a name is offered, so callers offer any legal name regardless of these fields.
 	Accepts       spool.Acceptance
 	ExtendedNames bool
+	DeepPaths     bool
 }
 
 // Receipts reports whether the collector is known to issue receipts and to keep a ledger, so that

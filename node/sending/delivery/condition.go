@@ -212,7 +212,7 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 			remedy = intake.AccessRemedy(userdb.OwnName(), q.env.outbox.Dir())
 		}
 		return spool.Stuck(spool.CodeUnreadable, message.Format("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
-	case link.CodeNoExtendedNames:
+	case link.CodeNoExtendedNames, link.CodeNoDeepPaths:
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
 			message.Format("upgrade the node of %s; the files are then delivered within a minute", d.collector())).WithCause(f.code)
 	case link.CodeLegacyName:

@@ -1,6 +1,7 @@
 package httplink
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
@@ -33,12 +34,20 @@ func checkName(caps link.Capabilities, o link.Offer) error {
 	case !caps.ExtendedNames && isExtended(name):
 		return &link.Error{Outcome: link.Refused, Code: link.CodeNoExtendedNames,
 			Detail: "the inbox runs an older version, which rejects direction marks and names of more than 200 bytes"}
+	case !caps.DeepPaths && isDeep(name):
+		return &link.Error{Outcome: link.Refused, Code: link.CodeNoDeepPaths,
+			Detail: fmt.Sprintf("the inbox runs an older version, which rejects paths with more than %d directories", spool.BasicDepth)}
 	}
 	return nil
 }
 
 // isExtended reports whether a name is legal but not accepted by every release.
 func isExtended(name string) bool { return !spool.IsBasicName(name) && spool.CheckPath(name) == nil }
+
+// isDeep reports whether a path is legal, but has too many directories for some releases.
+func isDeep(name string) bool {
+	return spool.Depth(name) > spool.BasicDepth && spool.CheckTreePath(name) == nil
+}
 
 // needsTree reports whether an offer is legal, but only in an inbox with `tree`.
 func needsTree(o link.Offer) bool {

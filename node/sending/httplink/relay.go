@@ -185,7 +185,9 @@ func (l *relayLink) identify(ctx context.Context) (link.Capabilities, error) {
 	if id.Legacy != l.caps.Legacy {
 		l.caps = link.Capabilities{Known: id.Legacy, Legacy: id.Legacy}
 	}
-	l.caps.Accepts, l.caps.ExtendedNames = id.Accepts, id.ExtendedNames
+	l.caps.Accepts = id.Accepts
+	l.caps.ExtendedNames = id.ExtendedNames
+	l.caps.DeepPaths = id.DeepPaths
 	l.identifiedAt = time.Now()
 	return l.caps, nil
 }

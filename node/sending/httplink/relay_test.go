@@ -128,7 +128,7 @@ func TestFilesAreDeliveredIntoSubdirectories(t *testing.T) {
 		wantCodes(t, l, names[:1], "")
 		wantCodes(t, l, names[1:], "", "", "")
 		c.wantRequests(t, "RELAY-WHO /", "PUT /2026/12/a%20%25b.json", "POST /")
-		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsSubdirectories, ExtendedNames: true})
+		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsSubdirectories, ExtendedNames: true, DeepPaths: true})
 		for _, name := range names {
 			if content, err := os.ReadFile(filepath.Join(dir, name)); err != nil || sha256.Sum256(content) != *linktest.NewOffer(name, 3).Digest {
 				t.Errorf("%s: got %q, %v", name, content, err)
@@ -183,6 +183,30 @@ func TestUnsupportedNamesAreNotSent(t *testing.T) {
 			c.wantRequests(t, "RELAY-WHO /", "PUT /plain")
 		})
 	}
+}
+
+// Version 0.8.0 would reject a deep path permanently.
+func TestDeepPathWaitsForACollectorThatAnnouncesIt(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		current, _ := relayHandler(t, true)
+		var isUpgraded atomic.Bool
+		c := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == "RELAY-WHO" && !isUpgraded.Load() {
+				w.Header().Set("Relay-Subdirectories", "?1")
+				w.Header().Set("Relay-Extended-Names", "?1")
+				_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
+				return
+			}
+			current(w, r)
+		})
+		l := newTestPool(t).Open(c.Endpoint)
+		at := func(depth int) string { return strings.Repeat("d/", depth) + "a" }
+		wantCodes(t, l, []string{at(16), at(17), at(64)}, "", link.CodeNoDeepPaths, link.CodeNoDeepPaths)
+		isUpgraded.Store(true)
+		time.Sleep(identityTTL)
+		wantCodes(t, l, []string{at(17), at(64)}, "", "")
+	})
 }
 
 // An older release would ignore the bit, and return a receipt.
@@ -243,7 +267,7 @@ func TestNameSurvivesAReplacedCollector(t *testing.T) {
 			wantCapabilities(t, l, link.Capabilities{Known: true, Legacy: true, Accepts: spool.AcceptsFiles})
 			c.set(relay)
 			wantCodes(t, l, []string{"a%41"}, "")
-			wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsFiles, ExtendedNames: true})
+			wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsFiles, ExtendedNames: true, DeepPaths: true})
 			c.wantRequests(t, "RELAY-WHO /", "PUT /a%41", "RELAY-WHO /", "PUT /a%2541")
 		}
 	})

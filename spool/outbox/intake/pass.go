@@ -165,7 +165,7 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 		return
 	}
 	if f.cfg.Subdirectories && e.Type.IsDir() {
-		f.leaveInPlace(r, e.Name, disk.Stat{}, UnreadableDir)
+		f.leaveInPlace(r, e.Name, disk.Stat{}, Unentered(e.Name))
 		return
 	}
 	if why := checkType(e.Type); why.Text != "" {

@@ -2,7 +2,6 @@ package intake
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"syscall"
 
@@ -92,9 +91,8 @@ var (
 	NoRule        = Unrouted("no rule matches the file")
 	NotRenamed    = rejected("not-renamed", "still has a temporary name", "rename the files, or allow their names with final_names")
 	DirNotRenamed = rejected("dir-not-renamed", "is still in a directory with a temporary name", "rename the directory, or allow its name with final_names")
-	UnreadableDir = rejected(CodeDenied, "is a directory that is unreadable or nested too deeply",
-		fmt.Sprintf("nest the directories at most %d levels deep, and give the node's user read access to the directories", spool.MaxDepth))
-	Reclaimed = rejected("reclaimed", "was modified or open for writing each time the node tried to queue it",
+	UnreadableDir = rejected(CodeDenied, "is a directory that cannot be read", "give the node's user read access to the directories")
+	Reclaimed     = rejected("reclaimed", "was modified or open for writing each time the node tried to queue it",
 		"stop the program that keeps opening or modifying the files; if there is none, the file system changes "+
 			"a file's inode number or time on rename, so move the outbox to another file system or set `ready` to rename or done-file")
 	Orphaned = rejected("orphaned", "is in no queue, probably because the outbox was copied without its symbolic links",

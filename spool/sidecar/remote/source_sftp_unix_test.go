@@ -104,10 +104,10 @@ func replacesAStaleConnection(t *testing.T, p *partner) {
 }
 
 func limitsTheDepth(t *testing.T, p *partner) {
-	p.Put(t, strings.Repeat("d/", 40)+"a", "x")
+	p.Put(t, strings.Repeat("d/", 70)+"a", "x")
 	entries, err := p.list(everywhere)
 	wantIs(t, err, remote.ErrPartial)
-	wantFailure(t, entries[strings.Repeat("d/", 32)+"d"].Problem, remote.Rejected, oneFile, "levels deep")
+	wantFailure(t, entries[strings.Repeat("d/", 64)+"d"].Problem, remote.Rejected, oneFile, "levels deep")
 }
 
 // denying is a FakeSFTP that rejects some methods for names that contain a text.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
@@ -15,7 +16,7 @@ const (
 	// pageEntries is the size of a page of a listing.
 	pageEntries = 1000
 	// maxDepth ends a cycle on a server that lists a link to a directory as a directory.
-	maxDepth = 32
+	maxDepth = spool.MaxDepth
 )
 
 // listing is one call of Source.List.

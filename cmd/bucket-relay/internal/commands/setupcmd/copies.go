@@ -119,12 +119,16 @@ func describeStranded(s setup.Spool) []string {
 // skips describes the existing files of a directory, and reports whether the operator wants them skipped.
 func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, existing copydir.Existing, yes bool) (bool, error) {
 	files, size, err := copydir.Survey(ctx, existing)
-	isPartial := errors.Is(err, copydir.ErrUnreadableDir)
+	unentered, isPartial := errors.AsType[copydir.UnenteredError](err)
+	repair := "make it readable"
+	if unentered.IsTooDeep() {
+		repair = "move it to a higher level"
+	}
 	switch {
 	case isPartial && f.skipExisting:
-		return false, fmt.Errorf("cannot skip the files in %s: %w; make it readable, match it with `exclude`, or send the existing files with --yes; nothing was changed", s.Path, err)
+		return false, fmt.Errorf("cannot skip the files in %s: %w; %s, match it with `exclude`, or send the existing files with --yes; nothing was changed", s.Path, err, repair)
 	case isPartial:
-		fmt.Fprintf(c.Stderr, "warning: in %s, %v, so its files are not counted; make it readable, or match it with `exclude`\n", s.Path, err)
+		fmt.Fprintf(c.Stderr, "warning: in %s, %v, so its files are not counted; %s, or match it with `exclude`\n", s.Path, err, repair)
 	case err != nil:
 		return false, fmt.Errorf("count the files in %s: %w; nothing was changed", s.Path, err)
 	}
