@@ -549,6 +549,10 @@ func (r *runner) checkInbox() error {
 	for why, n := range st.Rejected {
 		r.reportOnce(fmt.Sprintf("skipping files: %s (example file: %q); %s", why.Text, n.Sample, why.Remedy), why.Text)
 	}
+	if hidden := st.LeftOut[intake.Hidden]; hidden.N > 0 && acceptsTree(r.cfg.Inbox) {
+		r.reportOnce(fmt.Sprintf("skipping hidden files and directories, which the inbox accepts because of its option `tree` (example: %q); "+
+			"they stay in the inbox, so move them yourself, or leave them out at the sender with `exclude`", hidden.Sample), intake.Hidden.Text)
+	}
 	for _, why := range st.Fallbacks {
 		r.reportOnce(fmt.Sprintf("%s, every %s", why, checkInterval), why)
 	}

@@ -15,6 +15,12 @@ func hasSenderDirectories(inbox string) bool {
 	return err == nil
 }
 
+// acceptsTree reports whether senders may deliver hidden files. In any other inbox, such files belong to local programs.
+func acceptsTree(inbox string) bool {
+	_, err := os.Lstat(filepath.Join(inbox, relayDir, spool.TreeFlag))
+	return err == nil
+}
+
 // readTag returns the tag of a file, or "" if it has none.
 func readTag(dir disk.Dir, name string) (string, error) {
 	f, err := dir.Open(name)

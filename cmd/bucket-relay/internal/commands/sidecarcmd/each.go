@@ -56,6 +56,8 @@ A restart retries the waiting files at once, without using up an attempt.
 On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and
 'bucket-relay dead retry' returns them to the inbox.
 
+Hidden files and directories stay in the inbox, even if it has the option tree.
+
 With --out, the command's standard output is published in that directory under
 the input's name (a~2.json if a.json exists). It is complete, durable and
 published once, even if the command ran several times. Empty output creates no
