@@ -48,6 +48,17 @@ func (n *Node) FlushAndClose(deadline time.Time) error {
 	return errors.Join(fmt.Errorf("%w (%s); start the node again to send the complete files", ErrUndelivered, strings.Join(left, ", ")), err)
 }
 
+// LeftOutOfFlush returns the number of entries that FlushAndClose has not sent on purpose, such as hidden files. The
+// log has their reasons.
+func (n *Node) LeftOutOfFlush() (entries int) {
+	for _, b := range n.outboxes.Flusher.Backlogs() {
+		for _, l := range b.LeftOut {
+			entries += l.Entries
+		}
+	}
+	return entries
+}
+
 // sayFarewell reports to the members that a short-lived site has ended, and how many files it leaves. A site with an inbox or
 // with a token for its name is expected to return, so the members must keep it and notice its silence.
 func (n *Node) sayFarewell() {

@@ -112,3 +112,18 @@ func TestShortLivedSiteStaysListedOnlyIfItLeavesFiles(t *testing.T) {
 		})
 	})
 }
+
+func TestFlushCountsTheEntriesThatItLeavesOut(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w, hub := copyingHub(t, "")
+		w.addShop("shop", "")
+		n := hub.Node
+		nodetest.MustWrite(t, filepath.Join(hub.dir, "out", ".env"), "stays")
+		w.must(os.Symlink(".env", filepath.Join(hub.dir, "out", "link")))
+		w.must(hub.flushInBackground(time.Minute)())
+		if got := n.LeftOutOfFlush(); got != 2 {
+			t.Errorf("got %+v", n.outboxes.Flusher.Backlogs())
+		}
+	})
+}

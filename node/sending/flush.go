@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -24,7 +25,7 @@ const (
 	countTime = time.Second
 )
 
-// Backlog counts the files that an outbox holds. It omits the files that the configuration leaves there on purpose.
+// Backlog counts the files that an outbox holds. Only LeftOut has the files that stay there on purpose.
 type Backlog struct {
 	Name, Path string
 	Unsent     int    // queued, in flight or not claimed yet; during a flush, also hidden and unfinished
@@ -32,6 +33,8 @@ type Backlog struct {
 	Retained   int    // delivered and not processed
 	Partial    bool   // the outbox may hold more files
 	Reason     string // the outbox's first problem; may be empty
+	// LeftOut has the entries that are not meant to be sent. It is set only after a flush, when the outbox is closed.
+	LeftOut []httpapi.LeftOut
 }
 
 // IsDelivered reports whether every file is known to be delivered.
@@ -242,6 +245,16 @@ func (r *role) backlog() Backlog {
 	return b
 }
 
+// finalBacklog is the backlog of an outbox that has stopped sending.
+func (r *role) finalBacklog() Backlog {
+	b := r.backlog()
+	if isFlushed := r.unfinished.Load() != nil; !isFlushed {
+		return b
+	}
+	b.LeftOut = r.account(nil, Retained{}).Reasons
+	return b
+}
+
 // logBacklogs logs the files that stay in the closed outboxes.
 func (f *Flusher) logBacklogs() {
 	const remedy = "keep the directory until a node runs on it again; on a temporary volume, allow time with start --flush-timeout"
@@ -249,6 +262,10 @@ func (f *Flusher) logBacklogs() {
 		log := f.log.With("outbox", b.Name, "path", b.Path)
 		if b.Retained > 0 {
 			log.Info("delivered files stay in the outbox until they are processed", "files", b.Retained)
+		}
+		for _, l := range b.LeftOut {
+			log.Warn("the flush has left out entries", "entries", l.Entries, "example", l.Sample, "reason", l.Reason,
+				"remedy", "if you need them, save them before the directory is removed")
 		}
 		if b.Reason != "" {
 			log = log.With("reason", b.Reason)

@@ -61,7 +61,7 @@ func (r *role) close(ctx context.Context) error {
 	if r.tallies != nil {
 		r.tallies.Close() // after the last receipt
 	}
-	r.final.Store(new(r.backlog()))
+	r.final.Store(new(r.finalBacklog()))
 	if n := r.outbox.Removed(); n > 0 {
 		r.log.Error("queued files are lost because another program removed their queue directories", "deliveries", n)
 	}

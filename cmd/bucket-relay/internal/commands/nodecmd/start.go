@@ -86,8 +86,9 @@ Signals (on Windows, Ctrl-C is SIGINT):
 
 Unsent files stay in their outboxes for the next start, and the log counts them.
 If an outbox is on a temporary volume, set --flush-timeout. The node then sends
-its files before it stops, and exits with 3 if any file stays. A second SIGTERM
-does not end that flush, but SIGINT does.
+its files before it stops, and exits with 3 if any file stays. Entries that are
+left out, such as hidden files, do not count, but the log names them. A second
+SIGTERM does not end that flush, but SIGINT does.
 
 To write a CPU profile for 'go tool pprof', set $BUCKET_RELAY_CPUPROFILE to a
 file name.`,
@@ -281,6 +282,10 @@ func flushAndClose(n *node.Node, deadline time.Time, log *slog.Logger) error {
 	err := n.FlushAndClose(deadline)
 	if errors.Is(err, node.ErrUndelivered) {
 		return cli.WithExitCode(err, exitUndelivered)
+	}
+	if entries := n.LeftOutOfFlush(); entries > 0 {
+		log.Info("all files were delivered, except those that are left out", "left_out", entries)
+		return err
 	}
 	log.Info("all files were delivered")
 	return err
