@@ -28,7 +28,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		GenerationNotice{}, RejoinRequest{}, Rejoined{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Parked{}, Reach{}, SiteRecords{},
 		SiteChange{}, SitesChanged{}, GrantList{}, TokenList{}, TokenRequest{}, LoginLink{}, InvitationRequest{}, SiteInvitation{}, CertificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
-		SiteRevocation{}, RevokedSites{}, SiteReplacement{}, ReplacedSite{}, Inheritance{}, SiteAdoption{}, AdoptedSites{},
+		SiteRevocation{}, RevokedSites{}, SiteReplacement{}, ReplacedSite{}, Inheritance{}, FirstDevice{}, SiteAdoption{}, AdoptedSites{},
 		Backup{},
 	)
 	if err != nil {

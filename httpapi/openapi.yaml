@@ -727,6 +727,19 @@ paths:
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/sites/{site}/first:
+    get:
+      operationId: getFirstDevice
+      tags: [internal]
+      x-right: follow
+      summary: Say whether the caller is the first machine that has run under the name of its site
+      parameters:
+        - { name: site, in: path, required: true, schema: { type: string }, description: Node id of the site }
+      responses:
+        '200':
+          description: The result
+          content: { application/json: { schema: { $ref: '#/components/schemas/FirstDevice' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/tunnel:
     get:
       operationId: parkTunnel
@@ -1805,6 +1818,12 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the problem began, in UTC, if known' }
+    FirstDevice:
+      description: 'The response to GET /v1/sites/{site}/first.'
+      type: object
+      required: [first]
+      properties:
+        first: { type: boolean, description: 'Reports that the members know of no other machine that has run under the name of the caller''s site.' }
     GenerationNotice:
       description: 'The body and the response of POST /v1/internal/generation. With it, members that are not connected report to each other to which generation of their network they belong.'
       type: object
@@ -2619,6 +2638,7 @@ components:
         removed: { type: boolean }
         address: { type: string }
         server: { type: string }
+        removed_name: { type: string, description: 'The `token_name` that a removed site had.' }
         restored: { type: string, format: date-time, description: 'As in `Site`. Of two records with the same contact, the one without it wins.' }
         token: { type: string, description: 'id of the token' }
         token_name: { type: string, description: 'the name that the token was issued for' }

@@ -42,6 +42,8 @@ type SiteRecord struct {
 	Removed   bool      `json:"removed,omitempty"`
 	Address   string    `json:"address,omitempty"`
 	Server    string    `json:"server,omitempty"`
+	// RemovedName is the TokenName that a removed site had.
+	RemovedName string `json:"removed_name,omitempty"`
 	// Restored is as in [Site]. Of two records with the same contact, the one without it wins.
 	Restored time.Time `json:"restored,omitzero"`
 

@@ -82,6 +82,18 @@ func (c *Client) ReplaceSite(ctx context.Context, site string, r SiteReplacement
 	return post[ReplacedSite](ctx, c, pathSites+"/"+url.PathEscape(site)+"/replace", r)
 }
 
+// FirstDevice is the response to GET /v1/sites/{site}/first.
+type FirstDevice struct {
+	// First reports that the members know of no other machine that has run under the name of the caller's site.
+	First bool `json:"first"`
+}
+
+// FirstDevice asks whether the calling site has had only the device with this node id. A member of an older version
+// returns ErrNotFound.
+func (c *Client) FirstDevice(ctx context.Context, node string) (FirstDevice, error) {
+	return get[FirstDevice](ctx, c, "/v1/sites/"+url.PathEscape(node)+"/first")
+}
+
 // Inheritance is the response to GET /v1/clusters/{name}/inheritance.
 type Inheritance struct {
 	// Collectors has the ids of the cluster's collectors that belong to locked-out devices of the

@@ -34,7 +34,7 @@ func TestOtherNodesRejectTheRoutesOfAMember(t *testing.T) {
 				"DELETE /v1/clusters/c/collectors/i", "POST /v1/clusters/c/collectors/i/drain",
 				"GET /v1/sites", "DELETE /v1/sites/s", "POST /v1/sites/s/leave", "POST /v1/sites/s/replace {}", "POST /v1/sites/rights {}",
 				"POST /v1/sites/revoke {}", "POST /v1/sites/adopt {}", "POST /v1/internal/sites {}", "POST /v1/internal/grants {}",
-				"GET /v1/tokens", "DELETE /v1/tokens/t",
+				"GET /v1/sites/s/first", "GET /v1/tokens", "DELETE /v1/tokens/t",
 			},
 			// A client node reports a malformed request as a member does.
 			"bad-body":  {"POST /v1/sites/rights {", "POST /v1/sites/revoke {", "POST /v1/sites/adopt {", "POST /v1/internal/grants {"},

@@ -60,7 +60,8 @@ type Node struct {
 
 	logging namingHandler // of log; wraps the handler that Open has received
 
-	historyErr error // why the history could not be opened, or nil
+	historyErr   error // why the history could not be opened, or nil
+	isFirstStart bool  // the data directory had no state of a node
 
 	networkFlags   networkFlags // used by Open, then by networkFlagLoop, then by Close
 	hadNetworkFlag bool         // the member has started without a network, and has found a networkFlag

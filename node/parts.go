@@ -108,6 +108,7 @@ func (n *Node) openParts() (err error) {
 		Mounts: n.mounts, Own: n.own, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
 		Catalog: n.catalog, RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, IsInbox: n.isInbox, Poller: n.env.Poller,
 		HasCollector: n.inboxes.Has, Generation: func() uint64 { return n.id.Get().NetworkGeneration },
+		IsFirstStart: n.isFirstStart, IsFirstDevice: n.network.IsFirstDevice,
 	})
 	if err != nil {
 		return err

@@ -51,6 +51,7 @@ func worstAdminRequests(site string) map[string][]costlyRequest {
 		),
 		"DELETE /v1/clusters/{name}/collectors/{id}": nil,
 		"POST /v1/sites/{site}/leave":                nil,
+		"GET /v1/sites/{site}/first":                 nil,
 		"POST /v1/login-links":                       nil,
 	}
 }

@@ -18,6 +18,7 @@ var errResetPending = errors.New("the configuration is for a new node, which rep
 // configuration.
 func (n *Node) openIdentity() (*datadir.Keeper, error) {
 	dir := n.cfg.DataDir
+	n.isFirstStart = !datadir.HasNodeState(dir)
 	reset, err := datadir.ReadReset(dir)
 	if err != nil {
 		return nil, err

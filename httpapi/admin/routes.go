@@ -103,6 +103,7 @@ var api = []Route{
 	{"POST /v1/sites/adopt", httpapi.RightOperate, consensus},
 	{"POST /v1/sites/{site}/replace", httpapi.RightOperate, consensus},
 	{"POST /v1/sites/{site}/leave", httpapi.RightFollow, consensus},
+	{"GET /v1/sites/{site}/first", httpapi.RightFollow, consensus},
 	{"POST /v1/internal/sites", httpapi.RightMember, consensus},
 
 	{"GET /v1/ca", httpapi.RightNone, 0},

@@ -95,6 +95,9 @@ func checkCopy(k checker, u Uploader) {
 		if u.NeedsRecord {
 			k.problem("needs_record", "remove the setting", "needs_record applies only to an entry with copy")
 		}
+		if u.SendExisting {
+			k.problem("send_existing", "remove the setting", "send_existing applies only to an entry with copy")
+		}
 		return
 	}
 	if u.CopyBuffer < minCopyBuffer {

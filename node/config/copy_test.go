@@ -33,6 +33,7 @@ func TestCopiedDirectoryIsChecked(t *testing.T) {
 		{entry("copy: missing", "x"), "does not exist"},
 		{entry("copy: b, ordered: true", "x"), "contradicts copy"},
 		{entry("copy: b, after: { archive: a }", "x"), "contradicts copy"},
+		{entry("spool: b, send_existing: true", "x"), "only to an entry with copy"},
 		{entry("spool: b, needs_record: true", "x"), "only to an entry with copy"},
 		{entry("spool: b, copy_buffer: 1GiB", "x"), "only to an entry with copy"},
 	} {

@@ -34,7 +34,7 @@ func OutboxSchema() Schema {
 		Noun:     "an outbox",
 		entry:    reflect.TypeFor[Uploader](),
 		read:     fileReader.uploaders,
-		reserved: []string{"copy", "needs_record", "after"},
+		reserved: []string{"copy", "needs_record", "send_existing", "after"},
 		parents:  map[string]string{"keep": "after"},
 	}
 }

@@ -31,6 +31,9 @@ type Uploader struct {
 	// NeedsRecord makes a copied directory without a record wait for the operator, even at its first start. The set-up
 	// commands write the setting together with the record, so the setting outlives a lost data directory.
 	NeedsRecord bool `setting:"needs_record"`
+	// SendExisting is the operator's answer to join, which an empty data directory lacks. It lifts NeedsRecord for the
+	// first start of a site's first device.
+	SendExisting bool `setting:"send_existing"`
 	// HasDefaultSpool is set if the entry has Copy and no spool. The node then creates Spool in data_dir.
 	HasDefaultSpool bool `setting:"-"`
 	// DefaultSpool is the outbox that an entry with Copy has without spool.
@@ -159,6 +162,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"send_last", f.patterns(&u.SendLast, "send_last")},
 			field{"copy_buffer", f.size(&u.CopyBuffer)},
 			field{"needs_record", f.boolean(&u.NeedsRecord)},
+			field{"send_existing", f.boolean(&u.SendExisting)},
 			field{"subdirectories", f.boolean(&u.Subdirectories)},
 			field{"tree", f.boolean(&u.Tree)},
 			field{"ordered", f.boolean(&u.Ordered)},

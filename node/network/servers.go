@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
@@ -98,6 +99,29 @@ func (n *Network) SayFarewell(ctx context.Context, left site.Remainder) {
 		c.log.Warn("cannot report to the members that this site has ended", "err", err,
 			"remedy", fmt.Sprintf("if it is listed as silent, run %s", message.RunOnMember("sites rm")))
 	}
+}
+
+// IsFirstDevice asks a member whether this node is the first machine that has run under its site's name. It returns false
+// unless the node is a site, and if the member is too old to know. After an error, the caller should ask again.
+func (n *Network) IsFirstDevice(ctx context.Context) (bool, error) {
+	_, c := n.parts()
+	if c == nil {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	var answer httpapi.FirstDevice
+	err := c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) (err error) {
+		if legacy {
+			return nil
+		}
+		answer, err = server.FirstDevice(ctx, c.id.Get().NodeID)
+		return err
+	})
+	if errors.Is(err, httpapi.ErrNotFound) {
+		return false, nil
+	}
+	return answer.First, err
 }
 
 // Roster returns the addresses of a site's servers, or nil unless the node is a client with a token.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/compress"
@@ -30,6 +31,8 @@ type opener struct {
 	common delivery.Config // settings that all uploaders share
 	router *Router
 	moved  func() // requests a check of the directories
+
+	droppedCopies atomic.Pointer[[]string] // see followCopies
 }
 
 // openMounted opens an outbox unless its file system or its archive's is not mounted, or either directory has a fault.
@@ -209,6 +212,8 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 		MountPoint: o.hostMountPoint, MountsBelow: o.node.Mounts.Host().PointsBelow, IsFormerID: o.node.Mounts.IsInherited,
 		TakeOver: takeover{node: o.node, query: r.links.TakeOver, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
 		Verify:   takeover{node: o.node, query: r.links.TakeOver}.verify,
+
+		IsFirstDevice: o.node.IsFirstDevice,
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r, c.SetInbox)
 	if r.cfg.Tree {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -59,6 +61,10 @@ type Config struct {
 	Own       *disk.Own // the node's own files, which no outbox sends; may be nil
 	History   *history.Log
 	Logger    *slog.Logger
+	// IsFirstStart reports that the data directory had no state of a node.
+	IsFirstStart bool
+	// IsFirstDevice, if not nil, asks the network whether no other machine has run under the node's name.
+	IsFirstDevice func(context.Context) (bool, error)
 	// Generation, if not nil, returns the generation of a member's network.
 	Generation func() uint64
 	// CheckDirectory, if not nil, returns why an outbox or archive must not be opened.
@@ -118,6 +124,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(cfg.Access.From.Addrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
 	}
 	o.opener = &opener{node: o.node, common: common, router: o.Router, moved: o.signal}
+	o.opener.followCopies(slices.Sorted(maps.Keys(cfg.Mounts.Saved())), cfg.Outboxes)
 	return o, nil
 }
 

@@ -51,6 +51,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 		}
 	}
 	between()
+	o.opener.followCopies(spoolsOf(was), next)
 	o.dirs.setConfiguration(slices.Clone(next))
 	for _, d := range o.dirs.in(stateDraining) {
 		if o.dirs.isReusedFormer(d) {

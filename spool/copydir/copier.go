@@ -213,7 +213,7 @@ func (c *Copier) Run(ctx context.Context) {
 // step does a bounded amount of each kind of work, and reports whether more is due.
 func (c *Copier) step(ctx context.Context) (more bool, err error) {
 	if c.ledger == nil {
-		if err := c.recover(); err != nil {
+		if err := c.recover(ctx); err != nil {
 			return false, err
 		}
 	}

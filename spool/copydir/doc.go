@@ -54,6 +54,7 @@
 //	  mount      the copied directory and its mount point, separated by a NUL
 //	  mounts     the copied directory and the mount points below it, separated by NULs
 //	  needs-log  a flag file; if it exists, a missing log is lost
+//	  first      overrides needs-log once; the outboxes that this one replaces, separated by NULs; see ProposeFirstStart
 //	  origin     the copied directory and where it was stored when it last had files, separated by a NUL
 //	  stage/     <batch>.<seq>.<hash of the name>
 //	  tallies    JSON: what each inbox has confirmed; see storedTallies

@@ -1,6 +1,7 @@
 package copydir
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 
@@ -29,7 +30,7 @@ type pipeline struct {
 }
 
 // recover loads the ledger, and clears up after an interrupted batch.
-func (c *Copier) recover() error {
+func (c *Copier) recover(ctx context.Context) error {
 	if c.store == nil {
 		s, err := openStore(c.cfg.OpenOutbox, c.cfg.Outbox.Dir())
 		if err != nil {
@@ -39,7 +40,7 @@ func (c *Copier) recover() error {
 		c.mounts = mountGuard{cfg: &c.cfg, state: s.Parent}
 	}
 	state := c.store.Parent
-	if err := checkLog(state); err != nil {
+	if err := c.cfg.checkStart(ctx, state); err != nil {
 		return err
 	}
 	if err := c.cfg.Enqueue(c.store.Stage, nil); err != nil { // completes an unfinished claim
@@ -53,6 +54,9 @@ func (c *Copier) recover() error {
 		return err
 	}
 	c.useLedger(l)
+	if err := removeFirstStart(state); err != nil {
+		return err
+	}
 	if err := writeNeedsLogFlag(state); err != nil { // after the log, so that an interrupted first start is no loss
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"io"
 	"slices"
 	"time"
 
@@ -15,11 +16,11 @@ import (
 // reads no file, so sizes and modification times decide which files have changed.
 func Repeats(ctx context.Context, in Existing, log []byte, saved time.Time) (names []string, _ error) {
 	l := newLedger(nil)
-	if err := eachTransaction(log, l.apply); err != nil {
+	if err := eachTransaction(bytes.NewReader(log), l.apply); err != nil {
 		return nil, err
 	}
 	unsettled := map[string]bool{}
-	err := eachTransaction(log, func(t *transaction) {
+	err := eachTransaction(bytes.NewReader(log), func(t *transaction) {
 		for _, e := range t.Entries {
 			if l.recordOf(e) != nil && l.isUnsettled(e) {
 				unsettled[e.Name] = true
@@ -42,8 +43,8 @@ func Repeats(ctx context.Context, in Existing, log []byte, saved time.Time) (nam
 	return names, err
 }
 
-func eachTransaction(log []byte, visit func(*transaction)) error {
-	_, _, err := sidecar.ReadLines(bytes.NewReader(log), func(text string) error {
+func eachTransaction(log io.Reader, visit func(*transaction)) error {
+	_, _, err := sidecar.ReadLines(log, func(text string) error {
 		var t transaction
 		if err := json.Unmarshal([]byte(text), &t); err != nil {
 			return err

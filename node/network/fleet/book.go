@@ -165,7 +165,7 @@ func (b *Book) Remove(node string) {
 	defer b.mu.Unlock()
 	if e := b.entries[node]; e != nil && !e.Removed {
 		b.touchLocked(node)
-		e.SiteRecord = httpapi.SiteRecord{NodeID: node, Contact: e.Contact, Removed: true, Claim: e.Claim, TokenClaim: e.TokenClaim}
+		e.SiteRecord = httpapi.SiteRecord{NodeID: node, Contact: e.Contact, Removed: true, RemovedName: e.TokenName, Claim: e.Claim, TokenClaim: e.TokenClaim}
 		b.updateNameRequestsLocked(e)
 		signal(b.urgent)
 	}

@@ -48,6 +48,7 @@ func Handlers(find func() (Admin, error)) admin.Handlers {
 		"POST /v1/internal/sites":       admin.OnParsed(find, parseRecords, Admin.serveMergeSites),
 
 		"GET /v1/clusters/{name}/inheritance": admin.On(find, Admin.serveInheritance),
+		"GET /v1/sites/{site}/first":          admin.On(find, Admin.serveFirstDevice),
 
 		"GET /v1/keys/dependents": admin.On(find, Admin.serveDependents),
 		"POST /v1/keys/carry":     admin.OnParsed(find, parseCarry, Admin.serveCarry),

@@ -72,7 +72,7 @@ func (p Plan) hasWritten(text string) bool {
 	released := p
 	released.IsDirChosen = false
 	beginsWith := func(q Plan) bool {
-		return strings.HasPrefix(withoutNeedsRecord(text), withoutNeedsRecord(q.configuration()))
+		return strings.HasPrefix(withoutRecordSettings(text), withoutRecordSettings(q.configuration()))
 	}
 	return beginsWith(p) || beginsWith(released)
 }

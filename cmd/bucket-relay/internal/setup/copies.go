@@ -37,18 +37,27 @@ func copyEntry(s Spool, subdirectories bool) []edit.Setting {
 // needsRecord is the last setting of a new copied directory. [Change.Apply] writes the record that it demands.
 func needsRecord() edit.Setting { return setting("needs_record", "true") }
 
+// sendExisting keeps the answer of a new site outside its data directory, which may be replaced before the first start.
+func sendExisting() edit.Setting { return setting("send_existing", "true") }
+
 // copyEntry returns all settings of a planned copied directory.
 func (p Plan) copyEntry(s Spool) []edit.Setting {
 	entry := withOptions(copyEntry(s, p.Subdirectories), config.OutboxSchema(), p.Local.Copy.of(s))
 	if !p.KnowsDataDir() { // the node would not find the record
 		return entry
 	}
+	if !p.IsMember() && !slices.Contains(p.Skipped, s.Path) {
+		entry = append(entry, sendExisting())
+	}
 	return append(entry, needsRecord())
 }
 
-// withoutNeedsRecord returns a planned configuration as version 0.7.0 has written it.
-func withoutNeedsRecord(text string) string {
-	return strings.ReplaceAll(text, "    "+needsRecord().String()+"\n", "")
+// withoutRecordSettings returns a planned configuration as version 0.7.0 has written it.
+func withoutRecordSettings(text string) string {
+	for _, s := range []edit.Setting{sendExisting(), needsRecord()} {
+		text = strings.ReplaceAll(text, "    "+s.String()+"\n", "")
+	}
+	return text
 }
 
 // addCopy adds a copied directory, or changes it. It changes no permissions there.
