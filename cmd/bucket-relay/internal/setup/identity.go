@@ -51,6 +51,8 @@ func (p Plan) CheckDataDir() error {
 	switch {
 	case p.Existing != Refuse, p.hasPendingReset(n.dataDir):
 		return nil
+	case p.isInit() && ReadState(n.dataDir).isKeylessMember(): // it has no network key to lose
+		return nil
 	case p.leavesNetwork(n) && p.NetworkID == "":
 		return p.otherKeyError(ReadState(n.dataDir))
 	case p.leavesNetwork(n):
@@ -129,10 +131,21 @@ func (p Plan) networkKey() string {
 	return token.Key.String()
 }
 
-// mayReset reports whether the command asks for more than new credentials, or the start of the configured node.
-func (p Plan) mayReset() bool {
+// mayReset reports whether the command asks for more than new credentials of the same network, or the start of the configured node.
+func (p Plan) mayReset(n previousNode) bool {
 	isFirstJoin := p.Existing == Refuse && !p.isInit() && !p.isRepeated()
-	return p.Existing == Replace || isFirstJoin
+	return p.Existing == Replace || isFirstJoin || p.renewsIntoNewNetwork(n)
+}
+
+// renewsIntoNewNetwork reports whether a renewal follows a hub that init has replaced, so that the site's state is of no
+// use. With the same network key, the hub can still adopt the site, which then needs its state.
+func (p Plan) renewsIntoNewNetwork(n previousNode) bool {
+	if p.Existing != Renew || !p.leavesNetwork(n) {
+		return false
+	}
+	cfg, _ := load(p.ConfigFile) // Check reports the error
+	_, previous, err := keyring.FromToken(string(cfg.Security.TokenInFile))
+	return err == nil && previous.Key.String() != p.networkKey()
 }
 
 // planReset returns the request for the node's next start, or the zero value if all identities stay.
@@ -141,7 +154,7 @@ func (p Plan) planReset(n previousNode) datadir.Reset {
 	if p.hasPendingReset(n.dataDir) { // an earlier run may have had evidence that it has replaced since
 		r, _ = datadir.ReadReset(n.dataDir)
 	}
-	if !p.mayReset() {
+	if !p.mayReset(n) {
 		return r
 	}
 	isOtherNode := p.NewIdentity || p.isOtherName(n.name)
@@ -193,7 +206,7 @@ func unusedPreviousDir(dataDir string) string {
 
 // describe returns the effects of a request, which may be zero.
 func (p Plan) describe(n previousNode, r datadir.Reset, next config.Config) (s Succession) {
-	reportsUnknown := p.mayReset() && !p.isInit()
+	reportsUnknown := p.mayReset(n) && !p.isInit()
 	if r.Dir != "" {
 		s.SetAside = r.Destination(n.dataDir)
 	} else {
@@ -250,7 +263,7 @@ func (p Plan) requestReset(in *installer) error {
 	n := p.findPrevious()
 	r := p.planReset(n)
 	in.result.Succession = p.describe(n, r, in.result.Config)
-	if !p.mayReset() {
+	if !p.mayReset(n) {
 		return nil
 	}
 	path := filepath.Join(n.dataDir, datadir.ResetFile)

@@ -7,7 +7,9 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -153,5 +155,49 @@ func TestForcedInitRequestsANewNetwork(t *testing.T) {
 	}
 	if r.IsFor("hub", []string{first.networkKey()}) {
 		t.Error("an interrupted run would reset the previous network")
+	}
+}
+
+func TestRenewalLeavesOnlyANetworkThatCannotAdoptTheSite(t *testing.T) {
+	for name, c := range map[string]struct {
+		network              string
+		keepsKey, wantsReset bool
+	}{
+		"after init --force":  {network: "other", wantsReset: true},
+		"rotated network key": {network: "net"},
+		"hub before adoption": {network: "other", keepsKey: true},
+	} {
+		dir := mustMakeImage(t)
+		p := joinPlan(dir, "truck-17", Renew)
+		p.NetworkID = c.network
+		ring := keyring.NewRing(keyring.NewKey(time.Now()))
+		sign := func() string {
+			token := keyring.Token{Scopes: []string{keyring.ScopeAdmin}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
+			return ring.Sign(&token, keyring.KeyID{})
+		}
+		path, _ := p.secret()
+		nodetest.MustWrite(t, path, sign())
+		if !c.keepsKey {
+			ring = keyring.NewRing(keyring.NewKey(time.Now()))
+		}
+		p.Token = sign()
+		for _, run := range []string{"first", "repeated"} {
+			s := mustApply(t, p).Succession
+			r := mustReadReset(t, p)
+			if s.IsNewNode() != c.wantsReset || r.IsFor("truck-17", []string{p.networkKey()}) != c.wantsReset || len(r.Inherited) > 0 {
+				t.Errorf("%s, %s run: got %+v and %+v", name, run, s, r)
+			}
+		}
+	}
+}
+
+func TestOnlyASiteThatSendsItsExistingFilesSaysSoInItsConfiguration(t *testing.T) {
+	copied := Spool{Cluster: "runs", Path: t.TempDir()}
+	sending, skipping, member := sitePlan(t.TempDir()), sitePlan(t.TempDir()), firstMemberPlan(t.TempDir())
+	skipping.Skipped = []string{copied.Path}
+	for name, p := range map[string]Plan{"sending": sending, "skipping": skipping, "member": member} {
+		if got := slices.Contains(p.copyEntry(copied), sendExisting()); got != (name == "sending") {
+			t.Errorf("%s: got %v", name, p.copyEntry(copied))
+		}
 	}
 }

@@ -51,6 +51,11 @@ func ReadState(dir string) State {
 // IsMember reports whether a member with a network key has run in the directory.
 func (s State) IsMember() bool { return s.Name != "" && s.Key != "" }
 
+// isKeylessMember reports whether a member without a network key has run in the directory.
+func (s State) isKeylessMember() bool {
+	return s.Key == "" && !s.isKeyUnknown && exists(filepath.Join(s.Dir, datadir.RaftDir))
+}
+
 // FindUnconfigured returns the member that start has run without a configuration, in a default data directory of the
 // caller or of the user behind sudo. user is that user if the directory is theirs. The State is zero if there is none.
 func FindUnconfigured() (_ State, user *userdb.User) {

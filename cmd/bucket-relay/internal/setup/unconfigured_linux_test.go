@@ -50,6 +50,25 @@ func TestExistingStateNeedsItsOwnNetworkKey(t *testing.T) {
 	}
 }
 
+func TestInitGivesOnlyAKeylessMemberANewNetworkKey(t *testing.T) {
+	dir := t.TempDir()
+	earlier, p := firstMemberPlan(dir), firstMemberPlan(dir)
+	earlier.Name = "hostname"
+	mustLeaveMember(t, p.DataDir, earlier)
+	if err := p.CheckDataDir(); !errors.Is(err, ErrOtherKey) {
+		t.Errorf("with a network key: %v", err)
+	}
+	if err := os.Remove(filepath.Join(p.DataDir, datadir.TokenFile)); err != nil {
+		t.Fatal(err)
+	}
+	if err := p.CheckDataDir(); err != nil {
+		t.Errorf("without a network key: %v", err)
+	}
+	if s := mustApply(t, p).Succession; !s.KeepsNetwork || s.IsNewNode() {
+		t.Errorf("got %+v", s)
+	}
+}
+
 func TestFilesOfRootAndOfTheUserBehindSudoAreKept(t *testing.T) {
 	if !tier.IsRoot(t) {
 		return

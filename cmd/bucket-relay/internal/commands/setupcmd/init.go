@@ -52,7 +52,7 @@ A configuration that has only comments, as the package installs it, is kept
 below the new settings. If you repeat the same command with --start, it keeps
 the network key and starts the node.
 
-The state of an existing network never gets another network key without --force.
+The state of a network with a network key never gets another one without --force.
 With --force, the next start moves that state to previous/ in the data directory,
 and deletes nothing. With --join and the same network key, --force replaces only
 the configuration.`,

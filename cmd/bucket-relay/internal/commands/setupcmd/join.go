@@ -52,7 +52,8 @@ outbox or inbox under --dir by itself. To opt out, use --unmanaged.
 
 A site uses a tunnel, so it needs no open port and connects only to the HTTP
 ports of its servers. A configured site that is locked out needs an invitation
-from 'bucket-relay invite NAME --replace', and --renew.`,
+from 'bucket-relay invite NAME --replace', and --renew. After 'init --force' on
+its hub, --renew moves the site to the new network at its next start.`,
 		Example: `  sudo bucket-relay join a.invite --send files=/srv/A --start
   sudo bucket-relay join lab.invite --copy runs=/data/instrument --start
   sudo bucket-relay join --proxy http://proxy:3128 < truck-17.invite

@@ -61,8 +61,11 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 		address = " --addr " + config.ShellWord(local)
 	}
 	if p.Existing == setup.Renew {
+		if r.Succession.IsNewNode() {
+			return []nextStep{restartStep("The new network needs a restart", p, r)}, nil
+		}
 		if r.Succession.IsRenamed {
-			return []nextStep{renameStep(p, r)}, nil
+			return []nextStep{restartStep("The new name needs a restart", p, r)}, nil
 		}
 		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}, nil
 	}
@@ -117,9 +120,8 @@ func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 	return purpose, flags
 }
 
-// renameStep returns the restart that gives a node its new name.
-func renameStep(p setup.Plan, r setup.Result) nextStep {
-	const purpose = "The new name needs a restart"
+// restartStep returns the restart after a renewal for which a reload is not enough.
+func restartStep(purpose string, p setup.Plan, r setup.Result) nextStep {
 	switch {
 	case config.IsWindowsService(p.ConfigFile):
 		return nextStep{purpose + ". Stop the service, and then run", service.StartCommand}
