@@ -78,7 +78,7 @@ func TestFlushSendsTheBacklogToACollectorThatStartsLater(t *testing.T) {
 	})
 	up.sendSIGTERM() // as from a preStop hook and the kubelet
 	down.startReady()
-	up.checkExit(0, "all files were delivered, except those that are left out")
+	up.checkExit(0, "all files were delivered, except the entries that are left out")
 	up.checkExit(0, "ignored.keep")
 	if got := inboxNames(t, in); len(got) != s.made() {
 		t.Errorf("%d of %d files have arrived", len(got), s.made())

@@ -284,7 +284,7 @@ func flushAndClose(n *node.Node, deadline time.Time, log *slog.Logger) error {
 		return cli.WithExitCode(err, exitUndelivered)
 	}
 	if entries := n.LeftOutOfFlush(); entries > 0 {
-		log.Info("all files were delivered, except those that are left out", "left_out", entries)
+		log.Info("all files were delivered, except the entries that are left out", "left_out", entries)
 		return err
 	}
 	log.Info("all files were delivered")
