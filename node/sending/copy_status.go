@@ -149,6 +149,10 @@ func droppedCondition(outboxName string, d copydir.Dropped) spool.Condition {
 
 // copyCondition explains why a copier has stopped. No remedy asks for write access to the copied directory.
 func copyCondition(cfg config.Uploader, err error) spool.Condition {
+	if unconfirmed, ok := errors.AsType[copydir.UnconfirmedError](err); ok {
+		return spool.Waiting(spool.CodeCopy, message.Format("no files are copied from %s yet, because %v", message.Path(cfg.Copy), unconfirmed),
+			message.Format("the node asks again; to send all files without that check, run %s", diskguard.ConfirmCommand(cfg.Copy).With("--yes")))
+	}
 	if errors.Is(err, copydir.ErrLogLost) {
 		confirm := diskguard.ConfirmCommand(cfg.Copy)
 		return spool.Stuck(spool.CodeCopy,
