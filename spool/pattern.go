@@ -18,7 +18,8 @@ const maxAlternatives = 256
 // text always matches. The zero Pattern matches every name.
 type Pattern struct {
 	text  string
-	globs string // the alternatives for path.Match, separated by NUL, which no name contains
+	globs string     // the alternatives for path.Match, separated by NUL, which no name contains
+	paths *pathGlobs // the alternatives that only ParseSelector understands; usually nil
 }
 
 // ParsePattern parses a pattern. An empty text matches every name.
@@ -41,7 +42,7 @@ func ParsePattern(text string) (Pattern, error) {
 			return Pattern{}, fmt.Errorf("the braces of the pattern %q have more than %d combinations", text, maxAlternatives)
 		}
 	}
-	return Pattern{text, strings.Join(globs, "\x00")}, nil
+	return Pattern{text: text, globs: strings.Join(globs, "\x00")}, nil
 }
 
 // syntaxBytes yields the bytes of a pattern that are neither quoted nor in a set, with their offsets.
@@ -131,7 +132,7 @@ func (p Pattern) Alternatives() []string { return strings.Split(p.globs, "\x00")
 
 // Matches reports whether the pattern selects a name, which may have directories.
 func (p Pattern) Matches(name string) bool {
-	return p.text == "" || p.text == name || p.MatchesWithEnding(name, "")
+	return p.text == "" || p.text == name || p.MatchesWithEnding(name, "") || p.paths.matchesFile(name)
 }
 
 // MatchesWithEnding reports whether the pattern selects a name and spells out the given ending, in any case.

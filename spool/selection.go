@@ -1,7 +1,9 @@
 package spool
 
 import (
+	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -26,7 +28,7 @@ func (ps Patterns) Selects(name, ending string) bool {
 // MatchesDir reports whether a pattern matches a directory. A pattern that ends with a slash matches only directories.
 func (ps Patterns) MatchesDir(dir string) bool {
 	for _, p := range ps {
-		if strings.TrimSuffix(p.text, "/") == dir {
+		if strings.TrimSuffix(p.text, "/") == dir || p.paths.matchesDir(dir) {
 			return true
 		}
 		for glob := range strings.SplitSeq(p.globs, "\x00") {
@@ -45,4 +47,78 @@ func matchesGlob(glob, name string) bool {
 	}
 	matched, _ := path.Match(glob, name) // ParsePattern has checked the syntax
 	return matched
+}
+
+// ParseSelector is [ParsePattern] for the settings that select the files of a directory. It adds four forms:
+//
+//   - A leading slash anchors the pattern at the top: /build.
+//   - ** also matches slashes. A leading **/ and an inner /**/ stand for any number of directories, including none.
+//   - A set may have the classes of POSIX, which cover ASCII: [[:digit:]].
+//   - A pattern that ends with a slash also matches everything below the directories that it matches: logs/.
+//
+// Commands keep ParsePattern, because released versions accept these forms there with other meanings.
+func ParseSelector(text string) (Pattern, error) {
+	p, err := ParsePattern(text)
+	if err != nil {
+		return Pattern{}, err
+	}
+	var plain []string
+	p.paths = &pathGlobs{}
+	for _, glob := range p.Alternatives() {
+		isPlain := !strings.HasPrefix(glob, "/") && !strings.Contains(glob, "**") && !classInSet.MatchString(glob)
+		if isPlain {
+			plain = append(plain, glob)
+		}
+		if isPlain && !strings.HasSuffix(glob, "/") {
+			continue
+		}
+		if err := p.paths.add(glob); err != nil && !isPlain {
+			return Pattern{}, fmt.Errorf("the pattern %q %w", text, err)
+		}
+	}
+	p.globs = strings.Join(plain, "\x00")
+	return p, nil
+}
+
+// classInSet matches a glob that has a class in a set. [:digit:] alone is an ordinary set.
+var classInSet = regexp.MustCompile(`^(\\.|[^\\])*\[(\\.|[^\]\\])*` + strings.TrimPrefix(namedClass.String(), "^"))
+
+// pathGlobs has the alternatives of a Pattern that path.Match cannot apply. A nil value matches nothing.
+type pathGlobs struct{ files, dirs []wildcard }
+
+func (g *pathGlobs) add(glob string) error {
+	glob, isDir := strings.CutSuffix(glob, "/")
+	start := atAnyDepth
+	if rest, isPrefixed := strings.CutPrefix(strings.TrimPrefix(glob, "/"), "**/"); isPrefixed {
+		glob = rest
+	} else if strings.Contains(glob, "/") {
+		start, glob = atTop, strings.TrimPrefix(glob, "/")
+	}
+	translated, err := translateGlob(glob, true)
+	if err != nil {
+		return err
+	}
+	dirs, err := translated.compile(start, "$")
+	if err != nil {
+		return err
+	}
+	fileEnd := "/?$" // the name of an empty directory of a tree ends with a slash
+	if isDir {
+		fileEnd = "/"
+	}
+	files, err := translated.compile(start, fileEnd)
+	if err != nil {
+		return err
+	}
+	g.dirs = append(g.dirs, dirs)
+	g.files = append(g.files, files)
+	return nil
+}
+
+func (g *pathGlobs) matchesFile(name string) bool { return g != nil && anyMatches(g.files, name) }
+
+func (g *pathGlobs) matchesDir(dir string) bool { return g != nil && anyMatches(g.dirs, dir) }
+
+func anyMatches(all []wildcard, name string) bool {
+	return slices.ContainsFunc(all, func(w wildcard) bool { return w.matches(name) })
 }

@@ -1,0 +1,135 @@
+package spool
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+)
+
+// maxExcludeRules limits the memory of the rules, and the work for each entry.
+const maxExcludeRules = 10_000
+
+// ExcludeRules has the rules of a file for rsync's --exclude-from, with the meaning that "FILTER RULES" in rsync(1) gives
+// them. The top of the transfer is the directory itself, as in "rsync DIR/". A nil value excludes nothing. It is safe for
+// concurrent use.
+type ExcludeRules struct{ rules []excludeRule }
+
+type excludeRule struct {
+	line string
+	wildcard
+	includes bool
+	onlyDirs bool
+	// coversDir marks a pattern such as dir/***, which also matches the directory itself.
+	coversDir bool
+}
+
+// filterSyntax matches the rules that only rsync's --filter understands. --exclude-from takes them as names, so a
+// filter file would silently exclude nothing.
+var filterSyntax = regexp.MustCompile(`^([-+],?[/!Csrpx]+ |[.:],?[-+Cenwsrp/]* |[HSPR] |(exclude|include|merge|dir-merge|hide|show|protect|risk)[ ,])`)
+
+// ParseExcludeRules parses the content of a file. Unlike rsync, it skips a byte order mark, and rejects a rule that can
+// match nothing. An error has the number of the line but not its text, which the reader may have no right to see.
+func ParseExcludeRules(text string) (*ExcludeRules, error) {
+	all := &ExcludeRules{}
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, "\ufeff"))
+	for i, line := range strings.Split(text, "\n") {
+		switch {
+		case strings.Contains(line, "\x00"):
+			return nil, fmt.Errorf("line %d has a NUL byte; save the file as UTF-8, with one rule on each line", i+1)
+		case line == "", line[0] == '#', line[0] == ';':
+		case line == "!":
+			all.rules = nil
+		case len(all.rules) == maxExcludeRules:
+			return nil, fmt.Errorf("line %d exceeds the limit of %d rules", i+1, maxExcludeRules)
+		default:
+			rule, err := parseExcludeRule(line)
+			if err != nil {
+				return nil, fmt.Errorf("line %d %w", i+1, err)
+			}
+			all.rules = append(all.rules, rule)
+		}
+	}
+	return all, nil
+}
+
+// Excludes reports whether the first rule that matches an entry excludes it. The caller must ask about each parent too.
+func (x *ExcludeRules) Excludes(name string, isDir bool) bool {
+	if x == nil {
+		return false
+	}
+	name = widenBytes(name)
+	for i := range x.rules {
+		if rule := &x.rules[i]; rule.applies(name, isDir) {
+			return !rule.includes
+		}
+	}
+	return false
+}
+
+// String returns the rules without the comments, in a form that [ParseExcludeRules] reads.
+func (x *ExcludeRules) String() string {
+	if x == nil {
+		return ""
+	}
+	var text strings.Builder
+	for _, rule := range x.rules {
+		text.WriteString(rule.line + "\n")
+	}
+	return text.String()
+}
+
+// parseExcludeRule returns an error that continues a sentence about the line.
+func parseExcludeRule(line string) (rule excludeRule, err error) {
+	if filterSyntax.MatchString(line) {
+		return rule, errors.New(`is a rule for rsync's --filter; write "- PATTERN" to exclude or "+ PATTERN" to include, also if the line is a name`)
+	}
+	rule.line = line
+	glob := line
+	rule.includes = strings.HasPrefix(line, "+ ")
+	if rule.includes || strings.HasPrefix(line, "- ") {
+		glob = line[len("- "):]
+	}
+	glob, rule.onlyDirs = strings.CutSuffix(glob, "/")
+	rule.coversDir = strings.HasSuffix(glob, "***")
+	start := atAnyDepth
+	if rest, isAnchored := strings.CutPrefix(glob, "/"); isAnchored {
+		start, glob = atTop, rest
+	} else if rest, hasSlash := strings.CutPrefix(strings.TrimLeft(glob, "*"), "/"); hasSlash && strings.HasPrefix(glob, "**") {
+		glob = rest // a leading **/ also matches at the top
+	}
+	switch {
+	case glob == "":
+		return rule, errors.New("has no pattern")
+	case len(glob) > MaxPathBytes:
+		return rule, fmt.Errorf("is longer than %d bytes", MaxPathBytes)
+	case !strings.ContainsAny(line, "*?["): // a backslash quotes only in a pattern with a wildcard
+		glob = strings.ReplaceAll(glob, `\`, `\\`)
+	}
+	translated, err := translateGlob(widenBytes(glob), false)
+	if err != nil {
+		return rule, err
+	}
+	rule.wildcard, err = translated.compile(start, "$")
+	return rule, err
+}
+
+func (r *excludeRule) applies(name string, isDir bool) bool {
+	if isDir && r.coversDir {
+		return r.matches(name + "/")
+	}
+	return (isDir || !r.onlyDirs) && r.matches(name)
+}
+
+// widenBytes turns each byte into one character, because rsync's ? and sets match single bytes.
+func widenBytes(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf }) {
+		return text
+	}
+	wide := make([]rune, len(text))
+	for i := range len(text) {
+		wide[i] = rune(text[i])
+	}
+	return string(wide)
+}
