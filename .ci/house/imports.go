@@ -64,6 +64,7 @@ var allowedImports = map[string][]string{
 	"node/config":             {"node/config/sendwindow", "node/keyring", "node/config/routing", "node/machine/service", "=httpapi/dial", "spool", "fsm"},
 	"node/config/preflight": { // only a test imports keyring
 		"node/config", "node/machine/datadir", "node/keyring", "node/machine/service", "httpapi/dial", "=spool", "=spool/disk",
+		"spool/outbox/intake",
 	},
 	"node/sending/httplink":          {"node/nodetest/linktest", "httpapi", "spool"},
 	"node/nodetest/linktest":         {"httpapi", "spool"},
@@ -146,7 +147,7 @@ var allowedImports = map[string][]string{
 		"spool/sidecar/remote/remotetest",
 	},
 	"spool/sidecar/fetch": {
-		"=spool", "spool/disk", "=spool/outbox", "spool/sidecar", "=spool/sidecar/remote",
+		"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote",
 		"spool/sidecar/remote/remotetest",
 	},
 	"spool/copydir": {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote"},

@@ -44,23 +44,16 @@ func Explain(c Config, f routing.FileFacts) []Route {
 	var routes []Route
 	for _, u := range c.Uploaders {
 		if f.Outbox == "" || f.Outbox == u.Name || f.Outbox == u.Dir() {
-			routes = append(routes, explain(c.Table, u, routing.FileFacts{Name: f.Name, Size: f.Size, Outbox: u.Name}))
+			routes = append(routes, explain(c.Table, u, routing.FileFacts{Name: f.Name, Size: f.Size, Outbox: u.Name}, false))
 		}
 	}
 	return routes
 }
 
-func explain(t fsm.Table, u Uploader, f routing.FileFacts) Route {
-	if reason := renameWaitReason(u, f.Name); reason != "" {
-		return Route{Name: f.Name, Outbox: u.Name, Reason: reason}
-	}
-	return explainComplete(t, u, f)
-}
-
-// explainComplete returns the route of a file that is known to be complete, even if its name suggests
+// explain returns the route of a file. isRenamedIn says that the file is known to be complete, even if its name suggests
 // an unfinished upload.
-func explainComplete(t fsm.Table, u Uploader, f routing.FileFacts) Route {
-	r := Route{Name: f.Name, Outbox: u.Name, Reason: skipReason(u, f.Name)}
+func explain(t fsm.Table, u Uploader, f routing.FileFacts, isRenamedIn bool) Route {
+	r := Route{Name: f.Name, Outbox: u.Name, Reason: skipReason(u, intake.Entry{Name: f.Name, IsRenamedIn: isRenamedIn})}
 	if r.Reason != "" {
 		return r
 	}
@@ -75,46 +68,21 @@ func explainComplete(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 	return r
 }
 
-// skipReason returns why an outbox skips a name before evaluating its rules, or "".
-func skipReason(u Uploader, name string) string {
-	if why := u.Exclusions().ReasonFor(name, false); why.Text != "" {
-		return why.Text
-	}
-	if err := checkName(u, name); err != nil {
-		return err.Error()
-	}
-	if !u.Exclusions().Match.Selects(name, "") {
-		return intake.Unmatched.Text
-	}
-	if u.Filter != nil && !u.Filter.MatchString(name) {
+// skipReason returns why an outbox skips a file before evaluating its rules, or "".
+func skipReason(u Uploader, e intake.Entry) string {
+	selection := u.Selection()
+	why := selection.Judge(e).Reason
+	switch why {
+	case intake.Filtered:
 		return fmt.Sprintf("the filter '%s' does not match the name", u.Filter)
+	case intake.AwaitsDirRename:
+		return fmt.Sprintf("the directory %s has a temporary name, so its files wait until it is renamed; set final_names to allow the name",
+			quote(selection.TemporaryDir(e.Name)))
+	case intake.AwaitsRename:
+		return fmt.Sprintf("the suffix %s marks an unfinished upload, so a file written in place waits to be renamed; "+
+			"set final_names to send such files", spool.IncompleteSuffix(e.Name))
 	}
-	if dir := routing.TempDir(name, u.Filter, u.FinalNames); dir != "" && u.Ready != string(intake.DoneFile) {
-		return fmt.Sprintf("the directory %s has a temporary name, so its files wait until it is renamed; set final_names to allow the name", quote(dir))
-	}
-	return ""
-}
-
-// checkName rejects a name that is invalid in the outbox.
-func checkName(u Uploader, name string) error {
-	if u.Tree {
-		return spool.CheckTreePath(name)
-	}
-	if u.Subdirectories {
-		return spool.CheckPath(name)
-	}
-	return spool.CheckName(name)
-}
-
-// renameWaitReason returns why an outbox waits for a file that was written in place under this name to
-// be renamed, or "" if it does not wait.
-func renameWaitReason(u Uploader, name string) string {
-	isSkipped := checkName(u, name) != nil || u.Exclusions().Excludes(name, false)
-	if isSkipped || u.Ready == string(intake.DoneFile) || !routing.AwaitsRename(name, u.Filter, u.FinalNames) {
-		return ""
-	}
-	return fmt.Sprintf("the suffix %s marks an unfinished upload, so a file written in place waits to be renamed; "+
-		"set final_names to send such files", spool.IncompleteSuffix(name))
+	return why.Text
 }
 
 // choice returns the collectors of a cluster that could receive a file.

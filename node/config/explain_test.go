@@ -54,7 +54,7 @@ func TestExplainShowsRuleAndCollectors(t *testing.T) {
 		"a.tmp":  "a.tmp in gateway: not sent: the suffix .tmp marks an unfinished upload",
 		"a.PART": "the suffix .part marks an unfinished upload",
 		"_a.tmp": "_a.tmp in gateway: not sent: the filter '^[^_]' does not match the name",
-		".a":     "not sent: bad name: begins with a dot",
+		".a":     "not sent: is hidden",
 		"a/b":    "contains a slash",
 	} {
 		routes := Explain(c, routing.FileFacts{Name: name, Outbox: "gateway"})

@@ -66,6 +66,7 @@ func (c Config) CheckDirectory(path string) error {
 	var ps Problems
 	c.checkDirectories(&ps)
 	c.checkArchives(&ps)
+	c.checkExcludeFiles(&ps)
 	for _, p := range ps {
 		if slices.Contains(p.stops[:], path) {
 			return &spool.RemedyError{Err: errors.New(p.Message), Remedy: p.RemedyText()}

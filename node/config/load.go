@@ -142,10 +142,11 @@ func load(path string, env func(string) string, flags Overrides, tolerates toler
 
 // origin holds the inputs of a load other than the file, the environment and the flags.
 type origin struct {
-	system  message.System // decides the limits and defaults
-	machine *dial.Machine  // locates the join addresses; nil is this machine
-	draft   *Draft         // replaces the file's content; usually nil
-	running derived        // zero unless this is a reload
+	system   message.System // decides the limits and defaults
+	machine  *dial.Machine  // locates the join addresses; nil is this machine
+	draft    *Draft         // replaces the file's content; usually nil
+	running  derived        // zero unless this is a reload
+	isReload bool
 }
 
 // loadFrom is load with a chosen origin.
@@ -176,6 +177,7 @@ func loadFrom(from origin, path string, env func(string) string, flags Overrides
 	r.problems = append(r.problems, c.loadCertificate()...)
 	r.problems = append(r.problems, c.loadWebhooks()...)
 	r.problems = append(r.problems, c.loadTable()...)
+	r.problems = append(r.problems, c.loadExcludeFiles(from.isReload)...)
 	if tolerates != nil {
 		c.source.probes = c.probeDirectories(probeTimeout)
 	} else if all := c.probeDirectories(strictProbeTimeout); slices.ContainsFunc(c.spoolPaths(), all.isHung) {
@@ -188,7 +190,7 @@ func loadFrom(from origin, path string, env func(string) string, flags Overrides
 	c = c.WithRights(c.rights())
 	c.source.warnings = r.warnings
 	c.Warnings = c.FindWarnings()
-	again := origin{system: message.ThisSystem, machine: from.machine, running: c.source.derived}
+	again := origin{system: message.ThisSystem, machine: from.machine, running: c.source.derived, isReload: true}
 	c.source.reload = func() (Config, error) { return loadFrom(again, path, env, flags, tolerates) }
 	return c, nil
 }

@@ -281,7 +281,7 @@ func (s Schema) IsUnlikePath(word string) bool {
 	switch {
 	case field != nil && isQuoted, isPattern && strings.ContainsAny(value, `^$*?|([\`):
 		return true
-	case isList && isPatternSetting(name): // as in exclude=cache/
+	case isList && isPatternSetting(name), field != nil && name == OptionExcludeFrom: // as in exclude=cache/
 		return true
 	case strings.HasSuffix(value, "/"):
 		return false

@@ -29,6 +29,7 @@ func (c Config) OwnPaths() disk.OwnPaths {
 
 // checkOwnFiles rejects the directories that would endanger the node's files. A copied directory only leaves them out.
 func (c Config) checkOwnFiles(ps *Problems, dirs []Directory) {
+	c.checkExcludeFilePlaces(ps, dirs)
 	for _, file := range c.Files() {
 		holders := holdersOf(absolute("", file))
 		for _, u := range dirs {

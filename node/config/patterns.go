@@ -40,18 +40,17 @@ func (f fileReader) patterns(to *[]string, setting string) decodeFunc {
 // checkPattern describes a pattern that cannot do what it seems to say. The results are empty for any other pattern.
 func checkPattern(setting, text string) (mistake, remedy string) {
 	p, err := spool.ParsePattern(text)
-	if err := cmp.Or(err, spool.CheckNoList(text)); err != nil {
+	_, selectorErr := spool.ParseSelector(text)
+	if err := cmp.Or(err, selectorErr, spool.CheckNoList(text)); err != nil {
 		return err.Error(), "the setting takes shell patterns, such as '*.csv'"
 	}
 	for _, glob := range p.Alternatives() {
 		switch {
 		case !isPrintable(text):
 			return quote(text) + " has a control character", "write ? in its place"
-		case strings.HasPrefix(glob, "/"), strings.HasPrefix(glob, "./"):
+		case glob == "/", strings.HasPrefix(glob, "//"), strings.HasPrefix(glob, "./"):
 			return quote(text) + " matches nothing", "give the path below the directory, such as '*.csv' or 'eu/*.csv'"
-		case strings.Contains(glob, "**"):
-			return quote(text) + " has **, which is not supported", "leave it out: '*.csv' and 'cache/' apply at every depth"
-		case setting != "exclude" && strings.HasSuffix(glob, "/"):
+		case setting == "send_last" && strings.HasSuffix(glob, "/"):
 			return quote(text) + " names a directory, but " + setting + " selects only files", "write " + quote(glob+"*") + " for the files in it"
 		}
 	}
@@ -61,7 +60,7 @@ func checkPattern(setting, text string) (mistake, remedy string) {
 // parsePatterns omits invalid patterns, which the reader has reported.
 func parsePatterns(texts []string) (all spool.Patterns) {
 	for _, text := range texts {
-		if p, err := spool.ParsePattern(text); err == nil && text != "" {
+		if p, err := spool.ParseSelector(text); err == nil && text != "" {
 			all = append(all, p)
 		}
 	}
@@ -70,7 +69,8 @@ func parsePatterns(texts []string) (all spool.Patterns) {
 
 func (u Uploader) checkMatch(k checker) {
 	for _, text := range u.Match {
-		if strings.Contains(text, "/") && !u.Subdirectories {
+		below := strings.TrimPrefix(strings.TrimPrefix(text, "/"), "**/")
+		if strings.Contains(below, "/") && !u.Subdirectories {
 			k.problem("match", "turn on subdirectories, or remove the directory from the pattern", "match %s has a directory, but subdirectories is off", quote(text))
 		}
 	}

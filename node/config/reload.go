@@ -75,6 +75,10 @@ func (u Uploader) SameButRules(v Uploader) bool {
 	if patternText(u.Ignore) != patternText(v.Ignore) || patternText(u.FinalNames) != patternText(v.FinalNames) {
 		return false
 	}
+	if u.ExcludeFrom.content() != v.ExcludeFrom.content() {
+		return false
+	}
+	u.ExcludeFrom = v.ExcludeFrom
 	u.Nexthop, u.Filter, u.FinalNames, u.Ignore = v.Nexthop, v.Filter, v.FinalNames, v.Ignore
 	return reflect.DeepEqual(u, v)
 }
@@ -113,6 +117,8 @@ func (s settingField) content() any {
 	switch v := s.value.Interface().(type) {
 	case *regexp.Regexp:
 		return patternText(v)
+	case *ExcludeFile:
+		return v.content()
 	case routing.Rules:
 		return v.String()
 	case *keyring.Ring:

@@ -81,7 +81,7 @@ func RunTests(c Config) Problems {
 		}
 		r := Explain(c, routing.FileFacts{Name: test.Name, Size: test.Size, Outbox: c.Uploaders[u].Name})[0]
 		got, want := r.clusters(), sortedNames(test.Want)
-		renamedIn := explainComplete(c.Table, c.Uploaders[u], routing.FileFacts{Name: test.Name, Size: test.Size, Outbox: c.Uploaders[u].Name})
+		renamedIn := explain(c.Table, c.Uploaders[u], routing.FileFacts{Name: test.Name, Size: test.Size, Outbox: c.Uploaders[u].Name}, true)
 		if slices.Equal(got, want) || slices.Equal(renamedIn.clusters(), want) {
 			// A file whose name suggests an unfinished upload waits if it was written in place, and
 			// is sent if it was renamed into the outbox. A test may expect either.

@@ -168,7 +168,11 @@ func (o Options) Uploader() Uploader {
 	if len(c.Uploaders) == 0 {
 		return defaultUploader()
 	}
-	return c.Uploaders[0]
+	u := c.Uploaders[0]
+	if u.ExcludeFrom != nil {
+		u.ExcludeFrom.load() // loading the whole configuration reports an error
+	}
+	return u
 }
 
 // Check rejects unknown options and malformed values.

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -19,6 +20,13 @@ type SendOptions = fsm.SendOptions
 
 // centralSettings are the settings of an outbox that the centre can choose. None may name a path or a command.
 var centralSettings = []string{"ordered", "rate", "send_window"}
+
+// Central returns the options that the centre can choose.
+func (o Options) Central() Options {
+	central := maps.Clone(o)
+	maps.DeleteFunc(central, func(name, _ string) bool { return !slices.Contains(centralSettings, name) })
+	return central
+}
 
 // CheckSendOptions rejects the settings that the centre cannot choose, and invalid values. subdirectories says that
 // the site's outboxes include subdirectories.

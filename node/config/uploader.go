@@ -58,11 +58,13 @@ type Uploader struct {
 	Match []string `setting:"match"`
 	// Exclude has shell patterns for the files and directories to leave out. It overrides Match.
 	Exclude []string `setting:"exclude"`
+	// ExcludeFrom is a file with further entries to leave out, in the format of rsync. The default is nil.
+	ExcludeFrom *ExcludeFile `setting:"exclude_from"`
 	// Filter selects the names to send, and nil selects all. Other files stay in the outbox. A
 	// reload may replace it.
 	Filter *regexp.Regexp `setting:"filter"`
 	// Ignore matches the paths of files and directories that the node neither sends nor
-	// reports; nil matches none. See intake.Exclusions.
+	// reports; nil matches none. See intake.Selection.
 	Ignore *regexp.Regexp `setting:"ignore"`
 	// FinalNames matches the names of files that are complete although their suffix suggests an
 	// unfinished upload (see spool.IncompleteSuffix). Any other file with such a suffix waits to be
@@ -112,11 +114,12 @@ type Uploader struct {
 // minRate is the lowest rate. Below it, headers would be a large part of the traffic.
 const minRate = 1000
 
-// Exclusions returns the settings that leave entries out.
-func (u Uploader) Exclusions() intake.Exclusions {
-	return intake.Exclusions{
-		Match: parsePatterns(u.Match), Exclude: parsePatterns(u.Exclude), HasDoneFiles: u.Ready == string(intake.DoneFile),
-		Ignore: u.Ignore, Final: u.FinalNames, Tree: u.Tree,
+// Selection returns the settings that decide which entries are sent.
+func (u Uploader) Selection() intake.Selection {
+	return intake.Selection{
+		Subdirectories: u.Subdirectories, Tree: u.Tree, IsCopied: u.Copy != "", HasDoneFiles: u.Ready == string(intake.DoneFile),
+		Match: parsePatterns(u.Match), Exclude: parsePatterns(u.Exclude), ExcludeFrom: u.ExcludeFrom.rulesInForce(),
+		Filter: u.Filter, Ignore: u.Ignore, Final: u.FinalNames,
 	}
 }
 
@@ -171,6 +174,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"max_conn", f.integer(&u.MaxConn)},
 			field{"match", f.patterns(&u.Match, "match")},
 			field{"exclude", f.patterns(&u.Exclude, "exclude")},
+			field{"exclude_from", f.excludeFile(&u.ExcludeFrom)},
 			field{"filter", f.selectingRegexp(&u.Filter)},
 			field{"ignore", f.selectingRegexp(&u.Ignore)},
 			field{"final_names", f.regexp(&u.FinalNames)},

@@ -109,14 +109,19 @@ func copiesSubdirectory(c config.Uploader, path string) bool {
 		return false
 	}
 	name = filepath.ToSlash(name)
-	return !c.Exclusions().Hides(name) && !c.Exclusions().Excludes(name, true)
+	selection := c.Selection()
+	return !selection.Hides(name) && !selection.Excludes(name, true)
 }
 
 // count reads the directory, and updates v.left and v.record.
 func (v *view) count(host *mount.View, open []*role) {
 	record, left := &v.record, &v.left
-	sent := record.selection()
-	sent.OnlyClaimed = left.reuse != notReused
+	countFiles := func(path string) (outbox.Leftovers, error) {
+		if left.reuse != notReused {
+			return outbox.CountClaimed(path)
+		}
+		return outbox.CountLeftovers(path, record.selection())
+	}
 	if v.strays.Files > 0 && leadsElsewhere(v.path, v.strays.Place) {
 		left.err = errCovered
 		record.HadFiles = true
@@ -125,7 +130,7 @@ func (v *view) count(host *mount.View, open []*role) {
 	if errors.Is(host.Check(v.path), mount.ErrReplaced) { // the sandbox keeps a directory that was moved or covered
 		left.isEnded = !host.IsRemounted(v.path)
 		if !left.isEnded {
-			covered, err := outbox.CountLeftovers(v.path, sent)
+			covered, err := countFiles(v.path)
 			left.err = errCovered
 			record.HadFiles = covered.Files > 0 || (err != nil && record.HadFiles)
 		}
@@ -144,7 +149,7 @@ func (v *view) count(host *mount.View, open []*role) {
 	if now, err := mount.OriginOf(v.path); err == nil { // the id of a file system can change at a boot
 		record.Origin = datadir.Origin{Path: now.Path, FileSystem: now.FileSystem, Dir: now.Dir}
 	}
-	left.Leftovers, left.err = outbox.CountLeftovers(v.path, sent)
+	left.Leftovers, left.err = countFiles(v.path)
 	if left.err != nil {
 		// The node has no access to a subdirectory that a producer has created since the outbox was closed.
 		record.HadFiles = record.HadFiles || left.Files > 0 || errors.Is(left.err, fs.ErrPermission)
@@ -155,7 +160,7 @@ func (v *view) count(host *mount.View, open []*role) {
 	record.HadFiles = left.Files > 0
 	isOpenHere := func(r *role) bool { return r.outbox.SpoolID() == id && r.outbox.IsAt(v.path) } // through another path
 	isOutboxAgain := record.LastRun != run || slices.ContainsFunc(open, isOpenHere)
-	left.isEnded = isOutboxAgain || (sent.OnlyClaimed && left.Files == 0)
+	left.isEnded = isOutboxAgain || (left.reuse != notReused && left.Files == 0)
 }
 
 // checkMount returns an error if the directory's file system is not mounted, or if its path leads into another mount than

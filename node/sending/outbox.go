@@ -142,7 +142,7 @@ func (o *opener) outboxConfig(c config.Uploader) outbox.Config {
 func (o *opener) intakeOf(c config.Uploader) intake.Config {
 	return intake.Config{
 		Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
-		Subdirectories: c.Subdirectories, Ordered: c.Ordered, Exclusions: c.Exclusions(), Watch: c.Watch, Scheduled: !c.Watch, Moved: o.moved,
+		Selection: c.Selection(), Ordered: c.Ordered, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.moved,
 		Poller: o.node.Poller,
 	}
 }

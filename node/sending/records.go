@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -76,6 +77,8 @@ type outboxSettings struct {
 	Match          string `json:"match,omitempty"`
 	Exclude        string `json:"exclude,omitempty"`
 	HasDoneFiles   bool   `json:"done_files,omitempty"`
+	// ExcludeRules has the rules of exclude_from, because that file may be removed with the setting.
+	ExcludeRules string `json:"exclude_rules,omitempty"`
 }
 
 // settingsOf converts the configuration of an outbox to its stored form.
@@ -87,6 +90,9 @@ func settingsOf(c config.Uploader) outboxSettings {
 	s.Match = strings.Join(c.Match, "\n")
 	s.Exclude = strings.Join(c.Exclude, "\n")
 	s.HasDoneFiles = c.Ready == string(intake.DoneFile)
+	if c.Copy == "" { // the outbox of a copied directory has only queued files
+		s.ExcludeRules = c.ExcludeFrom.Rules()
+	}
 	if c.Ignore != nil {
 		s.Ignore = c.Ignore.String()
 	}
@@ -101,14 +107,17 @@ func settingsOf(c config.Uploader) outboxSettings {
 
 // selection converts the stored settings back to a selection of the files that count as unsent.
 func (s outboxSettings) selection() outbox.Selection {
-	exclusions := config.Uploader{
-		Match:      strings.Split(s.Match, "\n"),
-		Exclude:    strings.Split(s.Exclude, "\n"),
-		Ignore:     compileStored(s.Ignore),
-		FinalNames: compileStored(s.FinalNames),
-	}.Exclusions()
-	exclusions.HasDoneFiles = s.HasDoneFiles
-	return outbox.Selection{Subdirectories: s.Subdirectories, Exclusions: exclusions, Filter: compileStored(s.Filter)}
+	selection := config.Uploader{
+		Subdirectories: s.Subdirectories,
+		Match:          strings.Split(s.Match, "\n"),
+		Exclude:        strings.Split(s.Exclude, "\n"),
+		Filter:         compileStored(s.Filter),
+		Ignore:         compileStored(s.Ignore),
+		FinalNames:     compileStored(s.FinalNames),
+	}.Selection()
+	selection.HasDoneFiles = s.HasDoneFiles
+	selection.ExcludeFrom, _ = spool.ParseExcludeRules(s.ExcludeRules) // as in compileStored
+	return selection
 }
 
 // compileStored compiles a stored regular expression. It returns nil if source is empty or invalid. Only a damaged

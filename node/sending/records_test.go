@@ -78,3 +78,15 @@ func TestRecordKeepsThePatternsOfAClosedOutbox(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordKeepsTheRulesOfAnExcludeFile(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "excludes")
+	if err := os.WriteFile(file, []byte("+ a.log\n*.log\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	sent := settingsOf(config.Options{config.OptionExcludeFrom: file}.Uploader()).selection()
+	if !sent.Sends("a.log") || sent.Sends("b.log") {
+		t.Errorf("the record has the rules %q", sent.ExcludeFrom)
+	}
+}

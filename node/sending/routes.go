@@ -107,7 +107,7 @@ func (rt *Router) SetDown() {
 // routesOf builds the routes of an outbox.
 func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 	routes := delivery.Routes{
-		Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table.WithoutPartial(),
+		Rules: outboxRules{c.Nexthop, c.Name}, Selection: selectionOf(c), Table: table.WithoutPartial(),
 		Urgent: c.Nexthop.Urgent(), Paused: rt.pauses.of(c.Name),
 	}
 	rt.Restored.Follow(table)

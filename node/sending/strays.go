@@ -23,9 +23,7 @@ import (
 // mount will hide them. They are not sent, because they would overtake the files that are queued on the disk, and the
 // node often may not write to a bare mount point.
 
-func selectionOf(c config.Uploader) outbox.Selection {
-	return outbox.Selection{Subdirectories: c.Subdirectories, Exclusions: c.Exclusions(), Filter: c.Filter}
-}
+func selectionOf(c config.Uploader) outbox.Selection { return c.Selection().OfOutbox() }
 
 // bareDir is an outbox's path on the file system underneath its mount. It stays readable after the mount, so files that
 // were written just before the mount are counted too.

@@ -26,11 +26,11 @@ const maxLocated = 1000
 // entryTrace explains the entries of one outbox or copied directory that are in no queue.
 type entryTrace struct {
 	*role
-	search   *trace.Search
-	settings intake.Config
-	admit    func(intake.File) intake.File
-	steps    unclaimedSteps
-	token    ownToken
+	search    *trace.Search
+	selection intake.Selection
+	admit     func(intake.File) intake.File // applies only the rules
+	steps     unclaimedSteps
+	token     ownToken
 }
 
 // locateEntries adds a step for each wanted entry that is not queued. Its error wraps diskguard.ErrStalled if the
@@ -43,7 +43,7 @@ func (o *Outboxes) locateEntries(ctx context.Context, r *role, search *trace.Sea
 	}
 	routes := o.Router.routesOf(cfg, table).ForCopier()
 	t := entryTrace{
-		role: r, search: search, settings: o.opener.intakeOf(r.cfg), admit: routes.Admit,
+		role: r, search: search, selection: cfg.Selection(), admit: routes.Admit,
 		steps: o.unclaimedSteps(r, table), token: o.ownToken(r),
 	}
 	open := o.opener.openerFor(r.cfg)
@@ -55,7 +55,6 @@ func (o *Outboxes) locateEntries(ctx context.Context, r *role, search *trace.Sea
 	case errors.Is(err, diskguard.ErrStalled):
 		return err
 	case r.copying != nil:
-		t.admit = routes.Route
 		return errors.Join(err, t.locateCopied(ctx, entries))
 	}
 	names, listErr := search.NamesIn(ctx, open, r.path(), r.cfg.Subdirectories)
@@ -109,7 +108,7 @@ var reasonUnscanned = intake.Reason{Text: "the node has not scanned it yet"}
 
 // locateUnclaimed adds a step that explains why an entry of an outbox is not claimed.
 func (t entryTrace) locateUnclaimed(e intake.Entry) {
-	if why := t.settings.LeftOutReason(e, false); why.Text != "" {
+	if why := t.leftOutReason(e); why.Text != "" {
 		t.add(e.Name, why, time.Time{})
 		return
 	}
@@ -138,7 +137,7 @@ func (t entryTrace) locateCopied(ctx context.Context, entries []intake.Entry) er
 		return isOnPath || t.search.Wanted.Matches(spool.ID{}, name)
 	}, maxLocated)
 	for _, e := range entries {
-		why := cmp.Or(t.settings.LeftOutReason(e, true), found[e.Name])
+		why := cmp.Or(t.leftOutReason(e), found[e.Name])
 		if why.Text == "" && !t.copying.IsRecorded(e.Name) {
 			why = t.routedReason(e)
 		}
@@ -158,11 +157,22 @@ func (t entryTrace) locateCopied(ctx context.Context, entries []intake.Entry) er
 	return nil
 }
 
+// leftOutReason returns why an entry is left out, unless the node may know better: it may have sent the file under an
+// earlier filter, or may await the file of a .done file.
+func (t entryTrace) leftOutReason(e intake.Entry) intake.Reason {
+	verdict := t.selection.Judge(e)
+	awaitsFile := verdict.Reason == intake.DoneFlag && !t.selection.IsCopied
+	if verdict.Decision != intake.LeaveOut || verdict.Reason == intake.Filtered || awaitsFile {
+		return intake.Reason{}
+	}
+	return verdict.Reason
+}
+
 func (t entryTrace) routedReason(e intake.Entry) intake.Reason {
 	if !e.Stat.Mode.IsRegular() {
 		return intake.Reason{}
 	}
-	return t.settings.RoutedReason(e.Name, t.admit(intake.File{Name: e.Name, Stat: e.Stat}))
+	return t.selection.RoutedReason(e.Name, t.selection.Route(intake.File{Name: e.Name, Stat: e.Stat}, t.admit))
 }
 
 func (t entryTrace) add(name string, why intake.Reason, since time.Time) {

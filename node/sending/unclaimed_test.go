@@ -64,7 +64,7 @@ func TestNoRemedyChangesACopiedDirectory(t *testing.T) {
 			}
 		}
 	}
-	if !(config.Uploader{Exclude: []string{"caf?"}}).Exclusions().Excludes("caf\xe9", false) {
+	if !(config.Uploader{Exclude: []string{"caf?"}}).Selection().Excludes("caf\xe9", false) {
 		t.Error("the suggested pattern does not match an invalid name")
 	}
 }

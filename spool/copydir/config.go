@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -52,9 +51,7 @@ var errExcluded = errors.New("is excluded by the settings, or not mounted")
 
 // excludes reports whether the finder skips a file, which may have been recorded under earlier settings.
 func (c *Config) excludes(name string) bool {
-	isTooDeep := !c.Intake.Subdirectories && strings.Contains(name, "/")
-	needsTree := !c.Intake.Tree && spool.AcceptanceFor(name) == spool.AcceptsTree
-	return isTooDeep || needsTree || c.Intake.Excludes(name, false)
+	return !c.Intake.Reaches(name)
 }
 
 func (c *Config) isMarker(name string) bool { return c.SendLast.Matches(name, "") }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"regexp"
 	"strconv"
 	"time"
 
@@ -21,11 +20,8 @@ var ErrUnreadableDir = errors.New(intake.UnreadableDir.Text)
 
 // Existing selects the files that a directory has when it is set up.
 type Existing struct {
-	Dir            string
-	Subdirectories bool
-	intake.Exclusions
-	// Filter is the setting filter. It may be nil.
-	Filter *regexp.Regexp
+	Dir string
+	intake.Selection
 	// Before, unless zero, selects only the files with an earlier modification time.
 	Before time.Time
 	// Own has the entries that the node leaves out as its own. It may be nil.
@@ -59,7 +55,7 @@ func writeLine(w io.Writer, t *transaction) error {
 }
 
 // SkipExisting writes a log in which the present files are skipped. The caller stores it at LogPath, unless a log exists.
-// The log covers the whole tree, with the files that Filter, Match and Exclude leave out, so other settings do not send them later.
+// The log covers the whole tree, with the files that the patterns leave out, so other settings do not send them later.
 // It lacks the content of excluded directories, which are never read.
 func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 	t := transaction{Format: logFormat, Head: 1, Feeds: []*feed{{feedID: feedID{Lane: laneSkipped}}}}
@@ -88,10 +84,10 @@ func SkipExisting(ctx context.Context, in Existing, w io.Writer) error {
 	return flush()
 }
 
-// sends reports whether the patterns select a file.
+// sends reports whether the copier would send a file.
 func (in Existing) sends(name string) bool {
-	passesFilter := in.Filter == nil || in.Filter.MatchString(name)
-	return passesFilter && !in.Excludes(name, false)
+	in.IsCopied = true
+	return in.Sends(name)
 }
 
 // each also visits the files for which sends is false.
@@ -108,11 +104,8 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 			if isOptional := in.isHiddenOptional && spool.IsHidden(e.Name); e.Kind == remote.Unlisted && !isOptional {
 				unreadable = e.Name
 			}
-			isSendable := e.Kind == remote.Regular && spool.CheckTreePath(e.Name) == nil
 			isTooNew := !in.Before.IsZero() && !e.ModTime.Before(in.Before.Truncate(time.Second))
-			why := in.ReasonFor(e.Name, false)
-			isLeftOut := in.isUnfinished(e.Name) || why == intake.Ignored || why == intake.SystemEntry
-			if isSendable && !isTooNew && !isLeftOut {
+			if e.Kind == remote.Regular && !isTooNew && in.isSkippable(e.Name) {
 				if err := visit(e.Version); err != nil {
 					return err
 				}
@@ -129,9 +122,9 @@ func (in Existing) each(ctx context.Context, visit func(remote.Version) error) e
 	return err
 }
 
-func (in Existing) isUnfinished(name string) bool {
-	if in.Final != nil && in.Final.MatchString(name) {
-		return false
-	}
-	return isScratch(name) || spool.IncompleteSuffix(name) != ""
+// isSkippable reports whether a file is complete, and would be sent with other patterns or another readiness mode.
+func (in Existing) isSkippable(name string) bool {
+	in.IsCopied = true
+	verdict := in.WithoutPatterns().Judge(intake.Entry{Name: name})
+	return verdict.Decision == intake.Send || verdict.Reason == intake.AwaitsDirRename || verdict.Reason == intake.DoneFlag
 }

@@ -98,7 +98,7 @@ func (r *rig) start() {
 	r.box, err = outbox.Open(r.t.Context(), outbox.Config{Observer: copies, Dir: r.out, OpenDir: r.openOutbox})
 	r.must(err)
 	cfg := Config{
-		Dir: r.src, Outbox: r.box, Enqueue: r.box.Enqueue, BufferBytes: 1 << 30, Intake: intake.Config{Subdirectories: true},
+		Dir: r.src, Outbox: r.box, Enqueue: r.box.Enqueue, BufferBytes: 1 << 30, Intake: intake.Config{Selection: intake.Selection{Subdirectories: true}},
 		OpenOutbox: r.openOutbox, Logger: slog.New(slog.DiscardHandler), MountPoint: func(string) string { return fmt.Sprint(r.mountPoint.Load()) },
 		MountsBelow: func(string) []string { return strings.Fields(fmt.Sprint(r.submounts.Load())) },
 		Copies:      copies, Origin: func(string) string { return r.origin },

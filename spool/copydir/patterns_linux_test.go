@@ -14,16 +14,16 @@ func TestOtherPatternsDoNotSendSkippedFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, narrow := range map[string]intake.Exclusions{"match": {Match: spool.Patterns{csv}}, "exclude": {Exclude: spool.Patterns{csv}}} {
+	for name, narrow := range map[string]intake.Selection{"match": {Match: spool.Patterns{csv}}, "exclude": {Exclude: spool.Patterns{csv}}} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(r *rig) {
 				r.write("a.csv=1", "b.txt=2")
-				existing := Existing{Dir: r.src, Exclusions: narrow}
+				existing := Existing{Dir: r.src, Selection: narrow}
 				if files, _, err := Survey(r.t.Context(), existing); files != 1 || err != nil {
 					t.Errorf("found %d files: %v", files, err)
 				}
 				r.skip(existing)
-				r.adjust = func(c *Config) { c.Intake.Exclusions = narrow }
+				r.adjust = func(c *Config) { c.Intake.Match, c.Intake.Exclude = narrow.Match, narrow.Exclude }
 				r.start()
 				r.wantStatus("each file counted once", func(s Status) bool { return s.Account.Skipped.Files == 1 })
 				r.must(r.call(r.t.Context(), func() error {

@@ -1,8 +1,6 @@
 package copydir
 
 import (
-	"regexp"
-
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -10,10 +8,10 @@ import (
 
 // Routes says where files go. It must not change after [Copier.SetRoutes].
 type Routes struct {
-	// Admit is as for [intake.Finder.Find]. The recipients are pools of clusters that have Targets.
+	// Selection has the newest filter.
+	Selection intake.Selection
+	// Admit applies the rules to a file. The recipients are pools of clusters that have Targets.
 	Admit func(intake.File) intake.File
-	// Final matches the names that are sent although they look like lock files or temporary files. It may be nil.
-	Final *regexp.Regexp
 	// Urgent reports whether a name has high priority. It may be nil.
 	Urgent func(name string) bool
 	// Targets has the targets of each cluster that the rules can select, by the name of the cluster's pool.
@@ -35,12 +33,11 @@ type Inbox struct {
 	Rollbacks int64  // from its [spool.Tally]
 }
 
-// Route is Admit for a file that may be a working file.
+// Route applies Selection and Admit to a file.
 func (r *Routes) Route(f intake.File) intake.File {
-	if isAllowed := r.Final != nil && r.Final.MatchString(f.Name); isScratch(f.Name) && !isAllowed {
-		return intake.File{Reason: reasonScratch, Final: true} // no rename is expected
-	}
-	return r.Admit(f)
+	selection := r.Selection
+	selection.IsCopied = true
+	return selection.Route(f, r.Admit)
 }
 
 // poolsOf returns the pools of the clusters that the rules choose for a recorded file. While one of them has no inbox,

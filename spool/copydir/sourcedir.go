@@ -133,7 +133,7 @@ func (d *sourceDir) find(ctx context.Context, route func(intake.File) intake.Fil
 	ready, more, err = d.finder.Find(ctx, batchFiles, func(f intake.File) intake.File {
 		if d.mounts.isUnmounted(f.Name) {
 			d.records.markKey(sumOf(f.Name), 0, isCurrent)
-			return intake.File{Reason: reasonUnmounted, Final: true}
+			return intake.File{Verdict: intake.VerdictOf(reasonUnmounted)}
 		}
 		routed := route(f)
 		d.recordRouted(f.Name, routed)
@@ -255,8 +255,9 @@ func (d *sourceDir) endComparison(name string) { delete(d.compared, name) }
 func (d *sourceDir) recordUnfinished(name string, routed intake.File) {
 	ending := spool.IncompleteSuffix(name)
 	isTemporary := ending != "" && ending != "~" // an editor's backup keeps its name
-	isAllowed := routed.Final && routed.Reason != reasonScratch
-	awaitsRename := routed.InTempDir || (isTemporary && !isAllowed)
+	why := routed.Verdict.Reason
+	isHeldBack := why == intake.AwaitsRename || why == intake.WorkingFile
+	awaitsRename := why == intake.AwaitsDirRename || (isTemporary && isHeldBack)
 	if awaitsRename && len(d.unfinished) < intake.DefaultBounds.Reasons {
 		d.unfinished[name] = true
 	}

@@ -116,7 +116,9 @@ func TestWorkingFilesAreSkipped(t *testing.T) {
 		r.write("a.xlsx=1", "~$a.xlsx=", "sub/5F3A.TMP=", ".~lock.a.ods#=", "#a#=", "a~=", "Thumbs.db=", "Orders.LDB=", "2026.ldb=", "000005.ldb=2")
 		r.start()
 		r.want(first, "a.xlsx=1", "000005.ldb=2")
-		r.wantStatus("no problem", func(s Status) bool { return s.Waiting[reasonScratch].N == 5 && s.LeftOut[intake.SystemEntry].N == 2 })
+		r.wantStatus("no problem", func(s Status) bool {
+			return s.Waiting[intake.WorkingFile].N == 5 && s.LeftOut[intake.SystemEntry].N == 2
+		})
 	})
 }
 
@@ -168,7 +170,7 @@ func TestIdleScanNeitherReadsNorWrites(t *testing.T) {
 func TestSkippedFilesAreSentOnlyAfterAChange(t *testing.T) {
 	run(t, func(r *rig) {
 		r.write("a=1", "b=2", "sub/c=3", "~$a=x")
-		existing := Existing{Dir: r.src, Subdirectories: true}
+		existing := Existing{Dir: r.src, Selection: intake.Selection{Subdirectories: true}}
 		if files, size, err := Survey(r.t.Context(), existing); files != 3 || size != 3 || err != nil {
 			t.Errorf("found %d files with %d bytes: %v", files, size, err)
 		}
@@ -197,8 +199,10 @@ func TestExistingFilesFollowTheSettings(t *testing.T) {
 	run(t, func(r *rig) {
 		r.write("a.csv=1", "final.tmp=2", "final.part=3", "other.tmp=4", "filtered.txt=5", strings.Repeat("deep/", spool.MaxDepth+2)+"b.csv=6")
 		existing := Existing{
-			Dir: r.src, Subdirectories: true,
-			Exclusions: intake.Exclusions{Ignore: regexp.MustCompile("deep"), Final: regexp.MustCompile("final")}, Filter: regexp.MustCompile("csv|tmp|part"),
+			Dir: r.src,
+			Selection: intake.Selection{
+				Subdirectories: true, Ignore: regexp.MustCompile("deep"), Final: regexp.MustCompile("final"), Filter: regexp.MustCompile("csv|tmp|part"),
+			},
 		}
 		if files, _, err := Survey(r.t.Context(), existing); files != 3 || err != nil {
 			t.Errorf("found %d files: %v", files, err)
@@ -216,7 +220,7 @@ func TestExistingFilesFollowTheSettings(t *testing.T) {
 func TestSurveyContinuesAfterAnUnreadableDirectory(t *testing.T) {
 	run(t, func(r *rig) {
 		r.write("a/1=1", strings.Repeat("d/", spool.MaxDepth+2)+"2=2", "z/3=3")
-		existing := Existing{Dir: r.src, Subdirectories: true}
+		existing := Existing{Dir: r.src, Selection: intake.Selection{Subdirectories: true}}
 		if files, _, err := Survey(r.t.Context(), existing); files != 2 || !errors.Is(err, ErrUnreadableDir) {
 			t.Errorf("found %d files: %v", files, err)
 		}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -15,14 +13,8 @@ import (
 // maxLeftovers is the number of files at which CountLeftovers stops.
 const maxLeftovers = 10_000
 
-// Selection says which of a producer's files an outbox sends. A nil pattern has no effect.
-type Selection struct {
-	Subdirectories bool
-	intake.Exclusions
-	Filter *regexp.Regexp
-	// OnlyClaimed makes CountLeftovers skip the producer's files, without listing them.
-	OnlyClaimed bool
-}
+// Selection says which of a producer's files an outbox sends.
+type Selection = intake.Selection
 
 // Leftovers describes the files in an outbox that is not open.
 type Leftovers struct {
@@ -36,7 +28,14 @@ type Leftovers struct {
 
 // CountLeftovers counts the files of the outbox at path without locking or changing it. After an error, the count is
 // incomplete.
-func CountLeftovers(path string, sent Selection) (_ Leftovers, err error) {
+func CountLeftovers(path string, sent Selection) (Leftovers, error) {
+	return countLeftovers(path, sent, true)
+}
+
+// CountClaimed is like CountLeftovers, but does not list the producer's files.
+func CountClaimed(path string) (Leftovers, error) { return countLeftovers(path, Selection{}, false) }
+
+func countLeftovers(path string, sent Selection, includesUnclaimed bool) (_ Leftovers, err error) {
 	root, err := disk.Open(path)
 	if err != nil {
 		return Leftovers{}, err
@@ -53,7 +52,7 @@ func CountLeftovers(path string, sent Selection) (_ Leftovers, err error) {
 	}
 	named := disk.WithLongNames(relay)
 	err = errors.Join(eachEntryBelow(named, queuesName, c.addQueue), eachEntryBelow(named, deadName, c.addQueue))
-	if !sent.OnlyClaimed {
+	if includesUnclaimed {
 		err = errors.Join(err, disk.Each(root, func(e disk.Entry) error { return c.addUnclaimed(root, "", e) }))
 	}
 	c.AtLeast = errors.Is(err, errManyLeftovers)
@@ -110,13 +109,11 @@ func (c *leftoverCount) addQueue(parent disk.Dir, queue disk.Entry) error {
 
 // addUnclaimed adds an entry of dir, whose path in the outbox is prefix.
 func (c *leftoverCount) addUnclaimed(dir disk.Dir, prefix string, e disk.Entry) error {
-	name, isDir := prefix+e.Name, e.Type.IsDir()
-	switch {
-	case strings.HasPrefix(e.Name, "."), c.sent.Excludes(name, isDir):
-		return nil
-	case isDir && c.sent.Subdirectories:
+	name := prefix + e.Name
+	switch verdict := c.sent.Judge(intake.Entry{Name: name, Stat: disk.Stat{Mode: e.Type}}); {
+	case e.Type.IsDir() && verdict.Decision == intake.Send:
 		return eachEntryBelow(dir, e.Name, func(sub disk.Dir, e disk.Entry) error { return c.addUnclaimed(sub, name+"/", e) })
-	case isDir, c.sent.Filter != nil && !c.sent.Filter.MatchString(name):
+	case e.Type.IsDir(), verdict.Decision == intake.LeaveOut:
 		return nil
 	}
 	return c.add(dir, e.Name)

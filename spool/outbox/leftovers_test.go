@@ -5,8 +5,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
-
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 func TestLeftoversAreTheFilesThatTheOutboxWouldSend(t *testing.T) {
@@ -29,7 +27,7 @@ func TestLeftoversAreTheFilesThatTheOutboxWouldSend(t *testing.T) {
 	for want, sent := range map[int]Selection{
 		3: {Filter: regexp.MustCompile(`csv$`)},
 		4: {},
-		5: {Subdirectories: true, Exclusions: intake.Exclusions{Ignore: regexp.MustCompile(`^tmp/`)}},
+		5: {Subdirectories: true, Ignore: regexp.MustCompile(`^tmp/`)},
 		6: {Subdirectories: true},
 	} {
 		if got, err := CountLeftovers(dir, sent); err != nil || got.Files != want || got.Oldest.IsZero() {

@@ -28,7 +28,7 @@ func TestTemporaryNameWaitsForRename(t *testing.T) {
 }
 
 func TestFinalNameThatLooksTemporaryIsClaimed(t *testing.T) {
-	final := func(intake.File) intake.File { v := routeTo(testQueue); v.Final = true; return v }
+	final := func(intake.File) intake.File { v := routeTo(testQueue); v.Verdict.Decision = intake.Send; return v }
 	d := newOutboxDir(t)
 	o := d.mustOpen()
 	d.write("allowed.part", "1")

@@ -138,4 +138,4 @@ func moveIfFree(from disk.Dir, source string, to *disk.Tree, as string, before f
 }
 
 // IsSystemEntry reports whether an outbox leaves a path out unless its setting final_names matches the path.
-func IsSystemEntry(name string, isDir bool) bool { return intake.Exclusions{}.Excludes(name, isDir) }
+func IsSystemEntry(name string, isDir bool) bool { return intake.Selection{}.Excludes(name, isDir) }

@@ -8,11 +8,12 @@ import (
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // UnreadableCopies returns the obstacles that come from the permissions of copied directories.
@@ -57,23 +58,21 @@ func (a *access) findDenied(top, copied string) (denied string, _ error) {
 	if i < 0 {
 		return "", nil
 	}
-	u := a.Uploaders[i]
-	exclusions := u.Exclusions()
+	selection := a.Uploaders[i].Selection()
 	visited := 0
 	err := fs.WalkDir(os.DirFS(top), ".", func(name string, entry fs.DirEntry, err error) error {
 		visited++
 		if name == "." || err != nil { // a directory is tested before it is listed
 			return nil
 		}
-		isLeftOut := exclusions.Hides(name) || exclusions.Excludes(name, entry.IsDir()) || a.own.Has(filepath.Join(top, name))
-		passesFilter := u.Filter == nil || u.Filter.MatchString(name)
-		isSent := entry.Type().IsRegular() && passesFilter && spool.IncompleteSuffix(name) == ""
+		isSent := selection.Judge(intake.Entry{Name: name, Stat: disk.Stat{Mode: entry.Type()}}).Decision == intake.Send &&
+			!a.own.Has(filepath.Join(top, name))
 		switch {
 		case visited > maxSampled:
 			return fs.SkipAll
-		case entry.IsDir() && (isLeftOut || !u.Subdirectories):
+		case entry.IsDir() && !isSent:
 			return fs.SkipDir
-		case isLeftOut || (!entry.IsDir() && !isSent):
+		case !isSent:
 			return nil
 		}
 		if err := perm.CheckReadable(filepath.Join(top, name)); errors.Is(err, fs.ErrPermission) {

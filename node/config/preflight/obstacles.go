@@ -232,7 +232,19 @@ func (a *access) checkManagedParents() {
 
 // checkFiles tests the files that the loader has read.
 func (a *access) checkFiles() {
-	for _, path := range a.Files() {
+	files := a.Files()
+	for _, u := range a.Uploaders {
+		if u.ExcludeFrom == nil {
+			continue
+		}
+		path := u.ExcludeFrom.Path
+		if unit := a.unit.ForReading(); unit.Hides(path) {
+			a.problems.Add(a.At(), message.Format("move the file to %s", filepath.Dir(a.File)), "exclude_from: %s is hidden by the service's sandbox", path)
+		} else if !a.unit.ReadsAll() || safepath.ReadsAll() { // only root can test with the service's capability
+			files = append(files, a.throughMount(unit, path))
+		}
+	}
+	for _, path := range files {
 		if errors.Is(perm.CheckReadable(path), os.ErrPermission) {
 			a.problems.Add(a.At(), message.Of("let the user or its group read the file"), "%s cannot read %s", a.subject, path)
 		}

@@ -3,7 +3,6 @@ package delivery
 import (
 	"log/slog"
 	"net/netip"
-	"regexp"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -51,10 +50,10 @@ type Rules interface {
 
 // Routes holds everything that determines where a file goes. It is replaced as a whole.
 type Routes struct {
-	Rules  Rules
-	Filter *regexp.Regexp // nil lets every name pass
-	Final  *regexp.Regexp // names that are final although they look temporary; may be nil
-	Table  fsm.Table
+	Rules Rules
+	// Selection belongs to the outbox itself, and has the newest filter.
+	Selection intake.Selection
+	Table     fsm.Table
 	// Urgent reports whether files of a name have high priority. It is nil if no name has.
 	Urgent func(name string) bool
 	// RetainingHere holds the collectors of this node that acknowledge processed files.

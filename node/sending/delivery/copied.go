@@ -14,7 +14,7 @@ import (
 
 // ForCopier returns the routes of a copied directory.
 func (r Routes) ForCopier() copydir.Routes {
-	out := copydir.Routes{Final: r.Final, Urgent: r.Urgent, Targets: map[string][]string{}, Listed: map[string]bool{}}
+	out := copydir.Routes{Selection: r.Selection, Urgent: r.Urgent, Targets: map[string][]string{}, Listed: map[string]bool{}}
 	for name, cl := range r.Table.Clusters {
 		for _, c := range cl.Collectors {
 			out.Listed[outbox.QueueName(string(name), "")] = true
@@ -24,8 +24,7 @@ func (r Routes) ForCopier() copydir.Routes {
 	for _, name := range r.Selectable() {
 		out.Targets[outbox.QueueName(string(name), "")] = copyTargets(r.Table.Clusters[name])
 	}
-	out.Admit = func(f intake.File) intake.File {
-		routed := r.classifyName(f.Name)
+	out.Admit = func(f intake.File) (routed intake.File) {
 		routed.To, routed.Reason = r.poolsOf(f, out.Targets)
 		return routed
 	}
@@ -55,9 +54,6 @@ func copyTargets(cl fsm.Cluster) (targets []string) {
 
 // poolsOf is like router.recipients, but leaves the choice of collectors open.
 func (r Routes) poolsOf(f intake.File, targets map[string][]string) (to []intake.Recipient, _ intake.Reason) {
-	if r.Filter != nil && !r.Filter.MatchString(f.Name) {
-		return nil, reasonFilter
-	}
 	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
 	for _, name := range clusters {
 		pool := intake.Recipient{Queue: outbox.QueueName(string(name), "")}

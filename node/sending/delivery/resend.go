@@ -69,8 +69,8 @@ func (r *Resend) Skips(f outbox.Archived) (reason string) {
 		return ""
 	}
 	routes := r.uploader.routes()
-	if routes.Filter != nil && !routes.Filter.MatchString(f.Name) {
-		return reasonFilter.Text
+	if why := routes.Selection.FilterReason(f.Name); why.Text != "" {
+		return why.Text
 	}
 	clusters, why := routes.Rules.Clusters(f.Name, f.Size)
 	if len(clusters) == 0 {

@@ -26,11 +26,13 @@ type router struct {
 
 // admit returns a file's recipients, or the reason why it stays in the outbox.
 func (r *router) admit(f intake.File) intake.File {
-	routed := r.classifyName(f.Name)
 	if len(f.Only) == 0 {
-		routed.To, routed.Reason = r.recipients(f)
-		return routed
+		return r.Selection.Route(f, func(f intake.File) (routed intake.File) {
+			routed.To, routed.Reason = r.recipients(f)
+			return routed
+		})
 	}
+	var routed intake.File
 	for _, id := range f.Only {
 		to, reason := r.boundRecipients(f, fsm.CollectorID(id))
 		if len(to) == 0 {
@@ -41,19 +43,8 @@ func (r *router) admit(f intake.File) intake.File {
 	return routed
 }
 
-// classifyName says whether a name is temporary.
-func (r Routes) classifyName(name string) intake.File {
-	return intake.File{
-		Final:     !routing.AwaitsRename(name, r.Filter, r.Final),
-		InTempDir: routing.TempDir(name, r.Filter, r.Final) != "",
-	}
-}
-
 // recipients applies the rules and the modes of the clusters.
 func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
-	if r.Filter != nil && !r.Filter.MatchString(f.Name) {
-		return nil, reasonFilter
-	}
 	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
 	if len(clusters) == 0 {
 		return nil, reason
@@ -208,9 +199,6 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 	}
 	return cl, ids
 }
-
-// reasonFilter is the reason of a file that the filter excludes.
-var reasonFilter = intake.Reason{Kind: intake.Intended, Code: intake.Ignored.Code, Text: "name does not pass the filter"}
 
 func reasonUnknownCluster(c fsm.ClusterName) intake.Reason {
 	return intake.Reason{Kind: intake.UnknownCluster, Code: intake.CodeUnknownCluster, Cluster: string(c), Text: "cluster " + string(c) + " is unknown",

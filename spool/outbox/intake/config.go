@@ -46,9 +46,6 @@ type Config struct {
 	// SettleUnseen is how long a file must be unchanged when neither a lease nor a rename shows
 	// that it is closed. The default is DefaultSettleUnseen, or Settle if that is longer.
 	SettleUnseen time.Duration
-	// Subdirectories also finds files in subdirectories, except in those whose names begin with a
-	// dot. The name of a file is then its relative path.
-	Subdirectories bool
 	// Ordered makes Find return the files in the order in which they were completed. It excludes
 	// Subdirectories and DoneFile.
 	Ordered bool
@@ -58,14 +55,14 @@ type Config struct {
 	Poller Poller
 	// Scheduled takes files only after ScanOnSchedule. Other passes count them.
 	Scheduled bool
-	// Exclusions selects the entries that are left out.
-	Exclusions
+	// Selection decides which entries are sent.
+	Selection
 	// Moved, if set, is called when an event shows that the directory was renamed. It must not
 	// block.
 	Moved func()
 	// Kept is set for a directory that keeps its files after they are taken. It excludes Ordered.
 	Kept Kept
-	// Route is like the function "admit" of Find, but has no side effects. Only Exclusions.Tree needs it.
+	// Route is like the function "admit" of Find, but has no side effects. Only Selection.Tree needs it.
 	Route func(File) File
 	// Bounds limits memory use and the work of one Find. The zero value selects DefaultBounds.
 	Bounds Bounds
@@ -96,6 +93,7 @@ func (c Config) Defaults() Config {
 	if c.Ready == "" {
 		c.Ready = Auto
 	}
+	c.HasDoneFiles = c.Ready == DoneFile
 	if c.Settle <= 0 {
 		c.Settle = defaultSettle
 	}

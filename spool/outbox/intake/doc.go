@@ -1,5 +1,8 @@
 // Package intake finds the complete files in an outbox and determines their recipients.
 //
+// A [Selection] decides which entries are sent, and gives each a [Verdict]. Commands ask it too, so that they predict
+// what a node does.
+//
 // A [Finder] watches one directory or a tree. [Finder.Find] returns the files that are ready,
 // according to the configured [Readiness]. For every other file it records a reason, and
 // [Finder.Stats] counts the reasons. File system events trigger checks and show how a file

@@ -5,17 +5,17 @@ import "sync"
 // eventQueue is a FIFO queue of up to max names that have unprocessed events. On overflow it drops
 // all names, and a pass over the directory finds the files instead. It is safe for concurrent use.
 type eventQueue struct {
-	mu         sync.Mutex
-	max        int
-	exclusions Exclusions
-	moved      map[string]bool // whether the name's last event was a rename into the directory
-	order      []string        // the names in moved, each once
-	lost       bool            // names were dropped
+	mu        sync.Mutex
+	max       int
+	selection Selection
+	moved     map[string]bool // whether the name's last event was a rename into the directory
+	order     []string        // the names in moved, each once
+	lost      bool            // names were dropped
 }
 
 // add records an event and reports whether the Finder should be woken.
 func (q *eventQueue) add(name string, movedIn bool) bool {
-	if q.exclusions.Hides(name) {
+	if q.selection.Hides(name) {
 		return false
 	}
 	q.mu.Lock()

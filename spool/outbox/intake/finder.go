@@ -31,10 +31,8 @@ type File struct {
 	// To is empty, the file stays, and Reason explains why.
 	To     []Recipient
 	Reason Reason
-	// Final reports that the name is final although it looks like a temporary name.
-	Final bool
-	// InTempDir reports that a directory in the file's path has a temporary name.
-	InTempDir bool
+	// Verdict is the result of [Selection.JudgeName] under the newest filter. If it is zero, Config.Selection decides.
+	Verdict Verdict
 	// IsChanging reports that a kept file is ready although it has not settled. It was closed a moment ago.
 	IsChanging bool
 
@@ -93,13 +91,16 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 	if !on.IsLocal() { // every file of a backlog is observed for SettleUnseen
 		cfg.Bounds.Observe = max(cfg.Bounds.Observe, cfg.Bounds.Reasons)
 	}
-	cfg.Tree = cfg.Tree && cfg.Kept != nil
+	cfg.IsCopied = true
+	if cfg.Kept == nil {
+		cfg.Selection = cfg.OfOutbox()
+	}
 	f := &Finder{
 		cfg:      cfg,
 		dir:      disk.NewTree(dir),
 		log:      log,
 		wake:     make(chan struct{}, 1),
-		events:   eventQueue{max: cfg.Bounds.Events, exclusions: cfg.Exclusions, moved: map[string]bool{}},
+		events:   eventQueue{max: cfg.Bounds.Events, selection: cfg.Selection, moved: map[string]bool{}},
 		records:  newReasonRecords(cfg.Bounds.Reasons),
 		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}},
 		returned: map[string]uint64{},
@@ -160,7 +161,7 @@ func (f *Finder) Stats() Stats { return f.records.stats(time.Now()) }
 
 // WaitReason returns the reason why a file is not taken, and the time
 // since which it applies. The reason is zero if the file was taken, has not been checked yet, or
-// exceeds Bounds.Reasons. [Config.LeftOutReason] explains the entries that have no record.
+// exceeds Bounds.Reasons. [Selection.Judge] explains the entries that have no record.
 func (f *Finder) WaitReason(name string) (why Reason, since time.Time) {
 	why, since = f.records.lookup(name)
 	if front, cause := f.records.front(); why.Text == "" && front != "" && filepath.IsLocal(name) {
@@ -221,7 +222,7 @@ func (r *findState) done() bool {
 // become ready.
 //
 // admit is called for every candidate, repeatedly if the file is not ready at first. It sets To or
-// Reason, and Final. It must not block.
+// Reason, and may set Verdict; see [Selection.Route]. It must not block.
 //
 // more reports that another Find would have work now. If it is false, wait for Wake. An error comes
 // from reading the directory and may be returned together with files. A file that cannot be taken
@@ -229,8 +230,9 @@ func (r *findState) done() bool {
 func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (ready []*File, more bool, err error) {
 	f.checker.contentBytes = 0
 	r := &findState{
-		ctx: ctx, admit: f.cfg.admitMatching(admit), maxReady: max, checksLeft: f.cfg.Bounds.Checks,
+		ctx: ctx, maxReady: max, checksLeft: f.cfg.Bounds.Checks,
 		names: map[string]struct{}{}, contentBytes: &f.checker.contentBytes,
+		admit: func(file File) File { return f.cfg.enforce(file, admit(file)) },
 	}
 	if f.watch != nil {
 		f.watch.drain()
@@ -364,10 +366,10 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		}
 		movedIn = false // on some file systems a rename changes the inode number
 	}
-	to := r.admit(File{Name: name, Stat: st})
-	awaitsRename := !movedIn && f.cfg.Ready != DoneFile && isTemporaryName(name, to.Final)
+	to := r.admit(File{Name: name, Stat: st, movedIn: movedIn})
+	awaitsRename := to.Verdict.Reason == AwaitsRename
 	switch {
-	case to.InTempDir && f.cfg.Ready != DoneFile:
+	case to.Verdict.Reason == AwaitsDirRename:
 		f.leaveInPlace(r, name, st, AwaitsDirRename)
 		return
 	case awaitsRename && r.inPass:
@@ -407,21 +409,10 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	f.observed.drop(name)
 }
 
-// isTemporaryName reports whether a producer is expected to rename a file. final is [File.Final].
-func isTemporaryName(name string, final bool) bool {
-	return !final && spool.IncompleteSuffix(name) != ""
-}
-
 // rejectReason returns the reason why an entry cannot be sent, if there is one. It checks the name
 // before the error of Stat, because Stat fails below a directory whose name is not UTF-8.
 func (f *Finder) rejectReason(name string, st disk.Stat, err error) Reason {
-	check := spool.CheckName
-	if f.cfg.Tree {
-		check = spool.CheckTreePath
-	} else if f.cfg.Subdirectories {
-		check = spool.CheckPath
-	}
-	if err := check(name); err != nil {
+	if err := f.cfg.checkName(name); err != nil {
 		return invalidName(err)
 	}
 	if err != nil {

@@ -2,6 +2,7 @@ package intake
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -12,8 +13,8 @@ type Kept interface {
 	// Has reports whether this version of a file has been taken. Only a pass asks, because an event can reveal a
 	// change that the metadata does not show.
 	Has(name string, st disk.Stat) bool
-	// Listed is called for each entry of a pass that is neither hidden nor ignored. That includes the files that Match
-	// and Exclude leave out.
+	// Listed is called for each entry of a pass that is neither hidden nor ignored. That includes the files that Match,
+	// Exclude and ExcludeFrom leave out.
 	Listed(e disk.Entry)
 	// EndPass is called when a pass has listed the whole directory.
 	EndPass()
@@ -81,13 +82,13 @@ func (f *Finder) Busy(atLeast time.Duration) map[string]time.Time {
 	return busy
 }
 
-// keepRecord reports a file that Match or Exclude leaves out as present. Its record would otherwise expire, and a later
+// keepRecord reports a file that Match, Exclude or ExcludeFrom leaves out as present. Its record would otherwise expire, and a later
 // change of the patterns would send a file that was skipped or delivered.
 func (f *Finder) keepRecord(e disk.Entry) {
 	if f.cfg.Kept == nil || !e.Type.IsRegular() || f.cfg.Hides(e.Name) {
 		return
 	}
-	if why := f.cfg.checkLast(e.Name); why == Excluded || why == Unmatched {
+	if why := f.cfg.lastPathReason(strings.CutSuffix(e.Name, "/")); why == Excluded || why == ExcludedByFile || why == Unmatched {
 		f.cfg.Kept.Listed(e)
 	}
 }

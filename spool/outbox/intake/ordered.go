@@ -216,9 +216,9 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 			c.kind = createdNew // the outbox has put the file back
 		}
 	}
-	to := r.admit(File{Name: c.name, Stat: st})
+	to := r.admit(File{Name: c.name, Stat: st, movedIn: c.kind == renamedIn})
 	switch {
-	case c.kind != renamedIn && isTemporaryName(c.name, to.Final):
+	case to.Verdict.Reason == AwaitsRename:
 		f.leaveLine(r, c.name, st, AwaitsRename)
 	case len(to.To) == 0:
 		f.leaveInPlace(r, c.name, st, cmp.Or(to.Reason, NoRule))

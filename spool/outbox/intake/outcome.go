@@ -64,7 +64,7 @@ func (f *Finder) leaveOut(name string, isDir bool) bool {
 		f.countOmitted(name)
 		return true
 	}
-	why := f.cfg.ReasonFor(name, isDir)
+	why := f.cfg.exclusionReason(name, isDir)
 	if why.Text != "" {
 		f.records.countLeftOut(name, why)
 	}

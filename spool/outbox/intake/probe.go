@@ -12,12 +12,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Entry is the result of Probe. The zero value means that the path does not exist.
+// Entry is an entry of a directory, as [Selection.Judge] needs it. Probe returns the zero value for a missing path.
 type Entry struct {
 	Name       string
 	Stat       disk.Stat
 	IsEmptyDir bool
 	IsOwn      bool // it belongs to the node; Stat is zero
+	// IsRenamedIn says that a file got its name by a rename, which shows that the file is complete.
+	IsRenamedIn bool
 }
 
 // Probe examines a path from a user. It never leaves the tree, and never enters the node's own state. If a parent is a
@@ -66,51 +68,6 @@ func isEmptyDir(tree *disk.Tree, name string) bool {
 	}
 	defer func() { _ = dir.Close() }() // it was only read
 	return disk.Each(dir, func(disk.Entry) error { return io.EOF }) == nil
-}
-
-// LeftOutReason returns why a pass leaves an entry out without asking the rules, or the zero Reason. isKept says that
-// the directory keeps its files.
-func (c Config) LeftOutReason(e Entry, isKept bool) Reason {
-	for i, char := range e.Name {
-		if char != '/' {
-			continue
-		}
-		if why := c.pathReason(e.Name[:i], true); why.Text != "" {
-			return why.Below(e.Name[:i])
-		}
-	}
-	switch why := c.pathReason(e.Name, e.Stat.Mode.IsDir()); {
-	case why.Text != "":
-		return why
-	case e.IsOwn:
-		return OwnEntry
-	case e.IsEmptyDir && c.Subdirectories && !c.Tree:
-		return EmptyDir
-	case !isKept, e.Stat.Mode.IsDir():
-		return Reason{}
-	case e.Stat.Mode.IsRegular() && c.isDoneFile(e.Name):
-		return DoneFlag
-	}
-	return keptReason(checkType(e.Stat.Mode))
-}
-
-// RoutedReason returns why a pass leaves a regular file out, or the zero Reason. routed is the result of the function
-// "admit" of [Finder.Find].
-func (c Config) RoutedReason(name string, routed File) Reason {
-	isTemporary := routed.InTempDir || isTemporaryName(name, routed.Final)
-	switch {
-	case c.isDoneFile(name):
-		return DoneFlag
-	case isTemporary && c.Ready != DoneFile:
-		return Temporary
-	case len(routed.To) == 0 && routed.Reason.Kind == Intended:
-		return routed.Reason
-	}
-	return Reason{}
-}
-
-func (c Config) isDoneFile(name string) bool {
-	return c.Ready == DoneFile && strings.HasSuffix(name, DoneSuffix)
 }
 
 // Below turns the reason of a directory into the reason of the entries in it.

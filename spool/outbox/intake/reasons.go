@@ -82,6 +82,9 @@ var (
 	Behind           = Reason{Code: "behind", Text: "is waiting behind an earlier file of the ordered outbox"}
 	Ignored          = Reason{Kind: Intended, Code: "pattern", Text: "is ignored because it matches `ignore`"}
 	Excluded         = Reason{Kind: Intended, Code: Ignored.Code, Text: "matches `exclude`"}
+	ExcludedByFile   = Reason{Kind: Intended, Code: Ignored.Code, Text: "matches a rule of `exclude_from`"}
+	Filtered         = Reason{Kind: Intended, Code: Ignored.Code, Text: "name does not pass the filter"}
+	WorkingFile      = Reason{Kind: Intended, Code: Temporary.Code, Text: "is a lock file or temporary file; final_names can allow its name"}
 	Unmatched        = Reason{Kind: Intended, Code: Ignored.Code, Text: "matches no pattern of `match`"}
 	SystemEntry      = Reason{Kind: Intended, Code: "system", Text: "belongs to a NAS, an operating system or an office program; final_names can allow its name"}
 )

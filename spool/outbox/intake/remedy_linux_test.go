@@ -13,7 +13,7 @@ import (
 
 func TestNameThatIsNotUTF8GetsItsRemedy(t *testing.T) {
 	for _, name := range []string{"M\xfcller.csv", "M\xfcller/a.csv", "M\xfcller/sub/a.csv"} {
-		f, dir := newFinder(t, Config{Subdirectories: true})
+		f, dir := newFinder(t, Config{Selection: Selection{Subdirectories: true}})
 		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700); err != nil {
 			t.Fatal(err)
 		}

@@ -160,18 +160,14 @@ func TestWithoutLeasesRenamedFileIsReadyAtOnce(t *testing.T) {
 }
 
 func TestFileInATemporaryDirectoryWaitsEvenAfterItsOwnRename(t *testing.T) {
-	f, dir := newFinder(t, Config{Watch: true, Subdirectories: true})
+	f, dir := newFinder(t, Config{Watch: true, Selection: Selection{Subdirectories: true}})
 	if err := os.Mkdir(filepath.Join(dir, "batch.tmp"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	find(t, f)
 	write(t, dir, ".making")
 	rename(t, dir, ".making", "batch.tmp/a")
-	ready, _, err := f.Find(t.Context(), 8, func(file File) File {
-		file = admitAll(file)
-		file.InTempDir = true
-		return file
-	})
+	ready, _, err := f.Find(t.Context(), 8, admitAll)
 	if s := f.Stats(); len(ready) > 0 || err != nil || s.Waiting[AwaitsDirRename].N != 1 {
 		t.Errorf("found %d files, %v; %+v", len(ready), err, s)
 	}

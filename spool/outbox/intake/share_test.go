@@ -175,7 +175,7 @@ func TestShareBelowALocalDirectoryHasItsOwnRule(t *testing.T) {
 		r := &shareRig{t: t, share: disktest.NewSMB(disk.Open), path: disktest.MemDir(t)}
 		d, err := disk.Open(r.path)
 		r.must(errors.Join(err, os.Mkdir(filepath.Join(r.path, "nas"), 0o700)))
-		r.Finder = New(Config{Subdirectories: true}.Defaults(), aboveShare{d, r.share}, slog.New(slog.DiscardHandler))
+		r.Finder = New(Config{Selection: Selection{Subdirectories: true}}.Defaults(), aboveShare{d, r.share}, slog.New(slog.DiscardHandler))
 		defer func() { r.must(errors.Join(r.Close(), d.Close())) }()
 		r.writeAt("nas/a", 0, 1980)
 		r.wantTaken(59 * time.Second)

@@ -35,7 +35,7 @@ func await(t *testing.T, f *Finder, n int) (names []string) {
 }
 
 func TestFilesAreFoundInSubdirectories(t *testing.T) {
-	f, dir := newFinder(t, Config{Subdirectories: true, Ready: Rename}, "top")
+	f, dir := newFinder(t, Config{Selection: Selection{Subdirectories: true}, Ready: Rename}, "top")
 	mkdir(t, dir, "2026", "12")
 	mkdir(t, dir, "2026", ".hidden")
 	mkdir(t, dir, ".relay")
@@ -53,7 +53,7 @@ func TestFilesAreFoundInSubdirectories(t *testing.T) {
 // Events report files in new directories, in existing directories and in directories that were renamed.
 func TestNewDirectoriesAreWatched(t *testing.T) {
 	needLinux(t)
-	f, dir := newFinder(t, Config{Subdirectories: true, Watch: true, Grace: time.Millisecond})
+	f, dir := newFinder(t, Config{Selection: Selection{Subdirectories: true}, Watch: true, Grace: time.Millisecond})
 	mkdir(t, dir, "old")
 	find(t, f)
 	mkdir(t, dir, "new", "deep")
@@ -92,7 +92,7 @@ func TestScanOfManyDirectoriesIsBounded(t *testing.T) {
 	bounds := DefaultBounds
 	bounds.Dirs, bounds.Watched = 10, 5
 	// On Windows, one watch covers any number of directories.
-	f, dir := newFinder(t, Config{Subdirectories: true, Watch: !onWindows, Ready: Rename, Bounds: bounds})
+	f, dir := newFinder(t, Config{Selection: Selection{Subdirectories: true}, Watch: !onWindows, Ready: Rename, Bounds: bounds})
 	const dirs = 35
 	for i := range dirs {
 		mkdir(t, dir, strconv.Itoa(i))

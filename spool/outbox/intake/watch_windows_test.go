@@ -13,7 +13,7 @@ import (
 // newWatchedFinder returns a Finder that has finished its first pass, and has found the given files in it.
 func newWatchedFinder(t *testing.T, files ...string) (*Finder, string) {
 	t.Helper()
-	f, dir := newFinder(t, Config{Watch: true, Subdirectories: true, Ready: Rename}, files...)
+	f, dir := newFinder(t, Config{Watch: true, Selection: Selection{Subdirectories: true}, Ready: Rename}, files...)
 	if got := find(t, f); len(got) != len(files) || f.watch == nil {
 		t.Fatalf("the first pass found %s; %+v", got, f.Stats())
 	}

@@ -3,15 +3,13 @@ package intake
 import (
 	"errors"
 	"io/fs"
-	"regexp"
 	"strings"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// With Exclusions.Tree, a directory is an entry if nothing in it is sent, because no file would create it in the inbox.
+// With Selection.Tree, a directory is an entry if nothing in it is sent, because no file would create it in the inbox.
 // It is treated like an empty file that never changes, and its name ends with a slash.
 
 // Reserved is the reason of an entry of a tree for which spool.IsReserved holds.
@@ -20,32 +18,14 @@ var Reserved = Reason{Kind: Intended, Code: "reserved", Text: "has a name that t
 // UnselectedDir is the reason of a directory of a tree that gets no recipient.
 var UnselectedDir = Reason{Kind: Intended, Code: EmptyDir.Code, Text: "is a directory without files to send, and the patterns or rules do not select it"}
 
-// hiddenSystemEntry matches the snapshots of file systems, the remains of deleted files that are still open, and the
-// locks of LibreOffice.
-var hiddenSystemEntry = regexp.MustCompile(`^\.(snapshots?|zfs|(nfs|fuse_hidden)[0-9a-f]{16,}|~lock\..*#)$`)
-
-// Hides reports whether a path is left out as hidden. In a tree, that applies only to reserved names.
-func (x Exclusions) Hides(name string) bool {
-	if x.Tree {
-		return name == "" || spool.IsReserved(name)
-	}
-	return isHidden(name)
-}
-
-func (x Exclusions) hiddenReason() Reason {
-	if x.Tree {
-		return Reserved
-	}
-	return Hidden
-}
-
 // Fills reports whether an entry makes an inbox create the entry's parent.
 func (c Config) Fills(e disk.Entry) bool {
-	switch {
-	case c.pathReason(e.Name, e.Type.IsDir()).Text != "":
+	if c.Hides(e.Name) || c.Excludes(e.Name, e.Type.IsDir()) {
 		return false
-	case e.Type.IsDir():
-		return !c.Route(File{Name: e.Name + "/"}).InTempDir
+	}
+	if e.Type.IsDir() {
+		dir := File{Name: e.Name + "/"}
+		return c.enforce(dir, c.Route(dir)).Verdict.Reason != AwaitsDirRename
 	}
 	return e.Type.IsRegular() && c.RoutedReason(e.Name, c.Route(File{Name: e.Name})).Text == ""
 }
@@ -68,7 +48,7 @@ func (f *Finder) checkDirectory(r *findState, name string) {
 		return
 	}
 	switch routed := r.admit(File{Name: name}); {
-	case routed.InTempDir:
+	case routed.Verdict.Reason == AwaitsDirRename:
 		f.leaveInPlace(r, name, st, AwaitsDirRename)
 	case routed.Reason.awaitsCluster():
 		f.leaveInPlace(r, name, st, routed.Reason)

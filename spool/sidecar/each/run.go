@@ -160,9 +160,9 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 		ready = intake.Rename // only a collector creates numbered files
 	}
 	r.finder = intake.New(intake.Config{
-		Exclusions:     exclusionsOf(s.root),
-		Ready:          ready,
-		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.second, Grace: cfg.seams.second / 20,
+		Selection: selectionOf(s.root, cfg.Subdirectories),
+		Ready:     ready,
+		Watch:     true, Moved: r.signalMoved, Settle: cfg.seams.second, Grace: cfg.seams.second / 20,
 		SettleUnseen: cfg.seams.second, // a collector publishes only complete files
 		Bounds:       cfg.seams.bounds,
 	}.Defaults(), s.root, slog.New(slog.DiscardHandler))
@@ -513,7 +513,7 @@ func (r *runner) claimFound(path string) (*input, error) {
 
 // acceptFile tells the finder that every file is wanted, whatever its name.
 func acceptFile(f intake.File) intake.File {
-	f.To, f.Final = []intake.Recipient{{Queue: journalDir}}, true
+	f.To, f.Verdict = []intake.Recipient{{Queue: journalDir}}, intake.Verdict{Decision: intake.Send}
 	return f
 }
 

@@ -232,10 +232,10 @@ func countUnfinished(each disk.Dir) (waiting, taken int, err error) {
 	return n, 0, nil
 }
 
-// exclusionsOf leaves system entries out only where Windows creates them. Elsewhere a sender has delivered them.
-func exclusionsOf(inbox disk.Dir) intake.Exclusions {
+// selectionOf leaves system entries out only where Windows creates them. Elsewhere a sender has delivered them.
+func selectionOf(inbox disk.Dir, subdirectories bool) intake.Selection {
 	if disk.HasWindowsNames(inbox) {
-		return intake.Exclusions{}
+		return intake.Selection{Subdirectories: subdirectories}
 	}
-	return intake.Exclusions{Final: regexp.MustCompile("")}
+	return intake.Selection{Subdirectories: subdirectories, Final: regexp.MustCompile("")}
 }

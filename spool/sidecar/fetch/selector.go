@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -43,11 +44,15 @@ type selector struct {
 	moveTo moveTarget
 }
 
+func (s selector) selection() intake.Selection {
+	return intake.Selection{Subdirectories: s.cfg.Subdirectories, Match: s.cfg.Match, Exclude: s.cfg.Exclude}
+}
+
 // enters reports whether a listing includes a directory whose parent it includes. It returns an obstacle if the
 // operator may not have meant to leave the directory out.
 func (s selector) enters(dir string) (bool, *obstacle) {
-	switch name := path.Base(dir); {
-	case !s.cfg.Subdirectories, isHidden(name), sidecar.IsSystemEntry(name, true), s.cfg.Exclude.MatchesDir(dir), s.moveTo.is(dir):
+	switch {
+	case !s.selection().Enters(dir), s.moveTo.is(dir):
 		return false, nil
 	case s.moveTo.mayBe(dir):
 		return false, moveToInOtherCase
@@ -64,17 +69,16 @@ func (s selector) reaches(name string) bool {
 func (s selector) selects(name string) (bool, *obstacle) {
 	dir, base := path.Split(name)
 	ending := spool.IncompleteSuffix(name)
-	if slices.ContainsFunc(s.cfg.Match, func(p spool.Pattern) bool { return ending != "" && p.MatchesWithEnding(name, ending) }) {
-		ending = ""
-	}
-	switch {
-	case s.cfg.Exclude.Matches(name, ending), !s.cfg.Match.Selects(name, ending):
+	isFinal := ending != "" && slices.ContainsFunc(s.cfg.Match, func(p spool.Pattern) bool { return p.MatchesWithEnding(name, ending) })
+	selection := s.selection()
+	switch why := selection.JudgeName(name, isFinal).Reason; {
+	case selection.PatternReason(name, isFinal).Text != "":
 		return false, nil
-	case isHidden(base): // a name without an extension, such as .profile or .keep, is no data unless a pattern spells out its dot
+	case base != "" && selection.Hides(base): // a name without an extension, such as .profile or .keep, is no data unless a pattern spells out its dot
 		return strings.Contains(base[1:], ".") || !s.cfg.Match.Selects(dir+base[1:], ""), hiddenName
-	case anyParent(name, isTemporaryDir):
+	case why == intake.AwaitsDirRename:
 		return true, temporaryDir
-	case ending != "":
+	case why == intake.AwaitsRename:
 		return true, temporaryName
 	case sidecar.IsSystemEntry(base, false) && !s.namesSystemEntry(name):
 		return true, systemName
@@ -88,13 +92,6 @@ func (s selector) namesSystemEntry(name string) bool {
 	return slices.ContainsFunc(s.cfg.Match, func(p spool.Pattern) bool {
 		return p.Matches(name) && slices.ContainsFunc(p.Alternatives(), isSystem)
 	})
-}
-
-func isHidden(name string) bool { return strings.HasPrefix(name, ".") }
-
-// isTemporaryDir reports whether an outbox would wait for a directory to be renamed.
-func isTemporaryDir(dir string) bool {
-	return spool.IncompleteSuffix(dir) != "" || path.Base(dir) == "_temporary"
 }
 
 // anyParent reports whether the path of one of a file's directories satisfies a condition.

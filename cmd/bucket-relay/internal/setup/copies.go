@@ -110,10 +110,10 @@ func (c *Change) ExistingFiles(o Opened) copydir.Existing {
 			return ExistingOf(c.Next, u)
 		}
 	}
-	return copydir.Existing{Dir: o.Path, Subdirectories: o.Subdirectories}
+	return copydir.Existing{Dir: o.Path, Selection: config.Uploader{Copy: o.Path, Subdirectories: o.Subdirectories}.Selection()}
 }
 
 // ExistingOf selects the present files of a copied directory by its entry in a configuration.
 func ExistingOf(c config.Config, u config.Uploader) copydir.Existing {
-	return copydir.Existing{Dir: u.Copy, Subdirectories: u.Subdirectories, Exclusions: u.Exclusions(), Filter: u.Filter, Own: disk.NewOwn(c.OwnPaths())}
+	return copydir.Existing{Dir: u.Copy, Selection: u.Selection(), Own: disk.NewOwn(c.OwnPaths())}
 }

@@ -13,9 +13,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // ResolveDir returns the absolute path of a directory without symbolic links. The directory need not exist.
@@ -81,11 +81,13 @@ func Survey(dir string, subdirectories bool, isFinal func(name string) bool) (Co
 	return survey(dir, subdirectories, func(name string, isDir bool) bool { return !isDir && !isFinal(filepath.Base(name)) })
 }
 
-// SurveyOutbox is like Survey, and omits unfinished and excluded entries.
-func SurveyOutbox(dir string, subdirectories bool, excludes func(name string, isDir bool) bool) (Content, error) {
-	return survey(dir, subdirectories, func(name string, isDir bool) bool {
-		isUnfinished := !isDir && spool.IncompleteSuffix(name) != ""
-		return isUnfinished || excludes(filepath.ToSlash(name), isDir)
+// SurveyOutbox is like Survey, and counts only the files that an outbox sends.
+func SurveyOutbox(dir string, selection outbox.Selection) (Content, error) {
+	return survey(dir, selection.Subdirectories, func(name string, isDir bool) bool {
+		if isDir {
+			return selection.Excludes(filepath.ToSlash(name), true)
+		}
+		return !selection.Sends(filepath.ToSlash(name))
 	})
 }
 

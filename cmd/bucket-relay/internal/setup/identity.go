@@ -235,7 +235,7 @@ func (p Plan) describe(n previousNode, r datadir.Reset, next config.Config) (s S
 		if !isRenewed && s.SetAside == "" {
 			continue
 		}
-		queued, _ := outbox.CountLeftovers(d.path, outbox.Selection{OnlyClaimed: true}) // an inbox has no queues
+		queued, _ := outbox.CountClaimed(d.path) // an inbox has no queues
 		s.Queued += queued.Files
 		if exists(filepath.Join(d.path, copydir.LogPath)) {
 			s.Recorded = append(s.Recorded, dir)

@@ -106,7 +106,8 @@ func (p *Plan) KeepInvitedOptions() {
 	if p.Management != OptedOut {
 		return
 	}
-	for cluster, invited := range p.rights().SendOptions {
+	for cluster, inToken := range p.rights().SendOptions {
+		invited := config.Options(inToken).Central() // an invitation must not name a file of this machine
 		ofCopies := maps.Clone(invited)
 		delete(ofCopies, "ordered") // see UnorderedCopies
 		p.Local.Send, p.Local.Copy = p.Local.Send.withDefaults(cluster, invited), p.Local.Copy.withDefaults(cluster, ofCopies)

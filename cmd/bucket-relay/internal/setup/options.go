@@ -51,7 +51,7 @@ func (v *Value) parseOptions(text string, schema config.Schema) error {
 	}
 	var others []string
 	for _, word := range words {
-		typed, _, _ := strings.Cut(word, "=")
+		typed, value, _ := strings.Cut(word, "=")
 		switch name, isOff := inboxOption(word, schema); {
 		case name != "" && isOff:
 			v.Off = append(v.Off, name)
@@ -59,6 +59,12 @@ func (v *Value) parseOptions(text string, schema config.Schema) error {
 			v.On = append(v.On, name)
 		case isInboxOption(typed, schema):
 			return fmt.Errorf("%s takes no value", typed)
+		case optionName(typed) == optionName(config.OptionExcludeFrom) && value != "":
+			path, err := AbsolutePath(value) // the configuration would resolve it against its own directory
+			if err != nil {
+				return err
+			}
+			others = append(others, typed+"="+path)
 		default:
 			others = append(others, word)
 		}

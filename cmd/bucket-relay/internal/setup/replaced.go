@@ -53,7 +53,7 @@ func (c *Change) isWanted(dir string) bool {
 
 // QueuedIn counts the files that a present or former outbox keeps in its .relay directory.
 func QueuedIn(dir string) int {
-	left, _ := outbox.CountLeftovers(dir, outbox.Selection{OnlyClaimed: true}) // the node reports an unreadable outbox
+	left, _ := outbox.CountClaimed(dir) // the node reports an unreadable outbox
 	return left.Files
 }
 

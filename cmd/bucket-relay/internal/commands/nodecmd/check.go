@@ -68,7 +68,7 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 			check := preflight.Check{Config: cfg, User: account, Unit: service.Local().Unit(ctx, cfg.File)}
 			obstacles = check.Obstacles(ctx)
 			readsAll = check.Unit.ReadsAll()
-			cfg.Warnings = slices.Concat(cfg.Warnings, check.Risks(), obstacles)
+			cfg.Warnings = slices.Concat(cfg.Warnings, cfg.SelectionWarnings(), check.Risks(), obstacles)
 		}
 		if c.JSON {
 			return printCheck(c, cfg, len(obstacles), readsAll, err)

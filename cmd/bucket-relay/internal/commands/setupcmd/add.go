@@ -128,6 +128,7 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 	noteTimes(c.Stderr, change.Config, change.Next, time.Now())
 	noteDefaultArchives(c.Stderr, change.Config, change.Next)
 	printNewWarnings(c.Stderr, change.Config.OptionWarnings(), change.Next.OptionWarnings())
+	printNewWarnings(c.Stderr, change.Config.SelectionWarnings(), change.Next.SelectionWarnings())
 	var tested []testedWebhook
 	if !f.dryRun {
 		if tested, err = testWebhooks(ctx, change, alarms.Notify); err != nil {
@@ -295,7 +296,9 @@ func consequencesOfAdd(c *cli.Call, change *setup.Change) (all []string, _ error
 		if o.IsCopied || !o.GainsFiles() {
 			continue
 		}
-		content, err := setup.SurveyOutbox(o.Path, o.Subdirectories, uploaderAt(change.Next, o.Path).Exclusions().Excludes)
+		selection := uploaderAt(change.Next, o.Path).Selection()
+		selection.Subdirectories = o.Subdirectories
+		content, err := setup.SurveyOutbox(o.Path, selection)
 		if err != nil {
 			return nil, err
 		}

@@ -134,7 +134,7 @@ func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, exis
 	}
 	noteOtherSenders(c, s, existing.Tree)
 	if !existing.Subdirectories {
-		content, _ := setup.SurveyOutbox(s.Path, false, existing.Excludes) // it has just been read
+		content, _ := setup.SurveyOutbox(s.Path, existing.Selection) // it has just been read
 		noteSkippedDirs(c.Stderr, s.Path, content)
 	}
 	if files == 0 && !isPartial {

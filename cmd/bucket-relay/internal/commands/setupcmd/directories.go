@@ -154,7 +154,7 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 	consequences := expiryOfPlan(p)
 	for _, s := range p.SendDirs {
 		u := p.Local.Send.Uploader(s, p.Subdirectories)
-		content, err := setup.SurveyOutbox(s.Path, u.Subdirectories, u.Exclusions().Excludes)
+		content, err := setup.SurveyOutbox(s.Path, u.Selection())
 		if err != nil {
 			return explainSetup(err, p)
 		}

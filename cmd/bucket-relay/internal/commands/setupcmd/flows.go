@@ -108,6 +108,9 @@ func leftOutNames(u config.Uploader) (all []string) {
 	if len(u.Exclude) > 0 {
 		all = append(all, "match "+strings.Join(u.Exclude, " or "))
 	}
+	if u.ExcludeFrom != nil {
+		all = append(all, "the rules in "+u.ExcludeFrom.Path+" exclude")
+	}
 	if u.Filter != nil {
 		all = append(all, "do not match the regular expression "+u.Filter.String())
 	}

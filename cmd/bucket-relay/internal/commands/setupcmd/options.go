@@ -21,7 +21,9 @@ func optionsHelp() string {
 sales,ordered,rate=1MB/s. no-NAME restores the default. A value with a comma
 needs quotes of its own, as in 'sales,send_window="Sat,Sun Europe/Berlin"'.
 match and exclude take shell patterns and can be repeated, as in
-'sales,match=*.{csv,txt},exclude=cache/,exclude=~*'.
+'sales,match=*.{csv,txt},exclude=cache/,exclude=~*'. /build matches only at the
+top, **/a/b at any depth, and match=logs/ selects a subtree.
+exclude_from=FILE reads a file for rsync's --exclude-from.
 ` + listOptions("--send", config.SendSchema()) + "\n" + listOptions("--copy", config.CopySchema()) + "\n" +
 		listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp
 }
