@@ -14,7 +14,13 @@ func TestOtherPatternsDoNotSendSkippedFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, narrow := range map[string]intake.Selection{"match": {Match: spool.Patterns{csv}}, "exclude": {Exclude: spool.Patterns{csv}}} {
+	rules, err := spool.ParseExcludeRules("*.csv")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, narrow := range map[string]intake.Selection{
+		"match": {Match: spool.Patterns{csv}}, "exclude": {Exclude: spool.Patterns{csv}}, "exclude_from": {ExcludeFrom: rules},
+	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(r *rig) {
 				r.write("a.csv=1", "b.txt=2")
@@ -23,7 +29,7 @@ func TestOtherPatternsDoNotSendSkippedFiles(t *testing.T) {
 					t.Errorf("found %d files: %v", files, err)
 				}
 				r.skip(existing)
-				r.adjust = func(c *Config) { c.Intake.Match, c.Intake.Exclude = narrow.Match, narrow.Exclude }
+				r.adjust = func(c *Config) { c.Intake.Selection = narrow }
 				r.start()
 				r.wantStatus("each file counted once", func(s Status) bool { return s.Account.Skipped.Files == 1 })
 				r.must(r.call(r.t.Context(), func() error {

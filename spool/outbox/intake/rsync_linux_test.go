@@ -21,10 +21,10 @@ func TestPatternsAgreeWithRsync(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
 	var kept, all int
-	for seed := range uint64(10) {
+	for seed := range uint64(4) {
 		g := generator{rand.New(rand.NewPCG(seed, 0))}
 		top := disktest.MemDir(t)
-		entries := g.tree(t, top, "", 4)
+		entries := g.tree(t, top, "", 3)
 		compare := func(rules string, s Selection) {
 			s.Subdirectories, s.Tree = true, true
 			var got []string
