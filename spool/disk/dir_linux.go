@@ -22,6 +22,9 @@ type osDir struct {
 	f    *os.File
 	path string
 	on   atomic.Pointer[FileSystem] // nil until it is needed
+
+	// checksNames is set once RenameNew has had to check a name itself; see rename_linux.go.
+	checksNames atomic.Bool
 }
 
 // Open opens a directory by path. It follows the symbolic links that package safepath permits.
@@ -91,23 +94,6 @@ func (d *osDir) SetOwner(mode fs.FileMode, gid int) error {
 		}
 	}
 	return d.f.Chmod(mode)
-}
-
-func (d *osDir) Rename(name string, to Dir, newName string) error {
-	return d.rename("rename", name, to, newName, 0)
-}
-
-func (d *osDir) RenameNew(name string, to Dir, newName string) error {
-	return d.rename("renamenew", name, to, newName, unix.RENAME_NOREPLACE)
-}
-
-func (d *osDir) rename(op, name string, to Dir, newName string, flags uint) error {
-	t, err := unwrapOSDir(to)
-	if err != nil {
-		return err
-	}
-	err = retry(func() error { return unix.Renameat2(d.fd(), name, t.fd(), newName, flags) })
-	return d.linkError(op, name, t, newName, explainRename(err))
 }
 
 func (d *osDir) Link(name string, to Dir, newName string) error {

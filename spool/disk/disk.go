@@ -38,7 +38,8 @@ type Dir interface {
 	Stat(name string) (Stat, error)
 	// Rename moves name to another open directory, replacing what is there.
 	Rename(name string, to Dir, newName string) error
-	// RenameNew is like Rename, but fails with fs.ErrExist if newName exists.
+	// RenameNew is like Rename, but fails with fs.ErrExist if newName exists. On a local file system
+	// that cannot do that in one step, it may replace a file that another program creates at the same moment.
 	RenameNew(name string, to Dir, newName string) error
 	// Link creates a hard link. It fails if newName exists. If name is a symbolic link, the link
 	// itself gets the second name, not its target.

@@ -38,13 +38,14 @@ func (d *osDir) defaultACL() (string, error) {
 	return string(a.Encode()), nil
 }
 
-// Exchange atomically swaps two entries of a directory. The change is durable after the directory's next Sync.
+// Exchange atomically swaps two entries of a directory. The change is durable after the directory's next Sync. On a file
+// system that cannot swap, the error satisfies [LacksRenameNew].
 func Exchange(d Dir, a, b string) error {
 	o, err := unwrapOSDir(d)
 	if err != nil {
 		return err
 	}
-	return o.rename("exchange", a, o, b, unix.RENAME_EXCHANGE)
+	return o.linkError("exchange", a, o, b, o.renameAt(a, o, b, unix.RENAME_EXCHANGE))
 }
 
 // mkdirUnmasked creates a directory whose mode is limited only by the parent's default ACL, not by the umask. It

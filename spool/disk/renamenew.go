@@ -7,7 +7,8 @@ import (
 )
 
 // NFS and most FUSE file systems have no rename that fails when the new name is taken. A hard link
-// fails in the same way, so there a file is linked under its new name and then unlinked.
+// fails in the same way, so there a file is linked under its new name and then unlinked. A local
+// file system needs none of this on Linux; see rename_linux.go.
 
 // LacksRenameNew reports whether an error of RenameNew means that the file system does not support it.
 func LacksRenameNew(err error) bool {

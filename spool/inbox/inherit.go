@@ -17,6 +17,8 @@ import (
 // only second links to stage files, so it can be removed whenever the entries of .relay are durable.
 const nextStage = disk.NewPrefix + stageDir
 
+var errUploadsUnfinished = errors.New("on this file system, the interrupted uploads must finish first")
+
 // inherit replaces stage/ if necessary. It runs between openStage and recovery. A failure that leaves stage/
 // usable is only a warning.
 func (d *dirs) inherit(log *slog.Logger) (warning string, err error) {
@@ -63,7 +65,15 @@ func (d *dirs) exchangeStage() (reopen bool, err error) {
 	if err := errors.Join(err, next.Sync(), next.Close()); err != nil {
 		return false, err
 	}
-	return true, disk.Exchange(d.relay, nextStage, stageDir)
+	if err := disk.Exchange(d.relay, nextStage, stageDir); !disk.LacksRenameNew(err) {
+		return true, err
+	}
+	// OpenZFS before 2.2 cannot exchange. A rename is atomic too, but replaces only an empty directory.
+	err = d.relay.Rename(nextStage, d.relay, stageDir)
+	if errors.Is(err, fs.ErrExist) {
+		return true, errUploadsUnfinished
+	}
+	return true, err
 }
 
 // createNextStage creates an empty directory in the inbox directory, and moves it to .relay.

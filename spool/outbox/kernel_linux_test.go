@@ -18,3 +18,7 @@ func TestOldKernelIsNamed(t *testing.T) {
 		t.Errorf("got %v, want a remedy that names the kernel", err)
 	}
 }
+
+func TestOutboxWorksWithoutRenameFlags(t *testing.T) {
+	disktest.RerunWithoutRenameFlags(t, "TestFileWithWriterIsPutBackInItsSubdirectory", "TestTheFirstFileKeepsItsNameInTheArchive", "TestUnpackRestoresNames", "TestSweepRemovesOldArchivedFiles")
+}

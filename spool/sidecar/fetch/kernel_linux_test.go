@@ -23,3 +23,7 @@ func TestOldKernelIsNamed(t *testing.T) {
 		t.Errorf("got %v, want a remedy that names the kernel", err)
 	}
 }
+
+func TestFetchWorksWithoutRenameFlags(t *testing.T) {
+	disktest.RerunWithoutRenameFlags(t, "TestSuccessiveMessagesUnderOneName", "TestDoubtfulDownloadIsADeadLetter", "TestFileThatWaitsForItsNameIsReported")
+}
