@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
@@ -52,6 +53,24 @@ func accessRemedy(on disk.FileSystem, dir, user string) string {
 		return fmt.Sprintf("on the NFS server, let the user id that %s has on this machine write to the directory that is mounted as %s", user, dir)
 	}
 	return ""
+}
+
+// ACLRemedy says how a path on a local file system without POSIX ACLs gets them. ZFS has none by default. It returns ""
+// for a share or FAT, where [AccessRemedy] applies.
+func ACLRemedy(path string) string {
+	dir, on := Nearest(path)
+	if !perm.IsSupported || on.Kind != disk.Local {
+		return ""
+	}
+	own, _ := readOwnTable() // without it, the dataset is unknown
+	return aclRemedy(own.mountOf(dir))
+}
+
+func aclRemedy(m entry) string {
+	if m.fsType != "zfs" {
+		return "turn on POSIX ACLs for the file system, on ZFS with 'sudo zfs set acltype=posix DATASET'"
+	}
+	return fmt.Sprintf("turn on POSIX ACLs for the ZFS dataset with 'sudo zfs set acltype=posix %s'", strings.ReplaceAll(m.source, `\040`, `\ `))
 }
 
 // SquashedDir returns the directory on NFS in which an operation of root has been denied, or "" for any other error.

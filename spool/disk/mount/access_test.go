@@ -28,3 +28,15 @@ func TestAccessRemedyFitsTheFileSystem(t *testing.T) {
 		t.Errorf("a local directory: got %q", got)
 	}
 }
+
+func TestACLRemedyNamesTheDataset(t *testing.T) {
+	mounts, err := parseTable("1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:40 / /tank rw - zfs tank/my\\040files rw,xattr,noacl\n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for dir, want := range map[string]string{"/tank/in": `zfs set acltype=posix tank/my\ files'`, "/srv": "on ZFS with"} {
+		if got := aclRemedy(mounts.mountOf(dir)); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q", dir, got)
+		}
+	}
+}

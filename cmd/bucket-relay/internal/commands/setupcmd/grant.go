@@ -71,6 +71,8 @@ can still pass through the parent directories.`,
 			return fmt.Errorf("%s; nothing was changed\nInstead, %s", err.Error(), remedy) // no further remedy applies
 		case errors.Is(err, fs.ErrPermission) && !service.IsAdmin():
 			return fmt.Errorf("%w; nothing was changed\nRun the command with sudo:\n  %s", err, grantCommand(user.Name, dirs...))
+		case aclRemedy(err) != "":
+			return fmt.Errorf("%w; nothing was changed\nBefore you repeat the command, %s.\nWithout ACLs, run the node as the user who works in the directory", err, aclRemedy(err))
 		case errors.Is(err, errors.ErrUnsupported):
 			return fmt.Errorf("%w; nothing was changed\nThe file system has no POSIX ACLs. Run the node as the user who works in the directory", err)
 		}

@@ -180,6 +180,8 @@ func explainSetup(err error, p setup.Plan) error {
 		return explainRejected(err)
 	case squashedDir(err) != "": // setupCommand adds the remedy
 		return fmt.Errorf("%w; nothing was changed", err)
+	case aclRemedy(err) != "":
+		return fmt.Errorf("%w; nothing was changed\nBefore you repeat the command, %s.\nWithout ACLs, %s", err, aclRemedy(err), ownerRemedy(sharing, p.Owner))
 	case notShared && sharing.Owner.UID != 0 && sharing.Owner.UID != p.Owner.UID:
 		return fmt.Errorf("%w; nothing was changed\nRun the node as the directory's owner, which needs no ACL: repeat the command with --user %s", err, config.ShellWord(sharing.Owner.Name))
 	case mountRemedy(err) != "":

@@ -53,3 +53,19 @@ func mountRemedy(err error) string {
 	}
 	return ""
 }
+
+// aclRemedy returns the remedy for a [setup.ShareError] on a local file system without ACLs, or "".
+func aclRemedy(err error) string {
+	if sharing, ok := errors.AsType[*setup.ShareError](err); ok && errors.Is(err, errors.ErrUnsupported) {
+		return mount.ACLRemedy(sharing.Dir)
+	}
+	return ""
+}
+
+// ownerRemedy says how the node's user becomes the owner of a directory.
+func ownerRemedy(sharing *setup.ShareError, node *userdb.User) string {
+	if sharing.Owner.UID != 0 && sharing.Owner.UID != node.UID {
+		return "run the node as the directory's owner: repeat the command with --user " + config.ShellWord(sharing.Owner.Name)
+	}
+	return fmt.Sprintf("run 'sudo chown %s %s', and repeat the command", config.ShellWord(node.Name), config.ShellWord(sharing.Dir))
+}
