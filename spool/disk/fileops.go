@@ -104,30 +104,6 @@ func RemoveIfExists(d Dir, name string) error {
 	return nil
 }
 
-// ProbeName is the file that ProbeMove moves.
-const ProbeName = ".relay-probe"
-
-// ProbeMove tests whether files can be renamed from one directory into another. It creates an empty
-// file, moves the file and removes it.
-func ProbeMove(from, to Dir) error {
-	for _, d := range []Dir{from, to} { // remove the leftovers of a killed process
-		if err := RemoveIfExists(d, ProbeName); err != nil {
-			return err
-		}
-	}
-	f, err := from.Create(ProbeName, 0o600)
-	if err != nil {
-		return err
-	}
-	if err := f.Close(); err != nil {
-		return err
-	}
-	if err := from.Rename(ProbeName, to, ProbeName); err != nil {
-		return errors.Join(err, from.Remove(ProbeName))
-	}
-	return to.Remove(ProbeName)
-}
-
 // listChunk is how many names are read from a directory at a time.
 const listChunk = 1024
 

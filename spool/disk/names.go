@@ -27,9 +27,9 @@ func IsRejectedName(err error) bool {
 }
 
 // ListedPath returns a path with its existing components spelled as their directories list them. The result differs
-// from the argument only if [HasWindowsNames] applies.
+// from the argument only if [HasWindowsNames] or Tree.IgnoresCase applies.
 func (t *Tree) ListedPath(wanted string) (string, error) {
-	if !HasWindowsNames(t) {
+	if !t.IgnoresCase && !HasWindowsNames(t) {
 		return wanted, nil
 	}
 	listed := ""
@@ -61,7 +61,7 @@ func listedName(d Dir, name string) (string, error) {
 	for _, matches := range []func(listed string) bool{
 		func(listed string) bool { return listed == name },
 		func(listed string) bool { return strings.EqualFold(listed, name) },
-		func(listed string) bool { return IsSameInode(d, listed, d, name) }, // name is a short name
+		func(listed string) bool { return IsSameInode(d, listed, d, name) }, // a short name, or another Unicode form
 	} {
 		var found string
 		err := Each(d, func(e Entry) error {

@@ -26,6 +26,8 @@ type Tree struct {
 	// Writer distinguishes the processes that create directories in one tree. It ends the temporary name of a new
 	// directory, so the same Writer reuses the leftover of a crash.
 	Writer string
+	// IgnoresCase says that [IgnoresCase] holds for the root. [Tree.ListedPath] needs it unless [HasWindowsNames] applies.
+	IgnoresCase bool
 
 	mkdirMu sync.Mutex // held while a directory is created
 

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -77,6 +78,10 @@ func openDirs(path string, open func(string) (disk.Dir, error), followLink bool)
 	if err = checkNotWorldWritable(d.relay, d.fileSystem); err != nil {
 		return d, err
 	}
+	d.root.IgnoresCase, err = disk.IgnoresCase(root, relayDir)
+	if err != nil {
+		return d, err
+	}
 	d.lock, err = disk.LockFile(filepath.Join(path, relayDir), "lock")
 	if err != nil {
 		return d, err
@@ -130,9 +135,18 @@ func checkNotWorldWritable(d disk.Dir, on disk.FileSystem) error {
 	}
 	remedy := "chmod o-w " + d.Path()
 	if on.Kind == disk.FAT { // it ignores chmod
-		remedy = "mount the disk with the options uid=" + userdb.OwnName() + ",umask=002"
+		remedy = "mount the disk with the options uid=" + threadUser() + ",umask=002"
 	}
 	return &spool.RemedyError{Err: message.Errorf("%w: %s is world-writable", spool.ErrUnsafe, message.Path(d.Path())), Remedy: message.Of(remedy)}
+}
+
+// threadUser names the user of the calling thread. Set-up runs [Probe] on a thread that has the ids of the node's user.
+func threadUser() string {
+	id := strconv.Itoa(os.Geteuid())
+	if u, err := userdb.Lookup(id); err == nil {
+		return u.Name
+	}
+	return id
 }
 
 // checkSameFileSystem verifies that a file can be renamed from stage/ to the inbox. It renames a
@@ -193,13 +207,22 @@ func writeProbe(f disk.File, mode fs.FileMode, gid int) (chmod bool, err error) 
 	chmod = st.Mode.Perm() != mode.Perm()
 	if chmod || gid >= 0 {
 		if err := f.SetOwner(mode, gid); err != nil {
-			return false, fmt.Errorf("set file mode %#o and group %d: %w", mode, gid, err)
+			return false, ownerError(mode, gid, err)
 		}
 	}
 	if _, err := f.Write([]byte("probe\n")); err != nil {
 		return false, err
 	}
 	return chmod, f.Sync()
+}
+
+// ownerError explains why the test file cannot get its mode and group.
+func ownerError(mode fs.FileMode, gid int, cause error) error {
+	err := fmt.Errorf("set file mode %#o and group %d: %w", mode, gid, cause)
+	if gid < 0 || !errors.Is(cause, fs.ErrPermission) {
+		return err
+	}
+	return &spool.RemedyError{Err: err, Remedy: message.Of("add the node's user to the group that `file_group` names, or remove that setting")}
 }
 
 // stageMode returns the mode of an incomplete file. The inbox must be able to reopen the file and

@@ -87,17 +87,9 @@ func Unavailable(cause error) *Inbox {
 // open implements Open. If former is not nil, the new inbox takes over its counters and its record
 // of deliveries.
 func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
-	gid, err := lookupGroup(cfg.Group)
+	gid, err := checkPlace(cfg)
 	if err != nil {
 		return nil, err
-	}
-	if err := CheckFileSystem(cfg.Dir); err != nil {
-		return nil, err
-	}
-	if cfg.AcknowledgeProcessed {
-		if err := CheckTags(cfg.Dir); err != nil {
-			return nil, err
-		}
 	}
 	followLink := former == nil || former.dirs.wasLink || former.cfg.Dir != cfg.Dir
 	d, err := openDirs(cfg.Dir, cfg.Monitor.Wrap(cfg.seams.openDir), followLink)

@@ -73,16 +73,16 @@ func (l layout) checkSenderPath(a spool.Arrival) error {
 }
 
 // checkWindowsPath rejects a path that an inbox on Windows or FAT cannot store, or that would lead to an entry with
-// another name. Errors: ErrName, ErrIO.
+// another name. The second rule also applies to any other file system that ignores case. Errors: ErrName, ErrIO.
 //
 // An inbox that keeps existing files handles a name that differs only in case like any other conflict. It rejects only
 // the short name of a directory, such as RELAY~1 for .relay. An inbox that replaces files needs the exact spelling, or
 // one file would overwrite another.
 func (l layout) checkWindowsPath(wanted string) error {
-	if !l.dirs.hasWindowsNames {
-		return nil
-	}
 	wanted = strings.TrimSuffix(wanted, "/")
+	if !l.dirs.hasWindowsNames {
+		return l.checkSpelling(wanted)
+	}
 	system, relation := "Windows", ""
 	if on := l.dirs.fileSystem; on.Kind == disk.FAT {
 		system, relation = on.Name, "; that rule applies because the inbox is on "+on.Name
@@ -104,9 +104,30 @@ func (l layout) checkWindowsPath(wanted string) error {
 	case !strings.EqualFold(listed, wanted):
 		return fmt.Errorf("%w: %s uses it as the short name of another file or directory in the inbox", spool.ErrName, system)
 	case replaces && listed != wanted:
-		return fmt.Errorf("%w: it differs only in case from a file or directory in the inbox, and %s ignores case", spool.ErrName, system)
+		return twinError(system)
 	}
 	return nil
+}
+
+// checkSpelling is checkWindowsPath for a file system that stores every name and has no short names.
+func (l layout) checkSpelling(wanted string) error {
+	if l.cfg.OnConflict != ConflictReplace {
+		return nil
+	}
+	listed, err := l.dirs.root.ListedPath(wanted)
+	switch {
+	case err != nil:
+		return l.dirs.nameError(err)
+	case listed == wanted:
+		return nil
+	case strings.EqualFold(listed, wanted):
+		return twinError("the inbox's file system")
+	}
+	return fmt.Errorf("%w: the inbox's file system treats it as another spelling of a file or directory in the inbox", spool.ErrName)
+}
+
+func twinError(system string) error {
+	return fmt.Errorf("%w: it differs only in case from a file or directory in the inbox, and %s ignores case", spool.ErrName, system)
 }
 
 // trackingFlag is the flag file in .relay of an inbox that acknowledges processed files. Package each reads it.

@@ -49,14 +49,15 @@ func openArchive(cfg Config) (*archive, error) {
 // probe finds out how files get from shared into the archive. Open calls it before any other method.
 func (a *archive) probe(shared disk.Dir) (err error) {
 	a.shared = shared
-	a.needsCopy, err = archiveNeedsCopy(shared, a.dir)
+	a.needsCopy, err = archiveNeedsCopy(shared, a.dir, disk.ProbeName)
 	return err
 }
 
 // archiveNeedsCopy reports whether files must be copied to an archive. That is the case on another file
 // system. It is also the case without RenameNew, because the node may not link files of other users.
-func archiveNeedsCopy(shared, archive disk.Dir) (bool, error) {
-	err := disk.ProbeMove(shared, archive)
+// The test moves a file with the given name.
+func archiveNeedsCopy(shared, archive disk.Dir, name string) (bool, error) {
+	err := disk.ProbeMove(shared, archive, name)
 	crossDevice := disk.IsCrossDevice(err)
 	if err != nil && !crossDevice && !disk.IsFull(err) {
 		return false, fmt.Errorf("archive: %w", err)
@@ -123,7 +124,7 @@ func (a *archive) replace() error {
 	if err != nil {
 		return err
 	}
-	needsCopy, err := archiveNeedsCopy(a.shared, d)
+	needsCopy, err := archiveNeedsCopy(a.shared, d, disk.ProbeName)
 	if err != nil {
 		return errors.Join(err, d.Close())
 	}

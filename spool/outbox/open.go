@@ -197,12 +197,8 @@ func (o *Outbox) openDirs() error {
 		if sub.name == sharedName {
 			o.dirs.shared = disk.NewSyncedDir(shared)
 		}
-		st, err := (*sub.d).Self()
-		if err != nil {
+		if err := checkSameDevice(root, *sub.d); err != nil {
 			return err
-		}
-		if st.Dev != root.Dev {
-			return fmt.Errorf("%w: %s is on a different file system than the outbox, so files cannot be moved there", spool.ErrUnsafe, (*sub.d).Path())
 		}
 	}
 	ds := []disk.Dir{o.dirs.shared.Dir, o.dirs.dead, o.dirs.done, o.dirs.queues, o.dirs.relay, o.dirs.root}
@@ -217,16 +213,8 @@ func (o *Outbox) openDirs() error {
 	return nil
 }
 
-// probe moves an empty file in the same way as a claim. Comparing device numbers is not sufficient,
-// because a rename also fails across a bind mount or a btrfs subvolume.
 func (o *Outbox) probe() error {
-	err := disk.ProbeMove(o.dirs.root, o.dirs.shared.Dir)
-	if disk.IsCrossDevice(err) {
-		return fmt.Errorf("%w: cannot move files to %s: %w", spool.ErrUnsafe, o.dirs.shared.Path(), err)
-	}
-	if disk.IsFull(err) {
-		err = nil // a full outbox must be able to send, because that frees space
-	}
+	err := probeClaim(o.dirs.root, o.dirs.shared.Dir, disk.ProbeName)
 	if err != nil || o.archive == nil {
 		return err
 	}

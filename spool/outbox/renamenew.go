@@ -1,7 +1,6 @@
 package outbox
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 
@@ -27,7 +26,7 @@ func CheckArchive(path string) error {
 	}
 	defer func() { _ = d.Close() }()
 	// The name is unique because a running node may be probing too.
-	if _, err := probeRenameNew(d, disk.ProbeName+"-"+rand.Text()); errors.Is(err, spool.ErrUnsafe) {
+	if _, err := probeRenameNew(d, disk.UniqueProbeName()); errors.Is(err, spool.ErrUnsafe) {
 		return err
 	}
 	return nil

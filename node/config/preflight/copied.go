@@ -19,7 +19,8 @@ import (
 // UnreadableCopies returns the obstacles that come from the permissions of copied directories.
 func (c Check) UnreadableCopies() config.Problems {
 	copied := c.Config.CopiedDirs()
-	return slices.DeleteFunc(c.accessProblems(), func(p config.Problem) bool { return !slices.Contains(copied, p.Inaccessible) })
+	problems, _ := c.accessProblems()
+	return slices.DeleteFunc(problems, func(p config.Problem) bool { return !slices.Contains(copied, p.Inaccessible) })
 }
 
 // checkCopied tests whether the node can read a copied directory and its files.

@@ -58,10 +58,13 @@ func Account(ctx context.Context, c config.Config, name string) (*userdb.User, e
 }
 
 // Obstacles returns what would keep the node from working now: missing directories, files that the user may not use,
-// and unavailable addresses. A running node presumably holds its own ports, so no address is reported for it.
-// Obstacles changes nothing, but binds each port for a moment.
+// directories that fail the node's probes, and unavailable addresses. A running node presumably holds its own ports, so no
+// address is reported for it. Obstacles leaves nothing behind, but creates hidden files and binds each port for a moment.
 func (c Check) Obstacles(ctx context.Context) config.Problems {
-	ps := c.accessProblems()
+	ps, usable := c.accessProblems()
+	ps = append(ps, c.ProbeSpools(func(p config.SpoolProbe) bool {
+		return !slices.ContainsFunc(p.Paths, func(path string) bool { return !usable[path] })
+	})...)
 	if lost := FindLostUser(c.Config, c.Unit); lost != nil {
 		ps.Add(c.Config.At(), lost.Remedy(), "%s", lost.Reason())
 	}
@@ -79,7 +82,8 @@ func (c Check) Obstacles(ctx context.Context) config.Problems {
 
 // InaccessibleDirs returns the configured directories whose permissions keep the user out.
 func (c Check) InaccessibleDirs() (dirs []string) {
-	for _, p := range c.accessProblems() {
+	problems, _ := c.accessProblems()
+	for _, p := range problems {
 		if p.Inaccessible != "" {
 			dirs = append(dirs, p.Inaccessible)
 		}
@@ -87,8 +91,10 @@ func (c Check) InaccessibleDirs() (dirs []string) {
 	return dirs
 }
 
-func (c Check) accessProblems() config.Problems {
+// accessProblems also returns the directories in which the user can write.
+func (c Check) accessProblems() (_ config.Problems, usable map[string]bool) {
 	a := access{Config: c.Config, unit: cmp.Or(c.Unit, &service.Unit{}), own: disk.NewOwn(c.Config.OwnPaths()), mounts: map[string]*os.File{}, rejected: map[string]error{}}
+	a.usable = map[string]bool{}
 	for _, path := range slices.Concat(a.WritableDirs(), a.CopiedDirs()) { // with the caller's permissions, as systemd does with root's
 		if dir := cmp.Or(a.unit.MountOf(path), a.unit.ForReading().MountOf(path)); dir != "" && a.mounts[dir] == nil {
 			f, err := safepath.OpenDir(dir)
@@ -105,21 +111,17 @@ func (c Check) accessProblems() config.Problems {
 		a.user, a.subject = userdb.OwnName(), "this user"
 		a.chownRemedy = OtherUserRemedy(c.Config, os.Geteuid())
 		a.checkDirs("if the node runs as another user, check with --user")
-		return a.problems
+		return a.problems, a.usable
 	}
 	a.user, a.subject = c.User.Name, "user "+c.User.Name
 	a.chownRemedy = OtherUserRemedy(c.Config, c.User.UID)
-	as := perm.As
-	if c.Unit.ReadsAll() {
-		as = perm.AsReader
-	}
-	if err := as(c.User, func() {
+	if err := c.asUser(func() {
 		a.checkDirs("under systemd, you can instead add the user to a group with SupplementaryGroups")
 		a.checkFiles()
 	}); err != nil {
 		a.problems.Add(a.At(), message.Of("run the check as that user"), "the permissions of %s were not tested: %v", a.subject, err)
 	}
-	return a.problems
+	return a.problems, a.usable
 }
 
 // access tests the calling thread's access to the file system as the node sees it.
@@ -132,6 +134,7 @@ type access struct {
 	user, subject string              // subject names the user in a sentence
 	chownRemedy   string              // from [OtherUserRemedy]
 	problems      config.Problems
+	usable        map[string]bool // the writable directories without a problem
 }
 
 // checkDirs tests every configured directory. hint completes the remedy.
@@ -158,6 +161,7 @@ func (a *access) checkDirs(hint string) {
 		if !a.checkSandbox(u) {
 			continue
 		}
+		before := len(a.problems)
 		for _, path := range ownPaths(u) {
 			if err := a.checkWritable(path); mount.IsUnreachable(err) {
 				a.problems.Add(u.At, message.Of("repair its disk or share, and mount it again"), "%s %s is unreachable: %v", u.Role, u.Path, config.Cause(err))
@@ -168,6 +172,7 @@ func (a *access) checkDirs(hint string) {
 				break // the other paths most likely have the same cause
 			}
 		}
+		a.usable[u.Path] = len(a.problems) == before
 	}
 }
 

@@ -166,9 +166,11 @@ func (c *Change) Apply(ctx context.Context) (_ Result, err error) {
 		return Result{}, err
 	}
 	repairAccess := func(in *installer) error { return c.repairAccess(ctx, in) }
+	probeSpools := func(in *installer) error { return c.probeSpools(ctx, in) }
 	writeRecords := func(in *installer) error { return c.writeRecords(ctx, in) }
 	for _, step := range []func(*installer) error{
-		c.checkUnedited, c.makeDirs, c.loadNext, c.checkSupported, c.shareDirs, c.handOver, repairAccess, writeRecords, c.writeDropIns, c.writeFiles,
+		c.checkUnedited, c.makeDirs, c.loadNext, c.checkSupported, c.shareDirs, c.handOver, repairAccess, probeSpools,
+		writeRecords, c.writeDropIns, c.writeFiles,
 	} {
 		if err := step(in); err != nil {
 			return Result{}, err

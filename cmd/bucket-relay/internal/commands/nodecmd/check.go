@@ -42,8 +42,8 @@ On a site with the setting managed, the check also lists the outboxes and
 inboxes that the site derives from its token.
 
 Environment variables override the file, as they do for 'start', so run both
-commands in the same environment. The check changes nothing, except that it
-tests an archive directory on NFS or FUSE with a temporary file.`,
+commands in the same environment. The check leaves nothing behind. It tests
+each outbox, archive and inbox as the node does, with hidden temporary files.`,
 		Example: `  sudo bucket-relay check
   sudo bucket-relay check --user bucket-relay
   bucket-relay check --config relay.yaml`,
