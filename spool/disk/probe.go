@@ -75,7 +75,7 @@ func withNewDir(parent Dir, use func(Dir) error) error {
 	name := UniqueProbeName()
 	defer func() { _ = parent.RemoveSub(name) }() // a leftover is hidden
 	d, err := parent.Sub(name, true)
-	if failure, ok := errors.AsType[*fs.PathError](err); ok { // the random name would tell the operator nothing
+	if failure, ok := errors.AsType[*fs.PathError](err); ok { // the random name means nothing to an operator
 		return &fs.PathError{Op: "write to", Path: parent.Path(), Err: failure.Err}
 	}
 	if err != nil {
