@@ -1,5 +1,5 @@
-// Package sharetest tests the program on Samba, the kernel's NFS server, vfat and exFAT. It contains only tests, which
-// have the build tag shares.
+// Package sharetest tests the program on Samba, the kernel's NFS server, vfat, exFAT, btrfs and ext4 with casefold. It
+// contains only tests, which have the build tag shares.
 //
 // # Running
 //

@@ -27,6 +27,8 @@ var (
 	nfs4        = kind{"nfs4", "nfs", nfs3.export, "vers=4,nosharecache"}
 	vfat        = kind{"vfat", "vfat", "", "loop,uid=1000,gid=1000,umask=022,utf8"}
 	exfat       = kind{"exfat", "exfat", "", "loop,uid=1000,gid=1000,umask=022"}
+	btrfs       = kind{"btrfs", "btrfs", "", "loop"}
+	casefold    = kind{"casefold", "ext4", "", "loop"} // the volume's directory ignores case
 
 	shares   = []kind{smb, nfs3, nfs4}
 	disks    = []kind{vfat, exfat}
@@ -54,6 +56,10 @@ func newVolume(t *testing.T, k kind) *volume {
 	v := &volume{kind: k, t: t, device: newDisk(t, k), point: point, dir: point + "/files", stored: point + "/files"}
 	v.mount()
 	must(t, os.Mkdir(v.dir, 0o755))
+	must(t, os.Chown(v.dir, alice, alice))
+	if k == casefold {
+		must(t, execute("chattr", "+F", v.dir))
+	}
 	return v
 }
 
@@ -71,7 +77,11 @@ func newDisk(t *testing.T, k kind) string {
 	t.Helper()
 	image := newDir(t, "/var/tmp") + "/disk"
 	must(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 600<<20)))
-	must(t, execute("mkfs."+k.fsType, image))
+	args := []string{image}
+	if k == casefold {
+		args = append(args, "-O", "casefold")
+	}
+	must(t, execute("mkfs."+k.fsType, args...))
 	return image
 }
 

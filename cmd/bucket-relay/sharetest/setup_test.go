@@ -87,6 +87,21 @@ func TestRemedyForDiskOfRootWorks(t *testing.T) {
 	})
 }
 
+func TestSetupRejectsAnInboxThatTheNodeRejects(t *testing.T) {
+	t.Parallel()
+	v := newVolume(t, vfat)
+	v.unmount()
+	v.options = "loop,uid=1000,gid=1000,umask=000"
+	v.mount()
+	args := append(initArgs(t, newDir(t, "/srv")), "--collect", "scans="+v.dir)
+	option := mustRefuse(t, exec.Command("bucket-relay", args...), regexp.MustCompile(`(?s)world-writable.*uid=alice,(umask=\d+)`))[1]
+
+	v.unmount()
+	v.options = "loop,uid=1000,gid=1000," + option
+	v.mount()
+	must(t, execute("bucket-relay", args...))
+}
+
 // initArgs returns the arguments with which root sets up a node of alice in dir. The node has the inbox in/runs.
 func initArgs(t *testing.T, dir string) []string {
 	return []string{

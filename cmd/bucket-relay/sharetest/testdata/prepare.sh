@@ -33,5 +33,5 @@ serve_nfs() {
 
 serve_smb &
 serve_nfs
-modprobe -a loop vfat exfat
+modprobe -a loop vfat exfat btrfs
 wait $!
