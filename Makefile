@@ -79,7 +79,7 @@ windows: ## run the wine tier: a Windows site under Wine, against a Linux hub (n
 	@$(TESTENV) BUCKET_RELAY_RELEASED=$$(.ci/released) $(TESTS) wine -- $(TESTFLAGS)
 
 .PHONY: shares
-shares: ## run the shares tier: Samba, NFS, vfat and exFAT in a virtual machine (needs root on Debian 12; installs QEMU)
+shares: ## run the shares tier: Samba, NFS, FAT, btrfs and casefold in a virtual machine (needs root on Debian 12; installs QEMU)
 	@.ci/guest/image >/dev/null
 	@$(TESTENV) $(TESTS) shares -- $(TESTFLAGS)
 
