@@ -39,9 +39,9 @@ func checkOffer(o link.Offer) error {
 		return fmt.Errorf("invalid size %d", o.Size)
 	case o.Size > 0 && o.Body == nil:
 		return errors.New("the file has no body")
-	case o.Digest == nil && (o.Unchanged == nil || o.Patch != nil):
+	case o.Digest == nil && (o.LateDigest == nil || o.Patch != nil):
 		return errors.New("the file has no digest")
-	case o.Unchanged != nil && (o.Resume || o.Size <= expectAbove):
+	case o.LateDigest != nil && (o.Resume || o.Size <= expectAbove):
 		return fmt.Errorf("a file without a digest must be larger than %d bytes and cannot be resumed", expectAbove)
 	case o.Cluster != "" && fsm.CheckIdent(o.Cluster) != nil:
 		return fmt.Errorf("cluster %w", fsm.CheckIdent(o.Cluster))
@@ -185,7 +185,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	req := c.newRequest(method, to, o.Name)
 	req.URL.Opaque = target
 	h := req.Header
-	offerHeaders{c.asSent(o, c.peers.get(to.Address)), o.Unchanged != nil}.each(h.Set)
+	offerHeaders{c.asSent(o, c.peers.get(to.Address)), o.LateDigest != nil}.each(h.Set)
 	setOrder(h, o)
 	if offset != fromStart {
 		h.Set(headerOffset, formatCount(offset))
@@ -194,7 +194,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 		h.Set("Content-Type", partialType)
 		h.Set(headerComplete, formatBool(true))
 	}
-	if offset > 0 || o.Unchanged != nil { // a chunked body has no Content-Length
+	if offset > 0 || o.LateDigest != nil { // a chunked body has no Content-Length
 		h.Set(headerLength, formatCount(o.Size))
 	}
 	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: receiptTimeout(o.Size), access: c.access, peer: c.peers.get(to.Address)}
@@ -203,7 +203,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 		x.maxRead = paced.MaxRead()
 	}
 	var hashed *hashedFile
-	if o.Unchanged != nil {
+	if o.LateDigest != nil {
 		hashed = newHashedFile(x.body, o)
 		x.body, x.trailer = hashed, hashed.trailer
 	}

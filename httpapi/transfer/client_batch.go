@@ -101,7 +101,7 @@ func checkBatch(offers []link.Offer) error {
 		if err := checkOffer(o); err != nil {
 			return err
 		}
-		if o.Unchanged != nil || o.Patch != nil || o.Size > maxBatchPartBytes {
+		if o.LateDigest != nil || o.Patch != nil || o.Size > maxBatchPartBytes {
 			return fmt.Errorf("%s has no digest, is a patch or is larger than %d bytes", o.Name, maxBatchPartBytes)
 		}
 		if o.After != offers[0].After {

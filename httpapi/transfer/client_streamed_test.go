@@ -16,10 +16,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// streamedOffer returns an offer without a digest, whose Unchanged returns err.
+// streamedOffer returns an offer without a digest, whose LateDigest returns err.
 func streamedOffer(content []byte, err error) link.Offer {
 	o := offerOf("big", content)
-	o.Digest, o.Unchanged = nil, func() error { return err }
+	sum := *o.Digest
+	o.Digest, o.LateDigest = nil, func() (spool.Digest, error) { return sum, err }
 	return o
 }
 
@@ -54,7 +55,7 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 		if r, err := s.Put(t.Context(), to, o); err != nil || !r.Duplicate {
 			t.Errorf("duplicate: %+v, %v", r, err)
 		}
-		o.Body = bytes.NewReader(append([]byte("x"), content[1:]...))
+		o = streamedOffer(append([]byte("x"), content[1:]...), nil)
 		_, err = s.Put(t.Context(), to, o)
 		wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 	})

@@ -3,10 +3,8 @@ package transfer
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"net"
 	"net/http"
@@ -409,18 +407,17 @@ func (x *exchange) receipt(o link.Offer, hashed *hashedFile) (spool.Receipt, err
 	return r, nil
 }
 
-// hashedFile hashes a file while it is read and puts the digest into the trailer at the end. It is
+// hashedFile reads a file that is hashed while it is read, and puts the digest into the trailer at the end. It is
 // not safe for concurrent use.
 type hashedFile struct {
-	file      io.Reader // from its beginning
-	left      int64
-	hash      hash.Hash
-	unchanged func() error
-	trailer   http.Header // nil once it has been sent
+	file    io.Reader // from its beginning
+	left    int64
+	digest  func() (spool.Digest, error)
+	trailer http.Header // nil once it has been sent
 }
 
 func newHashedFile(file io.Reader, o link.Offer) *hashedFile {
-	return &hashedFile{file: file, left: o.Size, hash: sha256.New(), unchanged: o.Unchanged, trailer: http.Header{headerDigest: nil}}
+	return &hashedFile{file: file, left: o.Size, digest: o.LateDigest, trailer: http.Header{headerDigest: nil}}
 }
 
 // Read reads the file. It returns the last bytes without an error, and then io.EOF only if the file
@@ -428,18 +425,18 @@ func newHashedFile(file io.Reader, o link.Offer) *hashedFile {
 func (f *hashedFile) Read(p []byte) (int, error) {
 	if f.left > 0 {
 		n, err := f.file.Read(p)
-		f.hash.Write(p[:n])
 		f.left -= int64(n)
 		if f.left == 0 {
 			err = nil
 		}
 		return n, err
 	}
-	if err := f.unchanged(); err != nil {
+	sum, err := f.digest()
+	if err != nil {
 		return 0, err
 	}
 	if f.trailer != nil {
-		f.trailer.Set(headerDigest, formatDigest(spool.Digest(f.hash.Sum(nil))))
+		f.trailer.Set(headerDigest, formatDigest(sum))
 	}
 	return 0, io.EOF
 }
@@ -451,5 +448,5 @@ func (f *hashedFile) sum() (spool.Digest, error) {
 	if _, err := io.Copy(io.Discard, f); err != nil {
 		return spool.Digest{}, err
 	}
-	return spool.Digest(f.hash.Sum(nil)), nil
+	return f.digest()
 }

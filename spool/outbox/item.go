@@ -95,13 +95,16 @@ func (it Item) withStat(st disk.Stat) Item {
 // ctime, which also changes with the outbox's own renames, a chmod or the removal of another link.
 // A false positive would send the file again under a new id.
 func (it Item) checkUnchanged(st disk.Stat) error {
-	was := it.stat
-	sameInode := was.Ino == st.Ino && was.Dev == st.Dev
-	unmodified := was.Size == st.Size && was.MTime.Equal(st.MTime)
-	if sameInode && unmodified {
+	if isSameVersion(it.stat, st) {
 		return nil
 	}
 	return it.errChanged()
+}
+
+func isSameVersion(was, is disk.Stat) bool {
+	sameInode := was.Ino == is.Ino && was.Dev == is.Dev
+	unmodified := was.Size == is.Size && was.MTime.Equal(is.MTime)
+	return sameInode && unmodified
 }
 
 // errChanged returns ErrChanged, or ErrDiffers if the file has been retained in this run. That needs no stored
@@ -184,6 +187,7 @@ func (q *Queue) Open(it Item) (*File, error) {
 	long := it.Size >= longTransfer
 	if long {
 		q.unsealed.transfers.Add(1)
+		q.o.sealing.hashes.open(it.digestID())
 	}
 	return &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f, recorded: recorded, isLongTransfer: long}, nil
 }
@@ -209,6 +213,7 @@ func (f *File) Close() error {
 	if f.isLongTransfer {
 		f.isLongTransfer = false
 		f.item.queue.unsealed.transfers.Add(-1)
+		f.item.queue.o.sealing.hashes.close(f.item.digestID())
 	}
 	return f.file.Close()
 }

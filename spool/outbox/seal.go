@@ -34,6 +34,7 @@ const (
 type sealing struct {
 	wake    atomic.Pointer[chan struct{}] // nil until SealLoop runs
 	failure atomic.Pointer[string]        // the last error; nil once a file was sealed again
+	hashes  transferHashes
 }
 
 func (s *sealing) signal() {
@@ -309,7 +310,7 @@ func (j sealJob) sync(f disk.File) error {
 // record hashes a file and stores its digest record. A file that is being modified is tried again later.
 func (s *sealer) record(ctx context.Context, j sealJob, f disk.File, now time.Time) error {
 	before := f.Opened()
-	sum, err := hashWhile(f, func() error { return cmp.Or(ctx.Err(), j.unchanged(before)) })
+	sum, err := s.hash(j, f, func() error { return cmp.Or(ctx.Err(), j.unchanged(before)) })
 	isTooFresh := err == nil && mayChangeUnseen(before.MTime, now)
 	if errors.Is(err, ErrChanged) || isTooFresh {
 		j.since = now
@@ -326,6 +327,15 @@ func (s *sealer) record(ctx context.Context, j sealJob, f disk.File, now time.Ti
 		s.digests.remove(j.digestID())
 	}
 	return nil
+}
+
+// hash is like hashWhile, but continues the hash of a transfer that is sending the file.
+func (s *sealer) hash(j sealJob, f disk.File, check func() error) (spool.Digest, error) {
+	running := s.status.hashes.lookup(j.digestID())
+	if running != nil && running.describes(f) {
+		return running.finish(f, check)
+	}
+	return hashWhile(f, check)
 }
 
 // unchanged returns ErrChanged if the file was modified, and fs.ErrNotExist if it left its queue.

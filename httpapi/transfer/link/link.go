@@ -136,12 +136,12 @@ type Offer struct {
 	// attempt. It is ignored for a collector that cannot resume.
 	Resume bool
 	Body   io.ReaderAt
-	// Unchanged returns an error if the file has changed since it was opened. Set it only if Digest
-	// is unknown. The link then computes the digest while it sends, so that the file is read only
-	// once, and calls Unchanged after the last byte. An error prevents the collector from
-	// publishing the file, and Send returns it with [CodeSource]. Unchanged requires a file of more
-	// than 64 KiB and cannot be combined with Resume.
-	Unchanged func() error
+	// LateDigest returns the file's digest, or an error if the file has changed since it was opened. Set
+	// it only if Digest is unknown. The link calls it after the last byte, possibly more than once, so
+	// Body can compute the digest while it is read. An error prevents the collector from publishing
+	// the file, and Send returns it with [CodeSource]. LateDigest requires a file of more than 64 KiB
+	// and cannot be combined with Resume.
+	LateDigest func() (spool.Digest, error)
 	// Patch, if not nil, says that Body is a patch. Size and Digest still describe the file, and Digest is
 	// required. Set it only if the receipt of the base had WantsPatches. After [CodePatchRejected], the caller
 	// sends the whole file.

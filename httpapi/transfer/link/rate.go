@@ -132,7 +132,7 @@ func (l *limitedLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 			return results
 		}
 		l.abortedAt.Store(new(time.Now()))
-		if len(offers) > 1 || offers[0].Unchanged != nil || ErrorOf(results[0].Err).Outcome == Unknown || saves && a.end.Load() < reached+savedBytes/2 {
+		if len(offers) > 1 || offers[0].LateDigest != nil || ErrorOf(results[0].Err).Outcome == Unknown || saves && a.end.Load() < reached+savedBytes/2 {
 			return results
 		}
 		if total >= savedBytes {

@@ -126,7 +126,8 @@ func testConcurrency(f *fixture) {
 
 func testStreamed(f *fixture) {
 	o := NewOffer("streamed", largeFile)
-	o.Digest, o.Unchanged = nil, func() error { return nil }
+	sum := *o.Digest
+	o.Digest, o.LateDigest = nil, func() (spool.Digest, error) { return sum, nil }
 	f.mustDeliver(o)
 	f.checkFiles()
 }
@@ -234,13 +235,13 @@ func testCancel(f *fixture) {
 func testBadSource(f *fixture) {
 	cause := errors.New("the file changed")
 	changed := NewOffer("changed", largeFile)
-	changed.Digest, changed.Unchanged = nil, func() error { return cause }
+	changed.Digest, changed.LateDigest = nil, func() (spool.Digest, error) { return spool.Digest{}, cause }
 	small, large := NewOffer("small", 10), NewOffer("large", largeFile)
 	small.Size++
 	large.Size++
 	for _, o := range []link.Offer{changed, small, large} {
 		e := f.mustFail(f.send(o)[0].Err, link.Transient, link.CodeSource)
-		if !e.Local() || o.Unchanged != nil && !errors.Is(e, cause) {
+		if !e.Local() || o.LateDigest != nil && !errors.Is(e, cause) {
 			f.Errorf("%s: got %v, want a local error that wraps its cause", o.Name, e)
 		}
 	}

@@ -68,7 +68,8 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 	o.Body = src
 	release = func() { _ = src.Close() }
 	if mode == hashStreamed && !src.Sealed() { // a sealed file is verified before it is sent
-		o.Unchanged = src.Unchanged
+		hasher := src.NewHasher()
+		o.Body, o.LateDigest = hasher, hasher.Sum
 		return o, release, src.Unchanged()
 	}
 	o.Digest, err = r.hashLarge(ctx, f, src, mode)
@@ -136,25 +137,25 @@ func (r *reader) hashLarge(ctx context.Context, f *file, src *outbox.File, mode 
 // hashWhole returns the digest of a file that is unchanged and matches its record.
 func (r *reader) hashWhole(ctx context.Context, src *outbox.File) (*spool.Digest, error) {
 	r.hashed.Add(1)
-	h := sha256.New()
-	for err := error(nil); !errors.Is(err, io.EOF); {
-		if err = r.hashPiece(ctx, h, src); err != nil && !errors.Is(err, io.EOF) {
+	hasher := src.NewHasher()
+	for offset := int64(0); offset < src.Size(); offset += schedule.MaxSmallSize {
+		if err := r.hashPiece(ctx, hasher, offset); err != nil && !errors.Is(err, io.EOF) {
 			return nil, err
 		}
 	}
-	if err := src.Unchanged(); err != nil {
+	sum, err := hasher.Sum()
+	if err != nil {
 		return nil, err
 	}
-	sum := spool.Digest(h.Sum(nil))
 	if err := src.Verify(sum); err != nil {
 		return nil, err
 	}
 	return &sum, nil
 }
 
-// hashPiece writes the next piece of src to h. It returns io.EOF at the end. Files take turns by piece, so
+// hashPiece hashes the piece of a file at an offset. It may return io.EOF at the end. Files take turns by piece, so
 // a huge file delays no other.
-func (r *reader) hashPiece(ctx context.Context, h io.Writer, src io.Reader) error {
+func (r *reader) hashPiece(ctx context.Context, hasher outbox.Hasher, offset int64) error {
 	select {
 	case r.hashing <- struct{}{}:
 		defer func() { <-r.hashing }()
@@ -163,8 +164,7 @@ func (r *reader) hashPiece(ctx context.Context, h io.Writer, src io.Reader) erro
 	}
 	buf := r.buffers.get(schedule.MaxSmallSize)
 	defer r.buffers.put(buf)
-	n, err := src.Read(*buf)
-	_, _ = h.Write((*buf)[:n]) // a hash cannot fail
+	_, err := hasher.ReadAt(*buf, offset)
 	return cmp.Or(ctx.Err(), err)
 }
 
