@@ -103,7 +103,6 @@ func newClient(cfg DialConfig, addr string) (*Client, error) {
 	}
 	cfg.MaxIdle, cfg.Expect = 8, continueTimeout
 	transport := NewTransport(cfg)
-	transport.DisableCompression = false // tables compress well
 	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
 	return &Client{
 		base:     u.Scheme + "://" + u.Host,

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,6 +28,7 @@ type clientRequest struct {
 	wait         time.Duration // how long the node may hold the request on purpose
 	mayBeEmpty   bool          // 204 is a valid response although out is set
 	brief        bool          // use the short form of the token, and omit optional headers
+	impliesGzip  bool          // the node may compress the response without Accept-Encoding
 	clock        time.Time     // for HeaderClock; optional
 }
 
@@ -142,6 +145,9 @@ func (c *Client) do(ctx context.Context, r clientRequest) (*http.Response, error
 	if r.brief {
 		req.Header.Set("User-Agent", "")
 	}
+	if !r.impliesGzip && r.method != http.MethodHead {
+		req.Header.Set("Accept-Encoding", "gzip") // tables compress well
+	}
 	if !r.clock.IsZero() {
 		req.Header.Set(HeaderClock, strconv.FormatInt(r.clock.Unix(), 10))
 	}
@@ -159,7 +165,30 @@ func (c *Client) do(ctx context.Context, r clientRequest) (*http.Response, error
 	if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil && req.URL.Scheme == "https" && c.access.OnMemberTime != nil {
 		c.access.OnMemberTime(at)
 	}
+	if strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
+		resp.Body = &gzipBody{ReadCloser: resp.Body}
+		resp.ContentLength = -1
+	}
 	return resp, nil
+}
+
+// gzipBody decompresses the body of a response. The transport could do that only by adding Accept-Encoding to every
+// request, which would be a twentieth of an idle site's traffic.
+type gzipBody struct {
+	io.ReadCloser
+	plain *gzip.Reader // nil until the first Read
+}
+
+// Read implements [io.Reader].
+func (b *gzipBody) Read(p []byte) (int, error) {
+	if b.plain == nil {
+		plain, err := gzip.NewReader(b.ReadCloser)
+		if err != nil {
+			return 0, err
+		}
+		b.plain = plain
+	}
+	return b.plain.Read(p)
 }
 
 // notableSkew is the difference between the local clock and a node's clock above which an error

@@ -104,6 +104,7 @@ func (c *Client) sendWatch(ctx context.Context, w Watch, out *TableChange, brief
 	req := clientRequest{method: http.MethodGet, path: w.path(), out: out, wait: w.Wait + w.Wait/16, clock: w.Clock}
 	if w.Tag != "" {
 		req.method, req.mayBeEmpty, req.brief = http.MethodPost, true, brief
+		req.impliesGzip = w.Serial != ""
 	}
 	if w.Report != nil {
 		body, err := json.Marshal(w.Report)
@@ -133,7 +134,7 @@ func (w Watch) path() string {
 		}
 		return path + "?" + query
 	}
-	path := fmt.Sprintf("/v1/watch?index=%d&tag=%s&wait=%s", w.Index, url.QueryEscape(w.Tag), w.Wait)
+	path := fmt.Sprintf("/v1/watch?index=%d&tag=%s&wait=%s", w.Index, url.QueryEscape(w.Tag), shortDuration(w.Wait))
 	if w.AcceptsReports() {
 		path += "&site=" + url.QueryEscape(w.Site)
 	}
@@ -141,7 +142,7 @@ func (w Watch) path() string {
 		path += "&report=" + url.QueryEscape(w.Serial)
 	}
 	if w.Serial != "" || len(w.Alive) > 0 {
-		path += "&every=" + w.Every.String()
+		path += "&every=" + shortDuration(w.Every)
 	}
 	if len(w.Alive) == 0 {
 		return path
@@ -151,4 +152,12 @@ func (w Watch) path() string {
 		ids[i] = url.QueryEscape(id)
 	}
 	return path + "&alive=" + strings.Join(ids, ",")
+}
+
+// shortDuration is like [time.Duration.String], but writes whole minutes as 1m instead of 1m0s.
+func shortDuration(d time.Duration) string {
+	if minutes, isWhole := strings.CutSuffix(d.String(), "m0s"); isWhole {
+		return minutes + "m"
+	}
+	return d.String()
 }

@@ -461,7 +461,7 @@ paths:
         - { name: alive, in: query, schema: { type: string }, description: 'Up to 100 ids of registered collectors of the calling client node, separated by commas. Each needs the same rights as its registration' }
         - { name: every, in: query, schema: { type: string, example: 60s }, description: The heartbeat interval of these collectors and of the site }
         - { name: site, in: query, schema: { type: string }, description: 'Id of the calling client node, as in `GET /v1/clusters`. The request then ignores changes that the node cannot see, and the response may be a difference' }
-        - { name: report, in: query, schema: { type: string }, description: 'Identifies the current report of the site. The caller must present the certificate of that node' }
+        - { name: report, in: query, schema: { type: string }, description: 'Identifies the current report of the site. The caller must present the certificate of that node. Without `Accept-Encoding`, a large response is then compressed with gzip' }
       requestBody:
         description: The report, if it has changed or the member has asked for it
         content: { application/json: { schema: { $ref: '#/components/schemas/SiteReport' } } }

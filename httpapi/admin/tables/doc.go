@@ -9,7 +9,7 @@
 //
 // With ?site, the view omits the collectors that the site cannot send to, the tag ignores the index, and
 // a watch sends only the difference from the site's view. A watch also carries the heartbeats and the
-// report of a client node.
+// report of a client node. With ?report and without Accept-Encoding, it accepts gzip, as RFC 9110 permits.
 //
 // The package does not change the table, apart from passing on these heartbeats.
 package tables

@@ -145,6 +145,9 @@ func (s *Server) watch(w http.ResponseWriter, r *admin.Request) error {
 	}
 	end := time.Now().Add(p.wait)
 	p.tag = p.query.Get("tag")
+	if p.query.Has("report") && r.Header.Get("Accept-Encoding") == "" { // a site omits the header to save bytes
+		r.Header.Set("Accept-Encoding", "gzip")
+	}
 	if err := p.refresh(snapshotLifetime); err != nil {
 		return err
 	}

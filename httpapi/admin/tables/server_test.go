@@ -238,3 +238,32 @@ func TestStaticTableHasNoTag(t *testing.T) {
 		t.Errorf("got %s %v", body, resp.Header)
 	}
 }
+
+// A site saves Accept-Encoding in the polls that name its report. Other callers must ask for gzip.
+func TestPollOfASiteGetsGzipWithoutAskingForIt(t *testing.T) {
+	t.Parallel()
+	f := newFakeNetwork(200)
+	h := f.admin(nil)
+	asked := make(chan string, 1)
+	c := apitest.NewClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		asked <- r.Header.Get("Accept-Encoding")
+		h.ServeHTTP(w, r)
+	}))
+	got, err := c.Watch(t.Context(), httpapi.Watch{Site: "s0", Tag: httpapi.SiteTagPrefix + "0", Base: new(httpapi.Clusters), Serial: "r1", Every: time.Minute})
+	if err != nil || len(got.Table.Clusters["shops"].Collectors) != 200 {
+		t.Fatalf("got %+v, %v", got, err)
+	}
+	if header := <-asked; header != "" {
+		t.Errorf("the poll has Accept-Encoding: %s", header)
+	}
+	for _, c := range []struct{ query, accept, want string }{
+		{"&report=r1&every=1m", "", "gzip"},
+		{"&report=r1&every=1m", "identity", ""},
+		{"", "", ""},
+	} {
+		resp := apitest.Request(h, "POST", "/v1/watch?tag=2.0&site=s0"+c.query, "localhost", map[string]string{"Accept-Encoding": c.accept})
+		if coding := resp.Header.Get("Content-Encoding"); resp.StatusCode != http.StatusOK || coding != c.want {
+			t.Errorf("%+v: status %d with the coding %q", c, resp.StatusCode, coding)
+		}
+	}
+}

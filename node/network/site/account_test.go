@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
@@ -16,8 +18,9 @@ func TestDailyBytesOfAccounts(t *testing.T) {
 		account     func(minute int) httpapi.Account
 		least, most int
 	}{
-		"idle":            {func(int) httpapi.Account { return httpapi.Account{Delivered: 9} }, 1, 600},
-		"a file a minute": {func(m int) httpapi.Account { return httpapi.Account{Delivered: m} }, 50_000, 100_000},
+		"idle":                   {func(int) httpapi.Account { return httpapi.Account{Delivered: 9} }, 1, 600},
+		"a file a minute":        {func(m int) httpapi.Account { return httpapi.Account{Delivered: m} }, 8_000, 14_000},
+		"a file in five minutes": {func(m int) httpapi.Account { return httpapi.Account{Delivered: m / 5} }, 8_000, 20_000},
 		"one endless upload": {func(m int) httpapi.Account {
 			return httpapi.Account{ToGo: 1, ToGoBytes: 1e12, SentBytes: int64(m) * 6e7, BytesPerS: 1e6}
 		}, 600_000, 900_000},
@@ -32,6 +35,42 @@ func TestDailyBytesOfAccounts(t *testing.T) {
 			if d.bytes < c.least || d.bytes > c.most {
 				t.Errorf("want %d to %d bytes", c.least, c.most)
 			}
+		})
+	}
+}
+
+func TestMinutesAtWhichAnAccountIsReported(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(minute int, out *httpapi.Spool)
+		want   []int
+	}{
+		"files keep coming": {func(m int, out *httpapi.Spool) { out.Account.Delivered = m }, []int{0, 60, 120}},
+		"files stop coming": {func(m int, out *httpapi.Spool) { out.Account.Delivered = min(m, 30) }, []int{0, 32}},
+		"a file fails":      {func(m int, out *httpapi.Spool) { out.Account = &httpapi.Account{Delivered: m, Failed: m / 100} }, []int{0, 60, 100}},
+		"an entry is left out": {func(m int, out *httpapi.Spool) {
+			out.Account.Delivered = m
+			out.LeftOut = []httpapi.LeftOut{{Kind: "hidden", Entries: 1 + m/100}}
+		}, []int{0, 60, 100}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var current httpapi.SiteReport
+				var reported []int
+				r := NewReporter(time.Minute, sampled(func() httpapi.SiteReport { return current }))
+				for minute := range 130 {
+					out := outboxOf(httpapi.StatusOK, 0, 0)
+					out.Account = &httpapi.Account{}
+					c.change(minute, &out)
+					current = ReportOf(httpapi.Status{}, []httpapi.Spool{out})
+					if pollOf(r).Report != nil {
+						reported = append(reported, minute)
+					}
+					time.Sleep(time.Minute)
+				}
+				if !slices.Equal(reported, c.want) {
+					t.Errorf("got %v, want %v", reported, c.want)
+				}
+			})
 		})
 	}
 }

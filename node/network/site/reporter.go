@@ -30,6 +30,10 @@ const (
 	// succession, and then once per earlyInterval.
 	earlyBurst, earlyInterval = 4, 2 * time.Hour
 
+	// serialLength is small, because every poll has a serial. A serial repeats the previous one once in a million
+	// reports, and that matters only if the poll with that report is lost.
+	serialLength = 4
+
 	// Changed reports may use bytesPerInterval in each heartbeat interval, and a site can save up burstBytes.
 	// At a heartbeat of a minute, that is 1.5 MB a day.
 	bytesPerInterval, burstBytes = 1000, 64 << 10
@@ -39,8 +43,10 @@ const (
 	retainedAge = 2 * time.Minute
 	// Retained files alone cause up to retainedBurst reports in quick succession, and then one per retainedInterval.
 	retainedBurst, retainedInterval = 4, 15 * time.Minute
-	// The totals of accounts alone have a similar limit, because each file of a site that keeps up changes them.
-	totalsBurst, totalsInterval = 10, 10 * time.Minute
+	// Entries that are left out have a similar limit.
+	leftOutBurst, leftOutInterval = 10, 10 * time.Minute
+	// The totals of accounts have a lower one, because each file of a site that keeps up changes them.
+	totalsBurst, totalsInterval = 10, time.Hour
 )
 
 // Source provides the state of a site. Its methods must not block.
@@ -65,7 +71,11 @@ type Reporter struct {
 	rerouted  *rate.Limiter // for polls that end because the site reaches other addresses
 	bytes     *rate.Limiter // for changed reports
 	retained  *rate.Limiter // for reports in which only the retained files have changed
+	leftOut   *rate.Limiter // for reports in which only the entries that are left out have changed
 	totals    *rate.Limiter // for reports in which only the totals of accounts have changed
+
+	polled      []httpapi.SiteSpool // as of the last poll
+	totalsSince time.Time           // the first poll at which the accounts had the totals of polled
 }
 
 // NewReporter returns a Reporter for a site with the given heartbeat interval.
@@ -74,7 +84,7 @@ func NewReporter(interval time.Duration, source Source) *Reporter {
 		interval: interval, source: source, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
 		reshaped: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst), rerouted: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
 		bytes: rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes), retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
-		totals: rate.NewLimiter(rate.Every(totalsInterval), totalsBurst),
+		leftOut: rate.NewLimiter(rate.Every(leftOutInterval), leftOutBurst), totals: rate.NewLimiter(rate.Every(totalsInterval), totalsBurst),
 	}
 }
 
@@ -95,8 +105,12 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 		r.source.Refresh()
 		next, _ = r.source.Sampled()
 	}
+	if !slices.EqualFunc(r.polled, next.Spools, sameTotals) {
+		r.totalsSince = now
+	}
+	r.polled = next.Spools
 	if admitted := r.admitReport(next, now); admitted {
-		r.last, r.lastAt, r.serial = next, now, rand.Text()[:8]
+		r.last, r.lastAt, r.serial = next, now, rand.Text()[:serialLength]
 		w.Report = &next
 	}
 	w.Serial, w.Wait = r.serial, min(w.Wait, r.interval)
@@ -138,13 +152,25 @@ func (r *Reporter) admitReport(next httpapi.SiteReport, now time.Time) bool {
 	if change == retainedNews {
 		isDue = r.retained.AllowN(now, 1)
 	}
-	if !isDue && !slices.EqualFunc(r.last.Spools, next.Spools, sameTotals) {
+	if !isDue && !slices.EqualFunc(r.last.Spools, next.Spools, sameLeftOut) {
+		isDue = r.leftOut.AllowN(now, 1)
+	}
+	if !isDue && r.areTotalsDue(next, now) {
 		isDue = r.totals.AllowN(now, 1)
 	}
 	if !isDue {
 		return false
 	}
 	return r.bytes.AllowN(now, min(sizeOf(next), burstBytes))
+}
+
+// areTotalsDue reports whether new totals are worth a report. While files keep coming, the next poll would outdate it.
+func (r *Reporter) areTotalsDue(next httpapi.SiteReport, now time.Time) bool {
+	if slices.EqualFunc(r.last.Spools, next.Spools, sameTotals) {
+		return false
+	}
+	haveSettled := now.Sub(r.totalsSince) >= r.interval*3/2 // two polls, whatever their jitter
+	return haveSettled || now.Sub(r.lastAt) >= totalsInterval
 }
 
 // admitUrgent reports whether the report next ends a poll early. Each kind of urgent news has its own limit, and
@@ -181,7 +207,7 @@ func hasSameSpools(a, b httpapi.SiteReport) bool {
 	})
 }
 
-// news says how a report differs from the last one, apart from the totals of accounts.
+// news says how a report differs from the last one, apart from the totals of accounts and the entries that are left out.
 type news uint8
 
 const (
@@ -247,8 +273,7 @@ func sameProgress(a, b httpapi.SiteAccount) bool {
 	return a.Path == b.Path && a.Copied == b.Copied && remaining(a.Account) == remaining(b.Account)
 }
 
-// sameTotals compares the sizes, and the entries that are delivered or left out. It ignores the examples, which may
-// differ between two scans of an idle directory.
+// sameTotals compares the sizes, and the entries that are delivered.
 func sameTotals(a, b httpapi.SiteSpool) bool {
 	totals := func(c *httpapi.Account) httpapi.Account {
 		if c == nil {
@@ -256,8 +281,14 @@ func sameTotals(a, b httpapi.SiteSpool) bool {
 		}
 		return httpapi.Account{Delivered: c.Delivered, Directories: c.Directories, DeliveredBytes: c.DeliveredBytes, ToGoBytes: c.ToGoBytes}
 	}
+	return totals(a.Account) == totals(b.Account)
+}
+
+// sameLeftOut compares the entries that are left out. It ignores the examples, which may differ between two scans of
+// an idle directory.
+func sameLeftOut(a, b httpapi.SiteSpool) bool {
 	sameCount := func(x, y httpapi.LeftOut) bool { return x.Kind == y.Kind && x.Entries == y.Entries }
-	return totals(a.Account) == totals(b.Account) && slices.EqualFunc(a.LeftOut, b.LeftOut, sameCount)
+	return slices.EqualFunc(a.LeftOut, b.LeftOut, sameCount)
 }
 
 func sameState(a, b httpapi.SiteState, elapsed time.Duration) bool {

@@ -87,6 +87,7 @@ func (c *conn) Write(p []byte) (sent int, _ error) {
 		n := min(len(p)-sent, BufferBytes-c.unacknowledged)
 		if n > 0 {
 			c.sendLocked(segment{kind: dataSegment, data: bytes.Clone(p[sent : sent+n])})
+			countTrafficLocked(c.local.host, c.remote.host, n)
 		}
 		if sent += n; sent == len(p) {
 			return sent, nil

@@ -27,6 +27,7 @@ type Host struct {
 	listeners  ports[*listener]
 	packets    ports[*packetConn]
 	ephemeral  int // the number of ports that the host has chosen
+	traffic    Traffic
 }
 
 var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
@@ -53,6 +54,32 @@ func (h *Host) SetLocalDelay(d time.Duration) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	h.localDelay = d
+}
+
+// Traffic counts the data that a host has exchanged with other hosts over connections, in both directions.
+type Traffic struct {
+	Bytes  int // without the headers of TCP and IP
+	Writes int // a small write is one packet on a real link
+}
+
+// TakeTraffic returns the host's traffic since the previous call.
+func (h *Host) TakeTraffic() Traffic {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	taken := h.traffic
+	h.traffic = Traffic{}
+	return taken
+}
+
+// countTrafficLocked counts one write of a connection between two hosts.
+func countTrafficLocked(from, to *Host, bytes int) {
+	if from == to {
+		return
+	}
+	for _, h := range []*Host{from, to} {
+		h.traffic.Bytes += bytes
+		h.traffic.Writes++
+	}
 }
 
 // Lookup implements [dial.Stack]. It takes no time, and works during a cut.
