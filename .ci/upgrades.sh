@@ -3,8 +3,9 @@
 
 # upgrades DIR tests the packages in DIR/old, which are built from this checkout.
 upgrades() {
-  local release format previous
-  for release in c8da719:0.0.0+20261226204818.c8da719 b3ec349:0.5.0 6de7dee:0.6.0 04f1af0:0.7.0 ae7d665:0.8.0; do # the first is 0.4.0
+  local packaged release format previous
+  packaged=$(.ci/released --packaged)
+  for release in $packaged; do
     previous=$1/${release%:*}
     package_release "${release%:*}" "${release#*:}" "$previous"
     for format in deb rpm; do
@@ -12,7 +13,7 @@ upgrades() {
         keeps_configuration "$format" "$previous"/*."$format" "$1"/old/*."$format"
     done
   done
-  echo "packages: upgraded and removed the deb and rpm of 0.4.0 to 0.8.0 in ${SECONDS}s"
+  echo "packages: upgraded and removed the deb and rpm of $(wc -l <<<"$packaged") releases in ${SECONDS}s"
 }
 
 # package_release COMMIT VERSION DIR packages a release's program, units, sample and scripts with its own

@@ -29,7 +29,7 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/internal/cli/console": {},
 	"cmd/bucket-relay/systemtest": { // simulated sites implement network.Host, and send and receive files
 		"node", "httpapi", "=spool", "spool/bucket", "spool/sidecar/each", "spool/sidecar/fetch",
-		"spool/sidecar/remote", "spool/inbox", "fsm", "spool/sidecar/remote/remotetest",
+		"spool/sidecar/remote", "spool/inbox", "fsm", "spool/sidecar/remote/remotetest", "cmd/bucket-relay/internal/releasetest",
 	},
 	"cmd/bucket-relay/internal/bench": {"cmd/bucket-relay/internal/cli/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
 	"cmd/bucket-relay/internal/selftest": { // exercises the node's own code

@@ -6,24 +6,33 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/releasetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // release is the short commit ID of a released version.
 type release string
 
-// The supported releases. .ci/released builds the same list.
-const (
-	firstRelease   release = "385ab2a" // 0.2.0: no network key or tokens; claims are in .relay/claimed
-	secondRelease  release = "26495c1" // 0.3.0
-	thirdRelease   release = "c8da719" // 0.4.0
-	fourthRelease  release = "b3ec349" // 0.5.0
-	fifthRelease   release = "6de7dee" // 0.6.0
-	sixthRelease   release = "04f1af0" // 0.7.0
-	seventhRelease release = "ae7d665" // 0.8.0
+// releases has the supported releases, oldest first.
+var releases = func() (all []release) {
+	for _, r := range releasetest.All() {
+		all = append(all, release(r.Commit))
+	}
+	return all
+}()
+
+// The releases that a test names, because they have introduced or changed a feature.
+var (
+	firstRelease   = releaseOf("0.2.0") // no network key or tokens; claims are in .relay/claimed
+	secondRelease  = releaseOf("0.3.0")
+	thirdRelease   = releaseOf("0.4.0")
+	fourthRelease  = releaseOf("0.5.0")
+	fifthRelease   = releaseOf("0.6.0")
+	sixthRelease   = releaseOf("0.7.0")
+	seventhRelease = releaseOf("0.8.0")
 )
 
-var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease, seventhRelease}
+func releaseOf(version string) release { return release(releasetest.Since(version)[0].Commit) }
 
 // latestRelease is for tests that are too slow to run with each release. A test of a missing feature names its release.
 var latestRelease = releases[len(releases)-1]

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/releasetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wine"
 )
 
@@ -16,13 +17,9 @@ func TestReleasedHubServesAWindowsSite(t *testing.T) {
 	if oldest == "" {
 		t.Skip("needs the released versions: BUCKET_RELAY_RELEASED=$(.ci/released)")
 	}
-	for _, release := range []string{
-		"6de7dee", // 0.6.0 knows neither Windows sites nor the response in-use
-		"04f1af0", // 0.7.0
-		"ae7d665", // 0.8.0
-	} {
-		t.Run(release, func(t *testing.T) { // not in parallel, because both hubs use the default port for their inboxes
-			checkReleasedHub(t, filepath.Join(filepath.Dir(oldest), "released-"+release))
+	for _, release := range releasetest.Since("0.6.0") { // 0.6.0 knows neither Windows sites nor the response in-use
+		t.Run(release.Commit, func(t *testing.T) { // not in parallel, because all hubs use the default port for their inboxes
+			checkReleasedHub(t, filepath.Join(filepath.Dir(oldest), "released-"+release.Commit))
 		})
 	}
 }

@@ -1,0 +1,43 @@
+package releasetest
+
+import (
+	_ "embed" // for releases.txt
+	"fmt"
+	"slices"
+	"strings"
+)
+
+//go:embed releases.txt
+var list string
+
+// Release is a released version of the program.
+type Release struct {
+	Version string // such as 0.8.0
+	Commit  string // the first 7 digits of the commit ID, as in the names of the release's program and test data
+}
+
+// All returns the supported releases, oldest first. It panics if releases.txt is malformed.
+func All() []Release {
+	var all []Release
+	for line := range strings.Lines(list) {
+		fields := strings.Fields(line)
+		if len(fields) == 0 || strings.HasPrefix(line, "#") {
+			continue
+		}
+		if len(fields) != 3 || len(fields[1]) != 40 {
+			panic(fmt.Sprintf("releases.txt: %q is not a version, a full commit ID and a package version", line))
+		}
+		all = append(all, Release{Version: fields[0], Commit: fields[1][:7]})
+	}
+	return all
+}
+
+// Since returns the release with the given version, followed by all later ones. It panics if there is no such release.
+func Since(version string) []Release {
+	all := All()
+	i := slices.IndexFunc(all, func(r Release) bool { return r.Version == version })
+	if i < 0 {
+		panic("releases.txt does not list version " + version)
+	}
+	return all[i:]
+}
