@@ -47,7 +47,7 @@ race: ## run the standard and full tiers under the race detector, in random orde
 	@$(TESTENV) $(TESTS) race -- $(TESTFLAGS)
 
 .PHONY: lint
-lint: ## run vet, staticcheck, errcheck, errorlint, sloglint, gofmt, house rules
+lint: ## run vet, staticcheck, errcheck, errorlint, sloglint, actionlint, gofmt, house rules
 	.ci/lint
 
 .PHONY: api

@@ -37,7 +37,15 @@ require (
 	pgregory.net/rapid v1.3.0
 )
 
-require golang.org/x/exp v0.0.0-20260811152304-ee035b5b010f // indirect
+require (
+	github.com/bmatcuk/doublestar/v4 v4.10.0 // indirect
+	github.com/clipperhouse/uax29/v2 v2.7.0 // indirect
+	github.com/mattn/go-runewidth v0.0.24 // indirect
+	github.com/mattn/go-shellwords v1.0.12 // indirect
+	github.com/rhysd/actionlint v1.7.12 // indirect
+	go.yaml.in/yaml/v4 v4.0.0-rc.3 // indirect
+	golang.org/x/exp v0.0.0-20260811152304-ee035b5b010f // indirect
+)
 
 require (
 	github.com/BurntSushi/toml v1.6.0 // indirect
@@ -95,6 +103,7 @@ require (
 tool (
 	github.com/kisielk/errcheck
 	github.com/polyfloyd/go-errorlint
+	github.com/rhysd/actionlint/cmd/actionlint
 	go-simpler.org/sloglint/cmd/sloglint
 	golang.org/x/exp/cmd/apidiff // pins the library of .ci/api, which go mod tidy does not see
 	honnef.co/go/tools/cmd/staticcheck
