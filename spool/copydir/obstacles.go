@@ -17,7 +17,8 @@ const spareBuffers = 4
 //
 // The dead letters are the only record, so a restart changes nothing.
 type obstacles struct {
-	bytes  map[string]int64    // of the dead letters, by target
+	bytes  map[string]int64    // of the dead letters, by target; without excess
+	excess map[string]int64    // by how much the largest file of each obstacle exceeds a buffer, by target
 	closed map[targetPath]bool // the obstacles below which no file is copied
 }
 
@@ -28,10 +29,13 @@ func (o *obstacles) update(all []outbox.Obstacle, bufferBytes int64) (hasOpened 
 	}
 	wasClosed := o.closed
 	o.bytes = map[string]int64{}
+	o.excess = map[string]int64{}
 	o.closed = map[targetPath]bool{}
 	for _, one := range all {
+		excess := max(0, one.Largest-bufferBytes) // a buffer accepts one file of any size
 		for _, target := range targetsOfQueue(one.Queue) {
-			o.bytes[target] += max(one.Bytes, int64(one.Files)*minCost)
+			o.bytes[target] += max(one.Bytes-excess, int64(one.Files)*minCost)
+			o.excess[target] += excess
 		}
 	}
 	for _, one := range all {
@@ -70,5 +74,5 @@ func (o *obstacles) blocksAll(targets targetSet, name string) bool {
 
 // spareBytes returns how much of a target's usage does not count towards a buffer of the given size.
 func (o *obstacles) spareBytes(target string, bufferBytes int64) int64 {
-	return min(o.bytes[target]/spareBuffers, bufferBytes) * spareBuffers
+	return o.excess[target] + min(o.bytes[target]/spareBuffers, bufferBytes)*spareBuffers
 }

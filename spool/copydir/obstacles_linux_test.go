@@ -77,18 +77,34 @@ func TestObstacleDoesNotFillTheBuffer(t *testing.T) {
 	})
 }
 
+// Each file fills a buffer, or exceeds all the space for such dead letters.
 func TestDeadLettersOfManyObstaclesAreBounded(t *testing.T) {
+	for _, size := range []int{1, 2 * spareBuffers * minCost} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			run(t, func(r *rig) {
+				r.startWithBuffer(1)
+				for i := range 2 * spareBuffers {
+					dir := fmt.Sprint("d", i)
+					r.write(dir + "/file=" + strings.Repeat("x", size))
+					r.scan()
+					r.rejectBelow(first, dir)
+				}
+				if dead := r.box.Stats().Dead; dead != spareBuffers+1 {
+					t.Errorf("got %d dead letters", dead)
+				}
+			})
+		})
+	}
+}
+
+func TestLargeFileBehindAnObstacleStopsNoOthers(t *testing.T) {
 	run(t, func(r *rig) {
+		r.write("videos/large=" + strings.Repeat("x", 2*spareBuffers*minCost))
 		r.startWithBuffer(1)
-		for i := range 2 * spareBuffers {
-			dir := fmt.Sprint("d", i)
-			r.write(dir + "/file=1")
-			r.scan()
-			r.rejectBelow(first, dir)
-		}
-		if dead := r.box.Stats().Dead; dead != spareBuffers+1 {
-			t.Errorf("got %d dead letters", dead)
-		}
+		r.rejectBelow(first, "videos")
+		r.write("order=1")
+		r.scan()
+		r.want(first, "order=1")
 	})
 }
 

@@ -16,6 +16,7 @@ type Obstacle struct {
 	Reason      string // of the latest of them
 	Files       int
 	Bytes       int64
+	Largest     int64 // the size of the largest of them, which may have left since; at most Bytes
 }
 
 type obstacleKey struct{ queue, path string }
@@ -40,7 +41,9 @@ func (c *obstacleCounts) add(queue string, why Reason, size int64, sign int) {
 	o.Bytes += int64(sign) * size
 	if sign > 0 {
 		o.Reason = why.Reason
+		o.Largest = max(o.Largest, size)
 	}
+	o.Largest = min(o.Largest, o.Bytes)
 	if o.Files <= 0 {
 		delete(c.byKey, key)
 		return
