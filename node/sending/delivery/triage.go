@@ -123,6 +123,7 @@ func (t *triage) failedAtStandIn(f *file, e *link.Error, r *request) (requeue bo
 		return false
 	}
 	f.code, f.reason = e.Code, e.Describe(r.receiverName()).String()
+	f.obstacle = e.Obstacle
 	if isFinal := t.sortIfFinal(f, e); isFinal {
 		return false
 	}

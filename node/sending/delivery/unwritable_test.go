@@ -12,13 +12,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
+var errObstructed = &link.Error{Outcome: link.Permanent, Status: 422, Code: link.CodeUnwritable, Obstacle: "gallery", Detail: "cannot write to gallery"}
+
 // obstructs makes some collectors reject the names that begin with "bad" while the result is true.
 func (b *fixture) obstructs(collectors string) *atomic.Bool {
 	var on atomic.Bool
 	on.Store(true)
 	b.net.setResponder(func(to string, o link.Offer, _ bool) error {
 		if strings.HasPrefix(o.Name, "bad") && strings.Contains(collectors, to) && on.Load() {
-			return &link.Error{Outcome: link.Permanent, Status: 422, Code: link.CodeUnwritable, Obstacle: "gallery", Detail: "cannot write to gallery"}
+			return errObstructed
 		}
 		return nil
 	})
@@ -61,6 +63,18 @@ func TestUnwritableFilesGoToAnotherCollector(t *testing.T) {
 		b.wantHas("b", names...)
 		if len(b.net.offersTo("a")) == 0 {
 			t.Error("the obstructed collector got no offer")
+		}
+	})
+}
+
+func TestDeadLetterNamesTheObstacleOfAStandIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"))
+		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "bad")
+		b.failing(map[string]error{"a": errLost, "b": errObstructed})
+		b.advance(2 * time.Minute)
+		if dead := b.dead(); len(dead) != 1 || dead[0].Reason.Obstacle != "gallery" {
+			t.Errorf("got the dead letters %+v", dead)
 		}
 	})
 }
