@@ -27,7 +27,8 @@ func (c *Collector) keySpaceOf(r *http.Request) keySpace {
 	return s
 }
 
-// forQuery returns a key space that binds no outbox id. A binding is permanent, so only an upload may create it.
+// forQuery returns a key space that binds no outbox id. A binding is permanent, so only a request that
+// stores something may create it.
 func (s keySpace) forQuery() keySpace {
 	s.isQuery = true
 	return s

@@ -61,7 +61,7 @@ func (s *statedTally) parse(text string) error {
 
 // tallyOf returns the inbox, and the tally that an authorized request states, with the inbox's id for the outbox. The
 // result ok is false unless both ends keep tallies.
-func (c *Collector) tallyOf(r *http.Request) (_ tallyingInbox, _ statedTally, ok bool) {
+func (c *Collector) tallyOf(r *http.Request, space keySpace) (_ tallyingInbox, _ statedTally, ok bool) {
 	var stated statedTally
 	p := headerParser{h: r.Header}
 	p.read(headerTally, stated.parse)
@@ -69,7 +69,7 @@ func (c *Collector) tallyOf(r *http.Request) (_ tallyingInbox, _ statedTally, ok
 		return nil, stated, false
 	}
 	box, isTallying := c.cfg.Inbox().(tallyingInbox)
-	outbox, err := c.keySpaceOf(r).forQuery().outbox(stated.outbox)
+	outbox, err := space.outbox(stated.outbox)
 	stated.outbox = outbox
 	return box, stated, isTallying && err == nil
 }
@@ -77,7 +77,7 @@ func (c *Collector) tallyOf(r *http.Request) (_ tallyingInbox, _ statedTally, ok
 // confirmTally adds the inbox's tally to the response to an authorized request, after its files are published. It
 // stores nothing, so the inbox records a rollback only with the next file.
 func (c *Collector) confirmTally(w http.ResponseWriter, r *http.Request) {
-	box, stated, ok := c.tallyOf(r)
+	box, stated, ok := c.tallyOf(r, c.keySpaceOf(r).forQuery())
 	if !ok {
 		return
 	}
@@ -86,7 +86,8 @@ func (c *Collector) confirmTally(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// countIdentical adds the identical files of a comparison to the inbox's tally, if the request states a tally.
+// countIdentical adds the identical files of a comparison to the inbox's tally, if the request states a tally. Like an
+// upload, it binds the outbox id, so that no other sender can change that tally.
 func (c *Collector) countIdentical(r *http.Request, matches []spool.Match) error {
 	var identical int
 	for _, match := range matches {
@@ -94,8 +95,11 @@ func (c *Collector) countIdentical(r *http.Request, matches []spool.Match) error
 			identical++
 		}
 	}
-	box, stated, ok := c.tallyOf(r)
-	if !ok || identical == 0 {
+	if identical == 0 {
+		return nil
+	}
+	box, stated, ok := c.tallyOf(r, c.keySpaceOf(r))
+	if !ok {
 		return nil
 	}
 	return box.CountIdentical(stated.outbox, *stated.confirmed, identical)

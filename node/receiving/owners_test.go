@@ -72,3 +72,43 @@ func TestSiteCannotReachTheFilesOfAnotherOutbox(t *testing.T) {
 		}
 	}
 }
+
+// statedTallies states a fixed tally for an outbox.
+type statedTallies struct {
+	outbox spool.SpoolID
+	tally  spool.Tally
+}
+
+func (s statedTallies) Outbox() spool.SpoolID        { return s.outbox }
+func (s statedTallies) Confirmed(string) spool.Tally { return s.tally }
+func (statedTallies) Record(string, spool.Tally)     {}
+
+func TestSiteCannotChangeTheTallyOfAnOutboxThatHasOnlyCompared(t *testing.T) {
+	box, err := inbox.Open(t.Context(), inbox.Config{Dir: t.TempDir(), OnConflict: inbox.ConflictReplace})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = box.Close() })
+	outbox := spool.NewSpoolID()
+	compareAs := func(site string, stated spool.Tally) {
+		server := httptest.NewServer(transfer.NewCollector(transfer.CollectorConfig{
+			ID: "c1", Logger: slog.New(slog.DiscardHandler), Network: func() string { return "" }, Inbox: func() transfer.Inbox { return box }, OutboxID: box.OutboxID,
+			Identify: func(*http.Request) spool.Sender { return spool.Sender{Proof: spool.ProofToken, Name: site} },
+			TakeOver: func(spool.Takeover) (spool.Matches, error) {
+				return spool.Matches{Files: []spool.Match{spool.MatchSame}}, nil
+			},
+		}))
+		defer server.Close()
+		client := transfer.NewClient(transfer.ClientConfig{Tallies: statedTallies{outbox, stated}})
+		defer client.Close()
+		q := spool.Takeover{Outbox: outbox, IsTallied: true, Files: []spool.Candidate{{Name: "file", Size: 1, SHA256: spool.Digest{1}}}}
+		if _, err := client.TakeOver(t.Context(), link.Endpoint{Address: server.Listener.Addr().String()}, "", q); err != nil {
+			t.Fatal(err)
+		}
+	}
+	compareAs("a", spool.Tally{})
+	compareAs("b", spool.Tally{Rollbacks: 7})
+	if got, _ := box.Tally(outbox); got != (spool.Tally{Files: 1}) {
+		t.Errorf("the first site has the tally %+v, want its one file", got)
+	}
+}

@@ -24,7 +24,8 @@ import (
 // Any other sender gets an alias. Rejecting that sender instead would stop copied outboxes, and would let a site lock
 // another site out by using its id first. A file that is repeated under an alias keeps its file id.
 //
-// Bindings never expire, so only an upload creates one. A crash before the next transaction loses a new binding.
+// Bindings never expire, so only an upload or a stored tally creates one. A crash before the next transaction loses a
+// new binding.
 
 // bucketOwners is created with its first entry. Versions up to 0.5.0 ignore it.
 var bucketOwners = []byte("owners")
