@@ -86,6 +86,8 @@ func (s Selection) Judge(e Entry) Verdict {
 		return VerdictOf(keptReason(checkType(mode)))
 	case !mode.IsRegular():
 		return VerdictOf(checkType(mode))
+	case s.isDoneFile(e.Name):
+		return VerdictOf(DoneFlag)
 	}
 	if err := s.checkName(e.Name); err != nil {
 		return VerdictOf(invalidName(err))
@@ -121,13 +123,12 @@ func (s Selection) Reaches(name string) bool {
 	return !isTooDeep && !needsTree && !s.Hides(name) && !s.Excludes(name, false)
 }
 
-// JudgeName is the second step of Judge. The name of an empty directory of a tree ends with a slash.
+// JudgeName is the second step of Judge. The name of an empty directory of a tree ends with a slash. It takes every name
+// for data, because a Finder never asks about a .done file, unless another .done file declares it complete.
 func (s Selection) JudgeName(name string, isRenamedIn bool) Verdict {
 	filtered := s.FilterReason(name)
 	waitsForDir := !s.HasDoneFiles || spool.IsDirectory(name)
 	switch {
-	case s.HasDoneFiles && strings.HasSuffix(name, DoneSuffix):
-		return VerdictOf(DoneFlag)
 	case filtered == WorkingFile:
 		return VerdictOf(filtered)
 	case filtered.Text == "" && waitsForDir && s.TemporaryDir(name) != "":
@@ -165,6 +166,9 @@ func (s Selection) FilterReason(name string) Reason {
 // RoutedReason returns why a pass leaves out a regular file that has passed the first step, or the zero Reason. routed is
 // the result of the function "admit" of [Finder.Find].
 func (s Selection) RoutedReason(name string, routed File) Reason {
+	if s.isDoneFile(name) {
+		return DoneFlag
+	}
 	routed = s.enforce(File{Name: name}, routed)
 	if routed.Verdict.Decision != Send {
 		return routed.Verdict.Reason.AsLeftOut()
@@ -315,6 +319,10 @@ func (s Selection) awaitsRename(name string) bool {
 		return false
 	}
 	return s.passesFilter(name) || s.passesFilter(name[:len(name)-len(ending)])
+}
+
+func (s Selection) isDoneFile(name string) bool {
+	return s.HasDoneFiles && strings.HasSuffix(name, DoneSuffix)
 }
 
 func (s Selection) passesFilter(name string) bool {

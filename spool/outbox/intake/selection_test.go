@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -86,6 +87,14 @@ func TestFileThatIsRenamedToATemporaryNameMustMatch(t *testing.T) {
 	f, _ := newFinder(t, Config{Ready: Rename, Selection: Selection{Match: patterns(t, "*.csv")}}, "a.csv.part")
 	f.events.add("a.csv.part", true)
 	if found := find(t, f); len(found) > 0 {
+		t.Errorf("found %q", found)
+	}
+}
+
+func TestDoneFileThatHasItsOwnDoneFileIsSent(t *testing.T) {
+	f, _ := newFinder(t, Config{Ready: DoneFile}, "job.done", "job.done.done")
+	f.events.add("job.done.done", false)
+	if found := find(t, f); !slices.Equal(found, []string{"job.done"}) {
 		t.Errorf("found %q", found)
 	}
 }
