@@ -73,6 +73,7 @@ func (rt *Router) route() {
 		if !known {
 			continue // a reload is about to close it; new routes would drop its pause
 		}
+		rules.Ready = r.cfg.Ready // a former outbox keeps its mode, and only .done files make temporary names safe
 		routes := rt.routesOf(rules, table)
 		r.uploader.SetRoutes(routes)
 		if r.copying != nil {
