@@ -52,6 +52,14 @@ func (x *ExcludeFile) Rules() string {
 	return x.rules.String()
 }
 
+// Err returns why the file is unusable, or nil. The file may be nil.
+func (x *ExcludeFile) Err() error {
+	if x == nil || x.err == nil {
+		return nil
+	}
+	return fmt.Errorf("exclude_from: cannot use %s: %w", x.Path, x.err)
+}
+
 // rulesInForce excludes everything if the file is unusable, so that no entry is sent that the file may exclude.
 func (x *ExcludeFile) rulesInForce() *spool.ExcludeRules {
 	if x == nil {
@@ -126,11 +134,12 @@ func (c *Config) loadExcludeFiles(isReload bool) (ps Problems) {
 func (c Config) checkExcludeFiles(ps *Problems) {
 	remedy := message.Format("correct the file or the setting, and let the node's user read the file; a running node then needs %s", message.Run("reload").Mention())
 	for i, u := range c.Uploaders {
-		if u.ExcludeFrom == nil || u.ExcludeFrom.err == nil {
+		err := u.ExcludeFrom.Err()
+		if err == nil {
 			continue
 		}
 		at := c.At(fmt.Sprintf("uploaders[%d].%s", i, OptionExcludeFrom))
-		ps.Add(at, remedy, "exclude_from: cannot use %s: %v", u.ExcludeFrom.Path, u.ExcludeFrom.err)
+		ps.Add(at, remedy, "%v", err)
 		ps.markFaults(len(*ps)-1, u.Dir())
 	}
 }

@@ -85,7 +85,22 @@ func (c *Change) validate() (err error) {
 		c.files = []file{{path: c.file, text: c.draft.String(), edited: c.text}}
 	}
 	c.Next, err = c.load(c.Config.File, config.Draft{Text: c.draft.String(), NewDirs: c.NewDirs})
-	return err
+	if err != nil {
+		return err
+	}
+	return c.checkExcludeFiles()
+}
+
+// checkExcludeFiles rejects a directory that gains files while its exclude file is unusable. Set-up could neither announce
+// nor skip those files, and the node would send them after the repair.
+func (c *Change) checkExcludeFiles() error {
+	for _, u := range c.Next.Uploaders {
+		gainsFiles := slices.ContainsFunc(c.Outboxes, func(o Opened) bool { return o.Path == u.Dir() && o.GainsFiles() })
+		if err := u.ExcludeFrom.Err(); err != nil && gainsFiles {
+			return fmt.Errorf("%w; correct the file first, or add the option no-exclude_from", err)
+		}
+	}
+	return nil
 }
 
 // use records that the node needs a directory. isNamed says that the path comes from the command line.
