@@ -15,7 +15,7 @@ import (
 // probeSpools rejects a change with an outbox or inbox that fails the node's own tests. It tests only the directories of
 // the change, so that a failed disk does not prevent the change of another directory.
 func (c *Change) probeSpools(ctx context.Context, in *installer) (err error) {
-	check := preflight.Check{Config: c.Next, Unit: c.Unit}
+	check := preflight.Check{Config: withoutFileGroups(c.Next), Unit: c.Unit}
 	if in.owner != nil {
 		check.User, err = preflight.Account(ctx, c.Next, strconv.Itoa(in.owner.UID))
 		if err != nil {
@@ -39,6 +39,16 @@ func (c *Change) probeSpools(ctx context.Context, in *installer) (err error) {
 		return problems
 	}
 	return nil
+}
+
+// withoutFileGroups returns a configuration whose inboxes assign no group. A script may add the node's user to that group
+// after the set-up, so a missing membership is only a warning.
+func withoutFileGroups(cfg config.Config) config.Config {
+	cfg.Collectors = slices.Clone(cfg.Collectors)
+	for i := range cfg.Collectors {
+		cfg.Collectors[i].FileGroup = ""
+	}
+	return cfg
 }
 
 // awaitsHandover reports whether the state of a spool belongs to a previous user of the node. The handover needs the new

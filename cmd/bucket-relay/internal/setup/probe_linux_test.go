@@ -61,4 +61,9 @@ func TestProbesRunAsTheUserOfTheNode(t *testing.T) {
 	}
 	isInbox := func(probe config.SpoolProbe) bool { return probe.Dir == inbox.Spool }
 	wantRejection(t, check.ProbeSpools(isInbox), "add the node's user to the group")
+
+	change := &Change{Next: check.Config, dirs: []newDir{{path: inbox.Spool}}}
+	if err := change.probeSpools(t.Context(), &installer{owner: check.User}); err != nil {
+		t.Errorf("set-up rejects a group that the user can still join: %v", err)
+	}
 }
