@@ -1,12 +1,13 @@
 package config
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 )
 
 func TestChosenOptionsReadAsTheyWereTyped(t *testing.T) {
-	for _, typed := range []string{"", "max_age=30d", "max_age=36h", "rate=2MB/s subdirectories", "ignore=^a max_age=2h name=lab previous_versions=0B rate=128KB/s watch=false"} {
+	for _, typed := range []string{"", "max_age=30d", "max_age=36h", "exclude_from=" + filepath.Join(t.TempDir(), "excludes"), "rate=2MB/s subdirectories", "ignore=^a max_age=2h name=lab previous_versions=0B rate=128KB/s watch=false"} {
 		o, err := OutboxSchema().Parse(strings.Fields(typed))
 		if err != nil {
 			t.Fatal(err)

@@ -30,6 +30,9 @@ type ExcludeFile struct {
 	err   error
 }
 
+// String returns the path, as the option has it.
+func (x *ExcludeFile) String() string { return x.Path }
+
 // load reads the file. It gives up on a disk that hangs, whose goroutine stays until the disk responds.
 func (x *ExcludeFile) load() {
 	done := make(chan ExcludeFile, 1)
