@@ -87,6 +87,7 @@ var (
 	WorkingFile      = Reason{Kind: Intended, Code: Temporary.Code, Text: "is a lock file or temporary file; final_names can allow its name"}
 	Unmatched        = Reason{Kind: Intended, Code: Ignored.Code, Text: "matches no pattern of `match`"}
 	SystemEntry      = Reason{Kind: Intended, Code: "system", Text: "belongs to a NAS, an operating system or an office program; final_names can allow its name"}
+	UnsendableSystem = Reason{Kind: Intended, Code: SystemEntry.Code, Text: "belongs to an operating system, and is never sent"}
 )
 
 // Reasons that need an operator. An outbox adds Orphaned and Foreign for entries in its .relay directory.

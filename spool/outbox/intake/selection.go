@@ -278,7 +278,9 @@ func (s Selection) lastPathReason(name string, isDir bool) Reason {
 	switch {
 	case matchesEntry(s.Ignore, name, isDir):
 		return Ignored
-	case isUnsendableSystemEntry(base, isDir), isSystem && !matchesEntry(s.Final, name, isDir):
+	case isUnsendableSystemEntry(base, isDir):
+		return UnsendableSystem
+	case isSystem && !matchesEntry(s.Final, name, isDir):
 		return SystemEntry
 	case isDir && s.Exclude.MatchesDir(name):
 		return Excluded

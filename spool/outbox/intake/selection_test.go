@@ -29,7 +29,7 @@ func TestSystemEntriesAreLeftOutUnlessFinalNamesAllowsThem(t *testing.T) {
 		if c.final != "" {
 			x.Final = regexp.MustCompile(c.final)
 		}
-		if why := x.exclusionReason(c.name, false); (why == SystemEntry) != c.isLeftOut {
+		if why := x.exclusionReason(c.name, false); (why.Code == SystemEntry.Code) != c.isLeftOut {
 			t.Errorf("%+v: got %q", c, why.Text)
 		}
 	}
