@@ -3,6 +3,7 @@ package receiving
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -115,14 +116,22 @@ func (r *role) issues() []health.Issue {
 	return all
 }
 
-// obstacleIssue describes the entries of an inbox because of which files were rejected. It explains the first of them.
+// obstacleIssue describes the entries of an inbox because of which files were rejected. It explains the first entry for each
+// remedy.
 func obstacleIssue(subject health.Subject, obstacles []inbox.Obstacle) health.Issue {
-	reason := "some files are rejected: " + obstacles[0].Reason
-	if len(obstacles) > 1 {
-		reason += fmt.Sprintf("; files for %d more paths are rejected too, such as %s", len(obstacles)-1, obstacles[1].Path)
+	var reasons, remedies []string
+	for _, o := range obstacles {
+		if !slices.Contains(remedies, o.Remedy) {
+			reasons = append(reasons, o.Reason)
+			remedies = append(remedies, o.Remedy)
+		}
+	}
+	reason := "some files are rejected: " + strings.Join(reasons, "; also, ")
+	if len(obstacles) > len(reasons) {
+		reason += fmt.Sprintf("; %d entries cause rejections in all", len(obstacles))
 	}
 	retry := message.Run("dead retry").With("--all").With("--code", message.Word(httpapi.CodeUnwritable)).Mention()
-	remedy := message.Format("%s; the senders keep the files, and %s on each sender sends the dead letters again", obstacles[0].Remedy, retry)
+	remedy := message.Format("%s; the senders keep the files, and %s on each sender sends the dead letters again", strings.Join(remedies, "; for the next entry, "), retry)
 	return subject.Issue("obstacles", spool.Stuck(spool.CodeDisk, message.Of(reason).OneLine(), remedy))
 }
 
