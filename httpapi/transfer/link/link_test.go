@@ -54,12 +54,12 @@ func TestErrorOfAForeignErrorIsUnknown(t *testing.T) {
 func TestDescribeIsOneSentenceWithOneCause(t *testing.T) {
 	const addr = "10.0.0.7:10089"
 	for want, e := range map[string]*Error{
-		"collector a did not respond in time":                           {Code: CodeNoAnswer, Detail: "no response for 5s", Address: addr},
-		"collector a stopped reading the request, or the link is down":  {Outcome: Unknown, Code: CodeStalled, Address: addr},
-		"delivery to collector a failed: connection closed":             {Code: CodeCut, Detail: "connection closed", Address: addr},
-		"delivery to collector a failed: the name exists (name-taken)":  {Status: 422, Code: "name-taken", Detail: "The name exists"},
-		"delivery to collector a failed: the response was HTTP 502":     {Status: 502, Code: "http"},
-		"collector a is unreachable at 10.0.0.7:10089 (name not found)": {Code: CodeUnreachable, Detail: "name not found", Address: addr},
+		"inbox a did not respond in time":                           {Code: CodeNoAnswer, Detail: "no response for 5s", Address: addr},
+		"inbox a stopped reading the request, or the link is down":  {Outcome: Unknown, Code: CodeStalled, Address: addr},
+		"delivery to inbox a failed: connection closed":             {Code: CodeCut, Detail: "connection closed", Address: addr},
+		"delivery to inbox a failed: the name exists (name-taken)":  {Status: 422, Code: "name-taken", Detail: "The name exists"},
+		"delivery to inbox a failed: the response was HTTP 502":     {Status: 502, Code: "http"},
+		"inbox a is unreachable at 10.0.0.7:10089 (name not found)": {Code: CodeUnreachable, Detail: "name not found", Address: addr},
 	} {
 		if got := e.Describe(message.Collector("a", "")).String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
