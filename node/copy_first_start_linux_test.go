@@ -50,15 +50,26 @@ func TestEditedPathIsCopiedAndThenNeedsItsOwnRecord(t *testing.T) {
 	}
 }
 
-func TestEditedPathWaitsIfFilesCouldRepeat(t *testing.T) {
+func TestMovedDirectoryKeepsItsRecord(t *testing.T) {
 	t.Parallel()
-	simnet.Run(t, "moved directory", func(t *testing.T) {
-		w, hub, _ := copiedForAYear(t)
-		w.must(os.Rename(filepath.Join(hub.dir, "out"), filepath.Join(hub.dir, "moved")))
-		hub.reloadEdited("copy: out,", "copy: moved,")
-		hub.awaitRecordQuestion()
-	})
-	simnet.Run(t, "lost records", func(t *testing.T) {
+	for name, edit := range map[string]func(*resident, string, string){"reload": (*resident).reloadEdited, "restart": (*resident).restartEdited} {
+		simnet.Run(t, name, func(t *testing.T) {
+			w, hub, shop := copiedForAYear(t)
+			time.Sleep(2 * time.Minute) // the record learns that the queue is empty
+			shop.wantNoRepeat("old", func() {
+				w.must(os.Rename(filepath.Join(hub.dir, "out"), filepath.Join(hub.dir, "moved")))
+				nodetest.MustWrite(t, filepath.Join(hub.dir, "moved", "meanwhile"), "3")
+				edit(hub, "copy: out,", "copy: moved,")
+				shop.awaitCopy("meanwhile", "3")
+			})
+			w.awaitOK(hub)
+		})
+	}
+}
+
+func TestEditedPathWaitsIfThePreviousRecordIsLost(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
 		w, hub, _ := copiedForAYear(t)
 		hub.stop()
 		w.must(os.RemoveAll(filepath.Join(hub.dir, "data", "copies")))

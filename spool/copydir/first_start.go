@@ -58,7 +58,7 @@ func (c *Config) checkStart(ctx context.Context, state disk.Dir) error {
 	if err != nil {
 		return err
 	}
-	isFirst, err := c.isFirstStart(ctx, string(replaced))
+	isFirst, err := c.isFirstStart(ctx, state, string(replaced))
 	if err != nil || isFirst {
 		return err
 	}
@@ -76,22 +76,45 @@ func removeFirstStart(state disk.Dir) error {
 	return state.Sync()
 }
 
-// isFirstStart examines a proposal. replaced is the content of its file.
-func (c *Config) isFirstStart(ctx context.Context, replaced string) (bool, error) {
+// isFirstStart examines a proposal. replaced is the content of its file. A directory that has only moved inherits its log.
+func (c *Config) isFirstStart(ctx context.Context, state disk.Dir, replaced string) (bool, error) {
 	if replaced == "" {
 		return c.askNetwork(ctx)
 	}
 	for outbox := range strings.SplitSeq(replaced, "\x00") {
-		previous, err := c.readLogOf(outbox)
-		if err != nil {
+		previous := newLedger(nil)
+		if err := c.readLogOf(outbox, previous.apply); err != nil {
 			c.Logger.Warn("cannot read the record of the previous copied directory", "path", outbox, "err", err)
 			return false, nil
 		}
-		if isMoved, err := c.hasRecordedFile(ctx, previous); isMoved || err != nil {
+		isMoved, err := c.hasRecordedFile(ctx, previous)
+		if err != nil {
 			return false, err
+		}
+		if isMoved {
+			return true, c.inheritLog(state, outbox)
 		}
 	}
 	return true, nil
+}
+
+// inheritLog copies the log of another outbox. The queues stay there, so the copier continues as after a restore.
+func (c *Config) inheritLog(state disk.Dir, outbox string) error {
+	log, err := replaceLog(state, func(log *logFile) error {
+		var writeErr error
+		readErr := c.readLogOf(outbox, func(t *transaction) {
+			if writeErr != nil {
+				return
+			}
+			writeErr = log.append(t)
+		})
+		return errors.Join(readErr, writeErr)
+	})
+	if err != nil {
+		return err
+	}
+	c.Logger.Info("the copied directory has moved, and keeps its record", "dir", c.Dir)
+	return log.file.Close()
 }
 
 func (c *Config) askNetwork(ctx context.Context) (bool, error) {
@@ -105,25 +128,24 @@ func (c *Config) askNetwork(ctx context.Context) (bool, error) {
 	return isFirst, nil
 }
 
-// readLogOf loads the log of another outbox, and changes nothing there.
-func (c *Config) readLogOf(outbox string) (*ledger, error) {
+// readLogOf visits the transactions in the log of another outbox, and changes nothing there.
+func (c *Config) readLogOf(outbox string, visit func(*transaction)) error {
 	dir, err := c.OpenOutbox(outbox)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = dir.Close() }() // it was only read
 	state, err := dir.Sub(stateName, false)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = state.Close() }() // it was only read
 	log, err := state.Open(logName)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = log.Close() }() // it was only read
-	l := newLedger(nil)
-	return l, eachTransaction(io.NewSectionReader(log, 0, log.Opened().Size), l.apply)
+	return eachTransaction(io.NewSectionReader(log, 0, log.Opened().Size), visit)
 }
 
 // hasRecordedFile reports whether the copied directory has a file with the name and the stamp of a record. Only the
