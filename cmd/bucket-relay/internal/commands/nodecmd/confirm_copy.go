@@ -56,7 +56,7 @@ func (a *copyAnswer) confirm(ctx context.Context, c *cli.Call, configPath string
 		return cli.Usage(fmt.Errorf("%s has lost the record of its sent and skipped files; nothing was changed\n"+
 			"Give one answer: --skip-existing sends none of its present files, --since TIME the newer files, and --yes all of them", u.Copy))
 	}
-	write, effect := copydir.SendExisting, "all its files are sent again"
+	write, effect := copydir.SendExisting, "all its files are sent again, except the files that an inbox with `tree` or `replace` already has"
 	if !a.yes {
 		skipped := setup.ExistingOf(node.Config, u)
 		files, err := a.selectSkipped(ctx, &skipped)

@@ -23,7 +23,7 @@ import (
 const maxSilence = 2 * time.Minute
 
 var (
-	errTimeout = errors.New("the timeout has passed before all files were delivered; the node continues to send them")
+	errTimeout = errors.New("the timeout has passed before all files were delivered; the node keeps trying")
 	errSilent  = errors.New("the node has stopped responding")
 )
 
