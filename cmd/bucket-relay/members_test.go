@@ -74,8 +74,8 @@ func TestRemoveWarnsAboutTheQueuesOfTheNodesCollectors(t *testing.T) {
 	})
 	got := f.runAt(t, "remove", "n3")
 	got.check(t, 0, "node n3 is removed")
-	got.checkStderr(t, "warning: this removes collector sales on n3;")
-	got.checkStderr(t, "no later file is queued for these collectors")
+	got.checkStderr(t, "warning: this removes inbox sales on n3;")
+	got.checkStderr(t, "no later file is queued for these inboxes")
 	got.checkStderr(t, "goes from 3 voters to 1, and then tolerates the loss of 0 voters")
 }
 

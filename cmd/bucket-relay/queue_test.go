@@ -83,8 +83,8 @@ func TestQueueRejectsAmbiguousAndUnknownNames(t *testing.T) {
 		{[]string{"y@c1"}, 1, `there is no queue "y@c1"`},
 		{[]string{""}, 1, `there is no queue ""`},
 		{[]string{"x@c1", "--outbox", "o2"}, 1, `there is no queue "x@c1"`},
-		{[]string{"c1", "--to", "@c2"}, 2, "want a collector of cluster x, CLUSTER@COLLECTOR or CLUSTER@"},
-		{[]string{"c1", "--to", ""}, 2, "want a collector"}, // an unset variable in a script
+		{[]string{"c1", "--to", "@c2"}, 2, "want an inbox of cluster x, CLUSTER@COLLECTOR or CLUSTER@"},
+		{[]string{"c1", "--to", ""}, 2, "want an inbox"}, // an unset variable in a script
 		{nil, 2, "got 0 arguments; usage: bucket-relay queue move "},
 	} {
 		got := f.runAt(t, append([]string{"queue", "move"}, tc.args...)...)
@@ -123,7 +123,7 @@ func TestQueueChangesReportDeliveredFiles(t *testing.T) {
 	})
 	got := f.runAt(t, "queue", "move", "gone")
 	got.check(t, 0, "12 files moved, 5 of them already delivered")
-	got.checkStderr(t, "this includes 5 files that the collector has received", "flagged as possible duplicates")
+	got.checkStderr(t, "this includes 5 files that the inbox has received", "flagged as possible duplicates")
 	got = f.runAt(t, "queue", "drop", "gone", "--yes")
 	got.check(t, 0, "12 files dropped permanently, 5 of them already delivered")
 	got.checkStderr(t, "this outbox has the last copy")

@@ -47,7 +47,7 @@ func (c Config) FindWarnings() Problems {
 		if c.File == "" {
 			remedy = message.Of("list them in a configuration file, and start the node with --config")
 		}
-		ps.Add(Position{file: c.File}, remedy, "no uploaders or collectors are configured")
+		ps.Add(Position{file: c.File}, remedy, "no outboxes or inboxes are configured")
 	}
 	c.pathWarnings(ps)
 	c.networkWarnings(ps)

@@ -103,7 +103,7 @@ func TestLoadWithoutAFileWarns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0].Message, "no uploaders or collectors") {
+	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0].Message, "no outboxes or inboxes") {
 		t.Errorf("Warnings = %v", c.Warnings)
 	}
 }

@@ -182,7 +182,7 @@ func TestThreeHostsNeedOnlyOneLineOfStart(t *testing.T) {
 	n3.start(start)
 	for _, h := range all {
 		h.await(curl, `"failure_tolerance": ?1`)
-		h.await("bucket-relay status --check", `^BUCKET-RELAY OK.*\nadvice: no uploaders.*\n$`)
+		h.await("bucket-relay status --check", `^BUCKET-RELAY OK.*\nadvice: no outboxes.*\n$`)
 	}
 	n2.await("curl -s -w '%{http_code}' http://n3:10088/v1/health", `40[13]$`)
 

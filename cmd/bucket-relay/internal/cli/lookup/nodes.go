@@ -39,7 +39,7 @@ func CollectorsOfNode(ctx context.Context, c *httpapi.Client, node string) (foun
 	for name, cluster := range table.Clusters {
 		for _, m := range cluster.Collectors {
 			if m.Node != "" && (m.Node == node || strings.EqualFold(nodes[m.Node], node)) {
-				found = append(found, "collector "+httpapi.ShortName(httpapi.CollectorName(name, cmp.Or(nodes[m.Node], node))))
+				found = append(found, "inbox "+httpapi.ShortName(httpapi.CollectorName(name, cmp.Or(nodes[m.Node], node))))
 			}
 		}
 	}

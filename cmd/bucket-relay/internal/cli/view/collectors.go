@@ -24,7 +24,7 @@ func WithID(name, id string, wide bool) string {
 // WarnOfRemovedCollectors says what happens to the files for the result of CollectorsOfNode.
 func WarnOfRemovedCollectors(c *cli.Call, w io.Writer, lost []string) {
 	if len(lost) > 0 {
-		fmt.Fprintf(w, "warning: this removes %s; in mode all, in an ordered outbox or without another collector, the files that wait for a removed collector stay stuck at their senders\n"+
+		fmt.Fprintf(w, "warning: this removes %s; in mode all, in an ordered outbox or without another inbox, the files that wait for a removed inbox stay stuck at their senders\n"+
 			"to find them, run %s on each member and %s; both show the next step\n",
 			console.Printable(strings.Join(lost, ", ")), cli.Suggest("queue", "ls"), c.Suggest("sites", "--problems"))
 	}

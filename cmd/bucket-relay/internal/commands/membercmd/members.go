@@ -125,17 +125,17 @@ func NewRemove() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a member that is down permanently",
-		Long: `Remove a node that will not return, and its collectors, from the network. NODE
+		Long: `Remove a node that will not return, and its inboxes, from the network. NODE
 is a name or a node id. To remove a running node, use
 'bucket-relay leave --addr ADDRESS' instead. To remove a site, use
 'bucket-relay sites rm'.
 
-The files that are queued for the node's collectors are not lost. They go to
-other collectors of the cluster, or stay in queues that 'bucket-relay queue ls'
+The files that are queued for the node's inboxes are not lost. They go to
+other inboxes of the cluster, or stay in queues that 'bucket-relay queue ls'
 shows as stuck on each sender. 'bucket-relay sites --problems' lists the sites
 with such a queue. See 'bucket-relay collectors rm --help'.
 
-No later file is queued for these collectors, so a node that returns has a gap.
+No later file is queued for these inboxes, so a node that returns has a gap.
 To keep its inboxes, start a new node with its name instead.
 
 The removal is rejected if the remaining voters would have no quorum. After
@@ -152,7 +152,7 @@ itself only if it has no inbox and adds no failure tolerance.`,
 		}
 		view.WarnOfRemovedCollectors(c, c.Stderr, lost)
 		if len(lost) > 0 {
-			fmt.Fprintln(c.Stderr, "warning: no later file is queued for these collectors, even if the node returns")
+			fmt.Fprintln(c.Stderr, "warning: no later file is queued for these inboxes, even if the node returns")
 		}
 		if voters, remaining := votersAround(before.Members, c.Args[0]); remaining < voters {
 			fmt.Fprintf(c.Stderr, "warning: the network goes from %d voters to %d, and then tolerates the loss of %s; add a member\n",

@@ -63,7 +63,7 @@ that is not 10090:
 
 A node that has only --join never forms a new network.
 
-To run a site, which reads the table of collectors over HTTP without
+To run a site, which reads the table of inboxes over HTTP without
 becoming a member, list some members in the configuration file:
 
   network: { servers: [http://n1:10088, http://n2:10088] }

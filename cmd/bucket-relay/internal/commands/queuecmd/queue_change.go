@@ -18,39 +18,39 @@ import (
 
 // siteQueueHelp ends the help of the commands that can change a site's queue.
 const siteQueueHelp = `On a member, --site changes a queue of a site. A site permits this if the
-queue's collector has left the table, unless the site has 'managed: false'.`
+queue's inbox has left the table, unless the site has 'managed: false'.`
 
 func newQueueMove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move QUEUE [--to COLLECTOR]",
-		Short: "Move a queue's files to another collector",
-		Long: `Move the files of a queue to another collector. Without --to, the files are
+		Short: "Move a queue's files to another inbox",
+		Long: `Move the files of a queue to another inbox. Without --to, the files are
 routed again by the current rules, as if they were new. A file that is also
-addressed to other clusters goes to another collector of this queue's cluster.
-In a cluster of mode all, files that the other collectors also receive need --to.
+addressed to other clusters goes to another inbox of this queue's cluster.
+In a cluster of mode all, files that the other inboxes also receive need --to.
 
-For an ordered queue, drain the collector and omit --to. The files then keep
+For an ordered queue, drain the inbox and omit --to. The files then keep
 their order, and no file is moved past a file that cannot be routed.
 
 QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
-collector's id or the cluster alone is enough if it matches only one queue.
+inbox's id or the cluster alone is enough if it matches only one queue.
 --to accepts these forms, where COLLECTOR is a node or an id:
 
-  COLLECTOR           a collector of the same cluster
-  CLUSTER@COLLECTOR   a collector of another cluster
-  CLUSTER@            any collector of that cluster
+  COLLECTOR           an inbox of the same cluster
+  CLUSTER@COLLECTOR   an inbox of another cluster
+  CLUSTER@            any inbox of that cluster
 
-The new collector receives all the files. In a cluster of mode all, it may
+The new inbox receives all the files. In a cluster of mode all, it may
 already have some of them, and publishes those again under new names. If no
-collector needs the files, use 'bucket-relay queue drop' instead.
+inbox needs the files, use 'bucket-relay queue drop' instead.
 
 Files that are in flight, or that arrive while the command runs, stay in the
 queue. Run the command again to move them. If a receipt was lost, the old
-collector may already have a file, and both collectors then publish it.
+inbox may already have a file, and both inboxes then publish it.
 
 Files that are delivered and not processed ('acknowledge: processed') move too.
 They also stay in the old inbox, so they are flagged as possible duplicates.
-Files that have already failed over to a working collector are not moved.
+Files that have already failed over to a working inbox are not moved.
 
 ` + siteQueueHelp,
 		Example: `  sudo bucket-relay queue move files@b --dry-run
@@ -59,7 +59,7 @@ Files that have already failed over to a working collector are not moved.
 	}
 	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, confirmed: true,
 		ifDelivered: "the destination gets such files too, flagged as possible duplicates"}
-	cmd.Flags().StringVar(&q.to, "to", "", "destination collector or cluster (default: route the files again)")
+	cmd.Flags().StringVar(&q.to, "to", "", "destination inbox or cluster (default: route the files again)")
 	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(queueTargets))
 	return q.command(cmd)
 }
@@ -141,7 +141,7 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 		return cli.Show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
 			fmt.Fprintf(w, "this would %s\n", what)
 			if found.Left > 0 { // in a dry run, only files also queued for other collectors
-				fmt.Fprintf(w, "%s would stay, because files that other collectors also receive cannot be routed again; use --to\n", console.Count(found.Left, "file", "files"))
+				fmt.Fprintf(w, "%s would stay, because files that other inboxes also receive cannot be routed again; use --to\n", console.Count(found.Left, "file", "files"))
 			}
 		})
 	}
@@ -188,12 +188,12 @@ func (q *queueChange) describe(ctx context.Context, c *cli.Call, queue httpapi.Q
 func (q *queueChange) warn(c *cli.Call, queue httpapi.Queue, found httpapi.QueueChanged) {
 	w := c.Stderr
 	if found.Delivered > 0 {
-		fmt.Fprintf(w, "warning: this includes %s that the collector has received and is not known to have processed; %s\n",
+		fmt.Fprintf(w, "warning: this includes %s that the inbox has received and is not known to have processed; %s\n",
 			console.Count(found.Delivered, "file", "files"), q.ifDelivered)
 	}
 	if found.AtStandIns > 0 {
 		fmt.Fprintf(w, "no move is needed for %s failed over to %s; the queue retains such files until they are processed\n",
-			console.Count(found.AtStandIns, "file that has", "files that have"), console.Printable(cmp.Or(queue.Retained.StandIns, "another collector")))
+			console.Count(found.AtStandIns, "file that has", "files that have"), console.Printable(cmp.Or(queue.Retained.StandIns, "another inbox")))
 	}
 	if queue.Ordered && q.verb == "move" && found.Files > 0 {
 		fmt.Fprintln(w, "warning: the queue is ordered; the moved files may be processed before earlier files that are still unread in the old inbox")
@@ -226,9 +226,9 @@ func (q *queueChange) report(c *cli.Call, queue httpapi.Queue, found httpapi.Que
 func (q *queueChange) whyUnchanged(queue httpapi.Queue, allShared bool) string {
 	switch {
 	case allShared:
-		return "files that other collectors also receive cannot be routed again; use --to"
+		return "files that other inboxes also receive cannot be routed again; use --to"
 	case q.verb == "move" && q.to == "" && queue.Ordered:
-		return "drain the collector, check that the rules lead to an active collector, and run the command again; " +
+		return "drain the inbox, check that the rules lead to an active inbox, and run the command again; " +
 			"if the files still stay, the rules cannot route the first of them, so use --to"
 	case q.verb == "move" && q.to == "":
 		return "run the command again, and if they still stay, the rules cannot route them, so use --to"

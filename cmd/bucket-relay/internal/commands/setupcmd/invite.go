@@ -49,7 +49,7 @@ With --replace, the invitation is for the next device of an existing site, even 
 revoked one. It has the site's current rights and options, and those that --send
 and --collect add. All other tokens of the site are revoked at once, so run the
 command when the old device is no longer needed. Files for the site wait until
-the new device starts and takes over its name and its collectors. The network
+the new device starts and takes over its name and its inboxes. The network
 does not know the old device's directories or its --server addresses, so give
 them again.
 
