@@ -56,8 +56,9 @@ func TestReleasedRecordSelectsTheFilesOfAClosedOutbox(t *testing.T) {
 		unpackReleased(t, rel, w.dir)
 		n, closed := w.node("selective", w.inbox("selected", "selected")), w.mkdir("out-selective")
 		w.forgetMounts(filepath.Join(n.dataDir(), "outboxes.json"))
-		unsent := []string{"a.csv", "a.csv.done", "Thumbs.db"}
-		w.writeEntries(closed, append(unsent, "draft-1.csv", "other.txt")...)
+		unsent := []string{"a.csv", "Thumbs.db"}
+		leftOut := []string{"a.csv.done", "draft-1.csv", "other.txt", "b.csv.part"} // without done-files, the last would wait
+		w.writeEntries(closed, append(unsent, leftOut...)...)
 		n.startReady()
 		n.awaitQueued(closed+" (closed)", len(unsent))
 	})
