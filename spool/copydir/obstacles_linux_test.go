@@ -65,8 +65,9 @@ func TestObstacleDoesNotFillTheBuffer(t *testing.T) {
 		head := r.ledger.head
 		r.scan()
 		r.start()
-		if dead := r.box.Stats().Dead; dead != 4 || r.ledger.head != head {
-			t.Errorf("got %d dead letters and %d new entries, want one buffer and none", dead, r.ledger.head-head)
+		// The first dead letter is less than half a buffer. The copier may fill its place before the second exists.
+		if dead := r.box.Stats().Dead; dead < 4 || dead > 5 || r.ledger.head != head {
+			t.Errorf("got %d dead letters and %d new entries, want 4 or 5 and none", dead, r.ledger.head-head)
 		}
 		r.wantStatus("one delivered file", func(s Status) bool { return s.Account.Delivered.Files == 1 })
 
