@@ -82,9 +82,10 @@ func TestReleasedNetworkStateIsKept(t *testing.T) {
 		for range 2 {
 			startAll(nodes...)
 			for i, n := range nodes {
-				if got := n.status(); got.NodeID != want[i].NodeID || got.NetworkID != want[i].NetworkID {
-					t.Errorf("%s is %+v, was %+v", n.name, got, want[i])
-				}
+				nodetest.Within(t, waitLimit, n.name+" has its identity", func() (bool, string) {
+					got := n.status() // empty if the request has timed out
+					return got.NodeID == want[i].NodeID && got.NetworkID == want[i].NetworkID, fmt.Sprintf("%+v, was %+v", got, want[i])
+				})
 				for j, seen := range nodes {
 					nodetest.Within(t, waitLimit, n.name+" knows the collector of "+seen.name, func() (bool, string) {
 						c, ok := n.collector(want[j].collector)
