@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 )
 
@@ -109,6 +110,25 @@ func TestOnlyTheFirstDeviceOfASiteStartsWithoutARecord(t *testing.T) {
 			if got := hub.call("DELETE /v1/sites/" + first + "?force=true"); !strings.HasPrefix(got, "20") {
 				t.Fatal(got)
 			}
+			lab.start()
+		})
+		lab.awaitRecordQuestion()
+	})
+}
+
+func TestAnyMemberKnowsTheEarlierDeviceOfASite(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newWorld(t, "hub", "n2", "n3")
+		hub := w.members[0]
+		lab := w.addJoinedCopier(w.siteToken("lab"), ", send_existing: true")
+		mustDrop(t, lab.dir, "one", "1")
+		hub.awaitCopy("one", "1")
+
+		hub.wantNoRepeat("one", func() {
+			lab.stopAndWipe()
+			lab.editSettings("https://hub:10088", "https://n2:10088")
 			lab.start()
 		})
 		lab.awaitRecordQuestion()
