@@ -273,7 +273,7 @@ export async function revokeSite(site) {
     notify(`Cannot revoke ${site.name}: ${err.message}`, true);
     return;
   }
-  const fate = (inbox) => p(inbox.fails_over ? `The other inboxes of ${inbox.cluster} take over its files, except those of ordered outboxes.`
+  const fate = (inbox) => p(inbox.fails_over ? `The other inboxes of ${inbox.cluster} take over its files, but files from ordered outboxes wait.`
     : `Files for ${shortName(`${inbox.cluster} on ${site.name}`)} wait at their senders until a new device takes over.`);
   confirm({
     title: `Revoke ${site.name}?`, button: 'Revoke the site', danger: true,

@@ -18,7 +18,7 @@ func PrintFateOfFiles(c *cli.Call, w io.Writer, s httpapi.RevokedSite, waiting W
 	for _, inbox := range s.Inboxes {
 		fate := "new files wait at their senders until a new device takes over"
 		if inbox.FailsOver {
-			fate = "the cluster's other inboxes take over its files, except those of ordered outboxes"
+			fate = "the cluster's other inboxes take over its files, but files from ordered outboxes wait"
 		}
 		fmt.Fprintf(w, "  %s: %s%s\n", httpapi.ShortName(httpapi.CollectorName(inbox.Cluster, s.Name)), waiting.describe(inbox.Collector), fate)
 	}
