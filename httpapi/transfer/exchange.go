@@ -61,6 +61,7 @@ type exchange struct {
 	timer  *dial.StallTimer
 
 	try       atomic.Pointer[try] // nil until the transport has chosen a connection
+	hasConn   atomic.Bool         // see hasConnKey
 	exposed   atomic.Bool         // the peer may have part of the body, or all of an empty one
 	left      atomic.Int64        // body bytes that the transport has not read yet
 	written   atomic.Bool         // the whole request is written to the connection; may be long after left is 0
@@ -94,7 +95,8 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 	if err != nil {
 		return x.failed(req.Host, err)
 	}
-	x.resp, err = x.roundTrip(via, req.WithContext(httptrace.WithClientTrace(x.ctx, x.trace())))
+	traced := httptrace.WithClientTrace(context.WithValue(x.ctx, hasConnKey{}, &x.hasConn), x.trace())
+	x.resp, err = x.roundTrip(via, req.WithContext(traced))
 	if err != nil {
 		return x.failed(req.Host, err)
 	}
@@ -255,8 +257,12 @@ func (x *exchange) WriteTo(w io.Writer) (int64, error) {
 // writing have their own timeouts.
 func (x *exchange) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
-		GetConn: func(string) { x.timer.Stop() },
+		GetConn: func(string) {
+			x.hasConn.Store(false)
+			x.timer.Stop()
+		},
 		GotConn: func(c httptrace.GotConnInfo) {
+			x.hasConn.Store(true)
 			outdated := x.peer.checkConn(c, x.access)
 			x.repeated.Store(x.exposed.Load())
 			x.try.Store(&try{conn: dial.Of(c.Conn), retired: outdated || dial.CloseIfRetired(c), continued: make(chan struct{})})
