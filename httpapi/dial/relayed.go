@@ -23,6 +23,8 @@ const (
 // Route opens a connection to address, which is host:port, in place of d.Dial. It may connect
 // through intermediaries, and must apply the timeouts of d. An error is a [*net.OpError]. A nil
 // Route connects directly.
+//
+// ctx has the trace hooks of the HTTP request that needs the connection. A Route must not use it for requests of its own.
 type Route func(ctx context.Context, d Dialer, address string) (net.Conn, error)
 
 // Dial calls r, or d.Dial if r is nil. An error wraps a [*net.OpError]; see also [FailedNearby].

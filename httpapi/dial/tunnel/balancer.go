@@ -89,7 +89,7 @@ func (l *listing) ask(ctx context.Context, from origin) (httpapi.Parked, error) 
 	case <-ctx.Done():
 		return httpapi.Parked{}, ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), listTimeout) // a canceled request would close its connection
+	ctx, cancel := listContext()
 	defer cancel()
 	return l.client.Parked(ctx, from.node, from.via)
 }

@@ -135,7 +135,7 @@ func (g *Gateway) openSite(ctx context.Context, d dial.Dialer, to destination, h
 		err = unreachable("the site has no open tunnel; if it does not set network.tunnel, run the command on its host")
 	}
 	if !h.local {
-		g.others.search(ctx, slices.Collect(maps.Values(g.cfg.Members())), to.site, func(member string) bool {
+		g.others.search(slices.Collect(maps.Values(g.cfg.Members())), to.site, func(member string) bool {
 			var failure error
 			conn, failure = connectAt(ctx, g.cfg.Access, member, d, to.address, hop{local: true})
 			if moved, ok := errors.AsType[movedError](failure); ok {

@@ -40,7 +40,7 @@ type listing struct {
 
 // search calls try with each member that lists the site, until try returns true. It first uses the
 // known lists, and then fetches the lists that are old.
-func (f *siteFinder) search(ctx context.Context, members []string, node string, try func(member string) bool) {
+func (f *siteFinder) search(members []string, node string, try func(member string) bool) {
 	listings, tried := f.listingsOf(members), map[string]bool{}
 	succeeds := func(member string) bool {
 		if tried[member] || !listings[member].has(node) {
@@ -57,7 +57,7 @@ func (f *siteFinder) search(ctx context.Context, members []string, node string, 
 	fetched := make(chan string, len(listings))
 	for member, l := range listings {
 		go func() { // ends within listTimeout, and its result serves later searches
-			l.refresh(context.WithoutCancel(ctx), listAge+time.Duration(len(members))*listAgePerMember)
+			l.refresh(listAge + time.Duration(len(members))*listAgePerMember)
 			fetched <- member
 		}()
 	}
@@ -97,7 +97,7 @@ func (l *listing) has(node string) bool {
 }
 
 // refresh fetches the list if it is older than maxAge. A member that does not respond has no sites.
-func (l *listing) refresh(ctx context.Context, maxAge time.Duration) {
+func (l *listing) refresh(maxAge time.Duration) {
 	l.fetching.Lock()
 	defer l.fetching.Unlock()
 	l.mu.Lock()
@@ -106,7 +106,7 @@ func (l *listing) refresh(ctx context.Context, maxAge time.Duration) {
 	if fresh {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := listContext()
 	defer cancel()
 	got, err := l.client.Tunnels(ctx, version)
 	l.mu.Lock()
@@ -115,6 +115,13 @@ func (l *listing) refresh(ctx context.Context, maxAge time.Duration) {
 	if err != nil || got.Version != version {
 		l.known = got
 	}
+}
+
+// listContext returns the context of a request to another member. It does not derive from the caller's context, which
+// belongs to the dial of another HTTP request. That request's trace hooks and timers would follow the wrong connection.
+// A cancellation would also close the connection to the member.
+func listContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.Background(), listTimeout)
 }
 
 // close closes the idle connections. The connection of a request in flight is closed when it becomes idle.
