@@ -14,100 +14,109 @@ import (
 // connection that is ready. If that is an older connection, the dial continues as a spare. The next request would
 // start yet another dial, so a slow handshake would lead to more connections than requests. This file lets that
 // request take over the spare dial instead.
+//
+// A request reports its connection shortly after the transport has chosen it. A dial in that interval finds no spare,
+// and may open one connection too many.
 
-// errTakenOver ends a dial whose request has another connection. The transport ignores it.
-var errTakenOver = errors.New("another request has taken over the dial")
+// errDialNotNeeded ends the dial of a request that no longer waits for it. The transport therefore drops the error.
+var errDialNotNeeded = errors.New("the request no longer needs this dial")
 
-// hasConnKey is the context key of an *atomic.Bool, which reports whether the request has a connection. Only requests
+// waitsKey is the context key of an *atomic.Bool, which reports whether the request waits for a connection. Only requests
 // with this value take over dials, or give them up.
-type hasConnKey struct{}
+type waitsKey struct{}
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // reuseSpareDials makes the requests of t take over spare dials.
 func reuseSpareDials(t *http.Transport) {
-	t.DialContext = newDialer(t.DialContext).dial
+	t.DialContext = newDialTracker(t.DialContext).dial
 	if t.DialTLSContext != nil {
-		t.DialTLSContext = newDialer(t.DialTLSContext).dial
+		t.DialTLSContext = newDialTracker(t.DialTLSContext).dial
 	}
 }
 
-// dialer tracks the calls of a dial function. It is safe for concurrent use.
-type dialer struct {
+// dialTracker tracks the calls of a dial function. It is safe for concurrent use.
+type dialTracker struct {
 	connect dialFunc
 
 	mu      sync.Mutex                // guards pending and the fields of its elements
 	pending map[string][]*pendingDial // by address
 }
 
-// pendingDial is a dial in progress. Its fields describe the request that gets the connection.
+// pendingDial is a dial in progress. Its owner is the request that has started it, or the last request to take it over.
 type pendingDial struct {
-	hasConn *atomic.Bool
-	taker   chan net.Conn // nil unless the request has taken the dial over
+	ownerWaits *atomic.Bool
+	handoff    chan<- dialResult // leads to an owner that has taken the dial over; otherwise nil
 }
 
-func newDialer(connect dialFunc) *dialer {
-	return &dialer{connect: connect, pending: map[string][]*pendingDial{}}
+type dialResult struct {
+	conn net.Conn
+	err  error
+	// wasCanceled reports that CloseIdleConnections has ended the dial, because its first owner had stopped waiting.
+	wasCanceled bool
 }
 
-// dial returns the connection of a spare dial if there is one. If that dial fails, the request makes its own attempt.
-func (d *dialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	hasConn, ok := ctx.Value(hasConnKey{}).(*atomic.Bool)
+func newDialTracker(connect dialFunc) *dialTracker {
+	return &dialTracker{connect: connect, pending: map[string][]*pendingDial{}}
+}
+
+// dial returns the result of a spare dial if there is one, and otherwise connects.
+func (d *dialTracker) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	waits, ok := ctx.Value(waitsKey{}).(*atomic.Bool)
 	if !ok {
 		return d.connect(ctx, network, address)
 	}
-	if conn := d.awaitSpare(address, hasConn); conn != nil {
-		return conn, nil
+	if handoff := d.takeOver(address, waits); handoff != nil {
+		r := <-handoff
+		needsOwnDial := r.wasCanceled && waits.Load()
+		if !needsOwnDial {
+			return r.conn, r.err
+		}
 	}
-	if hasConn.Load() {
-		return nil, errTakenOver
-	}
-	own := d.add(address, hasConn)
+	own := d.add(address, waits)
 	conn, err := d.connect(ctx, network, address)
-	taker := d.remove(address, own)
-	if taker == nil {
-		return conn, err
+	if handoff := d.remove(address, own); handoff != nil {
+		handoff <- dialResult{conn: conn, err: err, wasCanceled: err != nil && ctx.Err() != nil}
+		return nil, errDialNotNeeded
 	}
-	if err == nil {
-		taker <- conn
-	}
-	close(taker)
-	return nil, errTakenOver
+	return conn, err
 }
 
-// awaitSpare takes over a spare dial, and waits for its connection. It returns nil if there is no such dial, if the dial
-// fails, or if a later request takes it over in turn.
-func (d *dialer) awaitSpare(address string, hasConn *atomic.Bool) net.Conn {
-	d.mu.Lock()
-	i := slices.IndexFunc(d.pending[address], func(p *pendingDial) bool { return p.hasConn.Load() })
-	if i < 0 {
-		d.mu.Unlock()
-		return nil
-	}
-	spare, result := d.pending[address][i], make(chan net.Conn, 1)
-	if spare.taker != nil {
-		close(spare.taker)
-	}
-	*spare = pendingDial{hasConn: hasConn, taker: result}
-	d.mu.Unlock()
-	return <-result
-}
-
-func (d *dialer) add(address string, hasConn *atomic.Bool) *pendingDial {
+// takeOver makes a request the owner of a spare dial, and returns the channel for the result. It returns nil if there
+// is no spare dial.
+func (d *dialTracker) takeOver(address string, waits *atomic.Bool) <-chan dialResult {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := &pendingDial{hasConn: hasConn}
+	for _, p := range d.pending[address] {
+		if p.ownerWaits.Load() {
+			continue
+		}
+		if p.handoff != nil {
+			p.handoff <- dialResult{err: errDialNotNeeded}
+		}
+		handoff := make(chan dialResult, 1) // gets one result, so a send never blocks
+		p.handoff = handoff
+		p.ownerWaits = waits
+		return handoff
+	}
+	return nil
+}
+
+func (d *dialTracker) add(address string, waits *atomic.Bool) *pendingDial {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := &pendingDial{ownerWaits: waits}
 	d.pending[address] = append(d.pending[address], p)
 	return p
 }
 
-// remove forgets a dial that has ended, and returns its taker.
-func (d *dialer) remove(address string, p *pendingDial) chan net.Conn {
+// remove forgets a dial that has ended, and returns its handoff.
+func (d *dialTracker) remove(address string, p *pendingDial) chan<- dialResult {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.pending[address] = slices.DeleteFunc(d.pending[address], func(other *pendingDial) bool { return other == p })
 	if len(d.pending[address]) == 0 {
 		delete(d.pending, address)
 	}
-	return p.taker
+	return p.handoff
 }

@@ -24,16 +24,15 @@ const (
 
 // slowDialRig is a client whose dials take much longer than its requests.
 type slowDialRig struct {
-	t        *testing.T
-	client   *Client
-	to       link.Endpoint
-	offer    link.Offer
-	dials    atomic.Int32
-	requests sync.WaitGroup
+	t      *testing.T
+	client *Client
+	to     link.Endpoint
+	offer  link.Offer
+	dials  atomic.Int32
+	isDown atomic.Bool // dials fail
 }
 
-// newSlowDialRig returns a rig with one idle connection. If failing is positive, the dial with that number fails.
-func newSlowDialRig(t *testing.T, failing int32) *slowDialRig {
+func newSlowDialRig(t *testing.T, secure secureFunc) *slowDialRig {
 	r := &slowDialRig{t: t, offer: offerOf("a", []byte("text"))}
 	receipt := mustJSON(t, receiptOf(r.offer))
 	r.to = serveFunc(t, func(w http.ResponseWriter, req *http.Request) {
@@ -42,61 +41,85 @@ func newSlowDialRig(t *testing.T, failing int32) *slowDialRig {
 		w.WriteHeader(http.StatusCreated)
 		_, _ = w.Write(receipt)
 	})
-	route := func(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
-		n := r.dials.Add(1)
-		time.Sleep(slowDial)
-		if n == failing {
-			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: errors.New("no route")}
-		}
-		return d.Dial(ctx, address)
-	}
-	r.client = newClientWith(t, ClientConfig{Access: httpapi.Access{Route: route}})
-	r.put()
+	r.client = newClientWith(t, ClientConfig{Access: httpapi.Access{Route: r.route, Secure: secure}})
 	return r
 }
 
-func (r *slowDialRig) put() {
+func (r *slowDialRig) route(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
+	r.dials.Add(1)
+	select {
+	case <-ctx.Done():
+	case <-time.After(slowDial):
+	}
+	if ctx.Err() != nil || r.isDown.Load() {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: errors.New("no route")}
+	}
+	return d.Dial(ctx, address)
+}
+
+func (r *slowDialRig) mustPut() {
 	if _, err := r.client.Put(r.t.Context(), r.to, r.offer); err != nil {
 		r.t.Error(err)
 	}
 }
 
-// keepSending starts senders that each make one request after the other.
-func (r *slowDialRig) keepSending(senders, requestsEach int) {
-	for range senders {
-		r.requests.Go(func() {
-			for range requestsEach {
-				r.put()
-				time.Sleep(time.Millisecond) // a waiting request learns that it has got the connection
-			}
-		})
-		time.Sleep(slowResponse / 10)
+// leaveSpareDial makes a request that ends halfway through its dial.
+func (r *slowDialRig) leaveSpareDial() {
+	ctx, cancel := context.WithTimeout(r.t.Context(), slowDial/2)
+	defer cancel()
+	if _, err := r.client.Put(ctx, r.to, r.offer); err == nil {
+		r.t.Fatal("the request has succeeded without a connection")
 	}
 }
 
-// finish waits for the requests and their dials, and returns the number of dials.
-func (r *slowDialRig) finish() int32 {
-	r.requests.Wait()
-	time.Sleep(2 * slowDial)
-	return r.dials.Load()
+func (r *slowDialRig) wantDials(want int32) {
+	r.t.Helper()
+	if got := r.dials.Load(); got != want {
+		r.t.Errorf("got %d dials, want %d", got, want)
+	}
 }
 
-func TestSlowDialsOpenNoMoreConnectionsThanRequestsInFlight(t *testing.T) {
+func TestSlowDialsOpenOneConnectionForEachSender(t *testing.T) {
+	const senders, requestsEach = 3, 12
+	for name, secure := range map[string]secureFunc{"http": nil, "https": unsecured} {
+		simnet.Run(t, name, func(t *testing.T) {
+			r := newSlowDialRig(t, secure)
+			r.mustPut()
+			var running sync.WaitGroup
+			for range senders {
+				running.Go(func() {
+					for range requestsEach {
+						r.mustPut()
+						time.Sleep(time.Millisecond) // a waiting request reports that it has got the connection
+					}
+				})
+				time.Sleep(slowResponse / 10)
+			}
+			running.Wait()
+			r.wantDials(senders)
+		})
+	}
+}
+
+func TestRequestFailsWithTheSpareDial(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
-		r := newSlowDialRig(t, 0)
-		r.keepSending(3, 12)
-		if got := r.finish(); got != 3 {
-			t.Errorf("three senders caused %d dials", got)
+		r := newSlowDialRig(t, nil)
+		r.isDown.Store(true)
+		r.leaveSpareDial()
+		_, err := r.client.Put(t.Context(), r.to, r.offer)
+		if err == nil || link.ErrorOf(err).Code != link.CodeUnreachable {
+			t.Errorf("got %v, want the error of the dial", err)
 		}
+		r.wantDials(1)
 	})
 }
 
-func TestRequestDialsAgainIfTheSpareDialFails(t *testing.T) {
+func TestCloseDoesNotEndARequestThatWaitsForASpareDial(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
-		r := newSlowDialRig(t, 2)
-		r.keepSending(2, 20)
-		if got := r.finish(); got != 3 {
-			t.Errorf("got %d dials, want one for each sender and one that fails", got)
-		}
+		r := newSlowDialRig(t, nil)
+		r.leaveSpareDial()
+		time.AfterFunc(slowDial/10, r.client.Close)
+		r.mustPut()
+		r.wantDials(2)
 	})
 }
