@@ -24,7 +24,7 @@ const (
 // through intermediaries, and must apply the timeouts of d. An error is a [*net.OpError]. A nil
 // Route connects directly.
 //
-// ctx has the trace hooks of the HTTP request that needs the connection. A Route must not use it for requests of its own.
+// ctx has the trace hooks of the HTTP request that needs the connection. A Route must not pass ctx to an http.Transport.
 type Route func(ctx context.Context, d Dialer, address string) (net.Conn, error)
 
 // Dial calls r, or d.Dial if r is nil. An error wraps a [*net.OpError]; see also [FailedNearby].

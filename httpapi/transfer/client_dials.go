@@ -11,14 +11,14 @@ import (
 )
 
 // The transport starts a dial for each request that finds no idle connection, and then gives the request the first
-// connection that is ready. If that is an older connection, the dial continues as a spare. The next request would
-// start yet another dial, so a slow handshake would lead to more connections than requests. This file lets that
-// request take over the spare dial instead.
+// connection that is ready. If that is an older connection, or if the request is canceled, the dial continues as a spare.
+// The next request would start yet another dial, so a slow handshake would lead to more connections than requests. This
+// file lets that request take over the spare dial instead. The request gets the dial's connection or its error.
 //
-// A request reports its connection shortly after the transport has chosen it. A dial in that interval finds no spare,
-// and may open one connection too many.
+// A request may still open one connection too many. It finds no spare dial until the owner's GotConn hook has run, or
+// while the owner waits again for a retry.
 
-// errDialNotNeeded ends the dial of a request that no longer waits for it. The transport therefore drops the error.
+// errDialNotNeeded ends a dial whose request has stopped waiting, so the transport drops the error.
 var errDialNotNeeded = errors.New("the request no longer needs this dial")
 
 // waitsKey is the context key of an *atomic.Bool, which reports whether the request waits for a connection. Only requests

@@ -90,7 +90,7 @@ func TestSlowDialsOpenOneConnectionForEachSender(t *testing.T) {
 				running.Go(func() {
 					for range requestsEach {
 						r.mustPut()
-						time.Sleep(time.Millisecond) // a waiting request reports that it has got the connection
+						time.Sleep(time.Millisecond) // lets the GotConn hook of a waiting request run first
 					}
 				})
 				time.Sleep(slowResponse / 10)

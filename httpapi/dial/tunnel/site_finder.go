@@ -118,8 +118,8 @@ func (l *listing) refresh(maxAge time.Duration) {
 }
 
 // listContext returns the context of a request to another member. It does not derive from the caller's context, which
-// belongs to the dial of another HTTP request. That request's trace hooks and timers would follow the wrong connection.
-// A cancellation would also close the connection to the member.
+// may belong to the dial of another HTTP request. That request's trace hooks and timers would follow the wrong
+// connection. A cancellation would also close the connection to the member.
 func listContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), listTimeout)
 }

@@ -33,7 +33,9 @@ func TestRequestsToOtherMembersDoNotCallTheHooksOfTheCaller(t *testing.T) {
 			GetConn: func(address string) { t.Errorf("the caller's hook saw a request to %s", address) },
 		})
 
-		if _, err := g.Dial(ctx, dial.Dialer{}, AdminAddress("site")); err == nil || requests.Swap(0) == 0 {
+		_, err := g.Dial(ctx, dial.Dialer{}, AdminAddress("site"))
+		lists := requests.Swap(0)
+		if err == nil || lists == 0 {
 			t.Errorf("got %v, want a request for the list of sites and then an error", err)
 		}
 
