@@ -58,6 +58,9 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 		sudo += message.BySystem("BUCKET_RELAY_DATA_DIR="+config.ShellWord(p.DataDir)+" ", `set "BUCKET_RELAY_DATA_DIR=`+p.DataDir+`" && `)
 	}
 	if local := setup.LocalAddress(r.Config.HTTP); local != cli.DefaultAddr { // a renewal has no flag for it
+		if !p.IsMember() {
+			local = "http://" + local // the command would use https if it found the token of a member on this machine
+		}
 		address = " --addr " + config.ShellWord(local)
 	}
 	if p.Existing == setup.Renew {
