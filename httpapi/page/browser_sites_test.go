@@ -255,7 +255,7 @@ func TestPageReplacesADeviceAndOffersClusters(t *testing.T) {
 
 	press(b, row, "Replace device")
 	press(b, "#dialog", "Continue")
-	b.Want("the consequences", text("#dialog", `locked out at once.*cannot send the 30 files`))
+	b.Want("the consequences", text("#dialog", `locked out at once.*last reported 30 files`))
 	press(b, "#dialog", "Replace the device")
 	b.Want("the invitation", `document.querySelector('#invitation')?.value.startsWith('bucket-relay-invite-1:')`)
 	press(b, "#dialog", "Close")

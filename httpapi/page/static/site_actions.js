@@ -200,7 +200,7 @@ export function replaceDevice(site) {
 }
 
 const filesOnDevice = ({ backlog, retained }) => [
-  p(backlog && `The device cannot send the ${files(backlog)} that it last reported in its outboxes.`),
+  p(backlog && `The device last reported ${files(backlog)} in its outboxes, and cannot send any that remain.`),
   p(retained && `The device has the second copy of ${files(retained)} that no consumer has processed yet.`),
 ];
 

@@ -27,7 +27,7 @@ func PrintFateOfFiles(c *cli.Call, w io.Writer, s httpapi.RevokedSite, waiting W
 			s.Name, c.Suggest("queue", "ls"))
 	}
 	if s.Backlog > 0 {
-		fmt.Fprintf(w, "  the device cannot send the %s that its last report listed in its outboxes\n", console.Count(s.Backlog, "file", "files"))
+		fmt.Fprintf(w, "  the device last reported %s in its outboxes, and cannot send any that remain\n", console.Count(s.Backlog, "file", "files"))
 	}
 	if s.Retained > 0 {
 		fmt.Fprintf(w, "  the device had the second copy of %s delivered and not processed\n", console.Count(s.Retained, "file that is", "files that are"))
