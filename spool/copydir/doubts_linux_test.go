@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -62,6 +63,8 @@ func (m *mirror) verify(_ context.Context, target string, files []spool.Candidat
 			match = spool.MatchSize
 		} else if exists && f.SHA256 == sha256.Sum256([]byte(content)) {
 			match = spool.MatchSame
+		} else if exists {
+			match = spool.MatchDiffers
 		}
 		matches.Files = append(matches.Files, match)
 	}
@@ -152,6 +155,50 @@ func TestRestoredRecordIsComparedWithAnInboxThatReplacesFiles(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestoreRepeatsNoConsumedFile(t *testing.T) {
+	for _, kept := range []string{"", "b"} {
+		t.Run("the inbox keeps "+kept, func(t *testing.T) {
+			run(t, func(r *rig) {
+				m := r.newMirror(true)
+				r.write("a=1", "b=1", "signal=")
+				r.must(os.Mkdir(r.path("empty"), 0o755))
+				m.start()
+				m.receive("a=1", "b=1", "signal=", "empty/=")
+				r.ScanOnSchedule()
+				r.settle()
+				r.writeLater("queued=1")
+				r.scan()
+				restore := m.backUp()
+				m.edit(func() { maps.DeleteFunc(m.files, func(name, _ string) bool { return name != kept }) })
+				restore()
+				m.receive("queued=1")
+
+				m.edit(func() { clear(m.files) })
+				r.SetInbox(first, Inbox{ID: "disk", Rollbacks: 1})
+				r.settle()
+				m.receive("a=1", "b=1", "signal=", "empty/=", "queued=1")
+			})
+		})
+	}
+}
+
+func TestRestoreSendsTheRefillThatWasStillQueued(t *testing.T) {
+	run(t, func(r *rig) {
+		m := r.newMirror(false)
+		r.write("a=1")
+		m.start()
+		m.receive("a=1")
+		r.ScanOnSchedule()
+		r.settle()
+		m.edit(func() { clear(m.files) })
+		r.SetInbox(first, Inbox{ID: "disk", Rollbacks: 1})
+		r.settle()
+		restore := m.backUp()
+		restore()
+		m.receive("a=1")
+	})
 }
 
 func TestLostRecordSendsOnlyWhatTheInboxLacks(t *testing.T) {

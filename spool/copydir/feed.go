@@ -69,6 +69,8 @@ type feed struct {
 	OmitsSkipped bool `json:"omits_skipped,omitempty"`
 	// DueFrom, in laneRefill, is the seq at which the backlog of the permanent feeds began, or 0; see skipBacklog.
 	DueFrom uint64 `json:"due_from,omitempty"`
+	// Delivered, in the refill after a restore, has the cursors that the permanent feeds had; see hasDelivered.
+	Delivered map[lane]uint64 `json:"delivered,omitempty"`
 
 	isFull      bool  // its next file waits for buffer space
 	nextSize    int64 // of that file
@@ -92,6 +94,16 @@ func (f *feed) wants(e entry, pools func() []string) bool {
 		return slices.Contains(e.To, f.Target)
 	}
 	return f.Lane == laneSkipped || slices.Contains(e.To, poolOf(f.Target))
+}
+
+// hasDelivered reports whether the feed is the refill after a restore, and the restored log shows a version as delivered.
+// If the target lacks such a file, its consumer may have taken it.
+func (f *feed) hasDelivered(e entry, r record) bool {
+	if f.Delivered == nil || r.is(isDiscarded) {
+		return false
+	}
+	cursor, hasFeed := f.Delivered[e.Lane]
+	return !hasFeed || e.Seq < cursor
 }
 
 // forgetProbe is called when a target gets more of the tree. It may have been upgraded or filled since it was asked.

@@ -84,7 +84,8 @@ func (u *feedUpdater) refill(f *feed, in Inbox) {
 	}
 	if f.Joined > 1 {
 		u.logger.Info("sending the current files to an inbox that is new, has a new disk or has returned to a snapshot", "queue", f.Target)
-		u.startRefill(f, false, dueFrom)
+		u.unsettle(f.Target)
+		u.startRefill(f, &feed{DueFrom: dueFrom})
 	}
 }
 
@@ -96,10 +97,17 @@ func (u *feedUpdater) refillDoubted() {
 			continue
 		}
 		f.IsDoubted = false
-		dueFrom := u.skipBacklog(f.Target)
+		refill := &feed{OmitsSkipped: true, Delivered: map[lane]uint64{}}
+		for _, live := range u.ledger.permanentFeeds(f.Target) {
+			refill.Delivered[live.Lane] = live.Cursor
+		}
+		if running := u.ledger.feeds[feedID{f.Target, laneRefill}]; running != nil {
+			refill.OmitsSkipped = running.OmitsSkipped
+			refill.Delivered = running.Delivered
+		}
+		refill.DueFrom = u.skipBacklog(f.Target)
 		u.logger.Info("comparing the current files with an inbox, because the record of copied files was restored", "queue", f.Target)
-		running := u.ledger.feeds[feedID{f.Target, laneRefill}]
-		u.startRefill(f, running == nil || running.OmitsSkipped, dueFrom)
+		u.startRefill(f, refill)
 	}
 }
 
@@ -108,26 +116,34 @@ func (u *feedUpdater) refillDoubted() {
 func (u *feedUpdater) skipBacklog(target string) (dueFrom uint64) {
 	l := u.ledger
 	dueFrom = l.head
-	for _, lane := range permanentLanes() {
-		if live := l.feeds[feedID{target, lane}]; live != nil {
-			if lane == laneNormal || lane == laneUrgent {
-				dueFrom = min(dueFrom, max(1, live.Cursor))
-			}
-			live.Cursor, live.Joined = l.head, l.head
-			live.isFull = false
-			l.setFeed(live)
+	for _, live := range l.permanentFeeds(target) {
+		if live.Lane == laneNormal || live.Lane == laneUrgent {
+			dueFrom = min(dueFrom, max(1, live.Cursor))
 		}
+		live.Cursor, live.Joined = l.head, l.head
+		live.isFull = false
+		l.setFeed(live)
 	}
 	return dueFrom
 }
 
-// startRefill takes the main feed of a target. It replaces a running refill.
-func (u *feedUpdater) startRefill(f *feed, omitsSkipped bool, dueFrom uint64) {
-	id := feedID{f.Target, laneRefill}
-	if running := u.ledger.feeds[id]; running != nil && running.DueFrom != 0 {
-		dueFrom = min(cmp.Or(dueFrom, u.ledger.head), max(running.DueFrom, running.Cursor))
+// unsettle records that a target may lack any file. A backup then shows none as delivered until the refill has arrived.
+func (u *feedUpdater) unsettle(target string) {
+	for _, f := range u.ledger.permanentFeeds(target) {
+		f.Settled = 0
+		u.ledger.setFeed(f)
 	}
-	u.ledger.setFeed(&feed{feedID: id, Joined: f.Joined, OmitsSkipped: omitsSkipped, DueFrom: dueFrom, isUnlisted: f.isUnlisted})
+}
+
+// startRefill completes a refill from the main feed of its target. It replaces a running refill.
+func (u *feedUpdater) startRefill(main, refill *feed) {
+	refill.feedID = feedID{main.Target, laneRefill}
+	refill.Joined = main.Joined
+	refill.isUnlisted = main.isUnlisted
+	if running := u.ledger.feeds[refill.feedID]; running != nil && running.DueFrom != 0 {
+		refill.DueFrom = min(cmp.Or(refill.DueFrom, u.ledger.head), max(running.DueFrom, running.Cursor))
+	}
+	u.ledger.setFeed(refill)
 	u.onDue()
 	u.backlog.invalidate()
 }
@@ -140,7 +156,9 @@ func (u *feedUpdater) recordSettled() {
 	}
 	for _, f := range u.ledger.feeds {
 		isEmpty := u.buffers.usageOf(f.Target).files+held[f.Target] == 0
-		if f.Lane.isPermanent() && f.Settled < min(f.Cursor, limit) && isEmpty {
+		hasRefill := u.ledger.feeds[feedID{f.Target, laneRefill}] != nil
+		isComplete := isEmpty && !hasRefill
+		if f.Lane.isPermanent() && f.Settled < min(f.Cursor, limit) && isComplete {
 			f.Settled = min(f.Cursor, limit)
 			u.ledger.setFeed(f)
 		}

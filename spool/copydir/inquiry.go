@@ -45,7 +45,7 @@ type inquiry struct {
 	// The goroutine owns these fields until isAnswered is set.
 	verdicts map[uint64]verdict // by seq
 	isFresh  bool
-	verifies bool // the target's own deliveries are compared too; a probe finds this out
+	verifies bool // the target's own deliveries are compared too; a probe finds this out, and a target that cannot do so clears it
 }
 
 // verdict is the result for one file. The file is staged unless isSame, isOmitted or err is set.
@@ -53,6 +53,7 @@ type verdict struct {
 	file      spool.Candidate
 	version   remote.Version
 	isSame    bool
+	isMissing bool  // according to the last response
 	isOmitted bool  // the feed does not send the file
 	err       error // from reading the original
 }
@@ -163,6 +164,7 @@ func (s *inquiries) inquire(ctx context.Context, q *inquiry) error {
 	if err := s.compare(ctx, s.verify, q); !errors.Is(err, spool.ErrUnverifiable) {
 		return err
 	}
+	q.verifies = false
 	return nil // the target gets the files again
 }
 
@@ -212,6 +214,7 @@ func askTarget(ctx context.Context, query queryFunc, q *inquiry, seqs []uint64) 
 	for i, match := range matches.Files {
 		v := q.verdicts[seqs[i]]
 		v.isSame = match == spool.MatchSame
+		v.isMissing = match == spool.MatchNone
 		q.verdicts[seqs[i]] = v
 		if match == spool.MatchSize {
 			unhashed = append(unhashed, seqs[i])

@@ -209,6 +209,16 @@ func (l *ledger) endFeed(f *feed) {
 // mainFeed returns the feed of a target in laneNormal, which also stores what is known about the target. It may be nil.
 func (l *ledger) mainFeed(target string) *feed { return l.feeds[feedID{target, laneNormal}] }
 
+// permanentFeeds returns the feeds of a target that remain at the end of the log.
+func (l *ledger) permanentFeeds(target string) (feeds []*feed) {
+	for _, lane := range permanentLanes() {
+		if f := l.feeds[feedID{target, lane}]; f != nil {
+			feeds = append(feeds, f)
+		}
+	}
+	return feeds
+}
+
 // isActive reports whether a feed has neither ended nor been replaced, and the routes have its target.
 func (l *ledger) isActive(f *feed) bool { return l.feeds[f.feedID] == f && !f.isUnlisted }
 

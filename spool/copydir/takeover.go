@@ -37,6 +37,8 @@ func (t *takeover) verdictOn(f *feed, e entry, r record) (_ verdict, isKnown boo
 	if q := t.inquiries.of(f); q != nil && e.Seq < q.end {
 		v, isAsked := q.verdicts[e.Seq]
 		if !isAsked || v.version.ETag == r.Stamp.String() {
+			mayBeConsumed := q.verifies && f.hasDelivered(e, r)
+			v.isOmitted = mayBeConsumed && (v.isMissing || !isAsked)
 			return v, true
 		}
 	}
@@ -55,7 +57,8 @@ func (t *takeover) collect() {
 		case !q.isDone():
 		case q.isProbe:
 			probed.isProbed = true
-			probed.IsFresh = q.isFresh
+			isEmptied := q.verifies && probed.Delivered != nil // possibly by its consumer, so each file needs a verdict
+			probed.IsFresh = q.isFresh && !isEmptied
 			probed.verifies = q.verifies
 			t.ledger.setFeed(probed)
 			t.inquiries.end(f)
