@@ -67,7 +67,7 @@ func decodeVerified(body []byte, files []spool.Candidate) (spool.Matches, error)
 	if err := checkMatches(m, files, spool.MatchDiffers, spool.MatchRenamed, spool.MatchRefused); err != nil {
 		return spool.Matches{}, err
 	}
-	return spool.Matches{IsFresh: m.IsFresh && len(files) == 0, Files: m.Files, Replaces: m.Replaces}, nil
+	return spool.Matches{IsFresh: m.IsFresh && len(files) == 0, Files: m.Files, Replaces: m.Replaces, BySender: m.BySender}, nil
 }
 
 func encodeVerification(q spool.Takeover) []byte {

@@ -89,6 +89,7 @@ func (t takeover) askUntilDecided(ctx context.Context, to link.Endpoint, cluster
 			return spool.Matches{}, err
 		}
 		all.Replaces = response.Replaces
+		all.BySender = response.BySender
 		all.IsFresh = response.IsFresh
 		for n, match := range response.Files {
 			all.Files[open[n]] = match

@@ -24,6 +24,14 @@ func KeepAccessTime(f File) {
 	}
 }
 
+// Evict drops the clean pages of a file from the page cache, so that the next read comes from the disk. Pages stay if they
+// are not written yet, or if a program has mapped them.
+func Evict(f File) {
+	if file := osFileOf(f); file != nil {
+		_ = file.use("fadvise", func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) }) // it fails only for a pipe
+	}
+}
+
 // osFileOf returns the file behind the wrappers of this package, or nil.
 func osFileOf(f File) *osFile {
 	switch f := f.(type) {

@@ -7,3 +7,6 @@ func Clone(to, from File) bool { return false }
 
 // KeepAccessTime has an effect only on Linux.
 func KeepAccessTime(File) {}
+
+// Evict has an effect only on Linux.
+func Evict(File) {}

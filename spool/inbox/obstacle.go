@@ -28,10 +28,25 @@ const (
 	causeProtected               // an attribute, a sticky bit or a mount protects the entry
 	causeLinks                   // the directory cannot have more subdirectories
 	causeDamage                  // the directory is damaged or locked
+	causeAbsent                  // the path leads to no file that the node may open
+	causeInUse                   // another program keeps the file open, and shares it with nobody
+	causeIO                      // a block cannot be read or written
 )
 
-// causes classifies the errors of looking up a path, creating its directories and renaming a file to it. The first
-// matching row applies, and any other error is a causeDisk. An entry of the wrong type is a name conflict; see renameOne.
+// blocksPath reports whether an error in publishing a file concerns only its path, and lasts. A failed write is a failure
+// of the disk, whereas a failed read shows one damaged entry.
+func (c cause) blocksPath() bool {
+	return !slices.Contains([]cause{causeDisk, causeAbsent, causeInUse, causeIO}, c)
+}
+
+// hidesFile reports whether the file at a path may be intact although the node cannot read it.
+func (c cause) hidesFile() bool {
+	return c == causePermission || c == causeProtected || c == causeInUse
+}
+
+// causes classifies the errors of looking up a path, reading its file, creating its directories and renaming a file to it.
+// The first matching row applies, and any other error is a causeDisk. For a delivery, an entry of the wrong type is a name
+// conflict; see renameOne.
 var causes = []struct {
 	matches func(error) bool
 	cause   cause
@@ -44,6 +59,10 @@ var causes = []struct {
 	{isOneOf(fs.ErrPermission), causePermission},
 	{isOneOf(syscall.EMLINK), causeLinks},
 	{isOneOf(damageErrors...), causeDamage},
+	{isOneOf(fs.ErrNotExist, spool.ErrUnsafe, spool.ErrNotRegular), causeAbsent},
+	{disk.IsOwn, causeAbsent},
+	{isOneOf(spool.ErrInUse), causeInUse},
+	{isOneOf(syscall.EIO), causeIO},
 }
 
 func isOneOf(targets ...error) func(error) bool {
@@ -136,7 +155,7 @@ func (d *dirs) findObstacle(path string, errno syscall.Errno) (_ obstacle, ok bo
 	switch {
 	case seen.isVisible && causeOf(seen.errno) == causeFileSystem: // no other repair would help
 		return seen, true
-	case failure == causeDisk:
+	case !failure.blocksPath():
 		return obstacle{}, false
 	case seen.isVisible:
 		return seen, true
@@ -171,7 +190,7 @@ func (d *dirs) inspect(path string) (seen obstacle, deepest string) {
 		switch failure := causeOf(errno); {
 		case failure == causeFileSystem:
 			return found, deepest
-		case failure == causeDisk, failure == causeName:
+		case !failure.blocksPath(), failure == causeName:
 			seen = obstacle{}
 		case !seen.isVisible:
 			seen = found

@@ -35,7 +35,8 @@ var (
 // TakeOver compares copied files with the files that another program has put into the inbox. It syncs the equal files,
 // and changes nothing. For a verification, see verify.go. It returns after about [spool.TakeoverTime].
 //
-// An unreadable file is an error if a delivery would double it. Every error can be retried.
+// An unreadable file counts as missing. It is an error only if it may be intact, and a delivery would double it. Every error
+// can be retried.
 func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
 	if err := in.enterAvailable(); err != nil {
 		return spool.Matches{}, err
@@ -61,8 +62,10 @@ func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
 			continue
 		}
 		matches[i], err = t.compare(c)
-		isReplaceable := in.cfg.OnConflict == ConflictReplace && errors.Is(err, fs.ErrPermission)
-		if err != nil && !isReplaceable {
+		if wouldDouble := in.cfg.OnConflict != ConflictReplace && causeOf(err).hidesFile(); !wouldDouble {
+			err = t.unlessMissing(c.Name, err)
+		}
+		if err != nil {
 			return spool.Matches{}, fmt.Errorf("the inbox cannot check its file %q: %s", c.Name, disk.RootCauseText(err))
 		}
 	}
@@ -100,6 +103,21 @@ func (in *Inbox) newTakeover(q spool.Takeover) (*takeover, error) {
 }
 
 func (t *takeover) isOverdue() bool { return t.in.cfg.seams.now().After(t.deadline) }
+
+// unlessMissing returns nil for an error that concerns only one path. The file then counts as missing, and delays no other
+// file. The response does not say more, because the owner of an unreadable file is unknown.
+func (t *takeover) unlessMissing(name string, err error) error {
+	switch causeOf(err) {
+	case causeDisk:
+		return err
+	case causeIO, causeDamage:
+		if err := t.in.dirs.checkInPlace(); err != nil { // the whole disk has failed
+			return err
+		}
+		t.in.log.Warn("cannot read an existing file, so it counts as missing", "name", name, "err", err, "remedy", "check the disk of the inbox")
+	}
+	return nil
+}
 
 // isFresh reports whether the sender's part of the inbox is known to have only files that the query ignores.
 func (t *takeover) isFresh(ignores func(path string) (bool, error)) bool {
@@ -170,12 +188,7 @@ func (t *takeover) compare(c spool.Candidate) (spool.Match, error) {
 		return spool.MatchNone, nil // its delivery changes no existing directory
 	}
 	st, err := t.tree.Stat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, spool.ErrUnsafe):
-		return spool.MatchNone, nil
-	case err != nil && errors.Is(t.in.dirs.nameError(err), spool.ErrName):
-		return spool.MatchNone, nil
-	case err != nil, !st.Mode.IsRegular(), st.Size != c.Size:
+	if err != nil || !st.Mode.IsRegular() || st.Size != c.Size {
 		return spool.MatchNone, err
 	}
 	f, err := t.tree.Open(path)
@@ -197,6 +210,9 @@ func (t *takeover) hash(path string, f disk.File) (partialHash, error) {
 	disk.KeepAccessTime(f)
 	key := partialKey{t.Outbox, path}
 	h := t.in.hashes.resume(key, f.Opened())
+	if t.IsVerification && h.offset == 0 {
+		disk.Evict(f)
+	}
 	for !h.isComplete() {
 		step := min(hashStep, h.file.Size-h.offset)
 		n, err := io.CopyBuffer(h, io.NewSectionReader(f, h.offset, step), t.buffer)
@@ -225,7 +241,7 @@ func (t *takeover) compareContent(c spool.Candidate, path string, f disk.File) (
 		return spool.MatchNone, nil
 	}
 	switch err := t.sync(path, f); {
-	case errors.Is(err, fs.ErrPermission), errors.Is(err, spool.ErrInUse):
+	case causeOf(err).hidesFile():
 		return spool.MatchNone, err
 	case err != nil: // a second sync would succeed without the lost pages
 		t.in.log.Warn("cannot sync an existing file, so it is delivered again", "name", path, "err", err, "remedy", "check the disk of the inbox")

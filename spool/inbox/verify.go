@@ -1,9 +1,7 @@
 package inbox
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"path"
 	"strconv"
 	"strings"
@@ -63,7 +61,7 @@ func (in *Inbox) verify(q spool.Takeover) (spool.Matches, error) {
 			return spool.Matches{}, err
 		}
 	}
-	return spool.Matches{Files: matches, Replaces: in.cfg.OnConflict == ConflictReplace}, nil
+	return spool.Matches{Files: matches, Replaces: in.cfg.OnConflict == ConflictReplace, BySender: in.cfg.BySender}, nil
 }
 
 // obstacle returns why the inbox cannot verify the sender's files, or "".
@@ -93,7 +91,7 @@ func (v *verification) verify(c spool.Candidate) (spool.Match, error) {
 	if spool.IsDirectory(wanted) {
 		st, err := v.tree.Stat(strings.TrimSuffix(wanted, "/"))
 		if err != nil || !st.Mode.IsDir() {
-			return spool.MatchNone, v.unlessMissing(err)
+			return spool.MatchNone, v.unlessMissing(c.Name, err)
 		}
 		return positiveMatch(c), nil
 	}
@@ -147,11 +145,11 @@ func (v *verification) findRenamed(wanted string, c spool.Candidate, fallback sp
 func (v *verification) compareAt(at string, c spool.Candidate) (spool.Match, error) {
 	dir, err := v.openParent(at)
 	if err != nil {
-		return spool.MatchNone, v.unlessMissing(err)
+		return spool.MatchNone, v.unlessMissing(c.Name, err)
 	}
 	f, err := dir.Open(path.Base(at))
 	if err != nil {
-		return spool.MatchNone, v.unlessMissing(err)
+		return spool.MatchNone, v.unlessMissing(c.Name, err)
 	}
 	defer func() { _ = f.Close() }() // it was only read
 	st, tag := f.Opened(), f.Tag()
@@ -182,7 +180,7 @@ func (v *verification) compareAt(at string, c spool.Candidate) (spool.Match, err
 // request, and the second sync would succeed without the lost pages.
 func (v *verification) makeDurable(at string, f disk.File) (spool.Match, error) {
 	err := v.sync(at, f)
-	if errors.Is(err, fs.ErrPermission) || errors.Is(err, spool.ErrInUse) {
+	if causeOf(err).hidesFile() {
 		return spool.MatchNone, err
 	}
 	if err != nil {
@@ -245,19 +243,6 @@ func (v *verification) hasMode(st disk.Stat, mode spool.Mode) bool {
 func (v *verification) mayBeUnsynced(tag string, st disk.Stat) bool {
 	isPublished := tag != "" || (!v.created.IsZero() && st.Changed().After(v.created))
 	return !isPublished && v.in.cfg.seams.now().Sub(st.Changed()) < writebackTime
-}
-
-// unlessMissing returns nil for an error that counts as a missing file. The owner of an unreadable file is unknown.
-func (v *verification) unlessMissing(err error) error {
-	for _, missing := range []error{nil, fs.ErrNotExist, fs.ErrPermission, spool.ErrUnsafe, spool.ErrNotRegular, disk.ErrOwnFile} {
-		if errors.Is(err, missing) {
-			return nil
-		}
-	}
-	if errors.Is(v.in.dirs.nameError(err), spool.ErrName) {
-		return nil
-	}
-	return err
 }
 
 // openParent returns the directory of a path. It stays open until the next call.
