@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
@@ -62,4 +65,63 @@ func TestMarkerWhoseDataHasVanishedIsReported(t *testing.T) {
 			t.Errorf("the wait says %+v; the marker: %v", state, err)
 		}
 	})
+}
+
+// keepAppending adds a byte to a copied file once in each period, until stop is called.
+func (r *resident) keepAppending(name string, period time.Duration) (stop func()) {
+	ctx, cancel := context.WithCancel(r.world.t.Context())
+	var job sync.WaitGroup
+	job.Go(func() {
+		for ctx.Err() == nil {
+			if err := appendByte(filepath.Join(r.dir, "out", name)); err != nil {
+				r.world.t.Error(err)
+			}
+			time.Sleep(period)
+		}
+	})
+	return func() {
+		cancel()
+		job.Wait()
+	}
+}
+
+func appendByte(path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString("x")
+	return errors.Join(err, f.Close())
+}
+
+func TestOnlyAnInboxThatReplacesFilesGetsAnUnsettledVersion(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne} {
+		for _, settings := range []string{"", ", on_conflict: replace"} {
+			simnet.Run(t, string(mode)+settings, func(t *testing.T) {
+				w, hub := copyingHub(t, "")
+				shop := w.addShop("shop", settings)
+				w.must(hub.adminClient().SetCluster(t.Context(), "prices", httpapi.ClusterSpec{Mode: mode}))
+				hub.stop()
+				hub.start()
+				w.awaitOK(hub, shop)
+				defer hub.keepAppending("orders.csv", 200*time.Millisecond)()
+				if replaces := settings != ""; replaces {
+					nodetest.Within(t, 2*time.Minute, "a version", func() (bool, string) {
+						_, err := os.Stat(shop.inboxPath("orders.csv"))
+						return err == nil, fmt.Sprint(err)
+					})
+					return
+				}
+				time.Sleep(30 * time.Second)
+				if _, err := os.Stat(shop.inboxPath("orders.csv")); err == nil {
+					t.Error("a part of the file was published")
+				}
+				s := hub.Spools().Spools[0]
+				if !strings.Contains(s.Reason, "orders.csv") || !strings.Contains(s.Remedy, "`replace`") {
+					t.Errorf("got %+v", s)
+				}
+			})
+		}
+	}
 }

@@ -52,6 +52,8 @@ type watchedInbox struct {
 	fsm.Collector
 	network         string
 	replacesByGrant bool // a change causes a query
+	// isOptional marks an inbox that shares its files with others, outside a tree. Only unsettled files need its response.
+	isOptional bool
 }
 
 func (in watchedInbox) queue() string { return outbox.QueueName(string(in.Cluster), string(in.ID)) }
@@ -114,14 +116,17 @@ func newInboxWatch(ctx context.Context, r *role, report func(queue string, in co
 	}
 }
 
-// follow watches the inboxes that get every file of their cluster. For a tree, it watches all inboxes.
+// follow watches the inboxes that the rules can select.
 func (w *inboxWatch) follow(network string, routes delivery.Routes) {
 	wanted := map[watchedInbox]bool{}
 	for _, name := range routes.Selectable() {
 		cl := routes.Table.Clusters[name]
 		for _, c := range cl.Collectors {
 			grant, _ := routes.Table.Grant(c.Token)
-			wanted[watchedInbox{c, network, slices.Contains(grant.Options[string(name)], config.OptionReplace)}] = routing.IsAll(cl.Mode) || w.setAcceptance != nil
+			in := watchedInbox{Collector: c, network: network}
+			in.replacesByGrant = slices.Contains(grant.Options[string(name)], config.OptionReplace)
+			in.isOptional = !routing.IsAll(cl.Mode) && w.setAcceptance == nil
+			wanted[in] = true
 		}
 	}
 	w.mu.Lock()
@@ -132,8 +137,8 @@ func (w *inboxWatch) follow(network string, routes delivery.Routes) {
 			delete(w.watched, in)
 		}
 	}
-	for in, isWanted := range wanted {
-		if isWanted && w.watched[in] == nil && w.ctx.Err() == nil {
+	for in := range wanted {
+		if w.watched[in] == nil && w.ctx.Err() == nil {
 			ctx, cancel := context.WithCancel(w.ctx)
 			q := &inboxQueries{watchedInbox: in, to: link.EndpointOf(in.network, in.Collector), ctx: ctx, cancel: cancel}
 			w.watched[in] = q
@@ -148,6 +153,8 @@ func (w *inboxWatch) queryLoop(q *inboxQueries) {
 	w.firstQuery(q)
 	for q.ctx.Err() == nil {
 		switch state, reported, _ := q.latest(); {
+		case state.Replaces && q.isOptional: // it gets no refill
+			sidecar.Sleep(q.ctx, retry.Unsupported.Limit())
 		case state.Replaces:
 			w.awaitRollback(q, reported, backoff.Next(retry.AwaitMetered))
 		case w.setAcceptance != nil:
@@ -167,11 +174,13 @@ func (w *inboxWatch) firstQuery(q *inboxQueries) {
 	if err == nil {
 		return
 	}
-	w.unanswered.Add(1)
-	defer w.unanswered.Add(-1)
+	if !q.isOptional {
+		w.unanswered.Add(1)
+		defer w.unanswered.Add(-1)
+	}
 	var backoff retry.Backoff
 	for began, isLogged := time.Now(), false; err != nil && q.ctx.Err() == nil; {
-		if !isLogged && time.Since(began) >= unansweredTime {
+		if !isLogged && !q.isOptional && time.Since(began) >= unansweredTime {
 			isLogged = true
 			w.log.Warn("cannot ask an inbox whether it needs the current files, will retry", "queue", q.queue(), "err", err, "remedy", "check its node and its link")
 		}

@@ -102,6 +102,7 @@ func (w *inboxWatch) beginRound(awaitStep func(context.Context) error) *recheckR
 		return round
 	}
 	asked := slices.Collect(maps.Values(w.watched))
+	asked = slices.DeleteFunc(asked, func(q *inboxQueries) bool { return q.isOptional })
 	results := make(chan inboxResult, len(asked))
 	for _, q := range asked {
 		w.wg.Go(func() { results <- inboxResult{q, w.query(q)} })

@@ -28,10 +28,15 @@ type drainState struct {
 }
 
 // beginDrain scans the directories, also outside their schedule. The caller must close the result.
-func (r *role) beginDrain() *drain {
+func (r *role) beginDrain() *drain { return r.newDrain((*copydir.Copier).NewCheckpoint) }
+
+// beginSettledDrain is beginDrain for a flush, which must not publish a part of a file that a job is still writing.
+func (r *role) beginSettledDrain() *drain { return r.newDrain((*copydir.Copier).NewSettledCheckpoint) }
+
+func (r *role) newDrain(newCheckpoint func(*copydir.Copier) *copydir.Checkpoint) *drain {
 	d := &drain{role: r, discarded: r.outbox.Stats().Discarded, found: r.outbox.NewCheckpoint()}
 	if r.copying != nil {
-		d.copied = r.copying.NewCheckpoint()
+		d.copied = newCheckpoint(r.copying.Copier)
 	}
 	return d
 }

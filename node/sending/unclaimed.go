@@ -152,6 +152,9 @@ func unclaimedCondition(why intake.Reason, oldest time.Time) spool.Condition {
 	case why.Kind == intake.Intended, why == intake.Scheduled, why == intake.Resting:
 	case why.Code == codeAwaitsSites:
 		c = spool.Waiting(spool.CodeUnclaimed, why.Text, why.Remedy)
+	case why == intake.Unsettled:
+		c = spool.Waiting(spool.CodeUnclaimed, why.Text, message.Format("it is sent when its changes stop; "+
+			"if they never do, as in a log, give the inbox the option `replace`, or run %s to send the present version", message.Run("wait")))
 	case why.Remedy != "":
 		c = spool.Stuck(spool.CodeUnclaimed, why.Text, why.Remedy)
 	case oldest.IsZero() || time.Since(oldest) < writingTime:

@@ -21,6 +21,7 @@ type batch struct {
 	dir            *sourceDir
 	buffers        *buffers
 	obstacles      *obstacles
+	unsettled      *unsettledFiles
 	backlog        *backlog
 	reads          *largeReads
 	takeover       *takeover
@@ -43,7 +44,7 @@ type turn struct {
 
 	takers      []*feed  // the feeds that have taken the entry for a target that lacks the version
 	recipients  []string // the targets of the takers that accept the name; only they get a copy
-	hasVerdict  bool     // a feed has taken the entry without a copy, after an inquiry or because of an obstacle
+	hasVerdict  bool     // a feed has taken the entry without a copy, after an inquiry or because it is blocked
 	needsDigest bool     // the feed of the skipped files has taken the entry, and the file must be read
 }
 
@@ -162,9 +163,11 @@ func (b *batch) offer(ctx context.Context, t *turn, f *feed) {
 	}
 }
 
-// isBlocked reports whether a feed passes over an entry because of an obstacle. A read that has begun still ends in a copy.
+// isBlocked reports whether a feed passes over an entry because of an obstacle, or because the version has not settled.
+// A read that has begun still ends in a copy.
 func (b *batch) isBlocked(f *feed, e entry) bool {
-	return b.obstacles.blocks(f.Target, e.Name) && b.feeds.acceptsName(f.Target, e.Name) && !b.reads.hasReserved(f, e)
+	mustWait := b.obstacles.blocks(f.Target, e.Name) || b.unsettled.isDeclinedBy(f.Target, e.Name)
+	return mustWait && b.feeds.acceptsName(f.Target, e.Name) && !b.reads.hasReserved(f, e)
 }
 
 // prepare reports whether a feed can take an entry that it wants. Otherwise it makes the feed wait for space or for a read.

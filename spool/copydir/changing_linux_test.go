@@ -74,6 +74,9 @@ func TestLargeGrowingFileIsSentRarely(t *testing.T) {
 			run(t, func(r *rig) {
 				r.adjust = withEvents
 				r.start()
+				if period < time.Second { // the file never settles
+					r.SetInbox(first, Inbox{ID: "replaces"})
+				}
 				r.appendTo("log", strings.Repeat("x", 1<<20))
 				got := r.produce(150*time.Second, period, func(int) { r.appendTo("log", "x") })
 				if len(got) < 2 || len(got) > 4 {
@@ -84,6 +87,48 @@ func TestLargeGrowingFileIsSentRarely(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestInboxThatKeepsFilesGetsOnlyTheFinishedExport(t *testing.T) {
+	for _, targets := range [][]string{{first}, {first, second}} {
+		t.Run(fmt.Sprint(targets), func(t *testing.T) {
+			run(t, func(r *rig) {
+				r.targets = targets
+				r.adjust = withEvents
+				r.start()
+				r.SetInbox(second, Inbox{ID: "replaces"})
+				r.appendTo("orders", "")
+				flush := r.NewSettledCheckpoint()
+				defer flush.Close()
+				if got := r.produce(25*time.Second, busyPeriod, func(int) { r.appendTo("orders", "x") }); len(got) > 0 {
+					r.t.Errorf("got %q", got)
+				}
+				r.wantStatus("an unsettled file", func(s Status) bool { return s.Waiting[intake.Unsettled].Sample == "orders" })
+				if len(targets) > 1 && len(r.take(second)) == 0 {
+					r.t.Error("the inbox that replaces files has no version yet")
+				}
+				r.settle()
+				r.want(first, "orders="+strings.Repeat("x", 125))
+			})
+		})
+	}
+}
+
+func TestDeclinedVersionFollowsIfItIsTheLast(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{first, second}
+		r.adjust = withEvents
+		r.start()
+		r.SetInbox(first, Inbox{ID: "replaces"})
+		var last []string
+		for n := 0; n < 100 && len(last) == 0; n++ {
+			last = r.produce(busyPeriod, busyPeriod, func(int) { r.appendTo("log", "x") })
+		}
+		r.want(second)
+		r.settle()
+		r.want(second, last[0])
+		r.want(first)
+	})
 }
 
 func TestCheckpointTakesTheNextVersionOfABusyFile(t *testing.T) {
@@ -126,6 +171,7 @@ func TestBusyFileArrivesAlthoughItChangesDuringEachSync(t *testing.T) {
 					return slowDisk{d}, err
 				}
 				r.start()
+				r.SetInbox(first, Inbox{ID: "replaces"})
 				if got := r.produce(20*time.Second, busyPeriod, func(int) { change(r) }); len(got) == 0 {
 					r.t.Errorf("no version has arrived: %+v", r.Status())
 				}
@@ -159,6 +205,7 @@ func TestBusyFileIsNotTornByAChangeThatKeepsItsStamp(t *testing.T) {
 		r.useSimulatedTimes()
 		r.adjust = withEvents
 		r.start()
+		r.SetInbox(first, Inbox{ID: "replaces"})
 		version := func(letter int) string { return "f=" + strings.Repeat(string(rune('a'+letter%26)), bufferSize+1) }
 		reads := 0
 		r.onRead.Store(new(func(string) error {
@@ -207,6 +254,7 @@ func TestFileThatIsOpenedAgainAfterALongWriteMustSettle(t *testing.T) {
 	run(t, func(r *rig) {
 		r.adjust = withEvents
 		r.start()
+		r.SetInbox(first, Inbox{ID: "replaces"})
 		r.produce(2*time.Second, busyPeriod, func(int) { r.appendTo("f", "a") })
 		f, err := os.OpenFile(r.path("f"), os.O_WRONLY|os.O_APPEND, 0)
 		r.must(err)

@@ -11,7 +11,8 @@ import (
 // Checkpoint follows the files that the directory has at one moment, until each is queued for all its targets or left
 // out. A file that changes before then is followed in its new version.
 type Checkpoint struct {
-	onClose func(*Checkpoint)
+	onClose        func(*Checkpoint)
+	takesUnsettled bool // for every target
 
 	mu    sync.Mutex // guards state; only Run changes it, and reads it without the mutex
 	state CheckpointState
@@ -100,6 +101,16 @@ func (p *Checkpoint) awaits(r *record) bool {
 	return p.head == 0 || r.Version < p.head || p.changed[r.Key] == r.Version
 }
 
+// asksFor reports whether the checkpoint needs the next version of a file even if it has not settled. r may be nil.
+func (p *Checkpoint) asksFor(name string, r *record) bool {
+	if !p.takesUnsettled || p.isCopied {
+		return false
+	}
+	isOwed := r != nil && !r.owed().isEmpty()
+	awaitsCopy := isOwed && p.head != 0 && p.awaits(r)
+	return awaitsCopy || p.found.Awaits(name)
+}
+
 // awaitsAny reports whether a version has yet to be queued. It searches the records only when the last such version is done.
 func (p *Checkpoint) awaitsAny(records *recordSet) bool {
 	if r := records.get(p.last); r != nil && p.awaits(r) {
@@ -182,6 +193,11 @@ func (c *checkpoints) advance(l *ledger) {
 // hasEndedPause reports whether a checkpoint has ended the pause of a version.
 func (c *checkpoints) hasEndedPause(version uint64) bool {
 	return slices.ContainsFunc(c.open, func(p *Checkpoint) bool { return version < p.unpaused })
+}
+
+// askFor reports whether [Checkpoint.asksFor] holds for any checkpoint.
+func (c *checkpoints) askFor(name string, r *record) bool {
+	return slices.ContainsFunc(c.open, func(p *Checkpoint) bool { return p.asksFor(name, r) })
 }
 
 // endsAt reports whether an entry is the last that a checkpoint awaits.

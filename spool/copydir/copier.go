@@ -117,9 +117,17 @@ func (c *Copier) ScanOnSchedule() { c.ask(func(r *requests) { r.scan = true }) }
 // Scan requests a pass that is not skipped. [Status.IsUpToDate] reports its end.
 func (c *Copier) Scan() { c.ask(func(r *requests) { r.forceScan = true }) }
 
-// NewCheckpoint requests a pass. The caller must close the result.
+// NewCheckpoint requests a pass. If a file keeps changing, every target gets its next version. The caller must close the
+// result.
 func (c *Copier) NewCheckpoint() *Checkpoint {
-	p := &Checkpoint{onClose: c.removeCheckpoint}
+	return c.addCheckpoint(&Checkpoint{takesUnsettled: true})
+}
+
+// NewSettledCheckpoint is like NewCheckpoint, but a target that keeps its files gets no unsettled version.
+func (c *Copier) NewSettledCheckpoint() *Checkpoint { return c.addCheckpoint(&Checkpoint{}) }
+
+func (c *Copier) addCheckpoint(p *Checkpoint) *Checkpoint {
+	p.onClose = c.removeCheckpoint
 	c.ask(func(r *requests) { r.checkpoints = append(slices.Clone(r.checkpoints), p) })
 	return p
 }

@@ -16,7 +16,8 @@ type feedSet struct {
 	backlog *backlog
 	isTree  bool
 
-	routes *Routes // as applied to the feeds; nil before the first call of setRoutes
+	routes  *Routes          // as applied to the feeds; nil before the first call of setRoutes
+	inboxes map[string]Inbox // the values from SetInbox, by queue
 }
 
 // setRoutes gives each new target its feeds, and records which targets have left. The caller commits.
@@ -166,6 +167,25 @@ func (s *feedSet) isDue(e entry, r record) bool { return s.ledger.isDue(e, s.laz
 func (s *feedSet) replaces(target string) bool {
 	f := s.ledger.mainFeed(target)
 	return f != nil && f.Inbox != "" && !f.KeepsVersions
+}
+
+// takesUnsettled reports whether the next version of a file would replace an unfinished version at a target. For a pool,
+// all inboxes must replace files.
+func (s *feedSet) takesUnsettled(target string) bool {
+	if target != poolOf(target) {
+		return s.replaces(target)
+	}
+	var hasInbox bool
+	for queue := range s.routes.Listed {
+		if queue == target || poolOf(queue) != target {
+			continue
+		}
+		if s.inboxes[queue] == (Inbox{}) {
+			return false
+		}
+		hasInbox = true
+	}
+	return hasInbox
 }
 
 // probedFeed returns the feed that stores whether the target of f is fresh. It returns nil if f never asks its target.

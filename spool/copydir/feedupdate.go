@@ -30,6 +30,7 @@ type feedUpdater struct {
 // update applies the routes and what the inboxes have stated, and commits.
 func (u *feedUpdater) update(ctx context.Context, asked requests) error {
 	u.feeds.setRoutes(asked.routes)
+	u.feeds.inboxes = asked.inboxes
 	for target, in := range asked.inboxes {
 		if f := u.ledger.mainFeed(target); f != nil {
 			u.updateInbox(f, in)

@@ -17,16 +17,17 @@ import (
 
 // pipeline has the parts that work on the copied directory. They live as long as its finder.
 type pipeline struct {
-	updater  *feedUpdater
-	scanner  *scanner
-	absences *absences
-	outcomes *readOutcomes
-	writer   *copyWriter
-	reads    *largeReads
-	takeover *takeover
-	releaser *releaser
-	doubts   *doubts
-	obsolete *obsoleteLetters
+	updater   *feedUpdater
+	scanner   *scanner
+	absences  *absences
+	outcomes  *readOutcomes
+	unsettled *unsettledFiles
+	writer    *copyWriter
+	reads     *largeReads
+	takeover  *takeover
+	releaser  *releaser
+	doubts    *doubts
+	obsolete  *obsoleteLetters
 }
 
 // recover loads the ledger, and clears up after an interrupted batch.
@@ -161,6 +162,7 @@ func (c *Copier) watch(opened disk.Dir, identity disk.Stat, mounts submounts) er
 	c.dir.isBlocked = c.obstacles.blocksAll
 	c.dir.startFinder(c.feeds.route, c.Scan)
 	c.pipeline = c.newPipeline()
+	c.dir.demandFor = c.pipeline.unsettled.demandFor
 	return nil
 }
 
@@ -183,8 +185,8 @@ func (c *Copier) newPipeline() *pipeline {
 	p.doubts = &doubts{ledger: c.ledger, dir: c.dir, isMarker: c.cfg.isMarker}
 	p.obsolete = &obsoleteLetters{cfg: &c.cfg, ledger: c.ledger, feeds: c.feeds, dir: c.dir, beforeDrop: c.checkpoints.restart}
 	p.outcomes = &readOutcomes{ledger: c.ledger, dir: c.dir, absences: p.absences, torn: c.torn, outboxDir: c.cfg.Outbox.Dir()}
-	unsettled := &unsettledFiles{dir: c.dir, byName: map[string]unsettledFile{}}
-	p.writer = &copyWriter{dir: c.dir, unsettled: unsettled, history: c.history, checkMode: c.store.checkMode}
+	p.unsettled = &unsettledFiles{dir: c.dir, feeds: c.feeds, isAsked: c.checkpoints.askFor, byName: map[string]unsettledFile{}}
+	p.writer = &copyWriter{dir: c.dir, unsettled: p.unsettled, history: c.history, checkMode: c.store.checkMode}
 	p.reads = &largeReads{
 		ledger: c.ledger,
 		feeds:  c.feeds,
@@ -224,7 +226,7 @@ func (c *Copier) newPipeline() *pipeline {
 		doubts:     p.doubts,
 		history:    c.history,
 		backlog:    &c.backlog,
-		unsettled:  unsettled,
+		unsettled:  p.unsettled,
 		torn:       c.torn,
 		onVersion:  c.checkpoints.followVersion,
 		onProgress: c.showProgress,
@@ -287,6 +289,7 @@ func (c *Copier) newBatch() (*batch, *staging) {
 		dir:            c.dir,
 		buffers:        c.buffers,
 		obstacles:      &c.obstacles,
+		unsettled:      p.unsettled,
 		backlog:        &c.backlog,
 		reads:          p.reads,
 		takeover:       p.takeover,

@@ -40,6 +40,7 @@ type sourceDir struct {
 	compared   map[string]*intake.File // the large files that wait for a comparison with their records
 
 	isBlocked func(owed targetSet, name string) bool // see obstacles.blocksAll
+	demandFor func(*intake.File) intake.Demand
 
 	directories directorySet // only in a tree
 
@@ -210,6 +211,9 @@ func (d *sourceDir) EndPass() {
 	d.ended = new(d.pass)
 	d.pass = passResult{}
 }
+
+// DemandFor implements intake.Kept.
+func (d *sourceDir) DemandFor(f *intake.File) intake.Demand { return d.demandFor(f) }
 
 // isInPass reports whether a pass is running, or has ended without being applied to the records.
 func (d *sourceDir) isInPass() bool { return d.finder.IsListing() || d.ended != nil }

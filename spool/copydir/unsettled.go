@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -21,15 +22,42 @@ const (
 // change, so each file is read twice. Small files are read into memory as soon as they are found, because the next change
 // may come before the sync of step P1 has ended.
 type unsettledFiles struct {
-	dir      *sourceDir
+	dir     *sourceDir
+	feeds   *feedSet
+	isAsked func(name string, r *record) bool // by a checkpoint
+
 	byName   map[string]unsettledFile
 	captured int64 // at least the bytes in byName
 }
 
 type unsettledFile struct {
-	etag    string
-	foundAt time.Time
-	capture *stagedWriter // has the content in memory; may be nil
+	etag      string
+	foundAt   time.Time
+	capture   *stagedWriter // has the content in memory; may be nil
+	isForSome bool          // only the targets that replace files get this version
+}
+
+// demandFor says which targets take an unsettled version. A target that keeps its files would publish an unfinished
+// version under the real name, and the finished version as NAME~2.
+func (u *unsettledFiles) demandFor(f *intake.File) intake.Demand {
+	if u.isAsked(f.Name, u.dir.records.get(sumOf(f.Name))) {
+		return intake.DemandNow
+	}
+	targets := u.feeds.targetsOf(queuesOf(f.To))
+	keeping := slices.DeleteFunc(slices.Clone(targets), u.feeds.takesUnsettled)
+	switch len(keeping) {
+	case len(targets):
+		return intake.DemandNone
+	case 0:
+		return intake.DemandAll
+	}
+	return intake.DemandSome
+}
+
+// isDeclinedBy reports whether a target must pass over the present version of a file. The version becomes owed, and the
+// finder returns the file when it has settled.
+func (u *unsettledFiles) isDeclinedBy(target, name string) bool {
+	return u.byName[name].isForSome && !u.feeds.takesUnsettled(target)
 }
 
 // update is called for each ready file. wasTorn reports that the file has changed during its last read.
@@ -41,7 +69,7 @@ func (u *unsettledFiles) update(ctx context.Context, f *intake.File, wasTorn boo
 		return
 	}
 	v := versionOf(f.Name, f.Stat)
-	file := unsettledFile{etag: v.ETag, foundAt: time.Now()}
+	file := unsettledFile{etag: v.ETag, foundAt: time.Now(), isForSome: f.IsChanging && f.Demand == intake.DemandSome}
 	if hasRoom {
 		w := &stagedWriter{memory: bytes.NewBuffer(make([]byte, 0, f.Stat.Size))}
 		if _, err := u.readTwice(ctx, v, w); err == nil { // otherwise step P2 finds the error

@@ -8,7 +8,22 @@ import (
 )
 
 // A program that opens, changes and closes a file several times a second never lets the file settle. In a kept directory,
-// such a file is ready once in each Interval, at a moment at which a lease shows that it is closed.
+// such a file is ready once in each Interval, at a moment at which a lease shows that it is closed. That version may be
+// unfinished, so the Demand of the recipients decides whether it is taken.
+
+// Demand says which recipients take a version of a kept file that has not settled.
+type Demand uint8
+
+// The demands.
+const (
+	DemandNone Demand = iota
+	DemandSome
+	DemandAll
+	DemandNow // all recipients take it, and a command waits for it
+)
+
+// Unsettled is the reason of a kept file that keeps changing, while some recipient takes only its settled version.
+var Unsettled = Reason{Code: "unsettled", Text: "not ready: it keeps changing, and an inbox that does not replace files gets only its finished version"}
 
 const (
 	minInterval = 10 * time.Second
@@ -38,6 +53,15 @@ type changeRun struct {
 	lastClosed  time.Time
 	hasNoLease  bool
 	isRetry     bool // the caller could not read the previous version
+	isDeclined  bool // a version was due, and some recipient has not taken it
+}
+
+// explain replaces the reason Settling once a recipient has declined a version.
+func (c *changeRun) explain(why Reason) Reason {
+	if why == Settling && c.isDeclined {
+		return Unsettled
+	}
+	return why
 }
 
 // isClosedAfter reports whether the file is closed now, and has been closed repeatedly for the given time.
@@ -77,13 +101,23 @@ func (f *Finder) isVersionDue(file *File, why Reason, hasChanged bool) bool {
 	if file.run.changes == 1 { // an ordinary file changes once after its creation, and needs no further lease
 		return false
 	}
-	return file.run.isClosedAfter(f.intervalOf(file), func() (bool, error) { return IsOpenForWriting(f.dir, file.Name) })
+	file.Demand = f.cfg.Kept.DemandFor(file)
+	if file.Demand == DemandNone && file.run.isDeclined { // a lease would only delay the file's program
+		return false
+	}
+	isDue := file.run.isClosedAfter(f.intervalOf(file), func() (bool, error) { return IsOpenForWriting(f.dir, file.Name) })
+	if isDue {
+		file.run.isDeclined = file.Demand < DemandAll
+	}
+	return isDue && file.Demand != DemandNone
 }
 
 // intervalOf shortens the interval of a file for which a checkpoint waits, or whose previous version was not sent.
 func (f *Finder) intervalOf(file *File) time.Duration {
 	switch {
-	case f.checkpoints.awaits(file.Name), file.run.isRetry && f.checkpoints.isAnyOpen():
+	case file.Demand == DemandNone: // the interval delays only the report
+		return minInterval
+	case file.Demand == DemandNow, f.checkpoints.awaits(file.Name), file.run.isRetry && f.checkpoints.isAnyOpen():
 		return minChanging
 	case file.run.isRetry:
 		return max(minChanging, Interval(file.Stat.Size)/retryShare)

@@ -54,6 +54,14 @@ func (c *Checkpoint) State() (isScanned, isReached bool) {
 	return c.isScanned, c.isIdleLocked()
 }
 
+// Awaits reports whether the checkpoint waits for an entry.
+func (c *Checkpoint) Awaits(name string) bool {
+	c.set.mu.Lock()
+	defer c.set.mu.Unlock()
+	_, isAwaited := c.names[name]
+	return isAwaited
+}
+
 // Close ends the checkpoint.
 func (c *Checkpoint) Close() {
 	c.set.mu.Lock()

@@ -35,6 +35,8 @@ type File struct {
 	Verdict Verdict
 	// IsChanging reports that a kept file is ready although it has not settled. It was closed a moment ago.
 	IsChanging bool
+	// Demand is valid if IsChanging is set.
+	Demand Demand
 
 	movedIn bool      // the file was renamed in and has had no event since
 	since   time.Time // when the settle time began, on the monotonic clock
@@ -401,7 +403,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	why, after := f.checker.checkReady(file, st)
 	file.IsChanging = f.isVersionDue(file, why, hasChanged)
 	if why.Text != "" && !file.IsChanging {
-		f.observe(r, file, st, why, after)
+		f.observe(r, file, st, file.run.explain(why), after)
 		return
 	}
 	r.names[name] = struct{}{}
@@ -479,7 +481,8 @@ func (f *Finder) Claimed(file *File) {
 	f.records.forget(file.Name)
 	f.checkpoints.markDone(file.Name)
 	if file.IsChanging {
-		f.observe(&findState{}, &File{Name: file.Name, Stat: file.Stat, since: time.Now()}, file.Stat, Settling, f.cfg.Grace)
+		next := &File{Name: file.Name, Stat: file.Stat, since: time.Now(), run: changeRun{isDeclined: file.run.isDeclined}}
+		f.observe(&findState{}, next, file.Stat, next.run.explain(Settling), f.cfg.Grace)
 	}
 }
 

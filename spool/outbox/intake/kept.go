@@ -18,6 +18,8 @@ type Kept interface {
 	Listed(e disk.Entry)
 	// EndPass is called when a pass has listed the whole directory.
 	EndPass()
+	// DemandFor is called for a file that changes again before it has settled.
+	DemandFor(file *File) Demand
 }
 
 // OutdatedDoneFile is the reason of a kept file whose .done file may belong to an earlier version.
@@ -27,10 +29,10 @@ var OutdatedDoneFile = Reason{Code: "outdated-done-file", Text: "not ready: its 
 var Reading = Reason{Code: "reading", Text: "is being read"}
 
 // BeginReading keeps a ready file in Stats until Claimed, Leave or Recheck is called for it. A file whose last attempt
-// failed keeps its reason, so its status does not flap.
+// failed keeps its reason, so its status does not flap. So does a file that is Unsettled.
 func (f *Finder) BeginReading(file *File) {
 	why, _ := f.records.lookup(file.Name)
-	if hasFailed := why.Remedy != "" || why.Kind == failedClaim; !hasFailed {
+	if hasFailed := why.Remedy != "" || why.Kind == failedClaim; !hasFailed && why != Unsettled {
 		f.records.put(file.Name, reasonRecord{Reason: Reading, version: versionOf(file.Stat)}, false)
 	}
 }
@@ -65,6 +67,11 @@ func (f *Finder) IsListing() bool { return f.pass != nil }
 
 // IsLocal reports whether a file is on a disk of this host. It must not be called during Find.
 func (f *Finder) IsLocal(file *File) bool { return f.checker.volumeOf(file.Name, file.Stat).IsLocal() }
+
+// HasChangeTime reports whether every write to a file changes its ctime. It must not be called during Find.
+func (f *Finder) HasChangeTime(name string, st disk.Stat) bool {
+	return !st.CTime.IsZero() && f.checker.volumeOf(name, st).HasChangeTimes()
+}
 
 // HasLostWatch reports whether events have ended because the directory was removed or unmounted.
 func (f *Finder) HasLostWatch() bool { return f.lostWatch.Load() }

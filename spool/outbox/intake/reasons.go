@@ -61,7 +61,7 @@ func (r Reason) awaitsCluster() bool { return r.Kind == UnknownCluster || r.Kind
 // IsUnfinished reports whether a file waits because a program may still be working on it.
 func (r Reason) IsUnfinished() bool {
 	switch r {
-	case Settling, Resting, Unconfirmed, HasWriter, InUse:
+	case Settling, Unsettled, Resting, Unconfirmed, HasWriter, InUse:
 		return true
 	}
 	return false
