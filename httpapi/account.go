@@ -47,7 +47,7 @@ type LeftOut struct {
 type Wait struct {
 	// Directories has paths or names of outboxes and copied directories. The default is all of them.
 	Directories []string `json:"directories,omitempty"`
-	// Verify then compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails
+	// Verify also compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails
 	// the directory. The request must not name an outbox.
 	Verify bool `json:"verify,omitempty"`
 	// Repair implies Verify. It also sends the files that are missing or differ, and compares them again.

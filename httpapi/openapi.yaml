@@ -1751,7 +1751,7 @@ components:
       type: object
       required: [kind, path]
       properties:
-        kind: { type: string, description: 'Missing, differs, renamed, refused, changing or unreadable. Later versions may add kinds.' }
+        kind: { type: string, description: 'Missing, differs, renamed, refused, changing, unreadable or damaged. Later versions may add kinds. A changing file has a version that is newer than the wait, and does not fail it.' }
         path: { type: string }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
@@ -3135,7 +3135,7 @@ components:
         stage: { type: string, description: 'comparing, sending or done' }
         compared_files: { type: integer, description: 'a file counts again when it is compared again' }
         compared_bytes: { type: integer, format: int64 }
-        inboxes: { type: array, items: { $ref: '#/components/schemas/VerifiedInbox' }, description: 'Has the results in the stage done. It is empty if no file was compared, or if the directory cannot be read.' }
+        inboxes: { type: array, items: { $ref: '#/components/schemas/VerifiedInbox' }, description: 'Has the results, which are final in the stage done. It is empty if no file was compared, or if the directory cannot be read.' }
     VerifiedInbox:
       description: 'The result of a verification for one inbox.'
       type: object
@@ -3147,16 +3147,19 @@ components:
         files: { type: integer, description: 'that the inbox should have, including the empty directories of a tree' }
         identical: { type: integer }
         resent: { type: integer, description: 'by a repair' }
+        repairs: { type: array, items: { $ref: '#/components/schemas/Difference' }, description: 'Has the first 20 of the resent files, sorted by path, each with the difference that the repair found.' }
+        pending: { type: integer, description: 'Counts the files that are not compared yet, because they are on their way.' }
         different: { type: object, additionalProperties: { type: integer }, description: 'Counts the other files by the kind of their difference.' }
         differences: { type: array, items: { $ref: '#/components/schemas/Difference' }, description: 'Has the first 20 of these files, sorted by path.' }
         replaces: { type: boolean, description: 'Reports whether the inbox replaces files. Otherwise a repair cannot correct a file that differs.' }
+        by_sender: { type: boolean, description: 'Reports that each sender has its own directory. Otherwise a missing file may be another sender''s.' }
         error: { type: string, description: 'Why the inbox has not compared all files.' }
     Wait:
       description: 'A request to scan directories, and to wait for the files that they have now.'
       type: object
       properties:
         directories: { type: array, items: { type: string }, description: 'Has paths or names of outboxes and copied directories. The default is all of them.' }
-        verify: { type: boolean, description: 'Then compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails the directory. The request must not name an outbox.' }
+        verify: { type: boolean, description: 'Also compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails the directory. The request must not name an outbox.' }
         repair: { type: boolean, description: 'Implies `verify`. It also sends the files that are missing or differ, and compares them again.' }
     Waited:
       description: 'The state of a wait.'

@@ -11,7 +11,7 @@ type VerificationStage string
 // The stages of a verification.
 const (
 	VerificationComparing VerificationStage = "comparing"
-	VerificationSending   VerificationStage = "sending" // it waits for repaired or changed files, and then compares them again
+	VerificationSending   VerificationStage = "sending" // it waits for the files that are on their way, and then compares them
 	VerificationDone      VerificationStage = "done"
 )
 
@@ -21,7 +21,8 @@ type Verification struct {
 	Stage         VerificationStage `json:"stage"`          // comparing, sending or done
 	ComparedFiles int               `json:"compared_files"` // a file counts again when it is compared again
 	ComparedBytes int64             `json:"compared_bytes"`
-	// Inboxes has the results in the stage done. It is empty if no file was compared, or if the directory cannot be read.
+	// Inboxes has the results, which are final in the stage done. It is empty if no file was compared, or if the directory
+	// cannot be read.
 	Inboxes []VerifiedInbox `json:"inboxes,omitempty"`
 }
 
@@ -33,12 +34,18 @@ type VerifiedInbox struct {
 	Files     int    `json:"files"` // that the inbox should have, including the empty directories of a tree
 	Identical int    `json:"identical"`
 	Resent    int    `json:"resent,omitempty"` // by a repair
+	// Repairs has the first 20 of the resent files, sorted by path, each with the difference that the repair found.
+	Repairs []Difference `json:"repairs,omitempty"`
+	// Pending counts the files that are not compared yet, because they are on their way.
+	Pending int `json:"pending,omitempty"`
 	// Different counts the other files by the kind of their difference.
 	Different map[string]int `json:"different,omitempty"`
 	// Differences has the first 20 of these files, sorted by path.
 	Differences []Difference `json:"differences,omitempty"`
 	// Replaces reports whether the inbox replaces files. Otherwise a repair cannot correct a file that differs.
 	Replaces bool `json:"replaces,omitempty"`
+	// BySender reports that each sender has its own directory. Otherwise a missing file may be another sender's.
+	BySender bool `json:"by_sender,omitempty"`
 	// Error is why the inbox has not compared all files.
 	Error string `json:"error,omitempty"`
 }
@@ -48,7 +55,8 @@ func (in VerifiedInbox) IsIdentical() bool { return in.Error == "" && in.Identic
 
 // Difference is a file that an inbox does not have as it is in the copied directory.
 type Difference struct {
-	// Kind is missing, differs, renamed, refused, changing or unreadable. Later versions may add kinds.
+	// Kind is missing, differs, renamed, refused, changing, unreadable or damaged. Later versions may add kinds. A changing
+	// file has a version that is newer than the wait, and does not fail it.
 	Kind string `json:"kind"`
 	Path string `json:"path"`
 }

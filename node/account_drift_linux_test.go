@@ -96,6 +96,30 @@ func (r *driftRig) restoreSender() { r.replaceOutbox(r.backup, r.writeFiles) }
 
 func (r *driftRig) loseRecord() { r.replaceOutbox(r.emptyRecord(), r.writeFiles) }
 
+// damageAndRestoreOriginal lets something read a damaged original again. No inbox may get the damage.
+func (r *driftRig) damageAndRestoreOriginal() {
+	r.checkRepair()
+	name := r.anyFile()
+	r.damageOriginal(name)
+	switch r.random.IntN(3) {
+	case 0:
+		r.replaceInbox()
+	case 1:
+		r.backUpSender()
+		r.replaceOutbox(r.backup, func() {})
+	}
+	if d := r.sender.verify(askRepair); d.Outcome != httpapi.WaitFailed || d.Account.Failed != 1 {
+		r.t.Fatalf("%s is damaged, but --repair says %+v with %+v", name, d, d.Verification)
+	}
+	time.Sleep(time.Minute)
+	for _, in := range r.inboxes {
+		if got, err := os.ReadFile(in.inboxPath(name)); err == nil && string(got) != r.files[name] {
+			r.t.Fatalf("%s has %s as %q", in.name, name, got)
+		}
+	}
+	r.write(name, len(r.files[name]))
+}
+
 func (r *driftRig) areTreesEqual() bool { return r.countArrived(r.files) == len(r.files) }
 
 // checkVerify wants a success if and only if the trees are equal.
@@ -128,7 +152,7 @@ func TestWaitVerifyAndRepairAgreeWithInboxesThatDrift(t *testing.T) {
 			r := newDriftRig(t, seed)
 			events := []func(){
 				r.editInbox, r.editInbox, r.replaceInbox, r.snapshotInbox, r.rollBackInbox,
-				r.backUpSender, r.restoreSender, r.loseRecord,
+				r.backUpSender, r.restoreSender, r.loseRecord, r.damageAndRestoreOriginal,
 			}
 			checks := []func(){r.checkPlainWait, r.checkPlainWait, r.checkVerify, r.checkRepair}
 			for step := range 12 {

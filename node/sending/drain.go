@@ -72,6 +72,11 @@ func (d *drain) keepLeftOut(now []httpapi.LeftOut) []httpapi.LeftOut {
 	return d.leftOut
 }
 
+// forgetDiscarded is called after a repair, which may have sent the discarded files. The next status lists the rest.
+func (d *drain) forgetDiscarded() {
+	d.leftOut = slices.DeleteFunc(d.leftOut, func(l httpapi.LeftOut) bool { return l.Kind == string(copydir.CodeDiscarded) })
+}
+
 func (d *drain) close() {
 	d.found.Close()
 	if d.queued != nil {

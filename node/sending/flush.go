@@ -159,7 +159,7 @@ func (f *Flusher) scan(ctx context.Context) {
 // awaitScan reports whether a drain has scanned the directories before ctx ended. Unlike the command wait, a flush also
 // covers later files, so it begins a drain in each round.
 func (r *role) awaitScan(ctx context.Context) bool {
-	d := r.beginDrain()
+	d := r.beginSettledDrain()
 	defer d.close()
 	return pollUntil(ctx, flushPoll, func() bool {
 		return d.state().isScanned && (r.copying == nil || r.copying.Status().IsUpToDate)

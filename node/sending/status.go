@@ -121,6 +121,9 @@ func (o *Outboxes) statusOf(v view) Status {
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
 	loopback := o.node.Network.Loopback()
 	steps := o.unclaimedSteps(r, loopback.Table())
+	if copied != nil {
+		steps.holders = copied.Holders
+	}
 	s.Waiting, s.Rejected = steps.describe(s.Stats.Waiting), steps.describe(s.Stats.Rejected)
 	token := o.ownToken(r)
 	token.explainUnclaimed(s.Waiting)

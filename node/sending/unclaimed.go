@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -34,6 +35,7 @@ type unclaimedSteps struct {
 	isCopied bool   // path is a copied directory
 	table    fsm.Table
 	cluster  fsm.ClusterName // with which add can turn on subdirectories; empty if there is none
+	holders  []string        // as in copydir.Status
 }
 
 // describe returns one entry for each reason, sorted by reason.
@@ -91,6 +93,8 @@ func (s unclaimedSteps) copiedRemedy(why intake.Reason) message.Text {
 		return nil
 	}
 	switch why.Code {
+	case copydir.Damaged.Code:
+		return s.damageRemedy()
 	case intake.CodeDirectory:
 		if s.cluster == "" {
 			return message.Of("enable `subdirectories` to send the files in these directories; " + exclude)
@@ -111,6 +115,16 @@ func (s unclaimedSteps) copiedRemedy(why intake.Reason) message.Text {
 		return message.Of("these entries cannot be copied; " + exclude)
 	}
 	return nil
+}
+
+// damageRemedy says where the good version of the example file is.
+func (s unclaimedSteps) damageRemedy() message.Text {
+	source := message.Of("a backup, because no inbox is known to have the good copy")
+	if len(s.holders) > 0 {
+		source = message.Format("%s, which got the good copy", message.Queue(s.holders[0]))
+	}
+	return message.Format("check the disk of %s, and restore the file from %s; `touch` sends the file anyway, which can replace the good copy",
+		message.Path(s.path), source)
 }
 
 // flagValue returns the directory as a value of --send or --copy.

@@ -152,9 +152,10 @@ func (w *waiter) describe(v view) httpapi.WaitedDirectory {
 	out := httpapi.WaitedDirectory{Name: v.cfg.Name, Path: v.source(), Copied: v.source() != v.configuredPath, Outcome: httpapi.WaitPending}
 	out.Account.Counting = true
 	switch {
+	case v.role != nil && v.role.copying != nil && w.verifier != nil:
+		w.describeVerified(v, &out)
 	case v.role != nil:
 		w.describeOpen(v, &out)
-		w.verifier.extend(v, &out)
 	case v.state == stateWaiting:
 		out.Reason = v.waitingCondition().Reason
 	case v.state != statePending:

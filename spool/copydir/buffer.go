@@ -129,6 +129,11 @@ func (b *buffers) mayHaveRoom() bool {
 	})
 }
 
+// hasShrunk reports whether files have left a buffer since it was measured.
+func (b *buffers) hasShrunk(target string) bool {
+	return b.countHeld()[target]+len(b.pausedSizes()[target]) < b.usage[target].files
+}
+
 // isFull reports whether new files wait for the buffer of a target.
 func (b *buffers) isFull(target string) bool {
 	return slices.ContainsFunc(permanentLanes(), func(l lane) bool {

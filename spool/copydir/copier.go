@@ -99,6 +99,12 @@ func New(cfg Config, routes Routes) *Copier {
 // SetRoutes replaces the routes. New rules apply to the versions that are found afterwards.
 func (c *Copier) SetRoutes(routes Routes) { c.ask(func(r *requests) { r.routes = &routes }) }
 
+func (c *Copier) latestRoutes() *Routes {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.asked.routes
+}
+
 // SetInbox states that a target is an inbox that replaces files. The target gets the current files that it lacks: those from
 // before it joined, or all of them if the id has changed or the rollbacks have increased. The zero Inbox states
 // that the target does not replace files.
@@ -147,6 +153,23 @@ func (c *Copier) Resend(ctx context.Context, req Resend) error {
 		}
 		return err
 	})
+}
+
+// checkOriginal lets the records follow what a verification has read, and reports whether the file is damaged.
+func (c *Copier) checkOriginal(ctx context.Context, f *comparedFile) (isDamaged bool, _ error) {
+	err := c.call(ctx, func() error {
+		if err := c.openDirectory(); err != nil {
+			return err
+		}
+		defer c.dir.release()
+		isDamaged = errors.Is(c.pipeline.outcomes.applyCompared(f), errDamaged)
+		err := c.ledger.commit()
+		if err != nil {
+			c.reset(err)
+		}
+		return err
+	})
+	return isDamaged, err
 }
 
 // Monitor returns the monitor of the operations on the copied directory.

@@ -8,6 +8,7 @@ type exceptions struct {
 	// Unaccepted has the targets that lack the version or its executable bit, because they do not accept a tree.
 	Unaccepted   targetSet `json:"unaccepted,omitzero"`
 	IsExecutable bool      `json:"executable,omitempty"` // only in a tree
+	Damage       damage    `json:"damage,omitzero"`
 }
 
 // storedRecord is the form of a record in the log.
@@ -33,20 +34,36 @@ func (r *record) setExceptions(e exceptions) {
 func (r record) owed() targetSet       { return r.exceptions().owed }
 func (r record) unaccepted() targetSet { return r.exceptions().Unaccepted }
 func (r record) isExecutable() bool    { return r.exceptions().IsExecutable }
+func (r record) damage() damage        { return r.exceptions().Damage }
+func (r record) isDamaged() bool       { return r.damage().IsFound }
 
 // owe adds targets to the owed set.
 func (r *record) owe(targets []string) {
-	r.setExceptions(exceptions{r.owed().with(targets), r.unaccepted(), r.isExecutable()})
+	e := r.exceptions()
+	e.owed = e.owed.with(targets)
+	r.setExceptions(e)
 }
 
 func (r *record) clearOwed() {
-	r.setExceptions(exceptions{targetSet{}, r.unaccepted(), r.isExecutable()})
+	e := r.exceptions()
+	e.owed = targetSet{}
+	r.setExceptions(e)
 }
 
 func (r *record) setUnaccepted(targets targetSet) {
-	r.setExceptions(exceptions{r.owed(), targets, r.isExecutable()})
+	e := r.exceptions()
+	e.Unaccepted = targets
+	r.setExceptions(e)
 }
 
 func (r *record) setExecutable(is bool) {
-	r.setExceptions(exceptions{r.owed(), r.unaccepted(), is})
+	e := r.exceptions()
+	e.IsExecutable = is
+	r.setExceptions(e)
+}
+
+func (r *record) setDamage(d damage) {
+	e := r.exceptions()
+	e.Damage = d
+	r.setExceptions(e)
 }

@@ -60,6 +60,8 @@ type verdict struct {
 
 func (v verdict) needsCopy() bool { return !v.isSame && !v.isOmitted && v.err == nil }
 
+func (v verdict) isHashed() bool { return v.err == nil && v.file.SHA256 != spool.Digest{} }
+
 func (q *inquiry) isDone() bool { return q.isAnswered.Load() && q.gathering.Err() != nil }
 
 // queryFunc is [Config.TakeOver] or [Config.Verify].

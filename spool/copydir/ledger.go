@@ -162,7 +162,7 @@ func (l *ledger) apply(t *transaction) {
 	for owed, records := range t.Records {
 		for _, stored := range records {
 			r := stored.record
-			r.setExceptions(exceptions{owed: owed, Unaccepted: stored.Unaccepted, IsExecutable: stored.IsExecutable})
+			r.setExceptions(exceptions{owed: owed, Unaccepted: stored.Unaccepted, IsExecutable: stored.IsExecutable, Damage: stored.Damage})
 			l.records.put(r)
 			l.records.markKey(r.Key, 0, isDiscarded)
 		}

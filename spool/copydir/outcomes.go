@@ -14,6 +14,7 @@ type readOutcomes struct {
 	ledger    *ledger
 	dir       *sourceDir
 	absences  *absences
+	damage    *damageCheck
 	torn      tornFiles
 	outboxDir string
 }
@@ -39,6 +40,8 @@ func (o *readOutcomes) postpone(name string, since time.Time, err error) bool {
 		return true
 	case isUnreadable:
 		o.dir.finder.Leave(name, unreadable.reason(), since)
+	case errors.Is(err, errDamaged):
+		o.dir.finder.Reject(name, Damaged)
 	case errors.Is(err, errNoSpace):
 		o.dir.finder.Leave(name, intake.Reason{
 			Code:   intake.CodeNoSpace,
@@ -74,15 +77,34 @@ func (o *readOutcomes) applyVerdict(f *feed, e entry, r record, v verdict) recor
 	if v.isOmitted {
 		return r
 	}
-	digest := sum(v.file.SHA256[:])
-	if v.isSame && r.IsRead && r.Digest != digest {
-		v.err = remote.ErrChanged
+	if errors.Is(v.err, errOtherContent) {
+		v.err = o.damage.judge(e.Name, &r, nil)
 	}
 	if v.err != nil {
 		o.postpone(e.Name, time.UnixMilli(e.At), v.err) // Source.Read has only errors of one file
 		return o.owe(e, r, []string{f.Target}, f.Lane != laneRefill, v.err)
 	}
-	return o.recordRead(e.Name, r, digest)
+	return o.recordRead(e.Name, r, sum(v.file.SHA256[:]))
+}
+
+// applyCompared is called for a file whose digest a verification has found to differ from its record, or whose record
+// shows damage. It returns nil for a sound file, and otherwise the result of damageCheck.judge.
+func (o *readOutcomes) applyCompared(f *comparedFile) error {
+	r := o.ledger.records.lookUp(f.Name)
+	if r.Version != f.record.Version || r.Stamp != f.record.Stamp {
+		return remote.ErrChanged
+	}
+	if f.hasRecordedContent() { // for example, a RAID has corrected the block
+		r.setDamage(damage{})
+		o.ledger.setRecord(r)
+		o.dir.finder.Recheck(f.Name)
+		return nil
+	}
+	err := o.damage.judge(f.Name, &r, f.lackingTargets())
+	if errors.Is(err, errDamaged) {
+		o.postpone(f.Name, time.Now(), err)
+	}
+	return err
 }
 
 // maxTorn bounds tornFiles.

@@ -21,6 +21,7 @@ type pipeline struct {
 	scanner   *scanner
 	absences  *absences
 	outcomes  *readOutcomes
+	damage    *damageCheck
 	unsettled *unsettledFiles
 	writer    *copyWriter
 	reads     *largeReads
@@ -184,7 +185,8 @@ func (c *Copier) newPipeline() *pipeline {
 	}
 	p.doubts = &doubts{ledger: c.ledger, dir: c.dir, isMarker: c.cfg.isMarker}
 	p.obsolete = &obsoleteLetters{cfg: &c.cfg, ledger: c.ledger, feeds: c.feeds, dir: c.dir, beforeDrop: c.checkpoints.restart}
-	p.outcomes = &readOutcomes{ledger: c.ledger, dir: c.dir, absences: p.absences, torn: c.torn, outboxDir: c.cfg.Outbox.Dir()}
+	p.damage = &damageCheck{ledger: c.ledger, feeds: c.feeds, dir: c.dir, logger: c.cfg.Logger}
+	p.outcomes = &readOutcomes{ledger: c.ledger, dir: c.dir, damage: p.damage, absences: p.absences, torn: c.torn, outboxDir: c.cfg.Outbox.Dir()}
 	p.unsettled = &unsettledFiles{dir: c.dir, feeds: c.feeds, isAsked: c.checkpoints.askFor, byName: map[string]unsettledFile{}}
 	p.writer = &copyWriter{dir: c.dir, unsettled: p.unsettled, history: c.history, checkMode: c.store.checkMode}
 	p.reads = &largeReads{
@@ -223,6 +225,7 @@ func (c *Copier) newPipeline() *pipeline {
 		reads:      p.reads,
 		outcomes:   p.outcomes,
 		absences:   p.absences,
+		damage:     p.damage,
 		doubts:     p.doubts,
 		history:    c.history,
 		backlog:    &c.backlog,
@@ -267,6 +270,7 @@ func (c *Copier) newBatch() (*batch, *staging) {
 		reads:    p.reads,
 		outcomes: p.outcomes,
 		enqueue:  c.cfg.Enqueue,
+		damage:   p.damage,
 		onFile:   c.showStaging,
 		id:       rand.Text()[:13],
 		free:     p.reads.freeSpace(),

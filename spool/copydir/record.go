@@ -61,6 +61,8 @@ func (s targetSet) list() []string {
 	return strings.Fields(s.joined.Value())
 }
 
+func (s targetSet) has(target string) bool { return slices.Contains(s.list(), target) }
+
 func (s targetSet) with(targets []string) targetSet {
 	if len(targets) == 0 {
 		return s
@@ -112,6 +114,7 @@ const (
 	isDue                                // a feed has yet to take an entry of the version
 	isRecounted                          // the running count of the backlog has confirmed isDue
 	isDiscarded                          // a copy has left the outbox without a receipt
+	isRacy                               // it was found so soon after a write that another write could keep its stamp
 )
 
 // is reports whether one of the flags is set.

@@ -23,6 +23,7 @@ type scanner struct {
 	feeds      *feedSet
 	reads      *largeReads
 	outcomes   *readOutcomes
+	damage     *damageCheck
 	unsettled  *unsettledFiles
 	torn       tornFiles
 	absences   *absences
@@ -78,6 +79,10 @@ func (s *scanner) admit(ctx context.Context, f *intake.File) error {
 
 // examine compares a ready file with its record, and adds the entry that it needs.
 func (s *scanner) examine(ctx context.Context, f *intake.File) error {
+	found := isCurrent
+	if isWithinTick(f.Stat) {
+		found |= isRacy
+	}
 	_, wasTorn := s.torn[f.Name]
 	s.unsettled.update(ctx, f, wasTorn)
 	key := sumOf(f.Name)
@@ -86,7 +91,6 @@ func (s *scanner) examine(ctx context.Context, f *intake.File) error {
 	if err != nil {
 		return err
 	}
-	found := isCurrent
 	if s.dir.isInPass() {
 		found |= isListed
 	}
@@ -120,13 +124,14 @@ func (s *scanner) confirmVersion(f *intake.File, old record, found recordFlags) 
 	next.Stamp = stampOf(f.Stat)
 	next.clearOwed()
 	next.clearAbsence()
+	next.setDamage(damage{})
 	needBit := s.followMode(f, &next)
 	due := old.owed().with(needBit)
 	if next != old {
 		s.feeds.repeat(entry{Name: f.Name, To: due.list()}, old)
 		s.ledger.setRecord(next)
 	}
-	s.ledger.records.markKey(old.Key, found, isWithFinder)
+	s.ledger.records.markKey(old.Key, found, isWithFinder|isRacy)
 }
 
 // hasContent reports whether a file is still the recorded version. It reads an owed file in any case, so that a lasting
@@ -135,19 +140,40 @@ func (s *scanner) hasContent(ctx context.Context, f *intake.File, r record) (boo
 	if r.Version == 0 || r.Size != f.Stat.Size || s.dir.isForgotten(r) || s.isRecreated(f, r) {
 		return false, nil
 	}
+	if r.isDamaged() && r.Stamp == stampOf(f.Stat) { // each pass would otherwise read the file
+		return false, errDamaged
+	}
 	v, isOwed := versionOf(f.Name, f.Stat), !r.owed().isEmpty()
 	if isOwed && !fits(s.reads.freeSpace(), r.Size) {
 		return false, errNoSpace
 	}
-	if r.IsRead || isOwed {
-		if read, err := s.reads.compare(ctx, f); err != nil || r.IsRead {
-			return read.digest == r.Digest, err
+	if r.IsRead {
+		return s.hasDigest(ctx, f, r)
+	}
+	if isOwed {
+		if _, err := s.reads.compare(ctx, f); err != nil {
+			return false, err
 		}
 	}
 	if r.IsSkipped {
 		return r.Digest == provisionalDigest(v), nil
 	}
 	return !isOwed && r.Stamp == stampOf(f.Stat), nil // no target has the version, so a new entry duplicates nothing
+}
+
+// hasDigest reads a file, and fails if it is damaged.
+func (s *scanner) hasDigest(ctx context.Context, f *intake.File, r record) (bool, error) {
+	read, err := s.reads.compare(ctx, f)
+	if err != nil {
+		return false, err
+	}
+	if read.digest == r.Digest {
+		return true, nil
+	}
+	if s.damage.mayBeWritten(f.Name, f.Stat, r) {
+		return false, nil
+	}
+	return false, s.damage.judge(f.Name, &r, nil)
 }
 
 // isRecreated reports whether a marker or an empty file is new although its content may be the same. A change of its

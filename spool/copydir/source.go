@@ -35,6 +35,7 @@ type Source struct {
 	IsTree bool
 
 	finder *intake.Finder // knows which shares grant leases; may be nil
+	evicts bool           // reads come from the disk, and not from the page cache
 }
 
 // List implements remote.Reader.
@@ -97,6 +98,9 @@ func (s Source) read(ctx context.Context, v remote.Version, have *io.SectionRead
 	}
 	defer func() { _ = f.Close() }() // it was only read
 	disk.KeepAccessTime(f)
+	if s.evicts {
+		disk.Evict(f)
+	}
 	if staged, ok := w.(*stagedWriter); ok {
 		staged.begin(f)
 	}

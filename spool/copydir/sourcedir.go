@@ -172,7 +172,7 @@ func (d *sourceDir) Has(name string, st disk.Stat) bool {
 	if r == nil || r.Stamp != stampOf(st) || !d.isBlocked(r.owed(), name) || d.isForgotten(*r) {
 		return false
 	}
-	if d.compared[name] != nil {
+	if d.compared[name] != nil || r.isDamaged() {
 		return false
 	}
 	if r.isExecutable() != d.isExecutable(st) && !r.IsSkipped { // the setting tree may have changed

@@ -30,6 +30,7 @@ type staging struct {
 	writer      *copyWriter
 	reads       *largeReads
 	outcomes    *readOutcomes
+	damage      *damageCheck
 	withholding *withholding
 	enqueue     enqueueFunc
 	onFile      func(name string) // is called before a file is read
@@ -55,6 +56,13 @@ func (s *staging) add(ctx context.Context, e entry, r record, targets []string, 
 	name := stagedName(s.id, e, r)
 	s.onFile(e.Name)
 	read, err := s.write(ctx, name, e, r)
+	if errors.Is(err, errOtherContent) {
+		lacking := targets
+		if e.Lane == laneRepeat { // a resend goes to targets that have the version
+			lacking = nil
+		}
+		err = s.damage.judge(e.Name, &r, lacking)
+	}
 	if err != nil {
 		if isPostponed := s.outcomes.postpone(e.Name, time.UnixMilli(e.At), err); !isPostponed {
 			return err

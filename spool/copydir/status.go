@@ -35,6 +35,8 @@ type Status struct {
 	Unaccepting, Unasked []string
 	// Uncompared has the targets that cannot be asked which files they had before. The files wait in the backlog.
 	Uncompared map[string]Failure
+	// Holders has the targets that were sent the good version of the sample of the reason Damaged.
+	Holders []string
 	// Restless counts the files that have been open or changing for RestlessTime.
 	Restless intake.Count
 	// Missed counts the files that were deleted before they could be copied, within the last day.
@@ -55,6 +57,7 @@ type view struct {
 	Status
 	finder   *intake.Finder // may be nil
 	records  *recordSet     // nil if finder is
+	head     uint64         // of the ledger
 	last     passResult
 	withheld map[intake.Reason]intake.Count
 	torn     map[string]time.Time
@@ -66,6 +69,7 @@ func (c *Copier) showStatus(err error) {
 	v := view{Status: Status{Err: err, Backlog: c.backlog.Backlog, Missed: c.missed.count}, torn: maps.Clone(c.torn)}
 	if c.ledger != nil {
 		v.Recorded = c.ledger.records.count
+		v.head = c.ledger.head
 		v.Unsent = c.ledger.records.unsent
 		v.Dropped = c.ledger.dropped
 		v.Full = c.buffers.fullTargets()
@@ -124,6 +128,7 @@ func (c *Copier) Status() Status {
 	maps.Copy(v.Waiting, v.withheld)
 	v.Account, v.Losses, v.PendingLoss = v.records.account(c.cfg.Copies, c.cfg.Outbox.Conflicts())
 	v.Unaccepting = v.records.unacceptingTargets()
+	v.Holders = v.records.lookUp(v.Rejected[Damaged].Sample).damage().Holders.list()
 	for why, count := range map[intake.Reason]intake.Count{
 		Unaccepted:      {N: v.Account.Unaccepted.Files, Sample: v.last.unaccepted},
 		reasonSkipped:   {N: v.Account.Skipped.Files, Sample: v.last.skipped},
@@ -147,11 +152,14 @@ func (c *Copier) Status() Status {
 	return v.Status
 }
 
+// CodeDiscarded is the code of a file whose copy has left the outbox without a receipt.
+const CodeDiscarded intake.Code = "discarded"
+
 // The reasons that Waiting adds to the reasons of package intake.
 var (
 	reasonBacklog   = intake.Reason{Kind: intake.Intended, Text: "is in the backlog of the copied directory, behind the queued files"}
 	reasonSkipped   = intake.Reason{Kind: intake.Intended, Code: "skipped", Text: "existed when the directory was set up, and was skipped"}
-	reasonDiscarded = intake.Reason{Kind: intake.Intended, Code: "discarded", Text: "was removed from a queue or from the dead letters before an inbox had it; a resend to all inboxes sends it"}
+	reasonDiscarded = intake.Reason{Kind: intake.Intended, Code: CodeDiscarded, Text: "was removed from a queue or from the dead letters before an inbox had it; a resend to all inboxes sends it"}
 	reasonObstacle  = intake.Reason{Kind: intake.Intended, Text: "waits for a directory that an inbox cannot write to; it follows when the dead letters of that directory are retried"}
 	reasonMissed    = intake.Reason{Code: "missed", Text: "was deleted before it could be copied", Remedy: "restore the file"}
 )

@@ -37,6 +37,9 @@ func (t *takeover) verdictOn(f *feed, e entry, r record) (_ verdict, isKnown boo
 	if q := t.inquiries.of(f); q != nil && e.Seq < q.end {
 		v, isAsked := q.verdicts[e.Seq]
 		if !isAsked || v.version.ETag == r.Stamp.String() {
+			if v.isHashed() && r.IsRead && r.Digest != sum(v.file.SHA256[:]) {
+				v.err = errOtherContent
+			}
 			mayBeConsumed := q.verifies && f.hasDelivered(e, r)
 			v.isOmitted = mayBeConsumed && (v.isMissing || !isAsked)
 			return v, true

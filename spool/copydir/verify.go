@@ -3,13 +3,13 @@ package copydir
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // MaxDifferences is the number of differences that a [Verified] lists.
@@ -17,8 +17,9 @@ const MaxDifferences = 20
 
 // The results that the sender adds to the results of an inbox.
 const (
-	MatchChanging   spool.Match = "changing"   // the original has changed during the comparison
+	MatchChanging   spool.Match = "changing"   // the original has a version that is newer than the verification
 	MatchUnreadable spool.Match = "unreadable" // the original cannot be read
+	MatchDamaged    spool.Match = "damaged"    // see Damaged
 )
 
 // Verified is the result of a [Verification] for one target.
@@ -26,12 +27,17 @@ type Verified struct {
 	Target    string
 	Files     int // that the rules send to the target
 	Identical int
-	Resent    int
+	Pending   int // the files that a later round compares
+	// Resent counts the files that a repair has sent, and Repairs has the first of them by name, as they were found.
+	Resent  int
+	Repairs []Difference
 	// Different counts the other files by result, and Differences has the first of them by name.
 	Different   map[spool.Match]int
 	Differences []Difference
 	// Replaces reports whether a delivery would replace a file that differs.
 	Replaces bool
+	// BySender reports that no other sender can have a file at the same path.
+	BySender bool
 	// Err is why the target has not responded. Some files then have no result.
 	Err error
 }
@@ -46,110 +52,82 @@ type Difference struct {
 type AskFunc func(ctx context.Context, target string, q spool.Takeover) (spool.Matches, error)
 
 // Verification compares the directory with its targets, by the content that both have now. It runs beside the copier,
-// and uses the records only to recognize the files that are skipped or on their way.
+// and uses the records only to recognize the files that are skipped, damaged or on their way.
 //
-// The caller runs Compare. If that has postponed files, the caller runs Repair, waits for the deliveries, and runs
-// Finish. Progress and Results are safe for concurrent use.
+// It works in rounds. Compare postpones each file whose result a delivery may change, and the next round covers only these
+// files. Between two rounds, the caller runs Repair and waits for deliveries. Finish is the last round. Only Progress is
+// safe for concurrent use.
 type Verification struct {
 	copier  *Copier
 	ask     AskFunc
 	repairs bool
+	began   uint64 // the versions from this seq on were found after NewVerification
 
 	files, bytes atomic.Int64 // read so far
 
-	mu       sync.Mutex // guards the remaining fields
+	targets      map[string][]string // as in the routes of the first round
+	isPartial    bool                // a round could not see all entries
+	repairing    map[string]bool     // the targets of the last Repair
+	repairedHead uint64              // the last round has selected only versions below this seq for a repair
+
+	mu       sync.Mutex // guards the remaining fields during a round
 	byTarget map[string]*Verified
-	// postponed has the files whose result Finish decides. An entry is smaller than a record. Only Compare adds entries.
-	postponed map[sum]postponedFile
+	// unnoticed has the resent files that a program has changed under an unreliable stamp. A repair sends their next versions.
+	unnoticed map[sum]bool
+	postponed map[sum]postponedFile // nil before the first round; an entry is smaller than a record
 }
 
 // postponedFile has the targets that may get a file before it is compared again.
 type postponedFile struct {
 	targets    targetSet
-	resend     targetSet // a subset of targets
+	resend     targetSet // the targets for the next Repair
+	differing  targetSet // the targets in resend that have other content
+	resent     targetSet // the targets in resend of any round; no target gets a file twice
 	isForAll   bool      // resend has all targets of the file
 	isComplete bool      // the targets outside resend have the file
 }
 
 // NewVerification starts nothing. If repairs is set, Compare selects files for Repair.
 func (c *Copier) NewVerification(ask AskFunc, repairs bool) *Verification {
-	return &Verification{copier: c, ask: ask, repairs: repairs, byTarget: map[string]*Verified{}, postponed: map[sum]postponedFile{}}
+	return &Verification{
+		copier: c, ask: ask, repairs: repairs, began: c.currentView().head,
+		byTarget: map[string]*Verified{}, unnoticed: map[sum]bool{},
+	}
 }
 
-// Compare compares every file that is not left out. An error concerns the directory, and not a target.
+// Compare compares the files that have no result yet, except for the files that are left out or have left the directory.
+// An error concerns the directory, and not a target. The verification can continue only after an [OmissionError].
 func (v *Verification) Compare(ctx context.Context) (hasPostponed bool, _ error) {
-	err := v.compareAll(ctx, func(*comparedFile) bool { return true }, v.recordOrPostpone)
+	err := v.compareAll(ctx, false)
 	return len(v.postponed) > 0, err
 }
 
-// Repair adds the files that Compare has selected to the backlog, only for the targets that lack them.
-func (v *Verification) Repair(ctx context.Context) error {
-	hasFailure := slices.ContainsFunc(v.Results(), func(r Verified) bool { return r.Err != nil })
-	needed := map[string]bool{}
-	for key, p := range v.postponed {
-		if hasFailure { // a target that has failed gets nothing, because the wait would last until it is back
-			p.isForAll = false
-			p.isComplete = false
-			v.postponed[key] = p
-		}
-		for _, to := range p.destinations() {
-			needed[to] = true
+// Finish is like Compare, but gives each file its result. A new version that has not arrived counts as changing, so the
+// caller must know from a checkpoint whether the versions from before NewVerification were delivered.
+func (v *Verification) Finish(ctx context.Context) error { return v.compareAll(ctx, true) }
+
+// HasGaps reports whether a Restart could cover more: an entry or a target was unavailable, or the targets have changed.
+func (v *Verification) HasGaps() bool {
+	for _, result := range v.byTarget {
+		if result.Err != nil && !errors.Is(result.Err, spool.ErrUnverifiable) {
+			return true
 		}
 	}
-	for _, to := range slices.Sorted(maps.Keys(needed)) {
-		if v.hasFailed(to) {
-			continue
-		}
-		req := Resend{To: to, Wins: true, Selects: func(f outbox.Archived) bool { return v.selectForRepair(f.Name, to) }}
-		req.completes = func(name string) bool { return v.postponed[sumOf(name)].isCompletedBy(to) }
-		if err := v.copier.Resend(ctx, req); err != nil {
-			return err
-		}
-	}
-	return nil
+	return v.isPartial || !maps.EqualFunc(v.targets, v.copier.latestRoutes().Targets, slices.Equal)
 }
 
-// destinations returns the values of Resend.To. One resend to all targets reads the file only once.
-func (p postponedFile) destinations() []string {
-	if p.isForAll {
-		return []string{""}
-	}
-	return p.resend.list()
-}
-
-// isCompletedBy reports whether every target has the file or is due to get it, after the resend to one destination.
-func (p postponedFile) isCompletedBy(to string) bool {
-	return p.isComplete && to == slices.Max(p.destinations())
-}
-
-func (v *Verification) selectForRepair(name, to string) bool {
-	p := v.postponed[sumOf(name)]
-	if !slices.Contains(p.destinations(), to) {
-		return false
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, target := range p.resend.list() {
-		if to == "" || to == target {
-			v.resultLocked(target).Resent++
+// Restart discards the results, except for the list of repairs.
+func (v *Verification) Restart() {
+	earlier := v.byTarget
+	v.byTarget = map[string]*Verified{}
+	v.postponed = nil
+	for target, old := range earlier {
+		if old.Resent > 0 {
+			result := v.resultLocked(target)
+			result.Resent = old.Resent
+			result.Repairs = old.Repairs
 		}
 	}
-	return true
-}
-
-// Finish compares the postponed files again, unless they have left the directory.
-func (v *Verification) Finish(ctx context.Context) error {
-	isPostponed := func(f *comparedFile) bool {
-		f.targets = v.postponed[sumOf(f.Name)].targets.list()
-		return len(f.targets) > 0
-	}
-	return v.compareAll(ctx, isPostponed, func(f *comparedFile) {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		for _, target := range f.targets {
-			v.resultLocked(target).add(f.Name, f.matchAt(target))
-		}
-	})
 }
 
 // Progress returns how much has been compared so far.
@@ -157,49 +135,83 @@ func (v *Verification) Progress() Amount {
 	return Amount{Files: int(v.files.Load()), Bytes: v.bytes.Load()}
 }
 
-// Results returns the result for each target, sorted. The caller must not use it while a comparison runs.
+// Results returns the result for each target, sorted. It is valid until the next round.
 func (v *Verification) Results() []Verified {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	filesBySet := map[targetSet]int{}
+	for _, p := range v.postponed {
+		filesBySet[p.targets]++
+	}
+	pending := map[string]int{}
+	for set, files := range filesBySet {
+		for _, target := range set.list() {
+			pending[target] += files
+		}
+	}
 	var all []Verified
 	for _, target := range slices.Sorted(maps.Keys(v.byTarget)) {
-		all = append(all, *v.byTarget[target])
+		result := *v.byTarget[target]
+		result.Pending = pending[target]
+		result.Files += result.Pending
+		all = append(all, result)
 	}
 	return all
 }
 
-// recordOrPostpone counts the results of a file, except for the results that a delivery may change.
-func (v *Verification) recordOrPostpone(f *comparedFile) {
+// recordOrPostpone counts the results of a file, except for the results that a delivery may change. resent has the targets
+// of its earlier repairs.
+func (v *Verification) recordOrPostpone(f *comparedFile, resent targetSet) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	var later, resend []string
+	var later, resend, differing []string
 	var identical int
 	for _, target := range f.targets {
 		result, match := v.resultLocked(target), f.matchAt(target)
-		if match == spool.MatchSame {
-			identical++
-		}
 		// An inbox that keeps its files would publish another NAME~2 at each repair.
 		isRepairable := match == spool.MatchNone || (match == spool.MatchDiffers && result.Replaces)
 		switch {
-		case match == spool.MatchSame, match == unanswered:
+		case match == spool.MatchSame:
+			identical++
 			result.add(f.Name, match)
-		case f.isOnItsWay, match == MatchChanging:
+		case f.awaiting[target], match == MatchChanging:
 			later = append(later, target)
-		case isRepairable && v.repairs:
+		case isRepairable && v.repairs && !resent.has(target):
 			later = append(later, target)
 			resend = append(resend, target)
+			if match == spool.MatchDiffers {
+				differing = append(differing, target)
+			}
 		default:
 			result.add(f.Name, match)
 		}
+	}
+	if len(resend) > 0 && f.mayBeDamaged() {
+		v.unnoticed[f.record.Key] = true
 	}
 	if len(later) > 0 {
 		v.postponed[sumOf(f.Name)] = postponedFile{
 			targets:    targetSet{}.with(later),
 			resend:     targetSet{}.with(resend),
-			isForAll:   len(resend) == len(f.targets),
-			isComplete: len(resend)+identical == len(f.targets),
+			differing:  targetSet{}.with(differing),
+			resent:     resent.with(resend),
+			isForAll:   f.hasAllTargets && len(resend) == len(f.targets),
+			isComplete: f.hasAllTargets && len(resend)+identical == len(f.targets),
 		}
+	}
+}
+
+// record counts the results of a file in the last round.
+func (v *Verification) record(f *comparedFile) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	isUnseen := !f.isRecorded() && !f.hasRecordedContent()
+	isNewVersion := (isUnseen || f.record.Version >= v.began) && !f.hasFailed
+	for _, target := range f.targets {
+		match := f.matchAt(target)
+		isLacking := match == spool.MatchNone || match == spool.MatchDiffers
+		if isLacking && isNewVersion && f.awaiting[target] {
+			match = MatchChanging
+		}
+		v.resultLocked(target).add(f.Name, match)
 	}
 }
 
@@ -226,6 +238,7 @@ func (v *Verification) askTarget(ctx context.Context, target string, q spool.Tak
 		return nil
 	}
 	result.Replaces = matches.Replaces
+	result.BySender = matches.BySender
 	return matches.Files
 }
 
@@ -256,7 +269,12 @@ func (r *Verified) add(name string, match spool.Match) {
 		return
 	}
 	r.Different[match]++
-	at, _ := slices.BinarySearchFunc(r.Differences, name, func(d Difference, name string) int { return cmp.Compare(d.Name, name) })
-	r.Differences = slices.Insert(r.Differences, at, Difference{name, match})
-	r.Differences = r.Differences[:min(len(r.Differences), MaxDifferences)]
+	r.Differences = insertDifference(r.Differences, Difference{name, match})
+}
+
+// insertDifference keeps the first MaxDifferences by name.
+func insertDifference(list []Difference, d Difference) []Difference {
+	at, _ := slices.BinarySearchFunc(list, d, func(a, b Difference) int { return cmp.Compare(a.Name, b.Name) })
+	list = slices.Insert(list, at, d)
+	return list[:min(len(list), MaxDifferences)]
 }

@@ -23,9 +23,12 @@ const unanswered spool.Match = ""
 // comparedFile is a file of a verification.
 type comparedFile struct {
 	spool.Candidate
-	version    remote.Version
-	targets    []string
-	isOnItsWay bool // the copier has yet to deliver this version to some target
+	version       remote.Version
+	record        record          // when the walk found the file; zero if there was none
+	targets       []string        // that have no result yet
+	hasAllTargets bool            // no target has a result from an earlier round
+	awaiting      map[string]bool // the targets to which the file is on its way
+	hasFailed     bool            // the finder has rejected the file, or a copy is a dead letter
 
 	matches map[string]spool.Match // by target
 	failure spool.Match            // of the original; it takes precedence over matches
@@ -35,11 +38,39 @@ func (f *comparedFile) matchAt(target string) spool.Match {
 	return cmp.Or(f.failure, f.matches[target])
 }
 
+// isRecorded reports whether the file has the stamp of its record.
+func (f *comparedFile) isRecorded() bool {
+	return f.record.Version != 0 && f.record.Stamp.String() == f.version.ETag
+}
+
+func (f *comparedFile) hasRecordedContent() bool { return f.record.Digest == sum(f.SHA256[:]) }
+
+// mayBeDamaged reports whether a read has found other content under the recorded stamp, or concerns a damaged file.
+func (f *comparedFile) mayBeDamaged() bool {
+	isHashed := f.failure == "" && f.SHA256 != spool.Digest{}
+	if !isHashed || !f.isRecorded() || !f.record.IsRead {
+		return false
+	}
+	return f.record.isDamaged() || !f.hasRecordedContent()
+}
+
+// lackingTargets returns the targets whose responses show that they lack the good version of a damaged file.
+func (f *comparedFile) lackingTargets() (lacking []string) {
+	for target, match := range f.matches {
+		if match != spool.MatchDiffers && match != unanswered {
+			lacking = append(lacking, target)
+		}
+	}
+	return lacking
+}
+
 // fail records the error of reading the original, which may be nil.
 func (f *comparedFile) fail(err error) {
 	switch {
 	case errors.Is(err, remote.ErrChanged), errors.Is(err, remote.ErrGone):
 		f.failure = MatchChanging
+	case errors.Is(err, spool.ErrName): // no inbox can have it
+		f.failure = spool.MatchNone
 	case err != nil:
 		f.failure = MatchUnreadable
 	}
@@ -54,19 +85,21 @@ type comparedGroup struct {
 	bytes  *atomic.Int64 // counts what is read
 }
 
-// compareGroup sets the results of some files.
-func (v *Verification) compareGroup(ctx context.Context, files []*comparedFile) error {
-	var hasTarget bool
-	for _, f := range files {
+// compareGroup sets the results of some files. Only the last round asks a target about a file that is on its way there.
+func (v *Verification) compareGroup(ctx context.Context, all []*comparedFile, isLast bool) error {
+	var files []*comparedFile
+	for _, f := range all {
 		f.matches = map[string]spool.Match{}
 		for _, target := range f.targets {
-			if !v.hasFailed(target) {
+			if isDue := isLast || !f.awaiting[target]; isDue && !v.hasFailed(target) {
 				f.matches[target] = spool.MatchSize
-				hasTarget = true
 			}
 		}
+		if len(f.matches) > 0 {
+			files = append(files, f)
+		}
 	}
-	if !hasTarget {
+	if len(files) == 0 {
 		return nil
 	}
 	tree, err := v.copier.openTree()
@@ -74,9 +107,28 @@ func (v *Verification) compareGroup(ctx context.Context, files []*comparedFile) 
 		return err
 	}
 	defer func() { _ = tree.Close() }() // it was only read
-	g := &comparedGroup{id: spool.NewSpoolID(), files: files, source: Source{Tree: tree, IsTree: true}, ask: v.askTarget, bytes: &v.bytes}
+	g := &comparedGroup{id: spool.NewSpoolID(), files: files, source: Source{Tree: tree, IsTree: true, evicts: true}, ask: v.askTarget, bytes: &v.bytes}
 	g.compare(ctx)
-	return ctx.Err()
+	v.files.Add(int64(len(files)))
+	return cmp.Or(ctx.Err(), v.findDamage(ctx, files))
+}
+
+// findDamage fails the files whose originals are damaged.
+func (v *Verification) findDamage(ctx context.Context, files []*comparedFile) error {
+	for _, f := range files {
+		isDamaged := f.isRecorded() && f.record.isDamaged()
+		if f.mayBeDamaged() {
+			var err error
+			isDamaged, err = v.copier.checkOriginal(ctx, f)
+			if err != nil {
+				return err
+			}
+		}
+		if isDamaged {
+			f.failure = MatchDamaged
+		}
+	}
+	return nil
 }
 
 func (g *comparedGroup) compare(ctx context.Context) {

@@ -224,3 +224,45 @@ func TestIdenticalFileHasNoConflict(t *testing.T) {
 		r.wantAccount(Account{Delivered: Amount{1, 1}})
 	})
 }
+
+func (r *rig) wantRepairing(v *Verification, hasFailures, want bool) {
+	r.t.Helper()
+	if got, err := v.IsRepairing(r.t.Context(), hasFailures); got != want || err != nil {
+		r.t.Fatalf("repairing: got %t, %v", got, err)
+	}
+}
+
+func TestRepairIsNotAwaitedBehindABufferOfDeadLetters(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("lost=1")
+		r.startWithBuffer(1)
+		r.want(first, "lost=1")
+		r.write("rejected=1")
+		r.scan()
+		v := r.NewVerification(inboxesWith(), true)
+		r.mustCompare(v, true)
+		r.must(v.Repair(r.t.Context()))
+		r.wantRepairing(v, true, true)
+		r.reject(first)
+		r.wantRepairing(v, true, false)
+		r.must(v.Finish(r.t.Context()))
+		r.wantVerified(v, "0/2 [{lost none} {rejected none}]")
+	})
+}
+
+func TestOnlyANewVersionOnItsWayCountsAsChanging(t *testing.T) {
+	run(t, func(r *rig) {
+		all := []string{"resent=1", "queued=1", "touched=1", "unseen=1"}
+		r.write(all...)
+		r.start()
+		r.want(first, all...)
+		v := r.NewVerification(inboxesWith(), false)
+		r.resendAll()
+		r.write("queued=2")
+		r.scan()
+		r.write("touched=1", "unseen=2")
+		r.mustCompare(v, true)
+		r.must(v.Finish(r.t.Context()))
+		r.wantVerified(v, "0/4 [{queued changing} {resent none} {touched none} {unseen changing}]")
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -23,12 +24,31 @@ const (
 
 var errNotScanned = errors.New("the directory is not being copied at the moment")
 
-// compareAll walks the directory, and passes each file that selects accepts to record, with its results.
-func (v *Verification) compareAll(ctx context.Context, selects func(*comparedFile) bool, record func(*comparedFile)) error {
-	w, err := v.copier.newVerifyWalk()
+// OmissionError is returned when a round of a verification has covered everything except some entries, such as an
+// unreadable subdirectory. It describes the first of them.
+type OmissionError struct{ Err error }
+
+func (e OmissionError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e OmissionError) Unwrap() error { return e.Err }
+
+// compareAll is one round. It walks the directory, and records or postpones the result of each file that has none yet.
+func (v *Verification) compareAll(ctx context.Context, isLast bool) error {
+	earlier := v.postponed
+	if isFirst := earlier == nil; !isFirst && len(earlier) == 0 {
+		return nil
+	}
+	w, err := v.copier.newVerifyWalk(ctx, earlier)
 	if err != nil {
 		return err
 	}
+	if earlier == nil {
+		v.targets = w.routes.Targets
+		v.isPartial = w.mayHideFiles
+	}
+	v.repairedHead = w.transit.head
+	v.postponed = map[sum]postponedFile{}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var workers sync.WaitGroup
@@ -37,43 +57,57 @@ func (v *Verification) compareAll(ctx context.Context, selects func(*comparedFil
 		slots <- struct{}{}
 		workers.Go(func() {
 			defer func() { <-slots }()
-			if err := v.compareGroup(ctx, files); err != nil {
+			if err := v.compareGroup(ctx, files, isLast); err != nil {
 				cancel(err)
 				return
 			}
 			for _, f := range files {
 				v.endLosses(f)
-				record(f)
+				if isLast {
+					v.record(f)
+				} else {
+					v.recordOrPostpone(f, earlier[sumOf(f.Name)].resent)
+				}
 			}
-			v.files.Add(int64(len(files)))
 		})
 	}
-	if err := w.eachGroup(ctx, selects, start); err != nil {
+	if err := w.eachGroup(ctx, start); err != nil {
 		cancel(err)
 	}
 	workers.Wait()
-	return context.Cause(ctx)
+	v.isPartial = v.isPartial || w.omission != nil
+	return cmp.Or(context.Cause(ctx), w.omission)
 }
 
 // verifyWalk lists the entries that a pass of the finder would send, with their targets. It serves one call of eachGroup.
 type verifyWalk struct {
-	intake  intake.Config
-	routes  *Routes
-	records *recordSet
-	copies  *Copies
-	tree    *disk.Tree
+	intake    intake.Config
+	routes    *Routes
+	records   *recordSet
+	copies    *Copies
+	finder    *intake.Finder
+	tree      *disk.Tree
+	transit   *transit
+	postponed map[sum]postponedFile // by the previous round; nil in the first round
+
+	mayHideFiles bool  // a mount is missing
+	omission     error // the first OmissionError
 }
 
-func (c *Copier) newVerifyWalk() (*verifyWalk, error) {
-	c.mu.Lock()
-	w := &verifyWalk{intake: c.cfg.Intake, routes: c.asked.routes, records: c.view.records, copies: c.cfg.Copies}
-	viewErr := c.view.Err
-	c.mu.Unlock()
-	if viewErr != nil || w.records == nil {
-		return nil, cmp.Or(viewErr, errNotScanned)
+func (c *Copier) newVerifyWalk(ctx context.Context, postponed map[sum]postponedFile) (*verifyWalk, error) {
+	t, err := c.newTransit(ctx)
+	if err != nil {
+		return nil, err
+	}
+	view := c.currentView()
+	if view.Err != nil || view.records == nil {
+		return nil, cmp.Or(view.Err, errNotScanned)
+	}
+	w := &verifyWalk{
+		intake: c.cfg.Intake, routes: c.latestRoutes(), records: view.records, copies: c.cfg.Copies, finder: view.finder,
+		transit: t, postponed: postponed, mayHideFiles: view.IsEmpty || len(view.Unmounted) > 0,
 	}
 	w.intake.Route = w.routes.Route
-	var err error
 	w.tree, err = c.openTree()
 	return w, err
 }
@@ -88,7 +122,7 @@ func (c *Copier) openTree() (*disk.Tree, error) {
 }
 
 // eachGroup visits the selected files in groups that fit into one query.
-func (w *verifyWalk) eachGroup(ctx context.Context, selects func(*comparedFile) bool, visit func([]*comparedFile)) error {
+func (w *verifyWalk) eachGroup(ctx context.Context, visit func([]*comparedFile)) error {
 	defer func() { _ = w.tree.Close() }() // it was only read
 	walk, err := w.tree.Walk(nil)
 	if err != nil {
@@ -103,8 +137,11 @@ func (w *verifyWalk) eachGroup(ctx context.Context, selects func(*comparedFile) 
 	err = disk.EachOf(walk, func(e disk.Entry) error {
 		f, err := w.examine(e)
 		switch {
-		case err != nil, f == nil, !selects(f):
-			return cmp.Or(err, ctx.Err())
+		case err != nil:
+			w.omission = cmp.Or(w.omission, error(OmissionError{err}))
+			return ctx.Err()
+		case f == nil:
+			return ctx.Err()
 		case f.Size >= groupBytes:
 			visit([]*comparedFile{f})
 			return ctx.Err()
@@ -126,7 +163,7 @@ func (w *verifyWalk) eachGroup(ctx context.Context, selects func(*comparedFile) 
 
 // examine returns nil for an entry that is left out. It fails for an unreadable directory, and for a file without an inbox.
 func (w *verifyWalk) examine(e disk.Entry) (*comparedFile, error) {
-	if w.intake.Excludes(e.Name, e.Type.IsDir()) {
+	if w.intake.Excludes(e.Name, e.Type.IsDir()) || w.hasResult(e) {
 		return nil, nil
 	}
 	var st disk.Stat
@@ -153,17 +190,51 @@ func (w *verifyWalk) examine(e disk.Entry) (*comparedFile, error) {
 		return nil, nil
 	}
 	f := &comparedFile{Candidate: spool.Candidate{Name: e.Name, Size: st.Size, Mode: w.modeOf(st)}, version: versionOf(e.Name, st)}
-	f.isOnItsWay = !isRecorded || r.isUnqueued() || w.copies.isUnconfirmed(r.Key)
+	f.record = r
 	for _, pool := range queuesOf(routed.To) {
 		f.targets = append(f.targets, w.routes.Targets[pool]...)
 	}
 	switch {
 	case len(f.targets) > 0:
+		w.selectTargets(f)
 		return f, nil
 	case spool.IsDirectory(e.Name): // rules are written for files
 		return nil, nil
 	}
 	return nil, fmt.Errorf("%q has no inbox: %s", e.Name, cmp.Or(routed.Reason.Text, "the node is waiting for the table"))
+}
+
+// hasResult reports whether an earlier round has finished with an entry. A directory that cannot be entered may contain
+// postponed files.
+func (w *verifyWalk) hasResult(e disk.Entry) bool {
+	if isUnentered := e.Type.IsDir() && !spool.IsDirectory(e.Name); w.postponed == nil || isUnentered {
+		return false
+	}
+	_, isPostponed := w.postponed[sumOf(e.Name)]
+	return !isPostponed
+}
+
+// selectTargets drops the targets that have a result, and finds the targets that await the file.
+func (w *verifyWalk) selectTargets(f *comparedFile) {
+	f.hasAllTargets = true
+	if w.postponed != nil {
+		open := w.postponed[sumOf(f.Name)].targets.list()
+		f.hasAllTargets = slices.Equal(open, slices.Sorted(slices.Values(f.targets)))
+		f.targets = open
+	}
+	awaiting := f.targets
+	if f.isRecorded() {
+		awaiting = w.transit.awaiting(f.record, f.targets)
+	}
+	if len(awaiting) == 0 {
+		return
+	}
+	f.awaiting = map[string]bool{}
+	for _, target := range awaiting {
+		f.awaiting[target] = true
+	}
+	why, _ := w.finder.WaitReason(f.Name)
+	f.hasFailed = why.Outcome() == intake.Failed || w.copies.isDead(f.record.Key)
 }
 
 func (w *verifyWalk) modeOf(st disk.Stat) spool.Mode {
@@ -187,9 +258,9 @@ func (s *recordSet) lookUp(name string) record {
 	return record{}
 }
 
-// isUnconfirmed reports whether a copy of a file is queued or withheld.
-func (c *Copies) isUnconfirmed(key sum) bool {
+// isDead reports whether a copy of a file is a dead letter.
+func (c *Copies) isDead(key sum) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.byName[key].queued > 0 || c.byName[key].isWithheld
+	return c.byName[key].dead > 0
 }

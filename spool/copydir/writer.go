@@ -25,6 +25,7 @@ type stagedWriter struct {
 	memory     *bytes.Buffer // replaces file for a capture; see unsettledFiles
 	pause      func() bool   // nil for a small file; see largeRead
 	prefixSize int64
+	isReread   bool // the record has the digest already
 
 	digest   hash.Hash
 	prefix   sum
@@ -41,6 +42,9 @@ func (w *stagedWriter) begin(original disk.File) {
 	w.modified = st.MTime
 	w.changed = st.Changed()
 	w.isClone = w.file != nil && st.Size >= minCloneSize && disk.Clone(w.file, original)
+	if w.isClone && w.isReread { // the clone has the blocks of the disk, so the digest must not come from the cache
+		disk.Evict(original)
+	}
 }
 
 // end is called with the open original after the last check for writers. On SMB, reading the tag breaks the lease that
@@ -104,7 +108,8 @@ type copyPlace struct {
 	pause func() bool
 }
 
-// write fails with remote.ErrChanged unless the file is the recorded version from the start of the read to its end.
+// write fails with remote.ErrChanged unless the file has the recorded stamp from the start of the read to its end, and with
+// errOtherContent unless it has the recorded digest.
 func (c *copyWriter) write(ctx context.Context, e entry, r record, to copyPlace) (read content, err error) {
 	if c.dir.isLeftOut(e.Name) {
 		return read, errExcluded
@@ -112,7 +117,7 @@ func (c *copyWriter) write(ctx context.Context, e entry, r record, to copyPlace)
 	if !fits(to.free, r.Size) {
 		return read, errNoSpace
 	}
-	w := &stagedWriter{pause: to.pause, prefixSize: c.history[r.Key].previousSize}
+	w := &stagedWriter{pause: to.pause, prefixSize: c.history[r.Key].previousSize, isReread: r.IsRead}
 	w.modified = time.UnixMilli(e.At) // for a directory
 	w.file, err = to.dir.Create(to.name, disk.CopyMode(e.stagedMode()))
 	if err != nil {
@@ -130,7 +135,7 @@ func (c *copyWriter) write(ctx context.Context, e entry, r record, to copyPlace)
 	}
 	read.changed = w.changed
 	if r.IsRead && read.digest != r.Digest {
-		return read, remote.ErrChanged
+		return read, errOtherContent
 	}
 	if w.tag != "" {
 		if err := w.file.SetTag(w.tag); err != nil {

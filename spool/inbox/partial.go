@@ -91,7 +91,10 @@ func (ps *partStore) sync(k itemKey, trim bool) error {
 	// The previous process may have died after a failed sync. Linux then keeps the unwritten bytes
 	// in its cache, and this sync succeeds although the disk lacks them. Evicting the file from the
 	// cache makes a resume compute the digest from what is really on the disk.
-	if err = errors.Join(err, f.Sync(), f.Close(), evict(ps.dirs.stage, k.stageName())); err != nil {
+	err = errors.Join(err, f.Sync())
+	disk.Evict(f)
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		ps.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
 	}
 	return err

@@ -62,6 +62,13 @@ func (f *Finder) Leave(name string, why Reason, since time.Time) {
 	f.records.put(name, reasonRecord{Reason: why, at: since}, false)
 }
 
+// Reject is Leave for a cause that the caller has found by itself. The reason stays through later checks of the unchanged
+// file. It must not be called during Find.
+func (f *Finder) Reject(name string, why Reason) {
+	st, _ := f.dir.Stat(name) // after an error, the next check replaces the reason
+	f.record(name, st, why, false)
+}
+
 // IsListing reports whether a pass has open directories. It must not be called during Find.
 func (f *Finder) IsListing() bool { return f.pass != nil }
 

@@ -44,15 +44,17 @@ go, the command succeeds and says that it could not ask.
 The output lists the entries that are left out, such as hidden files and links.
 They do not arrive, and --strict makes them an error.
 
-With --verify, the node then compares every other file of a copied directory
-with each inbox, by the SHA-256 of what is on both disks now. That changes
-nothing. Use --verify --strict before you delete the originals; it also fails if
-a file has appeared or changed since.
+With --verify, the node also compares every other file of a copied directory
+with each inbox, by the SHA-256 of what is on both disks now. That changes no
+file. Use --verify --strict before you delete the originals; it also fails if a
+file has appeared or changed since.
 
-With --repair, the node also sends the files that are missing or differ, waits
-for them, and compares them again. They replace the files of other senders at
-the same paths. Do not use it if a program takes the files out of the inbox. A
-file that differs is only sent to an inbox with 'replace' or 'tree'.
+With --repair, the node also sends the files that are missing or differ, lists
+them, and compares them again. They replace the inbox's files at the same paths,
+even newer files and those of other senders. Do not use it if a program takes
+the files out of the inbox. A file that differs is only sent to an inbox with
+'replace' or 'tree'. An original that its disk has damaged fails, and is not
+sent. A file that is open or has failed delays no other file's repair.
 
 Neither flag works for an outbox, a cluster in mode one or key, a numbered
 inbox, or an inbox of version 0.8.0 or earlier. A file that has arrived as
@@ -72,7 +74,7 @@ also gives 1.`,
 	}
 	timeout := cli.DurationFlag(cmd, "timeout", 0, "how long to wait; 0 means no limit")
 	strict := cmd.Flags().Bool("strict", false, "fail if an entry is left out")
-	verify := cmd.Flags().Bool("verify", false, "then compare each copied directory with its inboxes")
+	verify := cmd.Flags().Bool("verify", false, "also compare each copied directory with its inboxes")
 	repair := cmd.Flags().Bool("repair", false, "like --verify, and send what is missing or differs")
 	cli.NoCompletion(cmd, "timeout")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
@@ -293,7 +295,7 @@ func checkDelivered(state httpapi.Waited, isStrict bool) error {
 		if isStrict && slices.ContainsFunc(d.LeftOut, isMissing) {
 			return fmt.Errorf("%s has entries that are left out, which --strict does not allow", d.Path)
 		}
-		if isStrict && d.Verification != nil && d.Account.ToGo > 0 {
+		if isStrict && d.Verification != nil && hasChanged(d) {
 			return fmt.Errorf("%s has files that have appeared or changed since they were compared, which --strict does not allow", d.Path)
 		}
 	}

@@ -47,8 +47,12 @@ func printVerified(w io.Writer, d httpapi.WaitedDirectory, repairs bool) {
 		}
 		if in.Resent > 0 {
 			fmt.Fprintf(w, "  %s sent again\n", console.Count(in.Resent, "file was", "files were"))
+			printDifferences(w, "    ", in.Repairs, in.Resent)
 		}
-		printDifferences(w, in)
+		printDifferences(w, "  ", in.Differences, countDifferent(in))
+		if in.Pending > 0 {
+			fmt.Fprintf(w, "  %s not compared yet\n", console.Count(in.Pending, "file is still to go, and is", "files are still to go, and are"))
+		}
 		for _, note := range notesOn(in, repairs) {
 			fmt.Fprintln(w, console.Wrap(w, "  note: ", note))
 		}
@@ -66,23 +70,36 @@ func whyUnverified(d httpapi.WaitedDirectory) string {
 	return "not verified" // the command's error has the cause
 }
 
-func printDifferences(w io.Writer, in httpapi.VerifiedInbox) {
-	differences := slices.Clone(in.Differences)
+func countDifferent(in httpapi.VerifiedInbox) (files int) {
+	for _, n := range in.Different {
+		files += n
+	}
+	return files
+}
+
+// hasChanged reports whether a verified directory has versions that are newer than the wait.
+func hasChanged(d httpapi.WaitedDirectory) bool {
+	isChanging := func(in httpapi.VerifiedInbox) bool { return in.Different["changing"] > 0 }
+	return d.Account.ToGo > 0 || slices.ContainsFunc(d.Verification.Inboxes, isChanging)
+}
+
+// printDifferences prints the listed files, which are the first of total.
+func printDifferences(w io.Writer, indent string, listed []httpapi.Difference, total int) {
+	if len(listed) == 0 { // version 0.9.0 lists no repairs
+		return
+	}
+	differences := slices.Clone(listed)
 	slices.SortStableFunc(differences, func(a, b httpapi.Difference) int { return cmp.Compare(rankOf(a.Kind), rankOf(b.Kind)) })
 	for _, difference := range differences {
-		fmt.Fprintf(w, "  %s\n", console.Printable(difference.Kind+": "+difference.Path))
+		fmt.Fprintf(w, "%s%s\n", indent, console.Printable(difference.Kind+": "+difference.Path))
 	}
-	unlisted := -len(differences)
-	for _, n := range in.Different {
-		unlisted += n
-	}
-	if unlisted > 0 {
-		fmt.Fprintf(w, "  and %s more\n", grouped(unlisted))
+	if unlisted := total - len(listed); unlisted > 0 {
+		fmt.Fprintf(w, "%sand %s more\n", indent, grouped(unlisted))
 	}
 }
 
 // differenceKinds has the kinds in the order in which they are printed.
-var differenceKinds = []string{"missing", "differs", "renamed", "refused", "changing", "unreadable"}
+var differenceKinds = []string{"damaged", "missing", "differs", "renamed", "refused", "changing", "unreadable"}
 
 func rankOf(kind string) int { return slices.Index(differenceKinds, kind) }
 
@@ -98,15 +115,29 @@ func notesOn(in httpapi.VerifiedInbox, repairs bool) (notes []string) {
 		notes = append(notes, "the inbox does not accept the path of a refused file; it may lack the option `tree` or `subdirectories`")
 	}
 	if in.Different["changing"] > 0 {
-		notes = append(notes, "a changing file was modified here during the comparison; run the command again when it is complete")
+		notes = append(notes, "a changing file has a new version here that has not arrived yet; only --strict fails for it")
 	}
 	if in.Different["unreadable"] > 0 {
 		notes = append(notes, "this node cannot read an unreadable file; check its permissions and its disk")
 	}
+	if in.Different["damaged"] > 0 {
+		notes = append(notes, "the original of a damaged file has other content than before, although no program has written it; --repair does not send it")
+	}
+	if !repairs && !in.BySender && in.Different["missing"] > 0 {
+		notes = append(notes, "if other senders use this inbox, a missing file may be there as another sender's file, which --repair "+effectOnRival(in))
+	}
 	if repairs && in.Different["missing"] > 0 {
-		notes = append(notes, "a file is still missing if the inbox has rejected it, or a program there has taken it")
+		notes = append(notes, "a file is still missing if it has failed, or a program has taken it from the inbox")
 	}
 	return notes
+}
+
+// effectOnRival says what a repair does with another sender's file at the same path.
+func effectOnRival(in httpapi.VerifiedInbox) string {
+	if in.Replaces {
+		return "would replace"
+	}
+	return "would keep"
 }
 
 // placeOf names an inbox, as in "on b". It adds the cluster if the node has several of the inboxes.

@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+)
+
+// repairFor returns the last state of a repair that may time out.
+func (r *accountRig) repairFor(limit time.Duration, progress func(httpapi.Waited)) httpapi.WaitedDirectory {
+	ctx, cancel := context.WithTimeout(r.t.Context(), limit)
+	defer cancel()
+	state, err := r.sender.adminClient().Wait(ctx, askRepair, progress)
+	if ctx.Err() == nil {
+		r.must(err)
+	}
+	return state.Directories[0]
+}
+
+func TestNoFileAndNoInboxHoldsUpARepair(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		want    httpapi.WaitOutcome
+		disturb func(*accountRig)
+	}{
+		"open file": {httpapi.WaitPending, func(r *accountRig) {
+			f, err := os.Create(r.path("app.log"))
+			r.must(err)
+			r.t.Cleanup(func() { _ = f.Close() })
+		}},
+		"invalid name": {httpapi.WaitFailed, func(r *accountRig) { nodetest.MustWrite(r.t, r.path("bad\xff"), "x") }},
+		"dead letter": {httpapi.WaitFailed, func(r *accountRig) {
+			r.must(os.MkdirAll(r.inboxes[0].inboxPath("taken/inside"), 0o750))
+			r.write("taken", 1)
+		}},
+		"inbox that is off and awaits the same file": {httpapi.WaitPending, func(r *accountRig) {
+			r.inboxes[1].stop()
+			r.write("lost", 20)
+			r.inboxes[0].awaitCopy("lost", r.files["lost"])
+		}},
+	} {
+		simnet.Run(t, name, func(t *testing.T) {
+			r := newTreeRig(t, "lost", "edited")
+			test.disturb(r)
+			b := r.inboxes[0]
+			r.must(os.Remove(b.inboxPath("lost")))
+			b.overwrite("edited")
+			d := r.repairFor(2*time.Minute, ignoreProgress)
+			isRepaired := func(in httpapi.VerifiedInbox) bool {
+				return in.Node == "b" && in.Identical == 2 && fmt.Sprint(in.Repairs) == "[{differs edited} {missing lost}]"
+			}
+			if d.Outcome != test.want || d.Verification == nil || !slices.ContainsFunc(d.Verification.Inboxes, isRepaired) {
+				t.Fatalf("got %+v with %+v", d, d.Verification)
+			}
+			b.awaitCopy("lost", r.files["lost"])
+		})
+	}
+}
+
+func TestRepairCoversAnInboxThatReturnsDuringTheWait(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		r := newTreeRig(t, "lost")
+		b, c := r.inboxes[0], r.inboxes[1]
+		c.stop()
+		r.must(errors.Join(os.Remove(b.inboxPath("lost")), os.Remove(c.inboxPath("lost"))))
+		r.write("later", 1)
+		d := r.repairFor(10*time.Minute, func(state httpapi.Waited) {
+			if v := state.Directories[0].Verification; v != nil && len(v.Inboxes) > 0 && c.Node == nil {
+				c.start()
+			}
+		})
+		if d.Outcome != httpapi.WaitDelivered || r.countArrived(r.files) != 2 {
+			t.Fatalf("got %+v with %+v", d, d.Verification)
+		}
+		for _, in := range d.Verification.Inboxes {
+			if in.Identical != 2 || in.Resent != 1 {
+				t.Errorf("got %+v", in)
+			}
+		}
+	})
+}
+
+func TestRepairSucceedsBesideABusyLog(t *testing.T) {
+	t.Parallel()
+	for _, period := range []time.Duration{100 * time.Millisecond, time.Second, 1300 * time.Millisecond} {
+		simnet.Run(t, period.String(), func(t *testing.T) {
+			r := newTreeRig(t, "lost")
+			defer r.sender.keepAppending("app.log", period)()
+			for range 6 {
+				time.Sleep(1700 * time.Millisecond)
+				r.must(os.Remove(r.inboxes[0].inboxPath("lost")))
+				if d := r.repairFor(time.Minute, ignoreProgress); d.Outcome != httpapi.WaitDelivered {
+					t.Fatalf("got %+v with %+v", d, d.Verification)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,161 @@
+package copydir
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// setFirstByte changes a file and keeps its stamp. It needs useSimulatedTimes.
+func (r *rig) setFirstByte(name, text string) {
+	st, err := os.Stat(r.path(name))
+	r.must(err)
+	f, err := os.OpenFile(r.path(name), os.O_WRONLY, 0)
+	r.must(err)
+	_, err = f.WriteString(text)
+	r.must(errors.Join(err, os.Chtimes(f.Name(), st.ModTime(), st.ModTime()), f.Close()))
+}
+
+func (r *rig) wantDamaged(holders ...string) {
+	r.t.Helper()
+	r.wantStatus("one damaged file", func(s Status) bool {
+		return s.Rejected[Damaged].N == 1 && s.Account.Delivered.Files == 0 && slices.Equal(s.Holders, holders)
+	})
+}
+
+func (r *rig) resendAll() {
+	r.must(r.Resend(r.t.Context(), Resend{Selects: func(outbox.Archived) bool { return true }}))
+	r.settle()
+}
+
+// startDamaged delivers the file a, and then damages it.
+func (r *rig) startDamaged(content string) *mirror {
+	r.useSimulatedTimes()
+	m := r.newMirror(false)
+	r.write("a=" + content)
+	m.start()
+	m.receive("a=" + content)
+	r.setFirstByte("a", "!")
+	return m
+}
+
+func TestNoReadSpreadsTheDamageOfAnOriginal(t *testing.T) {
+	for name, readAgain := range map[string]func(*mirror){
+		"resend":  func(m *mirror) { m.resendAll() },
+		"restore": func(m *mirror) { m.backUp()() },
+		"refill": func(m *mirror) {
+			m.setTargets(first, second)
+			m.SetInbox(second, Inbox{ID: "new"})
+		},
+		"event": func(m *mirror) {
+			m.adjust = withEvents
+			m.start()
+			m.appendTo("a", "")
+		},
+		"repair": func(m *mirror) {
+			v := m.NewVerification(inboxesWith("a=good"), true)
+			m.mustCompare(v, false)
+			m.must(v.Repair(m.t.Context()))
+			m.wantVerified(v, "0/1 [{a damaged}]")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(r *rig) {
+				m := r.startDamaged("good")
+				readAgain(m)
+				for _, next := range []func(){r.settle, r.scan, m.start} {
+					next()
+					r.want(first)
+					r.want(second)
+					r.wantDamaged(first)
+				}
+				r.must(os.Chtimes(r.path("a"), time.Now(), time.Now()))
+				r.scan()
+				r.want(first, "a=!ood")
+			})
+		})
+	}
+}
+
+func TestLargeDamagedFileIsReadOnceAndFollowsWhenItIsRestored(t *testing.T) {
+	run(t, func(r *rig) {
+		content := strings.Repeat("x", batchBytes+1)
+		r.startDamaged(content)
+		r.resendAll()
+		r.onRead.Store(new(func(string) error { return errors.New("a pass has read the damaged file") }))
+		r.scan()
+		r.wantDamaged(first)
+		r.onRead.Store(nil)
+		r.write("a=" + content)
+		r.scan()
+		r.want(first, "a="+content)
+		r.wantAccount(Account{Delivered: Amount{1, batchBytes + 1}})
+	})
+}
+
+func TestNewChangeTimeSendsNoDamagedFile(t *testing.T) {
+	run(t, func(r *rig) {
+		realTimes := r.openSource
+		m := r.startDamaged("good")
+		r.resendAll()
+		r.stop()
+		r.openSource = realTimes
+		m.start()
+		r.want(first)
+		r.wantDamaged(first)
+	})
+}
+
+func TestVerificationUpdatesWhatIsKnownAboutDamage(t *testing.T) {
+	run(t, func(r *rig) {
+		r.startDamaged("good")
+		r.mustCompare(r.NewVerification(inboxesWith(), false), false)
+		r.settle()
+		r.wantDamaged() // the inbox has lost its copy
+		r.setFirstByte("a", "g")
+		r.mustCompare(r.NewVerification(inboxesWith("a=good"), false), false)
+		r.settle()
+		r.wantAccount(Account{Delivered: Amount{1, 4}})
+	})
+}
+
+func TestWriteWithinOneTickIsANewVersion(t *testing.T) {
+	run(t, func(r *rig) {
+		r.useSimulatedTimes()
+		r.adjust = withEvents
+		r.start()
+		r.write(".next=1")
+		r.must(os.Rename(r.path(".next"), r.path("a")))
+		if got := r.produce(time.Second, time.Second, func(int) {}); len(got) != 1 {
+			t.Fatalf("got %q", got)
+		}
+		r.setFirstByte("a", "2")
+		r.settle()
+		r.want(first, "a=2")
+	})
+}
+
+func TestRepairSendsAndAwaitsAnUnnoticedVersionOnFAT(t *testing.T) {
+	run(t, func(r *rig) {
+		r.useSimulatedTimes()
+		r.openSource = disktest.OnFAT(r.openSource)
+		r.write("a=1")
+		r.start()
+		r.want(first, "a=1")
+		r.setFirstByte("a", "2")
+		v := r.NewVerification(inboxesWith("a=1"), true)
+		r.mustCompare(v, true)
+		r.must(v.Repair(r.t.Context()))
+		r.wantRepairing(v, false, true)
+		r.settle()
+		r.wantRepairing(v, false, true)
+		r.want(first, "a=2")
+		r.wantRepairing(v, false, false)
+	})
+}
