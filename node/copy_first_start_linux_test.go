@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -56,7 +57,6 @@ func TestMovedDirectoryKeepsItsRecord(t *testing.T) {
 	for name, edit := range map[string]func(*resident, string, string){"reload": (*resident).reloadEdited, "restart": (*resident).restartEdited} {
 		simnet.Run(t, name, func(t *testing.T) {
 			w, hub, shop := copiedForAYear(t)
-			time.Sleep(2 * time.Minute) // the record learns that the queue is empty
 			shop.wantNoRepeat("old", func() {
 				w.must(os.Rename(filepath.Join(hub.dir, "out"), filepath.Join(hub.dir, "moved")))
 				nodetest.MustWrite(t, filepath.Join(hub.dir, "moved", "meanwhile"), "3")
@@ -64,6 +64,181 @@ func TestMovedDirectoryKeepsItsRecord(t *testing.T) {
 				shop.awaitCopy("meanwhile", "3")
 			})
 			w.awaitOK(hub)
+		})
+	}
+}
+
+// pathEdit is a hub whose copied directory out has just delivered four files. The shop's consumer has taken them.
+type pathEdit struct {
+	*world
+	hub, shop *resident
+	edit      func(r *resident, old, replacement string)
+}
+
+// runPathEdit runs a test with a reload and a restart, each with and without needs_record.
+func runPathEdit(t *testing.T, test func(p pathEdit)) {
+	t.Parallel()
+	for name, edit := range map[string]func(*resident, string, string){"reload": (*resident).reloadEdited, "restart": (*resident).restartEdited} {
+		for _, setting := range []string{"needs_record: true", "needs_record: false"} {
+			simnet.Run(t, name+" with "+setting, func(t *testing.T) {
+				w, hub := copyingHub(t, "")
+				hub.reloadEdited("copy: out,", "copy: out, "+setting+",")
+				p := pathEdit{world: w, hub: hub, shop: w.addShop("shop", ""), edit: edit}
+				p.write("out", "README", "a", "b")
+				nodetest.MustWrite(t, p.path("out/empty"), "")
+				p.take("README", "a", "b", "empty")
+				test(p)
+			})
+		}
+	}
+}
+
+func (p pathEdit) path(name string) string { return filepath.Join(p.hub.dir, name) }
+
+func (p pathEdit) rename(from, to string) { p.must(os.Rename(p.path(from), p.path(to))) }
+
+func (p pathEdit) setPath(from, to string) { p.edit(p.hub, "copy: "+from+",", "copy: "+to+",") }
+
+// write gives the files of each directory another time, so that their stamps differ within one tick of the real clock.
+func (p pathEdit) write(dir string, names ...string) {
+	p.must(os.MkdirAll(p.path(dir), 0o750))
+	for _, name := range names {
+		nodetest.MustWrite(p.t, p.path(dir+"/"+name), name)
+		p.must(os.Chtimes(p.path(dir+"/"+name), time.Time{}, time.Unix(int64(dir[0]), 0)))
+	}
+}
+
+// take removes the given files from the shop's inbox, and fails if any other file arrives.
+func (p pathEdit) take(names ...string) {
+	p.t.Helper()
+	for _, name := range names {
+		nodetest.Within(p.t, 16*time.Minute, name, func() (bool, string) {
+			return os.Remove(filepath.Join(p.shop.dir, "in", name)) == nil, fmt.Sprintf("%+v", p.hub.Spools())
+		})
+	}
+	time.Sleep(5 * time.Second)
+	if others, _ := filepath.Glob(filepath.Join(p.shop.dir, "in", "[^.]*")); len(others) > 0 {
+		p.t.Fatalf("the inbox has also got %v", others)
+	}
+}
+
+func (p pathEdit) awaitReason(reason string) {
+	p.t.Helper()
+	p.hub.awaitOutbox(reason, func(s httpapi.Spool) bool { return strings.Contains(s.Reason, reason) })
+}
+
+func TestMovedDirectoryKeepsItsQueuesAndCanMoveBack(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.shop.stop()
+		p.write("out", "queued")
+		time.Sleep(20 * time.Second)
+		p.must(os.Remove(p.path("out/queued")))
+		p.rename("out", "moved")
+		p.setPath("out", "moved")
+		p.write("moved", "later")
+		p.shop.start()
+		p.take("queued", "later")
+
+		p.rename("moved", "out")
+		p.setPath("moved", "out")
+		p.write("out", "last")
+		p.take("last")
+		p.awaitOK(p.hub)
+	})
+}
+
+func TestLinkAndRealPathShareTheRecord(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.must(os.Symlink("out", p.path("link")))
+		p.setPath("out", "link")
+		p.write("out", "later")
+		p.take("later")
+		p.setPath("link", "out")
+		p.write("out", "last")
+		p.take("last")
+	})
+}
+
+func TestMovedDirectoryFindsAnEarlierRecord(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.write("next", "other")
+		p.setPath("out", "next")
+		p.take("other")
+		p.rename("out", "moved")
+		p.write("moved", "later")
+		p.setPath("next", "moved")
+		p.take("later")
+	})
+}
+
+func TestPathAndStagingAreaChangeTogether(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.write("staging")
+		p.rename("out", "moved")
+		p.setPath("out", "moved, spool: staging")
+		p.write("moved", "later")
+		p.take("later")
+		p.rename("moved", "third")
+		p.setPath("moved, spool: staging", "third")
+		p.write("third", "last")
+		p.take("last")
+	})
+}
+
+func TestCopyOfThePreviousDirectoryAsks(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.write("next", "README", "a", "b", "later")
+		p.setPath("out", "next")
+		p.hub.awaitRecordQuestion()
+		p.hub.stop()
+		p.hub.start()
+		p.hub.awaitRecordQuestion()
+		p.take()
+	})
+}
+
+func TestUnrelatedDirectoryStartsDespiteCommonFiles(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.write("next", "README", "other")
+		nodetest.MustWrite(p.t, p.path("next/empty"), "")
+		p.setPath("out", "next")
+		p.take("README", "other", "empty")
+	})
+}
+
+func TestNewPathIsJudgedWhenItsFilesAppear(t *testing.T) {
+	t.Parallel()
+	for name, fill := range map[string]func(p pathEdit){
+		"mounted": func(p pathEdit) {
+			p.must(os.Remove(p.path("next")))
+			p.rename("out", "next")
+			p.write("next", "later")
+			p.take("later")
+		},
+		"copied": func(p pathEdit) {
+			p.write("next", "a")
+			p.hub.awaitRecordQuestion()
+		},
+		"unrelated": func(p pathEdit) {
+			p.write("next", "other")
+			p.take("other")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runPathEdit(t, func(p pathEdit) {
+				p.write("next")
+				p.setPath("out", "next")
+				p.must(os.Remove(p.path("next")))
+				p.awaitReason("cannot read the copied directory")
+				p.write("next")
+				p.hub.stop()
+				p.hub.start()
+				p.awaitReason("has no files yet")
+				if got := p.hub.call("GET /readyz"); !strings.HasPrefix(got, "200") {
+					p.t.Error(got)
+				}
+				fill(p)
+			})
 		})
 	}
 }

@@ -109,6 +109,9 @@ func (o *Outboxes) beginAttempt(d *outboxDir, timeout time.Duration) {
 	a := &attempt{cfg: d.cfg, deadline: time.Now().Add(timeout)}
 	former := o.dirs.formerStaging(d.cfg)
 	a.isMove = len(former) > 0
+	if !a.isMove && errors.Is(d.cause, diskguard.ErrOpening) && o.opener.mayHaveNewPath(d.cfg) {
+		o.dirs.enter(d, statePending, nil, errComparing)
+	}
 	a.done = diskguard.Background(func() {
 		a.err = o.opener.moveStaging(o.life, a.cfg, former, monitor) // it may take longer than one operation may
 		if a.err != nil {

@@ -3,6 +3,7 @@ package sending
 import (
 	"errors"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -32,29 +33,45 @@ func (o *opener) guardRecord(c config.Uploader, id spool.SpoolID, dir disk.Dir) 
 	if !c.NeedsRecord && !isReplaced {
 		return nil
 	}
-	dropped := *o.droppedCopies.Load()
-	mayHaveNewPath := c.HasDefaultSpool && len(dropped) > 0
 	mayBeNewSite := c.HasDefaultSpool && c.SendExisting && o.node.IsFirstStart
-	if previous == "" && (mayHaveNewPath || mayBeNewSite) {
-		if err := copydir.ProposeFirstStart(dir, dropped); err != nil {
+	if previous == "" && mayBeNewSite {
+		if err := copydir.ProposeFirstStart(dir); err != nil {
 			return err
 		}
 	}
 	return copydir.RequireLog(dir)
 }
 
-// followCopies remembers the copied directories that a new configuration has dropped, because a new entry may be one
-// of them with an edited path. before has the paths of the outboxes that were open until now, and may have others.
-func (o *opener) followCopies(before []string, next []config.Uploader) {
-	var dropped []string
+// droppedCopies has the outboxes of the copied directories that have left the configuration; see [copydir.NewPath].
+type droppedCopies struct{ replaced, earlier []string }
+
+// followCopies remembers the copied directories that the configuration lacks, because a new entry may be one of them
+// with an edited path. before has the paths of the outboxes that were configured until now, and may have others.
+func (o *Outboxes) followCopies(before []string, next []config.Uploader) {
+	defaultSpools := filepath.Join(o.node.DataDir, config.CopiesDir)
+	isDropped := func(path string) bool {
+		var copied string
+		if d := o.dirs.currentAt(path); d != nil {
+			copied = d.record.Copy
+		}
+		isKept := slices.ContainsFunc(next, func(c config.Uploader) bool {
+			return c.Spool == path || c.DefaultSpool == path || (copied != "" && c.Copy == copied)
+		})
+		return !isKept && (copied != "" || filepath.Dir(path) == defaultSpools)
+	}
+	var dropped droppedCopies
 	for _, path := range before {
-		isDefault := filepath.Dir(path) == filepath.Join(o.node.DataDir, config.CopiesDir)
-		isKept := slices.ContainsFunc(next, func(c config.Uploader) bool { return c.DefaultSpool == path })
-		if isDefault && !isKept {
-			dropped = append(dropped, path)
+		if isDropped(path) {
+			dropped.replaced = append(dropped.replaced, path)
 		}
 	}
-	o.droppedCopies.Store(&dropped)
+	entries, _ := os.ReadDir(defaultSpools) // it may not exist, and opening an outbox reports any other error
+	for _, entry := range entries {
+		if path := filepath.Join(defaultSpools, entry.Name()); isDropped(path) {
+			dropped.earlier = append(dropped.earlier, path)
+		}
+	}
+	o.opener.droppedCopies.Store(&dropped)
 }
 
 func spoolsOf(outboxes []config.Uploader) (paths []string) {

@@ -32,7 +32,7 @@ type opener struct {
 	router *Router
 	moved  func() // requests a check of the directories
 
-	droppedCopies atomic.Pointer[[]string] // see followCopies
+	droppedCopies atomic.Pointer[droppedCopies] // see followCopies
 }
 
 // openMounted opens an outbox unless its file system or its archive's is not mounted, or either directory has a fault.

@@ -124,7 +124,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(cfg.Access.From.Addrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
 	}
 	o.opener = &opener{node: o.node, common: common, router: o.Router, moved: o.signal}
-	o.opener.followCopies(slices.Sorted(maps.Keys(cfg.Mounts.Saved())), cfg.Outboxes)
+	o.followCopies(slices.Sorted(maps.Keys(cfg.Mounts.Saved())), cfg.Outboxes)
 	return o, nil
 }
 

@@ -19,6 +19,12 @@ type Reloaded struct {
 	Retried []message.Text   // outboxes that are not open, which Check retries
 }
 
+// droppedOutbox is an outbox that a reload has removed, with the warnings that apply if its files stay there.
+type droppedOutbox struct {
+	dir      *outboxDir
+	warnings []message.Text
+}
+
 // Reload applies a new list of outboxes. New rules and filters apply in place. An outbox with other
 // changed settings is closed and reopened. A new outbox that cannot be opened stays pending.
 //
@@ -33,9 +39,10 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	if err := o.Router.reconfigure(kept, newNames(was, next)); err != nil {
 		done.Failed = append(done.Failed, health.Failure{Cause: "pauses", Reason: message.Format("cannot keep the pauses of renamed outboxes (%v); pause them again", err)})
 	}
+	var dropped []droppedOutbox
 	for _, d := range o.dirs.in() {
 		if indexOf(next, d.configuredPath) < 0 {
-			done.Left = append(done.Left, o.drop(d, isMoving(d.cfg, next))...)
+			dropped = append(dropped, droppedOutbox{dir: d, warnings: o.drop(d, isMoving(d.cfg, next))})
 		}
 	}
 	changed := slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool {
@@ -51,7 +58,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 		}
 	}
 	between()
-	o.opener.followCopies(spoolsOf(was), next)
+	o.followCopies(spoolsOf(was), next)
 	o.dirs.setConfiguration(slices.Clone(next))
 	for _, d := range o.dirs.in(stateDraining) {
 		if o.dirs.isReusedFormer(d) {
@@ -64,12 +71,21 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	}
 	o.Router.route()
 	o.dirs.survey()
+	for _, d := range dropped {
+		if hasMoved := d.dir.record.Copy != "" && d.dir.left.isEnded; !hasMoved {
+			done.Left = append(done.Left, d.warnings...)
+		}
+	}
 	for _, d := range o.dirs.in(statePending) {
 		if d.isMovingIn() {
 			done.Left = append(done.Left, message.Format("the staging area of %s is still moving to %s; copying continues afterwards", d.cfg.Copy, d.configuredPath))
 			continue
 		}
 		s := d.pendingStatus()
+		if d.awaitsCopiedDir() {
+			done.Left = append(done.Left, message.Format("%s; %s", s.Issues[0].ReasonText(), s.Issues[0].RemedyText()))
+			continue
+		}
 		done.Retried = append(done.Retried, message.Format("cannot open outbox %s: %s; %s",
 			message.OutboxDir(s.Path), s.Issues[0].ReasonText().Within(s.Path), s.Issues[0].RemedyText()))
 	}

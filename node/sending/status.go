@@ -84,7 +84,8 @@ func (o *Outboxes) FormerCollectors() map[string]string {
 
 // Blocked returns why one of the outboxes cannot claim files, or "" if all can.
 func (o *Outboxes) Blocked() string {
-	if pending := o.dirs.views(statePending); len(pending) > 0 {
+	pending := slices.DeleteFunc(o.dirs.views(statePending), func(v view) bool { return v.awaitsCopiedDir() })
+	if len(pending) > 0 {
 		return pending[0].pendingStatus().Issues[0].ForNode().Reason
 	}
 	for _, v := range o.dirs.views(stateOpen, stateAway, stateDraining) {
@@ -218,6 +219,9 @@ func (v *view) pendingStatus() Status {
 	issue := diskguard.ErrorIssue(s.subject(), s.Path, v.cause, v.since)
 	if diskguard.IsStalled(v.opening) {
 		issue = diskguard.StallIssue(s.subject(), outboxPaths(v.cfg))
+	}
+	if v.awaitsCopiedDir() {
+		issue = v.newPathIssue(s)
 	}
 	strays := v.strayIssues(v.cfg)
 	if len(strays) > 0 && v.strays.Hidden { // spools shows only the first issue

@@ -42,6 +42,11 @@ func MoveOutbox(ctx context.Context, open func(string) (disk.Dir, error), path s
 	if hasLog, err := has(to, LogPath); hasLog || err != nil {
 		return err
 	}
+	return moveFirst(ctx, open, to, former)
+}
+
+// moveFirst moves the first of the former outboxes that has a record.
+func moveFirst(ctx context.Context, open func(string) (disk.Dir, error), to disk.Dir, former []string) error {
 	for _, old := range former {
 		isFound, err := moveFromPath(ctx, open, old, to)
 		if err != nil {
@@ -141,6 +146,12 @@ func finishMove(to disk.Dir) error {
 		if err := moveIfExists(moved, queuesName, to); err != nil {
 			return err
 		}
+		if hasState, err := has(moved, stateName); !hasState {
+			return err
+		}
+		if err := removeTree(to, stateName); err != nil { // it has the decision of NewPath
+			return err
+		}
 		return moveIfExists(moved, stateName, to)
 	})
 	if err != nil {
@@ -207,6 +218,22 @@ func has(d disk.Dir, path string) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+func hasAny(d disk.Dir, paths ...string) (bool, error) {
+	for _, path := range paths {
+		if exists, err := has(d, path); exists || err != nil {
+			return exists, err
+		}
+	}
+	return false, nil
+}
+
+// isVacated reports whether an outbox looks as a move leaves it from M3 on.
+func isVacated(outbox disk.Dir) bool {
+	hasState, stateErr := hasAny(outbox, stateName, queuesName)
+	isLeft, leftErr := has(outbox, leftName)
+	return cmp.Or(stateErr, leftErr) == nil && (isLeft || !hasState)
 }
 
 // inSub calls work with a subdirectory, if that exists.

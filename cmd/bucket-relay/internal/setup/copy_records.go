@@ -73,6 +73,9 @@ func (n Installed) HoldUnrecordedCopies() (held []string, _ error) {
 	return held, nil
 }
 
+// ErrHasRecord is returned by [Installed.LostRecord], with the entry, when a directory needs no answer.
+var ErrHasRecord = errors.New("has its record")
+
 // LostRecord returns the entry of a copied directory, or an error unless the directory waits for its record.
 func (n Installed) LostRecord(dir string) (u config.Uploader, err error) {
 	dir, err = filepath.Abs(dir)
@@ -86,7 +89,7 @@ func (n Installed) LostRecord(dir string) (u config.Uploader, err error) {
 	u = n.Config.Uploaders[i]
 	switch _, err := safepath.Stat(filepath.Join(u.Spool, copydir.LogPath)); {
 	case err == nil:
-		return u, fmt.Errorf("%s has its record in %s; %s", dir, u.Spool, otherDataDirHint)
+		return u, fmt.Errorf("%s %w in %s; %s", dir, ErrHasRecord, u.Spool, otherDataDirHint)
 	case !errors.Is(err, fs.ErrNotExist):
 		return u, err
 	case !exists(filepath.Join(u.Spool, copydir.NeedsLogPath)):

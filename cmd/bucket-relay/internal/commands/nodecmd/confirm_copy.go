@@ -42,13 +42,18 @@ func (a *copyAnswer) count() (n int) {
 	return n
 }
 
-// confirm gives a copied directory a new record.
+// confirm gives a copied directory a new record, unless it has one.
 func (a *copyAnswer) confirm(ctx context.Context, c *cli.Call, configPath string) error {
 	node, err := cli.InspectNode(ctx, configPath)
 	if err != nil {
 		return err
 	}
 	u, err := node.LostRecord(c.Args[0])
+	if errors.Is(err, setup.ErrHasRecord) && a.count() <= 1 {
+		return cli.Show(c, confirmed{u.Copy}, nil, func(w io.Writer, _ confirmed) {
+			fmt.Fprintf(w, "nothing to confirm, so no files are skipped or sent again: %v\n", err)
+		})
+	}
 	if err != nil {
 		return explainUnconfirmed(err)
 	}

@@ -1,0 +1,210 @@
+package copydir
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// movedFromName is the file that names the outbox whose move has begun.
+const movedFromName = "moved-from"
+
+// ErrStillEmpty is the cause of a SourceError from [NewPath.Resolve]. The files may be unmounted, or not moved yet.
+var ErrStillEmpty = errors.New("the directory has no files yet")
+
+// NewPath is a copied directory whose outbox has never been open. It may be the directory of a dropped entry.
+type NewPath struct {
+	Dir, Outbox string
+	Selection   intake.Selection
+	// Replaced has the outboxes of the entries that were dropped when this one was added.
+	Replaced []string
+	// Earlier has the outboxes of other dropped entries. They matter only if their records describe the present files.
+	Earlier []string
+	// NeedsRecord makes the copier ask if a replaced entry has lost its record.
+	NeedsRecord bool
+	// OpenSource opens Dir, and OpenOutbox opens any outbox.
+	OpenSource, OpenOutbox func(path string) (disk.Dir, error)
+	Logger                 *slog.Logger
+}
+
+// pathDecision says how a NewPath starts. The zero value sends all files.
+type pathDecision struct {
+	movedFrom string // the outbox that it takes over
+	asks      bool
+}
+
+// Resolve prepares the outbox. A directory that has only moved gets its previous outbox, whose path is the result. The
+// copier of a directory that looks like a copy reports ErrLogLost, and an unrelated directory starts at once.
+//
+// After an error or a crash, the call must be repeated before the outbox is opened. A SourceError means that the
+// directory cannot be judged yet. An answer of the operator ends that wait.
+func (p NewPath) Resolve(ctx context.Context) (movedFrom string, _ error) {
+	to, err := p.OpenOutbox(p.Outbox)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = to.Close() }() // all changes are synced
+	if err := p.decideOnce(ctx, to); err != nil {
+		return "", err
+	}
+	former, err := readPaths(to, movedFromName)
+	if err != nil || len(former) == 0 {
+		return "", err
+	}
+	if err := moveFirst(ctx, p.OpenOutbox, to, former); err != nil {
+		return "", err
+	}
+	p.Logger.Info("the copied directory has moved, and keeps its record and its queued files", "dir", p.Dir)
+	return former[0], inSub(to, stateName, func(state disk.Dir) error {
+		return disk.RemoveIfExists(state, movedFromName) // it remains if the former outbox has vanished
+	})
+}
+
+// decideOnce stores a decision, unless the outbox has one or needs none.
+func (p NewPath) decideOnce(ctx context.Context, to disk.Dir) error {
+	if isDecided, err := hasAny(to, LogPath, queuesName, movedName, stateName+"/"+movedFromName); isDecided || err != nil {
+		return err
+	}
+	stored, err := readPaths(to, firstStartName)
+	if err != nil {
+		return err
+	}
+	isHeld, err := has(to, NeedsLogPath)
+	if isAsking := isHeld && len(stored) == 0; isAsking || err != nil {
+		return err
+	}
+	p.Replaced = p.expand(slices.Concat(stored, p.Replaced))
+	p.Earlier = without(p.Earlier, p.Replaced)
+	if len(p.Replaced)+len(p.Earlier) == 0 {
+		return nil
+	}
+
+	state, err := sidecar.DurableSub(to, stateName)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = state.Close() }() // all changes are synced
+	if !slices.Equal(stored, p.Replaced) {
+		if err := writePaths(state, firstStartName, p.Replaced...); err != nil {
+			return err
+		}
+	}
+	if len(p.Replaced) > 0 { // the operator may answer from now on
+		if err := writeNeedsLogFlag(state); err != nil {
+			return err
+		}
+	}
+	decision, err := p.decide(ctx)
+	if err != nil {
+		return err
+	}
+	return p.store(state, decision)
+}
+
+// expand replaces each outbox that was still undecided, as after a mistyped path, with the outboxes that it has replaced.
+func (p NewPath) expand(outboxes []string) (all []string) {
+	for _, path := range outboxes {
+		var replaced []string
+		_ = p.inOutbox(path, func(outbox disk.Dir) error { // decide reports an unreadable outbox
+			hasLog, err := has(outbox, LogPath)
+			if hasLog || err != nil {
+				return err
+			}
+			replaced, err = readPaths(outbox, firstStartName)
+			return err
+		})
+		if len(replaced) == 0 {
+			replaced = []string{path}
+		}
+		all = append(all, replaced...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+func (p NewPath) decide(ctx context.Context) (pathDecision, error) {
+	replaced, err := p.compareAll(ctx, p.Replaced)
+	switch {
+	case err != nil:
+		return pathDecision{}, err
+	case len(replaced[pathMoved]) > 0:
+		return pathDecision{movedFrom: replaced[pathMoved][0]}, nil
+	case len(replaced[pathEmpty]) > 0:
+		return pathDecision{}, SourceError{ErrStillEmpty}
+	}
+	earlier, err := p.compareAll(ctx, p.Earlier)
+	if err != nil {
+		return pathDecision{}, err
+	}
+	isLost := len(replaced[pathUnknown]) > 0
+	if isLost {
+		p.Logger.Warn("cannot read the record of the previous copied directory", "path", replaced[pathUnknown][0])
+	}
+	similar := slices.Concat(replaced[pathCopied], earlier[pathMoved], earlier[pathCopied])
+	if len(similar) == 0 {
+		return pathDecision{asks: isLost && p.NeedsRecord}, nil
+	}
+	mayBeOutdated := len(similar) > 1 || isLost
+	if len(earlier[pathMoved]) > 0 && !mayBeOutdated {
+		return pathDecision{movedFrom: similar[0]}, nil
+	}
+	p.Logger.Warn("the copied directory has the files of a previous one, so the node asks which of them to send", "dir", p.Dir, "path", similar[0])
+	return pathDecision{asks: true}, nil
+}
+
+func (p NewPath) store(state disk.Dir, decision pathDecision) error {
+	isAnswered, err := has(state, logName)
+	switch {
+	case isAnswered || err != nil:
+		return err
+	case decision.movedFrom != "":
+		return writePaths(state, movedFromName, decision.movedFrom)
+	case decision.asks:
+		if err := writeNeedsLogFlag(state); err != nil {
+			return err
+		}
+		return removeFirstStart(state)
+	case len(p.Replaced) == 0: // it is an ordinary new entry
+		return nil
+	}
+	empty, err := openLedger(state)
+	if err != nil {
+		return err
+	}
+	return empty.close()
+}
+
+func (p NewPath) inOutbox(path string, read func(disk.Dir) error) error {
+	outbox, err := p.OpenOutbox(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = outbox.Close() }() // it was only read
+	return read(outbox)
+}
+
+// readPaths returns the paths in a file of an outbox's state directory. A missing file has none.
+func readPaths(outbox disk.Dir, name string) (paths []string, _ error) {
+	err := inSub(outbox, stateName, func(state disk.Dir) error {
+		text, err := disk.ReadSmall(state, name, 1<<20)
+		if len(text) > 0 {
+			paths = strings.Split(string(text), "\x00")
+		}
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return paths, err
+}
+
+func writePaths(state disk.Dir, name string, paths ...string) error {
+	return disk.ReplaceFile(state, name, []byte(strings.Join(paths, "\x00")), 0o640)
+}
