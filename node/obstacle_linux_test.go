@@ -51,14 +51,85 @@ func TestClosedDirectoryOfAnInboxConcernsOnlyItsFiles(t *testing.T) {
 				})
 
 				r.must(os.Chmod(gallery, 0o755))
+				r.wantOutcome(httpapi.WaitDelivered, ignoreProgress)
 				in.awaitSpool("the inbox notices the repair", func(s httpapi.Spool) bool { return s.Status == httpapi.StatusOK })
-				r.wantOutcome(httpapi.WaitFailed, ignoreProgress)
-				_, err := r.sender.adminClient().RetryDeadAll(t.Context(), httpapi.DeadFilter{Code: httpapi.CodeUnwritable})
-				r.must(err)
-				if state := r.wait(5*time.Minute, ignoreProgress); state.Outcome() != httpapi.WaitDelivered {
-					t.Errorf("after the retry, got %+v; %+v", state, r.outbox())
-				}
 			})
 		})
 	}
+}
+
+// withClosedDirectory runs a test for each kind of sender, after a distant inbox has rejected large files.
+func withClosedDirectory(t *testing.T, test func(t *testing.T, r *accountRig, repair func())) {
+	if os.Geteuid() == 0 {
+		t.Skip("root ignores permissions")
+	}
+	t.Parallel()
+	for key, settings := range map[string]string{"spool": "", "copy": "copy_buffer: 1MiB,"} {
+		simnet.Run(t, key, func(t *testing.T) {
+			r := newAccountRig(t, key, settings+" subdirectories: true, rate: 400KB/s, compress: never")
+			gallery := filepath.Join(r.inboxes[0].dir, "in", "gallery")
+			r.must(os.Mkdir(gallery, 0o555))
+			r.Host(r.inboxes[0].name).SetDelay(100 * time.Millisecond)
+			for i := range 8 {
+				r.write(fmt.Sprint("gallery/", i), 400_000)
+			}
+			time.Sleep(2 * time.Minute)
+			test(t, r, func() { r.must(os.Chmod(gallery, 0o755)) })
+		})
+	}
+}
+
+func TestRepairedDirectoryGetsItsFilesWithoutACommand(t *testing.T) {
+	withClosedDirectory(t, func(t *testing.T, r *accountRig, repair func()) {
+		r.sender.stop()
+		r.sender.start()
+		time.Sleep(time.Minute)
+		host := r.Host(r.inboxes[0].name)
+		host.TakeTraffic()
+		before := r.outbox()
+		for range 1200 {
+			time.Sleep(150 * time.Millisecond) // less than a trial takes
+			if s := r.outbox(); s.Status != httpapi.StatusStuck || s.Dead != before.Dead || s.Reason != before.Reason {
+				t.Fatalf("got %+v, want %+v", s, before)
+			}
+		}
+		if traffic := host.TakeTraffic(); traffic.Bytes >= 400_000 {
+			t.Errorf("the trials have cost %+v", traffic)
+		}
+		repair()
+		time.Sleep(80 * time.Second)
+		if n, s := r.countArrived(r.files), r.outbox(); n < len(r.files) || s.Status != httpapi.StatusOK {
+			t.Errorf("%d files have arrived; %+v", n, s)
+		}
+	})
+}
+
+func TestWaitTriesAClosedDirectory(t *testing.T) {
+	withClosedDirectory(t, func(t *testing.T, r *accountRig, repair func()) {
+		if state := r.wait(8*time.Second, ignoreProgress); state.Outcome() != httpapi.WaitFailed {
+			t.Errorf("before the repair, got %+v", state)
+		}
+		repair()
+		r.wantOutcome(httpapi.WaitDelivered, ignoreProgress)
+	})
+}
+
+func TestWaitFailsForAClosedDirectoryOfAnUnreachableInbox(t *testing.T) {
+	withClosedDirectory(t, func(t *testing.T, r *accountRig, _ func()) {
+		r.Isolate(r.inboxes[0].name)
+		if state := r.wait(12*time.Second, ignoreProgress); state.Outcome() != httpapi.WaitFailed {
+			t.Errorf("got %+v", state)
+		}
+	})
+}
+
+func TestRetriedVersionDoesNotReplaceANewerVersion(t *testing.T) {
+	withClosedDirectory(t, func(_ *testing.T, r *accountRig, repair func()) {
+		repair()
+		for name := range r.files {
+			r.write(name, 1)
+		}
+		time.Sleep(2 * time.Minute)
+		r.wantOutcome(httpapi.WaitDelivered, ignoreProgress)
+	})
 }

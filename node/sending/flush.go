@@ -63,7 +63,8 @@ func (f *Flusher) WarnIfFlushIsShort(flush time.Duration) {
 
 // Flush waits until the outboxes have nothing left to send and have had no new file for a moment, or until the deadline
 // or the end of ctx. It also waits for hidden files that a program is still writing. It scans scheduled outboxes at once, and
-// observes pauses and send windows. It does not wait for dead letters or retained files. Only Close may follow it.
+// observes pauses and send windows. It tries unwritable directories once, and does not wait for other dead letters or
+// retained files. Only Close may follow it.
 func (f *Flusher) Flush(ctx context.Context, deadline time.Time) {
 	var retrying sync.WaitGroup
 	defer retrying.Wait()
@@ -80,10 +81,15 @@ func (f *Flusher) Flush(ctx context.Context, deadline time.Time) {
 	length := time.Until(deadline)
 	quiet := min(flushQuiet, length/4)
 	f.quiet.Store(&quiet)
+	var retries []func() bool
 	for _, r := range f.dirs.roles() {
 		r.outbox.BeginFlush(length)
+		retries = append(retries, r.uploader.RetryUnwritable())
 	}
 	for f.awaitIdle(ctx) {
+		for _, isRetried := range retries {
+			pollUntil(ctx, flushPoll, isRetried)
+		}
 		before := f.countFinished()
 		select {
 		case <-ctx.Done():

@@ -108,12 +108,13 @@ type waiter struct {
 	spools   []string
 	drains   map[*role]*drain
 	rechecks map[*role]*recheck
+	retries  map[*role]func() bool // see delivery.Uploader.RetryUnwritable
 	render   func(message.Text) string
 	verifier *verifier // nil in a plain wait
 }
 
 func (o *Outboxes) newWaiter(r *admin.Request, spools []string) *waiter {
-	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}, rechecks: map[*role]*recheck{}}
+	wait := &waiter{o: o, spools: spools, drains: map[*role]*drain{}, rechecks: map[*role]*recheck{}, retries: map[*role]func() bool{}}
 	wait.render = func(t message.Text) string {
 		text, _ := r.Renderer().Sentence(t.String(), message.Detail{Reason: t})
 		return text
@@ -167,6 +168,14 @@ func (w *waiter) describe(v view) httpapi.WaitedDirectory {
 
 // describeOpen judges a drain by a later status, which shows the dead letters among its files.
 func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
+	if w.retries[v.role] == nil {
+		w.retries[v.role] = v.role.uploader.RetryUnwritable()
+	}
+	if isRetried := w.retries[v.role](); !isRetried { // the drain must cover the files for a repaired directory
+		s := w.o.statusOf(v)
+		out.Name, out.Account = s.Name, s.Account.Account
+		return
+	}
 	if w.drains[v.role] == nil {
 		w.drains[v.role] = v.role.beginDrain()
 		w.rechecks[v.role] = &recheck{copying: v.role.copying}

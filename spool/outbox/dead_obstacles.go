@@ -61,6 +61,12 @@ func (c *obstacleCounts) forgetQueue(queue string) {
 	maps.DeleteFunc(c.byKey, func(key obstacleKey, _ Obstacle) bool { return key.queue == queue })
 }
 
+// countObstructed records the obstacle of a new dead letter, or of a former one if sign is -1.
+func (dl *DeadLetters) countObstructed(queue string, why Reason, size int64, sign int) {
+	dl.obstacles.add(queue, why, size, sign)
+	dl.candidates.add(queue, why, size, sign)
+}
+
 // Obstacles returns the obstacles of the dead letters, sorted by queue and path. It never waits for the disk.
 func (dl *DeadLetters) Obstacles() []Obstacle {
 	c := &dl.obstacles

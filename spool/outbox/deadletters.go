@@ -42,7 +42,10 @@ type DeadLetters struct {
 	mu     sync.Mutex     // never held while the disk is used
 	counts map[string]int // guarded by mu: dead letters by queue; "" is version 1
 
-	obstacles obstacleCounts // its mutex is acquired after mu
+	// The mutexes of these fields are acquired last.
+	obstacles  obstacleCounts
+	candidates candidateCache
+	trials     trialSet
 }
 
 // DeadEntry is the part of a dead letter that is stored in its directory entry.
@@ -156,26 +159,37 @@ func (dl *DeadLetters) Retry(ctx context.Context, selects DeadSelector, match fu
 		if err != nil {
 			return 0, err
 		}
-		items := itemsOf(ds)
-		for i := range items {
-			items[i].Note = ds[i].Reason // shows the next owner whether the file is in doubt
-			items[i].firstClaim = items[i].key()
-			if claimed, ok := parseFileKey(ds[i].Reason.FirstClaim); ok {
-				items[i].firstClaim = claimed
-			}
-		}
-		moved, _, err := dq.Move(ctx, items, to)
-		for i := range moved {
-			it := &moved[i]
-			it.Since = dl.claims.ids.claimedAt(it.firstClaim.epoch, it.firstClaim.seq)
-			it.AgedFrom = time.Now() // the file may have been dead-lettered for its age
-			it.retried = it.AgedFrom
-			it.Urgent = to.isUrgent(it.Name)
-		}
+		moved, err := dl.requeue(ctx, ds, &move{source: dq, target: to})
 		to.Return(moved...)
 		return len(moved), err
 	})
 	return n, errors.Join(err, differs)
+}
+
+// requeue moves dead letters to their queue. The caller owns the returned items.
+func (dl *DeadLetters) requeue(ctx context.Context, ds []Dead, m *move) ([]Item, error) {
+	items := itemsOf(ds)
+	for i := range items {
+		items[i].Note = ds[i].Reason // shows the next owner whether the file is in doubt
+		items[i].firstClaim = ds[i].firstClaim()
+	}
+	moved, _, err := m.source.move(ctx, items, m)
+	for i := range moved {
+		it := &moved[i]
+		it.Since = dl.claims.ids.claimedAt(it.firstClaim.epoch, it.firstClaim.seq)
+		it.AgedFrom = time.Now() // the file may have been dead-lettered for its age
+		it.retried = it.AgedFrom
+		it.Urgent = m.target.isUrgent(it.Name)
+	}
+	return moved, err
+}
+
+// firstClaim returns the id from which the age of a dead letter counts.
+func (d Dead) firstClaim() fileKey {
+	if claimed, ok := parseFileKey(d.Reason.FirstClaim); ok {
+		return claimed
+	}
+	return d.item.key()
 }
 
 // stillDiffers reports whether d is a differing copy whose delivered content has not been restored.
@@ -237,7 +251,7 @@ func (dl *DeadLetters) eachBatch(ctx context.Context, selects DeadSelector, matc
 			return nil
 		})
 		errs = append(errs, err)
-		slices.SortFunc(ds, func(a, b Dead) int { return cmp.Compare(a.ID.Seq, b.ID.Seq) })
+		sortByID(ds)
 		for len(ds) > 0 && ctx.Err() == nil {
 			n := min(len(ds), deadBatch)
 			done, err := do(queue, ds[:n])
@@ -250,6 +264,10 @@ func (dl *DeadLetters) eachBatch(ctx context.Context, selects DeadSelector, matc
 		}
 	}
 	return total, errors.Join(append(errs, ctx.Err())...)
+}
+
+func sortByID(ds []Dead) {
+	slices.SortFunc(ds, func(a, b Dead) int { return cmp.Compare(a.ID.Seq, b.ID.Seq) })
 }
 
 func itemsOf(ds []Dead) []Item {

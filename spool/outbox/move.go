@@ -43,9 +43,10 @@ type move struct {
 	source        *Queue
 	target        *Queue
 	before, after []Item
-	carried       bool // digest records were given new ids
-	positioned    bool // position records were written
-	distributes   bool // see Queue.Distribute
+	carried       bool   // digest records were given new ids
+	positioned    bool   // position records were written
+	distributes   bool   // see Queue.Distribute
+	trial         *Trial // the trial that the move begins or undoes, or nil
 }
 
 // Move moves items that the caller owns to another queue under new ids. A move within one queue
@@ -111,9 +112,26 @@ func (mv *mover) renameTo(m *move, it Item) (Item, error) {
 	renamed.FromEarlierRun = false
 	renamed.queue = m.target
 	mv.barriers.follow(it, renamed.ID, m.target.name)
+	if err := mv.rename(m, it, renamed); err != nil {
+		return it, err
+	}
+	if m.source != m.target {
+		renamed.Arrived = time.Now()
+		return renamed, nil
+	}
+	d, at := m.target.locate(renamed)
+	st, err := d.Stat(at)
+	if err != nil {
+		return renamed, nil // opening the item reports the error
+	}
+	return renamed.withStat(st), nil
+}
+
+// rename gives a file and its records the id of renamed.
+func (mv *mover) rename(m *move, it, renamed Item) error {
 	carried, err := mv.digests.carry(it.digestID(), renamed.digestID())
 	if err != nil {
-		return it, err
+		return err
 	}
 	if mv.needsPositionRecord(m, it) {
 		mv.positions.carry(it, renamed.digestID())
@@ -127,19 +145,10 @@ func (mv *mover) renameTo(m *move, it Item) (Item, error) {
 			_, _ = mv.digests.carry(renamed.digestID(), it.digestID())
 			mv.digests.remove(renamed.digestID())
 		}
-		return it, err
+		return err
 	}
 	m.carried = m.carried || carried
-	if m.source != m.target {
-		renamed.Arrived = time.Now()
-		return renamed, nil
-	}
-	d, at := m.target.locate(renamed)
-	st, err := d.Stat(at)
-	if err != nil {
-		return renamed, nil // opening the item reports the error
-	}
-	return renamed.withStat(st), nil
+	return nil
 }
 
 // needsPositionRecord reports whether a file must keep its position through a move, and would lose it with its id.
@@ -147,6 +156,9 @@ func (mv *mover) needsPositionRecord(m *move, it Item) bool {
 	isModified := m.source == m.target // the file counts as completed again
 	if isModified || it.Shared() {
 		return false
+	}
+	if m.undoesTrial() {
+		return mv.positions.of(it.digestID()) != m.trial.item.key()
 	}
 	return !m.distributes || mv.positions.of(it.digestID()) != it.key()
 }
@@ -169,6 +181,7 @@ func (mv *mover) sync(m *move) error {
 		return fmt.Errorf("move files to %s: %w", m.target.name, err)
 	}
 	m.countMove()
+	m.source.o.dead.trials.follow(m)
 	m.source.forget(m.before...)
 	if m.alloc != nil {
 		mv.removeOldRecords(m.before)
@@ -176,6 +189,10 @@ func (mv *mover) sync(m *move) error {
 	}
 	if m.source.kind == deadLetters {
 		m.source.removeReasons(m.before)
+	}
+	if m.undoesTrial() {
+		mv.removeOldRecords(m.before)
+		m.trial.hasEnded.Store(true)
 	}
 	return nil
 }

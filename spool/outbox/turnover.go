@@ -224,6 +224,7 @@ func (q *Queue) announceLocked(it Item) {
 func (q *Queue) endDequeuedLocked(it Item) {
 	if _, isHeld := q.dequeued[it.key()]; isHeld {
 		delete(q.dequeued, it.key())
+		q.endTrial(it)
 		q.o.cfg.Observer.Held(it.Name, -1, 0)
 	}
 }
@@ -232,7 +233,7 @@ func (q *Queue) endDequeuedLocked(it Item) {
 // still exist.
 func (q *Queue) countDead(sign int, items ...Item) {
 	for _, it := range items {
-		q.o.dead.obstacles.add(q.name, readReason(q.dir, it), it.Size, sign)
+		q.o.dead.countObstructed(q.name, readReason(q.dir, it), it.Size, sign)
 	}
 	q.o.dead.addCount(q.name, sign*len(items))
 	for _, it := range items {
@@ -249,7 +250,13 @@ func (m *move) countMove() {
 	if dead.kind != deadLetters {
 		return
 	}
-	dead.countDead(sign, m.before...)
+	switch {
+	case m.trial == nil:
+		dead.countDead(sign, m.before...)
+	case m.undoesTrial(): // the count stays, but the Observer may have listed the dead letters meanwhile
+		dead.o.cfg.Observer.Held(m.trial.Name, 0, 1)
+		dead.o.cfg.Observer.Held(m.trial.Name, 0, -1)
+	}
 	for _, it := range m.before {
 		if !it.Shared() {
 			dead.o.turnover.add(it.Size, -sign)

@@ -41,6 +41,10 @@ const (
 	AwaitMetered
 	// Imminent is for a query on the LAN about an event that is due within a few round trips, such as a new connection.
 	Imminent
+	// Unwritable is for a file that tests whether an operator has repaired a directory of an inbox.
+	Unwritable
+	// WastedUpload replaces Unwritable for a large file that the inbox rejects only after its upload.
+	WastedUpload
 
 	policyCount
 )
@@ -60,6 +64,8 @@ func (p Policy) curve() curve {
 		Await:        {time.Second, 30 * time.Second, 30 * time.Second},
 		AwaitMetered: {time.Minute, 5 * time.Minute, meteredLimit},
 		Imminent:     {5 * time.Millisecond, 5 * time.Millisecond, 500 * time.Millisecond},
+		Unwritable:   {time.Minute, time.Minute, time.Minute},
+		WastedUpload: {30 * time.Minute, 12 * time.Hour, 12 * time.Hour},
 	}[p]
 }
 

@@ -25,6 +25,8 @@
 //
 // After a broken connection, an upload that makes progress shows that its collector is healthy (recovery.go).
 //
+// The dead letters for a directory that an inbox cannot write to are retried without a command (unwritable.go, obstacle.go).
+//
 // An ordered outbox has one request in flight per queue, and its files never fail over (ordered.go).
 //
 // [Uploader] is the entry point, and its comment has the lock order. A queue (queue.go) serves one
@@ -46,6 +48,8 @@
 // collector of the cluster that gets such a file while the file stays in its queue.
 //
 // A trial request tests whether a failing collector works again, and carries one file. A probe carries no file.
+//
+// An obstacle is an entry that an inbox cannot write to. Its trial tests it with one dead letter; see [outbox.Trial].
 //
 // A promise counts a file that the router has assigned to a queue, and that the running claim has not yet renamed.
 //

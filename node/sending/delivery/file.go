@@ -19,6 +19,7 @@ type file struct {
 	item   outbox.Item
 	digest *spool.Digest        // cached digest of a large file
 	damage *outbox.CorruptError // why the file blocks its ordered queue; nil unless it is corrupt
+	trial  *outbox.Trial        // nil unless the file is a dead letter that tests its obstacle
 
 	attempts     int
 	blamed       int               // failed attempts that the file itself may have caused
@@ -59,6 +60,10 @@ func newFile(it outbox.Item, now time.Time) *file {
 		}
 	}
 	f.item, f.duplicate = it, f.duplicate || it.Released
+	f.trial = it.Trial()
+	if f.trial != nil && f.digest == nil {
+		f.digest = f.tested().knownDigest()
+	}
 	return f
 }
 
@@ -67,6 +72,9 @@ func (f *file) Size() int64 { return f.item.Size }
 
 // Position implements schedule.File.
 func (f *file) Position() schedule.Position {
+	if f.trial != nil { // a wait must not depend on the backlog
+		return schedule.Position{Earlier: true}
+	}
 	return schedule.Position{Earlier: f.item.FromEarlierRun, Seq: f.item.ID.Seq}
 }
 
@@ -88,6 +96,12 @@ func (f *file) enterDoubt(now time.Time) {
 
 // isUnwritable reports whether the file's last failure was an obstacle in the inbox.
 func (f *file) isUnwritable() bool { return f.code == link.CodeUnwritable }
+
+// countsFailure reports whether a failure belongs in the totals. The obstacle of a trial was counted with its dead letter.
+func (f *file) countsFailure(code string) bool {
+	isRepeated := f.trial != nil && code == link.CodeUnwritable
+	return code != link.CodeBehind && !isRepeated
+}
 
 // mobility says how a file can reach another collector of its cluster.
 type mobility uint8

@@ -99,10 +99,11 @@ func (r *recorder) outcomes(query *query, changes []stateChange) {
 }
 
 // move is [outbox.Queue.Move], and records each file that has left. The history needs a file's former id to end
-// its deliveries from that queue.
+// its deliveries from that queue. The file of a trial is still a dead letter in the history.
 func (r *recorder) move(ctx context.Context, from, to *outbox.Queue, items []outbox.Item, reason string) (moved, left []outbox.Item, err error) {
+	recorded := withoutTrials(items)
 	moved, left, err = from.Move(ctx, items, to)
-	gone, renamed := without(items, left), moved
+	gone, renamed := without(recorded, left), withoutTrials(moved)
 	r.record(history.Moved, from.Name(), gone, func(i int, e *history.Event) {
 		switch it := gone[i]; {
 		case len(renamed) > 0 && renamed[0].Name == it.Name && renamed[0].Size == it.Size:
@@ -130,6 +131,10 @@ func (r *recorder) reroute(ctx context.Context, o *outbox.Outbox, from *outbox.Q
 		r.record(history.Moved, from.Name(), without(items, left), func(_ int, e *history.Event) { e.To, e.Reason = to[e.Name], reasonOperator })
 	}
 	return n, left, err
+}
+
+func withoutTrials(items []outbox.Item) []outbox.Item {
+	return slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return it.Trial() != nil })
 }
 
 // without returns the items that are not in left.

@@ -28,6 +28,7 @@ type queue struct {
 	id       fsm.CollectorID
 	name     string        // of the directory
 	wake     chan struct{} // capacity 1: the loop has something to do
+	trials   trials
 
 	workMu sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
 	loadAt time.Time  // guarded by workMu: earliest time of the next load after a disk error
@@ -51,11 +52,13 @@ func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.Col
 	s := schedule.New[*file](schedule.Config{
 		MaxRequests: env.cfg.MaxConn, Rate: env.cfg.Rate, Ordered: env.outbox.Ordered(), Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 	})
-	return &queue{
+	q := &queue{
 		env: env, uploader: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
 		pause: pause, schedule: s, collector: collector{id: id, log: env.cfg.Logger, schedule: s, unlistedSince: time.Now()},
 		retention: retention{limit: MaxRetained, ordered: env.outbox.Ordered()},
 	}
+	q.trials.q = q
+	return q
 }
 
 // attach gives the queue its directory and starts to empty it.

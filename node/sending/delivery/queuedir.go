@@ -153,8 +153,9 @@ func (d *queueDir) logVanished() {
 // deadLetter turns files into dead letters, each with its last failure as the reason. It returns
 // the files that are still in the queue because of a disk error.
 func (d *queueDir) deadLetter(ctx context.Context, files []*file) (kept []*file) {
+	files, kept = d.undoTrials(files)
 	if len(files) == 0 {
-		return nil
+		return kept
 	}
 	reasons := make([]outbox.Reason, len(files))
 	for i, f := range files {
@@ -178,7 +179,7 @@ func (d *queueDir) deadLetter(ctx context.Context, files []*file) (kept []*file)
 	d.events.deadLetters(d.files.Name(), items, reasons, left)
 	d.setFault(opDeadLetter, err)
 	isLeft := idsOf(left)
-	return slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !isLeft[f.item.ID] })
+	return append(kept, slices.DeleteFunc(files, func(f *file) bool { return !isLeft[f.item.ID] })...)
 }
 
 // renew assigns new ids to files that have changed after they were offered, because an id

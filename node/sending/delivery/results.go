@@ -14,6 +14,7 @@ import (
 
 // finish acts on the results of a request for files of this queue.
 func (q *queue) finish(r *request) {
+	q.recordTrials(r)
 	stopping := q.env.ctx.Err() != nil || r.windowClosed || r.afterUnknown()
 	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: r.InOrder, stopping: stopping}
 	if r.toStandIn {
@@ -86,7 +87,7 @@ func (q *queue) recordLocked(r *request, now time.Time, stopping bool) {
 			if r.results[i].Receipt.Superseded {
 				q.totals.Superseded++
 			}
-		} else if code := link.ErrorOf(err).Code; !r.windowClosed && code != link.CodeBehind {
+		} else if code := link.ErrorOf(err).Code; !r.windowClosed && f.countsFailure(code) {
 			q.totals.countFailure(code, 1)
 		}
 	}

@@ -143,6 +143,9 @@ func (t *transmission) send(offers []link.Offer) []spool.Result {
 		}
 	}
 	if o := offers[0]; len(offers) == 1 && o.BodySize() > schedule.MaxBufferedSize {
+		if f := t.files[len(t.results)]; f.trial != nil && schedule.IsLarge(o.BodySize()) {
+			o.Body = trialBody{o.Body, f.tested()}
+		}
 		o.Body = t.env.uploads.watch(t.r, o)
 		return t.r.link.Send(t.r.sendContext(), []link.Offer{o})
 	}

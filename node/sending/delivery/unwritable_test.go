@@ -1,6 +1,11 @@
 package delivery
 
 import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 var errObstructed = &link.Error{Outcome: link.Permanent, Status: 422, Code: link.CodeUnwritable, Obstacle: "gallery", Detail: "cannot write to gallery"}
@@ -105,5 +111,178 @@ func TestDiskErrorOfAnInboxIsNotBlamedOnTheNetwork(t *testing.T) {
 		b.start()
 		b.advance(time.Minute)
 		b.wantOnlyWaiting("only one of its directories")
+	})
+}
+
+// retryUnwritable does what the start of a wait does.
+func (b *fixture) retryUnwritable() {
+	b.t.Helper()
+	isDone := b.up.RetryUnwritable()
+	b.advance(2 * time.Second)
+	if !isDone() {
+		b.t.Fatalf("the retry has no result\n%s", b.dump())
+	}
+}
+
+// describeFailures returns what a failed trial must not change.
+func (b *fixture) describeFailures() string {
+	var letters []string
+	for _, d := range b.dead() {
+		letters = append(letters, fmt.Sprint(d.ID, d.Queue, d.Reason))
+	}
+	slices.Sort(letters)
+	totals := b.up.Totals()
+	return fmt.Sprint(letters, b.ob.Stats().Dead, b.ob.DeadLetters().Obstacles(), totals.DeadLetters, totals.Failures)
+}
+
+func TestFailedTrialsChangeNothingAndARepairNeedsNoCommand(t *testing.T) {
+	for _, cl := range []fsm.Cluster{cluster("c", fsm.ModeAll, "a"), cluster("c", fsm.ModeOne, "a", "b"), cluster("c", fsm.ModeKey, "a", "b")} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, to("c"), cl)
+			b.net.delay = 0 // no trial is in flight when the test looks
+			names := numbered("bad", 20)
+			b.obstructs("ab")
+			b.drop(names...)
+			b.start()
+			b.advance(time.Second)
+			b.stop()
+			var log strings.Builder
+			b.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			b.start()
+			before, offers := b.describeFailures(), len(b.net.offersTo("a"))
+			b.advance(30 * time.Minute)
+			if after := b.describeFailures(); after != before || log.Len() > 0 {
+				t.Errorf("got %s, want %s; the log has %s", after, before, &log)
+			}
+			if n := len(b.net.offersTo("a")) - offers; n < 30 || n > 40*len(cl.Collectors) {
+				t.Errorf("got %d trials in half an hour", n)
+			}
+			b.obstructs("b")
+			b.advance(time.Minute)
+			b.wantHas("a", names...)
+			b.wantEmpty()
+			if n := b.ob.Stats().Dead + len(b.ob.DeadLetters().Obstacles()); n > 0 {
+				t.Errorf("dead letters are still counted\n%s", b.dump())
+			}
+		})
+	}
+}
+
+// startObstructed returns a fixture whose collector has rejected the file "bad".
+func startObstructed(t *testing.T, prepare func(*fixture)) *fixture {
+	b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+	b.obstructs("a")
+	b.drop("bad")
+	prepare(b)
+	b.start()
+	b.advance(time.Second)
+	return b
+}
+
+func TestDeadLetterStaysWhileItMayNotBeSent(t *testing.T) {
+	for name, prevent := range map[string]func(*fixture){
+		"unreachable": func(b *fixture) { b.unreachable("a") },
+		"gone":        func(b *fixture) { b.routes(to("c"), cluster("c", fsm.ModeAll, "b")) },
+		"paused": func(b *fixture) {
+			b.r.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("", "paused", "") }
+			b.up.SetRoutes(b.r)
+		},
+		"ordered": func(b *fixture) {
+			b.stop()
+			b.ordered = true
+			b.start()
+		},
+		"too old": func(b *fixture) {
+			b.stop()
+			b.cfg.MaxAge = time.Second
+			b.start()
+			b.advance(time.Second)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := startObstructed(t, func(*fixture) {})
+			b.obstructs("")
+			prevent(b)
+			b.retryUnwritable()
+			b.advance(10 * time.Minute)
+			if len(b.dead()) != 1 || len(b.net.offersTo("a")) != 1 {
+				t.Errorf("%s: the file was retried\n%s", name, b.dump())
+			}
+		})
+	}
+}
+
+func TestTrialsRarelyUploadALargeFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startObstructed(t, func(b *fixture) {
+			if err := os.Truncate(filepath.Join(b.dir, "bad"), 1<<20); err != nil {
+				t.Fatal(err)
+			}
+		})
+		b.advance(6 * time.Hour)
+		if uploads, reads := len(b.net.offersTo("a")), b.up.reader.hashed.Load(); uploads > 7 || reads > 2 {
+			t.Errorf("the file was uploaded %d times and hashed %d times", uploads, reads)
+		}
+		b.obstructs("")
+		b.retryUnwritable()
+		b.wantEmpty()
+	})
+}
+
+func TestTrialsKeepThePositionOfAFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		positions := map[spool.Position]int{}
+		b := startObstructed(t, func(b *fixture) {
+			b.net.setResponder(func(_ string, o link.Offer, _ bool) error {
+				if o.Name != "" {
+					positions[o.Position]++
+				}
+				return errObstructed
+			})
+		})
+		for range 3 {
+			b.retryUnwritable()
+			b.retryUnwritable()
+			b.retry()
+			b.advance(time.Second)
+			b.stop()
+			b.start()
+		}
+		if len(positions) != 1 || len(b.net.offersTo("a")) != 10 {
+			t.Errorf("got the positions %v", positions)
+		}
+	})
+}
+
+func TestPartialRepairRevealsManyObstacles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		names := numbered("bad", maxTrials+20)
+		b := startObstructed(t, func(b *fixture) { b.drop(names...) })
+		b.net.setResponder(func(_ string, o link.Offer, _ bool) error {
+			own := *errObstructed
+			own.Obstacle = o.Name
+			return &own
+		})
+		b.retryUnwritable()
+		if slices.ContainsFunc(b.dead(), func(d outbox.Dead) bool { return d.Reason.Obstacle != d.Name }) {
+			t.Error("a dead letter names the repaired obstacle")
+		}
+		b.obstructs("")
+		b.retryUnwritable()
+		b.wantHas("a", append(names, "bad")...)
+	})
+}
+
+func TestRetryUnwritableEndsTheBackoffOfAnOrderedQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newOrderedFixture(t, cluster("c", fsm.ModeOne, "a"))
+		obstructed := b.obstructs("a")
+		b.drop("bad", "c")
+		b.start()
+		b.advance(time.Hour)
+		b.retryUnwritable()
+		obstructed.Store(false)
+		b.retryUnwritable()
+		b.wantArrived("a", "bad", "c")
 	})
 }

@@ -17,8 +17,8 @@ import (
 // Uploader empties one outbox. It claims ready files into their recipients' queues, and each queue
 // sends its files. All methods are safe for concurrent use.
 //
-// Goroutines: claimLoop claims files, each queue and each pool runs a loop, and each request has its
-// own goroutine.
+// Goroutines: claimLoop claims files, trialLoop retries unwritable dead letters, each queue and each pool runs a
+// loop, and each request has its own goroutine.
 //
 // Lock order: the workMu of a queue or pool, Uploader.mu, queue.mu, and then queueDir.mu, patcher.mu or
 // OpenFiles.mu. Only the methods of a type take its locks, and no goroutine holds the mu of two queues. With any mu
@@ -60,6 +60,9 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 	u.SetRoutes(r)
 	u.attachAll()
 	u.wg.Go(u.claimLoop)
+	if !ob.Ordered() {
+		u.wg.Go(u.trialLoop)
+	}
 	u.wg.Go(func() { ob.SealLoop(ctx) })
 	u.wg.Go(func() { ob.AgeLoop(ctx) })
 	return u
