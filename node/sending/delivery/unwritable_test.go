@@ -78,7 +78,9 @@ func TestDeadLetterNamesTheObstacleOfAStandIn(t *testing.T) {
 		b := newFixture(t, to("c"))
 		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "bad")
 		b.failing(map[string]error{"a": errLost, "b": errObstructed})
-		b.advance(2 * time.Minute)
+		for i := 0; i < 1200 && len(b.dead()) == 0; i++ { // a trial soon returns the file to its queue
+			b.advance(100 * time.Millisecond)
+		}
 		if dead := b.dead(); len(dead) != 1 || dead[0].Reason.Obstacle != "gallery" {
 			t.Errorf("got the dead letters %+v", dead)
 		}
