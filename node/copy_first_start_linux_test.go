@@ -234,9 +234,10 @@ func TestNewPathIsJudgedWhenItsFilesAppear(t *testing.T) {
 				p.hub.stop()
 				p.hub.start()
 				p.awaitReason("has no files yet")
-				if got := p.hub.call("GET /readyz"); !strings.HasPrefix(got, "200") {
-					p.t.Error(got)
-				}
+				nodetest.Within(p.t, time.Minute, "readiness", func() (bool, string) {
+					got := p.hub.call("GET /readyz")
+					return strings.HasPrefix(got, "200"), got
+				})
 				fill(p)
 			})
 		})

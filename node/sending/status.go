@@ -25,6 +25,7 @@ type Status struct {
 	Config     config.Uploader // as when the outbox was opened; only its rules can change without reopening it
 	Name, Path string
 	Pending    bool
+	IsUnready  bool           // it is pending for a reason that makes the node not ready
 	Closed     bool           // it is not configured any more, and has files; see closed.go
 	Stopped    string         // why no files are claimed; "" if they are
 	Issues     []health.Issue // of the outbox and its queues, the most specific first
@@ -215,7 +216,7 @@ func (o *Outboxes) unclaimedSteps(r *role, table fsm.Table) unclaimedSteps {
 
 // pendingStatus reports a pending directory.
 func (v *view) pendingStatus() Status {
-	s := Status{Config: v.cfg, Name: v.cfg.Name, Path: v.configuredPath, Pending: true}
+	s := Status{Config: v.cfg, Name: v.cfg.Name, Path: v.configuredPath, Pending: true, IsUnready: !v.awaitsCopiedDir()}
 	issue := diskguard.ErrorIssue(s.subject(), s.Path, v.cause, v.since)
 	if diskguard.IsStalled(v.opening) {
 		issue = diskguard.StallIssue(s.subject(), outboxPaths(v.cfg))

@@ -225,7 +225,7 @@ func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes 
 			st.Reason = cmp.Or(st.Reason, view.Text(message.Format("collector %s: %s", message.Inbox(s.Collector.ID), s.Stopped)))
 		}
 	}
-	if i := slices.IndexFunc(outboxes, func(s sending.Status) bool { return s.Pending }); i >= 0 {
+	if i := slices.IndexFunc(outboxes, func(s sending.Status) bool { return s.IsUnready }); i >= 0 {
 		st.Reason = cmp.Or(st.Reason, outboxes[i].Issues[0].ForNode().Reason)
 	}
 	if phase != Running {
