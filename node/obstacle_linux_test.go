@@ -133,3 +133,13 @@ func TestRetriedVersionDoesNotReplaceANewerVersion(t *testing.T) {
 		r.wantOutcome(httpapi.WaitDelivered, ignoreProgress)
 	})
 }
+
+func TestFlushTriesAClosedDirectory(t *testing.T) {
+	withClosedDirectory(t, func(t *testing.T, r *accountRig, repair func()) {
+		repair()
+		r.must(r.sender.flushInBackground(time.Minute)())
+		if n := r.countArrived(r.files); n < len(r.files) {
+			t.Errorf("%d files have arrived", n)
+		}
+	})
+}
