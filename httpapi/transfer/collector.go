@@ -378,6 +378,9 @@ func (c *Collector) logDelivery(r spool.Receipt, started time.Time) {
 // warningPause is the minimum interval between warnings with the same code.
 const warningPause = time.Minute
 
+// unwritablePause is the warningPause for an obstacle. Senders try it every minute, and the inbox's status reports it.
+const unwritablePause = 24 * time.Hour
+
 // routineCodes holds the codes of rejections that need no operator action.
 var routineCodes = map[string]bool{
 	"bad-header": true, "under-way": true, "too-slow": true, "short-body": true, "unknown-upload": true, "method": true,
@@ -400,7 +403,11 @@ func (c *Collector) logRejection(p *httpapi.Problem, err error, attrs ...any) {
 func (c *Collector) shouldWarn(code string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.warned[code]) < warningPause {
+	pause := warningPause
+	if code == link.CodeUnwritable {
+		pause = unwritablePause
+	}
+	if time.Since(c.warned[code]) < pause {
 		return false
 	}
 	c.warned[code] = time.Now()

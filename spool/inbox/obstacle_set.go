@@ -17,8 +17,8 @@ import (
 const (
 	// maxObstacles limits the obstacles that an inbox remembers. The files for further obstacles are rejected too.
 	maxObstacles = 64
-	// obstacleAge is how long an obstacle is reported after its last rejection. Senders do not retry such files by
-	// themselves, and the inbox does not learn that a sender has excluded them.
+	// obstacleAge is how long an obstacle is reported after its last rejection. Senders may retry such files
+	// rarely or never, and the inbox does not learn that a sender has excluded them.
 	obstacleAge = 24 * time.Hour
 )
 
