@@ -122,11 +122,6 @@ func (p pathEdit) take(names ...string) {
 	}
 }
 
-func (p pathEdit) awaitReason(reason string) {
-	p.t.Helper()
-	p.hub.awaitOutbox(reason, func(s httpapi.Spool) bool { return strings.Contains(s.Reason, reason) })
-}
-
 func TestMovedDirectoryKeepsItsQueuesAndCanMoveBack(t *testing.T) {
 	runPathEdit(t, func(p pathEdit) {
 		p.shop.stop()
@@ -206,42 +201,17 @@ func TestUnrelatedDirectoryStartsDespiteCommonFiles(t *testing.T) {
 	})
 }
 
-func TestNewPathIsJudgedWhenItsFilesAppear(t *testing.T) {
-	t.Parallel()
-	for name, fill := range map[string]func(p pathEdit){
-		"mounted": func(p pathEdit) {
-			p.must(os.Remove(p.path("next")))
-			p.rename("out", "next")
-			p.write("next", "later")
-			p.take("later")
-		},
-		"copied": func(p pathEdit) {
-			p.write("next", "a")
-			p.hub.awaitRecordQuestion()
-		},
-		"unrelated": func(p pathEdit) {
-			p.write("next", "other")
-			p.take("other")
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runPathEdit(t, func(p pathEdit) {
-				p.write("next")
-				p.setPath("out", "next")
-				p.must(os.Remove(p.path("next")))
-				p.awaitReason("cannot read the copied directory")
-				p.write("next")
-				p.hub.stop()
-				p.hub.start()
-				p.awaitReason("has no files yet")
-				nodetest.Within(p.t, time.Minute, "readiness", func() (bool, string) {
-					got := p.hub.call("GET /readyz")
-					return strings.HasPrefix(got, "200"), got
-				})
-				fill(p)
-			})
-		})
-	}
+func TestEmptyDirectoryStartsAtOnce(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.write("next")
+		p.setPath("out", "next")
+		p.awaitOK(p.hub)
+		if d := p.hub.verify(httpapi.Wait{}); d.Outcome != httpapi.WaitDelivered {
+			p.t.Errorf("got %+v", d)
+		}
+		p.write("next", "a")
+		p.take("a")
+	})
 }
 
 func TestEditedPathWaitsIfThePreviousRecordIsLost(t *testing.T) {

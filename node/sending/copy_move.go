@@ -103,11 +103,6 @@ func (v *view) newPathIssue(s Status) health.Issue {
 	case errors.Is(v.cause, errComparing):
 		return s.subject().Issue("copy", spool.Waiting(spool.CodeCopy,
 			message.Format("no files are copied from %s yet, because %v", dir, v.cause), "wait; that takes longer with many files"))
-	case errors.Is(v.cause, copydir.ErrStillEmpty):
-		return s.subject().Issue("copy", spool.Waiting(spool.CodeCopy,
-			message.Format("%s has no files yet, so the node cannot tell whether it is the previous copied directory", dir),
-			message.Format("check that its disk or share is %s; the first file ends this wait; if the directory is new, you can also run %s",
-				message.BySystem("mounted", "connected"), diskguard.ConfirmCommand(v.cfg.Copy).With("--yes"))))
 	}
 	return s.subject().Issue("copy", copyCondition(v.cfg, v.cause))
 }

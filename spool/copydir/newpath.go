@@ -16,9 +16,6 @@ import (
 // movedFromName is the file that names the outbox whose move has begun.
 const movedFromName = "moved-from"
 
-// ErrStillEmpty is the cause of a SourceError from [NewPath.Resolve]. The files may be unmounted, or not moved yet.
-var ErrStillEmpty = errors.New("the directory has no files yet")
-
 // NewPath is a copied directory whose outbox has never been open. It may be the directory of a dropped entry.
 type NewPath struct {
 	Dir, Outbox string
@@ -41,7 +38,7 @@ type pathDecision struct {
 }
 
 // Resolve prepares the outbox. A directory that has only moved gets its previous outbox, whose path is the result. The
-// copier of a directory that looks like a copy reports ErrLogLost, and an unrelated directory starts at once.
+// copier of a directory that looks like a copy reports ErrLogLost, and an unrelated or empty directory starts at once.
 //
 // After an error or a crash, the call must be repeated before the outbox is opened. A SourceError means that the
 // directory cannot be judged yet. An answer of the operator ends that wait.
@@ -136,8 +133,6 @@ func (p NewPath) decide(ctx context.Context) (pathDecision, error) {
 		return pathDecision{}, err
 	case len(replaced[pathMoved]) > 0:
 		return pathDecision{movedFrom: replaced[pathMoved][0]}, nil
-	case len(replaced[pathEmpty]) > 0:
-		return pathDecision{}, SourceError{ErrStillEmpty}
 	}
 	earlier, err := p.compareAll(ctx, p.Earlier)
 	if err != nil {

@@ -22,7 +22,6 @@ const (
 	pathUnrelated pathRelation = iota
 	pathMoved                  // it has the recorded files themselves
 	pathCopied                 // it has recorded names and sizes with other stamps
-	pathEmpty                  // it has no file to compare with the recorded ones
 	pathUnknown                // the record is lost or unreadable
 )
 
@@ -72,7 +71,7 @@ func (p NewPath) compareAll(ctx context.Context, outboxes []string) (map[pathRel
 	return groups, nil
 }
 
-// compare returns only errors of the directory. It is cheap while that is empty or missing, because the node repeats it.
+// compare returns only errors of the directory. It is cheap while that is missing, because the node repeats it.
 func (p NewPath) compare(ctx context.Context, outbox string) (pathRelation, error) {
 	first, isKnown := p.loadRecords(outbox, true)
 	if !isKnown {
@@ -83,7 +82,7 @@ func (p NewPath) compare(ctx context.Context, outbox string) (pathRelation, erro
 	}
 	err := p.eachFile(ctx, func(remote.Version) error { return fs.SkipAll })
 	if !errors.Is(err, fs.SkipAll) {
-		return pathEmpty, err
+		return pathUnrelated, err
 	}
 	records, isKnown := p.loadRecords(outbox, false)
 	if !isKnown {

@@ -63,8 +63,8 @@ func TestMistypedPathPassesTheRecordOn(t *testing.T) {
 		r.start()
 		r.want(first, "sent=1")
 		mistyped := r.replaceEntry()
-		mistyped.Dir = r.t.TempDir()
-		if err := r.resolve(mistyped); !errors.Is(err, ErrStillEmpty) {
+		mistyped.Dir = filepath.Join(r.t.TempDir(), "missing")
+		if err := r.resolve(mistyped); !errors.Is(err, os.ErrNotExist) {
 			r.t.Fatal(err)
 		}
 		r.must(r.resolve(r.replaceEntry()))
