@@ -18,7 +18,9 @@
 // A pass is one listing of the whole directory by the finder. A step is one turn of the copier's loop. A batch is the
 // consecutive entries whose copies share their syncs.
 //
-// A stamp is a hash of a file's size and times. A read is torn if the file changes during the read.
+// A stamp is a hash of a file's size and times. A read is torn if the file changes during the read. An original is
+// damaged if it has the stamp of its record, but another digest. A version is unsettled if it is taken while its file keeps
+// changing.
 //
 // A version is owed to a target whose feed has passed it without a copy. It is skipped if the operator chose at set-up not
 // to send it, missed if it was deleted before it was copied, and discarded if its copy left the outbox without a receipt.
@@ -32,7 +34,8 @@
 //
 // An obstacle is a directory that an inbox cannot write to. The dead letters name it, and further files for it become owed.
 //
-// A [Verification] compares the directory with its targets on request, beside the copier. It reads the files in groups.
+// A [Verification] compares the directory with its targets on request, beside the copier. Each of its rounds walks the
+// directory, and reads the files in groups.
 //
 // # Steps
 //
@@ -54,7 +57,8 @@
 //	  mount      the copied directory and its mount point, separated by a NUL
 //	  mounts     the copied directory and the mount points below it, separated by NULs
 //	  needs-log  a flag file; if it exists, a missing log is lost
-//	  first      overrides needs-log once; the outboxes that this one replaces, separated by NULs; see ProposeFirstStart
+//	  first      overrides needs-log once; the outboxes that this one replaces, separated by NULs; see NewPath
+//	  moved-from the outbox that is moving here, because the copied directory has a new path
 //	  origin     the copied directory and where it was stored when it last had files, separated by a NUL
 //	  stage/     <batch>.<seq>.<hash of the name>
 //	  tallies    JSON: what each inbox has confirmed; see storedTallies
