@@ -65,6 +65,7 @@ var archivedBy = map[release]map[string]int{
 	fifthRelease:   archivedQueues,
 	sixthRelease:   archivedQueues,
 	seventhRelease: archivedQueues,
+	eighthRelease:  archivedQueues,
 }
 
 // archivedQueues has the patterns for an outbox with one directory per queue.
@@ -106,6 +107,10 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 			parts = append(parts, archivedTree, archivedClone)
 			checkArchivedTexts(t, dir, archivedTreeTexts)
 			checkArchivedTexts(t, dir, archivedNodeTexts)
+		}
+		if !rel.isBefore(eighthRelease) {
+			checkArchivedTexts(t, dir, archivedConflictTexts)
+			checkArchivedTexts(t, dir, archivedRecordTexts)
 		}
 		for _, patterns := range parts {
 			for pattern, least := range patterns {
@@ -188,13 +193,22 @@ func makeReleased(t *testing.T, rel release) {
 		makeReleasedS3Fetch(r.world)
 		makeReleasedS3Upload(r.world, rel)
 		makeReleasedSenders(r.world, rel)
-		r.saveTags()
 	}
 	if !rel.isBefore(seventhRelease) {
 		makeReleasedTree(r.world, rel)
 		makeReleasedSelection(r.world, rel)
 		makeReleasedRestore(r.world, rel)
 		makeReleasedClone(r.world, rel)
+	}
+	if !rel.isBefore(eighthRelease) {
+		makeReleasedConflict(r.world, rel)
+		makeReleasedObstacle(r.world, rel)
+		makeReleasedIncomplete(r.world, rel)
+		makeReleasedDoubts(r.world, rel)
+		makeReleasedFirstStart(r.world, rel)
+	}
+	if !rel.isBefore(sixthRelease) {
+		r.saveTags()
 	}
 	r.pack()
 }
@@ -337,15 +351,17 @@ func (r *releasedRelay) makeNetwork(t *testing.T) {
 	client.kill()
 }
 
-// archivedState lists the entries of a world that are archived beside the outboxes, inboxes and consumed files.
+// archivedState lists the entries of a world that are archived beside the outboxes, inboxes, copied directories and
+// consumed files.
 var archivedState = []string{
 	"data-member", "data-client",
 	"data-hub", "data-shop", releasedHubDir,
-	"data-copier", releasedCopiedDir,
+	"data-copier",
 	"data-recovered", "data-superseded",
 	"data-origin", "data-middle", releasedTagsFile,
-	"data-tree-copier", releasedTreeDir,
+	"data-tree-copier",
 	"data-selective", "data-restored", "data-clone",
+	"data-south", "data-guarded", "data-registry",
 }
 
 // pack writes the archive. It preserves hard links and symbolic links.
@@ -368,7 +384,7 @@ func (r *releasedRelay) pack() {
 		}
 		top, _, _ := strings.Cut(name, string(filepath.Separator))
 		kind, _, _ := strings.Cut(top, "-")
-		isSpool := slices.Contains([]string{"out", "in", "taken"}, kind)
+		isSpool := slices.Contains([]string{"out", "in", "taken", "copied"}, kind)
 		if !isSpool && !slices.Contains(archivedState, top) {
 			return nil
 		}

@@ -101,8 +101,8 @@ func makeReleasedChain(w *world, rel release) {
 func (w *world) saveTags() {
 	tags := map[string]string{}
 	buf := make([]byte, 4096)
-	for _, dir := range []string{"out-origin", "in-middle", "out-middle", "in-senders"} {
-		for _, name := range listFiles(w.t, filepath.Join(w.dir, dir)) {
+	for _, dir := range []string{"out-origin", "in-middle", "out-middle", "in-senders", "in-contested"} {
+		for _, name := range listFiles(w.t, w.mkdir(dir)) {
 			n, err := unix.Lgetxattr(filepath.Join(w.dir, dir, name), releasedTagName, buf)
 			if errors.Is(err, unix.ENODATA) {
 				continue

@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"encoding/json"
+	"fmt"
 	"os/exec"
 	"os/user"
 	"path/filepath"
@@ -41,6 +42,11 @@ func (w *world) mustRunRelease(rel release, args ...string) {
 func makeReleasedSelection(w *world, rel release) {
 	n := w.node("selective", w.outbox("selective", "selected",
 		"match: ['*.csv', '*.db']", "exclude: ['draft-*']", `final_names: '^Thumbs\.db$'`, "ready: done-file"))
+	if !rel.isBefore(eighthRelease) {
+		rules := filepath.Join(w.dir, "excludes") // not archived
+		w.writeFile(rules, "- secret*\n")
+		n.outboxes[0].options = append(n.outboxes[0].options, fmt.Sprintf("exclude_from: %q", rules))
+	}
 	w.inbox("selected", "selected")
 	n.bin = rel.binary(w.t)
 	n.startReady()
@@ -58,6 +64,9 @@ func TestReleasedRecordSelectsTheFilesOfAClosedOutbox(t *testing.T) {
 		w.forgetMounts(filepath.Join(n.dataDir(), "outboxes.json"))
 		unsent := []string{"a.csv", "Thumbs.db"}
 		leftOut := []string{"a.csv.done", "draft-1.csv", "other.txt", "b.csv.part"} // without done-files, the last would wait
+		if !rel.isBefore(eighthRelease) {
+			leftOut = append(leftOut, "secret.csv")
+		}
 		w.writeEntries(closed, append(unsent, leftOut...)...)
 		n.startReady()
 		n.awaitQueued(closed+" (closed)", len(unsent))

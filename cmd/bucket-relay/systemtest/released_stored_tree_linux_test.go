@@ -189,10 +189,10 @@ func (r *releasedTree) awaitDelivered(names ...string) {
 	r.copier.command("wait")
 }
 
-func (r *releasedTree) awaitEntries(in *inbox, names ...string) {
-	r.t.Helper()
+func (w *world) awaitEntries(in *inbox, names ...string) {
+	w.t.Helper()
 	for _, name := range names {
-		nodetest.Within(r.t, waitLimit, name+" in inbox "+in.id, func() (bool, string) {
+		nodetest.Within(w.t, waitLimit, name+" in inbox "+in.id, func() (bool, string) {
 			err := checkEntry(in.dir, name)
 			return err == nil, fmt.Sprint(err)
 		})

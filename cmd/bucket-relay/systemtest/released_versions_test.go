@@ -30,6 +30,7 @@ var (
 	fifthRelease   = releaseOf("0.6.0")
 	sixthRelease   = releaseOf("0.7.0")
 	seventhRelease = releaseOf("0.8.0")
+	eighthRelease  = releaseOf("0.9.0")
 )
 
 func releaseOf(version string) release { return release(releasetest.Since(version)[0].Commit) }
