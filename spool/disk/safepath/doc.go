@@ -11,6 +11,10 @@
 //
 // The last two cases do not apply to the owner of the link.
 //
+// If the target fails this test, a later directory of the path may pass it as a stand-in, such as photos in
+// ~/disk/photos. No function reads, creates or changes anything between the link and its stand-in. The parents of an
+// accepted path may therefore be rejected.
+//
 // The rule applies to every component of a path, and to every link of a chain. A link that breaks
 // it results in a [LinkError]. Each component is opened relative to its open parent, so a user
 // gains nothing by replacing a component during the call.

@@ -15,8 +15,6 @@ type LinkError struct {
 	Maker    string // who would gain access, such as "user alice"
 	Target   string // where the link leads
 	RealPath string // where the whole path leads
-
-	repair string // a change of permissions after which the link is followed
 }
 
 // Error names the link, the reason and the remedy.
@@ -26,8 +24,7 @@ func (e *LinkError) Error() string { return message.OfError(e).String() }
 func (e *LinkError) Explain() (reason, remedy message.Text) {
 	reason = message.Format("bucket-relay does not follow the symbolic link %q, because %s could have put it there and does not own its target %q",
 		e.Link, e.Maker, e.Target)
-	return reason, message.Format("if the link has replaced a directory, restore that directory; if you trust the link, use the real path %q, or %s",
-		e.RealPath, e.repair)
+	return reason, message.Format("if the link has replaced a directory, restore that directory; if you trust the link, use the real path %q", e.RealPath)
 }
 
 // IsRejectedLink reports whether err wraps a [LinkError].

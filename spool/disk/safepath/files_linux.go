@@ -79,7 +79,7 @@ func Mkdir(path string, perm fs.FileMode) error {
 
 // MkdirAll is os.MkdirAll under the rule. perm has only permission bits.
 func MkdirAll(path string, perm fs.FileMode) error {
-	dir, err := OpenFile(path, onlyPath|onlyDirectory, 0)
+	dir, err := OpenFile(path, onlyPassage, 0)
 	if parent := filepath.Dir(filepath.Clean(path)); errors.Is(err, fs.ErrNotExist) && parent != path {
 		if err := MkdirAll(parent, perm); err != nil {
 			return err
@@ -87,7 +87,7 @@ func MkdirAll(path string, perm fs.FileMode) error {
 		if err := Mkdir(path, perm); !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		dir, err = OpenFile(path, onlyPath|onlyDirectory, 0)
+		dir, err = OpenFile(path, onlyPassage, 0)
 	}
 	if err != nil {
 		return err
@@ -154,7 +154,7 @@ func openParent(path string) (parent int, name string, err error) {
 		return -1, "", unix.ENOENT
 	}
 	path = filepath.Clean(path)
-	parent, err = new(walk).openPath(dirHandle{fd: unix.AT_FDCWD}, filepath.Dir(path), onlyPath|onlyDirectory)
+	parent, err = resolve(dirHandle{fd: unix.AT_FDCWD}, filepath.Dir(path), onlyPassage, 0)
 	return parent, filepath.Base(path), err
 }
 

@@ -16,6 +16,9 @@ const (
 	onlyDirectory = unix.O_DIRECTORY
 	onlyPath      = unix.O_PATH // needs no permission on the file, and has no effect on a device or FIFO
 
+	// onlyPassage opens a directory through which a path leads.
+	onlyPassage = onlyPath | onlyDirectory
+
 	maxLinks = 40 // in one path; see path_resolution(7)
 )
 
@@ -26,11 +29,7 @@ func OpenIn(dir *os.File, path string, flag int, perm fs.FileMode) (*os.File, er
 		start = dirHandle{int(dir.Fd()), dir.Name()}
 		defer runtime.KeepAlive(dir)
 	}
-	w := walk{perm: uint32(perm.Perm())}
-	fd, err := w.openPath(start, path, flag)
-	if rejection, ok := errors.AsType[*LinkError](err); ok {
-		rejection.RealPath = realPathOr(start.join(path), rejection.Target)
-	}
+	fd, err := resolve(start, path, flag, perm)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: start.join(path), Err: err}
 	}
@@ -47,7 +46,7 @@ func OpenBelow(dir *os.File, name string, flag int, perm fs.FileMode) (*os.File,
 	if !isNested {
 		return OpenIn(dir, first, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, perm)
 	}
-	sub, err := OpenIn(dir, first, onlyPath|onlyDirectory|unix.O_NOFOLLOW, 0)
+	sub, err := OpenIn(dir, first, onlyPassage|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -68,10 +67,35 @@ func (d dirHandle) join(path string) string {
 	return filepath.Join(d.path, path)
 }
 
-// walk resolves one path. Its methods return a descriptor that the caller closes.
+// resolve opens a path under the rule. The caller closes the descriptor.
+func resolve(start dirHandle, path string, flag int, perm fs.FileMode) (int, error) {
+	w := walk{perm: uint32(perm.Perm())}
+	fd, err := w.openWhole(start, path, flag)
+	if rejection, ok := errors.AsType[*LinkError](err); ok {
+		rejection.RealPath = realPathOr(start.join(path), rejection.Target)
+	}
+	return fd, err
+}
+
+// walk resolves one path. Its methods return a descriptor that the caller closes. Only a call with the flag onlyPassage
+// can succeed while a deferred link lacks a stand-in.
 type walk struct {
-	perm  uint32 // of a new file
-	links int    // followed so far
+	perm     uint32 // of a new file
+	links    int    // followed so far
+	deferred deferredLinks
+}
+
+// openWhole is openPath for a path that does not continue.
+func (w *walk) openWhole(dir dirHandle, path string, flag int) (int, error) {
+	fd, err := w.openPath(dir, path, flag)
+	if err != nil {
+		return -1, err
+	}
+	if v := w.deferred.firstViolation(); v != nil {
+		release(fd)
+		return -1, v.rejection()
+	}
+	return fd, nil
 }
 
 // openPath opens the parent of a path, and then the last component in it.
@@ -81,7 +105,7 @@ func (w *walk) openPath(dir dirHandle, path string, flag int) (int, error) {
 		return w.openEntry(dir, path, flag)
 	}
 	parent = cmp.Or(strings.TrimRight(parent, "/"), "/")
-	fd, err := w.openPath(dir, parent, onlyPath|onlyDirectory)
+	fd, err := w.openPath(dir, parent, onlyPassage)
 	if err != nil {
 		return -1, err
 	}
@@ -89,8 +113,23 @@ func (w *walk) openPath(dir dirHandle, path string, flag int) (int, error) {
 	return w.openEntry(dirHandle{fd, dir.join(parent)}, cmp.Or(name, "."), flag)
 }
 
-// openEntry opens one component, which may be a link.
+// openEntry opens the next component of a path.
 func (w *walk) openEntry(dir dirHandle, name string, flag int) (int, error) {
+	// If the component is a link, the directories in its text must not stand in for the targets of earlier links.
+	earlier := w.deferred
+	w.deferred = nil
+	defer func() { w.deferred = append(earlier, w.deferred...) }()
+	if name == ".." {
+		earlier.forgetStandIns()
+	}
+	if earlier.firstViolation() != nil {
+		return w.openStandIn(earlier, dir, name, flag)
+	}
+	return w.openOrFollow(dir, name, flag)
+}
+
+// openOrFollow opens one component, which may be a link.
+func (w *walk) openOrFollow(dir dirHandle, name string, flag int) (int, error) {
 	fd, openErr := w.openUnlessLink(dir, name, flag)
 	mayBeLink := errors.Is(openErr, unix.ELOOP) || errors.Is(openErr, unix.ENOTDIR)
 	if !mayBeLink || flag&unix.O_NOFOLLOW != 0 {
@@ -148,7 +187,7 @@ func (w *walk) follow(l link, flag int) (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	if err := admit(l, fd, flag); err != nil {
+	if err := w.admit(l, fd, flag); err != nil {
 		release(fd)
 		return -1, err
 	}
@@ -156,13 +195,16 @@ func (w *walk) follow(l link, flag int) (int, error) {
 }
 
 // admit applies the rule to the open target of a link. It then truncates the target if flag asks for that.
-func admit(l link, fd, flag int) error {
+func (w *walk) admit(l link, fd, flag int) error {
 	target, err := describe(fd)
 	if err != nil {
 		return err
 	}
-	if err := l.check(target); err != nil {
-		return err
+	if v := l.check(target); v != nil {
+		if flag != onlyPassage {
+			return v.rejection()
+		}
+		w.deferred = append(w.deferred, deferredLink{violation: *v})
 	}
 	if flag&unix.O_TRUNC != 0 && target.Mode&unix.S_IFMT == unix.S_IFREG {
 		return unix.Ftruncate(fd, 0)
@@ -194,12 +236,20 @@ func isLink(fd int) bool {
 // release closes a descriptor through which nothing was written.
 func release(fd int) { _ = unix.Close(fd) }
 
-// realPathOr returns the absolute path without links, or fallback if the path leads nowhere.
+// realPathOr returns the absolute path without links, whose last components may be missing. fallback replaces a
+// link that leads nowhere.
 func realPathOr(path, fallback string) string {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return fallback
 	}
+	missing := ""
+	for ; path != "/"; path = filepath.Dir(path) {
+		if _, err := os.Lstat(path); err == nil {
+			break
+		}
+		missing = filepath.Join(filepath.Base(path), missing)
+	}
 	resolved, _ := RealPath(path) // it is empty after an error
-	return cmp.Or(resolved, fallback)
+	return filepath.Join(cmp.Or(resolved, fallback), missing)
 }

@@ -2,9 +2,7 @@ package safepath
 
 import (
 	"cmp"
-	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,43 +45,58 @@ func (l link) isTrusted() bool {
 	if l.inProc {
 		return true
 	}
-	_, isFound := l.makerWithoutAccess(nil)
+	_, isFound := l.makersFor(nil).withoutAccess(nil)
 	return !isFound
 }
 
-// check applies the rule. It returns a *LinkError if the link would give one of its makers access to target.
-func (l link) check(target file) error {
-	maker, isFound := l.makerWithoutAccess(&target)
+// check applies the rule. It returns nil unless the link would give one of its makers access to target.
+func (l link) check(target file) *violation {
+	all := l.makersFor(&target)
+	maker, isFound := all.withoutAccess(&target)
 	if !isFound {
 		return nil
 	}
-	return l.rejection(maker, cmp.Or(target.realPath(), l.target))
+	return &violation{link: l.dir.join(l.name), target: cmp.Or(target.realPath(), l.target), maker: maker, makers: all}
 }
 
 // rejectMissing returns the error for a link that is not trusted, and whose target would have to be created.
 func (l link) rejectMissing() error {
-	maker, _ := l.makerWithoutAccess(nil)
-	return l.rejection(maker, l.target)
+	maker, _ := l.makersFor(nil).withoutAccess(nil)
+	return violation{link: l.dir.join(l.name), target: l.target, maker: maker}.rejection()
 }
 
-func (l link) rejection(maker subject, target string) *LinkError {
-	e := &LinkError{Link: l.dir.join(l.name), Maker: maker.String(), Target: target, RealPath: target}
-	e.repair = fmt.Sprintf("let only its owner write to %q", filepath.Dir(e.Link))
-	if maker.kind == oneUser {
-		e.repair = fmt.Sprintf("make %s the owner of its target", e.Maker)
-	}
-	return e
-}
-
-// makerWithoutAccess finds a maker of the link who lacks access to target. target may be nil.
-func (l link) makerWithoutAccess(target *file) (maker subject, isFound bool) {
-	if !target.isControlledBy(l.owner) {
-		return subject{oneUser, l.owner}, true
-	}
+// makersFor returns the makers who need access to the link's target, which may be nil.
+func (l link) makersFor(target *file) makers {
 	if target.isBelow(l.holder) { // the writers of the holder cannot lead it out of their directory
-		return subject{kind: unknownUser}, false
+		return makers{owner: l.owner}
 	}
-	for _, writer := range l.holder.writers() { // the sticky bit does not keep a writer from moving a link in
+	return makers{l.owner, l.holder.writers()} // the sticky bit does not keep a writer from moving a link in
+}
+
+// violation is a link whose target fails the rule. Unlike a link, it refers to no descriptor.
+type violation struct {
+	link, target string
+	maker        subject // lacks access to the target
+	makers       makers
+}
+
+// rejection returns a *LinkError. It may ask the name service.
+func (v violation) rejection() error {
+	return &LinkError{Link: v.link, Maker: v.maker.String(), Target: v.target, RealPath: v.target}
+}
+
+// makers has the owner of a link, and the writers of its holder.
+type makers struct {
+	owner   uint32
+	writers []subject
+}
+
+// withoutAccess finds a maker who lacks access to target. target may be nil.
+func (m makers) withoutAccess(target *file) (maker subject, isFound bool) {
+	if !target.isControlledBy(m.owner) {
+		return subject{oneUser, m.owner}, true
+	}
+	for _, writer := range m.writers {
 		if !target.admits(writer) {
 			return writer, true
 		}

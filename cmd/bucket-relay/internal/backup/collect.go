@@ -89,12 +89,14 @@ type collector struct {
 }
 
 // add adds a path and its parents. A symbolic link is saved as its target.
-func (c collector) add(path string, kind Kind) error {
+func (c collector) add(path string, kind Kind) error { return c.addWith(readEntry, path, kind) }
+
+func (c collector) addWith(read func(string, Kind) (Entry, error), path string, kind Kind) error {
 	old, isKnown := c.entries[path]
 	if path == filepath.Dir(path) || isKnown && kind == KindParent {
 		return nil
 	}
-	e, err := readEntry(path, kind)
+	e, err := read(path, kind)
 	if kind == KindParent && errors.Is(err, fs.ErrPermission) { // the caller cannot restore it either
 		return nil
 	} else if err != nil {
@@ -102,7 +104,19 @@ func (c collector) add(path string, kind Kind) error {
 	}
 	e.Mount = old.Mount
 	c.entries[path] = e
-	return c.add(filepath.Dir(path), KindParent)
+	return c.addWith(readParent, filepath.Dir(path), KindParent)
+}
+
+// readParent is readEntry for a parent of a saved path, which may be behind a link that is accepted only for the whole
+// path. The link's maker gains nothing, because only the permissions of a directory are read.
+func readParent(path string, kind Kind) (Entry, error) {
+	e, err := readEntry(path, kind)
+	if !safepath.IsRejectedLink(err) {
+		return e, err
+	}
+	e, err = readEntry(config.Resolve(path), kind)
+	e.Path = path
+	return e, err
 }
 
 func readEntry(path string, kind Kind) (Entry, error) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
 // plan is what a restore writes on this machine. A dry run only makes the plan.
@@ -77,6 +78,7 @@ func (p *planner) add(e Entry) {
 	hasContent := err == nil && bytes.Equal(present.content, e.content)
 	isState := e.Path == p.DataDir || isBelow(e.Path, p.DataDir)
 	switch {
+	case safepath.IsRejectedLink(err) && p.isOnlyPassed(e): // the entries below it decide
 	case err != nil && !isMissing:
 		p.reject("%v", err)
 	case e.Kind == KindParent && !isMissing && !lacksPassage(present, e):
@@ -91,6 +93,12 @@ func (p *planner) add(e Entry) {
 			p.listChange(e, present)
 		}
 	}
+}
+
+// isOnlyPassed reports whether an entry is a parent that leads to other entries.
+func (p *planner) isOnlyPassed(e Entry) bool {
+	isChild := func(other Entry) bool { return filepath.Dir(other.Path) == e.Path }
+	return e.Kind == KindParent && slices.ContainsFunc(p.Entries, isChild)
 }
 
 // lacksPassage reports whether an existing parent needs the saved permissions. It keeps its own, unless it has the same
