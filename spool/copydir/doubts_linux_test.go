@@ -201,6 +201,24 @@ func TestRestoreSendsTheRefillThatWasStillQueued(t *testing.T) {
 	})
 }
 
+func TestRestoreSendsTheRepeatThatWasStillQueued(t *testing.T) {
+	run(t, func(r *rig) {
+		m := r.newMirror(false)
+		r.write("resent=1", "consumed=1")
+		m.start()
+		m.receive("resent=1", "consumed=1")
+		r.ScanOnSchedule()
+		r.settle()
+		m.edit(func() { clear(m.files) })
+		r.must(r.Resend(r.t.Context(), Resend{Selects: func(f outbox.Archived) bool { return f.Name == "resent" }}))
+		r.settle()
+		r.must(r.call(r.t.Context(), func() error { return r.ledger.compact(r.t.Context()) }))
+		restore := m.backUp()
+		restore()
+		m.receive("resent=1")
+	})
+}
+
 func TestLostRecordSendsOnlyWhatTheInboxLacks(t *testing.T) {
 	run(t, func(r *rig) {
 		m := r.newMirror(false)

@@ -106,9 +106,23 @@ func (u *feedUpdater) refillDoubted() {
 			refill.OmitsSkipped = running.OmitsSkipped
 			refill.Delivered = running.Delivered
 		}
+		u.rewindRepeats(f)
 		refill.DueFrom = u.skipBacklog(f.Target)
 		u.logger.Info("comparing the current files with an inbox, because the record of copied files was restored", "queue", f.Target)
 		u.startRefill(f, refill)
+	}
+}
+
+// rewindRepeats makes the owed and resent files due again that may have been in the lost queue of a target. The refill
+// would take them for delivered.
+func (u *feedUpdater) rewindRepeats(main *feed) {
+	id := feedID{main.Target, laneRepeat}
+	from := main.Settled
+	if running := u.ledger.feeds[id]; running != nil {
+		from = min(from, running.Cursor)
+	}
+	if from < u.ledger.head {
+		u.ledger.setFeed(&feed{feedID: id, Cursor: from, Settled: from, isUnlisted: main.isUnlisted})
 	}
 }
 
@@ -158,7 +172,8 @@ func (u *feedUpdater) recordSettled() {
 	for _, f := range u.ledger.feeds {
 		isEmpty := u.buffers.usageOf(f.Target).files+held[f.Target] == 0
 		hasRefill := u.ledger.feeds[feedID{f.Target, laneRefill}] != nil
-		isComplete := isEmpty && !hasRefill
+		hasRepeats := u.ledger.feeds[feedID{f.Target, laneRepeat}] != nil
+		isComplete := isEmpty && !hasRefill && !hasRepeats
 		if f.Lane.isPermanent() && f.Settled < min(f.Cursor, limit) && isComplete {
 			f.Settled = min(f.Cursor, limit)
 			u.ledger.setFeed(f)

@@ -395,8 +395,12 @@ func (l *ledger) compact(ctx context.Context) error {
 	return nil
 }
 
+// awaitsRepeat reports whether an entry of laneRepeat is due, or may become due again after a restore.
 func (l *ledger) awaitsRepeat(e entry) bool {
 	return slices.ContainsFunc(e.To, func(target string) bool {
+		if main := l.mainFeed(target); main != nil && main.Inbox != "" && main.Settled <= e.Seq {
+			return true
+		}
 		f := l.feeds[feedID{target, laneRepeat}]
 		return f != nil && f.Cursor <= e.Seq
 	})
