@@ -57,10 +57,13 @@ func TestDamagedOriginalFailsAndNamesTheGoodCopy(t *testing.T) {
 		}
 		c.awaitCopy("scan", r.files["scan"])
 		s := r.outbox()
-		hasRemedy := strings.Contains(s.Remedy, "from files on c") && strings.Contains(s.Remedy, "`touch`")
+		hasRemedy := strings.Contains(s.Remedy, "from the inbox files on c") && strings.Contains(s.Remedy, "`touch`")
 		if s.Status != httpapi.StatusStuck || s.Account.Failed != 1 || !hasRemedy {
 			t.Errorf("got %+v", s)
 		}
+
+		r.sender.awaitResponse("/v1/trace?name=scan", "which got the good copy")
+		r.sender.awaitResponse("/metrics", `relay_\w+\{.*(rejected|failed).*\} 1|relay_\w+(rejected|failed)\w*\{.*\} 1`)
 
 		r.write("scan", 10)
 		r.sender.wantVerified(askRepair, "b 2/2 resent 1 []", "c 2/2 resent 0 []")

@@ -123,9 +123,6 @@ func (o *Outboxes) statusOf(v view) Status {
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
 	loopback := o.node.Network.Loopback()
 	steps := o.unclaimedSteps(r, loopback.Table())
-	if copied != nil {
-		steps.holders = copied.Holders
-	}
 	s.Waiting, s.Rejected = steps.describe(s.Stats.Waiting), steps.describe(s.Stats.Rejected)
 	token := o.ownToken(r)
 	token.explainUnclaimed(s.Waiting)
@@ -207,7 +204,7 @@ func (o *Outboxes) ownToken(r *role) ownToken {
 }
 
 func (o *Outboxes) unclaimedSteps(r *role, table fsm.Table) unclaimedSteps {
-	s := unclaimedSteps{name: r.cfg.Name, path: cmp.Or(r.cfg.Copy, r.path()), isCopied: r.cfg.Copy != "", table: table}
+	s := unclaimedSteps{name: r.cfg.Name, path: cmp.Or(r.cfg.Copy, r.path()), isCopied: r.cfg.Copy != "", table: table, copying: r.copying}
 	if cfg, _ := o.dirs.configured(r.cfg.Spool); !r.former && !cfg.Ordered { // a reload may have replaced the rules
 		s.cluster = cmp.Or(cfg.Nexthop.Clusters()...)
 	}

@@ -35,7 +35,7 @@ type unclaimedSteps struct {
 	isCopied bool   // path is a copied directory
 	table    fsm.Table
 	cluster  fsm.ClusterName // with which add can turn on subdirectories; empty if there is none
-	holders  []string        // as in copydir.Status
+	copying  *copying        // nil for an outbox
 }
 
 // describe returns one entry for each reason, sorted by reason.
@@ -58,6 +58,8 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 		return remedy
 	}
 	switch {
+	case why == copydir.Damaged:
+		return s.damageRemedy(sample)
 	case why == reasonHeld:
 		return heldRemedy(s.name)
 	case why.Code == codeAwaitsSites, why.Code == codeAwaitsAdoption:
@@ -93,8 +95,6 @@ func (s unclaimedSteps) copiedRemedy(why intake.Reason) message.Text {
 		return nil
 	}
 	switch why.Code {
-	case copydir.Damaged.Code:
-		return s.damageRemedy()
 	case intake.CodeDirectory:
 		if s.cluster == "" {
 			return message.Of("enable `subdirectories` to send the files in these directories; " + exclude)
@@ -117,13 +117,13 @@ func (s unclaimedSteps) copiedRemedy(why intake.Reason) message.Text {
 	return nil
 }
 
-// damageRemedy says where the good version of the example file is.
-func (s unclaimedSteps) damageRemedy() message.Text {
+// damageRemedy says where the good version of a file is.
+func (s unclaimedSteps) damageRemedy(name string) message.Text {
 	source := message.Of("a backup, because no inbox is known to have the good copy")
-	if len(s.holders) > 0 {
-		source = message.Format("%s, which got the good copy", message.Queue(s.holders[0]))
+	if holders := s.copying.Holders(name); len(holders) > 0 {
+		source = message.Format("the inbox %s, which got the good copy", message.Queue(holders[0]))
 	}
-	return message.Format("check the disk of %s, and restore the file from %s; `touch` sends the file anyway, which can replace the good copy",
+	return message.Format("check the disk of %s, and restore this file from %s; `touch` sends the file anyway, which can replace the good copy",
 		message.Path(s.path), source)
 }
 

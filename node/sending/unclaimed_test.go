@@ -15,7 +15,7 @@ import (
 
 func TestCommandsForUnclaimedFilesAreComplete(t *testing.T) {
 	t.Parallel()
-	steps := unclaimedSteps{"out", "/srv/my files", false, fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{{ID: "a"}}}}}, "c"}
+	steps := unclaimedSteps{"out", "/srv/my files", false, fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{{ID: "a"}}}}}, "c", nil}
 	for why, want := range map[intake.Reason]string{
 		{Code: intake.CodeDirectory}:                              "`bucket-relay add --config /etc/relay.yaml --send 'c=/srv/my files' --subdirectories`",
 		{Code: intake.CodeUnclaimable, Rejected: true}:            "`sudo bucket-relay grant ",

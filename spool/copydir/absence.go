@@ -55,7 +55,7 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 		mayBeRecreated := !r.is(isCurrent) && !r.IsMissed // isRecreated still needs the absence
 		isLacking := r.IsMissed || r.isUnqueued()         // a file that only a refill needs is not missed
 		mayBlockMarker := isLacking && len(a.dir.cfg.SendLast) > 0
-		isForgettable := a.dir.IsTree && !r.IsSkipped && !mayBlockMarker
+		isForgettable := a.dir.mayForget(*r) && !mayBlockMarker
 		hasReturned := wasListed && r.AbsentAt != 0 && !a.dir.isForgotten(*r)
 		switch {
 		case hasReturned && !mayBeRecreated:

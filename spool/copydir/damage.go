@@ -20,7 +20,7 @@ const (
 	rewriteTime = time.Minute
 )
 
-// Damaged is the reason of a damaged original. The node adds [Status.Holders] to the remedy.
+// Damaged is the reason of a damaged original. The node adds [Copier.Holders] to the remedy.
 var Damaged = intake.Reason{
 	Code:     "damaged",
 	Text:     "is damaged, and is not sent: its content has changed, but its size and its times have not",

@@ -25,7 +25,7 @@ func (r *rig) setFirstByte(name, text string) {
 func (r *rig) wantDamaged(holders ...string) {
 	r.t.Helper()
 	r.wantStatus("one damaged file", func(s Status) bool {
-		return s.Rejected[Damaged].N == 1 && s.Account.Delivered.Files == 0 && slices.Equal(s.Holders, holders)
+		return s.Rejected[Damaged].N == 1 && s.Account.Delivered.Files == 0 && slices.Equal(r.Holders("a"), holders)
 	})
 }
 
@@ -109,6 +109,24 @@ func TestNewChangeTimeSendsNoDamagedFile(t *testing.T) {
 		m.start()
 		r.want(first)
 		r.wantDamaged(first)
+	})
+}
+
+func TestTreeRemembersADamagedFileThatWasMovedAway(t *testing.T) {
+	run(t, func(r *rig) {
+		r.useSimulatedTimes()
+		m := r.newMirror(true)
+		r.write("a=good", "b=1")
+		m.start()
+		m.receive("a=good", "b=1")
+		r.setFirstByte("a", "!")
+		r.mustCompare(r.NewVerification(inboxesWith("a=good", "b=1"), false), false)
+		away := r.out + "/.away"
+		r.must(os.Rename(r.path("a"), away))
+		r.scan()
+		r.must(os.Rename(away, r.path("a")))
+		r.scan()
+		r.want(first)
 	})
 }
 

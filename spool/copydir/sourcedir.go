@@ -296,7 +296,10 @@ func (d *sourceDir) isLeftOut(name string) bool {
 }
 
 // isForgotten reports whether a record no longer describes its name. In a tree, a name that returns is compared again.
-func (d *sourceDir) isForgotten(r record) bool { return d.IsTree && r.AbsentAt != 0 && !r.IsSkipped }
+func (d *sourceDir) isForgotten(r record) bool { return r.AbsentAt != 0 && d.mayForget(r) }
+
+// mayForget excludes the files that must not be sent if they return.
+func (d *sourceDir) mayForget(r record) bool { return d.IsTree && !r.IsSkipped && !r.isDamaged() }
 
 // isExecutable returns the value of record.isExecutable for a file.
 func (d *sourceDir) isExecutable(st disk.Stat) bool { return d.IsTree && spool.IsExecutable(st.Mode) }

@@ -35,8 +35,6 @@ type Status struct {
 	Unaccepting, Unasked []string
 	// Uncompared has the targets that cannot be asked which files they had before. The files wait in the backlog.
 	Uncompared map[string]Failure
-	// Holders has the targets that were sent the good version of the sample of the reason Damaged.
-	Holders []string
 	// Restless counts the files that have been open or changing for RestlessTime.
 	Restless intake.Count
 	// Missed counts the files that were deleted before they could be copied, within the last day.
@@ -128,7 +126,6 @@ func (c *Copier) Status() Status {
 	maps.Copy(v.Waiting, v.withheld)
 	v.Account, v.Losses, v.PendingLoss = v.records.account(c.cfg.Copies, c.cfg.Outbox.Conflicts())
 	v.Unaccepting = v.records.unacceptingTargets()
-	v.Holders = v.records.lookUp(v.Rejected[Damaged].Sample).damage().Holders.list()
 	for why, count := range map[intake.Reason]intake.Count{
 		Unaccepted:      {N: v.Account.Unaccepted.Files, Sample: v.last.unaccepted},
 		reasonSkipped:   {N: v.Account.Skipped.Files, Sample: v.last.skipped},
@@ -208,4 +205,13 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 func (c *Copier) IsRecorded(name string) bool {
 	records := c.currentView().records
 	return records != nil && records.hasCurrent(name)
+}
+
+// Holders returns the targets that were sent the good version of a damaged file. It never waits for a disk.
+func (c *Copier) Holders(name string) []string {
+	records := c.currentView().records
+	if records == nil {
+		return nil
+	}
+	return records.lookUp(name).damage().Holders.list()
 }
