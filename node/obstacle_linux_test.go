@@ -143,3 +143,24 @@ func TestFlushTriesAClosedDirectory(t *testing.T) {
 		}
 	})
 }
+
+func TestLongTrialDelaysNoRepair(t *testing.T) {
+	if os.Geteuid() == 0 {
+		t.Skip("root ignores permissions")
+	}
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		r := newAccountRig(t, "copy", "subdirectories: true, rate: 20KB/s, compress: never")
+		b, c := r.inboxes[0], r.inboxes[1]
+		r.must(os.Mkdir(b.inboxPath("gallery"), 0o555))
+		r.write("gallery/large", 2_000_000)
+		r.write("lost", 1)
+		time.Sleep(5 * time.Minute)
+		r.must(os.Chmod(b.inboxPath("gallery"), 0o755))
+		r.must(os.Remove(c.inboxPath("lost")))
+		d := r.repairFor(time.Minute, ignoreProgress)
+		if _, err := os.Stat(c.inboxPath("lost")); err != nil || d.Outcome != httpapi.WaitPending {
+			t.Errorf("got %+v: %v", d, err)
+		}
+	})
+}

@@ -108,7 +108,7 @@ type waiter struct {
 	spools   []string
 	drains   map[*role]*drain
 	rechecks map[*role]*recheck
-	retries  map[*role]func() bool // see delivery.Uploader.RetryUnwritable
+	retries  map[*role]func() bool // the running calls of delivery.Uploader.RetryUnwritable
 	render   func(message.Text) string
 	verifier *verifier // nil in a plain wait
 }
@@ -166,20 +166,34 @@ func (w *waiter) describe(v view) httpapi.WaitedDirectory {
 	return out
 }
 
+// followRetry gives a role its drain, and reports whether the trials of its unwritable directories have ended. The drain
+// then begins again, because it must cover the dead letters that they have released.
+func (w *waiter) followRetry(r *role) (isRetried bool) {
+	if w.drains[r] == nil {
+		w.retries[r] = r.uploader.RetryUnwritable()
+	}
+	isDone, isRunning := w.retries[r]
+	if !isRunning {
+		return true
+	}
+	isRetried = isDone()
+	if isRetried {
+		delete(w.retries, r)
+	}
+	if d := w.drains[r]; d != nil {
+		if hasFailed := d.state().lost > 0; hasFailed || !isRetried {
+			return isRetried
+		}
+		d.close()
+	}
+	w.drains[r] = r.beginDrain()
+	w.rechecks[r] = &recheck{copying: r.copying}
+	return isRetried
+}
+
 // describeOpen judges a drain by a later status, which shows the dead letters among its files.
 func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
-	if w.retries[v.role] == nil {
-		w.retries[v.role] = v.role.uploader.RetryUnwritable()
-	}
-	if isRetried := w.retries[v.role](); !isRetried { // the drain must cover the files for a repaired directory
-		s := w.o.statusOf(v)
-		out.Name, out.Account = s.Name, s.Account.Account
-		return
-	}
-	if w.drains[v.role] == nil {
-		w.drains[v.role] = v.role.beginDrain()
-		w.rechecks[v.role] = &recheck{copying: v.role.copying}
-	}
+	isRetried := w.followRetry(v.role)
 	d := w.drains[v.role]
 	check := w.rechecks[v.role]
 	isRechecked := check.advance(d.state())
@@ -201,6 +215,8 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
 		out.Reason = fmt.Sprintf("files were deleted, renamed or dropped before they were delivered (%d)", drained.lost)
 	case s.Copy != nil && s.Copy.IsEmpty:
 		out.Outcome, out.Reason = httpapi.WaitFailed, "it has become empty"
+	case !isRetried:
+		out.Reason = "it is trying a file for a directory that an inbox could not write to"
 	case !isRechecked && !check.isOverdue():
 	case s.Account.Failed+s.Stats.Dead > 0:
 		out.Outcome = httpapi.WaitFailed

@@ -58,8 +58,7 @@ func (w *waiter) describeVerified(v view, out *httpapi.WaitedDirectory) {
 	}
 	w.describeOpen(v, out)
 	running.setWaited(*out)
-	check := w.rechecks[v.role] // nil before the drain
-	isDue := out.Outcome != httpapi.WaitPending || (check != nil && check.isOverdue())
+	isDue := out.Outcome != httpapi.WaitPending || w.rechecks[v.role].isOverdue()
 	if isDue && !running.hasBegun {
 		w.verifier.start(v, running)
 	}

@@ -81,7 +81,7 @@ func (p NewPath) compare(ctx context.Context, outbox string) (pathRelation, erro
 		return pathUnrelated, nil
 	}
 	err := p.eachFile(ctx, func(remote.Version) error { return fs.SkipAll })
-	if !errors.Is(err, fs.SkipAll) {
+	if !errors.Is(err, fs.SkipAll) && !errors.Is(err, ErrUnreadableDir) {
 		return pathUnrelated, err
 	}
 	records, isKnown := p.loadRecords(outbox, false)
