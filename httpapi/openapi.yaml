@@ -3135,6 +3135,7 @@ components:
         stage: { type: string, description: 'comparing, sending or done' }
         compared_files: { type: integer, description: 'a file counts again when it is compared again' }
         compared_bytes: { type: integer, format: int64 }
+        uncompared: { type: integer, description: 'Counts, in the stage done, the files that have appeared or changed behind the comparison. They may be delivered, and do not fail the wait.' }
         inboxes: { type: array, items: { $ref: '#/components/schemas/VerifiedInbox' }, description: 'Has the results, which are final in the stage done. It is empty if no file was compared, or if the directory cannot be read.' }
     VerifiedInbox:
       description: 'The result of a verification for one inbox.'

@@ -21,6 +21,9 @@ type Verification struct {
 	Stage         VerificationStage `json:"stage"`          // comparing, sending or done
 	ComparedFiles int               `json:"compared_files"` // a file counts again when it is compared again
 	ComparedBytes int64             `json:"compared_bytes"`
+	// Uncompared counts, in the stage done, the files that have appeared or changed behind the comparison. They may be
+	// delivered, and do not fail the wait.
+	Uncompared int `json:"uncompared,omitempty"`
 	// Inboxes has the results, which are final in the stage done. It is empty if no file was compared, or if the directory
 	// cannot be read.
 	Inboxes []VerifiedInbox `json:"inboxes,omitempty"`

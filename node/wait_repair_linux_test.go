@@ -105,3 +105,22 @@ func TestRepairSucceedsBesideABusyLog(t *testing.T) {
 		})
 	}
 }
+
+func TestVerificationCountsTheFilesThatAppearBehindIt(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		r := newTreeRig(t, "kept", "changed")
+		f, err := os.Create(r.path("app.log"))
+		r.must(err)
+		time.AfterFunc(time.Minute, func() { _ = f.Close() })
+		d := r.repairFor(5*time.Minute, func(state httpapi.Waited) {
+			if v := state.Directories[0].Verification; v != nil && len(v.Inboxes) > 0 && r.files["new"] == "" {
+				r.write("new", 1)
+				r.write("changed", 1)
+			}
+		})
+		if d.Outcome != httpapi.WaitDelivered || d.Verification.Uncompared != 2 || d.Verification.Inboxes[0].Identical != 3 {
+			t.Errorf("got %+v with %+v", d, d.Verification)
+		}
+	})
+}

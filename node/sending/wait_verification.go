@@ -26,6 +26,7 @@ type verification struct {
 
 	// The goroutine owns these fields until hasEnded is set.
 	hasPostponed bool
+	uncompared int
 	omission     error                    // the first entry that could not be compared
 	failure      *httpapi.WaitedDirectory // the failed wait, if the results depend on files that it has not awaited
 	err          error
@@ -62,7 +63,8 @@ func (v *verification) run(ctx context.Context) error {
 		return err
 	}
 	v.showResults()
-	return cmp.Or(context.Cause(ctx), v.omission)
+	v.uncompared, err = v.files.CountUncompared(ctx)
+	return cmp.Or(context.Cause(ctx), err, v.omission)
 }
 
 // compareAndRepair runs rounds until one finds nothing to repair. That happens, because no file is resent twice.
@@ -151,6 +153,7 @@ func (v *verification) progress() *httpapi.Verification {
 func (v *verification) describeResult(out *httpapi.WaitedDirectory) {
 	out.Verification = v.progress()
 	out.Verification.Stage = httpapi.VerificationDone
+	out.Verification.Uncompared = v.uncompared
 	if v.failure != nil {
 		out.Outcome = httpapi.WaitFailed
 		out.Reason = v.failure.Reason

@@ -66,6 +66,7 @@ type Verification struct {
 	files, bytes atomic.Int64 // read so far
 
 	targets      map[string][]string // as in the routes of the first round
+	firstHead uint64 // the first round knew the versions below this seq
 	isPartial    bool                // a round could not see all entries
 	repairing    map[string]bool     // the targets of the last Repair
 	repairedHead uint64              // the last round has selected only versions below this seq for a repair
@@ -74,6 +75,7 @@ type Verification struct {
 	byTarget map[string]*Verified
 	// unnoticed has the resent files that a program has changed under an unreliable stamp. A repair sends their next versions.
 	unnoticed map[sum]bool
+	compared map[uint64]bool // the versions from firstHead on that a round has covered
 	postponed map[sum]postponedFile // nil before the first round; an entry is smaller than a record
 }
 
@@ -105,6 +107,29 @@ func (v *Verification) Compare(ctx context.Context) (hasPostponed bool, _ error)
 // Finish is like Compare, but gives each file its result. A new version that has not arrived counts as changing, so the
 // caller must know from a checkpoint whether the versions from before NewVerification were delivered.
 func (v *Verification) Finish(ctx context.Context) error { return v.compareAll(ctx, true) }
+
+// CountUncompared counts the present versions that no round has covered, because they have appeared behind its walk.
+func (v *Verification) CountUncompared(ctx context.Context) (files int, _ error) {
+	err := v.copier.call(ctx, func() error {
+		for r := range v.copier.ledger.records.all {
+			if r.Version >= v.firstHead && r.is(isCurrent) && !v.compared[r.Version] {
+				files++
+			}
+		}
+		return nil
+	})
+	return files, err
+}
+
+// markCompared is called for each file of a round.
+func (v *Verification) markCompared(f *comparedFile) {
+	if f.record.Version < v.firstHead || !f.hasAllTargets {
+		return
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.compared[f.record.Version] = true
+}
 
 // HasGaps reports whether a Restart could cover more: an entry or a target was unavailable, or the targets have changed.
 func (v *Verification) HasGaps() bool {

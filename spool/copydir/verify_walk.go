@@ -46,6 +46,8 @@ func (v *Verification) compareAll(ctx context.Context, isLast bool) error {
 	if earlier == nil {
 		v.targets = w.routes.Targets
 		v.isPartial = w.mayHideFiles
+		v.firstHead = w.transit.head
+		v.compared = map[uint64]bool{}
 	}
 	v.repairedHead = w.transit.head
 	v.postponed = map[sum]postponedFile{}
@@ -63,6 +65,7 @@ func (v *Verification) compareAll(ctx context.Context, isLast bool) error {
 			}
 			for _, f := range files {
 				v.endLosses(f)
+				v.markCompared(f)
 				if isLast {
 					v.record(f)
 				} else {

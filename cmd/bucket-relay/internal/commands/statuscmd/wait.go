@@ -315,8 +315,8 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 				fmt.Fprintf(out, "  %s\n", whyUnverified(d))
 			}
 		}
-		if d.Outcome == httpapi.WaitDelivered && a.ToGo > 0 {
-			fmt.Fprintf(out, "  %s appeared or changed during the wait\n", console.Count(a.ToGo, "file has", "files have"))
+		if changed := countChanged(d); d.Outcome == httpapi.WaitDelivered && changed > 0 {
+			fmt.Fprintf(out, "  %s appeared or changed during the wait\n", console.Count(changed, "file has", "files have"))
 		}
 		if text := view.LeftOut(d.LeftOut, &remedies); text != "" {
 			fmt.Fprintf(out, "  %s\n", text)

@@ -45,11 +45,11 @@ func printVerified(w io.Writer, d httpapi.WaitedDirectory, repairs bool) {
 		} else {
 			fmt.Fprintf(w, "%s: %s of %s identical %s\n", dir, grouped(in.Identical), countCompared(in.Files, d.Account), place)
 		}
+		printDifferences(w, "  ", in.Differences, countDifferent(in))
 		if in.Resent > 0 {
 			fmt.Fprintf(w, "  %s sent again\n", console.Count(in.Resent, "file was", "files were"))
 			printDifferences(w, "    ", in.Repairs, in.Resent)
 		}
-		printDifferences(w, "  ", in.Differences, countDifferent(in))
 		if in.Pending > 0 {
 			fmt.Fprintf(w, "  %s not compared yet\n", console.Count(in.Pending, "file is still to go, and is", "files are still to go, and are"))
 		}
@@ -77,10 +77,18 @@ func countDifferent(in httpapi.VerifiedInbox) (files int) {
 	return files
 }
 
+// countChanged returns how many files have at least appeared or changed during a wait that has succeeded.
+func countChanged(d httpapi.WaitedDirectory) int {
+	if d.Verification == nil {
+		return d.Account.ToGo
+	}
+	return max(d.Account.ToGo, d.Verification.Uncompared)
+}
+
 // hasChanged reports whether a verified directory has versions that are newer than the wait.
 func hasChanged(d httpapi.WaitedDirectory) bool {
 	isChanging := func(in httpapi.VerifiedInbox) bool { return in.Different["changing"] > 0 }
-	return d.Account.ToGo > 0 || slices.ContainsFunc(d.Verification.Inboxes, isChanging)
+	return countChanged(d) > 0 || slices.ContainsFunc(d.Verification.Inboxes, isChanging)
 }
 
 // printDifferences prints the listed files, which are the first of total.
@@ -121,7 +129,7 @@ func notesOn(in httpapi.VerifiedInbox, repairs bool) (notes []string) {
 		notes = append(notes, "this node cannot read an unreadable file; check its permissions and its disk")
 	}
 	if in.Different["damaged"] > 0 {
-		notes = append(notes, "the original of a damaged file has other content than before, although no program has written it; --repair does not send it")
+		notes = append(notes, "the original of a damaged file has other content than before, although no program has written it; --repair does not send it, and `trace` says where its good copy is")
 	}
 	if !repairs && !in.BySender && in.Different["missing"] > 0 {
 		notes = append(notes, "if other senders use this inbox, a missing file may be there as another sender's file, which --repair "+effectOnRival(in))
