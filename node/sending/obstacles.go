@@ -20,10 +20,10 @@ func (s Status) obstacleIssues() []health.Issue {
 		reason = message.Format("%s; %s shows further directories", reason, message.Run("dead ls"))
 	}
 	retry := message.Run("dead retry").With("--all").With("--code", message.Word(httpapi.CodeUnwritable)).With("--outbox", message.Outbox(s.Name))
-	remedy := message.Format("repair the inbox, and the files are sent automatically; %s sends them at once", retry)
+	remedy := message.Format("remove that cause in the inbox, and the files are sent automatically; %s sends them at once", retry)
 	switch {
 	case s.Config.Ordered:
-		remedy = message.Format("after you repair the inbox, %s sends the files again", retry)
+		remedy = message.Format("after you remove that cause in the inbox, %s sends the files again", retry)
 	case s.Config.MaxAge > 0:
 		remedy = message.Format("%s, and is needed for files that are older than max_age", remedy)
 	}

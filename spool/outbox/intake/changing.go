@@ -23,7 +23,7 @@ const (
 )
 
 // Unsettled is the reason of a kept file that keeps changing, while some recipient takes only its settled version.
-var Unsettled = Reason{Code: "unsettled", Text: "not ready: it keeps changing, and an inbox that does not replace files gets only its finished version"}
+var Unsettled = Reason{Code: "unsettled", Text: "not ready: it keeps changing, and an inbox that does not replace files gets it when the changes stop"}
 
 const (
 	minInterval = 10 * time.Second
