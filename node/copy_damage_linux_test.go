@@ -63,7 +63,7 @@ func TestDamagedOriginalFailsAndNamesTheGoodCopy(t *testing.T) {
 		}
 
 		r.sender.awaitResponse("/v1/trace?name=scan", "which got the good copy")
-		r.sender.awaitResponse("/metrics", `relay_\w+\{.*(rejected|failed).*\} 1|relay_\w+(rejected|failed)\w*\{.*\} 1`)
+		r.sender.awaitResponse("/metrics", `relay_outbox_rejected_files\{.*\} 1`)
 
 		r.write("scan", 10)
 		r.sender.wantVerified(askRepair, "b 2/2 resent 1 []", "c 2/2 resent 0 []")

@@ -31,6 +31,7 @@ func TestVerifyPrintsEachInbox(t *testing.T) {
 		"  missing: b",
 		`  differs: a\x1b`,
 		"  and 260 more",
+		"  note: if other senders use this inbox, a missing file may be there as another sender's file, which --repair would replace",
 		"/srv/A: not verified on c: it is too old",
 		"/srv/A: not verified in the cluster pool: it is shared")
 }

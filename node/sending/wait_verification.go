@@ -26,7 +26,7 @@ type verification struct {
 
 	// The goroutine owns these fields until hasEnded is set.
 	hasPostponed bool
-	uncompared int
+	uncompared   int
 	omission     error                    // the first entry that could not be compared
 	failure      *httpapi.WaitedDirectory // the failed wait, if the results depend on files that it has not awaited
 	err          error

@@ -66,7 +66,7 @@ type Verification struct {
 	files, bytes atomic.Int64 // read so far
 
 	targets      map[string][]string // as in the routes of the first round
-	firstHead uint64 // the first round knew the versions below this seq
+	firstHead    uint64              // the first round knew the versions below this seq
 	isPartial    bool                // a round could not see all entries
 	repairing    map[string]bool     // the targets of the last Repair
 	repairedHead uint64              // the last round has selected only versions below this seq for a repair
@@ -75,7 +75,7 @@ type Verification struct {
 	byTarget map[string]*Verified
 	// unnoticed has the resent files that a program has changed under an unreliable stamp. A repair sends their next versions.
 	unnoticed map[sum]bool
-	compared map[uint64]bool // the versions from firstHead on that a round has covered
+	compared  map[uint64]bool       // the versions from firstHead on that a round has covered
 	postponed map[sum]postponedFile // nil before the first round; an entry is smaller than a record
 }
 

@@ -127,7 +127,7 @@ func (v *Verification) isRepairingAt(target string, hasFailures bool) (bool, err
 	}
 	var isQueued bool
 	err := c.cfg.Outbox.EachUnconfirmed(target, func(name string, isDead bool) {
-		if !isDead && (hasBacklog || isResent(name)) { // any delivery makes room for the backlog
+		if !isDead && (hasBacklog || isResent(name)) { // any delivery frees buffer space for the backlog
 			isQueued = true
 		}
 	})

@@ -29,7 +29,7 @@ const (
 	causeLinks                   // the directory cannot have more subdirectories
 	causeDamage                  // the directory is damaged or locked
 	causeAbsent                  // the path leads to no file that the node may open
-	causeInUse                   // another program keeps the file open, and shares it with nobody
+	causeInUse                   // another program keeps the file open, and does not share it
 	causeIO                      // a block cannot be read or written
 )
 

@@ -51,7 +51,7 @@ file has appeared or changed since.
 
 With --repair, the node also sends the files that are missing or differ, lists
 them, and compares them again. They replace the inbox's files at the same paths,
-even newer files and those of other senders. Do not use it if a program takes
+even newer files and other senders' files. Do not use it if a program takes
 the files out of the inbox. A file that differs is only sent to an inbox with
 'replace' or 'tree'. An original that its disk has damaged fails, and is not
 sent. A file that is open or has failed delays no other file's repair.
