@@ -94,6 +94,7 @@ func TestRepairSucceedsBesideABusyLog(t *testing.T) {
 	for _, period := range []time.Duration{100 * time.Millisecond, time.Second, 1300 * time.Millisecond} {
 		simnet.Run(t, period.String(), func(t *testing.T) {
 			r := newTreeRig(t, "lost")
+			r.Host("b").SetDelay(200 * time.Millisecond) // so that the log changes during a comparison
 			defer r.sender.keepAppending("app.log", period)()
 			for range 6 {
 				time.Sleep(1700 * time.Millisecond)
