@@ -14,7 +14,7 @@ import (
 
 // Problems returns the response to GET /v1/problems. It has the same causes as a [Snapshot] that is taken now.
 func (r *Reporter) Problems() httpapi.ProblemList {
-	s := r.read(r.cfg.Outboxes.Statuses(), r.inboxStatuses())
+	s := r.read(r.readRoles())
 	list := httpapi.ProblemList{Problems: []httpapi.ListedProblem{}}
 	for _, issue := range s.list() {
 		list.Problems = append(list.Problems, r.listed(&s, issue))
@@ -26,7 +26,7 @@ func (r *Reporter) Problems() httpapi.ProblemList {
 // the network unhealthy. Other alarms do not, because scripts wait for a healthy network before they stop the next
 // member, and neither a dead letter nor a stuck site is a reason to wait.
 func (r *Reporter) CompleteHealth(h *httpapi.Health) {
-	s := r.read(r.cfg.Outboxes.Statuses(), r.inboxStatuses())
+	s := r.read(r.readRoles())
 	h.Problems = []httpapi.ListedProblem{}
 	for _, issue := range s.list() {
 		p := r.listed(&s, issue)

@@ -103,7 +103,7 @@ func (r *Reporter) Sampler() *Sampler { return r.sampler }
 
 // Status returns the response to GET /v1/status.
 func (r *Reporter) Status() httpapi.Status {
-	st, _ := r.status(r.cfg.Viewer.View(), r.cfg.Outboxes.Statuses(), r.inboxStatuses())
+	st, _ := r.status(r.cfg.Viewer.View(), r.readRoles())
 	return st
 }
 
@@ -166,22 +166,35 @@ func (r *Reporter) WithoutLeader() []string {
 	return []string{"this node continues to receive and send files, using the last known table"}
 }
 
+// roles has the statuses of the outboxes and inboxes, and the phase that the node had before they were read.
+type roles struct {
+	phase    Phase
+	outboxes []sending.Status
+	inboxes  []receiving.Status
+}
+
+// readRoles reads the phase first. A start that ends meanwhile would otherwise look ready without its outboxes.
+func (r *Reporter) readRoles() roles {
+	phase := r.cfg.State.Phase()
+	return roles{phase: phase, outboxes: r.cfg.Outboxes.Statuses(), inboxes: r.inboxStatuses()}
+}
+
 // snapshot reads each part of the node once.
 func (r *Reporter) snapshot() Snapshot {
-	outboxes, inboxes := r.cfg.Outboxes.Statuses(), r.inboxStatuses()
-	s := r.read(outboxes, inboxes)
-	s.Spools = r.spools(s.View, outboxes, inboxes)
+	now := r.readRoles()
+	s := r.read(now)
+	s.Spools = r.spools(s.View, now.outboxes, now.inboxes)
 	s.View.Spools(s.Spools)
-	s.bytes = readByteCounters(outboxes, inboxes)
+	s.bytes = readByteCounters(now.outboxes, now.inboxes)
 	r.nights.observe(s.Sites, r.cfg.State.Config().AllowedSilence())
 	return s
 }
 
 // read returns a snapshot without its spools. It adds the notices and the advice that do not affect this node's status.
-func (r *Reporter) read(outboxes []sending.Status, inboxes []receiving.Status) Snapshot {
+func (r *Reporter) read(now roles) Snapshot {
 	view, sites := r.cfg.Viewer.View(), r.cfg.Network.Sites()
-	st, issues := r.status(view, outboxes, inboxes)
-	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(outboxes, sites), r.pauseIssues(st.Pauses), setAsideIssues(inboxes))
+	st, issues := r.status(view, now)
+	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(now.outboxes, sites), r.pauseIssues(st.Pauses), setAsideIssues(now.inboxes))
 	return Snapshot{Status: st, Sites: sites, Issues: issues, View: view}
 }
 
@@ -209,10 +222,11 @@ func (r *Reporter) spools(view display.View, outboxes []sending.Status, inboxes 
 
 // status returns the status and the issues that it summarizes. The order of the issues decides which of
 // several equally severe ones the status shows. Readiness depends only on this node, and not on the issues.
-func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes []receiving.Status) (httpapi.Status, []health.Issue) {
+func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []health.Issue) {
+	outboxes, inboxes := now.outboxes, now.inboxes
 	st := r.basicStatus()
 	network := r.cfg.Network.Status(&st)
-	phase := r.cfg.State.Phase()
+	phase := cmp.Or(r.cfg.State.Phase(), now.phase)
 	st.Reason = cmp.Or(string(phase), network.Reason)
 
 	issues := r.tunnelIssues(&st, !network.OK())
