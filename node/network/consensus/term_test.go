@@ -2,12 +2,15 @@ package consensus
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/bucket-relay/bucket-relay/node/network/consensus/store"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 )
 
@@ -83,5 +86,45 @@ func TestBootstrapGivesNoSecondVoteToAnAbandonedNetwork(t *testing.T) {
 		if getsVote(n.mustOpen("n3")) {
 			t.Error("the node has voted for two candidates of one network in term 7")
 		}
+	})
+}
+
+// The candidate and the lost leader are the only nodes with a committed entry.
+func TestCandidateCrashesBeforeItStoresTheTermOfAnEarlyVote(t *testing.T) {
+	withBusyNodes(t, 3, time.Millisecond, func(t *testing.T, n busyNodes) {
+		leader := n.mustForm(n.ids...)
+		await.Sleep(t.Context(), time.Second)
+		followers := without(n.ids, leader.cfg.NodeID)
+		candidate, voter := followers[0], followers[1]
+		term := leader.engine.raft.CurrentTerm()
+		n.net.Cut(leader.cfg.NodeID, voter)
+		mustPropose(t, leader, "committed")
+
+		disk := n.disks[candidate]
+		disk.fail(errors.New("power cut"))
+		resume := disk.hang()
+		defer resume()
+		n.stop(leader.cfg.NodeID)
+		nodetest.Eventually(t, "the early vote", func() (bool, string) {
+			voted, err := n.disks[voter].GetUint64([]byte("LastVoteTerm"))
+			return voted == term+1, fmt.Sprintf("term %d, %v", voted, err)
+		})
+		await.Sleep(t.Context(), time.Second)
+		if n.by[candidate].engine.raft.State() == raft.Leader {
+			t.Fatal("the candidate leads in a term that it has not stored")
+		}
+
+		resume()
+		nodetest.Eventually(t, "the failed write", func() (bool, string) { return n.by[candidate].DiskErr() != nil, "" })
+		n.stop(candidate)
+		if stored, err := disk.GetUint64([]byte(store.KeyTerm)); err != nil || stored != term {
+			t.Fatalf("the candidate has stored term %d, %v, want %d", stored, err, term)
+		}
+		disk.fail(nil)
+		n.mustOpen(candidate)
+		if got := n.mustLead().cfg.NodeID; got != candidate {
+			t.Errorf("%s leads without the committed entry", got)
+		}
+		n.mustHave(n.by[voter], "committed")
 	})
 }
