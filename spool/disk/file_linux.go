@@ -148,10 +148,15 @@ func (f *osFile) Opened() Stat { return f.opened }
 func (f *osFile) Tag() string {
 	var buf [2048]byte // enough for the longest hops and the longest name of a sender
 	n := 0
-	if f.use("getxattr", func(fd int) (err error) {
-		n, err = unix.Fgetxattr(fd, tagName, buf[:])
+	err := f.use("getxattr", func(fd int) error {
+		size, err := unix.Fgetxattr(fd, tagName, buf[:])
+		if errors.Is(err, unix.ENODATA) {
+			return nil // most files have no tag, and an error with its path is costly
+		}
+		n = size
 		return err
-	}) != nil {
+	})
+	if err != nil {
 		return ""
 	}
 	return string(buf[:n])

@@ -309,6 +309,9 @@ func (f *Finder) ScheduleWake(other time.Time) {
 
 // checkDue checks the observed files that are due.
 func (f *Finder) checkDue(r *findState) {
+	if r.done() {
+		return // listing the due files would sort all of them
+	}
 	for _, file := range f.observed.due(time.Now()) {
 		if r.done() {
 			return
