@@ -27,11 +27,10 @@ func (r *runner) execute(ctx context.Context, p pass, pl plan) error {
 	var (
 		mu      sync.Mutex // guards the following
 		saved   = bufio.NewWriter(file)
-		printer = newPrinter(r.out, slices.Contains(r.flags, "-v"))
 		results = newPassResults()
 		errs    []error
 	)
-	handle := func(line []byte, e event) {
+	handle := func(printer *printer, line []byte, e event) {
 		mu.Lock()
 		defer mu.Unlock()
 		_, _ = saved.Write(line) // Flush returns the error
@@ -46,7 +45,8 @@ func (r *runner) execute(ctx context.Context, p pass, pl plan) error {
 			// make lint runs vet on all packages, so go test need not.
 			cmd := r.goCommand(ctx, slices.Concat([]string{"test", "-json", "-vet=off", "-timeout", "20m"}, pl.flags, r.flags, args)...)
 			cmd.Env = append(os.Environ(), pl.env...)
-			err := stream(cmd, handle)
+			printer := newPrinter(r.out, slices.Contains(r.flags, "-v")) // of its own, because commands may share a package
+			err := stream(cmd, func(line []byte, e event) { handle(printer, line, e) })
 			mu.Lock()
 			defer mu.Unlock()
 			errs = append(errs, err)

@@ -62,7 +62,7 @@ func run(ctx context.Context, r *runner, steps []string) (err error) {
 	}
 	// These passes select their tests with a -run of their own.
 	selects := func(step string) bool {
-		return slices.Contains([]pass{quickPass, gatePass, fullPass, measuredPass, rootPass, winePass, sharesPass}, pass(step))
+		return slices.Contains([]pass{quickPass, gatePass, fullPass, measuredPass, rootPass, winePass, sharesPass, coreRacePass}, pass(step))
 	}
 	if slices.ContainsFunc(steps, selects) && slices.ContainsFunc(r.flags, filterFlag.MatchString) {
 		return errors.New("-run and -skip work only with make test-standard and make race; to run some tests, " +

@@ -37,9 +37,12 @@ var allPasses = []pass{quickPass, standardPass, gatePass, fullPass, measuredPass
 // detectsRaces reports whether p runs under the race detector.
 func (p pass) detectsRaces() bool { return p == racePass || p == coreRacePass }
 
+// slowestUnderRace is the package that takes the race detector as long as the rest of the concurrent core.
+const slowestUnderRace = "./node"
+
 // concurrentCore lists the packages whose goroutines share the files, the table or the connections of a node.
 var concurrentCore = []string{
-	"./node", "./node/sending", "./node/sending/delivery", "./node/receiving",
+	slowestUnderRace, "./node/sending", "./node/sending/delivery", "./node/receiving",
 	"./node/network", "./node/network/consensus", "./node/network/fleet", "./node/network/site", "./membership",
 	"./spool/outbox", "./spool/outbox/intake", "./spool/inbox", "./spool/copydir",
 	"./httpapi/transfer", "./httpapi/dial", "./httpapi/dial/tunnel",
@@ -109,7 +112,8 @@ func (r *runner) plan(p pass) (plan, error) {
 		return everything, nil
 	case racePass, coreRacePass:
 		if p == coreRacePass {
-			everything.commands = [][]string{concurrentCore}
+			everything.commands = r.coreRaceCommands()
+			everything.workers = len(everything.commands)
 		}
 		// By default, every process under the detector sleeps for a second before it exits.
 		everything.env = append(everything.env, "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0")
@@ -152,6 +156,23 @@ func (r *runner) plan(p pass) (plan, error) {
 	return selected, nil
 }
 
+// coreRaceCommands returns the arguments of the race-core pass's commands. A process of that pass uses one processor,
+// so two processes share the tests of the slowest package.
+func (r *runner) coreRaceCommands() [][]string {
+	var half []string
+	for i, t := range r.tests {
+		if t.dir == slowestUnderRace && i%2 == 0 {
+			half = append(half, t.name)
+		}
+	}
+	pattern := matchExactly(half)
+	others := slices.DeleteFunc(slices.Clone(concurrentCore), func(dir string) bool { return dir == slowestUnderRace })
+	return [][]string{{"-run", pattern, slowestUnderRace}, {"-skip", pattern, slowestUnderRace}, others}
+}
+
+// matchExactly returns a pattern for the tests with the given names.
+func matchExactly(names []string) string { return "^(" + strings.Join(names, "|") + ")$" }
+
 // packages returns the directories that have tests without a build tag.
 func (r *runner) packages() (dirs []string) {
 	for _, t := range r.tests {
@@ -173,7 +194,7 @@ func selectTests(tests []sourceTest, selected func(sourceTest) bool) (commands [
 	}
 	byCount := func(a, b string) int { return cmp.Or(len(names[b])-len(names[a]), cmp.Compare(a, b)) }
 	for _, dir := range slices.SortedFunc(maps.Keys(names), byCount) {
-		commands = append(commands, []string{"-run", "^(" + strings.Join(names[dir], "|") + ")$", dir})
+		commands = append(commands, []string{"-run", matchExactly(names[dir]), dir})
 	}
 	return commands
 }

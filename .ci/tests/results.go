@@ -83,7 +83,7 @@ var (
 func (p *passResults) add(e event) {
 	if e.Test == "" {
 		if e.Action == "pass" || e.Action == "fail" {
-			p.packages[e.Package] = e.Elapsed
+			p.packages[e.Package] += e.Elapsed // several commands may share a package
 		} else if strings.HasPrefix(e.Output, "ok  \t") {
 			p.okLines = append(p.okLines, e.Output)
 		}
