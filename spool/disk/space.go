@@ -16,7 +16,7 @@ func (s Space) Reserve() int64 { return min(s.TotalBytes/100*reservePercent, max
 // Shortage returns a message if writing n more bytes would leave fewer than reserve bytes free, or
 // if inodes are running out. It returns "" if there is enough space or if the space is unknown.
 func (s Space) Shortage(reserve, n int64) string {
-	if s.TotalBytes > 0 && max(n, 0)+reserve > s.FreeBytes {
+	if s.TotalBytes > 0 && max(n, 0) > s.FreeBytes-reserve {
 		return fmt.Sprintf("%s are free, and %s are held in reserve", formatBytes(s.FreeBytes), formatBytes(reserve))
 	}
 	if inodes := max(minFreeInodes, s.TotalInodes/1000); s.TotalInodes > 0 && s.FreeInodes <= inodes {

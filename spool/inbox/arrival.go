@@ -182,11 +182,13 @@ func (in *Inbox) checkTarget(name string) error {
 
 // stageNew starts a new upload of an item that the caller owns.
 func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
-	if err := in.parts.ensureSpace(a.Size); err != nil {
+	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), syncfsFailures: in.syncer.syncfsFailures.Load()}
+	if err := s.bookSpace(a.Size); err != nil {
+		in.health.uploads.record(k, err)
 		return nil, err
 	}
-	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), syncfsFailures: in.syncer.syncfsFailures.Load()}
 	if err := s.create(); err != nil {
+		s.close()
 		in.health.uploads.record(k, err)
 		return nil, err
 	}
@@ -218,9 +220,6 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 			return nil, errors.Join(in.parts.remove(k), &spool.OffsetError{Have: 0})
 		}
 	}
-	if err := in.parts.ensureSpace(a.Size - p.size); err != nil {
-		return nil, err
-	}
 	s := &staging{
 		in:             in,
 		row:            row{key: k},
@@ -232,11 +231,17 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 		flush:          backgroundSync{size: p.size},
 		syncfsFailures: in.syncer.syncfsFailures.Load(),
 	}
+	if err := s.bookSpace(a.Size - p.size); err != nil {
+		in.health.uploads.record(k, err)
+		return nil, err
+	}
 	if err := s.openKept(); err != nil {
+		s.close()
 		return nil, err
 	}
 	if err := s.preallocate(); err != nil {
-		return nil, errors.Join(err, s.f.Close())
+		s.close()
+		return nil, err
 	}
 	return s, nil
 }

@@ -311,25 +311,6 @@ func randomHex(bytes int) string {
 	return hex.EncodeToString(b)
 }
 
-// spaceShortage describes why a file of n bytes does not fit in addition to the reserve. It returns
-// "" if the file fits. It also returns "" if the free space is unknown, in which case a full disk
-// shows up as a failed write.
-func spaceShortage(d disk.Dir, reserve, n int64) string {
-	sp, err := d.Space()
-	if err != nil {
-		return ""
-	}
-	return sp.Shortage(reserveOf(sp, reserve), n)
-}
-
-// reserveOf returns the number of bytes to keep free; see Config.ReserveBytes.
-func reserveOf(sp disk.Space, reserve int64) int64 {
-	if reserve == 0 {
-		reserve = sp.Reserve()
-	}
-	return max(reserve, 0)
-}
-
 // checkSize returns spool.ErrTooLarge if the file system cannot store a file of that size.
 func (d *dirs) checkSize(size int64) error {
 	if limit := d.fileSystem.MaxFileBytes(); limit > 0 && size > limit {

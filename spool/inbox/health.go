@@ -76,8 +76,12 @@ func (u *uploadFailures) record(k itemKey, err error) {
 	}
 }
 
-// isDiskFailure reports whether an upload has failed at the disk, with an error of the operating system.
+// isDiskFailure reports whether an upload has found no space, or has failed at the disk with an error of the operating
+// system.
 func isDiskFailure(err error) bool {
+	if _, isShortage := errors.AsType[*shortageError](err); isShortage {
+		return true
+	}
 	if _, isSystem := errors.AsType[syscall.Errno](err); !isSystem {
 		return false
 	}

@@ -33,6 +33,7 @@ type Inbox struct {
 	owners    owners
 	tallies   tallies
 	parts     partStore
+	space     spaceBudget
 	tags      tagStore
 	hashes    partialHashes
 	numbers   numbering // guarded by publisher.workMu

@@ -3,7 +3,6 @@ package inbox
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"hash"
 	"io"
 	"io/fs"
@@ -109,23 +108,6 @@ func freePreallocated(f disk.File) error {
 	return f.Truncate(st.Size)
 }
 
-// ensureSpace returns ErrFull if a file of n bytes does not fit, even after abandoned and small parts
-// are removed. A settled part normally goes when its watermark is committed with the next file, but
-// a full disk may have no space for that file.
-func (ps *partStore) ensureSpace(n int64) error {
-	shortage := spaceShortage(ps.dirs.stage, ps.cfg.ReserveBytes, n)
-	if shortage == "" {
-		return nil
-	}
-	if removed := ps.dropIdle(true) + ps.dropSmall(); removed > 0 {
-		shortage = spaceShortage(ps.dirs.stage, ps.cfg.ReserveBytes, n)
-	}
-	if shortage != "" {
-		return fmt.Errorf("%w: %s", spool.ErrFull, shortage)
-	}
-	return nil
-}
-
 // dropIdle removes the parts of settled items and, if old is set, parts older than partAge. It
 // returns the number removed. It skips a part that keep is still working on.
 func (ps *partStore) dropIdle(old bool) (n int) {
@@ -142,9 +124,8 @@ func (ps *partStore) dropIdle(old bool) (n int) {
 	return n
 }
 
-// dropSmall removes the idle parts that are cheap to send again, and returns their number. The
-// space of small files is not preallocated, so concurrent uploads can fill the disk together. Their
-// parts would then leave no space to complete any of them, and no consumer can remove a part.
+// dropSmall removes the idle parts that are cheap to send again, and returns their number. Many
+// parts can leave no space to complete any of them, and no consumer can remove a part.
 func (ps *partStore) dropSmall() (n int) {
 	for k, size := range ps.index.partSizes() {
 		if size > ps.cfg.seams.resumeFrom {

@@ -4,6 +4,7 @@ package inbox
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"syscall"
 	"testing"
@@ -27,6 +28,116 @@ func TestBeginRejectsAFileThatDoesNotFit(t *testing.T) {
 	wantErr(t, "fits", err, nil)
 	wantErr(t, "drop", s.Drop(), nil)
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+}
+
+// inboxWithRoom returns an inbox whose disk always reports room bytes above the reserve.
+func inboxWithRoom(t *testing.T, room int64) (*Inbox, *disktest.Disk) {
+	t.Helper()
+	fd := disktest.New(t)
+	in := mustFaultInbox(t, disktest.MemDir(t), fd, func(c *Config) {
+		c.ReserveBytes = 100
+		c.seams.resumeFrom = 1
+	})
+	fd.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: room + 100, TotalBytes: 1 << 40} })
+	return in, fd
+}
+
+// wantRoom checks the size of the largest file that the inbox admits.
+func wantRoom(t *testing.T, what string, in *Inbox, room int64) {
+	t.Helper()
+	for size, want := range map[int64]error{room: nil, room + 1: spool.ErrFull, math.MaxInt64: spool.ErrFull} {
+		s, err := in.Begin(spool.Arrival{Name: "probe", Size: size})
+		if err == nil {
+			wantErr(t, "drop", s.Drop(), nil)
+		}
+		wantErr(t, fmt.Sprintf("%s: %d bytes", what, size), err, want)
+	}
+}
+
+func TestUploadsInFlightShareTheFreeSpace(t *testing.T) {
+	in, _ := inboxWithRoom(t, 900)
+	content := strings.Repeat("x", 500)
+	a := arrival(testID(1), "a", content)
+	s := mustBegin(t, in, a)
+	wantRoom(t, "begun", in, 400)
+	mustFill(t, s, content[:200])
+	wantRoom(t, "partly written", in, 600)
+	wantErr(t, "keep", s.Keep(), nil)
+	wantRoom(t, "kept", in, 900)
+
+	s, err := in.Resume(a, 200)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantRoom(t, "resumed", in, 600)
+	mustFill(t, s, content[200:])
+	_, err = s.Publish()
+	wantErr(t, "publish", err, nil)
+	wantRoom(t, "published", in, 900)
+}
+
+func TestLargeUploadCountsUnlessItIsPreallocated(t *testing.T) {
+	in, fd := inboxWithRoom(t, 3<<20)
+	a := spool.Arrival{Key: testID(1), Name: "a", Size: 2 << 20}
+	fd.FailWhen(faultOnce("reserve", "", func() error { return syscall.EOPNOTSUPP }))
+	s := mustBegin(t, in, a)
+	wantRoom(t, "not preallocated", in, 1<<20)
+	wantErr(t, "drop", s.Drop(), nil)
+
+	s = mustBegin(t, in, a)
+	defer func() { _ = s.Drop() }()
+	if st, err := in.dirs.stage.Stat(a.Key); err == nil && st.Used < a.Size {
+		t.Skip("this file system does not preallocate")
+	}
+	wantRoom(t, "preallocated", in, 3<<20)
+}
+
+func TestFailedUploadReleasesItsSpace(t *testing.T) {
+	big := strings.Repeat("x", 2<<20)
+	a := arrival(testID(1), "a", big)
+	noSpace := func() error { return syscall.ENOSPC }
+	for _, kind := range []string{"create", "reserve", "write"} {
+		in, fd := inboxWithRoom(t, 3<<20)
+		fd.FailWhen(faultOnce(kind, "", noSpace))
+		_, err := put(in, a, big)
+		wantErr(t, kind, err, spool.ErrFull)
+		wantRoom(t, kind, in, 3<<20)
+	}
+
+	in, fd := inboxWithRoom(t, 3<<20)
+	keepHalf(t, in, a, big, 20)
+	fd.FailWhen(faultOnce("reserve", "", noSpace))
+	_, err := in.Resume(a, 20)
+	wantErr(t, "resume", err, spool.ErrFull)
+	wantRoom(t, "a part that cannot grow", in, 3<<20)
+
+	wantErr(t, "remove", in.dirs.stage.Remove(a.Key), nil)
+	if _, err := in.Resume(a, 20); err == nil {
+		t.Fatal("the upload resumes without its part")
+	}
+	wantRoom(t, "a missing part", in, 3<<20)
+}
+
+// The free space stays above the reserve, so the disk itself does not count as full.
+func TestFilesThatDoNotFitAreReported(t *testing.T) {
+	in, fd := inboxWithRoom(t, 900)
+	setFree := func(bytes int64) {
+		fd.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: bytes, TotalBytes: 1 << 40} })
+		in.updateDiskStatus()
+	}
+	setFree(1000)
+	for _, reported := range []error{nil, spool.ErrFull} {
+		_, err := in.Begin(spool.Arrival{Key: testID(1), Name: "a", Size: 901})
+		wantErr(t, "begin", err, spool.ErrFull)
+		wantErr(t, "report", in.UploadErr(), reported)
+	}
+	setFree(1001)
+	wantErr(t, "after space was freed", in.UploadErr(), nil)
+	setFree(99)
+	wantErr(t, "beside the report of a full disk", in.UploadErr(), nil)
+	setFree(1000)
+	mustPut(t, in, testID(2), "b", "x")
+	wantErr(t, "after a file was published", in.UploadErr(), nil)
 }
 
 func TestDefaultReserveAndInodes(t *testing.T) {

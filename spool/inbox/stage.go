@@ -54,6 +54,7 @@ type staging struct {
 	resumed bool  // some bytes were kept from an earlier upload
 	direct  bool  // writes bypass the page cache
 	checked int64 // n at the last check of the free space, if the size is unknown
+	booked  int64 // bytes that the file has yet to allocate; see spaceBudget
 
 	tag   string // only with tagStore.inLedger, like inode
 	inode uint64
@@ -133,6 +134,10 @@ func (s *staging) preallocate() error {
 	if err := s.f.Reserve(s.arrival.Size); disk.IsFull(err) { // the writes will report other errors
 		return diskError(err)
 	}
+	st, err := s.f.Stat()
+	if isAllocated := err == nil && st.Used >= s.arrival.Size; isAllocated { // some file systems ignore the request
+		s.releaseSpace(s.booked)
+	}
 	return nil
 }
 
@@ -153,6 +158,7 @@ func (s *staging) Write(p []byte) (int, error) {
 	}
 	n, err := s.store(p)
 	s.n += int64(n)
+	s.releaseSpace(int64(n))
 	s.in.counts.stagedBytes.Add(int64(n))
 	if err != nil {
 		s.err = diskError(err)
@@ -182,7 +188,7 @@ func (s *staging) checkLimits(n int64) error {
 		return nil
 	}
 	s.checked = size
-	return s.in.parts.ensureSpace(n)
+	return s.bookSpace(n)
 }
 
 // store writes p to the file and hashes it, concurrently if p is large. After an error the digest
@@ -390,8 +396,9 @@ func (s *staging) end() {
 	s.in.index.leave()
 }
 
-// close closes the file, if it is open, without making anything durable.
+// close closes the file, if it is open, without making anything durable. It also releases the booked space.
 func (s *staging) close() {
+	s.releaseSpace(s.booked)
 	_ = s.awaitFlush() // callers that need the data have already checked the result
 	if s.f != nil {
 		_ = s.f.Close()
