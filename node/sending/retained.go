@@ -169,7 +169,7 @@ func causeOfRetention(q delivery.QueueStatus) retentionCause {
 			message.Format("start or repair the program that reads %s", collector), true}
 	}
 	return retentionCause{message.Format("the consumer of %s has not finished them", collector),
-		message.Format("check that the program that reads %s runs and keeps up", collector), false}
+		message.Format("check that the program that reads %s keeps up, and that its outputs are delivered", collector), false}
 }
 
 // FailedRemedy returns the remedy for the failed files that a queue retains, or nil if it has none.

@@ -70,17 +70,19 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 	if r.cfg.IsClient {
 		return nil
 	}
-	failing := map[string]bool{} // by the id of a collector
+	failing := map[string]collectorFailure{} // by the id of a collector
 	for _, s := range outboxes {
 		for _, q := range s.Queues {
 			if q.State == delivery.StateBackoff && q.Code != link.CodePaused { // a paused inbox responds
-				failing[string(q.Collector)] = true
+				failing[string(q.Collector)] = collectorFailure{isFull: q.Code == link.CodeFull, remedy: q.Condition.RemedyText()}
 			}
 		}
 	}
 	for _, site := range sites {
 		for _, id := range site.Collectors {
-			failing[id] = failing[id] || site.IsLockedOut() // the table lists it as alive until it misses heartbeats
+			if site.IsLockedOut() { // the table lists it as alive until it misses heartbeats
+				failing[id] = collectorFailure{}
+			}
 		}
 	}
 	clusters, absences := r.cfg.Network.Clusters().Clusters, r.cfg.Network.Loopback()
@@ -92,13 +94,25 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 	return all
 }
 
+// collectorFailure describes a collector that accepts no files, even if its node is alive.
+type collectorFailure struct {
+	isFull bool
+	remedy message.Text // of a queue for the collector
+}
+
 // availability describes a cluster. absenceRemedy returns the advice about a collector's member, or nil unless it is absent.
-func availability(name string, cluster httpapi.Cluster, failing map[string]bool, absenceRemedy func(fsm.CollectorID) message.Text) spool.Condition {
-	var remedy message.Text
+func availability(name string, cluster httpapi.Cluster, failing map[string]collectorFailure, absenceRemedy func(fsm.CollectorID) message.Text) spool.Condition {
+	var remedy, spaceRemedy message.Text
 	total := len(cluster.Collectors)
-	var reachable, active int
+	var reachable, active, full int
 	for _, c := range cluster.Collectors {
-		if !c.Alive || failing[c.ID] {
+		failure, isFailing := failing[c.ID]
+		if c.Alive && failure.isFull {
+			full++
+			spaceRemedy = message.First(spaceRemedy, failure.remedy)
+			continue
+		}
+		if !c.Alive || isFailing {
 			remedy = message.First(remedy, absenceRemedy(fsm.CollectorID(c.ID)))
 			continue
 		}
@@ -112,6 +126,10 @@ func availability(name string, cluster httpapi.Cluster, failing map[string]bool,
 	case total == 0:
 		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no inboxes",
 			message.Format("add an inbox to this cluster; files for it wait until then; if the cluster is no longer used, run %s", message.RunOnMember("clusters rm", message.Cluster(name))))
+	case full == total:
+		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no inbox with enough free space", spaceRemedy)
+	case full > 0 && reachable+full == total:
+		return spool.Waiting(spool.CodeUnavailable, fmt.Sprintf("only %d of the %d inboxes of cluster %s have enough free space", reachable, total, name), spaceRemedy)
 	case reachable == 0:
 		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no reachable inbox", remedy)
 	case active == 0:

@@ -20,6 +20,27 @@ func TestEmptyClusterNamesItsRemoval(t *testing.T) {
 	}
 }
 
+func TestFullInboxIsNoNetworkFault(t *testing.T) {
+	cluster := httpapi.Cluster{Collectors: []httpapi.ClusterCollector{
+		{ID: "a", Alive: true, State: fsm.StateActive},
+		{ID: "b", Alive: true, State: fsm.StateActive},
+	}}
+	full := collectorFailure{isFull: true, remedy: message.Of("free space")}
+	for _, tc := range []struct {
+		failing        map[string]collectorFailure
+		reason, remedy string
+	}{
+		{map[string]collectorFailure{"a": full, "b": full}, "no inbox with enough free space", "free space"},
+		{map[string]collectorFailure{"a": full}, "1 of the 2 inboxes of cluster c have enough free space", "free space"},
+		{map[string]collectorFailure{"a": {}}, "1 of the 2 inboxes of cluster c can be reached", "network path"},
+	} {
+		c := availability("c", cluster, tc.failing, func(fsm.CollectorID) message.Text { return nil })
+		if c.Code != spool.CodeUnavailable || !strings.Contains(c.Reason, tc.reason) || !strings.Contains(c.Remedy, tc.remedy) {
+			t.Errorf("got %+v, want %q and %q", c, tc.reason, tc.remedy)
+		}
+	}
+}
+
 func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
 	t.Parallel()
 	conflict := network.Registration{ID: "c1", Condition: spool.Waiting("", "not registered: the id belongs to another node", "")}

@@ -68,6 +68,7 @@ const (
 	CodePlainOnly   = "plain-only"  // the collector does not encrypt, and is not exempt from encryption
 	CodeTokenOver   = "token-over"  // the token of the collector's node has expired or is revoked
 	CodePaused      = "paused"      // an operator has paused the inbox on its node
+	CodeFull        = "full"        // the inbox has no space for the file
 	CodeFailed      = "failed"      // an error of unknown origin; see ErrorOf
 )
 

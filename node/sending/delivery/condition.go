@@ -120,7 +120,7 @@ func (d diagnosis) failing() spool.Condition {
 		c.SetRemedy("%s", wrongCollectorRemedy(q.id))
 	case link.CodePaused:
 		c.SetRemedy("%s", resumeRemedy(q.id))
-	case codeFull:
+	case link.CodeFull:
 		c.SetRemedy("if this persists, free space on the disk of the inbox; %s shows its directory", message.RunAtCollector(q.id, "status"))
 	case codeIO:
 		c.SetRemedy("%s", diskErrorRemedy(q.id))
@@ -135,9 +135,6 @@ func (d diagnosis) failing() spool.Condition {
 func resumeRemedy(id fsm.CollectorID) message.Text {
 	return message.Format("%s ends the pause; until then, the files are kept", message.RunAtCollector(id, "resume", message.Word("collector"), message.CollectorID(id)))
 }
-
-// codeFull is the response of a collector without space for a file.
-const codeFull = "full"
 
 // codeIO is the response of a collector whose disk has failed. Versions up to 0.8.0 use it for an obstacle too.
 const codeIO = "io"

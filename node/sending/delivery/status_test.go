@@ -184,7 +184,7 @@ func TestFileStatusReportsAPausedCollector(t *testing.T) {
 func TestRemedyForAFullInboxIsToFreeSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.failing(map[string]error{"a": failWith(link.Refused, codeFull)})
+		b.failing(map[string]error{"a": failWith(link.Refused, link.CodeFull)})
 		b.start()
 		b.drop("f")
 		b.advance(time.Second)
