@@ -102,6 +102,10 @@ func (r *role) issues() []health.Issue {
 	if err := box.UploadErr(); err != nil {
 		all = append(all, r.subject().Issue("uploads", diskguard.Explain(r.cfg.Spool, fmt.Errorf("uploads fail repeatedly: %w", err))))
 	}
+	if shortage := box.Shortage(); shortage != "" {
+		remedy := "check the program that reads " + r.cfg.Spool + ", or enlarge its disk; the senders keep their files"
+		all = append(all, r.subject().Issue("shortage", spool.Stuck(spool.CodeDisk, shortage, remedy)))
+	}
 	if obstacles := box.Obstacles(); len(obstacles) > 0 {
 		all = append(all, obstacleIssue(r.subject(), obstacles))
 	}

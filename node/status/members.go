@@ -130,6 +130,9 @@ func availability(name string, cluster httpapi.Cluster, failing map[string]colle
 		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no inbox with enough free space", spaceRemedy)
 	case full > 0 && reachable+full == total:
 		return spool.Waiting(spool.CodeUnavailable, fmt.Sprintf("only %d of the %d inboxes of cluster %s have enough free space", reachable, total, name), spaceRemedy)
+	case full > 0:
+		return spool.Waiting(spool.CodeUnavailable, fmt.Sprintf("%d of the %d inboxes of cluster %s are full or unreachable", total-reachable, total, name),
+			message.Format("%s; for a full inbox: %s", remedy, spaceRemedy))
 	case reachable == 0:
 		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no reachable inbox", remedy)
 	case active == 0:

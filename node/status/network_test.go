@@ -32,6 +32,7 @@ func TestFullInboxIsNoNetworkFault(t *testing.T) {
 	}{
 		{map[string]collectorFailure{"a": full, "b": full}, "no inbox with enough free space", "free space"},
 		{map[string]collectorFailure{"a": full}, "1 of the 2 inboxes of cluster c have enough free space", "free space"},
+		{map[string]collectorFailure{"a": full, "b": {}}, "2 of the 2 inboxes of cluster c are full or unreachable", "free space"},
 		{map[string]collectorFailure{"a": {}}, "1 of the 2 inboxes of cluster c can be reached", "network path"},
 	} {
 		c := availability("c", cluster, tc.failing, func(fsm.CollectorID) message.Text { return nil })

@@ -184,7 +184,6 @@ func (in *Inbox) checkTarget(name string) error {
 func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
 	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), syncfsFailures: in.syncer.syncfsFailures.Load()}
 	if err := s.bookSpace(a.Size); err != nil {
-		in.health.uploads.record(k, err)
 		return nil, err
 	}
 	if err := s.create(); err != nil {
@@ -232,7 +231,6 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 		syncfsFailures: in.syncer.syncfsFailures.Load(),
 	}
 	if err := s.bookSpace(a.Size - p.size); err != nil {
-		in.health.uploads.record(k, err)
 		return nil, err
 	}
 	if err := s.openKept(); err != nil {

@@ -26,11 +26,12 @@ const warningLedgerFellBack = "a meta page of the ledger was damaged, so its las
 
 // health holds the causes of an inbox's failures. Safe for concurrent use.
 type health struct {
-	cause    atomic.Pointer[error] // why the inbox stopped accepting files most recently
-	access   atomic.Pointer[error] // see AccessErr
-	uploads  uploadFailures
-	fellBack atomic.Bool
-	inUse    filesInUse
+	cause      atomic.Pointer[error] // why the inbox stopped accepting files most recently
+	access     atomic.Pointer[error] // see AccessErr
+	uploads    uploadFailures
+	rejections atomic.Pointer[rejections] // see currentRejections
+	fellBack   atomic.Bool
+	inUse      filesInUse
 
 	notInherited string // the warning of inherit, if any; constant after Open
 }
@@ -76,12 +77,8 @@ func (u *uploadFailures) record(k itemKey, err error) {
 	}
 }
 
-// isDiskFailure reports whether an upload has found no space, or has failed at the disk with an error of the operating
-// system.
+// isDiskFailure reports whether an upload has failed at the disk, with an error of the operating system.
 func isDiskFailure(err error) bool {
-	if _, isShortage := errors.AsType[*shortageError](err); isShortage {
-		return true
-	}
 	if _, isSystem := errors.AsType[syscall.Errno](err); !isSystem {
 		return false
 	}

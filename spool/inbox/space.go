@@ -4,19 +4,11 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
-
-// shortageError is the ErrFull of an upload that would use the reserve.
-type shortageError struct {
-	size   int64 // the bytes that the upload needs
-	detail string
-}
-
-func (e *shortageError) Error() string { return fmt.Sprintf("%v: %s", spool.ErrFull, e.detail) }
-func (e *shortageError) Unwrap() error { return spool.ErrFull }
 
 // spaceBudget admits uploads to the free space above the reserve. It is safe for concurrent use.
 //
@@ -49,7 +41,7 @@ func (b *spaceBudget) book(d disk.Dir, reserve, n int64) (booked int64, err erro
 	if inFlight > 0 {
 		shortage = "after the uploads in flight, " + shortage
 	}
-	return 0, &shortageError{size: n, detail: shortage}
+	return 0, fmt.Errorf("%w: %s", spool.ErrFull, shortage)
 }
 
 // release ends the booking of n bytes.
@@ -76,6 +68,9 @@ func (s *staging) bookSpace(n int64) (err error) {
 	if removed := in.parts.dropIdle(true) + in.parts.dropSmall(); removed > 0 {
 		s.booked, err = in.space.book(in.dirs.stage, in.cfg.ReserveBytes, n)
 	}
+	if err != nil {
+		in.recordRejection(n)
+	}
 	return err
 }
 
@@ -87,4 +82,48 @@ func (s *staging) releaseSpace(n int64) {
 	n = min(n, s.booked)
 	s.booked -= n
 	s.in.space.release(n)
+}
+
+// shortageTime is how long an inbox rejects all files to keep its reserve before it reports that. Shorter rejections
+// only slow the senders down to the consumer's pace.
+const shortageTime = 5 * time.Minute
+
+// rejections is a series of uploads that did not fit, during which no file was published.
+type rejections struct {
+	first, last time.Time
+	published   int64 // the number of published files during the series
+	size        int64 // the bytes that the last upload needed
+}
+
+// currentRejections returns nil once a file was published, or the senders have stopped trying.
+func (in *Inbox) currentRejections() *rejections {
+	r := in.health.rejections.Load()
+	if r == nil || r.published != in.counts.published.Load() || in.cfg.seams.now().Sub(r.last) > failureAge {
+		return nil
+	}
+	return r
+}
+
+func (in *Inbox) recordRejection(size int64) {
+	now := in.cfg.seams.now()
+	r := &rejections{first: now, last: now, published: in.counts.published.Load(), size: size}
+	if earlier := in.currentRejections(); earlier != nil {
+		r.first = earlier.first
+	}
+	in.health.rejections.Store(r)
+}
+
+// Shortage says why the inbox has rejected all files for minutes although its reserve is free. It returns "" otherwise.
+// [Stats] reports a disk that is full.
+func (in *Inbox) Shortage() string {
+	r := in.currentRejections()
+	if r == nil || r.last.Sub(r.first) < shortageTime {
+		return ""
+	}
+	st := in.Stats()
+	shortage := disk.Space{FreeBytes: st.FreeBytes, TotalBytes: st.SizeBytes}.Shortage(st.ReserveBytes, r.size)
+	if shortage == "" || st.Full != "" {
+		return ""
+	}
+	return fmt.Sprintf("the disk has no space for a file that needs %d bytes: %s", r.size, shortage)
 }

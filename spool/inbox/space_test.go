@@ -8,9 +8,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -119,25 +121,40 @@ func TestFailedUploadReleasesItsSpace(t *testing.T) {
 }
 
 // The free space stays above the reserve, so the disk itself does not count as full.
-func TestFilesThatDoNotFitAreReported(t *testing.T) {
-	in, fd := inboxWithRoom(t, 900)
-	setFree := func(bytes int64) {
-		fd.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: bytes, TotalBytes: 1 << 40} })
-		in.updateDiskStatus()
-	}
-	setFree(1000)
-	for _, reported := range []error{nil, spool.ErrFull} {
-		_, err := in.Begin(spool.Arrival{Key: testID(1), Name: "a", Size: 901})
-		wantErr(t, "begin", err, spool.ErrFull)
-		wantErr(t, "report", in.UploadErr(), reported)
-	}
-	setFree(1001)
-	wantErr(t, "after space was freed", in.UploadErr(), nil)
-	setFree(99)
-	wantErr(t, "beside the report of a full disk", in.UploadErr(), nil)
-	setFree(1000)
-	mustPut(t, in, testID(2), "b", "x")
-	wantErr(t, "after a file was published", in.UploadErr(), nil)
+func TestOnlyALastingShortageIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in, fd := inboxWithRoom(t, 900)
+		setFree := func(bytes int64) {
+			fd.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: bytes, TotalBytes: 1 << 40} })
+			in.updateDiskStatus()
+		}
+		offerEachMinute := func(times int) {
+			for range times {
+				await.Sleep(t.Context(), time.Minute)
+				_, err := in.Begin(spool.Arrival{Key: testID(1), Name: "a", Size: 901})
+				wantErr(t, "begin", err, spool.ErrFull)
+			}
+		}
+		const report = "the disk has no space for a file that needs 901 bytes: 1000 bytes are free, and 100 bytes are held in reserve"
+
+		setFree(1000)
+		offerEachMinute(5)
+		want(t, "after four minutes", in.Shortage(), "")
+		offerEachMinute(1)
+		want(t, "after five minutes", in.Shortage(), report)
+		setFree(1001)
+		want(t, "after space was freed", in.Shortage(), "")
+		setFree(99)
+		want(t, "on a full disk", in.Shortage(), "")
+		setFree(1000)
+		mustPut(t, in, testID(2), "b", "x")
+		offerEachMinute(5)
+		want(t, "soon after a published file", in.Shortage(), "")
+		offerEachMinute(1)
+		want(t, "long after a published file", in.Shortage(), report)
+		await.Sleep(t.Context(), failureAge+time.Second)
+		want(t, "after the sender has given up", in.Shortage(), "")
+	})
 }
 
 func TestDefaultReserveAndInodes(t *testing.T) {

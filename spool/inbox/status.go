@@ -2,7 +2,6 @@ package inbox
 
 import (
 	"cmp"
-	"errors"
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -93,20 +92,12 @@ func (in *Inbox) Err() error {
 }
 
 // UploadErr returns the disk error with which uploads fail repeatedly, or nil. It reveals causes
-// that the inbox's own tests miss, such as a quota, or files that do not fit above the reserve.
+// that the inbox's own tests miss, such as a quota.
 func (in *Inbox) UploadErr() error {
-	f := in.health.uploads.current()
-	if f == nil || !f.repeated {
-		return nil
+	if f := in.health.uploads.current(); f != nil && f.repeated {
+		return f.err
 	}
-	if shortage, ok := errors.AsType[*shortageError](f.err); ok {
-		st := in.Stats()
-		fitsNow := shortage.size <= st.FreeBytes-st.ReserveBytes
-		if fitsNow || st.Full != "" { // Stats reports a full disk
-			return nil
-		}
-	}
-	return f.err
+	return nil
 }
 
 // AccessErr returns why the inbox was not writable at the last Open or Follow, or nil.

@@ -68,7 +68,7 @@ func remedyFor(path string, err error) string {
 		return permissionRemedy(path, err)
 	case errors.Is(err, syscall.EDQUOT):
 		return fmt.Sprintf("raise the disk quota that applies to user %s in %s, or remove files", userdb.OwnName(), path)
-	case disk.IsFull(err), errors.Is(err, spool.ErrFull):
+	case disk.IsFull(err):
 		return "free space on the disk of " + path
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		return "raise the limit on open files (LimitNOFILE under systemd) and restart the node"
