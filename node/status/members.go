@@ -122,13 +122,14 @@ func availability(name string, cluster httpapi.Cluster, failing map[string]colle
 		}
 	}
 	remedy = message.First(remedy, message.Of("check the nodes of the inboxes, and the network path to them; files wait in their outboxes until then"))
+	allRespond := reachable+full == total
 	switch {
 	case total == 0:
 		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no inboxes",
 			message.Format("add an inbox to this cluster; files for it wait until then; if the cluster is no longer used, run %s", message.RunOnMember("clusters rm", message.Cluster(name))))
 	case full == total:
 		return spool.Waiting(spool.CodeUnavailable, "cluster "+name+" has no inbox with enough free space", spaceRemedy)
-	case full > 0 && reachable+full == total:
+	case full > 0 && allRespond:
 		return spool.Waiting(spool.CodeUnavailable, fmt.Sprintf("only %d of the %d inboxes of cluster %s have enough free space", reachable, total, name), spaceRemedy)
 	case full > 0:
 		return spool.Waiting(spool.CodeUnavailable, fmt.Sprintf("%d of the %d inboxes of cluster %s are full or unreachable", total-reachable, total, name),

@@ -26,12 +26,12 @@ const warningLedgerFellBack = "a meta page of the ledger was damaged, so its las
 
 // health holds the causes of an inbox's failures. Safe for concurrent use.
 type health struct {
-	cause      atomic.Pointer[error] // why the inbox stopped accepting files most recently
-	access     atomic.Pointer[error] // see AccessErr
-	uploads    uploadFailures
-	rejections atomic.Pointer[rejections] // see currentRejections
-	fellBack   atomic.Bool
-	inUse      filesInUse
+	cause     atomic.Pointer[error] // why the inbox stopped accepting files most recently
+	access    atomic.Pointer[error] // see AccessErr
+	uploads   uploadFailures
+	shortages uploadFailures // of uploads that would use the reserve
+	fellBack  atomic.Bool
+	inUse     filesInUse
 
 	notInherited string // the warning of inherit, if any; constant after Open
 }
@@ -50,6 +50,9 @@ type uploadFailure struct {
 	at        time.Time
 	published int64 // the number of published files at that time
 	repeated  bool  // uploadFailures.current returned an earlier failure at that time
+
+	since time.Time // when the first of the repeated failures occurred
+	size  int64     // the bytes that the upload needed; set only for a shortage
 }
 
 // current returns the last upload failure, or nil if it is outdated. A failure is outdated
@@ -69,12 +72,22 @@ func (u *uploadFailures) current() *uploadFailure {
 // record records how an upload ended. Only a disk failure counts as a failure.
 func (u *uploadFailures) record(k itemKey, err error) {
 	if isDiskFailure(err) {
-		u.last.Store(&uploadFailure{
-			err: err, key: k, at: u.now(), published: u.published.Load(), repeated: u.current() != nil,
-		})
+		u.add(uploadFailure{err: err, key: k})
 	} else if f := u.last.Load(); f != nil && f.key == k && err == nil {
 		u.last.CompareAndSwap(f, nil)
 	}
+}
+
+// add records a failure that has just occurred.
+func (u *uploadFailures) add(f uploadFailure) {
+	f.at = u.now()
+	f.since = f.at
+	f.published = u.published.Load()
+	if earlier := u.current(); earlier != nil {
+		f.repeated = true
+		f.since = earlier.since
+	}
+	u.last.Store(&f)
 }
 
 // isDiskFailure reports whether an upload has failed at the disk, with an error of the operating system.

@@ -131,6 +131,7 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 		slots:    make(chan struct{}, maxConcurrentSyncs),
 	}
 	in.health.uploads = uploadFailures{now: cfg.seams.now, published: &in.counts.published}
+	in.health.shortages = uploadFailures{now: cfg.seams.now, published: &in.counts.published}
 	in.scanner = unreadScanner{root: d.root, recursive: cfg.hasDirectories(), counts: in.counts, log: in.log}
 	return in
 }

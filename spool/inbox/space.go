@@ -69,7 +69,7 @@ func (s *staging) bookSpace(n int64) (err error) {
 		s.booked, err = in.space.book(in.dirs.stage, in.cfg.ReserveBytes, n)
 	}
 	if err != nil {
-		in.recordRejection(n)
+		in.health.shortages.add(uploadFailure{err: err, size: n})
 	}
 	return err
 }
@@ -88,42 +88,17 @@ func (s *staging) releaseSpace(n int64) {
 // only slow the senders down to the consumer's pace.
 const shortageTime = 5 * time.Minute
 
-// rejections is a series of uploads that did not fit, during which no file was published.
-type rejections struct {
-	first, last time.Time
-	published   int64 // the number of published files during the series
-	size        int64 // the bytes that the last upload needed
-}
-
-// currentRejections returns nil once a file was published, or the senders have stopped trying.
-func (in *Inbox) currentRejections() *rejections {
-	r := in.health.rejections.Load()
-	if r == nil || r.published != in.counts.published.Load() || in.cfg.seams.now().Sub(r.last) > failureAge {
-		return nil
-	}
-	return r
-}
-
-func (in *Inbox) recordRejection(size int64) {
-	now := in.cfg.seams.now()
-	r := &rejections{first: now, last: now, published: in.counts.published.Load(), size: size}
-	if earlier := in.currentRejections(); earlier != nil {
-		r.first = earlier.first
-	}
-	in.health.rejections.Store(r)
-}
-
 // Shortage says why the inbox has rejected all files for minutes although its reserve is free. It returns "" otherwise.
 // [Stats] reports a disk that is full.
 func (in *Inbox) Shortage() string {
-	r := in.currentRejections()
-	if r == nil || r.last.Sub(r.first) < shortageTime {
+	f := in.health.shortages.current()
+	if f == nil || f.at.Sub(f.since) < shortageTime {
 		return ""
 	}
 	st := in.Stats()
-	shortage := disk.Space{FreeBytes: st.FreeBytes, TotalBytes: st.SizeBytes}.Shortage(st.ReserveBytes, r.size)
+	shortage := disk.Space{FreeBytes: st.FreeBytes, TotalBytes: st.SizeBytes}.Shortage(st.ReserveBytes, f.size)
 	if shortage == "" || st.Full != "" {
 		return ""
 	}
-	return fmt.Sprintf("the disk has no space for a file that needs %d bytes: %s", r.size, shortage)
+	return fmt.Sprintf("the disk has no space for a file that needs %d bytes: %s", f.size, shortage)
 }
