@@ -54,7 +54,11 @@ type QueueRow struct {
 
 	nodeID string // of the node that runs the collector
 	worker worker
+	// failure is set if deliveries fail although the table lists the collector as alive. Its inbox may be full, for example.
+	failure *httpapi.Target
 }
+
+func (r QueueRow) isFailing() bool { return r.failure != nil }
 
 // OutboxQueue is the queue of one outbox, as its node reported it.
 type OutboxQueue struct {
@@ -146,12 +150,14 @@ func (s *survey) collectorRows() map[string]*QueueRow {
 			row.State = c.State
 			row.worker = s.workers[spoolID{c.Node, c.ID}]
 			row.Work = row.worker.load
-			row.Unreachable = failing[row.Queue.Queue]
-			if !c.Alive {
+			switch failure := failing[row.Queue.Queue]; {
+			case lockedOut[c.Node] != "": // the table lists it as alive until it misses heartbeats
+				row.Unreachable = fmt.Sprintf("inbox %s receives no files, because %s", row.Name, lockedOut[c.Node])
+			case !c.Alive:
 				row.Unreachable = fmt.Sprintf("inbox %s is unreachable", row.Name)
-			}
-			if why := lockedOut[c.Node]; why != "" { // the table lists it as alive until it misses heartbeats
-				row.Unreachable = fmt.Sprintf("inbox %s receives no files, because %s", row.Name, why)
+			case failure != nil:
+				row.Unreachable = cmp.Or(failure.Reason, "deliveries to inbox "+row.Name+" fail")
+				row.failure = failure
 			}
 			rows[row.Queue.Queue] = row
 		}
@@ -162,8 +168,8 @@ func (s *survey) collectorRows() map[string]*QueueRow {
 // failingCollectors returns, by queue name, the failure of each collector that fails for all
 // outboxes. The table is not enough: it reports only whether the collector's node is alive, and a
 // static table reports nothing.
-func (s *survey) failingCollectors() map[string]string {
-	failing, working := map[string]string{}, map[string]bool{}
+func (s *survey) failingCollectors() map[string]*httpapi.Target {
+	failing, working := map[string]*httpapi.Target{}, map[string]bool{}
 	for _, n := range s.nodes {
 		rates := n.rates()
 		for _, sp := range n.Spools {
@@ -171,7 +177,7 @@ func (s *survey) failingCollectors() map[string]string {
 				queue := httpapi.QueueName(t.Cluster, t.Collector)
 				switch {
 				case t.State == httpapi.TargetBackoff:
-					failing[queue] = cmp.Or(failing[queue], t.Reason, "deliveries to inbox "+s.names.ofCollector(t.Collector)+" fail")
+					failing[queue] = cmp.Or(failing[queue], &t)
 				case rates[route{sp.Kind, sp.Name, queue}].FilesPerS > 0: // an idle outbox has not tested the collector
 					working[queue] = true
 				}
@@ -257,12 +263,17 @@ func (c ClusterRow) availability() spool.Condition {
 		return spool.Condition{Status: spool.StatusWaiting, Reason: "the cluster has no inboxes", Remedy: "add an inbox to this cluster; files for it wait until then"}
 	case c.Reachable == 0:
 		var reasons []string
+		var remedy string
 		for _, q := range c.queues {
 			if q.Unreachable != "" {
 				reasons = append(reasons, q.Unreachable)
 			}
+			if q.isFailing() {
+				remedy = cmp.Or(remedy, q.failure.Remedy)
+			}
 		}
-		return spool.Condition{Status: statusDown, Reason: firstFew(reasons, 2, "; "), Remedy: "start an inbox of this cluster, or check the network path to it; files wait in their outboxes until then"}
+		remedy = cmp.Or(remedy, "start an inbox of this cluster, or check the network path to it; files wait in their outboxes until then")
+		return spool.Condition{Status: statusDown, Reason: firstFew(reasons, 2, "; "), Remedy: remedy}
 	case !slices.ContainsFunc(c.queues, func(q QueueRow) bool { return q.State == fsm.StateActive && q.Unreachable == "" }):
 		return spool.Condition{Status: spool.StatusWaiting, Reason: "all reachable inboxes are draining", Remedy: "stop draining an inbox, or start another one"}
 	}

@@ -131,6 +131,49 @@ func TestProblems(t *testing.T) {
 	}
 }
 
+// fillInboxes makes the collectors reject the files of every outbox.
+func (s *fakeNetwork) fillInboxes(collectors ...string) {
+	for _, n := range s.nodes {
+		for _, sp := range n.Spools {
+			for i := range sp.Targets {
+				if target := &sp.Targets[i]; slices.Contains(collectors, target.Collector) {
+					target.State = httpapi.TargetBackoff
+					target.Reason = "the disk is full"
+					target.Remedy = "free space"
+				}
+			}
+		}
+	}
+}
+
+func TestFullInboxIsNotCalledUnreachable(t *testing.T) {
+	t.Parallel()
+	for want, full := range map[string][]string{
+		"down: Deliveries to cluster archive fail":                   {"vault"},
+		"waiting: Deliveries to inbox images on n1 fail":             {"images_a"},
+		"waiting: Deliveries to some inboxes of cluster images fail": {"images_a", "images_b"},
+	} {
+		s := newHealthyNetwork()
+		s.addInbox(1, "images@images_c", 0)
+		s.fillInboxes(full...)
+		if got := titles(viewOf(t, s, "").Problems.Rows); !slices.Equal(got, []string{want}) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestClusterOfFullInboxesHasTheRemedyOfItsSenders(t *testing.T) {
+	t.Parallel()
+	s := newHealthyNetwork()
+	s.fillInboxes("vault")
+	var clusters List[ClusterRow]
+	get(t, New(Config{Network: s}), "/page/rows.json?list=clusters&filter=archive", &clusters)
+	got := clusters.Rows[0]
+	if got.Reason != "the disk is full" || got.Remedy != "free space" {
+		t.Errorf("got %+v", got.Condition)
+	}
+}
+
 // A cluster that cannot receive a file is not ok, even while no file is queued for it.
 func TestClusterWithoutReachableCollectorIsNotOK(t *testing.T) {
 	t.Parallel()

@@ -140,6 +140,9 @@ func (x subjects) addCluster(p *Problem, name string) (isExplained bool) {
 	case x.downClusters[name]:
 		p.Status = statusDown
 		p.Title, p.similar = "Cluster "+name+" has no reachable inbox", "clusters have no reachable inbox"
+		if slices.ContainsFunc(c.queues, QueueRow.isFailing) {
+			p.Title, p.similar = "Deliveries to cluster "+name+" fail", "clusters have failing deliveries"
+		}
 		p.Files = c.Files - c.AtSites
 		p.OldestS = c.OldestS
 		if i := slices.IndexFunc(c.queues, func(q QueueRow) bool { return len(q.In) > 0 }); i >= 0 {
@@ -153,6 +156,11 @@ func (x subjects) addCluster(p *Problem, name string) (isExplained bool) {
 	case len(unexplained) == 1:
 		p.Queue = &unexplained[0]
 		p.Title, p.similar = "Inbox "+p.Queue.Name+" is unreachable", "inboxes are unreachable"
+		if p.Queue.isFailing() {
+			p.Title, p.similar = "Deliveries to inbox "+p.Queue.Name+" fail", "inboxes have failing deliveries"
+		}
+	case slices.ContainsFunc(unexplained, QueueRow.isFailing):
+		p.Title, p.similar = "Deliveries to some inboxes of cluster "+name+" fail", "clusters have failing inboxes"
 	default:
 		p.Title, p.similar = "Cluster "+name+" has unreachable inboxes", "clusters have unreachable inboxes"
 	}
