@@ -65,6 +65,16 @@ func TestFullInboxIsStuck(t *testing.T) {
 	})
 }
 
+func TestRemedyOfAFullWorkerWarnsOfALowerReserve(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
+		cfg.Collectors[0].ReserveBytes = 1 << 60
+		cfg.Collectors[0].Worker = true
+		awaitCondition(t, mustOpen(t, cfg), httpapi.KindInbox, "stuck", "disk is full", "less space for its outputs")
+	})
+}
+
 // A missing inbox is reported even if no node sends to it.
 func TestMissingInboxIsStuck(t *testing.T) {
 	t.Parallel()

@@ -166,7 +166,11 @@ func (r *role) blockers() (all []health.Issue) {
 		all = append(all, diskguard.ErrorIssue(subject, path, err, started))
 	}
 	if full := box.Stats().Full; full != "" {
-		all = append(all, subject.Issue("full", spool.Stuck(spool.CodeDisk, full, fmt.Sprintf("free space on the disk of %s, or lower `reserve` of this inbox and reload", path))))
+		remedy := fmt.Sprintf("free space on the disk of %s, or lower `reserve` of this inbox and reload", path)
+		if r.cfg.Worker {
+			remedy = fmt.Sprintf("free space on the disk of %s; a lower `reserve` admits more files, but leaves the worker less space for its outputs", path)
+		}
+		all = append(all, subject.Issue("full", spool.Stuck(spool.CodeDisk, full, remedy)))
 	}
 	if err := box.AccessErr(); err != nil {
 		all = append(all, subject.Issue("access", diskguard.Explain(path, err)))
