@@ -262,22 +262,31 @@ func (c ClusterRow) availability() spool.Condition {
 	case c.Collectors == 0:
 		return spool.Condition{Status: spool.StatusWaiting, Reason: "the cluster has no inboxes", Remedy: "add an inbox to this cluster; files for it wait until then"}
 	case c.Reachable == 0:
-		var reasons []string
-		var remedy string
-		for _, q := range c.queues {
-			if q.Unreachable != "" {
-				reasons = append(reasons, q.Unreachable)
-			}
-			if q.isFailing() {
-				remedy = cmp.Or(remedy, q.failure.Remedy)
-			}
-		}
-		remedy = cmp.Or(remedy, "start an inbox of this cluster, or check the network path to it; files wait in their outboxes until then")
-		return spool.Condition{Status: statusDown, Reason: firstFew(reasons, 2, "; "), Remedy: remedy}
+		return c.outage()
 	case !slices.ContainsFunc(c.queues, func(q QueueRow) bool { return q.State == fsm.StateActive && q.Unreachable == "" }):
 		return spool.Condition{Status: spool.StatusWaiting, Reason: "all reachable inboxes are draining", Remedy: "stop draining an inbox, or start another one"}
 	}
 	return spool.Condition{Status: spool.StatusOK}
+}
+
+// outage describes a cluster in which no collector receives files.
+func (c ClusterRow) outage() spool.Condition {
+	const shown = 2
+	var reasons, remedies []string
+	for _, q := range c.queues {
+		if q.Unreachable == "" {
+			continue
+		}
+		reasons = append(reasons, q.Unreachable)
+		remedy := "start an inbox of this cluster, or check the network path to it; files wait in their outboxes until then"
+		if q.isFailing() {
+			remedy = cmp.Or(q.failure.Remedy, remedy)
+		}
+		if len(reasons) <= shown && !slices.Contains(remedies, remedy) {
+			remedies = append(remedies, remedy)
+		}
+	}
+	return spool.Condition{Status: statusDown, Reason: firstFew(reasons, shown, "; "), Remedy: strings.Join(remedies, "; also, ")}
 }
 
 // firstFew joins the first n items and counts the rest.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -146,7 +147,7 @@ func (s *fakeNetwork) fillInboxes(collectors ...string) {
 	}
 }
 
-func TestFullInboxIsNotCalledUnreachable(t *testing.T) {
+func TestNoTitleCallsAFullInboxUnreachable(t *testing.T) {
 	t.Parallel()
 	for want, full := range map[string][]string{
 		"down: Deliveries to cluster archive fail":                   {"vault"},
@@ -171,6 +172,18 @@ func TestClusterOfFullInboxesHasTheRemedyOfItsSenders(t *testing.T) {
 	got := clusters.Rows[0]
 	if got.Reason != "the disk is full" || got.Remedy != "free space" {
 		t.Errorf("got %+v", got.Condition)
+	}
+}
+
+func TestClusterWithAStoppedAndAFullInboxHasBothRemedies(t *testing.T) {
+	t.Parallel()
+	s := newHealthyNetwork()
+	s.table.Clusters["images"].Collectors[0].Alive = false
+	s.fillInboxes("images_b")
+	var clusters List[ClusterRow]
+	get(t, New(Config{Network: s}), "/page/rows.json?list=clusters&filter=images", &clusters)
+	if got := clusters.Rows[0].Remedy; !strings.Contains(got, "start an inbox") || !strings.Contains(got, "free space") {
+		t.Errorf("got %q", got)
 	}
 }
 
