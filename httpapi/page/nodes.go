@@ -23,7 +23,8 @@ type NodeRow struct {
 	Warnings []string         `json:"warnings,omitempty"`
 	spool.Condition
 
-	spools []string // names, for the filter
+	spools []string        // names, for the filter
+	disks  []*httpapi.Disk // of the data directory and of each spool; nil if unknown
 }
 
 func (n NodeRow) matches(f filter) bool { return f.matches(n.Name) || f.matches(n.spools...) }
@@ -85,8 +86,10 @@ func (s *survey) newNodeRows() []NodeRow {
 		case n.isDown():
 			row.Condition = spool.Condition{Status: statusDown, Reason: n.Error}
 		}
+		row.disks = append(row.disks, n.Status.Disk)
 		for _, sp := range n.Spools {
 			row.spools = append(row.spools, sp.Name)
+			row.disks = append(row.disks, sp.Disk)
 			if sp.Kind == httpapi.KindOutbox {
 				row.Files += sp.Queued + sp.InFlight
 				row.OldestS = max(row.OldestS, sp.OldestS)

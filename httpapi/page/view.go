@@ -63,6 +63,7 @@ func (s *survey) summary() Summary {
 	f.NoLeader = f.Leader == "" && !s.isStatic() && !s.isSite()
 	f.Speed = s.speed()
 	f.Slowest = s.slowestStage()
+	f.Disk = s.fullestDisk()
 	for _, n := range s.nodeRows {
 		if n.Status == statusUnknown {
 			continue
@@ -70,9 +71,6 @@ func (s *survey) summary() Summary {
 		f.Nodes++
 		if n.Status != statusDown {
 			f.Up++
-		}
-		if n.Disk != nil && n.Disk.SizeBytes > 0 && (f.Disk == nil || freeFraction(n.Disk) < freeFraction(f.Disk.Disk)) {
-			f.Disk = &n
 		}
 		f.Files += n.Files
 		f.OldestS = max(f.OldestS, n.OldestS)
@@ -98,6 +96,23 @@ func (s *survey) summary() Summary {
 		f.FilesPerS += lane.FilesPerS
 	}
 	return f
+}
+
+// fullestDisk returns a copy of the row of the node that has the fullest disk, with Disk set to that disk. It returns nil
+// if no node reports a disk.
+func (s *survey) fullestDisk() (fullest *NodeRow) {
+	for _, n := range s.nodeRows {
+		for _, d := range n.disks {
+			if d == nil || d.SizeBytes == 0 {
+				continue
+			}
+			if fullest == nil || freeFraction(d) < freeFraction(fullest.Disk) {
+				fullest = new(n)
+				fullest.Disk = d
+			}
+		}
+	}
+	return fullest
 }
 
 // freeFraction returns the fraction of a disk that is free.
