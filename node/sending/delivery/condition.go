@@ -121,7 +121,7 @@ func (d diagnosis) failing() spool.Condition {
 	case link.CodePaused:
 		c.SetRemedy("%s", resumeRemedy(q.id))
 	case link.CodeFull:
-		c.SetRemedy("if this persists, free space on the disk of the inbox; %s shows its directory", message.RunAtCollector(q.id, "status"))
+		c.SetRemedy("%s", spaceRemedy(q.id))
 	case codeIO:
 		c.SetRemedy("%s", diskErrorRemedy(q.id))
 	}
@@ -129,6 +129,11 @@ func (d diagnosis) failing() spool.Condition {
 		c.Status = spool.StatusStuck
 	}
 	return c
+}
+
+// spaceRemedy returns the remedy at a sender whose files wait for a full inbox.
+func spaceRemedy(id fsm.CollectorID) message.Text {
+	return message.Format("if this persists, free space on the disk of the inbox; %s shows its directory", message.RunAtCollector(id, "status"))
 }
 
 // resumeRemedy returns the remedy at a sender whose files wait for a paused inbox.
@@ -252,25 +257,33 @@ func (p *pool) conditionLocked(r *router, depth outbox.Depth) spool.Condition {
 	return healthy
 }
 
-// noneAvailable describes a cluster whose collectors accept no files. It names the first paused inbox.
+// noneAvailable describes a cluster whose collectors accept no files. It names the first paused inbox, or else the
+// first full one.
 func noneAvailable(cluster fsm.ClusterName, queues []*queue) spool.Condition {
 	c := spool.Waiting(spool.CodeRetrying, message.Format("no inbox of cluster %s is accepting files", cluster),
 		message.Format("if this persists, check the inboxes of cluster %s and their nodes", message.Cluster(cluster)))
 	for _, q := range queues {
-		if pause := q.inboxPause(); pause != nil {
+		if pause := q.failureWith(link.CodePaused); pause != nil {
 			c.SetReason("%s; %s", c.ReasonText(), pause)
 			c.SetRemedy("%s", resumeRemedy(q.id))
-			break
+			return c
+		}
+	}
+	for _, q := range queues {
+		if full := q.failureWith(link.CodeFull); full != nil {
+			c.SetReason("%s; %s", c.ReasonText(), full)
+			c.SetRemedy("%s", spaceRemedy(q.id))
+			return c
 		}
 	}
 	return c
 }
 
-// inboxPause describes the pause that the queue's collector has reported, or returns nil.
-func (q *queue) inboxPause() message.Text {
+// failureWith describes the failure of the queue's collector. It returns nil unless the collector fails with code.
+func (q *queue) failureWith(code string) message.Text {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !q.collector.isPaused() {
+	if !q.collector.failing() || q.collector.failureCode() != code {
 		return nil
 	}
 	return diagnosis{q: q}.failure()

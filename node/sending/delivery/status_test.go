@@ -193,3 +193,18 @@ func TestRemedyForAFullInboxIsToFreeSpace(t *testing.T) {
 		}
 	})
 }
+
+func TestPoolNamesAFullInbox(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		full := failWith(link.Refused, link.CodeFull)
+		b.failing(map[string]error{"a": full, "b": full})
+		b.start()
+		b.drop(numbered("f", 200)...)
+		b.advance(time.Minute)
+		const pool = ""
+		if got := b.status(pool).Condition; !strings.Contains(got.Reason, "inbox a") || !strings.Contains(got.Remedy, "free space") {
+			t.Errorf("got %+v", got)
+		}
+	})
+}
