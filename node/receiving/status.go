@@ -103,7 +103,7 @@ func (r *role) issues() []health.Issue {
 		all = append(all, r.subject().Issue("uploads", diskguard.Explain(r.cfg.Spool, fmt.Errorf("uploads fail repeatedly: %w", err))))
 	}
 	if shortage := box.Shortage(); shortage != "" {
-		remedy := "check the program that reads " + r.cfg.Spool + ", or enlarge its disk; the senders keep their files"
+		remedy := "free space on the disk of " + r.cfg.Spool + ", and check that its consumer keeps up; the senders keep their files"
 		all = append(all, r.subject().Issue("shortage", spool.Stuck(spool.CodeDisk, shortage, remedy)))
 	}
 	if obstacles := box.Obstacles(); len(obstacles) > 0 {
@@ -165,17 +165,27 @@ func (r *role) blockers() (all []health.Issue) {
 		}
 		all = append(all, diskguard.ErrorIssue(subject, path, err, started))
 	}
-	if full := box.Stats().Full; full != "" {
-		remedy := fmt.Sprintf("free space on the disk of %s, or lower `reserve` of this inbox and reload", path)
-		if r.cfg.Worker {
-			remedy = fmt.Sprintf("free space on the disk of %s; a lower `reserve` admits more files, but leaves the worker less space for its outputs", path)
-		}
-		all = append(all, subject.Issue("full", spool.Stuck(spool.CodeDisk, full, remedy)))
+	if st := box.Stats(); st.Full != "" {
+		all = append(all, subject.Issue("full", spool.Stuck(spool.CodeDisk, st.Full, r.fullRemedy(st))))
 	}
 	if err := box.AccessErr(); err != nil {
 		all = append(all, subject.Issue("access", diskguard.Explain(path, err)))
 	}
 	return all
+}
+
+// fullRemedy returns the remedy for an inbox whose disk is full.
+func (r *role) fullRemedy(st inbox.Stats) string {
+	remedy := "free space on the disk of " + r.cfg.Spool
+	lowerReserveHelps := st.FreeBytes > 0 && st.FreeBytes <= st.ReserveBytes
+	if !lowerReserveHelps {
+		return remedy
+	}
+	remedy += ", or lower `reserve` of this inbox and reload"
+	if r.cfg.Worker {
+		remedy += "; if the worker writes to that disk, a lower reserve leaves less space for its outputs"
+	}
+	return remedy
 }
 
 // readerIssue describes an inbox whose consumer used to keep up, but has left files unread for an

@@ -37,3 +37,14 @@ func TestTreeInboxNeedsNoReader(t *testing.T) {
 		}
 	}
 }
+
+func TestRemedyOffersALowerReserveOnlyIfThatHelps(t *testing.T) {
+	const lacksOnlyInodes = 5000
+	for free, want := range map[int64]bool{0: false, 500: true, lacksOnlyInodes: false} {
+		var r role
+		got := r.fullRemedy(inbox.Stats{FreeBytes: free, ReserveBytes: 1000})
+		if strings.Contains(got, "`reserve`") != want {
+			t.Errorf("with %d free bytes: got %q", free, got)
+		}
+	}
+}

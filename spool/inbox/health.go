@@ -36,14 +36,14 @@ type health struct {
 	notInherited string // the warning of inherit, if any; constant after Open
 }
 
-// uploadFailures detects that uploads fail repeatedly with disk errors. Safe for concurrent use.
+// uploadFailures detects that uploads fail repeatedly, with disk errors or for lack of space. Safe for concurrent use.
 type uploadFailures struct {
 	now       func() time.Time
 	published *atomic.Int64 // the inbox's number of published files
 	last      atomic.Pointer[uploadFailure]
 }
 
-// uploadFailure is an upload that failed with a disk error.
+// uploadFailure is an upload that failed with a disk error, or for lack of space.
 type uploadFailure struct {
 	err       error
 	key       itemKey
