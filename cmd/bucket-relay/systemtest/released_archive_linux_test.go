@@ -66,6 +66,7 @@ var archivedBy = map[release]map[string]int{
 	sixthRelease:   archivedQueues,
 	seventhRelease: archivedQueues,
 	eighthRelease:  archivedQueues,
+	ninthRelease:   archivedQueues,
 }
 
 // archivedQueues has the patterns for an outbox with one directory per queue.
@@ -111,6 +112,14 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 		if !rel.isBefore(eighthRelease) {
 			checkArchivedTexts(t, dir, archivedConflictTexts)
 			checkArchivedTexts(t, dir, archivedRecordTexts)
+		}
+		if !rel.isBefore(ninthRelease) {
+			parts = append(parts, archivedPool)
+			checkArchivedTexts(t, dir, archivedPoolTexts)
+			checkArchivedTexts(t, dir, archivedRefillTexts)
+		}
+		if rel == ninthRelease {
+			checkArchivedTexts(t, dir, archivedDamageTexts)
 		}
 		for _, patterns := range parts {
 			for pattern, least := range patterns {
@@ -206,6 +215,13 @@ func makeReleased(t *testing.T, rel release) {
 		makeReleasedIncomplete(r.world, rel)
 		makeReleasedDoubts(r.world, rel)
 		makeReleasedFirstStart(r.world, rel)
+	}
+	if !rel.isBefore(ninthRelease) {
+		makeReleasedPool(r.world, rel)
+		makeReleasedCrew(r.world, rel)
+	}
+	if rel == ninthRelease {
+		makeReleasedDamage(r.world, rel)
 	}
 	if !rel.isBefore(sixthRelease) {
 		r.saveTags()
@@ -362,6 +378,7 @@ var archivedState = []string{
 	"data-tree-copier",
 	"data-selective", "data-restored", "data-clone",
 	"data-south", "data-guarded", "data-registry",
+	"data-dispatcher", "data-donor", "data-foreman",
 }
 
 // pack writes the archive. It preserves hard links and symbolic links.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -14,7 +16,7 @@ import (
 )
 
 // This file has the parts of an archive that are about the record of a copied directory: an incomplete marker, a
-// restored record, and a first start without a record.
+// restored record, a first start without a record, and a damaged original.
 
 var archivedRecordTexts = map[string][]string{
 	"out-incomplete/.copy/log":     {`"written_at"`, `"unscanned"`, `"lacks"`},
@@ -23,6 +25,11 @@ var archivedRecordTexts = map[string][]string{
 	"data-selective/outboxes.json": {`"exclude_rules"`},
 	"data-recovered/restore.json":  {`"no_sites"`},
 }
+
+var (
+	archivedRefillTexts = map[string][]string{"out-doubting/.copy/log": {`"delivered"`}}
+	archivedDamageTexts = map[string][]string{"out-damaged/.copy/log": {`"damage"`, `"holders"`}}
+)
 
 // awaitLogged waits until the record of a copied directory has a field or a name.
 func (w *world) awaitLogged(out *outbox, field string) {
@@ -190,5 +197,67 @@ func TestReleasedFirstStartIsConfirmedUnlessTheSiteWasRemoved(t *testing.T) {
 				site.awaitMatch("spools", "bucket-relay confirm")
 			})
 		})
+	}
+}
+
+// releasedDamage configures the node in the archive that has found its file "rotten" damaged. The inbox has the good
+// version.
+func (w *world) releasedDamage(source string) (sender, receiver *node) {
+	out := w.outbox("damaged", "intact", fmt.Sprintf("copy: %q", source))
+	return w.node("damaged", out), w.node("intact", w.inbox("intact", "intact", "on_conflict: replace"))
+}
+
+// On tmpfs, a write through a mapping keeps the times of a file. Only 0.10.0 takes that for damage.
+func makeReleasedDamage(w *world, rel release) {
+	source, err := os.MkdirTemp("/dev/shm", "damaged")
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { _ = os.RemoveAll(source) })
+	mustRunScript(w.t, source, "printf rotten >rotten; touch -d 2020-01-01T00:00Z rotten")
+	sender, receiver := w.releasedDamage(source)
+	sender.bin, receiver.bin = rel.binary(w.t), rel.binary(w.t)
+	startAll(receiver, sender)
+	sender.command("wait", "--verify")
+	sender.stop()
+	w.changeThroughMapping(filepath.Join(source, "rotten"))
+	sender.startReady()
+	sender.awaitMatch("wait --verify", "damaged")
+	w.awaitLogged(sender.outboxes[0], "damage")
+	sender.stop()
+	receiver.stop()
+	mustRunScript(w.t, w.dir, "cp -r "+source+" copied-damaged; cd out-damaged/.copy; rm -f mount mounts origin")
+}
+
+// changeThroughMapping changes the first byte of a file. It reads that byte first, so that the write causes no page fault.
+func (w *world) changeThroughMapping(path string) {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	mapped, err := unix.Mmap(int(f.Fd()), 0, 1, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	copy(mapped, strings.ToUpper(string(mapped)))
+	if err := unix.Munmap(mapped); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func TestReleasedDamagedOriginalIsNotSent(t *testing.T) {
+	tier.Full(t)
+	tier.Gate(t)
+	t.Parallel()
+	w := newWorld(t)
+	unpackReleased(t, ninthRelease, w.dir)
+	source := w.mkdir("copied-damaged")
+	mustRunScript(t, source, "touch -d 2020-01-01T00:00Z rotten") // the archive has no times
+	sender, receiver := w.releasedDamage(source)
+	startAll(receiver, sender)
+	sender.awaitMatch("wait --repair", "rotten", "damaged")
+	if got := mustRead(t, filepath.Join(receiver.inboxes[0].dir, "rotten")); got != "rotten" {
+		t.Errorf("the inbox has %q, want the good version", got)
 	}
 }

@@ -31,6 +31,7 @@ var (
 	sixthRelease   = releaseOf("0.7.0")
 	seventhRelease = releaseOf("0.8.0")
 	eighthRelease  = releaseOf("0.9.0")
+	ninthRelease   = releaseOf("0.10.0")
 )
 
 func releaseOf(version string) release { return release(releasetest.Since(version)[0].Commit) }

@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -45,7 +46,7 @@ func (m *machine) startHangingConsumer(file int) {
 		args = append(args, "--out", m.out.dir)
 	}
 	args = append(args, "--", "sh", "-c", script, "sh", m.chain.runLog, m.name, "0", chainFileName(file))
-	m.each = startProcess(m.w.t, filepath.Join(m.w.dir, m.name+"-each.log"), relayBinary(m.w.t), nil, args...)
+	m.each = startProcess(m.w.t, filepath.Join(m.w.dir, m.name+"-each.log"), cmp.Or(m.eachBin, relayBinary(m.w.t)), nil, args...)
 }
 
 func (m *machine) killConsumer() {
