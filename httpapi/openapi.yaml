@@ -1323,7 +1323,7 @@ components:
       name: Idempotency-Key
       in: header
       schema: { type: string, example: '"order-4711"' }
-      description: Identifies the file with 1 to 128 printable ASCII characters in quotes. A repeated request does not publish the file again. Idempotency keys are scoped to the token
+      description: Identifies the file with 1 to 128 printable ASCII characters in quotes. A repeated request does not publish the file again, and gets 422 `digest-conflict` if its name or content differs. Idempotency keys are scoped to the token
     Repr-Digest:
       { name: Repr-Digest, in: header, schema: { type: string, example: 'sha-256=:LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=:' }, description: The SHA-256 of the whole file. The collector rejects a file whose checksum differs }
     Relay-Mtime: { name: Relay-Mtime, in: header, schema: { type: string, format: date-time }, description: The modification time of the file }

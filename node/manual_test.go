@@ -121,4 +121,16 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 	if out := run(string(rest[1])); !strings.Contains(out, `"size":2097152`) || published("disk.img") != disk {
 		t.Errorf("unexpected response %s", out)
 	}
+
+	const pipe = ` | curl -T - http://n1:10100/17.txt -H 'Idempotency-Key: "17"'`
+	for _, step := range []struct{ program, want string }{
+		{"echo half", `"size":5`},
+		{"head -c 50000000 /dev/zero", `"code":"digest-conflict"`},
+		{"echo HALF", `"code":"digest-conflict"`},
+		{"echo half", `"size":5`},
+	} {
+		if out := run(step.program + pipe); !strings.Contains(out, step.want) {
+			t.Errorf("%s: got %s, want %s", step.program, out, step.want)
+		}
+	}
 }

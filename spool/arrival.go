@@ -168,7 +168,8 @@ type Progress struct {
 }
 
 // DeliveredError is returned instead of a Staging when the item was published before. It is not a
-// failure: the caller responds with the receipt.
+// failure: the caller responds with the receipt. If the arrival had no digest, the caller must first
+// compare the content with the receipt.
 type DeliveredError struct{ Receipt Receipt }
 
 // Error names the item.

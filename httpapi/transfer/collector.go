@@ -113,9 +113,9 @@ type CollectorConfig struct {
 //	RELAY-ASK /<action>     direct a worker   200 with a state for each file
 //
 // A body is not read until the inbox has accepted the file, so a peer that sends "Expect:
-// 100-continue" does not transmit a rejected body. A complete file is published even if its sender
-// has disconnected. A Collector is an http.Handler and is safe for concurrent use. It has no
-// background goroutines and needs no Close.
+// 100-continue" does not transmit a rejected body. Only the body of a repeat without a digest is read
+// to compare it. A complete file is published even if its sender has disconnected. A Collector is an
+// http.Handler and is safe for concurrent use. It has no background goroutines and needs no Close.
 type Collector struct {
 	cfg     CollectorConfig
 	origin  *http.CrossOriginProtection

@@ -119,7 +119,7 @@ func (b *batchRun) readParts(parts partReader) {
 			return
 		}
 		b.results = append(b.results, spool.Result{})
-		part := &delivery{number: len(b.results) - 1, started: time.Now()}
+		part := &delivery{number: len(b.results) - 1, started: time.Now(), complete: true}
 		if err != nil {
 			b.setResult(part, spool.Receipt{}, err)
 			return
@@ -171,7 +171,7 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	b.attribute(&arrival, b.sender)
 	part.staging, err = b.inbox().Begin(arrival)
 	if err != nil {
-		return err
+		return b.checkRepeat(part, err, body)
 	}
 	defer func() {
 		if !whole {

@@ -18,12 +18,12 @@ type delivery struct {
 	offerHeaders
 	started   time.Time
 	scopedKey string // the idempotency key as the inbox knows it
+	offset    int64  // file offset of the body; -1 if unspecified
+	complete  bool   // the body ends the file; true by default
 
 	// For a file in its own request.
-	inbox    func() Inbox // see Collector.inboxFor
-	offset   int64        // file offset of the body; -1 if unspecified
-	complete bool         // the body ends the file; true by default
-	trailer  http.Header  // the request's trailer; its names are known before the body is read
+	inbox   func() Inbox // see Collector.inboxFor
+	trailer http.Header  // the request's trailer; its names are known before the body is read
 
 	// For a part of a batch.
 	staging spool.Staging
@@ -170,7 +170,7 @@ func (d *delivery) readUpload(h http.Header, contentLength int64) error {
 // and only a duplicate gets a receipt.
 func (c *Collector) storeIfBegun(d *delivery, st spool.Staging, beginErr error, body io.Reader) (spool.Receipt, error) {
 	if beginErr != nil {
-		return c.receipt(spool.Receipt{}, beginErr, d)
+		return c.receipt(spool.Receipt{}, c.checkRepeat(d, beginErr, body), d)
 	}
 	published, err := c.store(d, st, body)
 	return c.receipt(published, err, d)

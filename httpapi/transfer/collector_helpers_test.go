@@ -70,7 +70,11 @@ func (in *fakeInbox) Begin(a spool.Arrival) (spool.Staging, error) {
 func (in *fakeInbox) Resume(a spool.Arrival, offset int64) (spool.Staging, error) {
 	in.mu.Lock()
 	have, ok := in.kept[a.Key]
+	_, isPublished := in.receipts[a.Key]
 	in.mu.Unlock()
+	if isPublished {
+		return in.open(a, nil)
+	}
 	if !ok {
 		return nil, spool.ErrUnknown
 	}

@@ -31,7 +31,7 @@ func TestContinueComesAfterTheDecision(t *testing.T) {
 			header string
 			status int
 		}{
-			{"PUT /a HTTP/1.1", "Idempotency-Key: known\r\nContent-Length: 5", 200},
+			{"PUT /a HTTP/1.1", "Idempotency-Key: known\r\nContent-Length: 5\r\nRepr-Digest: " + formatDigest(spool.Digest{}), 200},
 			{"PUT /full HTTP/1.1", "Content-Length: 5", 507},
 			{"PUT /bad HTTP/1.1", "Content-Length: 5", 422},
 			{"PUT /a%2fb HTTP/1.1", "Content-Length: 5", 422},
