@@ -31,6 +31,8 @@ func (d deferredLinks) enter(dir file) {
 	for i := range d {
 		if _, isFound := d[i].makers.withoutAccess(&dir); !isFound {
 			d[i].hasStandIn = true
+		} else if dir.isPublicDirectory() {
+			d[i].hasPublicDir = true
 		}
 	}
 }

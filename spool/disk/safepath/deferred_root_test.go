@@ -144,3 +144,41 @@ func TestStandInThatIsReplacedDuringACallIsNotOpened(t *testing.T) {
 		}
 	}
 }
+
+func TestPublicDirectoryJustifiesNoLink(t *testing.T) {
+	tier.Gate(t)
+	top := enterLinkedDisk(t)
+	must(t, access{0, 0, 0o777}.mkdir("mnt/public"), access{bob, bob, 0o700}.mkdir("mnt/public/bob"),
+		access{alice, alice, 0o700}.mkdir("mnt/public/alice"),
+		linkAs(0, "../mnt", "home/to-disk"), linkAs(0, "../mnt/public", "home/to-public"), linkAs(0, os.DevNull, "home/null"))
+	const cause = "every user may write to"
+	for path, realPath := range map[string]string{
+		"home/to-public":          "/mnt/public",
+		"home/to-public/bob":      "/mnt/public/bob",
+		"home/to-disk/public":     "/mnt/public",
+		"home/to-disk/public/bob": "/mnt/public/bob",
+	} {
+		err := closed(OpenDir(path))
+		remedy := `use the real path "` + top + realPath + `"`
+		if !IsRejectedLink(err) || !strings.Contains(err.Error(), cause) || !strings.HasSuffix(err.Error(), remedy) {
+			t.Errorf("%s: got %v, want a rejection with its cause and remedy", path, err)
+		}
+	}
+	if err := closed(OpenDir("home/to-disk/private")); !IsRejectedLink(err) || strings.Contains(err.Error(), cause) {
+		t.Errorf("got %v, want a rejection with another cause", err)
+	}
+	must(t, closed(OpenDir("home/to-public/alice")), closed(OpenDir("home/to-disk/public/alice")), closed(Open("home/null")))
+}
+
+// The threat model lists these cases.
+func TestLimitsOfTheRule(t *testing.T) {
+	tier.Gate(t)
+	enterLinkedDisk(t)
+	bobs, teams := access{bob, bob, 0o700}, access{0, 70004, 0o775}
+	must(t, bobs.mkdir("mnt/photos/bob"), bobs.mkdir("mnt/closed"), access{alice, alice, 0o755}.mkdir("mnt/closed/alice"),
+		teams.mkdir("team"), teams.mkdir("mnt/team"), bobs.mkdir("mnt/team/bob"), linkAs(0, "../mnt/team", "team/link"),
+		access{0, 0, 0o1777}.mkdir("tmp"), bobs.mkdir("tmp/bob"), linkAs(0, "bob", "tmp/link"))
+	for _, path := range []string{"home/disk/photos/bob", "team/link/bob", "tmp/link", "home/disk/closed/alice"} {
+		must(t, closed(OpenDir(path)))
+	}
+}

@@ -9,7 +9,7 @@
 //   - a writer of the holder who can also write to the target, by its mode or its ACL
 //   - a writer of the holder, if the target is below the holder
 //
-// The last two cases do not apply to the owner of the link.
+// The last two cases do not apply to the owner of the link. It does not count that every user may write to a directory.
 //
 // If the target fails this test, a later directory of the path may pass it as a stand-in, such as photos in
 // ~/disk/photos. No function reads, creates or changes anything between the link and its stand-in. The parents of an

@@ -15,6 +15,8 @@ type LinkError struct {
 	Maker    string // who would gain access, such as "user alice"
 	Target   string // where the link leads
 	RealPath string // where the whole path leads
+	// HasPublicDir reports that every user may write to the target, or to a later directory of the path.
+	HasPublicDir bool
 }
 
 // Error names the link, the reason and the remedy.
@@ -24,6 +26,9 @@ func (e *LinkError) Error() string { return message.OfError(e).String() }
 func (e *LinkError) Explain() (reason, remedy message.Text) {
 	reason = message.Format("bucket-relay does not follow the symbolic link %q, because %s could have put it there and does not own its target %q",
 		e.Link, e.Maker, e.Target)
+	if e.HasPublicDir {
+		reason = message.Format("%s (a directory that every user may write to does not justify a link)", reason)
+	}
 	return reason, message.Format("if the link has replaced a directory, restore that directory; if you trust the link, use the real path %q", e.RealPath)
 }
 

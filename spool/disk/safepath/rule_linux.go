@@ -56,7 +56,13 @@ func (l link) check(target file) *violation {
 	if !isFound {
 		return nil
 	}
-	return &violation{link: l.dir.join(l.name), target: cmp.Or(target.realPath(), l.target), maker: maker, makers: all}
+	return &violation{
+		link:         l.dir.join(l.name),
+		target:       cmp.Or(target.realPath(), l.target),
+		maker:        maker,
+		makers:       all,
+		hasPublicDir: target.isPublicDirectory(),
+	}
 }
 
 // rejectMissing returns the error for a link that is not trusted, and whose target would have to be created.
@@ -78,11 +84,12 @@ type violation struct {
 	link, target string
 	maker        subject // lacks access to the target
 	makers       makers
+	hasPublicDir bool // see LinkError
 }
 
 // rejection returns a *LinkError. It may ask the name service.
 func (v violation) rejection() error {
-	return &LinkError{Link: v.link, Maker: v.maker.String(), Target: v.target, RealPath: v.target}
+	return &LinkError{Link: v.link, Maker: v.maker.String(), Target: v.target, RealPath: v.target, HasPublicDir: v.hasPublicDir}
 }
 
 // makers has the owner of a link, and the writers of its holder.
@@ -140,14 +147,23 @@ func (f *file) admits(s subject) bool {
 	return isPrivate && f.admits(subject{oneUser, uint32(uid)})
 }
 
-// isWritableBy reports false for a sticky directory, whose writers get no access to the files of other users.
+// isWritableBy reports false for a sticky directory, whose writers get no access to the files of other users. For the
+// same reason, it ignores that every user may write to a directory: any of them may keep a private directory there.
 func (f *file) isWritableBy(s subject) bool {
 	if f == nil || f.Mode&unix.S_ISVTX != 0 {
 		return false
 	}
 	writers := f.writers()
-	isListed := s.kind != unknownUser && slices.Contains(writers, s)
-	return isListed || slices.Contains(writers, subject{kind: anyUser})
+	isNamed := s.kind == oneUser || s.kind == groupMember
+	if isNamed && slices.Contains(writers, s) {
+		return true
+	}
+	return !f.isPublicDirectory() && slices.Contains(writers, subject{kind: anyUser})
+}
+
+// isPublicDirectory reports whether the file is a directory to which every user may write.
+func (f *file) isPublicDirectory() bool {
+	return f.Mode&unix.S_IFMT == unix.S_IFDIR && f.Mode&unix.S_IWOTH != 0
 }
 
 // isBelow reports whether the file is somewhere in a directory, and on the same file system.
