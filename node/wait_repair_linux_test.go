@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -105,6 +106,34 @@ func TestRepairSucceedsBesideABusyLog(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRepairSucceedsWhileModesChange(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		names := []string{"0", "1", "2", "3", "4", "5", "6"}
+		r := newTreeRig(t, names...)
+		r.Host("b").SetDelay(200 * time.Millisecond)
+		ctx, stop := context.WithCancel(t.Context())
+		var changing sync.WaitGroup
+		defer changing.Wait()
+		defer stop()
+		changing.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				mode := []os.FileMode{0o755, 0o644}[i/len(names)%2]
+				if err := os.Chmod(r.path(names[i%len(names)]), mode); err != nil {
+					t.Error(err)
+				}
+				time.Sleep(300 * time.Millisecond)
+			}
+		})
+		for range 6 {
+			time.Sleep(1700 * time.Millisecond)
+			if d := r.repairFor(time.Minute, ignoreProgress); d.Outcome != httpapi.WaitDelivered {
+				t.Fatalf("got %+v with %+v", d, d.Verification)
+			}
+		}
+	})
 }
 
 func TestVerificationCountsTheFilesThatAppearBehindIt(t *testing.T) {

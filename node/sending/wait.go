@@ -38,6 +38,7 @@ func (o *Outboxes) serveWait(w http.ResponseWriter, r *admin.Request) error {
 			return err
 		}
 		wait.verifier = o.newVerifier(r, req.Repair)
+		defer wait.verifier.close()
 	}
 	defer wait.close()
 	w.Header().Set("Content-Type", "application/x-ndjson")

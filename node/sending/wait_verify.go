@@ -48,6 +48,12 @@ func (o *Outboxes) newVerifier(r *admin.Request, repairs bool) *verifier {
 	return &verifier{o: o, request: r, repairs: repairs, byRole: map[*role]*verification{}}
 }
 
+func (vf *verifier) close() {
+	for _, running := range vf.byRole {
+		running.files.Close()
+	}
+}
+
 // describeVerified is describeOpen for a copied directory that is verified. The comparison begins when the wait has an
 // outcome, or a few seconds after its scan, so that a pending file delays no repair.
 func (w *waiter) describeVerified(v view, out *httpapi.WaitedDirectory) {

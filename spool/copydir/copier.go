@@ -27,6 +27,7 @@ type Copier struct {
 	wake    chan struct{} // causes another step
 	calls   chan func()   // run between two steps
 	stopped chan struct{}
+	modes   modeChanges
 
 	mu    sync.Mutex // guards the next two fields
 	asked requests

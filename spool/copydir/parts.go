@@ -232,6 +232,7 @@ func (c *Copier) newPipeline() *pipeline {
 		backlog:    &c.backlog,
 		unsettled:  p.unsettled,
 		torn:       c.torn,
+		modes:      &c.modes,
 		onVersion:  c.checkpoints.followVersion,
 		onProgress: c.showProgress,
 	}

@@ -30,6 +30,7 @@ type scanner struct {
 	doubts     *doubts
 	history    changeHistory
 	backlog    *backlog
+	modes      *modeChanges
 	onVersion  func(old ledger.Record, next uint64) // is called for each new version
 	onProgress func()
 }
@@ -115,6 +116,9 @@ func (s *scanner) addVersion(f *intake.File, old ledger.Record, seen ledger.Sigh
 func (s *scanner) confirmVersion(f *intake.File, old ledger.Record, seen ledger.Sighting) {
 	s.outcomes.recordUnchanged(f.Name)
 	needBit := s.followMode(f, old)
+	if len(needBit) > 0 {
+		s.modes.add(old.Key, s.ledger.Head())
+	}
 	s.feeds.repeat(ledger.Entry{Name: f.Name, To: old.Owed().With(needBit).List()}, old)
 	s.ledger.Confirm(seen)
 }
@@ -214,7 +218,5 @@ func (s *scanner) followMode(f *intake.File, r ledger.Record) []string {
 	if isLacking := s.feeds.recordUnaccepted(f.Name, r, targets, nil); isLacking {
 		s.dir.sampleUnaccepted(f.Name)
 	}
-	return slices.DeleteFunc(targets, func(target string) bool {
-		return !s.cfg.Intake.Tree || s.feeds.acceptanceOf(target) < spool.AcceptsTree
-	})
+	return slices.DeleteFunc(targets, func(target string) bool { return !s.feeds.takesModes(target) })
 }

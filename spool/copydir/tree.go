@@ -31,10 +31,15 @@ func (s *feedSet) acceptsName(target, name string) bool {
 	return s.acceptanceOf(target) >= spool.AcceptanceFor(name)
 }
 
+// takesModes reports whether a target gets a file again when only its executable bit has changed.
+func (s *feedSet) takesModes(target string) bool {
+	return s.isTree && s.acceptanceOf(target) == spool.AcceptsTree
+}
+
 // sendsBit reports whether a target's copy of a version is executable. A target that does not accept a tree still gets the
 // content, because every file on FAT or SMB may look executable.
 func (s *feedSet) sendsBit(target string, r ledger.Record) bool {
-	return r.IsExecutable() && s.isTree && s.acceptanceOf(target) == spool.AcceptsTree
+	return r.IsExecutable() && s.takesModes(target)
 }
 
 // mayRename reports whether the target of a feed may keep an older version under the name of a tree's entry, and publish

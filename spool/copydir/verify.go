@@ -56,17 +56,19 @@ type AskFunc func(ctx context.Context, target string, q spool.Takeover) (spool.M
 // and uses the records only to recognize the files that are skipped, damaged or on their way.
 //
 // It works in rounds. Compare postpones each file whose result a delivery may change, and the next round covers only these
-// files. Between two rounds, the caller runs Repair and waits for deliveries. Finish is the last round. Only Progress is
-// safe for concurrent use.
+// files. Between two rounds, the caller runs Repair and waits for deliveries. Finish is the last round. Only Progress and
+// Close are safe for concurrent use.
 type Verification struct {
 	copier  *Copier
 	ask     AskFunc
 	repairs bool
 	began   uint64 // the versions from this seq on were found after NewVerification
+	unwatch func() // see modeChanges.watch
 
 	files, bytes atomic.Int64 // read so far
 
 	targets      map[string][]string // as in the routes of the first round
+	takesModes   map[string]bool     // as in the transit of the last round
 	firstHead    uint64              // the first round knew the versions below this seq
 	isPartial    bool                // a round could not see all entries
 	repairing    map[string]bool     // the targets of the last Repair
@@ -90,13 +92,21 @@ type postponedFile struct {
 	isComplete bool             // the targets outside resend have the file
 }
 
-// NewVerification starts nothing. If repairs is set, Compare selects files for Repair.
+// NewVerification starts nothing. If repairs is set, Compare selects files for Repair. The caller must close the result.
 func (c *Copier) NewVerification(ask AskFunc, repairs bool) *Verification {
 	return &Verification{
-		copier: c, ask: ask, repairs: repairs, began: c.currentView().head,
-		byTarget: map[string]*Verified{}, unnoticed: map[ledger.Sum]bool{},
+		copier:    c,
+		ask:       ask,
+		repairs:   repairs,
+		unwatch:   c.modes.watch(),
+		began:     c.currentView().head,
+		byTarget:  map[string]*Verified{},
+		unnoticed: map[ledger.Sum]bool{},
 	}
 }
+
+// Close releases the memory that the copier keeps for the verification. Later results are not valid.
+func (v *Verification) Close() { v.unwatch() }
 
 // Compare compares the files that have no result yet, except for the files that are left out or have left the directory.
 // An error concerns the directory, and not a target. The verification can continue only after an [OmissionError].
@@ -113,7 +123,8 @@ func (v *Verification) Finish(ctx context.Context) error { return v.compareAll(c
 func (v *Verification) CountUncompared(ctx context.Context) (files int, _ error) {
 	err := v.copier.call(ctx, func() error {
 		for r := range v.copier.ledger.Records().All {
-			if r.Version >= v.firstHead && r.State().IsCurrent() && !v.compared[r.Version] {
+			seq := v.copier.modes.lastChange(r)
+			if seq >= v.firstHead && r.State().IsCurrent() && !v.compared[seq] {
 				files++
 			}
 		}
@@ -124,12 +135,12 @@ func (v *Verification) CountUncompared(ctx context.Context) (files int, _ error)
 
 // markCompared is called for each file of a round.
 func (v *Verification) markCompared(f *comparedFile) {
-	if f.record.Version < v.firstHead || !f.hasAllTargets {
+	if f.lastChange < v.firstHead || !f.hasAllTargets {
 		return
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.compared[f.record.Version] = true
+	v.compared[f.lastChange] = true
 }
 
 // HasGaps reports whether a Restart could cover more: an entry or a target was unavailable, or the targets have changed.
@@ -230,16 +241,22 @@ func (v *Verification) recordOrPostpone(f *comparedFile, resent ledger.TargetSet
 func (v *Verification) record(f *comparedFile) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	isUnseen := !f.isRecorded() && !f.hasRecordedContent()
-	isNewVersion := (isUnseen || f.record.Version >= v.began) && !f.hasFailed
 	for _, target := range f.targets {
 		match := f.matchAt(target)
 		isLacking := match == spool.MatchNone || match == spool.MatchDiffers
-		if isLacking && isNewVersion && f.awaiting[target] {
+		if isLacking && f.awaiting[target] && !f.hasFailed && v.isNewVersion(f, target) {
 			match = MatchChanging
 		}
 		v.resultLocked(target).add(f.Name, match)
 	}
+}
+
+// isNewVersion reports whether the content of a file is newer than the verification, or its mode if the target takes that.
+func (v *Verification) isNewVersion(f *comparedFile, target string) bool {
+	isUnseen := !f.isRecorded()
+	hasNewContent := f.record.Version >= v.began || (isUnseen && !f.hasRecordedContent())
+	hasNewMode := f.lastChange >= v.began || (isUnseen && !f.hasRecordedMode())
+	return hasNewContent || (hasNewMode && v.takesModes[target])
 }
 
 // endLosses ends the conflicts of a file at the targets that have it.

@@ -26,6 +26,7 @@ type comparedFile struct {
 	spool.Candidate
 	version       remote.Version
 	record        ledger.Record   // when the walk found the file; zero if there was none
+	lastChange    uint64          // of record; see modeChanges.lastChange
 	targets       []string        // that have no result yet
 	hasAllTargets bool            // no target has a result from an earlier round
 	awaiting      map[string]bool // the targets to which the file is on its way
@@ -45,6 +46,10 @@ func (f *comparedFile) isRecorded() bool {
 }
 
 func (f *comparedFile) hasRecordedContent() bool { return f.record.Digest == ledger.Sum(f.SHA256[:]) }
+
+func (f *comparedFile) hasRecordedMode() bool {
+	return f.record.IsExecutable() == (f.Mode == spool.ModeExecutable)
+}
 
 // mayBeDamaged reports whether a read has found other content under the recorded stamp, or concerns a damaged file.
 func (f *comparedFile) mayBeDamaged() bool {

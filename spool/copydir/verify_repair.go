@@ -119,7 +119,7 @@ func (v *Verification) isRepairingAt(target string, hasFailures bool) (bool, err
 	}
 	isResent := func(name string) bool {
 		r := c.ledger.Records().LookUp(name)
-		isSelected := r.Version < v.repairedHead || v.unnoticed[r.Key]
+		isSelected := c.modes.lastChange(r) < v.repairedHead || v.unnoticed[r.Key]
 		return isSelected && v.postponed[r.Key].resend.Has(target)
 	}
 	isAwaited := func(w ledger.WithheldCopy) bool { return w.To.Has(target) && isResent(w.Name) }

@@ -12,16 +12,20 @@ type transit struct {
 	head     uint64                          // the snapshot knows the versions below this seq
 	unqueued map[ledger.Sum]ledger.TargetSet // the files that are due, owed or withheld
 	queued   map[string]map[ledger.Sum]bool  // by target, including the dead letters
+
+	takesModes map[string]bool // by target; see feedSet.takesModes
 }
 
-// awaiting returns the targets that have yet to confirm a version.
-func (t *transit) awaiting(r ledger.Record, targets []string) []string {
+// awaiting returns the targets that have yet to confirm the recorded version of a file.
+func (t *transit) awaiting(f *comparedFile) []string {
+	r := f.record
 	if r.Version >= t.head {
-		return targets
+		return f.targets
 	}
 	awaiting := t.unqueued[r.Key].List()
-	for _, target := range targets {
-		if t.queued[target][r.Key] {
+	for _, target := range f.targets {
+		awaitsMode := f.lastChange >= t.head && t.takesModes[target]
+		if awaitsMode || t.queued[target][r.Key] {
 			awaiting = append(awaiting, target)
 		}
 	}
@@ -30,7 +34,11 @@ func (t *transit) awaiting(r ledger.Record, targets []string) []string {
 
 // newTransit looks at the places in the order in which a file passes them, so it misses no file.
 func (c *Copier) newTransit(ctx context.Context) (*transit, error) {
-	t := &transit{unqueued: map[ledger.Sum]ledger.TargetSet{}, queued: map[string]map[ledger.Sum]bool{}}
+	t := &transit{
+		unqueued:   map[ledger.Sum]ledger.TargetSet{},
+		queued:     map[string]map[ledger.Sum]bool{},
+		takesModes: map[string]bool{},
+	}
 	if err := c.call(ctx, func() error { return t.addUnqueued(ctx, c.ledger, c.feeds) }); err != nil {
 		return nil, err
 	}
@@ -49,6 +57,9 @@ func (c *Copier) newTransit(ctx context.Context) (*transit, error) {
 
 func (t *transit) addUnqueued(ctx context.Context, l *ledger.Ledger, feeds *feedSet) error {
 	t.head = l.Head()
+	for f := range l.Feeds() {
+		t.takesModes[f.Target] = feeds.takesModes(f.Target)
+	}
 	for r := range l.Records().All {
 		t.add(r.Key, r.Owed().List())
 	}

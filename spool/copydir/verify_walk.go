@@ -51,6 +51,7 @@ func (v *Verification) compareAll(ctx context.Context, isLast bool) error {
 		v.compared = map[uint64]bool{}
 	}
 	v.repairedHead = w.transit.head
+	v.takesModes = w.transit.takesModes
 	v.postponed = map[ledger.Sum]postponedFile{}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -88,6 +89,7 @@ type verifyWalk struct {
 	intake    intake.Config
 	routes    *Routes
 	records   *ledger.Records
+	modes     *modeChanges
 	copies    *Copies
 	finder    *intake.Finder
 	tree      *disk.Tree
@@ -108,8 +110,15 @@ func (c *Copier) newVerifyWalk(ctx context.Context, postponed map[ledger.Sum]pos
 		return nil, cmp.Or(view.Err, errNotScanned)
 	}
 	w := &verifyWalk{
-		intake: c.cfg.Intake, routes: c.latestRoutes(), records: view.records, copies: c.cfg.Copies, finder: view.finder,
-		transit: t, postponed: postponed, mayHideFiles: view.IsEmpty || len(view.Unmounted) > 0,
+		intake:       c.cfg.Intake,
+		routes:       c.latestRoutes(),
+		records:      view.records,
+		modes:        &c.modes,
+		copies:       c.cfg.Copies,
+		finder:       view.finder,
+		transit:      t,
+		postponed:    postponed,
+		mayHideFiles: view.IsEmpty || len(view.Unmounted) > 0,
 	}
 	w.intake.Route = w.routes.Route
 	w.tree, err = c.openTree()
@@ -195,6 +204,7 @@ func (w *verifyWalk) examine(e disk.Entry) (*comparedFile, error) {
 	}
 	f := &comparedFile{Candidate: spool.Candidate{Name: e.Name, Size: st.Size, Mode: w.modeOf(st)}, version: versionOf(e.Name, st)}
 	f.record = r
+	f.lastChange = w.modes.lastChange(r)
 	for _, pool := range queuesOf(routed.To) {
 		f.targets = append(f.targets, w.routes.Targets[pool]...)
 	}
@@ -228,7 +238,7 @@ func (w *verifyWalk) selectTargets(f *comparedFile) {
 	}
 	awaiting := f.targets
 	if f.isRecorded() {
-		awaiting = w.transit.awaiting(f.record, f.targets)
+		awaiting = w.transit.awaiting(f)
 	}
 	if len(awaiting) == 0 {
 		return
