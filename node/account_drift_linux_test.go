@@ -98,6 +98,9 @@ func (r *driftRig) loseRecord() { r.replaceOutbox(r.emptyRecord(), r.writeFiles)
 
 // damageAndRestoreOriginal lets something read a damaged original again. No inbox may get the damage.
 func (r *driftRig) damageAndRestoreOriginal() {
+	if !r.isOnDisk() {
+		return
+	}
 	r.checkRepair()
 	name := r.anyFile()
 	r.damageOriginal(name)

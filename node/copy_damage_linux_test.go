@@ -14,9 +14,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
+
+// isOnDisk reports whether the originals can be damaged. The temporary directory may be on tmpfs.
+func (r *accountRig) isOnDisk() bool {
+	on, err := disk.FileSystemOf(r.path("."))
+	r.must(err)
+	return !on.IsInMemory()
+}
 
 // damageOriginal changes a delivered file as a bad sector would. No program can keep a file's ctime, so the record gets the
 // new stamp instead.
@@ -48,6 +56,9 @@ func TestDamagedOriginalFailsAndNamesTheGoodCopy(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		r := newTreeRig(t, "scan", "lost")
+		if !r.isOnDisk() {
+			t.Skip("TMPDIR is not on a disk")
+		}
 		b, c := r.inboxes[0], r.inboxes[1]
 		r.damageOriginal("scan")
 		r.must(os.Remove(b.inboxPath("scan")))

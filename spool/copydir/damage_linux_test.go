@@ -1,6 +1,7 @@
 package copydir
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"slices"
@@ -8,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -175,5 +179,57 @@ func TestRepairSendsAndAwaitsAnUnnoticedVersionOnFAT(t *testing.T) {
 		r.wantRepairing(v, false, true)
 		r.want(first, "a=2")
 		r.wantRepairing(v, false, false)
+	})
+}
+
+// useTmpfs moves the rig's empty directory to tmpfs.
+func (r *rig) useTmpfs() {
+	var st unix.Statfs_t
+	if err := unix.Statfs("/dev/shm", &st); err != nil || st.Type != unix.TMPFS_MAGIC {
+		r.t.Skip("/dev/shm is not a tmpfs")
+	}
+	dir, err := os.MkdirTemp("/dev/shm", "copydir")
+	r.must(err)
+	r.t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	r.src = dir
+}
+
+// incrementMapped changes the first byte of a file. The read maps the page, so on tmpfs the write keeps the file's times.
+func (r *rig) incrementMapped(name string) {
+	f, err := os.OpenFile(r.path(name), os.O_RDWR, 0)
+	r.must(err)
+	mapped, err := unix.Mmap(int(f.Fd()), 0, 1, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	r.must(err)
+	copy(mapped, bytes.Map(func(c rune) rune { return c + 1 }, mapped))
+	r.must(errors.Join(unix.Munmap(mapped), f.Close()))
+}
+
+func TestWriteThroughAMappingOnTmpfsIsANewVersion(t *testing.T) {
+	run(t, func(r *rig) {
+		r.useTmpfs()
+		r.write("a=1")
+		r.start()
+		r.want(first, "a=1")
+		r.incrementMapped("a")
+		v := r.NewVerification(inboxesWith("a=1"), true)
+		r.mustCompare(v, true)
+		r.must(v.Repair(r.t.Context()))
+		r.settle()
+		r.want(first, "a=2")
+		r.wantAccount(Account{Delivered: Amount{1, 1}})
+	})
+}
+
+func TestRecordedDamageStaysOnTmpfs(t *testing.T) {
+	run(t, func(r *rig) {
+		r.useTmpfs()
+		m := r.startDamaged("good")
+		r.resendAll()
+		r.stop()
+		r.openSource = disk.Open
+		m.start()
+		r.resendAll()
+		r.want(first)
+		r.wantDamaged(first)
 	})
 }

@@ -28,6 +28,11 @@ func (d simulatedTimes) Stat(name string) (disk.Stat, error) {
 	return withSimulatedTime(d.Dir.Stat(name))
 }
 
+// FileSystem reports a disk, although the rig's directories are usually on tmpfs.
+func (d simulatedTimes) FileSystem() (disk.FileSystem, error) {
+	return disk.FileSystem{Kind: disk.Local, Name: "local"}, nil
+}
+
 func (d simulatedTimes) Sub(name string, create bool) (disk.Dir, error) {
 	sub, err := d.Dir.Sub(name, create)
 	return simulatedTimes{sub}, err

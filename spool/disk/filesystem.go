@@ -23,10 +23,16 @@ const (
 // FileSystem describes the file system that holds a path.
 type FileSystem struct {
 	Kind Kind
-	// Name is a name for messages, such as "NFS" or "CephFS". For the kind Local it is "local", except on
-	// Windows, where it is the type, such as "NTFS".
+	// Name is a name for messages, such as "NFS" or "CephFS". For the kind Local it is "local", except for
+	// a file system in memory and on Windows, where it is the type, such as "tmpfs" or "NTFS".
 	Name string
 }
+
+// The file systems that Linux keeps in memory.
+var (
+	tmpfs = FileSystem{Local, "tmpfs"}
+	ramfs = FileSystem{Local, "ramfs"}
+)
 
 // CheckSpool returns why no outbox or inbox can be on the file system, or nil. On Windows they need local NTFS.
 // Elsewhere an outbox can be on any file system, and an inbox has a check of its own.
@@ -39,6 +45,9 @@ func (f FileSystem) IsLocal() bool { return f.Kind == Local || f.Kind == FAT }
 // HasChangeTimes reports whether [Stat.CTime] comes from this host's clock, and no producer can set it. Samba and FAT
 // report the modification time in its place, and a server has a clock of its own.
 func (f FileSystem) HasChangeTimes() bool { return f.Kind == Local }
+
+// IsInMemory reports whether the files have no disk. A write through a memory mapping can then keep a file's times.
+func (f FileSystem) IsInMemory() bool { return f == tmpfs || f == ramfs }
 
 // MaxFileBytes returns the size of the largest file on FAT32 or an older FAT. It is 0 for all other file systems.
 func (f FileSystem) MaxFileBytes() int64 {

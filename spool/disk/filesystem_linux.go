@@ -10,8 +10,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// fileSystems maps the f_type of statfs(2) to the file systems of all kinds but Local.
+// fileSystems maps the f_type of statfs(2) to the file systems that differ from localFileSystem.
 var fileSystems = map[uint32]FileSystem{
+	unix.TMPFS_MAGIC:       tmpfs,
+	unix.RAMFS_MAGIC:       ramfs,
 	unix.MSDOS_SUPER_MAGIC: {FAT, "FAT"},
 	unix.EXFAT_SUPER_MAGIC: {FAT, "exFAT"},
 	unix.NFS_SUPER_MAGIC:   {NFS, "NFS"},

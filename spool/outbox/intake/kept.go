@@ -77,7 +77,8 @@ func (f *Finder) IsLocal(file *File) bool { return f.checker.volumeOf(file.Name,
 
 // HasChangeTime reports whether every write to a file changes its ctime. It must not be called during Find.
 func (f *Finder) HasChangeTime(name string, st disk.Stat) bool {
-	return !st.CTime.IsZero() && f.checker.volumeOf(name, st).HasChangeTimes()
+	on := f.checker.volumeOf(name, st)
+	return !st.CTime.IsZero() && on.HasChangeTimes() && !on.IsInMemory()
 }
 
 // HasLostWatch reports whether events have ended because the directory was removed or unmounted.
