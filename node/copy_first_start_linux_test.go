@@ -180,10 +180,37 @@ func TestPathAndStagingAreaChangeTogether(t *testing.T) {
 	})
 }
 
-func TestCopyOfThePreviousDirectoryAsks(t *testing.T) {
+func TestSimilarDirectorySendsWhatDiffersAndCanChangeBack(t *testing.T) {
 	runPathEdit(t, func(p pathEdit) {
-		p.write("next", "README", "a", "b", "later")
+		p.write("next", "README", "a", "later")
+		nodetest.MustWrite(p.t, p.path("next/b"), "B")
 		p.setPath("out", "next")
+		p.take("b", "later")
+		p.awaitOK(p.hub)
+		p.setPath("next", "out")
+		p.take("b")
+	})
+}
+
+func TestCopyOfAnEarlierDirectoryIsSentAfterOtherVersions(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.write("next")
+		nodetest.MustWrite(p.t, p.path("next/a"), "longer")
+		p.setPath("out", "next")
+		p.take("a")
+		p.write("third", "README", "a", "b")
+		p.setPath("next", "third")
+		p.take("README", "a", "b")
+	})
+}
+
+func TestCopyOfAnEarlierDirectoryAsks(t *testing.T) {
+	runPathEdit(t, func(p pathEdit) {
+		p.write("next", "other")
+		p.setPath("out", "next")
+		p.take("other")
+		p.write("third", "README", "a", "b", "later")
+		p.setPath("next", "third")
 		p.hub.awaitRecordQuestion()
 		p.hub.stop()
 		p.hub.start()

@@ -293,6 +293,9 @@ func (c *Copier) applyRequests(ctx context.Context) error {
 
 // findVersions performs step P1, and updates the parts if that has ended a pass.
 func (c *Copier) findVersions(ctx context.Context) (more bool, err error) {
+	if err := c.pipeline.signals.recognize(ctx); err != nil {
+		return false, err
+	}
 	more, err = c.pipeline.scanner.discover(ctx)
 	if err != nil {
 		return false, err

@@ -83,6 +83,12 @@ func (g mountGuard) checkOrigin(pass passResult) (isAtOrigin bool, _ error) {
 	return true, g.save(originName, now)
 }
 
+// hasNewPath reports whether the last complete pass has listed another path.
+func (g mountGuard) hasNewPath() (bool, error) {
+	dir, _, err := g.read(originName)
+	return dir != "" && dir != g.cfg.Dir, err
+}
+
 // checkSubmounts records the mounts below the directory, and finds the recorded mounts that are missing.
 func (g mountGuard) checkSubmounts(top disk.Dir) (s submounts, _ error) {
 	if !g.cfg.Intake.Subdirectories {
@@ -127,14 +133,21 @@ func (g mountGuard) automount(top disk.Dir, point string) bool {
 
 // load returns the mount points in a file, or none if they belong to another copied directory.
 func (g mountGuard) load(file string) ([]string, error) {
-	stored, err := disk.ReadSmall(g.state, file, 1<<20)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	dir, points, err := g.read(file)
+	if dir != g.cfg.Dir {
 		return nil, err
 	}
-	if fields := strings.Split(string(stored), "\x00"); fields[0] == g.cfg.Dir {
-		return fields[1:], nil
+	return points, nil
+}
+
+// read returns the copied directory and the mount points in a file. A missing file has neither.
+func (g mountGuard) read(file string) (dir string, points []string, _ error) {
+	stored, err := disk.ReadSmall(g.state, file, 1<<20)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", nil, err
 	}
-	return nil, nil
+	fields := strings.Split(string(stored), "\x00")
+	return fields[0], fields[1:], nil
 }
 
 func (g mountGuard) save(file string, points ...string) error {

@@ -38,8 +38,9 @@ type pathDecision struct {
 	asks      bool
 }
 
-// Resolve prepares the outbox. A directory that has only moved gets its previous outbox, whose path is the result. The
-// copier of a directory that looks like a copy reports ErrLogLost, and an unrelated or empty directory starts at once.
+// Resolve prepares the outbox. A directory that has moved, or resembles the directory that it replaces, gets the previous
+// outbox, whose path is the result. Its copier then sends the files whose content differs from the record. An unrelated or
+// empty directory starts at once. If it is unclear which record applies, the copier reports ErrLogLost.
 //
 // After an error or a crash, the call must be repeated before the outbox is opened. A SourceError means that the
 // directory cannot be judged yet. An answer of the operator ends that wait.
@@ -59,7 +60,7 @@ func (p NewPath) Resolve(ctx context.Context) (movedFrom string, _ error) {
 	if err := moveFirst(ctx, p.OpenOutbox, to, former); err != nil {
 		return "", err
 	}
-	p.Logger.Info("the copied directory has moved, and keeps its record and its queued files", "dir", p.Dir)
+	p.Logger.Info("the copied directory has a new path, and keeps its record and its queued files", "dir", p.Dir)
 	return former[0], inSub(to, stateName, func(state disk.Dir) error {
 		return disk.RemoveIfExists(state, movedFromName) // it remains if the former outbox has vanished
 	})
@@ -129,17 +130,23 @@ func (p NewPath) expand(outboxes []string) (all []string) {
 
 func (p NewPath) decide(ctx context.Context) (pathDecision, error) {
 	replaced, err := p.compareAll(ctx, p.Replaced)
+	isLost := len(replaced[pathUnknown]) > 0
 	switch {
 	case err != nil:
 		return pathDecision{}, err
 	case len(replaced[pathMoved]) > 0:
 		return pathDecision{movedFrom: replaced[pathMoved][0]}, nil
+	case len(replaced[pathCopied]) == 1 && !isLost:
+		return pathDecision{movedFrom: replaced[pathCopied][0]}, nil
 	}
 	earlier, err := p.compareAll(ctx, p.Earlier)
 	if err != nil {
 		return pathDecision{}, err
 	}
-	isLost := len(replaced[pathUnknown]) > 0
+	isSuperseded := len(replaced[pathOverlapping]) > 0 && len(earlier[pathMoved]) == 0
+	if isSuperseded { // the inboxes have got other versions since
+		delete(earlier, pathCopied)
+	}
 	if isLost {
 		p.Logger.Warn("cannot read the record of the previous copied directory", "path", replaced[pathUnknown][0])
 	}

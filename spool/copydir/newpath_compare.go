@@ -18,15 +18,17 @@ const manyAlike = 10
 type pathRelation int
 
 const (
-	pathUnrelated pathRelation = iota
-	pathMoved                  // it has the recorded files themselves
-	pathCopied                 // it has recorded names and sizes with other stamps
-	pathUnknown                // the record is lost or unreadable
+	pathUnrelated   pathRelation = iota
+	pathMoved                    // it has the recorded files themselves
+	pathCopied                   // it has recorded names and sizes with other stamps
+	pathOverlapping              // it has recorded names, but few recorded sizes
+	pathUnknown                  // the record is lost or unreadable
 )
 
 // overlap counts the files of a directory and of a log.
 type overlap struct {
 	present, recorded int
+	known             int // by name
 	alike             int // in name and size
 	same              int // in name and stamp
 }
@@ -34,7 +36,11 @@ type overlap struct {
 // addPresent counts a file of the directory. r is zero if its name has no record.
 func (o *overlap) addPresent(v remote.Version, r ledger.Record) {
 	o.present++
-	if !r.Exists() || r.Size != v.Size {
+	if !r.Exists() {
+		return
+	}
+	o.known++
+	if r.Size != v.Size {
 		return
 	}
 	o.alike++
@@ -53,6 +59,8 @@ func (o *overlap) relation() pathRelation {
 		return pathMoved
 	case o.alike >= manyAlike, 2*o.alike > min(o.present, o.recorded):
 		return pathCopied
+	case o.known > 0:
+		return pathOverlapping
 	}
 	return pathUnrelated
 }

@@ -2,11 +2,14 @@ package copydir
 
 import (
 	"errors"
+	"log/slog"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
@@ -17,7 +20,7 @@ func (r *rig) replaceEntry() NewPath {
 	r.stop()
 	replaced := []string{r.out}
 	r.out = disktest.MemDir(r.t)
-	return NewPath{Dir: r.src, Outbox: r.out, Replaced: replaced, OpenSource: disk.Open, OpenOutbox: disk.Open, Logger: r.cfg.Logger}
+	return NewPath{Dir: r.src, Outbox: r.out, Replaced: replaced, OpenSource: disk.Open, OpenOutbox: disk.Open, Logger: slog.New(slog.DiscardHandler)}
 }
 
 func (r *rig) resolve(p NewPath) error {
@@ -85,4 +88,90 @@ func TestNewPathStartsWithoutARecordThatItDoesNotNeed(t *testing.T) {
 		r.start()
 		r.want(first, "sent=1")
 	})
+}
+
+// copyDirectory stops the copier, and continues with a copy of its directory. The real clock may not have ticked, so the
+// files get earlier times, and thus other stamps.
+func (r *rig) copyDirectory() {
+	r.stop()
+	next := disktest.MemDir(r.t)
+	r.must(exec.Command("cp", "-a", r.src+"/.", next).Run())
+	r.src = next
+	r.must(filepath.WalkDir(next, func(path string, e os.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		st, err := e.Info()
+		if err != nil {
+			return err
+		}
+		return os.Chtimes(path, time.Time{}, st.ModTime().Add(-time.Millisecond))
+	}))
+}
+
+func TestCopyOfTheDirectoryRepeatsNoMarkerAndNoEmptyFile(t *testing.T) {
+	run(t, func(r *rig) {
+		r.openOutbox = disk.Open
+		all := []string{"a=1", "b=1", "c=1", "empty=", "DONE=ok", "DONE-again=", "DONE-other=ok", "DONE-returns="}
+		r.write(all...)
+		r.startWithMarkers(100)
+		r.want(first, all...)
+		r.must(os.Remove(r.path("DONE-returns")))
+		r.scan()
+		r.write("DONE-again=", "DONE-other=no", "DONE-returns=", "c=2")
+		r.stop()
+		for _, name := range []string{"DONE-other", "DONE-returns"} {
+			r.must(os.Chtimes(r.path(name), time.Time{}, time.Unix(1, 0)))
+		}
+		r.copyDirectory()
+		r.must(r.resolve(r.replaceEntry()))
+		r.start()
+		r.want(first, "c=2", "DONE-again=", "DONE-other=no", "DONE-returns=")
+
+		// At the same path, a file that is created again is new.
+		r.stop()
+		r.must(os.Remove(r.path("empty")))
+		r.write("empty=")
+		r.must(os.Chtimes(r.path("empty"), time.Time{}, time.Unix(1, 0)))
+		r.start()
+		r.want(first, "empty=")
+	})
+}
+
+func TestCopyOfTheDirectorySendsNoSkippedFile(t *testing.T) {
+	run(t, func(r *rig) {
+		time.Sleep(time.Second / 2) // so that the copies keep their whole seconds
+		r.openOutbox = disk.Open
+		r.write("a=1", "empty=", "other=")
+		r.skip(Existing{Dir: r.src})
+		r.must(os.WriteFile(filepath.Join(r.out, stateName, originName), []byte(r.src), 0o600)) // the first pass has ended
+		r.must(os.Chtimes(r.path("other"), time.Time{}, time.Unix(1, 0)))
+		r.copyDirectory()
+		r.must(r.resolve(r.replaceEntry()))
+		r.start()
+		r.want(first, "other=")
+	})
+}
+
+func TestCopyAsksIfAnotherReplacedRecordMayApply(t *testing.T) {
+	for name, isLost := range map[string]bool{"similar": false, "lost": true} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(r *rig) {
+				r.openOutbox = disk.Open
+				r.write("a=1")
+				r.start()
+				other := r.replaceEntry().Replaced[0]
+				r.start()
+				if isLost {
+					r.must(os.Remove(filepath.Join(other, LogPath)))
+				}
+				r.copyDirectory()
+				p := r.replaceEntry()
+				p.Replaced = append(p.Replaced, other)
+				r.must(r.resolve(p))
+				r.start()
+				r.wantStatus("a question", func(s Status) bool { return errors.Is(s.Err, ErrLogLost) })
+			})
+		})
+	}
 }

@@ -30,6 +30,7 @@ type pipeline struct {
 	releaser  *releaser
 	doubts    *doubts
 	obsolete  *obsoleteLetters
+	signals   *copiedSignals
 }
 
 // recover loads the ledger, and clears up after an interrupted batch.
@@ -186,6 +187,7 @@ func (c *Copier) newPipeline() *pipeline {
 	}
 	p.doubts = &doubts{ledger: c.ledger, dir: c.dir, isMarker: c.cfg.isMarker}
 	p.obsolete = &obsoleteLetters{cfg: &c.cfg, ledger: c.ledger, feeds: c.feeds, dir: c.dir, beforeDrop: c.checkpoints.restart}
+	p.signals = &copiedSignals{ledger: c.ledger, dir: c.dir, mounts: c.mounts, isMarker: c.cfg.isMarker}
 	p.damage = &damageCheck{ledger: c.ledger, feeds: c.feeds, dir: c.dir, logger: c.cfg.Logger}
 	p.outcomes = &readOutcomes{ledger: c.ledger, dir: c.dir, damage: p.damage, absences: p.absences, torn: c.torn, outboxDir: c.cfg.Outbox.Dir()}
 	p.unsettled = &unsettledFiles{dir: c.dir, feeds: c.feeds, isAsked: c.checkpoints.askFor, byName: map[string]unsettledFile{}}

@@ -42,6 +42,14 @@ func (l *Ledger) ChangeMode(key Sum, isExecutable bool) Record {
 	return l.change(key, func(r *Record) { r.setExecutable(isExecutable) })
 }
 
+// Restamp records that the file with the metadata st is a sound copy of the recorded version.
+func (l *Ledger) Restamp(key Sum, st disk.Stat) {
+	l.change(key, func(r *Record) {
+		r.Stamp = StampOf(st)
+		r.setDamage(Damage{})
+	})
+}
+
 // FinishRead stores the digest of a version that has been read completely.
 func (l *Ledger) FinishRead(key, digest Sum) Record {
 	return l.change(key, func(r *Record) {

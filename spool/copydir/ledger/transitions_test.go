@@ -75,6 +75,7 @@ func (r *rig) transitions() map[string]func(Sum) {
 		"Confirm":          func(key Sum) { r.Confirm(NewSighting(key, old, false)) },
 		"Confirm/young":    func(key Sum) { r.Confirm(NewSighting(key, young, false)) },
 		"ChangeMode":       func(key Sum) { r.ChangeMode(key, true) },
+		"Restamp":          func(key Sum) { r.Restamp(key, old) },
 		"FinishRead":       func(key Sum) { r.FinishRead(key, SumOf("hello")) },
 		"FinishEntry":      func(Sum) { r.FinishEntry(Entry{Name: name, Seq: 1}) },
 		"RecountDue":       func(Sum) { recount(true) },
@@ -187,6 +188,7 @@ func TestTransitions(t *testing.T) {
 		{Examined, "FindDamage", Damaged, "damaged read"},
 
 		{Damaged, "EndDamage", Examined, "read"},
+		{Damaged, "Restamp", Examined, "read"},
 		{Damaged, "Confirm", Copied, "read"},
 		{Damaged, "AddVersion", Unqueued, "due"},
 		{Damaged, "Unlist Vanish", Absent, "absent damaged read"},

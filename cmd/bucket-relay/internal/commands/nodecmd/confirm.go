@@ -36,9 +36,9 @@ For an outbox that is in use, the command ends the report of files that its
 mount hides. It neither sends nor removes those files.
 
 A copied directory waits if it has lost the record of its sent and skipped
-files, or is a copy of the previous directory. Answer with --skip-existing,
---since or --yes. Files that are sent again have no duplicate flag. If the
-directory has its record, the command changes nothing and succeeds.`,
+files, or if it is unclear which record applies to it. Answer with
+--skip-existing, --since or --yes. Files that are sent again have no duplicate
+flag. If the directory has its record, the command changes nothing and succeeds.`,
 		Example: `  sudo bucket-relay confirm /srv/B
   sudo bucket-relay confirm /srv/exports --since 2d`,
 		Args: cobra.ExactArgs(1),
