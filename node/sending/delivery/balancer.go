@@ -88,7 +88,7 @@ func (b *balancer) step(now time.Time) (next time.Time) {
 	cl := b.uploader.clusterView(b.cluster)
 	views := make([]workerView, len(cl.listed))
 	for i, q := range cl.listed {
-		views[i] = q.workerView(now)
+		views[i] = q.worker.view(now)
 		views[i].IsLocal = cl.isLocal[q.id]
 	}
 	mayAsk := b.env.acceptsWork() && !b.env.period.Load().closed
@@ -100,14 +100,14 @@ func (b *balancer) step(now time.Time) (next time.Time) {
 	}
 	for i, q := range cl.listed {
 		if !isActive {
-			q.expireLoad()
+			q.worker.expireLoad()
 		}
 		needsPoll := isActive || (mayAsk && views[i].hasFollowUps)
 		if !needsPoll {
 			continue
 		}
 		next = cmp.Or(next, now.Add(shareWait))
-		if at := q.startPoll(isBusy, b.signal); !at.IsZero() && at.Before(next) {
+		if at := q.worker.startPoll(isBusy, b.signal); !at.IsZero() && at.Before(next) {
 			next = at
 		}
 	}
@@ -149,7 +149,7 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 			donor.Unread = max(0, donor.Unread-len(m.files))
 			workers[i].Unsent += len(m.files)
 			b.logOnce(m)
-			m.start(taker, cl.failoverAfter, b.signal)
+			m.start(taker.worker, cl.failoverAfter, b.signal)
 			break
 		}
 	}
@@ -194,5 +194,5 @@ func (q *queue) hasPendingFiles() bool {
 func (q *queue) dealsWithWorker() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.worker.kind == kindWorker || slices.ContainsFunc(q.retention.holders, func(h *holder) bool { return h.target.isWorker })
+	return q.worker.isWorker() || slices.ContainsFunc(q.retention.holders, func(h *holder) bool { return h.target.isWorker })
 }

@@ -86,8 +86,8 @@ func (r *recorder) movedBetweenWorkers(m *move, req *request, now time.Time) {
 	r.record(history.Moved, m.holder.to.name, items, func(i int, e *history.Event) {
 		e.At = now
 		e.FormerID = m.queue.idAt(m.holder.to, items[i].ID).String()
-		e.ID = m.queue.idAt(m.taker, items[i].ID).String()
-		e.To = m.taker.name
+		e.ID = m.queue.idAt(m.taker.queue, items[i].ID).String()
+		e.To = m.taker.queue.name
 		e.Reason = m.reason()
 		e.Worker = true
 	})

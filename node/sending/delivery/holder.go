@@ -102,7 +102,7 @@ func (q *queue) queryTarget() queryTarget {
 	defer q.mu.Unlock()
 	c := &q.collector
 	return queryTarget{
-		link: c.link, node: c.node, listed: c.listed, paused: !q.pause.OK(), returns: c.returns, isWorker: q.worker.kind == kindWorker,
+		link: c.link, node: c.node, listed: c.listed, paused: !q.pause.OK(), returns: c.returns, isWorker: q.worker.isWorker(),
 		failsOver: c.mode == fsm.ModeOne && c.failoverAfter != fsm.FailoverNever && !q.env.outbox.Ordered(),
 	}
 }

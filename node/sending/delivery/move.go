@@ -18,10 +18,11 @@ import (
 type move struct {
 	env        *environment
 	queue      *queue  // retains the files
-	holder     *holder // its field to is the donor
+	holder     *holder // lists the files that the donor has
+	donor      *worker
 	donorState balance.State
 	donorName  message.Text
-	taker      *queue
+	taker      *worker
 	files      []*movingFile // oldest first
 }
 
@@ -36,7 +37,7 @@ type movingFile struct {
 }
 
 // start runs the move, and calls onProgress if a file has arrived. Close waits for a move as for a request.
-func (m *move) start(taker *queue, failoverAfter time.Duration, onProgress func()) {
+func (m *move) start(taker *worker, failoverAfter time.Duration, onProgress func()) {
 	m.taker = taker
 	taker.setIncoming(len(m.files))
 	m.env.requests.Add(1)
@@ -61,7 +62,7 @@ func (m *move) withdraw() (leaving []*movingFile) {
 		}
 		return m.files
 	}
-	states, err := m.holder.to.act(spool.WorkerWithdraw, keysOf(m.idsAt(m.holder.to, func(*movingFile) bool { return true })))
+	states, err := m.donor.act(spool.WorkerWithdraw, keysOf(m.idsAt(m.donor, func(*movingFile) bool { return true })))
 	if err != nil {
 		for _, f := range m.files {
 			f.mayBeWithdrawn = true
@@ -93,12 +94,12 @@ func bindingOf(state spool.ProcessingState) binding {
 
 // keepWithdrawn repeats the withdrawal during a long transfer, until the caller calls stop.
 func (m *move) keepWithdrawn() (stop func()) {
-	keys := keysOf(m.idsAt(m.holder.to, func(f *movingFile) bool { return f.mayBeWithdrawn }))
+	keys := keysOf(m.idsAt(m.donor, func(f *movingFile) bool { return f.mayBeWithdrawn }))
 	ctx, cancel := context.WithCancel(m.env.ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for len(keys) > 0 && await.Sleep(ctx, spool.WithdrawalTime/5) {
-			_, _ = m.holder.to.act(spool.WorkerWithdraw, keys) // at worst, the donor restores the files and flags them
+			_, _ = m.donor.act(spool.WorkerWithdraw, keys) // at worst, the donor restores the files and flags them
 		}
 	})
 	return func() {
@@ -123,20 +124,20 @@ func (m *move) deliver(files []*movingFile, failoverAfter time.Duration) {
 
 func (m *move) mayRetry() bool {
 	maySend := m.env.acceptsWork() && !m.env.period.Load().closed
-	return maySend && m.taker.queryTarget().acceptsQueries() && !m.queue.isChanging()
+	return maySend && m.taker.queue.queryTarget().acceptsQueries() && !m.queue.isChanging()
 }
 
 // send offers files to the taker until it fails as a whole. It returns the files that need another attempt.
 func (m *move) send(files []*movingFile) (again []*movingFile) {
 	for len(files) > 0 && len(again) == 0 {
-		r, ok := m.taker.standInFor(m.queue.dir, filesOf(files), m.env.period.Load())
+		r, ok := m.taker.queue.standInFor(m.queue.dir, filesOf(files), m.env.period.Load())
 		if !ok {
 			break
 		}
 		r.isMove = true
 		r.send()
 		now := time.Now()
-		m.taker.record(r, now, m.env.ctx.Err() != nil || r.windowClosed)
+		m.taker.queue.record(r, now, m.env.ctx.Err() != nil || r.windowClosed)
 		m.env.events.movedBetweenWorkers(m, r, now)
 		for i, result := range r.results {
 			if needsRetry := m.recordResult(files[i], result.Err, now); needsRetry {
@@ -179,24 +180,23 @@ func preventsMove(e *link.Error) bool {
 
 // finish leaves each file with one worker, and reports whether any file has arrived at the taker.
 func (m *move) finish() (anyArrived bool) {
-	donor := m.holder.to
-	arrived := m.idsAt(donor, func(f *movingFile) bool { return f.hasArrived })
-	donor.addFollowUps(spool.WorkerRemove, arrived)
-	donor.addFollowUps(spool.WorkerRestore, m.idsAt(donor, func(f *movingFile) bool { return !f.hasArrived && f.mayBeWithdrawn }))
+	arrived := m.idsAt(m.donor, func(f *movingFile) bool { return f.hasArrived })
+	m.donor.addFollowUps(spool.WorkerRemove, arrived)
+	m.donor.addFollowUps(spool.WorkerRestore, m.idsAt(m.donor, func(f *movingFile) bool { return !f.hasArrived && f.mayBeWithdrawn }))
 	m.taker.addFollowUps(spool.WorkerRemove, m.idsAt(m.taker, func(f *movingFile) bool { return !f.hasArrived && f.inDoubt() }))
 	m.queue.endMove(m)
 	m.taker.setIncoming(0)
 	if m.donorState != balance.Lost {
-		donor.sendFollowUps()
+		m.donor.sendFollowUps()
 	}
 	return len(arrived) > 0
 }
 
 // idsAt returns the ids under which a worker knows the selected files.
-func (m *move) idsAt(worker *queue, selects func(*movingFile) bool) (ids []spool.ID) {
+func (m *move) idsAt(w *worker, selects func(*movingFile) bool) (ids []spool.ID) {
 	for _, f := range m.files {
 		if selects(f) {
-			ids = append(ids, m.queue.idAt(worker, f.item.ID))
+			ids = append(ids, m.queue.idAt(w.queue, f.item.ID))
 		}
 	}
 	return ids

@@ -127,12 +127,12 @@ func (q *queue) reserveMove(donor *queue, state balance.State, n int) *move {
 	slices.Reverse(files)
 	h.moving += len(files)
 	q.loaded += len(files)
-	return &move{env: q.env, queue: q, holder: h, donorState: state, donorName: h.name(), files: files}
+	return &move{env: q.env, queue: q, holder: h, donor: donor.worker, donorState: state, donorName: h.name(), files: files}
 }
 
 // endMove gives the files that have a receipt to their new holder, and ends the reservation of the others.
 func (q *queue) endMove(m *move) {
-	target := m.taker.queryTarget()
+	target := m.taker.queue.queryTarget()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var moved []*retainedFile
@@ -146,7 +146,7 @@ func (q *queue) endMove(m *move) {
 		moved = append(moved, &retainedFile{RetainedFile: f.retained.RetainedFile, moves: min(maxMoves, f.retained.moves+1)})
 	}
 	if len(moved) > 0 {
-		h := q.holderLocked(m.taker)
+		h := q.holderLocked(m.taker.queue)
 		h.setTarget(target, time.Now())
 		h.add(moved, time.Now())
 	}

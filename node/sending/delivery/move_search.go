@@ -52,7 +52,7 @@ func (s *search) run(until time.Time) {
 		s.workers = append(s.workers, q)
 	}
 	s.states = make([][]spool.Processing, len(s.workers))
-	s.ask(func(w *queue) bool { return !w.isSilent() })
+	s.ask(func(w *queue) bool { return !w.worker.isSilent() })
 	var backoff retry.Backoff
 	for !s.isComplete() && time.Now().Before(until) && await.Sleep(q.env.ctx, backoff.Next(retry.Poll)) {
 		s.ask(func(*queue) bool { return true })
@@ -79,7 +79,7 @@ func (s *search) ask(selects func(*queue) bool) {
 			keys[i] = s.queue.idAt(w, f.item.ID).String()
 		}
 		wg.Go(func() {
-			states, err := w.act(spool.WorkerInspect, keys)
+			states, err := w.worker.act(spool.WorkerInspect, keys)
 			if err != nil && link.ErrorOf(err).Code == link.CodeNotAcknowledged {
 				states = slices.Repeat([]spool.Processing{{State: spool.ProcessingUnknown}}, len(keys))
 			}
@@ -147,9 +147,9 @@ func (s *search) keepOneCopy(file int) *queue {
 		isSilentDonor := w == s.queue && s.states[n] == nil
 		switch {
 		case w == best && progress == copyWithdrawn:
-			w.addFollowUps(spool.WorkerRestore, id)
+			w.worker.addFollowUps(spool.WorkerRestore, id)
 		case w != best && (progress != copyMissing || isSilentDonor):
-			w.addFollowUps(spool.WorkerRemove, id)
+			w.worker.addFollowUps(spool.WorkerRemove, id)
 		}
 	}
 	return best
@@ -183,11 +183,4 @@ func (q *queue) newRequest(scheduled schedule.Request[*file], from *queueDir) *r
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.newRequestLocked(scheduled, from, q.env.period.Load())
-}
-
-// isSilent reports whether the last request to the collector as a worker has failed.
-func (q *queue) isSilent() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return !q.worker.silentSince.IsZero()
 }

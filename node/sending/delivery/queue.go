@@ -12,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
-	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -20,8 +19,8 @@ import (
 // only its own queue.
 //
 // The queue does the locking and connects its parts: the directory holds the files, the schedule
-// decides what to send, the collector tracks health, failover gives files to other collectors, and
-// retention keeps delivered files until they are processed.
+// decides what to send, the collector tracks health, failover gives files to other collectors,
+// retention keeps delivered files until they are processed, and the worker follows the collector's load.
 // The methods in this file are the queue's inputs. Those in loop.go start its work, and those in results.go end it.
 type queue struct {
 	env      *environment
@@ -31,11 +30,10 @@ type queue struct {
 	name     string        // of the directory
 	wake     chan struct{} // capacity 1: the loop has something to do
 	trials   trials
+	worker   *worker
 
 	workMu sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
 	loadAt time.Time  // guarded by workMu: earliest time of the next load after a disk error
-
-	followUpMu longlock.Mutex // held while follow-ups are sent, so that none is in flight twice
 
 	mu        sync.Mutex // guards the fields below; never held across I/O
 	dir       *queueDir  // nil before the first file; set once, so it is read without mu afterwards
@@ -48,7 +46,6 @@ type queue struct {
 	collector collector
 	failover  failover
 	retention retention
-	worker    workerState
 	order     queueOrder
 	totals    Totals
 }
@@ -63,6 +60,7 @@ func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.Col
 		retention: retention{limit: MaxRetained, ordered: env.outbox.Ordered()},
 	}
 	q.trials.q = q
+	q.worker = &worker{env: env, queue: q}
 	return q
 }
 
@@ -88,9 +86,7 @@ func (q *queue) updateCollector(update func(*collector)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	update(&q.collector)
-	if !q.collector.listed {
-		q.worker.followUps = nil
-	}
+	q.worker.setListed(q.collector.listed)
 	q.wakeLocked()
 }
 

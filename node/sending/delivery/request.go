@@ -59,9 +59,9 @@ func (q *queue) newRequestLocked(scheduled schedule.Request[*file], from *queueD
 		Request: scheduled, env: q.env, from: from, to: q, toStandIn: from != q.dir, period: period,
 		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy,
 		hasEarlierWatermarks: c.hasEarlierWatermarks, failure: c.failure, receipts: c.receipts,
-		hasFollowUps: len(q.worker.followUps) > 0,
+		hasFollowUps: q.worker.hasFollowUps(),
 	}
-	q.worker.followUps.keepOffered(r)
+	q.worker.keepOffered(r)
 	return r
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -65,7 +66,9 @@ func (q *queue) sortFromStandIn(r *request, t *triage) {
 		r.Files[0].resume = true
 	}
 	t.sortStandIn(r)
-	q.followUpFailoverLocked(r)
+	if q.collector.mode == fsm.ModeOne {
+		q.worker.followUpFailover(r)
+	}
 	q.retainLocked(r, t)
 }
 
@@ -87,7 +90,7 @@ func (q *queue) recordLocked(r *request, now time.Time, stopping bool) {
 	q.schedule.Finish(now, r.Request, summary)
 	q.env.cfg.OpenFiles.release(r.Descriptors)
 	q.collector.recordResponse(r, now, stopping)
-	q.observeReceiptsLocked(r, now)
+	q.worker.observeReceipts(r, now)
 	for i, f := range r.Files {
 		if err := r.results[i].Err; err == nil && r.isMove {
 			q.totals.countMove(f)

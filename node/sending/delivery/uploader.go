@@ -21,7 +21,7 @@ import (
 // Goroutines: claimLoop claims files, trialLoop retries unwritable dead letters, each queue, pool and balancer runs
 // a loop, and each request and move has its own goroutine.
 //
-// Lock order: the workMu of a queue or pool, Uploader.mu, queue.mu, and then queueDir.mu, patcher.mu or
+// Lock order: the workMu of a queue or pool, Uploader.mu, queue.mu, and then queueDir.mu, worker.mu, patcher.mu or
 // OpenFiles.mu. Only the methods of a type take its locks, and no goroutine holds the mu of two queues. With any mu
 // held, call only the outbox methods that never wait for the disk (such as Len, Depth and Retain), because the outbox
 // calls admit under its own lock.

@@ -55,9 +55,8 @@ func (q *queue) startFinalWatermarks(ctx context.Context, group *errgroup.Group)
 func (q *queue) sendWatermarks(ctx context.Context, watermarks []spool.Watermark) {
 	q.mu.Lock()
 	target, healthy := q.collector.link, q.collector.healthy()
-	hasFollowUps := len(q.worker.followUps) > 0
 	q.mu.Unlock()
-	if !healthy || hasFollowUps {
+	if !healthy || q.worker.hasFollowUps() {
 		return
 	}
 	if err := target.Settle(ctx, q.env.outbox.SpoolID(), watermarks); err != nil {
@@ -68,7 +67,7 @@ func (q *queue) sendWatermarks(ctx context.Context, watermarks []spool.Watermark
 // settleAtWorker sends a worker the watermarks of an empty queue that retains nothing. Until then, `leave` on the
 // worker's node assumes that the sender has copies of the files.
 func (q *queue) settleAtWorker() {
-	if !q.dir.files.Empty() || !q.queryTarget().isWorker {
+	if !q.dir.files.Empty() || !q.worker.isWorker() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(q.env.ctx, settleTimeout)

@@ -3,12 +3,14 @@ package delivery
 import (
 	"cmp"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -27,145 +29,217 @@ const (
 	kindOther
 )
 
-// workerState is what a queue knows about its collector as a worker. The queue's mutex guards it.
-type workerState struct {
-	kind  collectorKind
-	gauge balance.Gauge
+// worker follows the collector of one queue in its role as a worker: its load, its polls, and the follow-ups of moves
+// (worker_followup.go). Every queue has one, because only a response shows whether its collector is a worker.
+type worker struct {
+	env   *environment
+	queue *queue // sends files to the worker; its methods take queue.mu, so mu must not be held
 
+	followUpMu longlock.Mutex // held while follow-ups are sent, so that none is in flight twice
+
+	mu        sync.Mutex // guards the fields below; never held across I/O
+	kind      collectorKind
+	isListed  bool // the table has the collector
+	gauge     balance.Gauge
+	contact   contact
+	incoming  int // files of the move to this worker that is in flight
+	followUps followUps
+}
+
+// contact records when a worker was asked, and whether it has responded.
+type contact struct {
 	isPolling   bool
-	lastContact time.Time     // the start of the poll in flight, or else the last response or failure
-	interval    time.Duration // from lastContact to the next poll, before its limit is applied
+	last        time.Time     // the start of the poll in flight, or else the last response or failure
+	interval    time.Duration // from last to the next poll, before its limit is applied
 	lastReceipt time.Time
 
 	respondingSince time.Time // zero while requests fail
 	silentSince     time.Time // the start of the first request that has failed since the last response
 	lastSilence     time.Time // the start of the last such request
-
-	incoming  int // files of the move to this worker that is in flight
-	followUps followUps
 }
 
-func (q *queue) isNearLocked() bool { return q.collector.link != nil && q.collector.link.Path().Near }
+func (c *contact) isSilent() bool { return !c.silentSince.IsZero() }
 
-func (q *queue) pollingLocked() retry.Polling { return retry.WorkerPolling(q.isNearLocked()) }
+// workerFacts is what a worker needs to know of its queue. It is a copy.
+type workerFacts struct {
+	link          link.Link
+	isNear        bool
+	isPaused      bool
+	isDraining    bool
+	isHealthy     bool          // the queue's state is ok
+	unsent        int           // files in the queue that have no receipt
+	failoverAfter time.Duration // see patience
+}
 
-// observeLocked records the load in a response. Beyond the LAN, only a move shortens the interval between polls.
-func (q *queue) observeLocked(load spool.Load, now time.Time) {
-	w := &q.worker
-	w.kind = kindWorker
-	w.lastContact = now
-	w.respondingSince = cmp.Or(w.respondingSince, now)
-	w.silentSince = time.Time{}
-	if isNews := w.gauge.Observe(load, now); isNews && q.isNearLocked() {
-		w.interval = q.pollingLocked().First
+func (q *queue) workerFacts() workerFacts {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	c := &q.collector
+	return workerFacts{
+		link:          c.link,
+		isNear:        c.link != nil && c.link.Path().Near,
+		isPaused:      !q.pause.OK(),
+		isDraining:    c.draining,
+		isHealthy:     q.stateLocked() == StateOK,
+		unsent:        q.depthLocked(),
+		failoverAfter: patience(c.failoverAfter),
 	}
 }
 
-// observeReceiptsLocked learns from the last receipt of a request whether the collector is a worker, and its load.
-func (q *queue) observeReceiptsLocked(r *request, now time.Time) {
+// patience returns failover_after as a duration that never passes if the setting is "never".
+func patience(failoverAfter time.Duration) time.Duration {
+	if failoverAfter == fsm.FailoverNever {
+		return math.MaxInt64
+	}
+	return failoverAfter
+}
+
+// setListed records whether the table has the collector.
+func (w *worker) setListed(isListed bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isListed = isListed
+	if !isListed {
+		w.followUps = nil
+	}
+}
+
+// isWorker reports whether the collector's last response had a load.
+func (w *worker) isWorker() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.kind == kindWorker
+}
+
+// isSilent reports whether the last action has failed.
+func (w *worker) isSilent() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.contact.isSilent()
+}
+
+// observeReceipts learns from the last receipt of a request whether the collector is a worker, and its load.
+func (w *worker) observeReceipts(r *request, now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	for i := len(r.results) - 1; i >= 0; i-- {
 		if r.results[i].Err != nil {
 			continue
 		}
 		load := r.results[i].Receipt.Load
 		if load == nil {
-			q.worker.setOther()
+			w.setOtherLocked()
 			return
 		}
-		q.observeLocked(*load, now)
-		q.worker.lastReceipt = now
+		w.observeLocked(*load, r.link.Path().Near, now)
+		w.contact.lastReceipt = now
 		return
 	}
 }
 
-// setOther records that the collector is no worker. Such an inbox has restored its withdrawn files by itself.
-func (w *workerState) setOther() {
+// observeLocked records the load in a response. Beyond the LAN, only a move shortens the interval between polls.
+func (w *worker) observeLocked(load spool.Load, isNear bool, now time.Time) {
+	w.kind = kindWorker
+	c := &w.contact
+	c.last = now
+	c.respondingSince = cmp.Or(c.respondingSince, now)
+	c.silentSince = time.Time{}
+	if isNews := w.gauge.Observe(load, now); isNews && isNear {
+		c.interval = retry.WorkerPolling(isNear).First
+	}
+}
+
+// setOtherLocked records that the collector is no worker. Such an inbox has restored its withdrawn files by itself.
+func (w *worker) setOtherLocked() {
 	w.kind = kindOther
 	w.followUps = nil
 }
 
-// act sends an action to the queue's collector, and records what the response says about the worker.
-func (q *queue) act(action spool.WorkerAction, keys []string) ([]spool.Processing, error) {
+// act sends an action, and records what the response says about the worker.
+func (w *worker) act(action spool.WorkerAction, keys []string) ([]spool.Processing, error) {
 	began := time.Now()
-	report, err := q.queryTarget().link.Act(q.env.ctx, string(q.cluster), action, keys)
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	w := &q.worker
+	to := w.queue.workerFacts().link
+	report, err := to.Act(w.env.ctx, string(w.queue.cluster), action, keys)
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if err == nil {
-		q.observeLocked(report.Load, time.Now())
+		w.observeLocked(report.Load, to.Path().Near, time.Now())
 		return report.States, nil
 	}
-	w.respondingSince = time.Time{}
-	w.silentSince = cmp.Or(w.silentSince, began)
+	c := &w.contact
+	c.respondingSince = time.Time{}
+	c.silentSince = cmp.Or(c.silentSince, began)
 	switch e := link.ErrorOf(err); {
 	case e.Code == link.CodeNotAcknowledged:
-		w.setOther()
+		w.setOtherLocked()
 	case !queryNeedsOperator(e): // a rejection is no sign that the worker is lost
-		w.lastSilence = later(w.lastSilence, began)
+		c.lastSilence = later(c.lastSilence, began)
 	}
 	return nil, err
 }
 
-// startPoll polls the collector if that is due, and then calls done. isBusy says that a worker of the cluster has
+// startPoll polls the worker if that is due, and then calls done. isBusy says that a worker of the cluster has
 // unfinished files. It returns when the next poll is due, or zero if it has not scheduled one.
-func (q *queue) startPoll(isBusy bool, done func()) time.Time {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	w := &q.worker
-	if w.isPolling || !q.pause.OK() {
+func (w *worker) startPoll(isBusy bool, done func()) time.Time {
+	facts := w.queue.workerFacts()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c := &w.contact
+	if c.isPolling || facts.isPaused {
 		return time.Time{}
 	}
 	isUrgent := isBusy || len(w.followUps) > 0
-	interval, following := q.pollingLocked().Next(w.interval, isUrgent && w.kind != kindOther)
+	interval, following := retry.WorkerPolling(facts.isNear).Next(c.interval, isUrgent && w.kind != kindOther)
 	pause := interval
-	if hasNeverResponded := w.kind == kindUnknown && !w.silentSince.IsZero(); hasNeverResponded {
+	if hasNeverResponded := w.kind == kindUnknown && c.isSilent(); hasNeverResponded {
 		// The table lists a new inbox just before it listens, and only a connection shows that it is on the LAN.
-		pause = min(pause, max(retry.WorkerPolling(true).First, w.lastContact.Sub(w.silentSince)))
+		pause = min(pause, max(retry.WorkerPolling(true).First, c.last.Sub(c.silentSince)))
 	}
-	canFollowUp := len(w.followUps) > 0 && w.silentSince.IsZero()
-	if at := w.lastContact.Add(pause); time.Now().Before(at) && !canFollowUp {
+	canFollowUp := len(w.followUps) > 0 && !c.isSilent()
+	if at := c.last.Add(pause); time.Now().Before(at) && !canFollowUp {
 		return at
 	}
-	w.isPolling = true
-	w.lastContact = time.Now()
-	w.interval = following
-	q.env.spawn(func() {
-		q.poll()
+	c.isPolling = true
+	c.last = time.Now()
+	c.interval = following
+	w.env.spawn(func() {
+		w.poll()
 		done()
 	})
 	return time.Time{}
 }
 
-// poll refreshes the worker's load. The response to a follow-up has the load too.
-func (q *queue) poll() {
-	if hadAny := q.sendFollowUps(); !hadAny {
-		_, _ = q.act(spool.WorkerInspect, nil) // the queue's condition reports a collector that fails
+// poll refreshes the load. The response to a follow-up has the load too.
+func (w *worker) poll() {
+	if hadAny := w.sendFollowUps(); !hadAny {
+		_, _ = w.act(spool.WorkerInspect, nil) // the queue's condition reports a collector that fails
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.worker.isPolling = false
-	q.worker.lastContact = time.Now()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.contact.isPolling = false
+	w.contact.last = time.Now()
 }
 
 // expireLoad forgets what becomes outdated while the sender does not poll.
-func (q *queue) expireLoad() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.worker.gauge.Expire()
-	if len(q.worker.followUps) == 0 {
-		q.worker.silentSince = time.Time{}
+func (w *worker) expireLoad() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.gauge.Expire()
+	if len(w.followUps) == 0 {
+		w.contact.silentSince = time.Time{}
 	}
 }
 
 // setIncoming records the size of the move to this worker, or its end.
-func (q *queue) setIncoming(files int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.worker.incoming = files
-	q.worker.interval = q.pollingLocked().First
+func (w *worker) setIncoming(files int) {
+	facts := w.queue.workerFacts()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.incoming = files
+	w.contact.interval = retry.WorkerPolling(facts.isNear).First
 }
 
-// workerView is a copy of what a queue knows about its worker.
+// workerView is a copy of what the sender knows about a worker.
 type workerView struct {
 	balance.Worker
 	kind         collectorKind
@@ -176,41 +250,37 @@ type workerView struct {
 	lastReceipt, respondingSince, lastSilence time.Time
 }
 
-func (q *queue) workerView(now time.Time) workerView {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	w := &q.worker
-	failoverAfter := patience(q.collector.failoverAfter)
+func (w *worker) view(now time.Time) workerView {
+	facts := w.queue.workerFacts()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c := &w.contact
 	v := workerView{
-		Worker: w.gauge.Worker(failoverAfter), kind: w.kind, isCurrent: w.gauge.IsCurrent(), hasFollowUps: len(w.followUps) > 0,
-		lastReceipt: w.lastReceipt, respondingSince: w.respondingSince, lastSilence: w.lastSilence,
+		Worker:          w.gauge.Worker(facts.failoverAfter),
+		kind:            w.kind,
+		isCurrent:       w.gauge.IsCurrent(),
+		hasFollowUps:    len(w.followUps) > 0,
+		lastReceipt:     c.lastReceipt,
+		respondingSince: c.respondingSince,
+		lastSilence:     c.lastSilence,
 	}
-	v.Unsent = q.depthLocked() + w.incoming
+	v.Unsent = facts.unsent + w.incoming
 	v.Horizon = distantHorizon
-	if q.isNearLocked() {
+	if facts.isNear {
 		v.Horizon = nearHorizon
 	}
-	isSilent := !w.silentSince.IsZero()
-	isLate := w.isPolling && now.Sub(w.lastContact) > 2*v.Horizon
+	isLate := c.isPolling && now.Sub(c.last) > 2*v.Horizon
 	switch {
-	case w.kind == kindOther, !q.pause.OK():
+	case w.kind == kindOther, facts.isPaused:
 		v.State = balance.Unsure
-	case isSilent && !w.lastSilence.Before(w.silentSince) && now.Sub(w.silentSince) >= failoverAfter:
+	case c.isSilent() && !c.lastSilence.Before(c.silentSince) && now.Sub(c.silentSince) >= facts.failoverAfter:
 		v.State = balance.Lost
-	case isSilent, isLate:
+	case c.isSilent(), isLate:
 		v.State = balance.Unsure
-	case q.collector.draining && (v.Unread > 0 || v.State != balance.Abandoned):
+	case facts.isDraining && (v.Unread > 0 || v.State != balance.Abandoned):
 		v.State = balance.Draining
 	}
 	// A follow-up must not meet a file that has returned to the worker.
-	v.mayTake = q.stateLocked() == StateOK && w.incoming == 0 && !v.hasFollowUps
+	v.mayTake = facts.isHealthy && w.incoming == 0 && !v.hasFollowUps
 	return v
-}
-
-// patience returns failover_after as a duration that never passes if the setting is "never".
-func patience(failoverAfter time.Duration) time.Duration {
-	if failoverAfter == fsm.FailoverNever {
-		return math.MaxInt64
-	}
-	return failoverAfter
 }

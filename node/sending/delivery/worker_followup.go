@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -12,16 +11,17 @@ import (
 // The worker needs its ledger rows to find the files, so it gets no watermarks while it has follow-ups.
 type followUps map[spool.ID]spool.WorkerAction
 
-// addFollowUps schedules an action for files at the queue's collector.
-func (q *queue) addFollowUps(action spool.WorkerAction, ids []spool.ID) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.addFollowUpsLocked(action, ids)
+func (w *worker) hasFollowUps() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.followUps) > 0
 }
 
-func (q *queue) addFollowUpsLocked(action spool.WorkerAction, ids []spool.ID) {
-	w := &q.worker
-	if len(ids) == 0 || w.kind == kindOther || !q.collector.listed {
+// addFollowUps schedules an action for files at the worker.
+func (w *worker) addFollowUps(action spool.WorkerAction, ids []spool.ID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(ids) == 0 || w.kind == kindOther || !w.isListed {
 		return
 	}
 	if w.followUps == nil {
@@ -34,53 +34,52 @@ func (q *queue) addFollowUpsLocked(action spool.WorkerAction, ids []spool.ID) {
 
 // keepOffered cancels the removal of the files that a request offers to the worker again. The worker will repeat their
 // receipts, so its copies are needed.
-func (f followUps) keepOffered(r *request) {
-	if len(f) == 0 {
+func (w *worker) keepOffered(r *request) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.followUps) == 0 {
 		return
 	}
-	for _, file := range r.Files {
-		if id := r.idOf(file); f[id] != "" {
-			f[id] = spool.WorkerRestore
+	for _, f := range r.Files {
+		if id := r.idOf(f); w.followUps[id] != "" {
+			w.followUps[id] = spool.WorkerRestore
 		}
 	}
 }
 
-// followUpFailoverLocked schedules the removal of the files in doubt that another worker has just accepted as a stand-in.
-func (q *queue) followUpFailoverLocked(r *request) {
-	if q.collector.mode != fsm.ModeOne {
-		return
-	}
+// followUpFailover schedules the removal of the files in doubt that another worker has just accepted as a stand-in.
+func (w *worker) followUpFailover(r *request) {
 	var ids []spool.ID
 	for i, f := range r.Files {
 		if r.retains(i) && r.results[i].Receipt.Load != nil {
 			ids = append(ids, f.item.ID)
 		}
 	}
-	q.addFollowUpsLocked(spool.WorkerRemove, ids)
+	w.addFollowUps(spool.WorkerRemove, ids)
 }
 
 // sendFollowUps sends follow-ups until none is left or a request fails, and reports whether there were any.
-func (q *queue) sendFollowUps() (hadAny bool) {
-	q.followUpMu.Lock()
-	defer q.followUpMu.Unlock()
+func (w *worker) sendFollowUps() (hadAny bool) {
+	w.followUpMu.Lock()
+	defer w.followUpMu.Unlock()
 	for {
-		action, ids := q.nextFollowUps()
+		action, ids := w.nextFollowUps()
 		if len(ids) == 0 {
 			return hadAny
 		}
 		hadAny = true
-		if _, err := q.act(action, keysOf(ids)); err != nil {
+		if _, err := w.act(action, keysOf(ids)); err != nil {
 			return true // the next poll repeats it
 		}
-		q.endFollowUps(action, ids)
+		w.endFollowUps(action, ids)
 	}
 }
 
 // nextFollowUps returns the follow-ups for one request.
-func (q *queue) nextFollowUps() (action spool.WorkerAction, ids []spool.ID) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for id, a := range q.worker.followUps {
+func (w *worker) nextFollowUps() (action spool.WorkerAction, ids []spool.ID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, a := range w.followUps {
 		if action == "" || a == action {
 			action = a
 			ids = append(ids, id)
@@ -92,10 +91,9 @@ func (q *queue) nextFollowUps() (action spool.WorkerAction, ids []spool.ID) {
 	return action, ids
 }
 
-func (q *queue) endFollowUps(action spool.WorkerAction, ids []spool.ID) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	w := &q.worker
+func (w *worker) endFollowUps(action spool.WorkerAction, ids []spool.ID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	for _, id := range ids {
 		if w.followUps[id] == action {
 			delete(w.followUps, id)

@@ -23,7 +23,7 @@ func TestWorkerWithFollowUpsGetsNoWatermarks(t *testing.T) {
 			t.Fatal("the queue has no watermark to withhold")
 		}
 		q.worker.kind = kindWorker
-		q.addFollowUps(spool.WorkerRemove, []spool.ID{{Seq: 1}})
+		q.worker.addFollowUps(spool.WorkerRemove, []spool.ID{{Seq: 1}})
 		if got := watermarks(); len(got) > 0 {
 			t.Errorf("got %v, which would delete the rows of the files to remove", got)
 		}

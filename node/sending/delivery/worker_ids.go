@@ -14,7 +14,7 @@ func (u *Uploader) keepFileIDs(from *outbox.Queue, items []outbox.Item) {
 	if err != nil || h.queue == nil { // a pool delivers no files
 		return
 	}
-	kind := h.queue.workerView(time.Now()).kind
+	kind := h.queue.worker.view(time.Now()).kind
 	var delivered []outbox.Item
 	for _, it := range items {
 		if mayBeAtWorker(kind, from, it) {

@@ -56,7 +56,7 @@ func (r *router) availableWorkers(queues []*queue, now time.Time) (candidates []
 		if !q.acceptsUrgent() {
 			continue
 		}
-		v := q.workerView(now)
+		v := q.worker.view(now)
 		if v.kind == kindOther {
 			return nil, nil
 		}
