@@ -223,6 +223,17 @@ func TestConsumerWinsTheRaceWithAWithdrawal(t *testing.T) {
 	}
 }
 
+func TestRemovalOfAConsumedFileSparesALaterFileOfItsName(t *testing.T) {
+	dir := mustTagDir(t)
+	in := mustInbox(t, dir, asWorker)
+	mustPut(t, in, testID(1), "a", "one")
+	mustRemove(t, dir, "a")
+	mustPut(t, in, testID(2), "a", "two")
+	wantAct(t, in, spool.WorkerWithdraw, "processed", testID(1))
+	wantAct(t, in, spool.WorkerRemove, "processed", testID(1))
+	want(t, "files", files(t, dir), "a=two")
+}
+
 func TestQueryNeverTakesAMovingFileForProcessed(t *testing.T) {
 	in, _ := mustWithdrawnFile(t)
 	done := make(chan struct{})

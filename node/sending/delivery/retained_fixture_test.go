@@ -36,6 +36,9 @@ type fakeInbox struct {
 	queryErr  error // the response to each query
 	consumes  bool  // processes each file at once
 
+	uploadTime time.Duration // of each request with files
+	worker     *fakeWorker   // nil unless the inbox is a worker
+
 	offered []string // the names of all offers
 	queries int
 }
@@ -45,6 +48,9 @@ type fakeRow struct {
 	flagged   bool
 	digest    spool.Digest
 	state     spool.Processing
+
+	isBegun     bool
+	withdrawnAt time.Time // zero unless the file is withdrawn
 }
 
 func newRetainFixture(t *testing.T, mode fsm.Mode, collectors ...string) *retainFixture {
@@ -150,7 +156,7 @@ type retainLink struct {
 var errInboxDown = &link.Error{Outcome: link.Refused, Code: link.CodeUnreachable, Detail: "connection refused"}
 
 func (l *retainLink) Send(_ context.Context, offers []link.Offer) (results []spool.Result) {
-	time.Sleep(time.Millisecond)
+	time.Sleep(time.Millisecond + l.b.inbox(l.id).uploadTime)
 	l.b.change(l.id, func(in *fakeInbox) {
 		for _, o := range offers {
 			if n := len(results); n > 0 && o.InOrder && results[n-1].Err != nil {
@@ -158,6 +164,7 @@ func (l *retainLink) Send(_ context.Context, offers []link.Offer) (results []spo
 				continue
 			}
 			receipt, err := in.receive(o)
+			receipt.Load = in.load()
 			results = append(results, spool.Result{Receipt: receipt, Err: err})
 		}
 	})
@@ -258,8 +265,4 @@ func (*retainLink) Capabilities() link.Capabilities {
 func inBubble(t *testing.T, mode fsm.Mode, collectors []string, test func(*testing.T, *retainFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { test(t, newRetainFixture(t, mode, collectors...)) })
-}
-
-func (*retainLink) Act(context.Context, string, spool.WorkerAction, []string) (spool.WorkerReport, error) {
-	return spool.WorkerReport{}, &link.Error{Outcome: link.Refused, Code: link.CodeNotAcknowledged}
 }
