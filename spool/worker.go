@@ -5,10 +5,14 @@ import "time"
 // Load is what a worker reports to its senders about the files of all senders. A worker is an inbox whose unread files
 // their sender may withdraw.
 type Load struct {
-	// Unread counts the files that the consumer has not begun, and Running the files in their first attempt. A
-	// consumer other than 'each' is assumed to be running one file. Files that await a retry are in neither count.
+	// Unread counts the files in the inbox, and Running the attempts. A consumer other than 'each' is assumed to be
+	// running one of the files in the inbox. Version 0.10.0 counts only first attempts.
 	Unread, Running int
-	// Finished counts the files that have left both counts through the consumer. Only its changes have a meaning.
+	// Slots is the most attempts that the consumer runs at a time, or 0 if that is unknown. Those that are not running are free.
+	Slots int
+	// Retrying counts the files that await a retry and that [WorkerWithdrawRetries] can take, up to a few hundred.
+	Retrying int
+	// Finished counts the files that have left Unread and Running through the consumer. Only its changes have a meaning.
 	Finished int
 	State    ConsumerState
 	// StoppedFor is how long the State has been [ConsumerStopped].
@@ -36,9 +40,12 @@ const (
 	// WorkerWithdraw takes unread files out of the inbox, and keeps them. They return after [WithdrawalTime], unless
 	// the sender repeats the action.
 	WorkerWithdraw WorkerAction = "withdraw"
+	// WorkerWithdrawRetries is like WorkerWithdraw, and also takes the files that await a retry. Only a worker that has
+	// stated [Load.Retrying] is known to offer it.
+	WorkerWithdrawRetries WorkerAction = "withdraw-retries"
 	// WorkerRestore returns withdrawn files to the inbox, as possible duplicates.
 	WorkerRestore WorkerAction = "restore"
-	// WorkerRemove deletes and forgets unread and withdrawn files. Another collector must have them.
+	// WorkerRemove deletes and forgets the files that are withdrawn or can be. Another collector must have them.
 	WorkerRemove WorkerAction = "remove"
 )
 

@@ -105,11 +105,12 @@
 //
 // A collector with the option `worker` adds its [spool.Load] to responses with receipts. stopped is in seconds:
 //
-//	Relay-Worker: unread=12, running=1, finished=340, stopped=0, state=working
+//	Relay-Worker: unread=12, running=1, finished=340, stopped=0, state=working, slots=4, retrying=0
 //
-// It also accepts a query at /inspect, /withdraw, /restore and /remove, and first applies that [spool.WorkerAction]. The
-// response has Relay-Worker, and may have the states 6 withdrawn, 7 withdrawn-in-doubt and 8 output-pending. The body
-// of /inspect may be empty. Other collectors respond 405.
+// The last two members are absent if both are zero. A worker also accepts a query at /inspect, /withdraw,
+// /withdraw-retries, /restore and /remove, and first applies that [spool.WorkerAction]. The response has Relay-Worker,
+// and may have the states 6 withdrawn, 7 withdrawn-in-doubt and 8 output-pending. The body of /inspect may be empty.
+// Other collectors respond 405.
 //
 // # Taking over
 //

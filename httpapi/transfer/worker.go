@@ -18,11 +18,15 @@ import (
 const (
 	headerWorker = "Relay-Worker"
 	loadFormat   = "unread=%d, running=%d, finished=%d, stopped=%d, state=%s"
+	// slotsFormat follows loadFormat unless both values are zero. Version 0.10.0 ignores it.
+	slotsFormat = ", slots=%d, retrying=%d"
 	// maxStated keeps the sums of the counts and seconds that workers state from overflowing.
 	maxStated = 1 << 24
 )
 
-var workerActions = []spool.WorkerAction{spool.WorkerInspect, spool.WorkerWithdraw, spool.WorkerRestore, spool.WorkerRemove}
+var workerActions = []spool.WorkerAction{
+	spool.WorkerInspect, spool.WorkerWithdraw, spool.WorkerWithdrawRetries, spool.WorkerRestore, spool.WorkerRemove,
+}
 
 // Worker is an inbox whose unread files their sender may withdraw. Its methods must be safe for concurrent use.
 type Worker interface {
@@ -33,7 +37,11 @@ type Worker interface {
 }
 
 func formatLoad(l spool.Load) string {
-	return fmt.Sprintf(loadFormat, l.Unread, l.Running, l.Finished, l.StoppedFor/time.Second, l.State)
+	text := fmt.Sprintf(loadFormat, l.Unread, l.Running, l.Finished, l.StoppedFor/time.Second, l.State)
+	if l.Slots == 0 && l.Retrying == 0 {
+		return text
+	}
+	return text + fmt.Sprintf(slotsFormat, l.Slots, l.Retrying)
 }
 
 // loadOf returns the load in a response, or nil if it has no valid one.
@@ -46,9 +54,17 @@ func loadOf(resp *http.Response) *spool.Load {
 	var seconds int
 	var state string
 	_, err := fmt.Sscanf(text, loadFormat, &l.Unread, &l.Running, &l.Finished, &seconds, &state)
-	if err != nil || min(l.Unread, l.Running, seconds) < 0 {
+	if err != nil {
 		return nil
 	}
+	if i := strings.Index(text, ", slots="); i >= 0 {
+		_, err = fmt.Sscanf(text[i:], slotsFormat, &l.Slots, &l.Retrying)
+	}
+	if err != nil || min(l.Unread, l.Running, l.Slots, l.Retrying, seconds) < 0 {
+		return nil
+	}
+	l.Slots = min(l.Slots, maxStated)
+	l.Retrying = min(l.Retrying, maxStated)
 	l.Unread = min(l.Unread, maxStated)
 	l.Running = min(l.Running, maxStated)
 	l.StoppedFor = time.Duration(min(seconds, maxStated)) * time.Second

@@ -36,6 +36,23 @@ func TestLoadHeader(t *testing.T) {
 	}
 }
 
+func TestLoadHeaderWithSlots(t *testing.T) {
+	load := spool.Load{Running: 1, Slots: 8, Retrying: 2, State: spool.ConsumerWorking}
+	const text = "unread=0, running=1, finished=0, stopped=0, state=working, slots=8, retrying=2"
+	if got := formatLoad(load); got != text {
+		t.Errorf("got %q", got)
+	}
+	parse := func(text string) *spool.Load {
+		return loadOf(&http.Response{Header: http.Header{headerWorker: {text}}})
+	}
+	if got := parse(text + ", later=1"); got == nil || *got != load {
+		t.Errorf("got %+v", got)
+	}
+	if got := parse(strings.Replace(text, "8", "-8", 1)); got != nil {
+		t.Errorf("with negative slots: got %+v", got)
+	}
+}
+
 // brokenWorker cannot read its disk.
 type brokenWorker struct{}
 

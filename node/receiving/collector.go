@@ -76,6 +76,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,
 		Worker: c.Worker, Cluster: string(c.Cluster),
 		HasOutput: each.HasOutput,
+		Retries:   inbox.Retries{Find: each.FindRetry, Forget: each.ForgetRetries},
 		OpenDir:   in.openDir, // the inbox opens its path again before it publishes a file
 		CheckPath: func(hasUnread bool) error {
 			return in.cfg.Mounts.CheckReplacement(c.Spool, inbox.LedgerIDAt, hasUnread)

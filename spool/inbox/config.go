@@ -55,6 +55,8 @@ type Config struct {
 	Journal Journal
 	// HasOutput, if not nil, reports whether a pending file is [spool.ProcessingOutputPending].
 	HasOutput func(inbox disk.Dir, id spool.TrackingID) bool
+	// Retries, if not zero, lets senders withdraw the files that await another attempt of the consumer.
+	Retries Retries
 	// WasAway says that the collector has used another inbox since this one was last open. With
 	// AcknowledgeProcessed, Open then forgets the absent files, so that their senders deliver them again.
 	WasAway bool

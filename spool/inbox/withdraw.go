@@ -17,6 +17,21 @@ import (
 // errJournal is returned when the consumer's journal cannot be read. No file has changed, so the inbox stays available.
 var errJournal = errors.New("cannot determine which files the consumer has begun")
 
+// Retries gives a worker access to the files that its consumer has begun and will try again.
+type Retries struct {
+	// Find returns the current path of such a file below the inbox, or "" for any other file. The consumer must begin the
+	// next attempt by renaming that path.
+	Find func(inbox disk.Dir, publishedAs string, id spool.TrackingID) string
+	// Forget durably deletes the consumer's records of withdrawn files.
+	Forget func(inbox disk.Dir, ids []spool.TrackingID) error
+}
+
+// withdrawalScope says which files a withdrawal takes, and how they are flagged.
+type withdrawalScope struct {
+	readsInPlace bool // see Inbox.Act
+	takesRetries bool // also the files that wait in the consumer's journal
+}
+
 // Act applies a sender's action to the files that allow it, and returns the state of every file afterwards. The
 // change is durable. readsInPlace says that the consumer may work on a file while the file is in the inbox.
 //
@@ -34,8 +49,9 @@ func (in *Inbox) Act(action spool.WorkerAction, keys []string, readsInPlace bool
 		return nil, err
 	}
 	switch action {
-	case spool.WorkerWithdraw:
-		err = in.changeFiles(items, func(rows []row) error { return in.withdraw(rows, readsInPlace) })
+	case spool.WorkerWithdraw, spool.WorkerWithdrawRetries:
+		scope := withdrawalScope{readsInPlace: readsInPlace, takesRetries: action == spool.WorkerWithdrawRetries}
+		err = in.changeFiles(items, func(rows []row) error { return in.withdraw(rows, scope) })
 	case spool.WorkerRestore:
 		err = in.changeFiles(items, in.restore)
 	case spool.WorkerRemove:
@@ -45,7 +61,8 @@ func (in *Inbox) Act(action spool.WorkerAction, keys []string, readsInPlace bool
 		return nil, err
 	}
 	states, err := in.exactStates(keys)
-	if err == nil && action == spool.WorkerWithdraw && in.cfg.HasOutput != nil {
+	isWithdrawal := action == spool.WorkerWithdraw || action == spool.WorkerWithdrawRetries
+	if err == nil && isWithdrawal && in.cfg.HasOutput != nil {
 		in.markOutputs(keys, states)
 	}
 	return states, err
@@ -112,8 +129,8 @@ func (in *Inbox) changeFiles(keys []itemKey, change func([]row) error) error {
 	return errors.Join(err, refusal)
 }
 
-// withdraw takes the unread files among rows out of the inbox, and renews the earlier withdrawals.
-func (in *Inbox) withdraw(rows []row, readsInPlace bool) error {
+// withdraw takes the files among rows that wait for the consumer out of its reach, and renews the earlier withdrawals.
+func (in *Inbox) withdraw(rows []row, scope withdrawalScope) error {
 	files := make([]Taken, len(rows))
 	for i, r := range rows {
 		files[i] = Taken{Path: r.publishedAs, ID: r.key.trackingID()}
@@ -123,23 +140,50 @@ func (in *Inbox) withdraw(rows []row, readsInPlace bool) error {
 		return fmt.Errorf("%w: %w", errJournal, err)
 	}
 	var paths []string
+	var begun []spool.TrackingID
 	for i, r := range rows {
-		if state, isWithdrawn := in.withdrawals.stateOf(r.key); isWithdrawn {
-			in.withdrawals.put(r, state, in.cfg.seams.now())
-			continue
-		}
-		// The consumer has a record of an unread file if it has returned the file for a retry.
-		if isNewToConsumer := records[i].State == spool.ProcessingDone; !isNewToConsumer {
-			continue
-		}
-		isWithdrawn, err := in.withdrawOne(r, readsInPlace)
-		if err != nil {
-			return err
-		}
+		wasBegun := records[i].State != spool.ProcessingDone
+		state, isWithdrawn := in.withdrawals.stateOf(r.key)
 		if isWithdrawn {
-			paths = append(paths, r.publishedAs)
+			in.withdrawals.put(r, state, in.cfg.seams.now())
+		} else if path := in.locate(r, wasBegun, scope); path != "" {
+			isWithdrawn, err = in.withdrawOne(r, path, wasBegun || scope.readsInPlace)
+			if err != nil {
+				return err
+			}
+			if isWithdrawn {
+				paths = append(paths, path)
+			}
+		}
+		if isWithdrawn && wasBegun {
+			begun = append(begun, files[i].ID)
 		}
 	}
+	if err := in.syncWithdrawals(paths); err != nil {
+		return err
+	}
+	in.forgetRetries(begun)
+	return nil
+}
+
+// locate returns the path from which a file may be withdrawn, or "" if the file stays. wasBegun says that the consumer
+// has a record of the file.
+func (in *Inbox) locate(r row, wasBegun bool, scope withdrawalScope) string {
+	if !wasBegun {
+		return r.publishedAs
+	}
+	if in.cfg.Retries.Find == nil {
+		return ""
+	}
+	path := in.cfg.Retries.Find(in.dirs.root, r.publishedAs, r.key.trackingID())
+	if isPutBack := path == r.publishedAs; isPutBack || scope.takesRetries {
+		return path
+	}
+	return ""
+}
+
+// syncWithdrawals makes the renames from these paths to stage/ durable.
+func (in *Inbox) syncWithdrawals(paths []string) error {
 	if len(paths) == 0 {
 		return nil
 	}
@@ -149,14 +193,25 @@ func (in *Inbox) withdraw(rows []row, readsInPlace bool) error {
 	return disk.SyncRemovals(in.dirs.root.Dir, paths)
 }
 
-// withdrawOne renames a file to stage/ if it is still in the inbox. The rename decides the race with the consumer.
-func (in *Inbox) withdrawOne(r row, readsInPlace bool) (isWithdrawn bool, err error) {
-	tag, err := in.tags.tagAt(in.dirs.root, r.publishedAs, r.publishedAs)
+// forgetRetries must follow syncWithdrawals. A file that a power cut returned to the journal would look processed without
+// its record.
+func (in *Inbox) forgetRetries(ids []spool.TrackingID) {
+	if len(ids) == 0 || in.cfg.Retries.Forget == nil {
+		return
+	}
+	if err := in.cfg.Retries.Forget(in.dirs.root, ids); err != nil {
+		in.log.Warn("cannot remove the notes of withdrawn files, so `each` may log them as discarded", "files", len(ids), "err", err)
+	}
+}
+
+// withdrawOne renames a file to stage/ if it is still at path. The rename decides the race with the consumer.
+func (in *Inbox) withdrawOne(r row, path string, mayBeRead bool) (isWithdrawn bool, err error) {
+	tag, err := in.tags.tagAt(in.dirs.root, path, r.publishedAs)
 	if err != nil || spool.TrackingIDOf(tag) != r.key.trackingID() {
 		return false, err
 	}
 	name := r.key.stageName()
-	if err := in.dirs.root.Rename(r.publishedAs, in.dirs.stage, name); err != nil {
+	if err := in.dirs.root.Rename(path, in.dirs.stage, name); err != nil {
 		if _, statErr := in.dirs.stage.Stat(name); !errors.Is(statErr, fs.ErrNotExist) {
 			return false, err
 		}
@@ -170,11 +225,13 @@ func (in *Inbox) withdrawOne(r row, readsInPlace bool) (isWithdrawn bool, err er
 		return false, in.dirs.root.Put(in.dirs.stage, name, r.publishedAs, false)
 	}
 	state := spool.ProcessingWithdrawn
-	if readsInPlace || spool.PossibleDuplicate(tag) {
+	if mayBeRead || spool.PossibleDuplicate(tag) {
 		state = spool.ProcessingWithdrawnInDoubt
 	}
 	in.withdrawals.put(r, state, in.cfg.seams.now())
-	in.counts.withdrawn.Add(1)
+	if wasUnread := path == r.publishedAs; wasUnread {
+		in.counts.withdrawn.Add(1)
+	}
 	_ = in.withStageFile(r, in.flagAsDuplicate) // only for an earlier release; restoreOne repeats it
 	return true, nil
 }
@@ -259,10 +316,10 @@ func (in *Inbox) restoreOverdue() {
 	}
 }
 
-// removeUnread deletes the unread and withdrawn files among rows. The rows go first, because a row without a file
-// means that the file is processed.
+// removeUnread deletes the files among rows that are withdrawn or can be. The rows go first, because a row without a
+// file means that the file is processed.
 func (in *Inbox) removeUnread(rows []row, readsInPlace bool) error {
-	if err := in.withdraw(rows, readsInPlace); err != nil {
+	if err := in.withdraw(rows, withdrawalScope{readsInPlace: readsInPlace, takesRetries: true}); err != nil {
 		return err
 	}
 	var keys []itemKey

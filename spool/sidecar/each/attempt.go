@@ -48,7 +48,9 @@ type Result struct {
 	lastLine      string          // of a failed command
 	changed       *Dead           // the dead letter, if the command has changed its input
 	isUndecided   bool            // see verdictUndecided
-	isFirst       bool            // the file came from the inbox, and not from a backoff
+	arrived       time.Time       // see input.arrived
+	began         time.Time
+	isTempFailure bool            // see verdictTempFailure
 	isCheck       bool            // the result of Destination.Check, not of an attempt
 	isDropped     bool            // the output was empty, and nothing was published
 	droppedEmpty  bool            // the input and the output were empty, and nothing was published
@@ -100,7 +102,7 @@ func (r *runner) attempt(in *input) Result {
 	in.task = r.tracker.Begin(in.path, r.cfg.Timeout)
 	defer in.task.End()
 	began := time.Now()
-	res := Result{Name: in.path, Attempt: in.try, isFirst: !in.arrived.IsZero()}
+	res := Result{Name: in.path, Attempt: in.try, arrived: in.arrived, began: began}
 	log := &commandLog{}
 	var v verdict
 	var end commandResult
@@ -120,6 +122,7 @@ func (r *runner) attempt(in *input) Result {
 			r.finder.Signal()
 		}
 	}
+	res.isTempFailure = v == verdictTempFailure
 	res.TookS = time.Since(began).Seconds()
 	if end.err != nil {
 		res.lastLine = log.lastLine()

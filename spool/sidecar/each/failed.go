@@ -183,6 +183,12 @@ func (u *failedFiles) record(res Result) (s suspicion, changed bool) {
 	return s, true
 }
 
+func (u *failedFiles) paths() []string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.Collect(maps.Keys(u.files))
+}
+
 // forgetAll forgets the files, and reports whether there were any.
 func (u *failedFiles) forgetAll() (changed bool) {
 	u.mu.Lock()

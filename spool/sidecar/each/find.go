@@ -104,28 +104,33 @@ func visitInput(parent disk.Dir, e disk.Entry, visit func(disk.Dir, string)) err
 // directory in try/.
 func eachAttemptDir(each disk.Dir, visit func(disk.Dir, slot) error) error {
 	for _, name := range []string{tryDir, laterDir} {
-		dir, err := each.Sub(name, false)
-		if err != nil {
-			return err
-		}
-		err = disk.Each(dir, func(e disk.Entry) error {
-			s, ok := parseSlot(e.Name)
+		err := eachSub(each, name, func(entry string, sub disk.Dir) error {
+			s, ok := parseSlot(entry)
 			if !ok {
 				s = slot{}
-				s.tries, _ = strconv.Atoi(e.Name) // an entry of try/
+				s.tries, _ = strconv.Atoi(entry) // an entry of try/
 			}
-			sub, err := dir.Sub(e.Name, false)
-			if errors.Is(err, fs.ErrNotExist) { // it was empty and has been removed
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			return errors.Join(visit(sub, s), sub.Close())
+			return visit(sub, s)
 		})
-		if err = errors.Join(err, dir.Close()); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// eachSub visits the subdirectories of try/ or later/.
+func eachSub(each disk.Dir, name string, visit func(entry string, sub disk.Dir) error) error {
+	return withSub(each, name, func(dir disk.Dir) error {
+		return disk.Each(dir, func(e disk.Entry) error {
+			if !e.Type.IsDir() {
+				return nil
+			}
+			sub, err := dir.Sub(e.Name, false)
+			if err != nil {
+				return ignoreMissing(err) // it was empty and has been removed
+			}
+			return errors.Join(visit(e.Name, sub), sub.Close())
+		})
+	})
 }

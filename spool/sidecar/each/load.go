@@ -3,6 +3,7 @@ package each
 import (
 	"errors"
 	"io/fs"
+	"math"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -10,12 +11,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
-// failingStreak is the number of files that must fail in a row before the runner, and not the files, seems at fault.
-const failingStreak = 3
+const (
+	// failingStreak is the number of failures in a row after which the runner, and not the files, seems at fault.
+	failingStreak = 3
+	// maxCountedRetries bounds the cost of a load. A sender moves no more files at a time.
+	maxCountedRetries = 256
+)
 
-// Streak counts the files whose first attempts have failed since the runner's start or its last success.
+// Streak counts the failures since the runner's start or its last success. It leaves out the retries that use up an
+// attempt, because a single poison file causes several of those.
 type Streak struct {
 	Files   int       `json:"files"`
+	Pauses  int       `json:"pauses,omitempty"`  // one more than the failed trials, once the runner is failing
 	TrialAt time.Time `json:"trial_at,omitzero"` // when a failing runner asks for another file
 }
 
@@ -26,15 +33,24 @@ func (s *Streak) record(res Result) (isUrgent bool) {
 		*s = Streak{}
 		return isUrgent
 	}
-	if res.Outcome == PutBack || !res.isFirst {
+	isFirst := !res.arrived.IsZero()
+	counts := isFirst || res.isTempFailure
+	if res.Outcome == PutBack || !counts {
 		return false
 	}
 	s.Files++
-	if s.Files < failingStreak {
+	if s.Files != failingStreak && !s.isTrial(res) {
 		return false
 	}
-	s.TrialAt = time.Now().Add(retry.FailingWorker.Delay(s.Files-failingStreak+1, nil))
+	s.Pauses++
+	s.TrialAt = time.Now().Add(retry.FailingWorker.Delay(s.Pauses, nil))
 	return true
+}
+
+// isTrial reports whether an attempt was for a file that the runner got after its pause. The rest of the batch that has
+// caused the pause says nothing new about the runner.
+func (s Streak) isTrial(res Result) bool {
+	return s.Pauses > 0 && !res.arrived.Before(s.TrialAt) && !res.began.Before(s.TrialAt)
 }
 
 func (s Streak) state() spool.ConsumerState {
@@ -47,8 +63,8 @@ func (s Streak) state() spool.ConsumerState {
 	return spool.ConsumerOnTrial
 }
 
-// Load returns Running and State of a worker's load. isServed is false if the inbox has another kind of consumer. Its
-// cost does not depend on the number of files that wait.
+// Load returns Running, Slots, Retrying and State of a worker's load. isServed is false if the inbox has another kind of
+// consumer. Its cost does not depend on the number of files that wait.
 func (w *Watch) Load() (load spool.Load, isServed bool, err error) {
 	serving, err := w.Serving()
 	if err != nil || (!serving.IsRunning && !serving.IsExpected) {
@@ -59,7 +75,14 @@ func (w *Watch) Load() (load spool.Load, isServed bool, err error) {
 		return load, false, err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
-	load.Running, err = countFirstAttempts(d.each)
+	load.Slots = serving.Slots
+	load.Running, err = countInputs(d.each, tryDir, math.MaxInt)
+	if err != nil {
+		return load, false, err
+	}
+	if !keepsOrder(d.each) {
+		load.Retrying, err = countInputs(d.each, laterDir, maxCountedRetries)
+	}
 	if err != nil {
 		return load, false, err
 	}
@@ -75,26 +98,34 @@ func (w *Watch) Load() (load spool.Load, isServed bool, err error) {
 	return load, true, err
 }
 
-func countFirstAttempts(each disk.Dir) (n int, err error) {
-	err = withSub(each, tryDir, func(tries disk.Dir) error {
-		return withSub(tries, "1", func(first disk.Dir) error {
-			return disk.Each(first, func(e disk.Entry) error {
-				if !isAttemptRecord(e) {
-					n++
-				}
-				return nil
-			})
-		})
-	})
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
+// countInputs counts the inputs in the subdirectories of try/ or later/, up to a limit.
+func countInputs(each disk.Dir, name string, limit int) (n int, err error) {
+	count := func(e disk.Entry) error {
+		if !isAttemptRecord(e) {
+			n++
+		}
+		if n == limit {
+			return fs.SkipAll
+		}
+		return nil
 	}
-	return n, err
+	err = eachSub(each, name, func(_ string, sub disk.Dir) error { return disk.Each(sub, count) })
+	if errors.Is(err, fs.SkipAll) {
+		return n, nil
+	}
+	return n, ignoreMissing(err) // the runner may be starting
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }
 
 // HasOutput reports whether a pending file has succeeded, and only waits for its output to leave the outbox.
 func HasOutput(inbox disk.Dir, id spool.TrackingID) bool {
-	notes, err := disk.NewTree(inbox).OpenDir(relayDir + "/" + journalDir + "/" + notesDir)
+	notes, err := disk.NewTree(inbox).OpenDir(journalPath + "/" + notesDir)
 	if err != nil {
 		return false // States reports a journal that cannot be read
 	}

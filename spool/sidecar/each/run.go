@@ -63,6 +63,7 @@ type runner struct {
 	check        checkState         // of cfg.To
 	login        *sidecar.LoginWait // set during the wait after a rejected login
 	reconcileAt  time.Time          // when the notes are next compared with the files
+	notesSeen    disk.Stat          // notes/ at the last search for withdrawn files
 	refills      refills
 	tally        *tallyWriter
 
@@ -156,6 +157,7 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 		return nil, errors.Join(err, s.close())
 	}
 	r.tally = newTallyWriter(s.each, cfg.Out, r.failed)
+	r.tally.tally.Slots = cfg.Parallel
 	r.writeTally()
 	r.tracker, err = sidecar.Track(s.each)
 	if err != nil {
@@ -259,6 +261,7 @@ func (r *runner) loop() error {
 			if err := r.checkInbox(); err != nil {
 				return err
 			}
+			r.forgetWithdrawn()
 			r.writeTally()
 		}
 	}

@@ -22,6 +22,7 @@ type Tally struct {
 	Finished   int64  `json:"finished"`              // the inputs that have succeeded
 	LastFailed bool   `json:"last_failed,omitempty"` // the latest attempt has failed
 	Streak     Streak `json:"streak,omitzero"`
+	Slots      int    `json:"slots,omitempty"` // Config.Parallel; a runner of version 0.10.0 does not state it
 	// HasEnded is set if the last runner was no service, and has ended on request. It may be scheduled to run again.
 	HasEnded bool `json:"has_ended,omitempty"`
 	// Oldest is the hash of the input that arrived first, and Arrived is when it did. The rename out of the inbox
@@ -140,6 +141,9 @@ func (t *tallyWriter) record(res Result) {
 		delete(t.arrivals, res.Name)
 	}
 }
+
+// forget records that an input has left the journal without an attempt.
+func (t *tallyWriter) forget(path string) { delete(t.arrivals, path) }
 
 // forgetInputs records that the journal has no input.
 func (t *tallyWriter) forgetInputs() { clear(t.arrivals) }

@@ -1,0 +1,128 @@
+package each
+
+import (
+	"errors"
+	"io/fs"
+	"path"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// The node of a worker may withdraw an input between two attempts, by renaming it out of later/ or the inbox. The runner
+// begins an attempt with a rename too, so only one of the two gets the file. The node then removes the input's note.
+
+const journalPath = relayDir + "/" + journalDir
+
+// FindRetry returns the path below an inbox of a file that awaits another attempt, or "" if the file is running, done or
+// dead. That is the file's own path if the runner has put the file back. The files of an ordered runner are never found,
+// because they hold back their successors.
+func FindRetry(inbox disk.Dir, file string, id spool.TrackingID) (found string) {
+	tree := disk.NewTree(inbox)
+	hasFile := func(at string) bool {
+		tag, _ := readTag(tree, at) // an unreadable file stays
+		return spool.TrackingIDOf(tag) == id
+	}
+	each, err := tree.OpenDir(journalPath)
+	if err != nil {
+		return "" // States reports a journal that cannot be read
+	}
+	defer func() { _ = each.Close() }() // only read
+	if !hasPendingNote(each, id) || keepsOrder(each) {
+		return ""
+	}
+	if hasFile(file) {
+		return file
+	}
+	_ = eachSub(each, laterDir, func(slot string, _ disk.Dir) error { // after an error, the file stays
+		if at := path.Join(journalPath, laterDir, slot, slotPath(file)); hasFile(at) {
+			found = at
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found
+}
+
+func hasPendingNote(each disk.Dir, id spool.TrackingID) bool {
+	var n note
+	err := withSub(each, notesDir, func(notes disk.Dir) (err error) {
+		n, err = readNote(notes, string(id))
+		return err
+	})
+	return err == nil && n.kind == notePending
+}
+
+// keepsOrder reports whether the last runner may have been ordered.
+func keepsOrder(each disk.Dir) bool {
+	_, err := each.Stat(orderedFile)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// ForgetRetries durably removes the notes of files that the node has durably withdrawn. The runner would otherwise report
+// them as discarded.
+func ForgetRetries(inbox disk.Dir, ids []spool.TrackingID) (err error) {
+	notes, err := disk.NewTree(inbox).OpenDir(journalPath + "/" + notesDir)
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	defer func() { err = errors.Join(err, notes.Close()) }()
+	for _, id := range ids {
+		if err := disk.RemoveIfExists(notes, string(id)); err != nil {
+			return err
+		}
+	}
+	return notes.Sync()
+}
+
+// forgetWithdrawn ends the reports on the failed files that have left the journal. It lists later/ only if a note may have
+// been removed since the last call.
+func (r *runner) forgetWithdrawn() {
+	notes, err := r.store.notes.Self()
+	if err != nil || notes.Same(r.notesSeen) {
+		return
+	}
+	r.notesSeen = unlessRecent(notes)
+	gone, err := r.store.missingOf(r.failed.paths())
+	if err != nil || len(gone) == 0 { // claimDue reports a directory that cannot be read
+		return
+	}
+	for _, name := range gone {
+		r.failed.record(Result{Name: name, Outcome: Gone})
+		r.tally.forget(name)
+	}
+	r.writeRetryStatus()
+}
+
+// missingOf returns the paths that have neither an attempt nor a file in later/. No file may be claimed meanwhile.
+func (s *store) missingOf(paths []string) (missing []string, err error) {
+	byEntry := map[string]string{}
+	for _, p := range paths {
+		byEntry[slotEntry(p)] = p
+	}
+	s.mu.Lock()
+	for attempt := range s.busy { // first, because an attempt moves its file to later/ before it ends
+		delete(byEntry, slotEntry(attempt.path))
+	}
+	s.mu.Unlock()
+	if len(byEntry) == 0 {
+		return nil, nil
+	}
+	err = eachSub(s.each, laterDir, func(_ string, slot disk.Dir) error {
+		return disk.Each(slot, func(e disk.Entry) error {
+			delete(byEntry, e.Name)
+			return nil
+		})
+	})
+	for _, p := range byEntry {
+		missing = append(missing, p)
+	}
+	return missing, err
+}
+
+// slotEntry returns the entry of a slot that is or contains the file with this path.
+func slotEntry(path string) string {
+	entry, _, _ := strings.Cut(slotPath(path), "/")
+	return entry
+}
