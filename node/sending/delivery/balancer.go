@@ -23,7 +23,9 @@ type balancer struct {
 	wake     chan struct{} // capacity 1: a poll or a move has ended, or a sleeping balancer has work
 	isAsleep atomic.Bool   // no timer will wake the loop
 
-	logged map[*queue]balance.State // the last state for which the log has a donor's moves; only the loop uses it
+	slotsAskedAt atomic.Pointer[time.Time] // the last call of Uploader.FreeSlots, or nil
+
+	logged map[*worker]string // the last cause for which the log has a donor's moves; only the loop uses it
 }
 
 // clusterView is a copy of what the router knows about a cluster.
@@ -31,7 +33,8 @@ type clusterView struct {
 	listed, known []*queue
 	isLocal       map[fsm.CollectorID]bool
 	isModeOne     bool
-	hasPooled     bool // files wait in the pool
+	pooled        int  // files in the pool
+	hasPooled     bool // also if the pool has not counted its files yet
 	failoverAfter time.Duration
 }
 
@@ -39,11 +42,34 @@ func (u *Uploader) clusterView(name fsm.ClusterName) clusterView {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r := &u.router
-	cl, p := r.Table.Clusters[name], r.pools[name]
-	return clusterView{
-		listed: r.listed[name], known: r.known[name], isLocal: r.RetainingHere, isModeOne: cl.Mode == fsm.ModeOne,
-		hasPooled: p != nil && !p.files.Empty(), failoverAfter: patience(failoverAfterOf(cl)),
+	cl := r.Table.Clusters[name]
+	view := clusterView{
+		listed:        r.listed[name],
+		known:         r.known[name],
+		isLocal:       r.RetainingHere,
+		isModeOne:     cl.Mode == fsm.ModeOne,
+		failoverAfter: patience(failoverAfterOf(cl)),
 	}
+	if p := r.pools[name]; p != nil {
+		view.pooled = p.files.Len()
+		view.hasPooled = !p.files.Empty()
+	}
+	return view
+}
+
+// views returns a view of each listed worker. hasPending says that a consumer may still finish a file of this outbox.
+func (cl clusterView) views(now time.Time) (views []workerView, hasPending bool) {
+	held := map[*queue]int{}
+	for _, q := range cl.known {
+		q.countPendingFiles(held)
+	}
+	views = make([]workerView, len(cl.listed))
+	for i, q := range cl.listed {
+		views[i] = q.worker.view(now)
+		views[i].IsLocal = cl.isLocal[q.id]
+		views[i].held = held[q]
+	}
+	return views, len(held) > 0
 }
 
 // wakeBalancer wakes the balancer of a cluster that has a worker, and first starts it if needed.
@@ -52,7 +78,7 @@ func (u *Uploader) wakeBalancer(cluster fsm.ClusterName) {
 	defer u.mu.Unlock()
 	switch b := u.router.balancers[cluster]; {
 	case b == nil && !u.router.ordered && u.ctx.Err() == nil:
-		b = &balancer{env: &u.environment, uploader: u, cluster: cluster, wake: make(chan struct{}, 1), logged: map[*queue]balance.State{}}
+		b = &balancer{env: &u.environment, uploader: u, cluster: cluster, wake: make(chan struct{}, 1), logged: map[*worker]string{}}
 		u.router.balancers[cluster] = b
 		u.wg.Go(b.loop)
 	case b != nil && b.isAsleep.Load():
@@ -86,13 +112,9 @@ func (b *balancer) loop() {
 // step starts the polls and moves that are due. It returns the time of the next step, or zero if there is no work.
 func (b *balancer) step(now time.Time) (next time.Time) {
 	cl := b.uploader.clusterView(b.cluster)
-	views := make([]workerView, len(cl.listed))
-	for i, q := range cl.listed {
-		views[i] = q.worker.view(now)
-		views[i].IsLocal = cl.isLocal[q.id]
-	}
+	views, hasPending := cl.views(now)
 	mayAsk := b.env.acceptsWork() && !b.env.period.Load().closed
-	isActive := mayAsk && cl.needsBalancing(views, now)
+	isActive := mayAsk && b.needsLoads(cl, views, hasPending, now)
 	isBusy := slices.ContainsFunc(views, func(v workerView) bool { return v.Unfinished() > 0 })
 	if isActive {
 		next = now.Add(shareWait)
@@ -114,22 +136,27 @@ func (b *balancer) step(now time.Time) (next time.Time) {
 	return next
 }
 
-// needsBalancing reports whether the sender has a choice of workers, and files for which it matters. An outbox with
-// max_age retains no files, but needs the loads while it sends.
-func (cl clusterView) needsBalancing(views []workerView, now time.Time) bool {
+// needsLoads reports whether the sender has a choice of workers and files for which it matters, or files that wait for a
+// free slot. An outbox with max_age retains no files, but needs the loads while it sends.
+func (b *balancer) needsLoads(cl clusterView, views []workerView, hasPending bool, now time.Time) bool {
 	hasWorker := slices.ContainsFunc(views, func(v workerView) bool { return v.kind == kindWorker })
-	if !cl.isModeOne || !hasWorker || len(views) < 2 {
+	if !cl.isModeOne || !hasWorker {
 		return false
 	}
+	if at := b.slotsAskedAt.Load(); at != nil && now.Sub(*at) < slotsInterest {
+		return true
+	}
 	isSending := slices.ContainsFunc(views, func(v workerView) bool { return now.Sub(v.lastReceipt) < shareWait })
-	return isSending || cl.hasPooled || slices.ContainsFunc(cl.known, (*queue).hasPendingFiles)
+	hasFiles := isSending || cl.hasPooled || hasPending
+	return hasFiles && len(views) > 1
 }
 
 // startMoves starts at most one move for each taker.
 func (b *balancer) startMoves(cl clusterView, views []workerView) {
 	workers := workersForMoves(views)
-	isExhausted := make([]bool, len(workers)) // the donor has no file that this sender can move
-	for i, taker := range cl.listed {
+	advanceTurns(cl.listed, workers)
+	for _, i := range balance.Takers(workers) {
+		taker := cl.listed[i].worker
 		if workers[i].State == balance.Working {
 			delete(b.logged, taker)
 		}
@@ -137,19 +164,23 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 			continue
 		}
 		for _, offer := range balance.Offers(workers, i, cl.failoverAfter) {
-			if isExhausted[offer.Donor] {
+			if views[offer.Donor].held == 0 {
 				continue
 			}
-			donor := &workers[offer.Donor]
-			m := reserveMove(cl.known, cl.listed[offer.Donor], donor.State, offer.Files)
+			plan := movePlan{
+				donor: cl.listed[offer.Donor].worker,
+				taker: taker,
+				from:  workers[offer.Donor],
+				reach: offer.Reach,
+			}
+			m := reserveMove(cl.known, plan, offer.Files)
 			if m == nil {
-				isExhausted[offer.Donor] = true
 				continue
 			}
-			donor.Unread = max(0, donor.Unread-len(m.files))
+			workers[offer.Donor].Unread = max(0, plan.from.Unread-len(m.files))
 			workers[i].Unsent += len(m.files)
 			b.logOnce(m)
-			m.start(taker.worker, cl.failoverAfter, b.signal)
+			m.start(cl.failoverAfter, b.signal)
 			break
 		}
 	}
@@ -166,6 +197,10 @@ func workersForMoves(views []workerView) []balance.Worker {
 				return !other.respondingSince.IsZero() && !other.respondingSince.After(v.lastSilence)
 			})
 		}
+		if v.State == balance.Lost || v.State == balance.Abandoned { // its load still has the files that have moved
+			workers[i].Unread = v.held
+			workers[i].Running = 0
+		}
 		if !isReliable {
 			workers[i].State = balance.Unsure
 		}
@@ -173,21 +208,39 @@ func workersForMoves(views []workerView) []balance.Worker {
 	return workers
 }
 
-// logOnce logs the first move from a worker that does not work.
-func (b *balancer) logOnce(m *move) {
-	donor := m.holder.to
-	if m.donorState <= balance.OnTrial || b.logged[donor] == m.donorState {
-		return
+// advanceTurns sets the delay of each worker.
+func advanceTurns(listed []*queue, workers []balance.Worker) {
+	var pool balance.Progress
+	progress := make([]balance.Progress, len(workers))
+	for i, q := range listed {
+		progress[i] = balance.Progress{Finished: q.worker.takeFinished(), Unfinished: workers[i].Unfinished()}
+		pool.Finished += progress[i].Finished
+		pool.Unfinished += progress[i].Unfinished
 	}
-	b.logged[donor] = m.donorState
-	b.env.cfg.Logger.Info("giving the files of a worker to the other workers", "cluster", b.cluster, "worker", m.donorName, "cause", m.reason())
+	for i, q := range listed {
+		workers[i].Delay = q.worker.advanceTurn(workers[i].State, progress[i], pool)
+	}
 }
 
-// hasPendingFiles reports whether the queue retains files that a consumer may still finish.
-func (q *queue) hasPendingFiles() bool {
+// logOnce logs the first move from a worker that does not work.
+func (b *balancer) logOnce(m *move) {
+	cause := m.fault()
+	if cause == "" || b.logged[m.donor] == cause {
+		return
+	}
+	b.logged[m.donor] = cause
+	b.env.cfg.Logger.Info("giving the files of a worker to the other workers", "cluster", b.cluster, "worker", m.donorName, "cause", cause)
+}
+
+// countPendingFiles adds the retained files that a consumer may still finish to the counts of their holders' queues.
+func (q *queue) countPendingFiles(counts map[*queue]int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return slices.ContainsFunc(q.retention.holders, func(h *holder) bool { return len(h.files) > h.failed })
+	for _, h := range q.retention.holders {
+		if pending := len(h.files) - h.failed; pending > 0 {
+			counts[h.to] += pending
+		}
+	}
 }
 
 // dealsWithWorker reports whether the queue's collector or one of its holders is a worker.

@@ -46,6 +46,7 @@ type holding struct {
 	unstored    unstored
 	immovable   immovable
 	failedMoves failedMoves
+	attempts    attempts // of the collector, as of the last move from it
 
 	query    *query          // the query whose response is awaited, or nil
 	leads    []*retainedFile // the files whose state the last query has changed, oldest first
@@ -65,7 +66,8 @@ type retainedFile struct {
 
 	isMoving bool // a move has reserved the file, so responses about it are ignored
 	binding  binding
-	moves    uint8 // between workers, up to maxMoves
+	travels  travels
+	stalls   *stalls // nil unless the file has moved while it was stalled
 }
 
 func newRetainedFiles(retained []outbox.RetainedFile) []*retainedFile {
@@ -186,6 +188,7 @@ func (h *holder) remove(f *retainedFile) {
 func (h *holder) setState(f *retainedFile, p spool.Processing) {
 	if f.state().State == spool.ProcessingFailed {
 		h.failed--
+		f.binding = unbound // an operator may have returned the dead letter to the inbox
 	}
 	f.processing = unique.Make(p)
 	switch {

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,14 +17,12 @@ import (
 // move takes retained files from one worker to another. The files stay in their queue. It runs in its own goroutine.
 // balance/DESIGN.md has the protocol and its crash table.
 type move struct {
-	env        *environment
-	queue      *queue  // retains the files
-	holder     *holder // lists the files that the donor has
-	donor      *worker
-	donorState balance.State
-	donorName  message.Text
-	taker      *worker
-	files      []*movingFile // oldest first
+	movePlan
+	env       *environment
+	queue     *queue  // retains the files
+	holder    *holder // lists the files that the donor has
+	donorName message.Text
+	files     []*movingFile // oldest first
 }
 
 // movingFile is one file of a move. It is in doubt if the taker may have published it.
@@ -36,10 +35,10 @@ type movingFile struct {
 	hasArrived     bool // the taker has issued a receipt
 }
 
-// start runs the move, and calls onProgress if a file has arrived. Close waits for a move as for a request.
-func (m *move) start(taker *worker, failoverAfter time.Duration, onProgress func()) {
-	m.taker = taker
-	taker.setIncoming(len(m.files))
+// start runs the move, and calls onProgress if a file has arrived or was found to be bound. Close waits for a move as for
+// a request.
+func (m *move) start(failoverAfter time.Duration, onProgress func()) {
+	m.taker.setIncoming(len(m.files))
 	m.env.requests.Add(1)
 	m.env.spawn(func() {
 		defer m.env.requests.Add(-1)
@@ -48,7 +47,8 @@ func (m *move) start(taker *worker, failoverAfter time.Duration, onProgress func
 		stopRenewing := m.keepWithdrawn()
 		m.deliver(leaving, failoverAfter)
 		stopRenewing()
-		if anyArrived := m.finish(); anyArrived {
+		m.finish()
+		if slices.ContainsFunc(m.files, func(f *movingFile) bool { return f.hasArrived || !m.overcomes(f.binding) }) {
 			onProgress()
 		}
 	})
@@ -56,13 +56,13 @@ func (m *move) start(taker *worker, failoverAfter time.Duration, onProgress func
 
 // withdraw asks a donor that responds to withdraw the files. It returns the files that may go to the taker.
 func (m *move) withdraw() (leaving []*movingFile) {
-	if m.donorState == balance.Lost {
+	if m.from.State == balance.Lost {
 		for _, f := range m.files {
 			f.duplicate = true
 		}
 		return m.files
 	}
-	states, err := m.donor.act(spool.WorkerWithdraw, keysOf(m.idsAt(m.donor, func(*movingFile) bool { return true })))
+	states, err := m.donor.act(m.action(), keysOf(m.idsAt(m.donor, func(*movingFile) bool { return true })))
 	if err != nil {
 		for _, f := range m.files {
 			f.mayBeWithdrawn = true
@@ -74,7 +74,7 @@ func (m *move) withdraw() (leaving []*movingFile) {
 		f.mayBeWithdrawn = state.Withdrawn()
 		f.duplicate = state != spool.ProcessingWithdrawn
 		f.binding = bindingOf(state)
-		if f.binding <= reachOf(m.donorState) {
+		if m.overcomes(f.binding) {
 			leaving = append(leaving, f)
 		}
 	}
@@ -178,18 +178,17 @@ func preventsMove(e *link.Error) bool {
 	return e.Code == link.CodeSource || (e.FileSpecific() && e.Code != link.CodeUnderWay)
 }
 
-// finish leaves each file with one worker, and reports whether any file has arrived at the taker.
-func (m *move) finish() (anyArrived bool) {
+// finish leaves each file with one worker.
+func (m *move) finish() {
 	arrived := m.idsAt(m.donor, func(f *movingFile) bool { return f.hasArrived })
 	m.donor.addFollowUps(spool.WorkerRemove, arrived)
 	m.donor.addFollowUps(spool.WorkerRestore, m.idsAt(m.donor, func(f *movingFile) bool { return !f.hasArrived && f.mayBeWithdrawn }))
 	m.taker.addFollowUps(spool.WorkerRemove, m.idsAt(m.taker, func(f *movingFile) bool { return !f.hasArrived && f.inDoubt() }))
 	m.queue.endMove(m)
 	m.taker.setIncoming(0)
-	if m.donorState != balance.Lost {
+	if m.from.State != balance.Lost {
 		m.donor.sendFollowUps()
 	}
-	return len(arrived) > 0
 }
 
 // idsAt returns the ids under which a worker knows the selected files.
@@ -200,21 +199,6 @@ func (m *move) idsAt(w *worker, selects func(*movingFile) bool) (ids []spool.ID)
 		}
 	}
 	return ids
-}
-
-// reason explains the move to an operator.
-func (m *move) reason() string {
-	switch m.donorState {
-	case balance.Stopped, balance.Abandoned:
-		return "the worker's `each` is not running"
-	case balance.Lost:
-		return "the worker does not respond"
-	case balance.Draining:
-		return "the worker is draining"
-	case balance.Failing:
-		return "the worker's `each` is failing"
-	}
-	return "another worker could begin it sooner"
 }
 
 func filesOf(moving []*movingFile) []*file {

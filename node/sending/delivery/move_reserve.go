@@ -4,30 +4,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // This file holds the part of a move that needs the mutex of the queue that retains the files: its start and its end.
 
-const (
-	// maxMoves is how often a file leaves a working donor. A file that every consumer skips would otherwise circle forever.
-	maxMoves = 6
-	// maxMoveBytes ends a batch of files, so that no file stays withdrawn behind a long transfer.
-	maxMoveBytes = 16 << 20
-)
-
-// binding says how firmly a retained file belongs to its holder.
-type binding uint8
-
-const (
-	unbound        binding = iota // the file may be unread
-	boundByStart                  // the consumer has begun the file
-	boundByOutput                 // the consumer is done with the file, but its output may still be on the holder's machine
-	boundByFailure                // a move has failed because of the file itself; see failedMoves
-)
+// maxMoveBytes ends a batch of files, so that no file stays withdrawn behind a long transfer.
+const maxMoveBytes = 16 << 20
 
 // failedMoves delays the files of a holder that are boundByFailure. They must not keep the other files from moving, but
 // another taker or a repair may help them.
@@ -54,44 +38,37 @@ func (h *holder) retryFailedMoves(now time.Time) {
 		return
 	}
 	h.failedMoves.retryAt = time.Time{}
+	h.unbind(boundByFailure)
+}
+
+// recheckBegun lets a move ask for the begun files again, if the donor's attempts have changed since the last move.
+func (h *holder) recheckBegun(current attempts) {
+	if current != h.attempts && h.moving == 0 {
+		h.attempts = current
+		h.unbind(boundByStart)
+	}
+}
+
+func (h *holder) unbind(b binding) {
 	for _, f := range h.files {
-		if f.binding == boundByFailure {
+		if f.binding == b {
 			f.binding = unbound
 		}
 	}
 }
 
-// reachOf returns the firmest binding that a move from a donor in this state overcomes.
-func reachOf(donor balance.State) binding {
-	switch donor {
-	case balance.Lost:
-		return boundByOutput
-	case balance.Abandoned:
-		return boundByStart
-	}
-	return unbound
-}
-
-// mayLeave reports whether a move may include the file.
-func (f *retainedFile) mayLeave(donor balance.State) bool {
-	if f.isMoving || f.binding > reachOf(donor) || f.Fixed() {
-		return false
-	}
-	isCircling := donor == balance.Working && f.moves >= maxMoves
-	return !isCircling && f.state().State != spool.ProcessingFailed
-}
-
 // reserveMove reserves up to n files that a donor holds for one of the queues. It returns nil if there are none. The
 // files of the donor's own queue go first, because the others have moved before.
-func reserveMove(queues []*queue, donor *queue, state balance.State, n int) *move {
-	if m := donor.reserveMove(donor, state, n); m != nil {
+func reserveMove(queues []*queue, plan movePlan, n int) *move {
+	own := plan.donor.queue
+	if m := own.reserveMove(plan, n); m != nil {
 		return m
 	}
 	for _, q := range queues {
-		if q == donor {
+		if q == own {
 			continue
 		}
-		if m := q.reserveMove(donor, state, n); m != nil {
+		if m := q.reserveMove(plan, n); m != nil {
 			return m
 		}
 	}
@@ -100,22 +77,23 @@ func reserveMove(queues []*queue, donor *queue, state balance.State, n int) *mov
 
 // reserveMove reserves the newest files of this queue that a donor holds. They stay with their holder until the move ends,
 // but count as loaded, so that an operator's change waits for them.
-func (q *queue) reserveMove(donor *queue, state balance.State, n int) *move {
+func (q *queue) reserveMove(plan movePlan, n int) *move {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	i := slices.IndexFunc(q.retention.holders, func(h *holder) bool { return h.to == donor })
+	i := slices.IndexFunc(q.retention.holders, func(h *holder) bool { return h.to == plan.donor.queue })
 	if i < 0 || q.order.changing || !q.pause.OK() || q.retention.holders[i].distrust != "" {
 		return nil
 	}
 	h := q.retention.holders[i]
 	h.retryFailedMoves(time.Now())
+	h.recheckBegun(plan.attempts())
 	var files []*movingFile
 	var bytes int64
 	for _, f := range slices.Backward(h.files) {
 		if len(files) == n || bytes >= maxMoveBytes {
 			break
 		}
-		if f.mayLeave(state) {
+		if plan.mayTake(f) {
 			f.isMoving = true
 			bytes += f.Size()
 			files = append(files, &movingFile{retained: f, binding: f.binding, file: file{item: q.dir.files.ItemOf(&f.RetainedFile)}})
@@ -127,7 +105,7 @@ func (q *queue) reserveMove(donor *queue, state balance.State, n int) *move {
 	slices.Reverse(files)
 	h.moving += len(files)
 	q.loaded += len(files)
-	return &move{env: q.env, queue: q, holder: h, donor: donor.worker, donorState: state, donorName: h.name(), files: files}
+	return &move{movePlan: plan, env: q.env, queue: q, holder: h, donorName: h.name(), files: files}
 }
 
 // endMove gives the files that have a receipt to their new holder, and ends the reservation of the others.
@@ -143,7 +121,7 @@ func (q *queue) endMove(m *move) {
 			continue
 		}
 		m.holder.remove(f.retained) // it stays marked as moving, so that the response to an earlier query skips it
-		moved = append(moved, &retainedFile{RetainedFile: f.retained.RetainedFile, moves: min(maxMoves, f.retained.moves+1)})
+		moved = append(moved, m.moved(f.retained, f.duplicate))
 	}
 	if len(moved) > 0 {
 		h := q.holderLocked(m.taker.queue)

@@ -41,6 +41,7 @@ type worker struct {
 	kind      collectorKind
 	isListed  bool // the table has the collector
 	gauge     balance.Gauge
+	turn      balance.Turn
 	contact   contact
 	incoming  int // files of the move to this worker that is in flight
 	followUps followUps
@@ -56,9 +57,16 @@ type contact struct {
 	respondingSince time.Time // zero while requests fail
 	silentSince     time.Time // the start of the first request that has failed since the last response
 	lastSilence     time.Time // the start of the last such request
+	lastFailure     time.Time // the end of that request
 }
 
 func (c *contact) isSilent() bool { return !c.silentSince.IsZero() }
+
+// isLost reports whether a request has failed after the worker had been silent for failoverAfter. Time alone proves
+// nothing, because a distant worker may have returned long before its next poll.
+func (c *contact) isLost(failoverAfter time.Duration) bool {
+	return c.isSilent() && !c.lastSilence.Before(c.silentSince) && c.lastFailure.Sub(c.silentSince) >= failoverAfter
+}
 
 // workerFacts is what a worker needs to know of its queue. It is a copy.
 type workerFacts struct {
@@ -174,6 +182,7 @@ func (w *worker) act(action spool.WorkerAction, keys []string) ([]spool.Processi
 		w.setOtherLocked()
 	case !queryNeedsOperator(e): // a rejection is no sign that the worker is lost
 		c.lastSilence = later(c.lastSilence, began)
+		c.lastFailure = time.Now()
 	}
 	return nil, err
 }
@@ -194,6 +203,9 @@ func (w *worker) startPoll(isBusy bool, done func()) time.Time {
 	if hasNeverResponded := w.kind == kindUnknown && c.isSilent(); hasNeverResponded {
 		// The table lists a new inbox just before it listens, and only a connection shows that it is on the LAN.
 		pause = min(pause, max(retry.WorkerPolling(true).First, c.last.Sub(c.silentSince)))
+	}
+	if silence := c.last.Sub(c.silentSince); w.kind == kindWorker && c.isSilent() && silence < facts.failoverAfter {
+		pause = min(pause, facts.failoverAfter-silence) // this poll decides whether the worker is lost
 	}
 	canFollowUp := len(w.followUps) > 0 && !c.isSilent()
 	if at := c.last.Add(pause); time.Now().Before(at) && !canFollowUp {
@@ -225,9 +237,24 @@ func (w *worker) expireLoad() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.gauge.Expire()
+	w.turn = balance.Turn{}
 	if len(w.followUps) == 0 {
 		w.contact.silentSince = time.Time{}
 	}
+}
+
+// takeFinished returns the number of files that the worker has finished since the last call.
+func (w *worker) takeFinished() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.gauge.TakeFinished()
+}
+
+// advanceTurn calls [balance.Turn.Advance].
+func (w *worker) advanceTurn(state balance.State, own, pool balance.Progress) balance.Delay {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.turn.Advance(state, own, pool)
 }
 
 // setIncoming records the size of the move to this worker, or its end.
@@ -244,8 +271,10 @@ type workerView struct {
 	balance.Worker
 	kind         collectorKind
 	isCurrent    bool // the counts are recent
+	isHealthy    bool // see workerFacts
 	mayTake      bool // a move to the worker may start
 	hasFollowUps bool
+	held         int // the unfinished files of this outbox at the worker; set by clusterView.views
 
 	lastReceipt, respondingSince, lastSilence time.Time
 }
@@ -259,12 +288,15 @@ func (w *worker) view(now time.Time) workerView {
 		Worker:          w.gauge.Worker(facts.failoverAfter),
 		kind:            w.kind,
 		isCurrent:       w.gauge.IsCurrent(),
+		isHealthy:       facts.isHealthy,
 		hasFollowUps:    len(w.followUps) > 0,
 		lastReceipt:     c.lastReceipt,
 		respondingSince: c.respondingSince,
 		lastSilence:     c.lastSilence,
 	}
 	v.Unsent = facts.unsent + w.incoming
+	v.Delay = w.turn.Delay()
+	v.IsDraining = facts.isDraining
 	v.Horizon = distantHorizon
 	if facts.isNear {
 		v.Horizon = nearHorizon
@@ -273,12 +305,10 @@ func (w *worker) view(now time.Time) workerView {
 	switch {
 	case w.kind == kindOther, facts.isPaused:
 		v.State = balance.Unsure
-	case c.isSilent() && !c.lastSilence.Before(c.silentSince) && now.Sub(c.silentSince) >= facts.failoverAfter:
+	case c.isLost(facts.failoverAfter):
 		v.State = balance.Lost
 	case c.isSilent(), isLate:
 		v.State = balance.Unsure
-	case facts.isDraining && (v.Unread > 0 || v.State != balance.Abandoned):
-		v.State = balance.Draining
 	}
 	// A follow-up must not meet a file that has returned to the worker.
 	v.mayTake = facts.isHealthy && w.incoming == 0 && !v.hasFollowUps

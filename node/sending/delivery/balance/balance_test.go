@@ -20,6 +20,11 @@ func (w Worker) in(s State) Worker {
 	return w
 }
 
+func (w Worker) draining() Worker {
+	w.IsDraining = true
+	return w
+}
+
 func (w Worker) stalled(d time.Duration) Worker {
 	w.Stall = d
 	return w
@@ -47,34 +52,44 @@ func TestSharesLevelTheMostSuitableWorkers(t *testing.T) {
 	}
 }
 
+// move is an Offer without its reach.
+type move struct{ donor, files int }
+
+func movesToFirst(workers []Worker) (moves []move) {
+	for _, o := range Offers(workers, 0, 30*time.Second) {
+		moves = append(moves, move{o.Donor, o.Files})
+	}
+	return moves
+}
+
 func TestOffersToTheFirstWorker(t *testing.T) {
 	const s, ms = time.Second, time.Millisecond
 	for name, c := range map[string]struct {
 		workers []Worker
-		want    []Offer
+		want    []move
 	}{
 		"it has enough":                {[]Worker{busy(1, s), busy(100, s)}, nil},
-		"it is about to run out":       {[]Worker{busy(0, s), busy(100, s)}, []Offer{{1, 1}}},
-		"it is fast":                   {[]Worker{idle(125 * ms), busy(100, s)}, []Offer{{1, 8}}},
-		"it is very fast":              {[]Worker{idle(time.Nanosecond), busy(9999, s)}, []Offer{{1, MaxMove}}},
+		"it is about to run out":       {[]Worker{busy(0, s), busy(100, s)}, []move{{1, 1}}},
+		"it is fast":                   {[]Worker{idle(125 * ms), busy(100, s)}, []move{{1, 8}}},
+		"it is very fast":              {[]Worker{idle(time.Nanosecond), busy(9999, s)}, []move{{1, MaxMove}}},
 		"it hangs":                     {[]Worker{busy(0, s).stalled(time.Hour), busy(100, s)}, nil},
 		"it is stopped":                {[]Worker{idle(s).in(Stopped), busy(100, s)}, nil},
 		"the gain is small":            {[]Worker{busy(0, time.Minute), busy(1, time.Minute)}, nil},
-		"it is idle, though slower":    {[]Worker{idle(time.Hour), busy(1, time.Minute)}, []Offer{{1, 1}}},
+		"it is idle, though slower":    {[]Worker{idle(time.Hour), busy(1, time.Minute)}, []move{{1, 1}}},
 		"the wait is a few files":      {[]Worker{idle(s), busy(2, s)}, nil},
 		"the donor is nearly done":     {[]Worker{idle(ms), busy(100, ms)}, nil},
 		"the donor is unsure":          {[]Worker{idle(s), busy(100, s).in(Unsure)}, nil},
-		"lost files move as needed":    {[]Worker{idle(s), busy(9, s), busy(99, s), busy(5, s).in(Lost)}, []Offer{{3, 1}, {2, 1}, {1, 1}}},
+		"lost files move as needed":    {[]Worker{idle(s), busy(9, s), busy(99, s), busy(5, s).in(Lost)}, []move{{3, 1}, {2, 1}, {1, 1}}},
 		"lost files wait for a need":   {[]Worker{busy(9, s), busy(5, s).in(Lost)}, nil},
-		"a drain does not wait":        {[]Worker{busy(9, s), busy(9, s), busy(40, s).in(Draining)}, []Offer{{2, 20}}},
+		"a drain does not wait":        {[]Worker{busy(9, s), busy(9, s), busy(40, s).draining()}, []move{{2, 20}}},
 		"a begun file stays at first":  {[]Worker{idle(s), busy(0, s).in(Stopped)}, nil},
-		"a begun file moves later":     {[]Worker{idle(s), busy(0, s).in(Abandoned)}, []Offer{{1, 1}}},
-		"the last file is stalled":     {[]Worker{idle(s), busy(0, s).stalled(time.Minute)}, []Offer{{1, 1}}},
-		"a drain ends with it":         {[]Worker{idle(s), busy(0, s).stalled(time.Minute).in(Draining)}, []Offer{{1, 1}}},
+		"a begun file moves later":     {[]Worker{idle(s), busy(0, s).in(Abandoned)}, []move{{1, 1}}},
+		"the last file is stalled":     {[]Worker{idle(s), busy(0, s).stalled(time.Minute)}, []move{{1, 1}}},
+		"a drain ends with it":         {[]Worker{idle(s), busy(0, s).stalled(time.Minute).draining()}, []move{{1, 1}}},
 		"the last file is a long job":  {[]Worker{idle(time.Minute), busy(0, s).stalled(time.Minute)}, nil},
-		"no job's length is known yet": {[]Worker{idle(0), busy(0, 0).stalled(time.Minute)}, nil},
+		"no job's length is known yet": {[]Worker{idle(0), busy(0, 0).stalled(time.Minute)}, []move{{1, 1}}},
 	} {
-		if got := Offers(c.workers, 0, 30*s); !slices.Equal(got, c.want) {
+		if got := movesToFirst(c.workers); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}

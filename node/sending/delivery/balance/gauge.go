@@ -11,9 +11,11 @@ const decay = 0.75
 
 // Gauge follows the loads of one worker. The zero value knows nothing.
 type Gauge struct {
-	load  spool.Load
-	at    time.Time // when load was observed; zero if it is outdated
-	stall time.Duration
+	load     spool.Load
+	at       time.Time // when load was observed; zero if it is outdated
+	stall    time.Duration
+	skipping time.Duration // how long the worker has begun no file, although it has had unread files and a free slot
+	untaken  int           // see TakeFinished
 
 	busySeconds, finished float64 // decaying sums, whose quotient is the pace
 }
@@ -21,10 +23,17 @@ type Gauge struct {
 // Observe records a load, and reports whether it differs from the last one.
 func (g *Gauge) Observe(load spool.Load, now time.Time) (isNews bool) {
 	last := g.load
-	if last.Unread+last.Running > 0 && last.State == spool.ConsumerWorking {
-		g.stall += max(0, now.Sub(g.at))
+	elapsed := max(0, now.Sub(g.at))
+	finished := 0
+	if g.IsCurrent() {
+		finished = max(0, load.Finished-last.Finished)
 	}
-	if finished := load.Finished - last.Finished; finished > 0 && g.stall > 0 {
+	g.untaken += finished
+	isActive := last.State == spool.ConsumerWorking || last.State == spool.ConsumerOnTrial
+	if isActive && last.Unread+last.Running > 0 {
+		g.stall += elapsed
+	}
+	if finished > 0 && g.stall > 0 {
 		g.busySeconds = decay*g.busySeconds + g.stall.Seconds()
 		g.finished = decay*g.finished + float64(finished)
 		g.stall = 0
@@ -32,17 +41,34 @@ func (g *Gauge) Observe(load spool.Load, now time.Time) (isNews bool) {
 	if load.Unread+load.Running == 0 {
 		g.stall = 0
 	}
+	hasBegunNone := finished == 0 && load.Running <= last.Running
+	if isActive && hasBegunNone && canBegin(last) && canBegin(load) {
+		g.skipping += elapsed
+	} else {
+		g.skipping = 0
+	}
 	g.load = load
 	g.at = now
 	last.StoppedFor = load.StoppedFor
 	return load != last
 }
 
-// Expire forgets the counts, because the sender stops following them. It keeps the pace and the consumer's state.
+// canBegin reports whether a worker has an unread file and a free slot.
+func canBegin(load spool.Load) bool { return load.Unread > 0 && load.Running < load.Slots }
+
+// TakeFinished returns the number of files that the worker has finished since the last call.
+func (g *Gauge) TakeFinished() int {
+	n := g.untaken
+	g.untaken = 0
+	return n
+}
+
+// Expire forgets the counts, because the sender stops following them. It keeps the pace, the slots and the consumer's state.
 func (g *Gauge) Expire() {
-	g.load = spool.Load{State: g.load.State}
+	g.load = spool.Load{Slots: g.load.Slots, State: g.load.State}
 	g.at = time.Time{}
 	g.stall = 0
+	g.skipping = 0
 }
 
 // IsCurrent reports whether the gauge has a load that has not expired.
@@ -51,7 +77,16 @@ func (g *Gauge) IsCurrent() bool { return !g.at.IsZero() }
 // Worker returns the fields of a Worker that follow from its loads. The worker is [Abandoned] after its consumer has been
 // stopped for failoverAfter.
 func (g *Gauge) Worker(failoverAfter time.Duration) Worker {
-	w := Worker{Unread: g.load.Unread, Running: g.load.Running, Stall: g.stall}
+	w := Worker{
+		Unread:   g.load.Unread,
+		Running:  g.load.Running,
+		Retrying: g.load.Retrying,
+		Slots:    g.load.Slots,
+		Stall:    g.stall,
+	}
+	if g.skipping >= longWait { // the consumer is frozen, or cannot take these files
+		w.Slots = w.Running
+	}
 	if g.finished > 0 {
 		w.Pace = time.Duration(g.busySeconds / g.finished * float64(time.Second))
 	}

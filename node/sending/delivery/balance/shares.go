@@ -8,44 +8,55 @@ import (
 // Share is the number of new files that a worker should get. Worker is an index.
 type Share struct{ Worker, Files int }
 
-// Shares divides new files among the most suitable workers, so that these end with equally many unfinished files. It
-// returns a share for each of them, starting with the worker that has the fewest. A share may be zero, and is rounded up.
+// Shares divides new files among the most suitable workers, so that these end with equally many unfinished files for each
+// slot. It returns a share for each of them, starting with the worker that has the fewest. A share may be zero, and is
+// rounded up.
 //
 // The files are delivered even if no consumer works, because they are safer on two disks.
 func Shares(workers []Worker, files int) []Share {
 	shares := mostSuitable(workers)
 	slices.SortStableFunc(shares, func(a, b Share) int {
 		first, second := workers[a.Worker], workers[b.Worker]
-		return cmp.Or(cmp.Compare(first.Unfinished(), second.Unfinished()), cmp.Compare(first.remaining(), second.remaining()))
+		return cmp.Or(cmp.Compare(first.filesPerSlot(), second.filesPerSlot()), cmp.Compare(first.remaining(), second.remaining()))
 	})
-	level, total := 0, files
+	level := fill{files: files}
 	for i, s := range shares {
-		unfinished := workers[s.Worker].Unfinished()
-		if i > 0 && unfinished >= level {
+		w := workers[s.Worker]
+		if i > 0 && w.Unfinished() >= level.filesOf(w) {
 			break
 		}
-		total += unfinished
-		level = (total + i) / (i + 1)
+		level.files += w.Unfinished()
+		level.slots += w.slots()
 	}
 	for i, s := range shares {
 		w := workers[s.Worker]
-		shares[i].Files = max(0, level-w.Unfinished())
+		shares[i].Files = max(0, level.filesOf(w)-w.Unfinished())
 		if w.State == OnTrial && w.wantsFiles() {
-			shares[i].Files = 1
+			shares[i].Files = w.FreeSlots()
 		}
 	}
 	return shares
 }
 
+func (w Worker) filesPerSlot() float64 { return float64(w.Unfinished()) / float64(w.slots()) }
+
+// fill is a number of files that are spread evenly over slots.
+type fill struct{ files, slots int }
+
+// filesOf returns the files in the slots of one worker, rounded up.
+func (f fill) filesOf(w Worker) int {
+	return int((int64(f.files)*int64(w.slots()) + int64(f.slots) - 1) / int64(f.slots))
+}
+
 // Portion returns the most of the waiting files that a worker may get before its next receipt. Other senders may be filling
-// the same gap, so no worker has more than an equal part of this sender's files on their way.
+// the same gap, so no slot has more than an equal part of this sender's files on their way.
 func Portion(workers []Worker, worker, files int) int {
-	suitable := mostSuitable(workers)
-	for _, s := range suitable {
-		files += workers[s.Worker].Unsent
+	level := fill{files: files}
+	for _, s := range mostSuitable(workers) {
+		level.files += workers[s.Worker].Unsent
+		level.slots += workers[s.Worker].slots()
 	}
-	equalPart := (files + len(suitable) - 1) / len(suitable)
-	return max(0, equalPart-workers[worker].Unsent)
+	return max(0, level.filesOf(workers[worker])-workers[worker].Unsent)
 }
 
 // mostSuitable returns an empty share for each worker of the lowest rank.
@@ -65,15 +76,19 @@ func mostSuitable(workers []Worker) (shares []Share) {
 // rank orders the workers for new files. A file at a local worker would not survive the loss of the machine. A stopped
 // consumer, unlike a failing one, leaves its files free to move.
 func (w Worker) rank() int {
-	switch {
-	case w.wantsFiles() && !w.IsLocal:
-		return 0
-	case w.wantsFiles():
-		return 1
-	case w.IsLocal:
-		return 4
-	case w.State == Stopped, w.State == Abandoned:
-		return 2
+	delay := w.Delay
+	if w.FreeSlots() > 0 {
+		delay = InTurn
 	}
-	return 3
+	switch {
+	case w.wantsFiles() && w.IsLocal:
+		return [...]int{InTurn: 2, Overtaken: 2, Overdue: 4}[delay]
+	case w.wantsFiles():
+		return [...]int{InTurn: 0, Overtaken: 1, Overdue: 3}[delay]
+	case w.IsLocal:
+		return 7
+	case w.State == Stopped, w.State == Abandoned:
+		return 5
+	}
+	return 6
 }
