@@ -143,11 +143,35 @@ tests:
       - eval_time: 6m
         alertname: RelayWorkerLate
         exp_alerts:
-          - exp_labels: { job: relay, instance: n1, inbox: slow, state: behind, severity: warning }
+          - exp_labels: { job: relay, instance: n1, inbox: slow, severity: warning }
             exp_annotations:
               summary: A file has waited for 2h 0m 0s in inbox slow at n1, whose worker is behind.
               manual: deploy/manual/reference/metrics.md#relayworkerlate
-          - exp_labels: { job: relay, site: van, inbox: in, state: stopped, severity: warning }
+          - exp_labels: { job: relay, site: van, inbox: in, severity: warning }
             exp_annotations:
               summary: A file has waited for 2h 0m 0s in inbox in at van, whose worker is stopped.
+              manual: deploy/manual/reference/metrics.md#relayworkerlate
+
+  - name: a late worker causes an alert while its state alternates
+    interval: 1m
+    input_series:
+      - { series: 'relay_inbox_unfinished_oldest_seconds{job="relay", instance="n1", inbox="slow"}', values: 7200x30 }
+      - { series: 'relay_inbox_unfinished_urgent{job="relay", instance="n1", inbox="slow"}', values: 1x30 }
+      - { series: 'relay_inbox_worker_state{job="relay", instance="n1", inbox="slow", state="behind"}', values: 1 1 stale _ 1 1 stale }
+      - { series: 'relay_inbox_worker_state{job="relay", instance="n1", inbox="slow", state="failing"}', values: _ _ 1 1 stale _ 1 }
+      - { series: 'relay_site_unfinished_oldest_seconds{job="relay", instance="n1", site="van", inbox="slow"}', values: 7200x30 }
+      - { series: 'relay_site_unfinished_urgent{job="relay", instance="n1", site="van", inbox="slow"}', values: 1x30 }
+      - { series: 'relay_site_worker_state{job="relay", instance="n1", site="van", inbox="slow", state="failing"}', values: 1 1 stale _ 1 1 stale }
+      - { series: 'relay_site_worker_state{job="relay", instance="n1", site="van", inbox="slow", state="behind"}', values: _ _ 1 1 stale _ 1 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RelayWorkerLate
+        exp_alerts:
+          - exp_labels: { job: relay, instance: n1, inbox: slow, severity: warning }
+            exp_annotations:
+              summary: A file has waited for 2h 0m 0s in inbox slow at n1, whose worker is failing.
+              manual: deploy/manual/reference/metrics.md#relayworkerlate
+          - exp_labels: { job: relay, site: van, inbox: slow, severity: warning }
+            exp_annotations:
+              summary: A file has waited for 2h 0m 0s in inbox slow at van, whose worker is behind.
               manual: deploy/manual/reference/metrics.md#relayworkerlate

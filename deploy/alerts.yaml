@@ -63,12 +63,13 @@ groups:
           summary: Inbox {{ $labels.name }} at {{ $labels.instance }} is waiting, usually for its consumer. Run `bucket-relay spools` there.
           manual: deploy/manual/reference/metrics.md#relayinboxnotread
 
+      # The state of the worker is no label, because each change of a label would restart the five minutes.
       - alert: RelayWorkerLate
-        expr: (relay_inbox_unfinished_oldest_seconds > 900 and relay_inbox_unfinished_urgent == 1) * ignoring (state) group_right relay_inbox_worker_state or max by (job, site, inbox, state) ((relay_site_unfinished_oldest_seconds > 900 and relay_site_unfinished_urgent == 1) * ignoring (state) group_right relay_site_worker_state unless on (job, site) relay_site_silent == 1)
+        expr: (relay_inbox_unfinished_oldest_seconds > 900 and relay_inbox_unfinished_urgent == 1) or max by (job, site, inbox) (relay_site_unfinished_oldest_seconds > 900 and relay_site_unfinished_urgent == 1 unless on (job, site) relay_site_silent == 1)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A file has waited for {{ $value | humanizeDuration }} in inbox {{ $labels.inbox }} at {{ $labels.instance }}{{ $labels.site }}, whose worker is {{ $labels.state }}.
+          summary: A file has waited for {{ $value | humanizeDuration }} in inbox {{ $labels.inbox }} at {{ $labels.instance }}{{ $labels.site }}{{- with printf "relay_inbox_worker_state{job=%[1]q, inbox=%[2]q, instance=%[3]q} or relay_site_worker_state{job=%[1]q, inbox=%[2]q, site=%[4]q}" $labels.job $labels.inbox $labels.instance $labels.site | query }}, whose worker is {{ . | first | label "state" }}{{- end }}.
           manual: deploy/manual/reference/metrics.md#relayworkerlate
 
       # A failed file is a dead letter of an inbox, which has its own alerts.
