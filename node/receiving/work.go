@@ -75,13 +75,13 @@ func (s EachStatus) hasStoppedUnexpectedly() bool {
 }
 
 // oldestTaken returns when the oldest file in the journal arrived. An older or a frozen runner does not report that
-// time, so the start of a problem counts too.
+// time, so the start of a problem and the times of the journal's entries count too.
 func (s EachStatus) oldestTaken() time.Time {
 	oldest := earliest(s.Serving.Arrived, s.retryingSince())
 	if sidecar.IsOverdue(s.Activity.Since) {
 		oldest = earliest(oldest, s.Activity.Since)
 	}
-	return cmp.Or(oldest, s.blockedSince, s.stoppedSince)
+	return earliest(cmp.Or(oldest, s.blockedSince, s.stoppedSince), s.Entered)
 }
 
 func (s EachStatus) retryingSince() time.Time {

@@ -22,6 +22,10 @@ type Counts struct {
 	Outputs   int // outputs whose inputs stay pending, because no process checks whether they have left the outbox
 	Leftovers int // directories with files that commands left beside their input
 
+	// Entered is when the oldest of the Waiting or Taken files got its place in the journal, or zero without such files.
+	// It comes from the file system, so it does not depend on the reports of a process that may hang.
+	Entered time.Time
+
 	Blocker sidecar.Blocker // why the running process makes no progress
 	Order   OrderStatus     // the files that the running process holds back to keep their order
 	Retries RetryStatus     // the files that the running process will retry
@@ -85,7 +89,7 @@ func (w *Watch) Count() (c Counts, err error) {
 	if err != nil {
 		return c, err
 	}
-	c.Waiting, c.Taken, err = countUnfinished(d.each)
+	err = c.countUnfinished(d.each)
 	return c, err
 }
 
@@ -213,25 +217,41 @@ func countLeftovers(each disk.Dir) (n int, err error) {
 	return n, errors.Join(err, dir.Close())
 }
 
-// countUnfinished counts the files in try/ and later/. They are taken while a process holds the
+// maxAgedFiles bounds the cost of [Counts.Entered]. The running attempts come first.
+const maxAgedFiles = 100
+
+// countUnfinished counts the files in try/ and later/, and sets Entered. They are taken while a process holds the
 // journal, and otherwise waiting.
-func countUnfinished(each disk.Dir) (waiting, taken int, err error) {
-	n := 0
-	err = eachAttemptDir(each, func(sub disk.Dir, _ slot) error {
+func (c *Counts) countUnfinished(each disk.Dir) error {
+	files := 0
+	var entered time.Time
+	err := eachAttemptDir(each, func(sub disk.Dir, _ slot) error {
 		return disk.Each(sub, func(e disk.Entry) error {
-			if !isAttemptRecord(e) {
-				n++
+			if isAttemptRecord(e) {
+				return nil
+			}
+			files++
+			if files > maxAgedFiles {
+				return nil
+			}
+			st, err := sub.Stat(e.Name) // it fails if the attempt has just ended
+			if err == nil && (entered.IsZero() || st.Changed().Before(entered)) {
+				entered = st.Changed()
 			}
 			return nil
 		})
 	})
-	if err != nil || n == 0 {
-		return 0, 0, err
+	if err != nil || files == 0 {
+		return err
 	}
-	if running, err := sidecar.IsRunning(each); running || err != nil {
-		return 0, n, err
+	c.Entered = entered
+	isRunning, err := sidecar.IsRunning(each)
+	if isRunning || err != nil {
+		c.Taken = files
+		return err
 	}
-	return n, 0, nil
+	c.Waiting = files
+	return nil
 }
 
 // selectionOf leaves system entries out only where Windows creates them. Elsewhere a sender has delivered them.
