@@ -19,7 +19,7 @@ type Workload struct {
 	Delay   httpapi.WorkState `json:"delay,omitempty"`
 	Delayed int               `json:"delayed,omitempty"` // workers in that state
 	Stopped int               `json:"stopped,omitempty"` // stopped workers, including those without files
-	// Partial is set if figures are missing, because a site omits them for a worker that keeps up.
+	// Partial is set if figures are missing, because a site omits them for a worker that keeps up, or is silent.
 	Partial bool `json:"partial,omitempty"`
 }
 
@@ -109,7 +109,7 @@ func (s *survey) findWorkers() map[spoolID]worker {
 				continue
 			}
 			w := s.newWorker(sp, site.spools)
-			w.load.Partial = sp.Work.State == httpapi.WorkOK && sp.Work.Files == 0
+			w.load.Partial = sp.Work.Files == 0 && (sp.Work.State == httpapi.WorkOK || site.Silent)
 			if site.Silent {
 				w.load.FilesPerS = 0
 			}

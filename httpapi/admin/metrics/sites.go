@@ -16,7 +16,7 @@ var (
 	metricSiteRetainedOldest = gauge("site_retained_oldest_seconds", "Age of the oldest retained file of a site.", "site")
 	metricSiteRetainedFailed = gauge("site_retained_failed_files", "Retained files of a site that are dead letters in an inbox.", "site")
 	metricSiteWorker         = gauge("site_worker_state", "Always 1. The label state of a site's worker is ok, behind, failing or stopped, as of its last report.", "site", "inbox", "state")
-	metricSiteWorkFiles      = gauge("site_unfinished_files", "Unfinished files of a site's worker. A site reports 0 while the state is ok and all files are younger than 2 minutes.", "site", "inbox")
+	metricSiteWorkFiles      = gauge("site_unfinished_files", "Unfinished files of a site's worker. A site reports 0 while the state is ok and all files are younger than 2 minutes. It is also 0 for a silent worker whose files may move.", "site", "inbox")
 	metricSiteWorkOldest     = gauge("site_unfinished_oldest_seconds", "Time since the oldest unfinished file of a site's worker arrived.", "site", "inbox")
 	metricSiteWorkUrgent     = gauge("site_unfinished_urgent", "Like relay_inbox_unfinished_urgent, for a site's worker.", "site", "inbox")
 	metricSiteToken          = gauge("site_token_expiry_timestamp_seconds", "Expiry time of a site's token.", "site")

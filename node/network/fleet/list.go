@@ -53,6 +53,7 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 		sites[i] = e.site(names[i], now)
 		sites[i].Rights = e.rights(around)
 		sites[i].Redundancy = e.redundancy(around)
+		dropLostWork(&sites[i], around.Table, now)
 		if e.TokenName != "" {
 			machines[e.Token] = append(machines[e.Token], i)
 		}
