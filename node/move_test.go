@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
@@ -143,8 +144,9 @@ func TestMovedInboxKeepsItsCollector(t *testing.T) {
 		}},
 		"removed and added later": {move: func(t *testing.T, m *movingNode) {
 			m.restart()
-			if !m.log.Has("collector has no inbox any more") {
-				t.Error("the log does not name the abandoned collector")
+			isNotice := func(p httpapi.ListedProblem) bool { return p.Code == spool.CodeUnconfigured }
+			if !slices.ContainsFunc(m.reporter.Problems().Problems, isNotice) {
+				t.Error("no problem names the abandoned collector")
 			}
 			mustDrop(t, m.dir, "queued", "text")
 			m.reload("new")

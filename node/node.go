@@ -34,7 +34,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -209,10 +208,6 @@ func (n *Node) startLoops() {
 func (n *Node) logWarnings(ctx context.Context) {
 	n.state.SetConfig(n.cfg)
 	n.state.LogWarnings(n.cfg.HiddenListeners(func(host string) ([]string, error) { return n.env.Machine.LookupHost(ctx, host) }))
-	for _, id := range n.network.Abandoned(n.cfg.Collectors) {
-		n.log.Warn("collector has no inbox any more, and senders queue files for it", "collector", id,
-			"remedy", n.viewer().View().Text(message.Format("configure an inbox for its cluster, or run %s", message.RunOnMember("collectors rm", message.CollectorID(id)))))
-	}
 	if mount.IsMissing() {
 		n.log.Warn("the service cannot detect that the host unmounts a disk",
 			"remedy", "install this version's unit, or add StandardInput=file:/proc/1/mountinfo with `sudo systemctl edit bucket-relay`")

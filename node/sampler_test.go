@@ -55,6 +55,7 @@ func (healthyParts) Status(*httpapi.Status) spool.Condition  { return spool.Cond
 func (healthyParts) CutOff() spool.Condition                 { return spool.Condition{} }
 func (healthyParts) Fault() spool.Condition                  { return spool.Condition{} }
 func (healthyParts) Registrations() []network.Registration   { return nil }
+func (healthyParts) Abandoned() []network.AbandonedCollector { return nil }
 func (healthyParts) Loopback() network.LoopbackCheck         { return network.LoopbackCheck{} }
 func (healthyParts) Members() (httpapi.Members, error)       { return httpapi.Members{}, nil }
 func (healthyParts) Clusters() httpapi.Clusters              { return httpapi.Clusters{} }

@@ -50,6 +50,7 @@ func (p *problemParts) Sites() []httpapi.Site                 { return p.sites }
 func (*problemParts) CutOff() spool.Condition                 { return spool.Condition{} }
 func (*problemParts) Fault() spool.Condition                  { return spool.Condition{} }
 func (*problemParts) Registrations() []network.Registration   { return nil }
+func (*problemParts) Abandoned() []network.AbandonedCollector { return nil }
 func (*problemParts) Loopback() network.LoopbackCheck         { return network.LoopbackCheck{} }
 func (*problemParts) MemberProblems() []network.MemberProblem { return nil }
 func (*problemParts) KeyProblems() []network.MemberProblem    { return nil }

@@ -138,8 +138,13 @@ func (s *survey) describe(listed listedProblem) Problem {
 		return p
 	}
 	p.Title, p.similar = fmt.Sprintf("%s %s %s", one, p.subject, is), many+" "+are
-	if listed.Code == spool.CodeTokenExpiry {
+	switch listed.Code {
+	case spool.CodeTokenExpiry:
 		p.Title, p.similar = "The token of site "+listed.Name+" expires soon", "sites have a token that expires soon"
+	case spool.CodeNotWorker:
+		p.Title, p.similar = "An inbox of a pool is not a worker", "notices name an inbox that is not a worker"
+	case spool.CodeUnconfigured:
+		p.Title, p.similar = "A removed inbox of "+listed.Name+" is still in the table", "removed inboxes are still in the table"
 	}
 	return p
 }

@@ -66,19 +66,21 @@ func (n *Network) FollowMoves(change InboxChange) ([]Move, error) {
 	return moves, nil
 }
 
-// Abandoned returns the active collectors that the table lists under this node, and whose inboxes
-// are not among the configured ones.
-func (n *Network) Abandoned(configured []config.Collector) (ids []fsm.CollectorID) {
+// AbandonedCollector is a collector of this node that stays in the table without an inbox.
+type AbandonedCollector struct{ fsm.Collector }
+
+// Abandoned returns the collectors that the table lists under this node, and whose inboxes are no longer configured.
+func (n *Network) Abandoned() (all []AbandonedCollector) {
 	if n.isStatic() {
 		return nil
 	}
 	stored := n.assignments.All()
-	for _, path := range vacatedPaths(stored, configured) {
-		if c, ok := n.tables.newest().Collector(stored[path].ID); ok && c.Node == n.id.Get().NodeID && c.State == fsm.StateActive {
-			ids = append(ids, c.ID)
+	for _, path := range vacatedPaths(stored, n.wanted().collectors) {
+		if c, ok := n.tables.newest().Collector(stored[path].ID); ok && c.Node == n.id.Get().NodeID {
+			all = append(all, AbandonedCollector{c})
 		}
 	}
-	return ids
+	return all
 }
 
 func (n *Network) newRegistrar(c config.Collector) *registrar {

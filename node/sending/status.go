@@ -41,6 +41,8 @@ type Status struct {
 	Totals   delivery.Totals
 	Fetchers []FetcherStatus
 	Copy     *CopyStatus // nil unless a directory is copied into the outbox
+	// NonWorkers has the inboxes without the option worker in clusters that have workers.
+	NonWorkers []fsm.Collector
 	// Obstacles has the entries of inboxes because of which files are dead letters.
 	Obstacles []outbox.Obstacle
 	// WireBytes is the traffic with each collector, by the name of its queue.
@@ -118,6 +120,7 @@ func (o *Outboxes) statusOf(v view) Status {
 		Config: r.cfg, Name: r.name, Path: r.path(), Stopped: claims.Reason,
 		Stats: stats, Copy: copied, Queues: r.uploader.Status(), Totals: r.uploader.Totals(), Swept: r.swept.Load(),
 	}
+	s.NonWorkers = r.uploader.NonWorkers()
 	s.Obstacles = r.outbox.DeadLetters().Obstacles()
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)

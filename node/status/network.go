@@ -26,6 +26,7 @@ type Network interface {
 	Members() (httpapi.Members, error)
 	Clusters() httpapi.Clusters
 	Registrations() []network.Registration
+	Abandoned() []network.AbandonedCollector
 	Loopback() network.LoopbackCheck
 	Table() (fsm.Table, <-chan struct{})
 	Sites() []httpapi.Site

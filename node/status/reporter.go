@@ -195,6 +195,9 @@ func (r *Reporter) read(now roles) Snapshot {
 	view, sites := r.cfg.Viewer.View(), r.cfg.Network.Sites()
 	st, issues := r.status(view, now)
 	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(now.outboxes, sites), r.pauseIssues(st.Pauses), setAsideIssues(now.inboxes))
+	if !r.cfg.IsClient {
+		issues = append(issues, r.tableIssues(now.outboxes)...)
+	}
 	return Snapshot{Status: st, Sites: sites, Issues: issues, View: view}
 }
 
@@ -262,6 +265,9 @@ func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []healt
 	}
 	for _, source := range r.cfg.Sources {
 		issues = append(issues, source.Issues()...)
+	}
+	if r.cfg.IsClient { // the members learn only the status of a site, and not its list
+		issues = append(issues, r.tableIssues(outboxes)...)
 	}
 	issues = append(issues, r.warningIssues(st)...)
 	st.Ready = st.Reason == ""
