@@ -24,7 +24,7 @@ func nonWorkersOf(cluster fsm.Cluster, queues []*queue) []fsm.Collector {
 	byKind := map[collectorKind][]fsm.Collector{}
 	for _, q := range queues {
 		if c, _ := cluster.Collector(q.id); c.State == fsm.StateActive {
-			kind := q.workerView(time.Now()).kind
+			kind := q.worker.view(time.Now()).kind
 			byKind[kind] = append(byKind[kind], c)
 		}
 	}
