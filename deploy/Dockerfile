@@ -5,7 +5,7 @@ FROM scratch
 # of the directory where it is first mounted.
 COPY --chown=65532:65532 root/ /
 ENV BUCKET_RELAY_DATA_DIR=/data
-# The node uses these directories only with a volume.
+# The node uses these directories only with a volume, or if a derived image has put files there.
 ENV BUCKET_RELAY_VOLUMES=/inbox:/outbox
 # This user has no CAP_LEASE, so a file that another user writes in place must be unchanged for a minute.
 # See "When a file is ready" in deploy/manual/reference/outboxes.md.

@@ -135,7 +135,7 @@ func (m *Mounts) CheckSpool(path string, idAt func(string) (spool.SpoolID, error
 // CheckReplacement is CheckSpool for a directory that may be open. A mount over an open directory needs no confirmation,
 // because the node still reaches the previous directory. The exception is a mount that hides unread files.
 func (m *Mounts) CheckReplacement(path string, idAt func(string) (spool.SpoolID, error), hasUnread bool) error {
-	if err := m.checkPath(path); err != nil {
+	if err := m.checkPath(path, idAt); err != nil {
 		return err
 	}
 	id, err := idAt(path)
@@ -178,7 +178,7 @@ func stored(o mount.Origin) datadir.Origin {
 // CheckArchive is like CheckSpool for an archive, which has no id. An archive that contains files
 // is accepted, because a bare mount point would be empty.
 func (m *Mounts) CheckArchive(path string) error {
-	if err := m.checkPath(path); err != nil {
+	if err := m.checkPath(path, nil); err != nil {
 		return err
 	}
 	if dir, err := safepath.OpenDir(path); err == nil {
@@ -192,11 +192,11 @@ func (m *Mounts) CheckArchive(path string) error {
 
 // checkPath returns an error if a rejected link, the sandbox or a forgotten volume leads path elsewhere. The other checks
 // would blame a mount.
-func (m *Mounts) checkPath(path string) error {
+func (m *Mounts) checkPath(path string, idAt func(string) (spool.SpoolID, error)) error {
 	if _, err := safepath.Stat(path); safepath.IsRejectedLink(err) {
 		return err
 	}
-	return cmp.Or(m.host.Check(path), m.host.CheckVisible(path), checkVolume(path))
+	return cmp.Or(m.host.Check(path), m.host.CheckVisible(path), checkVolume(path, idAt))
 }
 
 func (m *Mounts) check(path string) error {
