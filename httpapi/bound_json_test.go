@@ -123,6 +123,14 @@ func TestLargestReportFits(t *testing.T) {
 	for i := range MaxReportList {
 		report.OwnOptions[fmt.Sprint(i)] = strings.Split("abcdefgh", "")
 	}
+	report.FixedOptions = map[string]map[string]string{}
+	for i := range maxSiteSpools * maxSiteFixed {
+		scope := fmt.Sprint(i / maxSiteFixed)
+		if i%maxSiteFixed == 0 {
+			report.FixedOptions[scope] = map[string]string{}
+		}
+		report.FixedOptions[scope][fmt.Sprint(i)] = ""
+	}
 	report = report.Bounded()
 	sent, err := json.Marshal(report)
 	if err != nil || len(report.Detail.Remedy) != maxSiteParts {
@@ -135,5 +143,27 @@ func TestLargestReportFits(t *testing.T) {
 	}
 	if entries := strings.Count(string(sent), ",") + strings.Count(string(sent), "{") + strings.Count(string(sent), "["); entries > MaxJSONEntries/2 {
 		t.Errorf("a report has up to %d entries, which leaves too few for the fields of later versions", entries)
+	}
+}
+
+func TestReportHasAllFixedOptionsOrNone(t *testing.T) {
+	for name, tc := range map[string]struct {
+		scopes  int
+		value   string
+		isKnown bool
+	}{
+		"none":       {0, "", true},
+		"most":       {maxSiteSpools, "", true},
+		"too many":   {maxSiteSpools + 1, "", false},
+		"long value": {1, strings.Repeat("x", maxSiteName+1), false},
+	} {
+		fixed := map[string]map[string]string{}
+		for i := range tc.scopes {
+			fixed[fmt.Sprint("send:", i)] = map[string]string{"send_window": tc.value}
+		}
+		sent, err := json.Marshal(SiteReport{FixedOptions: fixed}.Bounded())
+		if err != nil || strings.Contains(string(sent), "fixed_options") != tc.isKnown {
+			t.Errorf("%s: got %s, %v", name, sent, err)
+		}
 	}
 }

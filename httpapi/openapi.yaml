@@ -2567,6 +2567,7 @@ components:
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options in `rights`, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.' }
+        fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted if the site has not reported them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.' }
     SiteAdoption:
@@ -2613,6 +2614,7 @@ components:
         before: { $ref: '#/components/schemas/SiteRights' }
         after: { $ref: '#/components/schemas/SiteRights' }
         removed_collectors: { type: array, items: { type: string }, description: 'Has the ids of the collectors that leave the table with a withdrawn right.' }
+        overridden: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps scopes, such as collect:work, to the options of the change that have no effect, because the site''s own configuration gives them another value. After still has the chosen values.' }
         silent: { type: boolean, description: 'Set if the site is out of contact or has not joined yet. It catches up at its next contact.' }
     SiteClaim:
       description: 'Says since when a site has asked for a name without interruption.'
@@ -2735,6 +2737,7 @@ components:
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
+        fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps at most 16 scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted by a site that is too old, or whose options exceed the limits.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
         unlisted_revocations: { type: array, items: { type: string }, description: 'Has at most 32 ids of tokens that an earlier table of the site listed as revoked, and the current one does not.' }
@@ -2965,6 +2968,7 @@ components:
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
+        fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps at most 16 scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted by a site that is too old, or whose options exceed the limits.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
         unlisted_revocations: { type: array, items: { type: string }, description: 'Has at most 32 ids of tokens that an earlier table of the site listed as revoked, and the current one does not.' }

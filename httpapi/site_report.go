@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ const (
 	maxSiteSpools  = 16
 	maxSiteQueues  = 32
 	maxSiteOptions = 4    // of one inbox
+	maxSiteFixed   = 5    // fixed options of one scope
 	maxSiteRoutes  = 4    // clusters of one outbox
 	maxSiteName    = 100  // bytes of a name or a version
 	maxSiteText    = 400  // bytes of a reason or a remedy
@@ -50,6 +52,9 @@ type SiteReport struct {
 	Overridden []string `json:"overridden,omitempty"`
 	// OwnOptions maps at most 16 clusters to the inbox options that the site's own entry has and its token lacks.
 	OwnOptions map[string][]string `json:"own_options,omitempty"`
+	// FixedOptions maps at most 16 scopes, such as collect:work, to the options that the site's own configuration decides,
+	// with their values. It is omitted by a site that is too old, or whose options exceed the limits.
+	FixedOptions map[string]map[string]string `json:"fixed_options,omitzero"`
 	// FallbackExpires is the expiry of the token in the site's token file. It is omitted unless that token outlasts
 	// the site's renewed token.
 	FallbackExpires time.Time `json:"fallback_expires,omitzero"`
@@ -103,6 +108,7 @@ func (r SiteReport) Bounded() SiteReport {
 	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
 	out.OwnOptions, out.AppliesSendOptions = boundedOptions(r.OwnOptions), r.AppliesSendOptions
 	out.StoredKey, out.Windows = boundedText(r.StoredKey, maxSiteName), r.Windows
+	out.FixedOptions = boundedFixedOptions(r.FixedOptions)
 	out.Reach = r.Reach.bounded()
 	for _, id := range r.UnlistedRevocations {
 		if len(out.UnlistedRevocations) < MaxUnlistedRevocations && fsm.CheckIdent(id) == nil {
@@ -227,4 +233,23 @@ func boundedOptions(all fsm.InboxOptions) (out fsm.InboxOptions) {
 		}
 	}
 	return out
+}
+
+// boundedFixedOptions returns nil if the options exceed a limit, because a part of them would pass for all.
+func boundedFixedOptions(all map[string]map[string]string) map[string]map[string]string {
+	if len(all) > maxSiteSpools {
+		return nil
+	}
+	isBounded := func(text string) bool { return text == boundedText(text, maxSiteName) }
+	for scope, options := range all {
+		if !isBounded(scope) || len(options) > maxSiteFixed {
+			return nil
+		}
+		for name, value := range options {
+			if !isBounded(name) || !isBounded(value) {
+				return nil
+			}
+		}
+	}
+	return maps.Clone(all)
 }

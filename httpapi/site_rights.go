@@ -109,6 +109,9 @@ type SiteChanged struct {
 	After   SiteRights `json:"after"`
 	// RemovedCollectors has the ids of the collectors that leave the table with a withdrawn right.
 	RemovedCollectors []string `json:"removed_collectors,omitempty"`
+	// Overridden maps scopes, such as collect:work, to the options of the change that have no effect, because the site's
+	// own configuration gives them another value. After still has the chosen values.
+	Overridden map[string][]string `json:"overridden,omitempty"`
 	// Silent is set if the site is out of contact or has not joined yet. It catches up at its next contact.
 	Silent bool `json:"silent,omitempty"`
 }

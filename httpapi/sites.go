@@ -94,6 +94,9 @@ type Site struct {
 	Overridden []string `json:"overridden,omitempty"`
 	// OwnOptions maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.
 	OwnOptions map[string][]string `json:"own_options,omitempty"`
+	// FixedOptions maps scopes, such as collect:work, to the options that the site's own configuration decides, with their
+	// values. It is omitted if the site has not reported them.
+	FixedOptions map[string]map[string]string `json:"fixed_options,omitzero"`
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`
 	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.

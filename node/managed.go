@@ -89,6 +89,7 @@ func reportManaged(r httpapi.SiteReport, cfg config.Config) httpapi.SiteReport {
 	}
 	r.Overridden = cfg.Overridden
 	r.OwnOptions = cfg.OwnOptions
+	r.FixedOptions = cfg.FixedOptions()
 	r.AppliesSendOptions = true
 	return r.Bounded()
 }

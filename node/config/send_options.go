@@ -138,9 +138,7 @@ func (c *derivation) sendsTo(u Uploader, cluster fsm.ClusterName) bool {
 func (c *derivation) applySendOption(i int, name string, value reflect.Value) bool {
 	u := c.Uploaders[i]
 	own := settingOf(&u, name)
-	isNamed := !own.IsZero() || c.source.positions.given(fmt.Sprintf("uploaders[%d].%s", i, name))
-	servesOthers := len(u.Nexthop.Clusters()) > 1
-	if isNamed || servesOthers || c.Managed.Off {
+	if c.fixesSendOption(i, name) {
 		return reflect.DeepEqual(own.Interface(), value.Interface())
 	}
 	own.Set(value)

@@ -203,6 +203,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	s.Managed = r.Managed
 	s.Unopened = slices.Clone(r.Unopened)
 	s.Overridden = slices.Clone(r.Overridden)
+	s.FixedOptions = maps.Clone(r.FixedOptions)
 	s.AppliesSendOptions = r.AppliesSendOptions
 	s.Windows = r.Windows
 	s.Retained, s.OwnOptions = r.Retained.After(now.Sub(r.At)), maps.Clone(r.OwnOptions)

@@ -69,7 +69,8 @@ type rightsHolder struct {
 	grants     []fsm.Grant
 	inContact  bool
 	isWindows  bool
-	whyNoGrant string // why there is no grant, with the remedy
+	fixed      config.FixedOptions // of its device, preferably one that is in contact
+	whyNoGrant string              // why there is no grant, with the remedy
 }
 
 // rightsHolders returns the holders of rights, sorted by name.
@@ -102,6 +103,9 @@ func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Toke
 			h = add(g)
 			if !byID[g.Token].Revoked {
 				h.isWindows = h.isWindows || s.Windows
+				if !h.inContact {
+					h.fixed = s.FixedOptions
+				}
 				h.inContact = h.inContact || !s.Silent
 			}
 		} else {
@@ -204,10 +208,15 @@ func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (sit
 		}
 		if i == 0 {
 			site.Before, site.After = httpapi.RightsOf(step.before), httpapi.RightsOf(step.after)
+			site.Overridden = h.fixed.Overriding(c.optionChange(), step.after)
 		}
 	}
 	site.Changed = len(changed) > 0
 	return site, changed
+}
+
+func (c rightsChange) optionChange() config.OptionChange {
+	return config.OptionChange{Send: c.SendOptions, On: c.Options, Off: c.StopOptions, Subdirectories: c.Subdirectories}
 }
 
 // checkForWindows rejects a new option that Windows lacks, because the site would close the directory.

@@ -253,6 +253,7 @@ func sameNode(a, b httpapi.SiteReport) bool {
 // sameManagement compares what the site accepts from the network, and where it deviates from its token.
 func sameManagement(a, b httpapi.SiteReport) bool {
 	sameOverrides := slices.Equal(a.Overridden, b.Overridden) && maps.EqualFunc(a.OwnOptions, b.OwnOptions, slices.Equal)
+	sameOverrides = sameOverrides && reflect.DeepEqual(a.FixedOptions, b.FixedOptions)
 	return a.Managed == b.Managed && a.AppliesSendOptions == b.AppliesSendOptions && slices.Equal(a.Unopened, b.Unopened) && sameOverrides
 }
 

@@ -149,7 +149,7 @@ func printAdoptedRights(c *cli.Call, w io.Writer, result httpapi.AdoptedSites) {
 	}
 	t := console.NewTable("SITE", "TOKEN", "ADDRESS", "CHANGE")
 	for _, s := range result.Rights {
-		t.Add(s.Name, s.Token, s.Address, describeRightsChange(s.Before, s.After))
+		t.Add(s.Name, s.Token, s.Address, describeSiteChange(httpapi.SiteChanged{Changed: true, Before: s.Before, After: s.After}))
 	}
 	t.Print(w)
 	if result.DryRun {

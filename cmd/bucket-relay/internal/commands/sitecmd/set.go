@@ -1,7 +1,6 @@
 package sitecmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +32,8 @@ is. The command asks before it changes several sites.
 For each new cluster, a site opens the outbox out/CLUSTER or the inbox
 in/CLUSTER in its base directory, which is /srv/relay by default. A site that is
 offline does so when it returns. 'bucket-relay sites' shows which sites have not
-caught up. A site's own configuration wins over these changes.
+caught up. A site's own configuration wins over an option. The output then says
+"not applied", and has the command to run at the site.
 
 ` + cli.SendOptionsHelp + `
 ` + cli.InboxOptionsHelp + `
@@ -76,7 +76,7 @@ The exit code is 1 if a matching site had to be skipped.`,
 				return err
 			}
 		}
-		if err := cli.Show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) { printSitesChanged(c, w, r, sites.Sites) }); err != nil {
+		if err := cli.Show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) { printSitesChanged(c, w, change, r, sites.Sites) }); err != nil {
 			return err
 		}
 		if skipped := countSkipped(result); skipped > 0 {
@@ -205,7 +205,7 @@ func printPlan(w io.Writer, plan httpapi.SitesChanged) {
 	var changes siteNotes
 	for _, s := range plan.Sites {
 		if s.Changed {
-			changes.add("after the change, "+describeRightsChange(s.Before, s.After), s.Name)
+			changes.add("after the change, "+describeSiteChange(s), s.Name)
 		}
 	}
 	changes.print(w)
@@ -267,7 +267,7 @@ func countSkipped(r httpapi.SitesChanged) (n int) {
 }
 
 // printSitesChanged prints one line per site, and then each note once with the sites that it applies to.
-func printSitesChanged(c *cli.Call, w io.Writer, r httpapi.SitesChanged, sites []httpapi.Site) {
+func printSitesChanged(c *cli.Call, w io.Writer, change httpapi.SiteChange, r httpapi.SitesChanged, sites []httpapi.Site) {
 	byName := map[string]httpapi.Site{}
 	for _, s := range sites {
 		byName[s.Name] = s
@@ -275,17 +275,22 @@ func printSitesChanged(c *cli.Call, w io.Writer, r httpapi.SitesChanged, sites [
 	t, changed := console.NewTable("SITE", "CHANGE"), 0
 	var notes siteNotes
 	for _, s := range r.Sites {
-		switch {
-		case s.Skipped != "":
+		if s.Skipped != "" {
 			t.Add(s.Name, "skipped: "+s.Skipped)
-		case !s.Changed:
-			t.Add(s.Name, "none")
-		default:
+			continue
+		}
+		t.Add(s.Name, describeSiteChange(s))
+		for _, note := range overriddenNotes(change, s, byName[s.Name]) {
+			notes.add(note, s.Name)
+		}
+		if !s.Changed {
+			continue
+		}
+		if len(s.Overridden) == 0 || len(rightsDifferences(s.Before, effectiveRights(s))) > 0 {
 			changed++
-			t.Add(s.Name, describeRightsChange(s.Before, s.After))
-			for _, note := range changeNotes(c, s, byName[s.Name]) {
-				notes.add(note, s.Name)
-			}
+		}
+		for _, note := range changeNotes(c, s, byName[s.Name]) {
+			notes.add(note, s.Name)
 		}
 	}
 	t.Print(w)
@@ -307,16 +312,15 @@ func changeNotes(c *cli.Call, s httpapi.SiteChanged, site httpapi.Site) (notes [
 		notes = append(notes, httpapi.NoteUpgrade)
 	case len(s.After.SendOptions) > 0 && !site.AppliesSendOptions:
 		notes = append(notes, httpapi.NoteUpgradeOutboxes)
-	case site.Managed == httpapi.ManagedOff && !config.SendOptions(s.Before.SendOptions).Equal(s.After.SendOptions):
-		notes = append(notes, "opted out with 'managed: false', so it ignores the options of its outboxes; set them there with 'bucket-relay add'")
 	case gains && site.Managed == httpapi.ManagedToken:
 		notes = append(notes, httpapi.NoteBaseDir)
 	case gains && site.Managed == httpapi.ManagedOff:
 		notes = append(notes, httpapi.NoteOptedOut())
-	case site.Managed != httpapi.ManagedAll && !config.OptionsByCluster(s.Before.Options).Equal(s.After.Options):
-		notes = append(notes, "lists its inboxes in its own configuration, which wins over an option; make the same change there")
 	case s.Silent:
 		notes = append(notes, "silent, and catches up at its next contact")
+	}
+	if site.Managed != "" && site.FixedOptions == nil && hasOtherOptions(s.Before, s.After) {
+		notes = append(notes, "does not report whether its own configuration wins over an option; check 'bucket-relay spools' there")
 	}
 	if len(added(s.Before.Collect, s.After.Collect)) > 0 {
 		notes = append(notes, "a new inbox can miss the files that are sent before "+c.Suggest("collectors")+" lists it")
@@ -330,9 +334,8 @@ func changeNotes(c *cli.Call, s httpapi.SiteChanged, site httpapi.Site) (notes [
 	return notes
 }
 
-// describeRightsChange lists the differences between two sets of rights.
-func describeRightsChange(before, after httpapi.SiteRights) string {
-	var parts []string
+// rightsDifferences lists the differences between two sets of rights.
+func rightsDifferences(before, after httpapi.SiteRights) (parts []string) {
 	list := func(verb string, clusters []string) {
 		if len(clusters) > 0 {
 			parts = append(parts, verb+" "+strings.Join(clusters, ", "))
@@ -358,7 +361,7 @@ func describeRightsChange(before, after httpapi.SiteRights) string {
 	if lifetime, err := time.ParseDuration(after.Lifetime); err == nil && after.Lifetime != before.Lifetime {
 		parts = append(parts, "renews its token, which lasts "+console.Age(lifetime))
 	}
-	return cmp.Or(strings.Join(parts, "; "), "gets a new token")
+	return parts
 }
 
 // describeSendOptions lists the changed options of the outboxes that a site keeps.
