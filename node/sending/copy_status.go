@@ -134,7 +134,13 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 	}
 	all = append(all, takeoverIssues(s)...)
 	isDelivering := s.Stats.Claimed > 0 // the queues then explain any wait
-	if len(st.Full) > 0 && !isDelivering && s.Stats.Dead+s.Stats.Retained > 0 {
+	switch {                            // busy workers are no problem, and a late worker has its own
+	case isDelivering || s.Stats.Dead+s.Stats.Retained == 0:
+	case st.Hold == copydir.HeldByDisk:
+		warn("buffer", "further files wait, because the disk of the staging area has too little free space",
+			message.Format("free space on the disk of %s, retry or remove the dead letters, or let the consumer process its files", message.Path(s.Config.Spool)),
+			intake.Count{N: st.Backlog.Files})
+	case st.Hold == copydir.HeldByBuffer:
 		warn("buffer", "dead letters or files that are not processed yet fill copy_buffer, so further files wait",
 			message.Of("retry or remove the dead letters, let the consumer process its files, or raise copy_buffer"), intake.Count{N: st.Backlog.Files})
 	}

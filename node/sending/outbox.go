@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -214,6 +215,10 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 		Verify:   takeover{node: o.node, query: r.links.TakeOver}.verify,
 
 		IsFirstDevice: o.node.IsFirstDevice,
+		FreeSlots:     func(cluster string) int { return r.uploader.FreeSlots(fsm.ClusterName(cluster)) },
+		EachFailedAtWorkers: func(cluster string, visit func(int64)) bool {
+			return r.uploader.EachFailedAtWorkers(fsm.ClusterName(cluster), visit)
+		},
 	}, copierRoutes(routes))
 	c.inboxes = newInboxWatch(ctx, r, c.SetInbox)
 	if r.cfg.Tree {

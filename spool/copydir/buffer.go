@@ -26,6 +26,9 @@ type usage struct {
 	bytes    int64
 	files    int
 	measured time.Time // zero before the first measurement
+	// deadBytes is the part of bytes that the dead letters took at the measurement, and deadFiles was their number.
+	deadBytes int64
+	deadFiles int
 }
 
 func (u *usage) add(size int64) {
@@ -38,11 +41,22 @@ func (u *usage) remove(size int64) {
 	u.files = max(0, u.files-1)
 }
 
-// isOutdated reports whether enough files have left to pay for a measurement.
-func (u *usage) isOutdated(held int) bool {
-	left := u.files - held
-	return left > 0 && (left >= u.files/4 || time.Since(u.measured) >= measurePause)
+// isOutdated reports whether enough files have left, failed or been retried to pay for a measurement.
+func (u *usage) isOutdated(held, dead int) bool {
+	changes := max(u.files-held, dead-u.deadFiles, u.deadFiles-dead)
+	return changes > 0 && (changes >= u.files/4 || time.Since(u.measured) >= measurePause)
 }
+
+// Hold says why the next file of a target is not copied yet.
+type Hold uint8
+
+// The causes of a hold.
+const (
+	notHeld       Hold = iota
+	HeldByWorkers      // the buffer is full of unfinished files, and no worker has a free slot
+	HeldByBuffer       // the buffer of any other target is full
+	HeldByDisk         // the file fits on the disk only when other files of the target have left
+)
 
 // buffers limits the space that the copies for each target take in the outbox.
 type buffers struct {
@@ -51,22 +65,25 @@ type buffers struct {
 	ledger      *ledger.Ledger
 	pausedSizes func() map[string][]int64 // of the withheld copies, by target
 	unwritable  *unwritableDirs
+	workers     workerPools
 
-	usage map[string]*usage // by target; update adds the target of each feed
+	holds map[ledger.FeedID]Hold // the last results of hasRoom
+	usage map[string]*usage      // by target; update adds the target of each feed
 }
 
 // update measures the targets that are new or may have room again, and releases their feeds. Otherwise a usage
 // only grows, unless withEmptied is set.
 func (b *buffers) update(freeSpace func() disk.Space, withEmptied bool) error {
-	held := b.countHeld()
+	b.workers.forget()
+	held, dead := b.countHeld(), b.outbox.CountDead()
 	space := freeSpace()
 	paused := b.pausedSizes()
 	for f := range b.ledger.Feeds() {
 		u := b.usage[f.Target]
 		isEmptied := withEmptied && held[f.Target] == 0
 		matters := f.IsFull || f.IsUnlisted || isEmptied
-		if u == nil || (matters && u.isOutdated(held[f.Target]+len(paused[f.Target]))) {
-			if err := b.measure(f.Target, paused[f.Target]); err != nil {
+		if u == nil || (matters && u.isOutdated(held[f.Target]+len(paused[f.Target]), dead[f.Target])) {
+			if err := b.measure(f.Target, paused[f.Target], dead[f.Target]); err != nil {
 				return err
 			}
 		}
@@ -77,9 +94,15 @@ func (b *buffers) update(freeSpace func() disk.Space, withEmptied bool) error {
 	return nil
 }
 
-func (b *buffers) measure(target string, pausedSizes []int64) error {
-	u := &usage{measured: time.Now()}
-	if err := b.outbox.EachHeld(target, u.add); err != nil {
+func (b *buffers) measure(target string, pausedSizes []int64, deadFiles int) error {
+	u := &usage{measured: time.Now(), deadFiles: deadFiles}
+	err := b.outbox.EachHeld(target, func(size int64, isDead bool) {
+		u.add(size)
+		if isDead {
+			u.deadBytes += max(size, minCost)
+		}
+	})
+	if err != nil {
 		return err
 	}
 	for _, size := range pausedSizes {
@@ -98,6 +121,7 @@ func (b *buffers) usageOf(target string) usage { return *b.usage[target] }
 func (b *buffers) add(targets []string, size int64) {
 	for _, target := range targets {
 		b.usage[target].add(size)
+		b.workers.staged[target]++
 	}
 }
 
@@ -108,28 +132,59 @@ func (b *buffers) remove(targets []string, size int64) {
 	}
 }
 
-// hasRoom reports whether a feed may take a file. Urgent files have a second buffer. A file that does not fit on the disk waits
-// for the target's other files to leave.
+// hasRoom reports whether a feed may take a file, and otherwise remembers why not.
 func (b *buffers) hasRoom(f *ledger.Feed, space disk.Space, size int64) bool {
-	limit, used := b.limit, b.usage[f.Target].bytes
+	b.holds[f.FeedID] = b.holdOf(f, space, size)
+	return b.holds[f.FeedID] == notHeld
+}
+
+// holdOf returns what keeps a feed from taking a file. Urgent files have a second buffer. A file that does not fit on the
+// disk waits for the target's other files to leave. In a pool of workers, failed files do not count, and a free slot gets
+// a file although the buffer is full.
+func (b *buffers) holdOf(f *ledger.Feed, space disk.Space, size int64) Hold {
+	limit, u := b.limit, b.usage[f.Target]
 	if space.FreeBytes < space.TotalBytes/scarceShare {
 		limit /= scarceShare
 	}
-	used = max(0, used-b.unwritable.spareBytes(f.Target, limit))
+	spare := b.unwritable.spareBytes(f.Target, limit)
+	pool, hasWorkers := b.workers.of(f.Target)
+	if hasWorkers {
+		spare = u.deadBytes + pool.failed.bytes
+	}
+	used := max(0, u.bytes-spare)
 	if f.Lane.Base() == ledger.LaneUrgent {
 		used /= 2
 	}
-	mayFitLater := !fits(space, size) && size < space.FreeBytes+used
-	return used == 0 || (used < limit && !mayFitLater)
+	isFull := used > 0 && used >= limit
+	mayFitLater := used > 0 && !fits(space, size) && size < space.FreeBytes+used
+	switch {
+	case isFull && !hasWorkers:
+		return HeldByBuffer
+	case isFull && pool.freeSlots <= 0:
+		return HeldByWorkers
+	case mayFitLater:
+		return HeldByDisk
+	}
+	return notHeld
 }
 
-// mayHaveRoom reports whether update would measure a full buffer again.
-func (b *buffers) mayHaveRoom() bool {
-	held := b.countHeld()
+// mayHaveRoom reports whether update would measure a full buffer again, or would find another hold for a pool of workers.
+func (b *buffers) mayHaveRoom(freeSpace func() disk.Space) bool {
+	b.workers.forget()
+	held, dead := b.countHeld(), b.outbox.CountDead()
 	paused := b.pausedSizes()
-	return slices.ContainsFunc(b.fullTargets(), func(target string) bool {
-		return b.usage[target].isOutdated(held[target] + len(paused[target]))
-	})
+	for f := range b.ledger.Feeds() {
+		if !f.IsFull {
+			continue
+		}
+		if b.usage[f.Target].isOutdated(held[f.Target]+len(paused[f.Target]), dead[f.Target]) {
+			return true
+		}
+		if _, hasWorkers := b.workers.of(f.Target); hasWorkers && b.holdOf(f, freeSpace(), f.NextSize) != b.holds[f.FeedID] {
+			return true
+		}
+	}
+	return false
 }
 
 // hasShrunk reports whether files have left a buffer since it was measured.
@@ -152,6 +207,16 @@ func (b *buffers) fullTargets() (targets []string) {
 		}
 	}
 	return targets
+}
+
+// gravestHold returns the last cause, in the order of the constants, for which a feed waits.
+func (b *buffers) gravestHold() (hold Hold) {
+	for f := range b.ledger.Feeds() {
+		if f.IsFull {
+			hold = max(hold, b.holds[f.FeedID])
+		}
+	}
+	return hold
 }
 
 // fits leaves twice the reserve, so that an inbox on the same disk keeps working.

@@ -36,6 +36,12 @@ type Config struct {
 	SendLast spool.Patterns
 	// BufferBytes limits the copies that wait for one target. The last file may exceed it.
 	BufferBytes int64
+	// FreeSlots returns how many further files the workers of a cluster would begin at once. Such files may exceed
+	// BufferBytes. It must not block, and may be nil.
+	FreeSlots func(cluster string) int
+	// EachFailedAtWorkers visits the sizes of the retained files that have failed at the workers of a cluster, and reports
+	// whether the cluster has workers. It must not block, and is required only with FreeSlots.
+	EachFailedAtWorkers func(cluster string, visit func(size int64)) (hasWorkers bool)
 	// OpenSource opens Dir, and OpenOutbox opens the directory of Outbox.
 	OpenSource, OpenOutbox func(path string) (disk.Dir, error)
 	// MountPoint returns the mount point of a directory, or "" if it is unknown.

@@ -384,7 +384,7 @@ func (c *Copier) awaitWork(ctx context.Context, more bool) {
 		}
 		select {
 		case <-poll:
-			if !c.buffers.mayHaveRoom() {
+			if !c.buffers.mayHaveRoom(c.pipeline.reads.freeSpace) {
 				continue
 			}
 		case call := <-c.calls:

@@ -16,6 +16,8 @@
 // A lane is a class of entries that must not wait behind the other classes, such as large files. A feed is the cursor of
 // one target in one lane. A feed is settled up to a cursor at which the target's queue was empty.
 //
+// A hold is the reason why a feed waits for space: a full buffer, busy workers or the disk.
+//
 // A pass is one listing of the whole directory by the finder. A step is one turn of the copier's loop. A batch is the
 // consecutive entries whose copies share their syncs.
 //

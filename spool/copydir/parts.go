@@ -94,6 +94,8 @@ func (c *Copier) useLedger(l *ledger.Ledger) {
 		ledger:      l,
 		pausedSizes: c.withheld.pausedSizes,
 		unwritable:  &c.unwritable,
+		workers:     workerPools{freeSlots: c.cfg.FreeSlots, eachFailed: c.cfg.EachFailedAtWorkers},
+		holds:       map[ledger.FeedID]Hold{},
 		usage:       map[string]*usage{},
 	}
 }

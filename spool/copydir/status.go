@@ -32,6 +32,8 @@ type Status struct {
 	Unsent int
 	// Full has the targets whose buffer is full, and Unlisted the targets with a backlog that the routes lack.
 	Full, Unlisted []string
+	// Hold says why files wait for the targets in Full. Of several causes, it is the one that most needs an operator.
+	Hold Hold
 	// Unaccepting has the targets that cause the reason Unaccepted. Unasked has the targets whose files wait for SetAcceptance.
 	Unaccepting, Unasked []string
 	// Uncompared has the targets that cannot be asked which files they had before. The files wait in the backlog.
@@ -75,6 +77,7 @@ func (c *Copier) showStatus(err error) {
 		v.Unsent = c.ledger.Records().Unsent()
 		v.Dropped = c.ledger.Dropped()
 		v.Full = c.buffers.fullTargets()
+		v.Hold = c.buffers.gravestHold()
 		v.withheld = c.withheld.count(c.lastRelease.reasons)
 		v.Uncompared = c.inquiries.failures()
 		v.Unasked, v.Unlisted = c.feeds.stalledTargets()

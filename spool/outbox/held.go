@@ -14,24 +14,34 @@ import (
 // cluster's pool stands for all queues of the cluster. It never waits for the disk.
 func (o *Outbox) CountHeld() map[string]int {
 	held := map[string]int{}
-	add := func(queue string, n int) {
-		held[queue] += n
-		if cluster, collector, _ := CutQueueName(queue); collector != "" {
-			held[QueueName(cluster, "")] += n
-		}
-	}
 	for _, q := range o.Queues() {
 		depth, delivered := q.counts()
-		add(q.name, depth.Files+delivered.Retained)
+		addWithPool(held, q.name, depth.Files+delivered.Retained)
 	}
 	for queue, n := range o.dead.countsByQueue() {
-		add(queue, n)
+		addWithPool(held, queue, n)
 	}
 	return held
 }
 
+// CountDead is like CountHeld, but counts only the dead letters.
+func (o *Outbox) CountDead() map[string]int {
+	dead := map[string]int{}
+	for queue, n := range o.dead.countsByQueue() {
+		addWithPool(dead, queue, n)
+	}
+	return dead
+}
+
+func addWithPool(counts map[string]int, queue string, n int) {
+	counts[queue] += n
+	if cluster, collector, _ := CutQueueName(queue); collector != "" {
+		counts[QueueName(cluster, "")] += n
+	}
+}
+
 // EachHeld calls visit with the size of each file that CountHeld counts for a queue. It reads the directories.
-func (o *Outbox) EachHeld(queue string, visit func(size int64)) error {
+func (o *Outbox) EachHeld(queue string, visit func(size int64, isDead bool)) error {
 	if err := o.calls.enter(); err != nil {
 		return err
 	}
@@ -44,7 +54,7 @@ func (o *Outbox) EachHeld(queue string, visit func(size int64)) error {
 	return nil
 }
 
-func (o *Outbox) visitHeld(q *Queue, e disk.Entry, visit func(size int64)) error {
+func (o *Outbox) visitHeld(q *Queue, e disk.Entry, visit func(size int64, isDead bool)) error {
 	if _, _, _, isFile := spool.CutFileName(e.Name); !isFile {
 		return nil
 	}
@@ -52,7 +62,7 @@ func (o *Outbox) visitHeld(q *Queue, e disk.Entry, visit func(size int64)) error
 	if err != nil {
 		return ignoreNotExist(err) // it may have been delivered meanwhile
 	}
-	visit(st.Size)
+	visit(st.Size, q.kind == deadLetters)
 	return nil
 }
 
