@@ -167,7 +167,7 @@ func copyOf(s sending.Status) *httpapi.Copy {
 	c := cmp.Or(s.Copy, &sending.CopyStatus{})
 	return &httpapi.Copy{
 		Path: s.Config.Copy, Files: c.Recorded, Backlog: c.Backlog.Files, BacklogBytes: c.Backlog.Bytes, Scanning: !c.IsUpToDate,
-		BufferFull: len(c.Full) > 0, Restless: c.Restless.N, Missed: c.Missed.N, Unsent: c.Unsent, Dropped: c.DroppedFiles(), Unanswered: c.Unanswered,
+		BufferFull: c.IsBufferFull(), Restless: c.Restless.N, Missed: c.Missed.N, Unsent: c.Unsent, Dropped: c.DroppedFiles(), Unanswered: c.Unanswered,
 	}
 }
 

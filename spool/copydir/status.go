@@ -53,6 +53,9 @@ type Status struct {
 	IsUpToDate bool
 }
 
+// IsBufferFull reports whether files wait for a buffer, and not for the disk.
+func (s Status) IsBufferFull() bool { return s.Hold == HeldByWorkers || s.Hold == HeldByBuffer }
+
 // view is what a step shows to other goroutines. Its maps and slices do not change.
 type view struct {
 	Status

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 const (
@@ -68,6 +70,7 @@ func TestFreeSlotWaitsForSpaceOnTheDisk(t *testing.T) {
 		r.setFree(filmBytes)
 		f.slots.Store(2)
 		f.wantStaged(1, HeldByDisk)
+		r.wantStatus("no full buffer", func(s Status) bool { return !s.IsBufferFull() })
 		r.setFree(1 << 40)
 		f.wantStaged(2, HeldByWorkers)
 	})
@@ -83,7 +86,14 @@ func TestFilesThatFailAtAWorkerLeaveTheBuffer(t *testing.T) {
 		r.setFree(filmBytes) // only the disk bounds the failed files
 		f.failed.Store(2)
 		f.wantStaged(2, notHeld)
-		r.wantReason("film-5", errNoSpace.Error())
+		r.wantStatus("four files without space", func(s Status) bool {
+			for why, count := range s.Waiting {
+				if why.Code == intake.CodeNoSpace {
+					return count.N == 4
+				}
+			}
+			return false
+		})
 	})
 }
 
