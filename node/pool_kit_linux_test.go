@@ -33,6 +33,7 @@ type pool struct {
 
 	mu   sync.Mutex
 	runs map[string][]jobRun // the successful runs, by job
+	log  []poolEvent
 }
 
 type jobRun struct {
@@ -45,8 +46,9 @@ type poolWorker struct {
 	*resident
 	pool     *pool
 	stopEach func()
-	jobTime  func(job string) time.Duration // guarded by pool.mu; a negative time fails the job
-	failures int                            // guarded by pool.mu
+	slots    int
+	jobTime  func(job string) time.Duration // guarded by pool.mu; a job with a negative time fails after it
+	isBroken bool                           // guarded by pool.mu; every job fails as with exit code 75
 }
 
 const poolNode = `
@@ -71,7 +73,7 @@ func newPool(t *testing.T, senders int, jobTimes ...time.Duration) *pool {
 	for i, jobTime := range jobTimes {
 		name := fmt.Sprint("w", i+1)
 		inbox := fmt.Sprintf("collectors: [ { cluster: work, id: %s, spool: in, address: 0.0.0.0, worker: true } ]\n", name)
-		w := &poolWorker{resident: p.addNode(name, inbox, table), pool: p}
+		w := &poolWorker{resident: p.addNode(name, inbox, table), pool: p, slots: 1}
 		w.setJobTime(jobTime)
 		w.startEach()
 		t.Cleanup(func() { w.stopEach() })
@@ -114,7 +116,8 @@ func (p *pool) editTable(old, replacement string) {
 // submit gives jobs to the senders in turn. Each job contains its name.
 func (p *pool) submit(jobs int) {
 	for range jobs {
-		name := fmt.Sprintf("job-%04d", p.jobs)
+		name := jobName(p.jobs)
+		p.record(jobSubmitted, name, "")
 		mustDrop(p.t, p.senders[p.jobs%len(p.senders)].dir, name, name)
 		p.jobs++
 	}
@@ -225,9 +228,30 @@ func (w *poolWorker) setJobTimes(of func(job string) time.Duration) {
 	w.jobTime = of
 }
 
+// setSlots restarts `each` with another --parallel.
+func (w *poolWorker) setSlots(slots int) {
+	w.stopEach()
+	w.slots = slots
+	w.startEach()
+}
+
+func (w *poolWorker) setBroken(isBroken bool) {
+	w.pool.mu.Lock()
+	defer w.pool.mu.Unlock()
+	w.isBroken = isBroken
+}
+
+// deadLetters returns the number of dead letters of all running workers.
+func (p *pool) deadLetters() (n int) {
+	for _, w := range p.workers {
+		n += len(w.files("in/.relay/each/dead/*-why.*"))
+	}
+	return n
+}
+
 func (w *poolWorker) startEach() {
 	w.consume(func(ctx context.Context) {
-		cfg := each.Config{Inbox: filepath.Join(w.dir, "in"), To: w, Parallel: 1, Tries: 5, Poller: simnet.Poll}
+		cfg := each.Config{Inbox: filepath.Join(w.dir, "in"), To: w, Parallel: w.slots, Tries: 5, Poller: simnet.Poll}
 		if err := each.Run(ctx, ctx, cfg); err != nil {
 			w.pool.t.Error(err)
 		}
@@ -270,18 +294,24 @@ func (w *poolWorker) run(ctx context.Context, job, path string) error {
 	p := w.pool
 	p.mu.Lock()
 	took := w.jobTime(job)
+	isBroken := w.isBroken
 	p.mu.Unlock()
+	if isBroken {
+		return &remote.Failure{Cause: remote.Busy, Reason: "the service is down"}
+	}
+	p.record(jobBegun, job, w.name)
 	select {
-	case <-time.After(took):
+	case <-time.After(took.Abs()):
 	case <-ctx.Done():
+		p.record(jobInterrupted, job, w.name)
 		return ctx.Err()
+	}
+	p.record(jobEnded, job, w.name)
+	if took < 0 {
+		return &remote.Failure{Cause: remote.Conflict, Reason: "the job has failed"}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if took < 0 {
-		w.failures++
-		return &remote.Failure{Cause: remote.Conflict, Reason: "the job has failed"}
-	}
 	p.runs[job] = append(p.runs[job], jobRun{worker: w.name, tag: string(tag[:n])})
 	return nil
 }

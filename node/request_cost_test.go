@@ -185,7 +185,7 @@ func TestThreatRequestToAWorkerCostsWhatItsSizeSuggests(t *testing.T) {
 	}
 	simnet.Test(t, func(t *testing.T) {
 		r := newCostRig(t, "worker")
-		for _, action := range []string{"inspect", "withdraw", "restore", "remove"} {
+		for _, action := range []string{"inspect", "withdraw", "withdraw-retries", "restore", "remove"} {
 			r.wantBounded(r.inbox, "RELAY-ASK /"+action, worstQueries())
 		}
 	})

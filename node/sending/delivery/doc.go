@@ -20,9 +20,9 @@
 // the receipt and sends the file again (retained.go, query.go). A retained file is synced (durable.go),
 // and becomes a dead letter if it is no longer the delivered content (differing.go).
 //
-// In a cluster of workers, new files go to the worker with the fewest unfinished files (worker_route.go). A balancer
-// follows the workers' loads (balancer.go, worker.go), and moves retained files to a worker that runs out (move*.go).
-// Package balance makes these decisions, and its design has the protocol.
+// In a cluster of workers, new files go to the worker with the fewest unfinished files for each slot (worker_route.go).
+// A balancer follows the workers' loads (balancer.go, worker.go), and moves retained files to a worker that would begin
+// them sooner (move*.go). Package balance makes these decisions, and its design has the protocol.
 //
 // Neither a collector failure nor a change to the table discards a queued file. A file leaves its
 // queue only through step 7, or when an operator moves or drops it (change.go).

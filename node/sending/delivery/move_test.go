@@ -81,3 +81,68 @@ func TestOfferCancelsTheRemovalOfItsFile(t *testing.T) {
 		}
 	})
 }
+
+// The workers fail in turn, as they do if every file is poison. Each move restarts the file's attempts.
+func TestFileThatFailsEverywhereStopsMoving(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.deliver("poison")
+		b.drain()
+		failing, working := "a", "b"
+		for range 2 * maxMoves {
+			b.change(failing, func(in *fakeInbox) { in.worker.fail() })
+			b.change(working, func(in *fakeInbox) { in.worker.recover() })
+			b.advance(5 * time.Second)
+			failing, working = working, failing
+		}
+		if offers := len(b.inbox("a").offered) + len(b.inbox("b").offered); offers != 1+maxMoves {
+			t.Errorf("the file was sent %d times", offers)
+		}
+		b.wantPublished("a", "poison?")
+		b.change("a", func(in *fakeInbox) { in.worker.fail() })
+		b.change("b", func(in *fakeInbox) { in.worker.recover() })
+		b.drain("a")
+		b.advance(15 * time.Second)
+		b.wantPublished("b", "poison?")
+	})
+}
+
+func TestDrainedWorkerThatIsStoppedGivesUpBegunFiles(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.deliver("begun")
+		b.begin("a", "begun")
+		b.change("a", func(in *fakeInbox) {
+			in.worker.state = spool.ConsumerStopped
+			in.published = append(in.published, &fakeRow{name: "from curl", state: spool.Processing{State: spool.ProcessingPending}})
+		})
+		b.drain("a")
+		b.advance(5 * time.Second)
+		b.wantPublished("b", "begun?")
+	})
+}
+
+func TestFreeSlotsAllowForFilesThatWait(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		wantFree := func(when string, want int) {
+			t.Helper()
+			b.up.FreeSlots("c")
+			b.advance(2 * time.Second)
+			if got := b.up.FreeSlots("c"); got != want {
+				t.Errorf("%s: got %d, want %d", when, got, want)
+			}
+		}
+		b.deliver("first")
+		b.begin("a", "first")
+		wantFree("one worker is busy and one drains", 0)
+		b.drain()
+		wantFree("one worker is idle", 1)
+		b.consume("a", spool.ProcessingDone)
+		b.advance(time.Hour)
+		wantFree("after an idle hour", 2)
+		b.drain("b")
+		b.deliver("second", "third")
+		b.begin("a", "second")
+		b.reject("a", spool.WorkerWithdraw, failWith(link.Refused, link.CodeUnreachable))
+		b.drain()
+		wantFree("a file is about to move to the idle worker", 0)
+	})
+}

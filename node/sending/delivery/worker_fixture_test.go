@@ -14,8 +14,19 @@ import (
 // fakeWorker makes a fakeInbox a worker. Its consumer has one slot, and acts only when a test tells it to.
 type fakeWorker struct {
 	state    spool.ConsumerState
+	retrying int                          // the count that it states
 	restored []string                     // the names of the files whose withdrawal has expired
 	rejects  map[spool.WorkerAction]error // the responses to these actions
+}
+
+func (w *fakeWorker) fail() {
+	w.state = spool.ConsumerFailing
+	w.retrying = 1
+}
+
+func (w *fakeWorker) recover() {
+	w.state = spool.ConsumerWorking
+	w.retrying = 0
 }
 
 // inPool runs a test with the workers a and b. The table drains b, so that the first files go to a.
@@ -42,10 +53,6 @@ func (b *retainFixture) drain(ids ...string) {
 		}
 	}
 	b.routes(to("c"), cl)
-}
-
-func (b *retainFixture) setDown(id string, isDown bool) {
-	b.change(id, func(in *fakeInbox) { in.down = isDown })
 }
 
 // reject makes a worker respond to an action with err. A nil error ends that.
@@ -77,7 +84,10 @@ func (in *fakeInbox) load() *spool.Load {
 	if in.worker == nil {
 		return nil
 	}
-	load := spool.Load{State: in.worker.state}
+	load := spool.Load{Slots: 1, Retrying: in.worker.retrying, State: in.worker.state}
+	if load.State == spool.ConsumerStopped {
+		load.StoppedFor = time.Hour
+	}
 	for _, row := range in.published {
 		switch {
 		case row.state.State != spool.ProcessingPending:
@@ -122,8 +132,9 @@ func (in *fakeInbox) apply(action spool.WorkerAction, row *fakeRow) {
 		return
 	}
 	switch action {
-	case spool.WorkerWithdraw:
+	case spool.WorkerWithdraw, spool.WorkerWithdrawRetries:
 		row.withdrawnAt = time.Now()
+		row.flagged = row.flagged || action == spool.WorkerWithdrawRetries
 	case spool.WorkerRestore:
 		if row.isWithdrawn() {
 			row.restore()
@@ -146,6 +157,8 @@ func (row *fakeRow) exactState() spool.Processing {
 	switch {
 	case row == nil:
 		return spool.Processing{State: spool.ProcessingUnknown}
+	case row.isWithdrawn() && row.flagged:
+		return spool.Processing{State: spool.ProcessingWithdrawnInDoubt}
 	case row.isWithdrawn():
 		return spool.Processing{State: spool.ProcessingWithdrawn}
 	}

@@ -1,0 +1,97 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+)
+
+func TestFilesTakeTheirTurnWhileNewOnesKeepTheOthersBusy(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(*poolWorker){
+		"each stops":    func(w *poolWorker) { w.stopEach() },
+		"a job hangs":   func(w *poolWorker) { w.setJobTime(24 * time.Hour) },
+		"jobs are slow": func(w *poolWorker) { w.setJobTime(25 * time.Second) },
+		"the machine is off": func(w *poolWorker) {
+			w.stopEach()
+			w.stop()
+		},
+		"another consumer dies": func(w *poolWorker) {
+			w.readInPlace()
+			w.stopEach()
+		},
+	} {
+		simnet.Run(t, name, func(t *testing.T) {
+			p := newPool(t, 1, time.Second, time.Second)
+			p.keepBacklog(20, 40, time.Second)
+			fail(p.workers[1])
+			p.keepBacklog(20, 200, time.Second)
+			p.wantNoStarvation(30 * time.Second)
+		})
+	}
+}
+
+// A worker that is cut off works on, so every file that moves meanwhile would run twice.
+func TestOutageDuringALongBacklogRepeatsNothing(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newPool(t, 1, 2*time.Second, 2*time.Second)
+		p.keepBacklog(120, 200, time.Second)
+		time.AfterFunc(time.Second, func() { p.Isolate("w2") })
+		time.AfterFunc(90*time.Second, p.Heal)
+		p.keepBacklog(120, 80, time.Second)
+		p.awaitFinished(p.jobs, 3*time.Minute)
+		p.awaitEmpty(time.Minute)
+		p.wantRepeats(2) // files in doubt, whose receipts were cut off
+	})
+}
+
+func TestDistantWorkerIsLostOnlyAfterALateFailure(t *testing.T) {
+	t.Parallel()
+	for outage, want := range map[time.Duration]int{25 * time.Second: 1, 2 * time.Minute: 2} {
+		simnet.Run(t, fmt.Sprint(outage), func(t *testing.T) {
+			p := newPool(t, 1, time.Hour, time.Hour)
+			p.Host("s1").SetDelay(40 * time.Millisecond)
+			p.submit(1)
+			time.Sleep(50 * time.Second)
+			w, _ := p.holderOf("job-0000")
+			w.stop()
+			time.Sleep(outage)
+			w.start()
+			time.Sleep(3 * time.Minute)
+			if workers := p.attemptsOf("job-0000"); len(workers) != want {
+				t.Errorf("the job has begun at %v", workers)
+			}
+		})
+	}
+}
+
+func TestLongJobOfAnotherKindOfConsumerDoesNotCircle(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		workers int
+		jobTime time.Duration
+	}{
+		"it does not return":      {2, 10 * time.Minute},
+		"it waits longer to move": {4, 100 * time.Second},
+	} {
+		simnet.Run(t, name, func(t *testing.T) {
+			p := newPool(t, 1, slices.Repeat([]time.Duration{time.Second}, c.workers)...)
+			for _, w := range p.workers {
+				w.readInPlace()
+			}
+			p.submit(20)
+			p.awaitFinished(20, time.Minute)
+			p.setJobTimes(func(string) time.Duration { return c.jobTime })
+			p.submit(1)
+			time.Sleep(c.jobTime + time.Minute)
+			if workers := p.attemptsOf("job-0020"); len(workers) != 2 || p.moves() > 5 {
+				t.Errorf("the job has begun at %v, after %d moves", workers, p.moves())
+			}
+			p.awaitEmpty(time.Minute)
+		})
+	}
+}
