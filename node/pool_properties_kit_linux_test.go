@@ -139,25 +139,4 @@ func (p *pool) wantNoStarvation(grace time.Duration) {
 	}
 }
 
-// keepBacklog submits a job whenever fewer than backlog of the latest jobs wait, until it has submitted that many. Older
-// jobs do not count, so the workers stay busy however many of them are stuck.
-func (p *pool) keepBacklog(backlog, jobs int, interval time.Duration) {
-	waiting := waitingJobs{}
-	seen := 0
-	for last := p.jobs + jobs; p.jobs < last; time.Sleep(interval) {
-		events := p.events()
-		for _, e := range events[seen:] {
-			waiting.apply(e)
-		}
-		seen = len(events)
-		recent := 0
-		for n := max(0, p.jobs-3*backlog); n < p.jobs; n++ {
-			if _, isWaiting := waiting[jobName(n)]; isWaiting {
-				recent++
-			}
-		}
-		p.submit(min(last-p.jobs, max(0, backlog-recent)))
-	}
-}
-
 func jobName(n int) string { return fmt.Sprintf("job-%04d", n) }

@@ -86,12 +86,34 @@ func TestLongJobOfAnotherKindOfConsumerDoesNotCircle(t *testing.T) {
 			p.submit(20)
 			p.awaitFinished(20, time.Minute)
 			p.setJobTimes(func(string) time.Duration { return c.jobTime })
+			earlier := p.moves()
 			p.submit(1)
 			time.Sleep(c.jobTime + time.Minute)
-			if workers := p.attemptsOf("job-0020"); len(workers) != 2 || p.moves() > 5 {
-				t.Errorf("the job has begun at %v, after %d moves", workers, p.moves())
+			if workers := p.attemptsOf("job-0020"); len(workers) != 2 || p.moves() != earlier+1 {
+				t.Errorf("the job has begun at %v, after %d moves", workers, p.moves()-earlier)
 			}
 			p.awaitEmpty(time.Minute)
 		})
+	}
+}
+
+// keepBacklog submits a job whenever fewer than backlog of the latest jobs wait, until it has submitted that many. Older
+// jobs do not count, so the workers stay busy however many of them are stuck.
+func (p *pool) keepBacklog(backlog, jobs int, interval time.Duration) {
+	waiting := waitingJobs{}
+	seen := 0
+	for last := p.jobs + jobs; p.jobs < last; time.Sleep(interval) {
+		events := p.events()
+		for _, e := range events[seen:] {
+			waiting.apply(e)
+		}
+		seen = len(events)
+		recent := 0
+		for n := max(0, p.jobs-3*backlog); n < p.jobs; n++ {
+			if _, isWaiting := waiting[jobName(n)]; isWaiting {
+				recent++
+			}
+		}
+		p.submit(min(last-p.jobs, max(0, backlog-recent)))
 	}
 }

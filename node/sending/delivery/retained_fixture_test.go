@@ -266,3 +266,10 @@ func inBubble(t *testing.T, mode fsm.Mode, collectors []string, test func(*testi
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { test(t, newRetainFixture(t, mode, collectors...)) })
 }
+
+func (l *retainLink) Act(_ context.Context, _ string, action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {
+	time.Sleep(time.Millisecond)
+	l.b.change(l.id, func(in *fakeInbox) { report, err = in.act(action, keys) })
+	time.Sleep(time.Millisecond)
+	return report, err
+}

@@ -142,7 +142,7 @@ func (h *holder) condition() spool.Condition {
 // fateOfFiles says what becomes of the files while their holder does not respond.
 func (h *holder) fateOfFiles() string {
 	if h.target.isWorker && h.target.failsOver {
-		return "the files are kept, and after failover_after the other workers take them as they need work"
+		return "the files are kept, and after failover_after the other workers take them in their turn"
 	}
 	return "the files are kept, and are not sent again while it is registered"
 }

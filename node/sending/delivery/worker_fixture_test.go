@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"time"
@@ -99,13 +98,6 @@ func (in *fakeInbox) load() *spool.Load {
 		}
 	}
 	return &load
-}
-
-func (l *retainLink) Act(_ context.Context, _ string, action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {
-	time.Sleep(time.Millisecond)
-	l.b.change(l.id, func(in *fakeInbox) { report, err = in.act(action, keys) })
-	time.Sleep(time.Millisecond)
-	return report, err
 }
 
 func (in *fakeInbox) act(action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {

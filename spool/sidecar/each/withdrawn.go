@@ -111,7 +111,9 @@ func (s *store) missingOf(paths []string) (missing []string, err error) {
 	}
 	err = eachSub(s.each, laterDir, func(_ string, slot disk.Dir) error {
 		return disk.Each(slot, func(e disk.Entry) error {
-			delete(byEntry, e.Name)
+			if _, isWanted := byEntry[e.Name]; isWanted && !s.later.removeEmptied(slot, e) {
+				delete(byEntry, e.Name)
+			}
 			return nil
 		})
 	})
@@ -119,6 +121,21 @@ func (s *store) missingOf(paths []string) (missing []string, err error) {
 		missing = append(missing, p)
 	}
 	return missing, err
+}
+
+// removeEmptied removes the directories that a withdrawn file with a long path has left in its slot, and reports whether e
+// was such an entry.
+func (l *backoffQueue) removeEmptied(slot disk.Dir, e disk.Entry) bool {
+	if !e.Type.IsDir() {
+		return false
+	}
+	l.mu.Lock() // waits for backoffQueue.move, whose new directories are empty at first
+	defer l.mu.Unlock()
+	file, err := findFile(slot, e.Name, "", func(string, fs.FileMode) bool { return true })
+	if err != nil || file != "" {
+		return false
+	}
+	return removeTree(slot, e.Name) == nil
 }
 
 // slotEntry returns the entry of a slot that is or contains the file with this path.

@@ -135,8 +135,8 @@ func (p pair) offer(failoverAfter time.Duration) (files int, reach Reach) {
 
 // movesRetries reports whether the donor gives up files that await a retry. Such a file is a poor trial for a taker.
 func (p pair) movesRetries() bool {
-	hasFailed := p.d.State == Failing || p.d.State == OnTrial
-	isRetiring := hasFailed || p.d.IsDraining
+	awaitsTrial := p.d.State == OnTrial && p.d.Unread+p.d.Unsent == 0 // the move would take the file for the trial too
+	isRetiring := p.d.State == Failing || awaitsTrial || p.d.IsDraining
 	return isRetiring && p.d.Retrying > 0 && p.t.State == Working
 }
 

@@ -61,6 +61,7 @@ func TestReachOfOffersToTheFirstWorker(t *testing.T) {
 		"a healthy worker retries":   {[]Worker{idle(s), idle(s).retrying(3)}, nil},
 		"a failing worker retries":   {[]Worker{busy(9, s), idle(s).retrying(3).in(Failing)}, []Offer{{1, 3, Retries}}},
 		"its pause is over":          {[]Worker{idle(s), idle(s).retrying(1).in(OnTrial)}, []Offer{{1, 1, Retries}}},
+		"its trial has arrived":      {[]Worker{idle(s), {Unread: 1, Retrying: 1, State: OnTrial, Horizon: s}}, nil},
 		"a retry is no trial":        {[]Worker{idle(s).in(OnTrial), idle(s).retrying(3).in(Failing)}, nil},
 		"a draining worker retries":  {[]Worker{idle(s), idle(s).retrying(1).draining()}, []Offer{{1, 1, Retries}}},
 		"a drain keeps the reach":    {[]Worker{idle(s), busy(1, s).in(Abandoned).draining()}, []Offer{{1, 2, Begun}}},
