@@ -112,7 +112,7 @@ func TestDrainedWorkerThatIsStoppedGivesUpBegunFiles(t *testing.T) {
 		b.begin("a", "begun")
 		b.change("a", func(in *fakeInbox) {
 			in.worker.state = spool.ConsumerStopped
-			in.published = append(in.published, &fakeRow{name: "from curl", state: spool.Processing{State: spool.ProcessingPending}})
+			in.addForeign("other")
 		})
 		b.drain("a")
 		b.advance(5 * time.Second)
@@ -144,5 +144,58 @@ func TestFreeSlotsAllowForFilesThatWait(t *testing.T) {
 		b.reject("a", spool.WorkerWithdraw, failWith(link.Refused, link.CodeUnreachable))
 		b.drain()
 		wantFree("a file is about to move to the idle worker", 0)
+	})
+}
+
+// The file of another sender makes the sender ask for its own file while that is running.
+func TestBegunFileMovesOnceItWaitsAgain(t *testing.T) {
+	for name, waitAgain := range map[string]func(*retainFixture){
+		"it awaits a retry": func(b *retainFixture) {
+			b.change("a", func(in *fakeInbox) {
+				in.published[0].isBegun = false
+				in.worker.retrying = 1
+			})
+		},
+		"its dead letter is retried": func(b *retainFixture) {
+			b.begin("a", "other")
+			b.consume("a", spool.ProcessingFailed, "job")
+			b.advance(time.Minute)
+			b.change("a", func(in *fakeInbox) { in.published[0].isBegun = false })
+			b.consume("a", spool.ProcessingPending, "job")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inPool(t, func(t *testing.T, b *retainFixture) {
+				b.deliver("job")
+				b.begin("a", "job")
+				b.change("a", func(in *fakeInbox) { in.addForeign("other") })
+				b.drain("a")
+				b.advance(5 * time.Second)
+				b.wantPublished("b")
+				waitAgain(b)
+				b.advance(time.Minute)
+				if got := b.published("b"); len(got) != 1 {
+					t.Errorf("the taker has %v", got)
+				}
+			})
+		})
+	}
+}
+
+func TestDistantWorkerIsPolledWhenFailoverAfterEnds(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.distant = true
+		b.deliver("job")
+		b.begin("a", "job")
+		b.drain()
+		b.advance(10 * time.Minute)
+		b.change("a", func(in *fakeInbox) { in.down = true })
+		for w := b.up.queueOf("c", "a").worker; !w.isSilent(); {
+			b.advance(time.Second)
+		}
+		b.advance(28 * time.Second)
+		b.wantPublished("b")
+		b.advance(4 * time.Second)
+		b.wantPublished("b", "job?")
 	})
 }

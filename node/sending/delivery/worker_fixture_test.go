@@ -68,6 +68,11 @@ func (b *retainFixture) begin(id, name string) {
 	})
 }
 
+// addForeign adds an unread file of another sender.
+func (in *fakeInbox) addForeign(name string) {
+	in.published = append(in.published, &fakeRow{name: name, state: spool.Processing{State: spool.ProcessingPending}})
+}
+
 // restoreOverdue ends the withdrawals that the sender has not renewed.
 func (in *fakeInbox) restoreOverdue() {
 	for _, row := range in.published {
