@@ -134,7 +134,8 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 	}
 	all = append(all, takeoverIssues(s)...)
 	isDelivering := s.Stats.Claimed > 0 // the queues then explain any wait
-	switch {                            // busy workers are no problem, and a late worker has its own
+	// Busy workers are no problem, and a late worker reports its own.
+	switch {
 	case isDelivering || s.Stats.Dead+s.Stats.Retained == 0:
 	case st.Hold == copydir.HeldByDisk:
 		warn("buffer", "further files wait, because the disk of the staging area has too little free space",
