@@ -34,6 +34,43 @@ func TestFilesTakeTheirTurnWhileNewOnesKeepTheOthersBusy(t *testing.T) {
 	}
 }
 
+// The sender's own worker takes only the files that it needs, because they are on one machine then.
+func TestOldestFilesLeaveAHungWorkerForTheSendersOwn(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newPool(t, 0, time.Second, 24*time.Hour)
+		local := p.workers[0]
+		p.senders = []*resident{local.resident}
+		local.stop()
+		local.editSettings("collectors:", poolOutbox+"collectors:")
+		local.start()
+		p.submit(1)
+		time.Sleep(time.Second)
+		p.keepBacklog(20, 200, time.Second)
+		p.wantNoStarvation(30 * time.Second)
+		if unread := local.files("in/job-*"); len(unread) > 3 {
+			t.Errorf("%d files are on one machine", len(unread))
+		}
+	})
+}
+
+func TestFirstLongJobsOfAnotherKindOfConsumerRepeatOnce(t *testing.T) {
+	t.Parallel()
+	for _, jobs := range []int{1, 3} {
+		simnet.Run(t, fmt.Sprint(jobs, " jobs"), func(t *testing.T) {
+			p := newPool(t, 1, slices.Repeat([]time.Duration{5 * time.Minute}, 4)...)
+			for _, w := range p.workers {
+				w.readInPlace()
+			}
+			p.submit(jobs)
+			time.Sleep(4 * time.Minute)
+			if moves := p.moves(); moves != 1 {
+				t.Errorf("%d files have moved, although only one worker can be idle", moves)
+			}
+		})
+	}
+}
+
 // A worker that is cut off works on, so every file that moves meanwhile would run twice.
 func TestOutageDuringALongBacklogRepeatsNothing(t *testing.T) {
 	t.Parallel()

@@ -171,6 +171,7 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 				donor: cl.listed[offer.Donor].worker,
 				taker: taker,
 				from:  workers[offer.Donor],
+				to:    workers[i],
 				reach: offer.Reach,
 			}
 			m := reserveMove(cl.known, plan, offer.Files)

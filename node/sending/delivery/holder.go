@@ -46,7 +46,7 @@ type holding struct {
 	unstored    unstored
 	immovable   immovable
 	failedMoves failedMoves
-	attempts    attempts // of the collector, as of the last move from it
+	rechecks    rechecks
 
 	query    *query          // the query whose response is awaited, or nil
 	leads    []*retainedFile // the files whose state the last query has changed, oldest first

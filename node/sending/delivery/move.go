@@ -73,23 +73,12 @@ func (m *move) withdraw() (leaving []*movingFile) {
 		state := states[i].State
 		f.mayBeWithdrawn = state.Withdrawn()
 		f.duplicate = state != spool.ProcessingWithdrawn
-		f.binding = bindingOf(state)
+		f.binding = m.bindingOf(state)
 		if m.overcomes(f.binding) {
 			leaving = append(leaving, f)
 		}
 	}
 	return leaving
-}
-
-// bindingOf returns the binding of a file that has this state after a withdrawal. The queries act on the other states.
-func bindingOf(state spool.ProcessingState) binding {
-	switch {
-	case state.Withdrawn():
-		return unbound
-	case state == spool.ProcessingPending:
-		return boundByStart
-	}
-	return boundByOutput
 }
 
 // keepWithdrawn repeats the withdrawal during a long transfer, until the caller calls stop.
@@ -184,6 +173,9 @@ func (m *move) finish() {
 	m.donor.addFollowUps(spool.WorkerRemove, arrived)
 	m.donor.addFollowUps(spool.WorkerRestore, m.idsAt(m.donor, func(f *movingFile) bool { return !f.hasArrived && f.mayBeWithdrawn }))
 	m.taker.addFollowUps(spool.WorkerRemove, m.idsAt(m.taker, func(f *movingFile) bool { return !f.hasArrived && f.inDoubt() }))
+	if len(arrived) > 0 && m.reach == balance.Stalled {
+		m.donor.recordStall()
+	}
 	m.queue.endMove(m)
 	m.taker.setIncoming(0)
 	if m.from.State != balance.Lost {

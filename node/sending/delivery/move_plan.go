@@ -19,7 +19,7 @@ const (
 // movePlan says between which workers files move, and which files may.
 type movePlan struct {
 	donor, taker *worker
-	from         balance.Worker // the donor when the move was planned
+	from, to     balance.Worker // the same when the move was planned
 	reach        balance.Reach
 }
 
@@ -29,6 +29,7 @@ type binding uint8
 const (
 	unbound        binding = iota // the file may be unread
 	boundByStart                  // the consumer has begun the file
+	boundByAttempt                // the consumer is running the file, as opposed to awaiting its retry
 	boundByOutput                 // the consumer is done with the file, but its output may still be on the holder's machine
 	boundByFailure                // a move has failed because of the file itself; see failedMoves
 )
@@ -51,6 +52,8 @@ func (p movePlan) overcomes(b binding) bool {
 	case balance.All:
 		return b <= boundByOutput
 	case balance.Begun:
+		return b <= boundByAttempt
+	case balance.Retries:
 		return b <= boundByStart
 	}
 	return b == unbound
@@ -64,7 +67,8 @@ func (p movePlan) mayTake(f *retainedFile) bool {
 	return f.state().State != spool.ProcessingFailed && !p.wouldCircle(f)
 }
 
-// wouldCircle reports whether a file has moved too often for this reason. A draining worker gives up such a file too.
+// wouldCircle reports whether a file has moved too often for this reason. A drain overrides that, but a stalled file
+// must still wait.
 func (p movePlan) wouldCircle(f *retainedFile) bool {
 	switch {
 	case p.from.IsDraining && p.reach != balance.Stalled:
@@ -76,7 +80,7 @@ func (p movePlan) wouldCircle(f *retainedFile) bool {
 	case f.stalls != nil && !p.from.IsDraining && slices.Contains(f.stalls.left, p.taker):
 		return true
 	case f.stalls != nil && p.from.Slots == 0: // the consumer may be running the file
-		return p.from.Stall < stallGrowth*f.stalls.waited
+		return p.from.Stall < stallGrowth*f.stalls.waited || (!p.to.HasConsumer() && !p.from.IsDraining)
 	}
 	return f.travels.moves >= maxMoves && !p.from.GivesUp()
 }
@@ -105,24 +109,23 @@ func (p movePlan) action() spool.WorkerAction {
 	return spool.WorkerWithdraw
 }
 
-// attempts summarizes the begun files of a donor that does not work normally. When it changes, such a file may have
-// returned to the inbox or begun to await a retry.
-type attempts struct {
-	reach             balance.Reach
-	state             balance.State
-	running, retrying int
+// takesOldest reports whether the move prefers the oldest files. An overdue donor may lose only a few files at a time, and
+// its oldest must not wait for good. Any consumer other than `each` may be reading the oldest.
+func (p movePlan) takesOldest() bool {
+	return p.from.Delay == balance.Overdue && p.from.State == balance.Working && p.from.Slots > 0
 }
 
-func (p movePlan) attempts() attempts {
-	if p.from.State == balance.Working && !p.from.IsDraining {
-		return attempts{}
+// bindingOf returns the binding of a file that has this state after the withdrawal. The queries act on the other states.
+func (p movePlan) bindingOf(state spool.ProcessingState) binding {
+	switch {
+	case state.Withdrawn():
+		return unbound
+	case state == spool.ProcessingPending && p.action() == spool.WorkerWithdrawRetries:
+		return boundByAttempt
+	case state == spool.ProcessingPending:
+		return boundByStart
 	}
-	return attempts{
-		reach:    p.reach,
-		state:    p.from.State,
-		running:  p.from.Running,
-		retrying: p.from.Retrying,
-	}
+	return boundByOutput
 }
 
 // fault returns why the donor does not work, or "".

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"iter"
 	"slices"
 	"time"
 
@@ -41,12 +42,25 @@ func (h *holder) retryFailedMoves(now time.Time) {
 	h.unbind(boundByFailure)
 }
 
-// recheckBegun lets a move ask for the begun files again, if the donor's attempts have changed since the last move.
-func (h *holder) recheckBegun(current attempts) {
-	if current != h.attempts && h.moving == 0 {
-		h.attempts = current
-		h.unbind(boundByStart)
+// rechecks spaces out the moves that ask a holder for files which it has reported as begun.
+type rechecks struct {
+	backoff retry.Backoff
+	at      time.Time
+}
+
+// recheckBegun lets a move ask for the begun files again, if that is due. A file at a donor that does not work normally may
+// have returned to the inbox, or may await a retry by now.
+func (h *holder) recheckBegun(plan movePlan, now time.Time) {
+	if plan.fault() == "" || now.Before(h.rechecks.at) || h.moving > 0 {
+		return
 	}
+	policy := retry.AwaitMetered
+	if h.target.link.Path().Near {
+		policy = retry.Await
+	}
+	h.rechecks.at = now.Add(h.rechecks.backoff.Next(policy))
+	h.unbind(boundByStart)
+	h.unbind(boundByAttempt)
 }
 
 func (h *holder) unbind(b binding) {
@@ -57,17 +71,12 @@ func (h *holder) unbind(b binding) {
 	}
 }
 
-// reserveMove reserves up to n files that a donor holds for one of the queues. It returns nil if there are none. The
-// files of the donor's own queue go first, because the others have moved before.
+// reserveMove reserves up to n files that a donor holds for one of the queues. It returns nil if there are none. The files of
+// the donor's own queue count as the newest, because the others have moved before.
 func reserveMove(queues []*queue, plan movePlan, n int) *move {
 	own := plan.donor.queue
-	if m := own.reserveMove(plan, n); m != nil {
-		return m
-	}
-	for _, q := range queues {
-		if q == own {
-			continue
-		}
+	others := slices.DeleteFunc(slices.Clone(queues), func(q *queue) bool { return q == own })
+	for _, q := range inOrderOf(plan, append(others, own)) {
 		if m := q.reserveMove(plan, n); m != nil {
 			return m
 		}
@@ -75,7 +84,15 @@ func reserveMove(queues []*queue, plan movePlan, n int) *move {
 	return nil
 }
 
-// reserveMove reserves the newest files of this queue that a donor holds. They stay with their holder until the move ends,
+// inOrderOf yields a list that starts with its oldest element in the order in which a move takes files.
+func inOrderOf[E any](plan movePlan, list []E) iter.Seq2[int, E] {
+	if plan.takesOldest() {
+		return slices.All(list)
+	}
+	return slices.Backward(list)
+}
+
+// reserveMove reserves files of this queue that a donor holds. They stay with their holder until the move ends,
 // but count as loaded, so that an operator's change waits for them.
 func (q *queue) reserveMove(plan movePlan, n int) *move {
 	q.mu.Lock()
@@ -86,10 +103,10 @@ func (q *queue) reserveMove(plan movePlan, n int) *move {
 	}
 	h := q.retention.holders[i]
 	h.retryFailedMoves(time.Now())
-	h.recheckBegun(plan.attempts())
+	h.recheckBegun(plan, time.Now())
 	var files []*movingFile
 	var bytes int64
-	for _, f := range slices.Backward(h.files) {
+	for _, f := range inOrderOf(plan, h.files) {
 		if len(files) == n || bytes >= maxMoveBytes {
 			break
 		}
@@ -102,7 +119,9 @@ func (q *queue) reserveMove(plan movePlan, n int) *move {
 	if len(files) == 0 {
 		return nil
 	}
-	slices.Reverse(files)
+	if !plan.takesOldest() {
+		slices.Reverse(files)
+	}
 	h.moving += len(files)
 	q.loaded += len(files)
 	return &move{movePlan: plan, env: q.env, queue: q, holder: h, donorName: h.name(), files: files}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -153,15 +154,12 @@ func TestBegunFileMovesOnceItWaitsAgain(t *testing.T) {
 		"it awaits a retry": func(b *retainFixture) {
 			b.change("a", func(in *fakeInbox) {
 				in.published[0].isBegun = false
+				in.published[0].awaitsRetry = true
 				in.worker.retrying = 1
 			})
 		},
-		"its dead letter is retried": func(b *retainFixture) {
-			b.begin("a", "other")
-			b.consume("a", spool.ProcessingFailed, "job")
-			b.advance(time.Minute)
+		"it is put back": func(b *retainFixture) {
 			b.change("a", func(in *fakeInbox) { in.published[0].isBegun = false })
-			b.consume("a", spool.ProcessingPending, "job")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -197,5 +195,56 @@ func TestDistantWorkerIsPolledWhenFailoverAfterEnds(t *testing.T) {
 		b.wantPublished("b")
 		b.advance(4 * time.Second)
 		b.wantPublished("b", "job?")
+	})
+}
+
+func TestRetriedDeadLetterLeavesAWorkingDonor(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.deliver("job")
+		b.begin("a", "job")
+		b.change("a", func(in *fakeInbox) { in.addForeign("other") })
+		b.drain()
+		b.advance(time.Minute) // the sender learns that its file is begun
+		b.consume("a", spool.ProcessingFailed, "job")
+		b.begin("a", "other")
+		b.advance(time.Minute)
+		b.change("a", func(in *fakeInbox) { in.published[0].isBegun = false })
+		b.consume("a", spool.ProcessingPending, "job")
+		b.advance(2 * time.Minute)
+		b.wantPublished("b", "job")
+	})
+}
+
+// The retry begins just before its withdrawal, so the donor's loads before and after the attempt are equal.
+func TestRetryThatWasRunningIsAskedForAgainButSeldom(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.deliver("job")
+		b.begin("a", "job")
+		b.change("a", func(in *fakeInbox) { in.worker.fail() })
+		b.drain()
+		b.advance(time.Minute)
+		if actions := b.inbox("a").worker.actions; actions > 100 {
+			t.Errorf("the donor has had %d requests in a minute", actions)
+		}
+		b.change("a", func(in *fakeInbox) {
+			in.published[0].isBegun = false
+			in.published[0].awaitsRetry = true
+		})
+		b.advance(35 * time.Second)
+		b.wantPublished("b", "job?")
+	})
+}
+
+func TestFreeSlotsIgnoreFilesThatCannotMove(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.deliver("first", "second", "third")
+		b.change("a", func(in *fakeInbox) { in.down = true })
+		cl := cluster("c", fsm.ModeOne, "a", "b")
+		cl.FailoverAfter = fsm.FailoverNever
+		b.routes(to("c"), cl)
+		b.advance(time.Minute)
+		if got := b.up.FreeSlots("c"); got != 1 {
+			t.Errorf("got %d, want 1", got)
+		}
 	})
 }

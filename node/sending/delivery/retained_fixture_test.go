@@ -50,6 +50,7 @@ type fakeRow struct {
 	state     spool.Processing
 
 	isBegun     bool
+	awaitsRetry bool
 	withdrawnAt time.Time // zero unless the file is withdrawn
 }
 

@@ -204,7 +204,7 @@ func (w *worker) startPoll(isBusy bool, done func()) time.Time {
 		// The table lists a new inbox just before it listens, and only a connection shows that it is on the LAN.
 		pause = min(pause, max(retry.WorkerPolling(true).First, c.last.Sub(c.silentSince)))
 	}
-	if silence := c.last.Sub(c.silentSince); w.kind == kindWorker && c.isSilent() && silence < facts.failoverAfter {
+	if silence := max(0, c.last.Sub(c.silentSince)); w.kind == kindWorker && c.isSilent() && silence < facts.failoverAfter {
 		pause = min(pause, facts.failoverAfter-silence) // this poll decides whether the worker is lost
 	}
 	canFollowUp := len(w.followUps) > 0 && !c.isSilent()
@@ -255,6 +255,13 @@ func (w *worker) advanceTurn(state balance.State, own, pool balance.Progress) ba
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.turn.Advance(state, own, pool)
+}
+
+// recordStall calls [balance.Gauge.RecordStall].
+func (w *worker) recordStall() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.gauge.RecordStall()
 }
 
 // setIncoming records the size of the move to this worker, or its end.

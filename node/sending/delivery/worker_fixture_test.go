@@ -14,6 +14,7 @@ import (
 type fakeWorker struct {
 	state    spool.ConsumerState
 	retrying int                          // the count that it states
+	actions  int                          // the requests that it has accepted
 	restored []string                     // the names of the files whose withdrawal has expired
 	rejects  map[spool.WorkerAction]error // the responses to these actions
 }
@@ -98,7 +99,7 @@ func (in *fakeInbox) load() *spool.Load {
 			load.Finished++
 		case row.isBegun:
 			load.Running++
-		case !row.isWithdrawn():
+		case !row.isWithdrawn() && !row.awaitsRetry:
 			load.Unread++
 		}
 	}
@@ -114,6 +115,7 @@ func (in *fakeInbox) act(action spool.WorkerAction, keys []string) (report spool
 	case in.worker.rejects[action] != nil:
 		return report, in.worker.rejects[action]
 	}
+	in.worker.actions++
 	in.restoreOverdue()
 	for _, key := range keys {
 		in.apply(action, in.rows[key])
@@ -125,6 +127,9 @@ func (in *fakeInbox) act(action spool.WorkerAction, keys []string) (report spool
 
 // apply changes a file that is unread or withdrawn.
 func (in *fakeInbox) apply(action spool.WorkerAction, row *fakeRow) {
+	if row != nil && row.awaitsRetry && action == spool.WorkerWithdraw {
+		return
+	}
 	if row == nil || row.isBegun || row.state.State != spool.ProcessingPending {
 		return
 	}

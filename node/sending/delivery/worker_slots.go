@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 )
 
 // slotsInterest is how long a call of [Uploader.FreeSlots] keeps the polls of a cluster's workers going.
@@ -33,7 +34,9 @@ func (u *Uploader) FreeSlots(cluster fsm.ClusterName) int {
 		case v.isCurrent && v.isHealthy:
 			free += v.FreeSlots()
 		}
-		free -= min(v.held+v.Unsent, v.Waiting())
+		if mayMove := v.State != balance.Unsure; mayMove {
+			free -= min(v.held+v.Unsent, v.Waiting())
+		}
 	}
 	return max(0, free)
 }

@@ -32,10 +32,11 @@ func TestRunnerForgetsARetryThatTheNodeHasWithdrawn(t *testing.T) {
 	w.cfg.Parallel = 4
 	w.cfg.seams.backoff = func(int) time.Duration { return longestBackoff }
 	w.cfg.seams.checkInterval = 10 * time.Millisecond
+	track := func(name string) Tracked { return PutTracked(t, w.in, name, name, spool.WorkerTag+"work") }
 	long := strings.Repeat("x", 220)
-	leaving := []Tracked{w.track("a"), w.track("sub/b"), w.track(long), w.track("sub/" + long)}
-	stays := w.track("sub/stays" + long)
-	dead := w.track("dead")
+	leaving := []Tracked{track("a"), track("sub/b"), track(long), track("sub/" + long)}
+	stays := track("sub/stays" + long)
+	dead := track("dead")
 	stop := w.start()
 	defer func() { mustSucceed(t, stop()) }()
 	awaitRetries := func(want int) {

@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -17,18 +18,23 @@ type Gauge struct {
 	skipping time.Duration // how long the worker has begun no file, although it has had unread files and a free slot
 	untaken  int           // see TakeFinished
 
+	mostRunning int  // stands in for the slots of an `each` of version 0.10.0
+	hasStalled  bool // see Worker.HasStalled
+
 	busySeconds, finished float64 // decaying sums, whose quotient is the pace
 }
 
 // Observe records a load, and reports whether it differs from the last one.
 func (g *Gauge) Observe(load spool.Load, now time.Time) (isNews bool) {
 	last := g.load
+	load.Slots = cmp.Or(load.Slots, g.guessSlots(load))
 	elapsed := max(0, now.Sub(g.at))
 	finished := 0
 	if g.IsCurrent() {
 		finished = max(0, load.Finished-last.Finished)
 	}
 	g.untaken += finished
+	g.hasStalled = g.hasStalled && finished == 0
 	isActive := last.State == spool.ConsumerWorking || last.State == spool.ConsumerOnTrial
 	if isActive && last.Unread+last.Running > 0 {
 		g.stall += elapsed
@@ -52,6 +58,22 @@ func (g *Gauge) Observe(load spool.Load, now time.Time) (isNews bool) {
 	last.StoppedFor = load.StoppedFor
 	return load != last
 }
+
+// guessSlots returns the most attempts that a worker has run at a time since it last left a slot unused. It returns 0
+// for a single attempt, which any kind of consumer may state.
+func (g *Gauge) guessSlots(load spool.Load) int {
+	if g.skipping >= longWait || load.State == spool.ConsumerStopped {
+		g.mostRunning = 0
+	}
+	g.mostRunning = max(g.mostRunning, load.Running)
+	if g.mostRunning <= 1 {
+		return 0
+	}
+	return g.mostRunning
+}
+
+// RecordStall records that the worker has given up a stalled file.
+func (g *Gauge) RecordStall() { g.hasStalled = true }
 
 // canBegin reports whether a worker has an unread file and a free slot.
 func canBegin(load spool.Load) bool { return load.Unread > 0 && load.Running < load.Slots }
@@ -78,11 +100,12 @@ func (g *Gauge) IsCurrent() bool { return !g.at.IsZero() }
 // stopped for failoverAfter.
 func (g *Gauge) Worker(failoverAfter time.Duration) Worker {
 	w := Worker{
-		Unread:   g.load.Unread,
-		Running:  g.load.Running,
-		Retrying: g.load.Retrying,
-		Slots:    g.load.Slots,
-		Stall:    g.stall,
+		Unread:     g.load.Unread,
+		Running:    g.load.Running,
+		Retrying:   g.load.Retrying,
+		Slots:      g.load.Slots,
+		Stall:      g.stall,
+		HasStalled: g.hasStalled,
 	}
 	if g.skipping >= longWait { // the consumer is frozen, or cannot take these files
 		w.Slots = w.Running

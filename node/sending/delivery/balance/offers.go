@@ -48,12 +48,13 @@ func Takers(workers []Worker) (takers []int) {
 	}
 	slices.SortStableFunc(takers, func(a, b int) int {
 		first, second := workers[a], workers[b]
-		return cmp.Or(cmp.Compare(first.wait(1), second.wait(1)), trueFirst(first.hasConsumer(), second.hasConsumer()))
+		return cmp.Or(cmp.Compare(first.wait(1), second.wait(1)), trueFirst(first.HasConsumer(), second.HasConsumer()))
 	})
 	return takers
 }
 
-func (w Worker) hasConsumer() bool { return w.Slots > 0 || w.Pace > 0 }
+// HasConsumer reports whether the worker is known to have had a consumer.
+func (w Worker) HasConsumer() bool { return w.Slots > 0 || w.Pace > 0 }
 
 // Offers returns the moves that would help a taker, best first. The sender starts the first one for which it has files
 // at the donor.
@@ -168,7 +169,7 @@ func (p pair) unreadFiles() (files int) {
 	if spare <= 0 || d.wait(0) <= p.toleratedWait() {
 		return 0
 	}
-	limit := min(spare, p.accepted(spare))
+	limit := min(spare, p.accepted(spare), MaxMove)
 	if p.isOverdue() {
 		return limit
 	}
@@ -196,12 +197,16 @@ func (p pair) toleratedWait() float64 {
 func (p pair) isStalled(failoverAfter time.Duration) bool {
 	d, t := p.d, p.t
 	isWanted := t.FreeSlots() > 0 || p.isOverdue()
-	if !isWanted || d.Stall < failoverAfter {
+	if !isWanted || t.HasStalled || d.Stall < failoverAfter {
 		return false
 	}
 	if d.Running == 0 {
 		return d.Unread > 0
 	}
 	mayReadInPlace := d.Slots == 0
-	return mayReadInPlace && d.Unread == 0 && d.Stall >= stallFactor*cmp.Or(t.Pace, d.Pace)
+	return mayReadInPlace && d.Unread == 0 && d.Stall >= stallFactor*cmp.Or(t.Pace, p.slowestPace())
+}
+
+func (p pair) slowestPace() time.Duration {
+	return slices.MaxFunc(p.workers, func(a, b Worker) int { return cmp.Compare(a.Pace, b.Pace) }).Pace
 }

@@ -22,7 +22,7 @@ func Shares(workers []Worker, files int) []Share {
 	level := fill{files: files}
 	for i, s := range shares {
 		w := workers[s.Worker]
-		if i > 0 && w.Unfinished() >= level.filesOf(w) {
+		if i > 0 && w.filesPerSlot() >= float64(level.files)/float64(level.slots) {
 			break
 		}
 		level.files += w.Unfinished()
@@ -31,8 +31,12 @@ func Shares(workers []Worker, files int) []Share {
 	for i, s := range shares {
 		w := workers[s.Worker]
 		shares[i].Files = max(0, level.filesOf(w)-w.Unfinished())
-		if w.State == OnTrial && w.wantsFiles() {
-			shares[i].Files = w.FreeSlots()
+		switch free := w.FreeSlots(); {
+		case free == 0:
+		case w.State == OnTrial:
+			shares[i].Files = free
+		case w.Delay != InTurn:
+			shares[i].Files = min(shares[i].Files, free)
 		}
 	}
 	return shares
@@ -76,19 +80,18 @@ func mostSuitable(workers []Worker) (shares []Share) {
 // rank orders the workers for new files. A file at a local worker would not survive the loss of the machine. A stopped
 // consumer, unlike a failing one, leaves its files free to move.
 func (w Worker) rank() int {
-	delay := w.Delay
-	if w.FreeSlots() > 0 {
-		delay = InTurn
-	}
+	isPrompt := w.Delay == InTurn || w.FreeSlots() > 0
 	switch {
 	case w.wantsFiles() && w.IsLocal:
-		return [...]int{InTurn: 2, Overtaken: 2, Overdue: 4}[delay]
+		return 2
+	case w.wantsFiles() && isPrompt:
+		return 0
 	case w.wantsFiles():
-		return [...]int{InTurn: 0, Overtaken: 1, Overdue: 3}[delay]
+		return 1
 	case w.IsLocal:
-		return 7
-	case w.State == Stopped, w.State == Abandoned:
 		return 5
+	case w.State == Stopped, w.State == Abandoned:
+		return 3
 	}
-	return 6
+	return 4
 }

@@ -32,8 +32,8 @@ func TestSharesFollowTheSlots(t *testing.T) {
 		"a free slot":           {[]Worker{{Running: 1, Slots: 1}, {Running: 5, Slots: 8}}, 1, []Share{{1, 1}, {0, 0}}},
 		"a backlog":             {[]Worker{{Slots: 1}, {Slots: 8}}, 90, []Share{{0, 10}, {1, 80}}},
 		"an overtaken worker":   {[]Worker{{Running: 1, Delay: Overtaken}, {Unread: 50}}, 5, []Share{{1, 5}}},
-		"it has a free slot":    {[]Worker{{Running: 1, Slots: 2, Delay: Overdue}, {Unread: 50}}, 1, []Share{{0, 1}, {1, 0}}},
-		"only the local is due": {[]Worker{{Running: 1, Delay: Overdue}, {Unread: 50, IsLocal: true}}, 5, []Share{{1, 5}}},
+		"it has a free slot":    {[]Worker{{Running: 1, Slots: 2, Delay: Overdue}, {Unread: 50}}, 9, []Share{{0, 1}, {1, 0}}},
+		"only the local is due": {[]Worker{{Running: 1, Delay: Overdue}, {IsLocal: true}}, 5, []Share{{0, 5}}},
 		"a long trial":          {[]Worker{{State: OnTrial, Running: 1, Slots: 4, Stall: time.Minute}, {Unread: 50}}, 5, []Share{{0, 3}, {1, 0}}},
 	} {
 		if got := Shares(c.workers, c.files); !slices.Equal(got, c.want) {
@@ -94,6 +94,20 @@ func TestSlotsThatBeginNoFileAreNotFree(t *testing.T) {
 	}
 	got := []int{freeAfter(0, 0, 1), freeAfter(time.Hour, 2, 1), freeAfter(longWait, 2, 1), freeAfter(time.Second, 1, 2)}
 	if want := []int{7, 5, 0, 5}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestSlotsOfAnOlderWorkerAreGuessed(t *testing.T) {
+	var g Gauge
+	now := time.Unix(1, 0)
+	slotsAfter := func(d time.Duration, unread, running int) int {
+		now = now.Add(d)
+		g.Observe(spool.Load{Unread: unread, Running: running, State: spool.ConsumerWorking}, now)
+		return g.Worker(time.Minute).Slots
+	}
+	got := []int{slotsAfter(0, 9, 1), slotsAfter(1, 0, 8), slotsAfter(1, 3, 2), slotsAfter(longWait, 3, 2), slotsAfter(1, 3, 2), slotsAfter(1, 0, 0)}
+	if want := []int{0, 8, 8, 2, 2, 2}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

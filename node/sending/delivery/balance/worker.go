@@ -24,12 +24,13 @@ type Worker struct {
 	State           State
 	Unread, Running int
 	Retrying        int           // files that await a retry, and can be withdrawn
-	Slots           int           // attempts that it runs at a time; 0 if its consumer does not say
+	Slots           int           // attempts that it runs at a time; 0 if that is unknown
 	Unsent          int           // files that this sender has assigned to the worker, and that are not in Unread yet
 	Pace            time.Duration // 0 until the worker has finished a file
 	Stall           time.Duration // how long it has had work without finishing a file
 	Horizon         time.Duration // must be positive
 	Delay           Delay
+	HasStalled      bool // it has finished no file since it gave up a stalled one, so it may be busy or dead
 	IsLocal         bool // it runs on the sender's node
 	IsDraining      bool // it takes no files, and gives what a Failing worker gives
 }
@@ -57,10 +58,7 @@ func (w Worker) FreeSlots() int {
 }
 
 func (w Worker) slots() int {
-	if w.Slots == 0 {
-		return max(1, w.Running)
-	}
-	return w.Slots
+	return max(1, w.Slots)
 }
 
 // wantsFiles reports whether the worker's consumer is likely to finish another file.
