@@ -1,6 +1,8 @@
 package delivery
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -245,6 +247,21 @@ func TestFreeSlotsIgnoreFilesThatCannotMove(t *testing.T) {
 		b.advance(time.Minute)
 		if got := b.up.FreeSlots("c"); got != 1 {
 			t.Errorf("got %d, want 1", got)
+		}
+	})
+}
+
+func TestRemedyForAPlainInboxInAPoolNamesTheOptionWorker(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.deliver("first")
+		b.change("b", func(in *fakeInbox) {
+			in.worker = nil
+			in.final = true
+		})
+		b.drain("a")
+		b.deliver("second")
+		if got := fmt.Sprint(b.status("b").Retained.Unprotected); !strings.Contains(got, "c,worker") {
+			t.Errorf("got %q", got)
 		}
 	})
 }
