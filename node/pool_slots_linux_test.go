@@ -3,9 +3,11 @@ package node
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -40,7 +42,7 @@ func (w *poolWorker) wantCleanJournal() {
 	w.pool.t.Helper()
 	time.Sleep(15 * time.Second)
 	left := slices.Concat(w.files("in/.relay/each/notes/*"), w.files("in/.relay/each/later/*/*"), w.files("in/.relay/stage/*"))
-	if s := w.Spools().Spools[0]; len(left) > 0 || s.Work.Files > 0 || s.Code == spool.CodeEach {
+	if s := w.Spools().Spools[0]; len(left) > 0 || s.Work.Files > 0 || strings.Contains(s.Reason, "will retry") {
 		w.pool.t.Errorf("%s has %v, and reports %+v and %+v", w.name, left, s.Work, s.Condition())
 	}
 }
@@ -140,6 +142,32 @@ func TestRetriesLeaveABrokenWorker(t *testing.T) {
 		other.setBroken(false)
 		p.awaitFinished(1, 65*time.Second)
 		broken.wantCleanJournal()
+	})
+}
+
+func TestBrokenWorkerIsReportedAlthoughItsFilesLeave(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newPool(t, 1, time.Second, time.Second)
+		w := p.workers[1]
+		inboxAfter := func(pause time.Duration) httpapi.Spool {
+			p.submit(8)
+			time.Sleep(pause)
+			return w.Spools().Spools[0]
+		}
+		w.setBroken(true)
+		s := inboxAfter(35 * time.Minute)
+		isNotice := s.Condition().Status == spool.StatusWaiting && !s.Condition().Severity().IsAlarm()
+		if !isNotice || s.Work.State != httpapi.WorkFailing || !strings.Contains(s.Reason, "the service is down") {
+			t.Errorf("without a trial: %+v, %+v", s.Condition(), s.Work)
+		}
+		if s := inboxAfter(time.Minute); s.Condition().Status != spool.StatusStuck || s.Work.Files > 0 {
+			t.Errorf("after a late trial: %+v, %+v", s.Condition(), s.Work)
+		}
+		w.setBroken(false)
+		if s := inboxAfter(time.Minute); !s.Condition().OK() || s.Work.State != httpapi.WorkOK {
+			t.Errorf("after the repair: %+v, %+v", s.Condition(), s.Work)
+		}
 	})
 }
 

@@ -8,7 +8,7 @@ type Load struct {
 	// Unread counts the files in the inbox, and Running the attempts. A consumer other than 'each' is assumed to be
 	// running one of the files in the inbox. Version 0.10.0 counts only first attempts.
 	Unread, Running int
-	// Slots is the most attempts that the consumer runs at a time, or 0 if that is unknown. Those that are not running are free.
+	// Slots is the most attempts that the consumer runs at a time, or 0 if that is unknown. The free slots are Slots minus Running.
 	Slots int
 	// Retrying counts the files that await a retry and that [WorkerWithdrawRetries] can take, up to a few hundred.
 	Retrying int

@@ -13,7 +13,7 @@ import (
 )
 
 // A site's own entry wins over the centre. The site therefore reports which options its file fixes, and a member
-// tells the operator when a change would not take effect.
+// warns the operator when a change would not take effect.
 
 // OptionSubdirectories is the name under which [FixedOptions] has the setting subdirectories.
 const OptionSubdirectories = "subdirectories"

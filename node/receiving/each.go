@@ -144,6 +144,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		all = append(all, subject.Issue("each-blocked"+string(b.Cause), b.Condition).Affecting(s.Work.Files, s.Work.Oldest))
 	}
 	all = append(all, s.ageIssues(subject, path)...)
+	all = append(all, s.avoidedIssues(subject)...)
 	all = append(all, s.workIssues(subject, path)...)
 	if s.Leftovers > 0 {
 		add("each-leftovers", s.Leftovers, "commands of `bucket-relay each` left files beside their input",

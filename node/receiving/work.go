@@ -94,7 +94,7 @@ func (s EachStatus) retryingSince() time.Time {
 func (s EachStatus) workState(oldestUnread time.Time) httpapi.WorkState {
 	// The node cannot see whether another consumer runs, only that it takes no files.
 	consumerHasStopped := !s.IsServed() && sidecar.IsOverdue(oldestUnread) && sidecar.IsOverdue(s.pace.advanced)
-	hasFailures := s.Retries.Files > 0 || (s.Dead > 0 && s.Serving.LastFailed)
+	hasFailures := s.Retries.Files > 0 || s.isAvoided() || (s.Dead > 0 && s.Serving.LastFailed)
 	isLate := !oldestUnread.IsZero() && time.Since(oldestUnread) >= behindAfter
 	finishesFiles := s.pace.filesPerS() > 0
 	switch {
@@ -108,6 +108,30 @@ func (s EachStatus) workState(oldestUnread time.Time) httpapi.WorkState {
 		return httpapi.WorkFailing
 	}
 	return httpapi.WorkOK
+}
+
+// isAvoided reports whether senders avoid the worker because it keeps failing. Its failed files move to other workers, so
+// neither a retry nor a dead letter may be left to show that.
+func (s EachStatus) isAvoided() bool {
+	streak := s.Serving.Streak
+	return s.isWorker && s.Serving.IsRunning && streak.IsFailing() && streak.Reason != ""
+}
+
+// avoidedIssues returns the issue of a worker that senders avoid. Only further failed trials make it stuck, because the
+// worker may have been repaired and got no file since.
+func (s EachStatus) avoidedIssues(subject health.Subject) []health.Issue {
+	if !s.isAvoided() || !s.Blocker.OK() {
+		return nil
+	}
+	streak := s.Serving.Streak
+	c := spool.Waiting(spool.CodeEach,
+		"`bucket-relay each` keeps failing, so senders give its files to other workers: "+streak.Reason,
+		"fix the cause, which the standard error of `each` shows; the worker gets a file as a trial within five minutes, or at once if you restart `each`")
+	c.Since = streak.Since
+	if streak.TrialAt.Sub(streak.Since) >= 2*sidecar.StuckAfter {
+		c.Status = spool.StatusStuck
+	}
+	return []health.Issue{subject.Issue("each-failing", c)}
 }
 
 // isHeldUp reports whether the running process is blocked, hangs or leaves files in the inbox.

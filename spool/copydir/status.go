@@ -32,7 +32,7 @@ type Status struct {
 	Unsent int
 	// Full has the targets whose buffer is full, and Unlisted the targets with a backlog that the routes lack.
 	Full, Unlisted []string
-	// Hold says why files wait for the targets in Full. Of several causes, it is the one that most needs an operator.
+	// Hold says why files wait for the targets in Full. Of several causes, it is the cause that most needs an operator.
 	Hold Hold
 	// Unaccepting has the targets that cause the reason Unaccepted. Unasked has the targets whose files wait for SetAcceptance.
 	Unaccepting, Unasked []string

@@ -2,7 +2,7 @@ package copydir
 
 import "github.com/bucket-relay/bucket-relay/spool/outbox"
 
-// workerPools tells the buffers what the workers of a cluster can take. It asks at most once between two calls of forget.
+// workerPools reports to the buffers what the workers of a cluster can take. It asks at most once between two calls of forget.
 type workerPools struct {
 	freeSlots  func(cluster string) int
 	eachFailed func(cluster string, visit func(size int64)) (hasWorkers bool)

@@ -69,7 +69,7 @@ type rightsHolder struct {
 	grants     []fsm.Grant
 	inContact  bool
 	isWindows  bool
-	fixed      config.FixedOptions // of its device, preferably one that is in contact
+	fixed      config.FixedOptions // of its device, preferably a device that is in contact
 	whyNoGrant string              // why there is no grant, with the remedy
 }
 

@@ -1,6 +1,7 @@
 package each
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -16,6 +18,8 @@ const (
 	failingStreak = 3
 	// maxCountedRetries bounds the cost of a load. A sender moves no more files at a time.
 	maxCountedRetries = 256
+	// maxStreakReasonBytes keeps a Tally within sidecar.ReportBytes; see maxTallyPathBytes.
+	maxStreakReasonBytes = 80
 )
 
 // Streak counts the failures since the runner's start or its last success. It leaves out the retries that use up an
@@ -24,14 +28,25 @@ type Streak struct {
 	Files   int       `json:"files"`
 	Pauses  int       `json:"pauses,omitempty"`  // one more than the failed trials, once the runner is failing
 	TrialAt time.Time `json:"trial_at,omitzero"` // when a failing runner asks for another file
+	Since   time.Time `json:"since,omitzero"`    // the first failure
+	// Reason is the cause of the last failure, unless that has made a dead letter. It never has a command's output.
+	Reason string `json:"reason,omitempty"`
 }
+
+// IsFailing reports whether senders avoid the runner.
+func (s Streak) IsFailing() bool { return s.Files >= failingStreak }
 
 // record updates the streak, and reports whether senders should learn of that at once.
 func (s *Streak) record(res Result) (isUrgent bool) {
 	if res.Outcome == Done {
-		isUrgent = s.Files >= failingStreak
+		isUrgent = s.IsFailing()
 		*s = Streak{}
 		return isUrgent
+	}
+	if res.Outcome == DeadLettered {
+		s.Reason = ""
+	} else if res.Outcome == Retry && res.failure != nil {
+		s.Reason = sidecar.Truncate(res.failure.Reason, maxStreakReasonBytes)
 	}
 	isFirst := !res.arrived.IsZero()
 	counts := isFirst || res.isTempFailure
@@ -39,6 +54,7 @@ func (s *Streak) record(res Result) (isUrgent bool) {
 		return false
 	}
 	s.Files++
+	s.Since = cmp.Or(s.Since, time.Now())
 	if s.Files != failingStreak && !s.isTrial(res) {
 		return false
 	}
@@ -54,7 +70,7 @@ func (s Streak) isTrial(res Result) bool {
 }
 
 func (s Streak) state() spool.ConsumerState {
-	if s.Files < failingStreak {
+	if !s.IsFailing() {
 		return spool.ConsumerWorking
 	}
 	if left := time.Until(s.TrialAt); left > 0 && left <= retry.FailingWorker.Limit() { // the clock may have been set back

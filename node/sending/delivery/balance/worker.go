@@ -13,7 +13,7 @@ const (
 	Stopped         // its consumer is not running; it gives unread files
 	Abandoned       // it has been Stopped for failover_after; it gives begun files too
 	Lost            // it has not responded for failover_after; it gives all files
-	Failing         // it gives unread files and those that await a retry, even if no worker needs them
+	Failing         // it gives the files that are unread or await a retry, even if no worker needs them
 )
 
 // longWait is the longest time that a file may wait on a LAN while another worker has a free slot.
