@@ -48,6 +48,11 @@ func TestOldestFilesLeaveAHungWorkerForTheSendersOwn(t *testing.T) {
 		time.Sleep(time.Second)
 		p.keepBacklog(20, 200, time.Second)
 		p.wantNoStarvation(30 * time.Second)
+		for n := range p.jobs / 2 {
+			if len(p.attemptsOf(jobName(n))) == 0 {
+				t.Fatalf("%s still waits", jobName(n))
+			}
+		}
 		if unread := local.files("in/job-*"); len(unread) > 3 {
 			t.Errorf("%d files are on one machine", len(unread))
 		}
@@ -132,6 +137,34 @@ func TestLongJobOfAnotherKindOfConsumerDoesNotCircle(t *testing.T) {
 			p.awaitEmpty(time.Minute)
 		})
 	}
+}
+
+// The first worker finishes the long job and then others, so it looks like a good taker while the repeat goes on.
+func TestStalledFileDoesNotReturnToAWorkerThatWorksAgain(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newPool(t, 1, time.Second, time.Second)
+		for _, w := range p.workers {
+			w.readInPlace()
+		}
+		p.submit(20)
+		p.awaitFinished(20, time.Minute)
+		p.setJobTimes(func(string) time.Duration { return 100 * time.Second })
+		p.submit(1)
+		time.Sleep(5 * time.Second)
+		first, second := p.holderOf("job-0020")
+		first.setJobTime(time.Second)
+		second.setJobTime(time.Hour)
+		time.Sleep(2 * time.Minute)
+		p.submit(1)
+		time.Sleep(5 * time.Minute)
+		if workers := p.attemptsOf("job-0021"); !slices.Equal(workers, []string{first.name}) {
+			t.Errorf("the short job has begun at %v", workers)
+		}
+		if workers := p.attemptsOf("job-0020"); !slices.Equal(workers, []string{first.name, second.name}) {
+			t.Errorf("the long job has begun at %v", workers)
+		}
+	})
 }
 
 // keepBacklog submits a job whenever fewer than backlog of the latest jobs wait, until it has submitted that many. Older

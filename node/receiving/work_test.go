@@ -119,3 +119,15 @@ func TestBurstsAndArchivesRaiseNoAlarmInADay(t *testing.T) {
 		}
 	})
 }
+
+// Dead letters have a notice of their own, and say nothing about the worker.
+func TestOnlyRetriesMakeAFailingWorkerReportItself(t *testing.T) {
+	for reason, want := range map[string]int{"": 0, "exit status 75": 1} {
+		s := running(0)
+		s.isWorker = true
+		s.Serving.Streak = each.Streak{Files: 3, Reason: reason}
+		if got := s.avoidedIssues(health.Subject{}); len(got) != want {
+			t.Errorf("reason %q: got %+v", reason, got)
+		}
+	}
+}

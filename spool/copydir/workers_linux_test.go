@@ -110,3 +110,17 @@ func TestDeadLettersLeaveOnlyTheBufferOfWorkers(t *testing.T) {
 		f.wantStaged(2, HeldByBuffer)
 	})
 }
+
+// The free slots of other workers are of no use to a file that is meant for one collector, as in mode `all`.
+func TestQueueOfOneCollectorIsNoPoolOfWorkers(t *testing.T) {
+	pools := workerPools{
+		freeSlots:  func(string) int { return 3 },
+		eachFailed: func(string, func(int64)) bool { return true },
+	}
+	pools.forget()
+	for target, want := range map[string]bool{poolTarget: true, "c@a": false} {
+		if _, got := pools.of(target); got != want {
+			t.Errorf("%s: got %t, want %t", target, got, want)
+		}
+	}
+}

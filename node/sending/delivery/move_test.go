@@ -123,6 +123,32 @@ func TestDrainedWorkerThatIsStoppedGivesUpBegunFiles(t *testing.T) {
 	})
 }
 
+// A worker of version 0.10.0 states no retries, and does not know the action that withdraws them.
+func TestOlderWorkerIsNotAskedForRetries(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.deliver("job")
+		b.reject("a", spool.WorkerWithdrawRetries, failWith(link.Refused, link.CodeNotAcknowledged))
+		b.change("a", func(in *fakeInbox) { in.worker.state = spool.ConsumerStopped })
+		b.drain()
+		b.advance(5 * time.Second)
+		b.wantPublished("b", "job")
+	})
+}
+
+// The file of another sender makes the sender ask for its own file while that is running.
+func TestWorkingDonorIsAskedOnceForABegunFile(t *testing.T) {
+	inPool(t, func(t *testing.T, b *retainFixture) {
+		b.deliver("job")
+		b.begin("a", "job")
+		b.change("a", func(in *fakeInbox) { in.addForeign("other") })
+		b.drain()
+		b.advance(10 * time.Minute)
+		if got := b.inbox("a").worker.withdrawals; got != 1 {
+			t.Errorf("the donor has had %d requests for the file", got)
+		}
+	})
+}
+
 func TestFreeSlotsAllowForFilesThatWait(t *testing.T) {
 	inPool(t, func(t *testing.T, b *retainFixture) {
 		wantFree := func(when string, want int) {

@@ -12,11 +12,12 @@ import (
 
 // fakeWorker makes a fakeInbox a worker. Its consumer has one slot, and acts only when a test tells it to.
 type fakeWorker struct {
-	state    spool.ConsumerState
-	retrying int                          // the count that it states
-	actions  int                          // the requests that it has accepted
-	restored []string                     // the names of the files whose withdrawal has expired
-	rejects  map[spool.WorkerAction]error // the responses to these actions
+	state       spool.ConsumerState
+	retrying    int                          // the count that it states
+	actions     int                          // the requests that it has accepted
+	withdrawals int                          // those of them with the action spool.WorkerWithdraw
+	restored    []string                     // the names of the files whose withdrawal has expired
+	rejects     map[spool.WorkerAction]error // the responses to these actions
 }
 
 func (w *fakeWorker) fail() {
@@ -116,6 +117,9 @@ func (in *fakeInbox) act(action spool.WorkerAction, keys []string) (report spool
 		return report, in.worker.rejects[action]
 	}
 	in.worker.actions++
+	if action == spool.WorkerWithdraw {
+		in.worker.withdrawals++
+	}
 	in.restoreOverdue()
 	for _, key := range keys {
 		in.apply(action, in.rows[key])

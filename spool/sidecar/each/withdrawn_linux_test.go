@@ -78,3 +78,36 @@ func TestRunnerForgetsARetryThatTheNodeHasWithdrawn(t *testing.T) {
 		t.Errorf("an ordered runner offers %q, and states %+v", at, w.load())
 	}
 }
+
+// A dead letter that an operator has moved into the inbox is no retry before the runner has replaced its note.
+func TestFileWithAnotherNoteIsNoRetry(t *testing.T) {
+	w := newTrackingFixture(t, "exit 65")
+	f := w.track("dead")
+	stop := w.start()
+	nodetest.Eventually(t, "the dead letter", func() (bool, string) {
+		c := w.counts()
+		return c.Dead == 1, fmt.Sprintf("%+v", c)
+	})
+	mustSucceed(t, stop())
+	w.track("dead")
+	if at := FindRetry(w.openInbox(), f.Path, f.ID); at != "" {
+		t.Errorf("the file is found at %s", at)
+	}
+}
+
+func TestLoadCountsEveryRunningAttempt(t *testing.T) {
+	w := newTrackingFixture(t, `case $1 in *retry) mkdir failed && exit 1; touch retried; esac; exec sleep 3600`)
+	w.cfg.Parallel = 4
+	w.cfg.Grace = 0
+	w.cfg.seams.backoff = func(int) time.Duration { return time.Millisecond }
+	for _, name := range []string{"a", "b", "retry"} {
+		w.track(name)
+	}
+	stop := w.start()
+	defer func() { mustSucceed(t, stop()) }()
+	nodetest.Eventually(t, "two first attempts and a retry", func() (bool, string) {
+		isRetrying := len(glob(w.beside("retried"))) == 1
+		load := w.load()
+		return isRetrying && load.Running == 3 && load.Retrying == 0, fmt.Sprintf("%+v", load)
+	})
+}

@@ -112,6 +112,22 @@ func TestSlotsOfAnOlderWorkerAreGuessed(t *testing.T) {
 	}
 }
 
+func TestStallIsForgottenWithTheNextFinishedFile(t *testing.T) {
+	var g Gauge
+	now := time.Unix(1, 0)
+	hasStalledAfter := func(finished int) bool {
+		now = now.Add(time.Hour)
+		g.Observe(spool.Load{Finished: finished, State: spool.ConsumerWorking}, now)
+		return g.Worker(time.Minute).HasStalled
+	}
+	before := hasStalledAfter(5)
+	g.RecordStall()
+	got := []bool{before, hasStalledAfter(5), hasStalledAfter(6)}
+	if want := []bool{false, true, false}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 // The worker has 10 of the pool's 20 files, and finishes none.
 func TestTurnEndsOnlyThroughLaterFiles(t *testing.T) {
 	for name, c := range map[string]struct {
