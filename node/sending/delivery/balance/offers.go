@@ -100,7 +100,8 @@ func (w Worker) GivesUp() bool { return w.State == Failing || w.IsDraining || w.
 func (w Worker) need() int {
 	horizon := w.Horizon.Seconds()
 	hasLongJobs := w.secondsPerFile() > longJobHorizons*horizon
-	if w.State == OnTrial || hasLongJobs || w.wait(0) > horizon/2 {
+	wouldReturnThem := w.Delay == Overdue // it gives up every file that has no slot
+	if w.State == OnTrial || hasLongJobs || wouldReturnThem || w.wait(0) > horizon/2 {
 		return w.FreeSlots()
 	}
 	return max(w.FreeSlots(), int(min(MaxMove, math.Ceil((horizon-w.wait(0))/w.secondsPerFile()))))

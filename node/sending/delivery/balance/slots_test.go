@@ -69,6 +69,8 @@ func TestReachOfOffersToTheFirstWorker(t *testing.T) {
 		"waiting files are overdue":  {[]Worker{busy(9, s), busy(5, s).delayed(Overdue)}, []Offer{{1, 5, Unread}}},
 		"they are only overtaken":    {[]Worker{busy(9, s), busy(5, s).delayed(Overtaken)}, nil},
 		"the last file is overdue":   {[]Worker{busy(9, s), busy(0, s).stalled(h).delayed(Overdue)}, []Offer{{1, 1, Stalled}}},
+		"an overdue worker is busy":  {[]Worker{busy(0, s/10).delayed(Overdue), busy(90, s/10)}, nil},
+		"it has a free slot again":   {[]Worker{idle(s / 10).delayed(Overdue), busy(90, s/10)}, []Offer{{1, 1, Unread}}},
 		"the taker is overdue again": {[]Worker{busy(9, s).delayed(Overdue), busy(5, s).delayed(Overdue)}, nil},
 	} {
 		if got := Offers(c.workers, 0, 30*s); !slices.Equal(got, c.want) {
