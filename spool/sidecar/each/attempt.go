@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
@@ -81,7 +82,7 @@ const (
 // classify maps the end of a command to a verdict.
 func classify(end commandResult) verdict {
 	switch {
-	case errors.Is(end.err, errUnsafeName):
+	case errors.Is(end.err, command.ErrUnsafeName):
 		return verdictRejected
 	case !end.ran, end.outputFailed, end.code == exitNotExecutable, end.code == exitNotFound:
 		return verdictBlocked
@@ -99,12 +100,12 @@ func classify(end commandResult) verdict {
 // ended does not count as an attempt, because the shutdown may have caused it.
 func (r *runner) attempt(in *input) Result {
 	defer r.store.release(in)
-	defer releaseGroup(r.attemptVarOf(in))
+	defer r.store.groupOf(in.dir, in.try, workName(in.path)).Release()
 	in.task = r.tracker.Begin(in.path, r.cfg.Timeout)
 	defer in.task.End()
 	began := time.Now()
 	res := Result{Name: in.path, Attempt: in.try, arrived: in.arrived, began: began}
-	log := &commandLog{}
+	log := &command.Log{}
 	var v verdict
 	var end commandResult
 	var settled bool
@@ -127,7 +128,7 @@ func (r *runner) attempt(in *input) Result {
 	res.isWorkerFile = spool.IsWorkerFile(in.tag)
 	res.TookS = time.Since(began).Seconds()
 	if end.err != nil {
-		res.lastLine = log.lastLine()
+		res.lastLine = log.LastLine()
 		res.Why = r.explainFailure(end.err, res.lastLine, log)
 	}
 	// A supervisor that stops the service signals the command and the runner at the same time. If a
@@ -150,7 +151,7 @@ func (r *runner) attempt(in *input) Result {
 }
 
 // explainFailure returns Result.Why for a failed attempt.
-func (r *runner) explainFailure(cause error, lastLine string, log *commandLog) string {
+func (r *runner) explainFailure(cause error, lastLine string, log *command.Log) string {
 	why := cause.Error()
 	if lastLine != "" {
 		why += ": " + lastLine
@@ -162,7 +163,7 @@ func (r *runner) explainFailure(cause error, lastLine string, log *commandLog) s
 }
 
 // runFor runs the command for a file and publishes what it writes.
-func (r *runner) runFor(in *input, log *commandLog, res *Result) (verdict, commandResult) {
+func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, commandResult) {
 	defer time.AfterFunc(slowCommandTime, func() {
 		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", in.path, slowCommandTime))
 	}).Stop()
@@ -185,8 +186,8 @@ func (r *runner) runFor(in *input, log *commandLog, res *Result) (verdict, comma
 			end.err = fmt.Errorf("cannot store the command's output: %w", err)
 		}
 	}
-	if res.isDropped && log.text() != "" { // a shell pipe can fail and still exit with 0
-		r.reportError(fmt.Errorf("%q is removed without an output: the command exited with 0, but wrote %q to standard error", in.path, log.lastLine()))
+	if res.isDropped && log.Text() != "" { // a shell pipe can fail and still exit with 0
+		r.reportError(fmt.Errorf("%q is removed without an output: the command exited with 0, but wrote %q to standard error", in.path, log.LastLine()))
 	}
 	if err := out.close(); err != nil { // the next attempt or start removes an incomplete output
 		r.reportError(err)
@@ -227,26 +228,26 @@ func (r *runner) begin(in *input) (*output, error) {
 }
 
 // runWith runs the command and sends its standard output to out, or to cfg.Stdout if out is nil.
-func (r *runner) runWith(in *input, out *output, log *commandLog) commandResult {
-	stderr := &streamWriter{log: log, to: r.cfg.Stderr, isStderr: true}
+func (r *runner) runWith(in *input, out *output, log *command.Log) commandResult {
+	stderr := &command.Stream{Log: log, To: r.cfg.Stderr, IsStderr: true}
 	if out != nil {
 		return r.run(in, out, stderr).withWriteError(out.writeErr)
 	}
-	stdout := &streamWriter{log: log, to: r.cfg.Stdout}
+	stdout := &command.Stream{Log: log, To: r.cfg.Stdout, IsResult: true}
 	end := r.run(in, stdout, stderr)
-	if errors.Is(end.err, errOutputLeftOpen) {
+	if errors.Is(end.err, command.ErrOutputLeftOpen) {
 		end.err = nil // the command itself succeeded, and all of its own output was copied
 	}
-	hasResult := end.err == nil && stdout.failed == nil && stdout.written
+	hasResult := end.err == nil && stdout.Err == nil && stdout.IsWritten
 	if hasResult && r.cfg.SyncStdout != nil {
-		stdout.failed = r.cfg.SyncStdout()
+		stdout.Err = r.cfg.SyncStdout()
 	}
-	return end.withWriteError(stdout.failed)
+	return end.withWriteError(stdout.Err)
 }
 
 // settle removes the input after a success, or else moves it to its next place. It then clears the work directory. It
 // returns false if the input is still there, and the next start then recovers the work directory.
-func (r *runner) settle(in *input, v verdict, end commandResult, log *commandLog, res *Result) bool {
+func (r *runner) settle(in *input, v verdict, end commandResult, log *command.Log, res *Result) bool {
 	var hasLeft bool
 	if v == verdictDone {
 		res.Outcome = Done
@@ -289,7 +290,7 @@ func (r *runner) removeDoneInput(in *input) bool {
 
 // moveFailedInput restores an input if necessary, and moves it to later/, to dead/ or back to the inbox. It returns
 // false if the input stays in its work directory.
-func (r *runner) moveFailedInput(in *input, v verdict, end commandResult, log *commandLog, res *Result) bool {
+func (r *runner) moveFailedInput(in *input, v verdict, end commandResult, log *command.Log, res *Result) bool {
 	if !r.retryUntilDone(in.restore) {
 		return false
 	}
@@ -310,10 +311,10 @@ func (r *runner) moveFailedInput(in *input, v verdict, end commandResult, log *c
 }
 
 // chooseMove sets the outcome of an unsuccessful attempt, and returns the function that moves the input.
-func (r *runner) chooseMove(in *input, v verdict, end commandResult, log *commandLog, res *Result) func() error {
+func (r *runner) chooseMove(in *input, v verdict, end commandResult, log *command.Log, res *Result) func() error {
 	makeDeadLetter := func(why Why) func() error {
 		res.Outcome, res.Why = DeadLettered, why.Reason
-		return func() error { return r.store.makeDeadLetter(in, why, log.text()) }
+		return func() error { return r.store.makeDeadLetter(in, why, log.Text()) }
 	}
 	if end.ran && in.hasChanged() {
 		res.changed = &Dead{Name: in.path, Why: r.whyChanged(in, v, res.Why)}
@@ -395,9 +396,9 @@ func codeOf(end commandResult) string {
 		return "timeout"
 	case end.cause != "":
 		return string(end.cause)
-	case errors.Is(end.err, errOutputLeftOpen):
+	case errors.Is(end.err, command.ErrOutputLeftOpen):
 		return "output-open"
-	case errors.Is(end.err, errUnsafeName), errors.Is(end.err, spool.ErrName):
+	case errors.Is(end.err, command.ErrUnsafeName), errors.Is(end.err, spool.ErrName):
 		return "unsafe-name"
 	case end.code < 0:
 		return "signal"

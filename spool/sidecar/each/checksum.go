@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"runtime"
 	"strings"
 	"time"
 
@@ -77,7 +78,7 @@ func (in *input) saveChecksum() error {
 	if in.original == nil {
 		return nil
 	}
-	if !keepsInputOpen {
+	if runtime.GOOS == "windows" { // an open file would keep the command from opening it exclusively
 		defer in.closeOriginal()
 	}
 	sum, err := takeChecksum(in.original)

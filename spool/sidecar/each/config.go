@@ -5,16 +5,16 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
+	"runtime"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
@@ -120,9 +120,7 @@ func (s seams) scaled(d time.Duration) time.Duration {
 	return time.Duration(d.Seconds() * float64(s.second))
 }
 
-// safeArgChars lists the characters that may accompany {} in an argument, because no shell or
-// interpreter treats them as code.
-const safeArgChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=@%:,./"
+func (c Config) line() command.Line { return command.Line{Words: c.Command} }
 
 // Validate reports all configuration errors at once, one per line.
 func (c Config) Validate() error {
@@ -143,12 +141,10 @@ func (c Config) Validate() error {
 	if c.To == nil && (len(c.Command) == 0 || c.Command[0] == "") {
 		problem(`no command: put it after --, as in: each INBOX -- import-order "{}"`)
 	}
-	for _, arg := range c.Command {
-		if rest := strings.ReplaceAll(arg, "{}", ""); rest != arg && strings.Trim(rest, safeArgChars) != "" {
-			problem(`{} in %q would run a file name as code: pass it as a separate argument, as in: %s`, arg, scriptExample)
-		}
+	found = append(found, c.line().Validate())
+	if c.Ordered && runtime.GOOS == "windows" {
+		problem("--ordered is not supported on Windows: process the files without it, or collect them on a Linux node")
 	}
-	found = append(found, c.checkSystem(), checkScriptBlock(c.Command))
 	if _, err := regexp.Compile(c.Key); err != nil {
 		problem("--key: %w", err)
 	}
@@ -180,11 +176,7 @@ func (c Config) resolve() (Config, error) {
 		return c, err
 	}
 	if c.To == nil {
-		_, err := exec.LookPath(c.Command[0]) // checked only at startup; the program may disappear later
-		if errors.Is(err, exec.ErrDot) {
-			return c, fmt.Errorf("%w; to run it, write .%c%s", err, filepath.Separator, c.Command[0])
-		}
-		if err != nil {
+		if err := c.line().FindProgram(); err != nil { // checked only at startup; the program may disappear later
 			return c, err
 		}
 	}

@@ -31,9 +31,9 @@
 //
 // run.go has the main loop, backlog.go sorts the unread files, and attempt.go runs one attempt.
 // checksum.go detects a command that changes its input.
-// process.go ends an attempt's processes, and workdir.go manages its directory. output.go publishes its output, and
-// share.go keeps the outputs off the bare mount point of a share. On Windows, cmdline.go quotes the command line, and
-// inuse.go waits for a file that another program holds.
+// The package command starts and kills an attempt's processes, and workdir.go manages its directory. output.go publishes
+// its output, and share.go keeps the outputs off the bare mount point of a share. On Windows, inuse.go waits for a file
+// that another program holds.
 //
 // backoff.go schedules retries, and dead.go stores dead letters. recover.go recovers the inputs after a crash, and
 // staging.go the outputs. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run, and

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
@@ -46,7 +47,7 @@ type RetryStatus struct {
 }
 
 // commandFailure describes a failed command without its output. It returns nil after a success.
-func (r *runner) commandFailure(end commandResult, log *commandLog) *remote.Failure {
+func (r *runner) commandFailure(end commandResult, log *command.Log) *remote.Failure {
 	if end.err == nil {
 		return nil
 	}
@@ -59,8 +60,8 @@ func (r *runner) commandFailure(end commandResult, log *commandLog) *remote.Fail
 const sandboxRemedy = "to let the service write there, repeat `each --start` with `--allow DIRECTORY`"
 
 // hasHitSandbox reports whether the command of a service has printed the error that the service's sandbox causes.
-func (r *runner) hasHitSandbox(log *commandLog) bool {
-	return r.cfg.Service != Service{} && strings.Contains(strings.ToLower(log.text()), "read-only file system")
+func (r *runner) hasHitSandbox(log *command.Log) bool {
+	return r.cfg.Service != Service{} && strings.Contains(strings.ToLower(log.Text()), "read-only file system")
 }
 
 // failedFiles tracks the files that wait for another attempt. For uploads, it collects the evidence on whether a

@@ -150,10 +150,8 @@ func TestAttemptEndsSoonAfterItsLastProcess(t *testing.T) {
 	}
 	defer func() { _ = parent.Close() }()
 	synctest.Test(t, func(t *testing.T) {
-		lock, err := lockWork(filepath.Join(dir, "work"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		lock, err := os.Open(filepath.Join(dir, "work"))
+		mustSucceed(t, err, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
 		time.AfterFunc(time.Millisecond, func() { _ = lock.Close() }) // as the exit of its process does
 		r := &runner{ctx: t.Context(), store: &store{}, status: &status{}}
 		r.cfg.seams.exitTimeout = exitTimeout

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
@@ -35,15 +36,15 @@ const (
 // all fields. Each attempt has its own goroutine, and uses only the first group of fields, the two atomic counters,
 // finder.Signal and reportError.
 type runner struct {
-	cfg      Config
-	ctx      context.Context // ends when no more files may be taken
-	kill     context.Context // ends when commands must be terminated
-	store    *store
-	status   *status
-	tracker  *sidecar.Tracker
-	children *children
-	failed   *failedFiles
-	chain    *chain
+	cfg       Config
+	ctx       context.Context // ends when no more files may be taken
+	kill      context.Context // ends when commands must be terminated
+	store     *store
+	status    *status
+	tracker   *sidecar.Tracker
+	processes *command.Processes
+	failed    *failedFiles
+	chain     *chain
 
 	finder       *intake.Finder
 	backlog      backlog       // unused with cfg.Ordered
@@ -90,11 +91,11 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	kill, killNow := context.WithCancel(kill)
 	defer killNow()
 	defer context.AfterFunc(ctx, func() { await.Sleep(kill, cfg.Grace); killNow() })()
-	procs := &children{waited: make(chan struct{}, 1)}
+	procs := command.NewProcesses()
 	if os.Getpid() == 1 {
 		reaping, stop := context.WithCancel(context.WithoutCancel(ctx))
 		var wg sync.WaitGroup
-		wg.Go(func() { procs.reapLoop(reaping) })
+		wg.Go(func() { procs.ReapLoop(reaping) })
 		defer wg.Wait()
 		defer stop()
 	}
@@ -108,7 +109,7 @@ func Run(ctx, kill context.Context, cfg Config) error {
 		err = fmt.Errorf("waiting for the inbox %s, which does not exist yet", cfg.Inbox)
 	}
 	if isMissing || errors.Is(err, spool.ErrInUse) { // recovery may have to move a file that another program holds
-		unopened := &runner{cfg: cfg, ctx: ctx, kill: kill, children: procs}
+		unopened := &runner{cfg: cfg, ctx: ctx, kill: kill, processes: procs}
 		if r = unopened.reopen(err); r == nil {
 			return nil
 		}
@@ -139,12 +140,12 @@ func Run(ctx, kill context.Context, cfg Config) error {
 var errStopped = errors.New("stopped while waiting for the share")
 
 // open locks the inbox and recovers from a crash.
-func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, err error) {
+func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *runner, err error) {
 	s, err := openStore(cfg.Inbox, cfg.seams.open)
 	if err != nil {
 		return nil, err
 	}
-	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
+	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, processes: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
 	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
 	r.status.hasAllNotes, _ = hasAllNotes(s.each) // after an error, recovery checks all files
 	r.status.reset()
@@ -219,7 +220,7 @@ func (r *runner) signalMoved() {
 func (r *runner) reopen(why error) *runner {
 	var pauses retry.Backoff
 	for r.ctx.Err() == nil {
-		next, err := open(r.ctx, r.kill, r.cfg, r.children)
+		next, err := open(r.ctx, r.kill, r.cfg, r.processes)
 		if err == nil {
 			return next
 		}

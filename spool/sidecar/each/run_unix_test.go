@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each/command"
 )
 
 func TestExitCodeDeterminesTheOutcome(t *testing.T) {
@@ -330,7 +331,7 @@ func TestDeadLetterKeepsTruncatedOutput(t *testing.T) {
 	}
 	all, err := os.ReadFile(filepath.Join(w.in, ".relay", "each", "dead", attachmentName(d.ID, outputInfix, "a")))
 	if text := string(all); err != nil || !strings.HasPrefix(text, "first\n") || !strings.HasSuffix(text, "last words\n") ||
-		len(text) > 2*keptBytes+100 || !strings.Contains(text, "bytes are left out") {
+		len(text) > 2*command.KeptBytes+100 || !strings.Contains(text, "bytes are left out") {
 		t.Errorf("kept %d bytes, %v", len(text), err)
 	}
 	if err := (DeadLetters{Inbox: w.in}).Remove(t.Context(), func(Dead) bool { return true }); err != nil || len(w.journalFiles()) != 0 {

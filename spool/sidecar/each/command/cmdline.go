@@ -1,4 +1,4 @@
-package each
+package command
 
 import (
 	"errors"
@@ -14,8 +14,8 @@ import (
 // Between quotes, cmd.exe reads & | < > ( ) ^ and separators as text. With /v:off, ! is text too. A path cannot contain
 // a quote. Only % stays active, and a command line has no documented escape for it.
 
-// errUnsafeName is returned for a file whose name a command would change or run. No retry can succeed.
-var errUnsafeName = errors.New("the name cannot be passed safely")
+// ErrUnsafeName is returned for a file whose name a command would change or run. No retry can succeed.
+var ErrUnsafeName = errors.New("the name cannot be passed safely")
 
 // cmdOptions disable the registry's AutoRun commands and delayed expansion. /s removes only the outer quotes.
 const cmdOptions = "/d /e:on /v:off /s /c"
@@ -41,22 +41,23 @@ func isBatchFile(path string) bool {
 }
 
 // hasName reports whether cmd.exe gets the name of a file through an argument.
-func hasName(arg string) bool {
-	return strings.Contains(arg, "{}") || strings.Contains(strings.ToUpper(arg), "%RELAY_NAME")
+func (l Line) hasName(arg string) bool {
+	return l.hasPlaceholder(arg) || strings.Contains(strings.ToUpper(arg), "%RELAY_NAME")
 }
 
-// checkWindowsCommand returns an error if the command would run a file's name as code.
-func checkWindowsCommand(command []string) error {
+// checkOnWindows returns an error if the line would run a file's name as code.
+func (l Line) checkOnWindows() error {
+	command := l.Words
 	last := -1
 	for i, arg := range command {
-		if hasName(arg) {
+		if l.hasName(arg) {
 			last = i
 		}
 	}
 	if last < 0 {
 		return nil
 	}
-	if at := slices.IndexFunc(command[:last], isPowerShell); at >= 0 && !runsScriptFile(command[at+1:]) {
+	if at := slices.IndexFunc(command[:last], isPowerShell); at >= 0 && !l.runsScriptFile(command[at+1:]) {
 		return errors.New(`PowerShell would run a file name as code: pass it to a script, as in: powershell -NoProfile -File import.ps1 "{}"`)
 	}
 	words := command
@@ -74,13 +75,13 @@ func checkWindowsCommand(command []string) error {
 }
 
 // runsScriptFile reports whether the arguments of PowerShell have -File SCRIPT.ps1 before any code and before the name.
-func runsScriptFile(args []string) bool {
+func (l Line) runsScriptFile(args []string) bool {
 	for i, arg := range args {
 		option := strings.ToLower(strings.TrimLeft(arg, "-/"))
 		switch isOption := option != "" && len(option) < len(arg); {
 		case isOption && strings.HasPrefix("file", option):
 			return i+1 < len(args) && strings.HasSuffix(strings.ToLower(args[i+1]), ".ps1")
-		case isOption && strings.HasPrefix("command", option), hasName(arg), strings.HasSuffix(option, ".ps1"):
+		case isOption && strings.HasPrefix("command", option), l.hasName(arg), strings.HasSuffix(option, ".ps1"):
 			return false
 		}
 	}
@@ -108,11 +109,11 @@ func isCmdSyntax(word string) bool {
 	return isOperator || startsCmd || strings.ContainsAny(word, "\"\r\n")
 }
 
-// cmdLine returns the command line with which cmd.exe runs the words for the file at path. scripts has the content of the
+// cmdLine returns the command line with which cmd.exe runs the words, which are a part of the line. scripts has the content of the
 // batch files among the words.
-func cmdLine(words []string, path, scripts string) (string, error) {
-	if slices.ContainsFunc(words, hasName) {
-		if err := checkStaysText(path, strings.Join(words, " ")+"\n"+scripts); err != nil {
+func (l Line) cmdLine(words []string, p Paths, scripts string) (string, error) {
+	if slices.ContainsFunc(words, l.hasName) {
+		if err := checkStaysText(p.Input, strings.Join(words, " ")+"\n"+scripts); err != nil {
 			return "", err
 		}
 	}
@@ -120,7 +121,7 @@ func cmdLine(words []string, path, scripts string) (string, error) {
 	for i, word := range words {
 		quoted[i] = word
 		if word == "" || strings.Trim(word, plainCmdChars) != "" { // also true for {}
-			word = strings.ReplaceAll(strings.ReplaceAll(word, `"`, `""`), "{}", path)
+			word = l.expand(strings.ReplaceAll(word, `"`, `""`), p)
 			backslashes := word[len(strings.TrimRight(word, `\`)):] // a program reads \" as a quote inside the word
 			quoted[i] = `"` + word + backslashes + `"`
 		}
@@ -137,14 +138,14 @@ const plainCmdChars = `abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ01234
 func checkStaysText(path, code string) error {
 	const remedy = "move the file from .relay\\each\\dead into the inbox under another name, or leave out {} and read the standard input"
 	if strings.Contains(path, "%") {
-		return fmt.Errorf("%w: cmd reads the %% in its path as the start of a variable; %s", errUnsafeName, remedy)
+		return fmt.Errorf("%w: cmd reads the %% in its path as the start of a variable; %s", ErrUnsafeName, remedy)
 	}
 	at := strings.IndexAny(path, "!^")
 	if at < 0 {
 		return nil
 	}
 	if m := secondEvaluation.FindStringSubmatch(code); m != nil {
-		return fmt.Errorf("%w: the command uses %q, with which cmd can change the %c in its path; %s", errUnsafeName, m[1]+m[2], path[at], remedy)
+		return fmt.Errorf("%w: the command uses %q, with which cmd can change the %c in its path; %s", ErrUnsafeName, m[1]+m[2], path[at], remedy)
 	}
 	return nil
 }

@@ -1,6 +1,6 @@
 //go:build unix && !linux
 
-package each
+package command
 
 import (
 	"context"
@@ -13,5 +13,5 @@ func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true
 // killAttempt finds no processes, because there is no /proc. The next attempt waits for the lock.
 func killAttempt(string) bool { return false }
 
-// reapLoop returns at once. Only a Linux container runs this program as process 1.
-func (*children) reapLoop(context.Context) {}
+// ReapLoop returns at once. Only a Linux container runs this program as process 1.
+func (*Processes) ReapLoop(context.Context) {}

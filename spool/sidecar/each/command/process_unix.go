@@ -1,6 +1,6 @@
 //go:build unix
 
-package each
+package command
 
 import (
 	"errors"
@@ -12,19 +12,17 @@ import (
 )
 
 const (
-	// keepsInputOpen lets the runner restore an input that a command has replaced.
-	keepsInputOpen = true
 	// findProcess precedes a directory in the advice on how to find the processes that use it.
 	findProcess = "fuser -v "
 	// scriptExample shows how a script gets a file's path.
 	scriptExample = `sh -c 'import-order "$1"' sh "{}"`
 )
 
-// checkSystem accepts every configuration.
-func (Config) checkSystem() error { return nil }
+// checkSystem accepts every line.
+func (Line) checkSystem() error { return nil }
 
 // prepare changes nothing, because a program gets its arguments as they are.
-func prepare(*exec.Cmd, []string, string) error { return nil }
+func prepare(*exec.Cmd, Line, Paths) error { return nil }
 
 // startGroup starts a command in a process group, which gets SIGTERM when the command's context ends.
 func startGroup(cmd *exec.Cmd, _ string) error {

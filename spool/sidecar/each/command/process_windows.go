@@ -1,4 +1,4 @@
-package each
+package command
 
 import (
 	"context"
@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// keepsInputOpen is false, because an open file would keep the command from opening it exclusively.
-	keepsInputOpen = false
 	// findProcess precedes a directory in the advice on how to find the processes that use it.
 	findProcess = "Resource Monitor, under Associated Handles, by searching for "
 	// scriptExample shows how a script gets a file's path.
@@ -25,7 +23,7 @@ const (
 )
 
 var (
-	// jobs maps the attemptVar of each attempt to the handle of its job object.
+	// jobs maps the Group.Variable of each attempt to the handle of its job object.
 	jobs          sync.Map
 	resumeProcess = windows.NewLazySystemDLL("ntdll.dll").NewProc("NtResumeProcess") // os/exec closes the handle that ResumeThread needs
 )
@@ -45,28 +43,23 @@ var joinOwnJob = sync.OnceValue(func() error {
 	return windows.AssignProcessToJobObject(job, windows.CurrentProcess())
 })
 
-// checkSystem rejects what is unsafe or unsupported on Windows.
-func (c Config) checkSystem() error {
-	if c.Ordered {
-		return errors.New("--ordered is not supported on Windows: process the files without it, or collect them on a Linux node")
-	}
-	return checkWindowsCommand(c.Command)
-}
+// checkSystem rejects what is unsafe on Windows.
+func (l Line) checkSystem() error { return l.checkOnWindows() }
 
 // prepare makes a command start suspended and in its own process group, so that Ctrl-C does not reach it. It builds the
-// command line itself if cmd.exe will parse it. command has its {}, and path is the input.
-func prepare(cmd *exec.Cmd, command []string, path string) error {
+// command line itself if cmd.exe will parse it.
+func prepare(cmd *exec.Cmd, l Line, p Paths) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP | windows.CREATE_SUSPENDED}
-	program, err := findProgram(command[0])
+	program, err := findProgram(l.Words[0])
 	var words []string
 	switch {
 	case err != nil:
 		cmd.Err = err
 		return nil
 	case isBatchFile(program):
-		words = slices.Concat([]string{program}, command[1:])
-	case isCmd(program) && slices.ContainsFunc(command, hasName):
-		words = wordsOfCmd(command)
+		words = slices.Concat([]string{program}, l.Words[1:])
+	case isCmd(program) && slices.ContainsFunc(l.Words, l.hasName):
+		words = wordsOfCmd(l.Words)
 	default:
 		cmd.Path = program // a second search could find a batch file
 		return nil
@@ -76,7 +69,7 @@ func prepare(cmd *exec.Cmd, command []string, path string) error {
 		return err
 	}
 	cmd.Path = filepath.Join(system, "cmd.exe")
-	cmd.SysProcAttr.CmdLine, err = cmdLine(words, path, readBatchFiles(words))
+	cmd.SysProcAttr.CmdLine, err = l.cmdLine(words, p, readBatchFiles(words))
 	return err
 }
 
@@ -154,7 +147,7 @@ func killAttempt(attemptVar string) (found bool) {
 	return err != nil || counts.processes > 0
 }
 
-// releaseGroup closes the job object of a finished attempt. Processes that a successful command has left keep running.
+// releaseGroup closes the job object of a finished attempt.
 func releaseGroup(attemptVar string) {
 	if job, ok := jobs.LoadAndDelete(attemptVar); ok {
 		_ = windows.CloseHandle(job.(windows.Handle))
@@ -164,5 +157,5 @@ func releaseGroup(attemptVar string) {
 // lockWork returns no lock, because the job object knows all processes.
 func lockWork(string) (*os.File, error) { return nil, nil }
 
-// reapLoop returns at once, because Windows has no zombie processes.
-func (*children) reapLoop(context.Context) {}
+// ReapLoop returns at once, because Windows has no zombie processes.
+func (*Processes) ReapLoop(context.Context) {}

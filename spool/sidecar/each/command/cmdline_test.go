@@ -1,4 +1,4 @@
-package each
+package command
 
 import (
 	"errors"
@@ -8,7 +8,7 @@ import (
 
 func TestCmdGetsANameAsOneQuotedWord(t *testing.T) {
 	for _, name := range []string{"a.csv", "R&D.csv", "a,b;c=d.csv", "a^b.csv", "(x).csv", "a!b!.csv", "a b.csv", "{}.csv", "Ä€.csv"} {
-		got, err := cmdLine([]string{`C:\R&D\import.bat`, "{}", "--in={}"}, `D:\in\`+name, "type \"%~1\" || exit /b 1\r\n")
+		got, err := Line{}.cmdLine([]string{`C:\R&D\import.bat`, "{}", "--in={}"}, Paths{Input: `D:\in\` + name}, "type \"%~1\" || exit /b 1\r\n")
 		want := `cmd.exe /d /e:on /v:off /s /c ""C:\R&D\import.bat" "D:\in\` + name + `" "--in=D:\in\` + name + `""`
 		if got != want || err != nil {
 			t.Errorf("got %s, %v; want %s", got, err, want)
@@ -17,7 +17,7 @@ func TestCmdGetsANameAsOneQuotedWord(t *testing.T) {
 }
 
 func TestCmdGetsTheOperatorsWordsAsText(t *testing.T) {
-	got, err := cmdLine([]string{"copy", "/y", "", `D:\a b\`, `D:\out\%RELAY_NAME%`, `say "a&b"`}, `D:\in\a`, "")
+	got, err := Line{}.cmdLine([]string{"copy", "/y", "", `D:\a b\`, `D:\out\%RELAY_NAME%`, `say "a&b"`}, Paths{Input: `D:\in\a`}, "")
 	if want := `cmd.exe /d /e:on /v:off /s /c "copy /y "" "D:\a b\\" "D:\out\%RELAY_NAME%" "say ""a&b""""`; got != want || err != nil {
 		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
@@ -41,12 +41,9 @@ func TestNameThatCmdWouldChangeIsRejected(t *testing.T) {
 		{"a.bat {}", "call b.bat %1", "R&D.csv", false},
 		{"a.cmd {}", "recall.exe %1 || restart.cmd", "a^b!.csv", false},
 	} {
-		_, err := cmdLine(strings.Fields(c.command), `D:\in\`+c.name, c.script)
-		if errors.Is(err, errUnsafeName) != c.isRejected {
+		_, err := Line{}.cmdLine(strings.Fields(c.command), Paths{Input: `D:\in\` + c.name}, c.script)
+		if errors.Is(err, ErrUnsafeName) != c.isRejected {
 			t.Errorf("%+v: got %v", c, err)
-		}
-		if e := (commandResult{err: err}); c.isRejected && (classify(e) != verdictRejected || codeOf(e) != "unsafe-name") {
-			t.Errorf("%+v: verdict %d with code %s, want a dead letter at once", c, classify(e), codeOf(e))
 		}
 	}
 }
@@ -80,7 +77,7 @@ func TestWindowsCommandThatWouldRunANameIsRejected(t *testing.T) {
 		`powershell,.\import.ps1,-File,a.ps1,{}`:     false,
 		`cmd,/c,PowerShell.exe,-Command,Get-Item,{}`: false,
 	} {
-		if err := checkWindowsCommand(strings.Split(command, ",")); (err == nil) != isAccepted {
+		if err := (Line{Words: strings.Split(command, ",")}).checkOnWindows(); (err == nil) != isAccepted {
 			t.Errorf("%q: got %v", command, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package each
+package command
 
 import (
 	"bytes"
@@ -40,30 +40,30 @@ func killAttempt(variable string) (found bool) {
 	return found
 }
 
-// reapLoop reaps orphaned processes until ctx ends. It is needed when this program is process 1, as
+// ReapLoop reaps orphaned processes until ctx ends. It is needed when this program is process 1, as
 // in a container, because the kernel then makes it the parent of all orphans.
-func (c *children) reapLoop(ctx context.Context) {
+func (p *Processes) ReapLoop(ctx context.Context) {
 	exited := make(chan os.Signal, 1)
 	signal.Notify(exited, syscall.SIGCHLD)
 	defer signal.Stop(exited)
 	for {
-		for c.reapOne() {
+		for p.reapOne() {
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-exited:
-		case <-c.waited:
+		case <-p.waited:
 		}
 	}
 }
 
 // reapOne reaps one orphan and reports whether there was one. It does not reap a command, because
 // exec.Cmd.Wait needs the exit status. waitid keeps reporting that command until Wait has reaped
-// it, so other orphans have to wait until c.waited signals.
-func (c *children) reapOne() bool {
-	c.starting.Lock()
-	defer c.starting.Unlock()
+// it, so other orphans have to wait until p.waited signals.
+func (p *Processes) reapOne() bool {
+	p.starting.Lock()
+	defer p.starting.Unlock()
 	var info unix.Siginfo
 	if unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) != nil {
 		return false
@@ -74,7 +74,7 @@ func (c *children) reapOne() bool {
 		_   [0]uintptr
 		pid int32
 	})(unsafe.Pointer(&info)).pid)
-	if _, isCommand := c.commands.Load(pid); pid == 0 || isCommand {
+	if _, isCommand := p.commands.Load(pid); pid == 0 || isCommand {
 		return false
 	}
 	_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // the exit status of an orphan is not needed

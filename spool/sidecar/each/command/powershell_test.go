@@ -1,4 +1,4 @@
-package each
+package command
 
 import (
 	"errors"
@@ -15,7 +15,7 @@ func TestBracesThatPowerShellHasReplacedAreRefused(t *testing.T) {
 		"pwsh -encodedCommand bABzAA==":                                     false,
 		"pwsh -EncodedCommand bABzAA== -inputFormat xml":                    false,
 	} {
-		if err := (Config{Command: strings.Split(line, " ")}).Validate(); errors.Is(err, errScriptBlock) != want {
+		if err := (Line{Words: strings.Split(line, " ")}).Validate(); errors.Is(err, errScriptBlock) != want {
 			t.Errorf("%s: got %v", line, err)
 		}
 	}

@@ -1,0 +1,92 @@
+package command
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+)
+
+// Log keeps the beginning and the end of a command's output. It is safe for concurrent use by
+// the writers of both streams.
+type Log struct {
+	mu          sync.Mutex
+	first, last []byte // the beginning and the end; the latter holds up to twice KeptBytes
+	omitted     int64  // bytes omitted between first and last
+	stderrEnd   []byte // the end of the standard error
+}
+
+// KeptBytes is how much a Log keeps of the beginning, and of the end.
+const KeptBytes = 32 << 10
+
+func (l *Log) add(p []byte, isStderr bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if isStderr {
+		l.stderrEnd = append(l.stderrEnd, p...)
+		l.stderrEnd = l.stderrEnd[max(0, len(l.stderrEnd)-maxLastLineBytes):]
+	}
+	n := min(KeptBytes-len(l.first), len(p))
+	l.first = append(l.first, p[:n]...)
+	l.last = append(l.last, p[n:]...)
+	if excess := len(l.last) - KeptBytes; excess > KeptBytes {
+		l.omitted += int64(excess)
+		l.last = append([]byte(nil), l.last[excess:]...)
+	}
+}
+
+// Text returns the retained output.
+func (l *Log) Text() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last, omitted := l.last, l.omitted
+	if excess := len(last) - KeptBytes; excess > 0 {
+		last = last[excess:]
+		omitted += int64(excess)
+	}
+	if omitted > 0 {
+		return fmt.Sprintf("%s\n[%d bytes are left out]\n%s", l.first, omitted, last)
+	}
+	return string(l.first) + string(last)
+}
+
+// maxLastLineBytes is the maximum length in bytes of the output line that is quoted in a reason.
+const maxLastLineBytes = 200
+
+// LastLine returns the last line of the standard error or, if that is empty, of the output.
+func (l *Log) LastLine() string {
+	text := l.Text()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	line := strings.TrimSpace(string(l.stderrEnd))
+	if line == "" {
+		line = strings.TrimSpace(text[max(0, len(text)-maxLastLineBytes):])
+	}
+	return strings.ToValidUTF8(line[strings.LastIndexByte(line, '\n')+1:], "?")
+}
+
+// Stream records one output stream of a command in a Log, and forwards it. Only one goroutine may write to it.
+type Stream struct {
+	Log      *Log
+	To       io.Writer // may be nil
+	IsStderr bool
+	// IsResult says that the stream must not be lost. Write ignores a failure to forward any other stream.
+	IsResult bool
+
+	IsWritten bool  // something was forwarded
+	Err       error // the failure to forward a result
+}
+
+// Write implements io.Writer.
+func (s *Stream) Write(p []byte) (int, error) {
+	s.Log.add(p, s.IsStderr)
+	if s.To == nil {
+		return len(p), nil
+	}
+	s.IsWritten = true
+	if n, err := s.To.Write(p); err != nil && s.IsResult {
+		s.Err = err
+		return n, err
+	}
+	return len(p), nil
+}
