@@ -1970,7 +1970,8 @@ components:
         state: { type: string, description: 'ok, behind, failing or stopped' }
         urgent: { type: boolean, description: 'Set if the age of the files raises alarms: the inbox has the option worker, or ''each'' is blocked, hangs or has stopped unexpectedly. Otherwise the files may be meant to wait, as for a scheduled run.' }
         files_per_s: { type: number, description: 'The number of files that were finished per second, over the last minute.' }
-        outbox: { type: string, description: 'The name of the outbox of the same node that ''each --out'' writes to, if there is one.' }
+        outbox: { type: string, description: 'The name of the outbox of the same node that ''each'' publishes in, if there is one.' }
+        dropped: { type: integer, format: int64, description: 'Counts the files whose command has succeeded without output, since ''each'' began to serve the inbox. A site does not report it to the members.' }
     Inheritance:
       description: 'The response to GET /v1/clusters/{name}/inheritance.'
       type: object
@@ -2924,7 +2925,7 @@ components:
         at: { type: string, format: date-time, description: 'The time of the event, by the node''s clock. If `now` is set, it is when the current state began, if known.' }
         now: { type: boolean, description: 'this step is the file''s current location' }
         node: { type: string, description: 'name of the reporting node' }
-        step: { type: string, description: 'One of fetched, taken, delivered, received, moved, withdrawn, set-aside, retried, removed, vanished, waiting, not-taken, unread, tried, retained, processed, failed and discarded.' }
+        step: { type: string, description: 'One of fetched, taken, delivered, received, moved, withdrawn, set-aside, retried, removed, vanished, waiting, not-taken, unread, tried, results, dropped, retained, processed, failed and discarded.' }
         name: { type: string }
         published_as: { type: string, description: 'the name in the inbox, if it differs from `name`' }
         id: { type: string }
@@ -2950,11 +2951,20 @@ components:
         worker: { type: boolean, description: 'Reports that the inbox of a delivered or received file is a worker, or that a file has moved between workers.' }
         possible_duplicate: { type: boolean, description: 'Reports that a delivered or received file may be at another collector too.' }
         outcome: { type: string, description: 'Set for the step retained. It is pending or failed, or processed or discarded while an ordered outbox waits for an earlier file. With failed, `reason` classifies the failure.' }
+        results: { $ref: '#/components/schemas/Results' }
         reason: { type: string, description: 'for a delivered file, why the previous attempt failed' }
         remedy: { type: string, description: 'what the operator should do' }
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         next: { type: string, format: date-time, description: 'time of the next attempt' }
+    Results:
+      description: 'The files that a command has made from one input.'
+      type: object
+      required: [directory, files, names]
+      properties:
+        directory: { type: string, description: 'in which they were published' }
+        files: { type: integer }
+        names: { type: array, items: { type: string }, description: 'the paths of the first 100 in that directory' }
     StoredReport:
       description: 'A site''s last report.'
       type: object
@@ -3254,4 +3264,5 @@ components:
         state: { type: string, description: 'ok, behind, failing or stopped' }
         urgent: { type: boolean, description: 'Set if the age of the files raises alarms: the inbox has the option worker, or ''each'' is blocked, hangs or has stopped unexpectedly. Otherwise the files may be meant to wait, as for a scheduled run.' }
         files_per_s: { type: number, description: 'The number of files that were finished per second, over the last minute.' }
-        outbox: { type: string, description: 'The name of the outbox of the same node that ''each --out'' writes to, if there is one.' }
+        outbox: { type: string, description: 'The name of the outbox of the same node that ''each'' publishes in, if there is one.' }
+        dropped: { type: integer, format: int64, description: 'Counts the files whose command has succeeded without output, since ''each'' began to serve the inbox. A site does not report it to the members.' }

@@ -24,8 +24,10 @@ const (
 	StepVanished  = "vanished" // from its queue, for an unknown reason
 	StepWaiting   = "waiting"  // it is in a queue
 	StepNotTaken  = "not-taken"
-	StepUnread    = "unread" // it is in an inbox, and no consumer has taken it
-	StepTried     = "tried"  // by `bucket-relay each`, which took it from an inbox
+	StepUnread    = "unread"  // it is in an inbox, and no consumer has taken it
+	StepTried     = "tried"   // by `bucket-relay each`, which took it from an inbox
+	StepResults   = "results" // `bucket-relay each --results` published its results
+	StepDropped   = "dropped" // by `bucket-relay each`, because its command succeeded without output
 
 	// The following steps come from the sender of a file whose collector has `acknowledge: processed`. Their
 	// times say when the sender learned the outcome.
@@ -43,7 +45,7 @@ type Step struct {
 	Now  bool       `json:"now,omitempty"` // this step is the file's current location
 	Node string     `json:"node"`          // name of the reporting node
 	// Step is one of fetched, taken, delivered, received, moved, withdrawn, set-aside, retried, removed, vanished,
-	// waiting, not-taken, unread, tried, retained, processed, failed and discarded.
+	// waiting, not-taken, unread, tried, results, dropped, retained, processed, failed and discarded.
 	Step string `json:"step"`
 
 	Name        string `json:"name"`
@@ -89,12 +91,21 @@ type Step struct {
 	// Outcome is set for the step retained. It is pending or failed, or processed or discarded while an ordered
 	// outbox waits for an earlier file. With failed, Reason classifies the failure.
 	Outcome string `json:"outcome,omitempty"`
+	// Results is set for the step results.
+	Results *Results `json:"results,omitempty"`
 
 	Reason string          `json:"reason,omitempty"`      // for a delivered file, why the previous attempt failed
 	Remedy string          `json:"remedy,omitempty"`      // what the operator should do
 	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
 	Detail *message.Detail `json:"detail,omitempty"`
 	Next   *time.Time      `json:"next,omitempty"` // time of the next attempt
+}
+
+// Results describes the files that a command has made from one input.
+type Results struct {
+	Directory string   `json:"directory"` // in which they were published
+	Files     int      `json:"files"`
+	Names     []string `json:"names"` // the paths of the first 100 in that directory
 }
 
 // TracedNode describes a node that a trace queried or failed to query.

@@ -27,8 +27,11 @@ type Work struct {
 	Urgent bool `json:"urgent,omitempty"`
 	// FilesPerS is the number of files that were finished per second, over the last minute.
 	FilesPerS float64 `json:"files_per_s,omitempty"`
-	// Outbox is the name of the outbox of the same node that 'each --out' writes to, if there is one.
+	// Outbox is the name of the outbox of the same node that 'each' publishes in, if there is one.
 	Outbox string `json:"outbox,omitempty"`
+	// Dropped counts the files whose command has succeeded without output, since 'each' began to serve the inbox. A site
+	// does not report it to the members.
+	Dropped int64 `json:"dropped,omitempty"`
 }
 
 // InboxWork is the [Work] of one inbox in a network.

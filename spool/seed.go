@@ -22,6 +22,15 @@ func OnwardSeed(tag string) IDSeed {
 	return IDSeed(hexLine(tag, OnwardTag, fileIDBytes))
 }
 
+// OfResult returns the seed for one of several results of a worker, or "" if s is not the seed of an output. The name
+// distinguishes the results of one input.
+func (s IDSeed) OfResult(name string) IDSeed {
+	if !s.IsOutput() {
+		return ""
+	}
+	return IDSeed(NewFileID([]byte(string(s) + "\nresult " + name)))
+}
+
 // IsValid reports whether the seed has one of the two forms.
 func (s IDSeed) IsValid() bool {
 	_, isMoved := s.FirstID()

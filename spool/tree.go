@@ -12,6 +12,9 @@ import (
 // TreeFlag is the name of a flag file in the directory .relay of an inbox that accepts a tree.
 const TreeFlag = "tree"
 
+// SubdirectoriesFlag is the name of a flag file in the directory .relay of an inbox that accepts paths.
+const SubdirectoriesFlag = "subdirectories"
+
 // Acceptance says which entries an inbox accepts. Each level includes the lower levels. The log of a copied directory
 // stores the numbers.
 type Acceptance uint8

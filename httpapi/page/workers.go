@@ -67,7 +67,7 @@ func (w Workload) rank() int {
 type worker struct {
 	load      Workload // zero while its member is down
 	condition spool.Condition
-	outbox    string   // the outbox that `each --out` writes to
+	outbox    string   // the outbox that `each` publishes in
 	next      []string // the clusters that this outbox sends to
 }
 

@@ -121,10 +121,26 @@ func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health
 		add("each-hung", 1, sidecar.ConditionByAge(spool.CodeEach, s.Activity.Since, fmt.Sprintf("`bucket-relay each` makes no progress with %q", s.Activity.Oldest),
 			"check its command or server, and that `each` is not suspended; --timeout ends attempts that hang, and allows slow ones that much time"))
 	}
-	add("each-skips", 0, sidecar.ConditionByAge(spool.CodeEach, s.leftSince, "`bucket-relay each` is running, but leaves files in the inbox",
-		fmt.Sprintf("check that `each` is not suspended; the files in %s may need --subdirectories, have temporary names, or be open for writing", path)))
+	add("each-skips", 0, s.skipCondition(path))
 	add("each-outputs-waiting", s.Chain.Waiting.Files, s.Chain.Waiting.Condition())
 	return all
+}
+
+// skipCondition describes the files that the running process leaves in the inbox at path. A known cause is shown at once.
+func (s EachStatus) skipCondition(path string) spool.Condition {
+	if !s.skipsSubdirectories() {
+		return sidecar.ConditionByAge(spool.CodeEach, s.leftSince, "`bucket-relay each` is running, but leaves files in the inbox",
+			fmt.Sprintf("check that `each` is not suspended; the files in %s may need --subdirectories, have temporary names, or be open for writing", path))
+	}
+	c := sidecar.ConditionByAge(spool.CodeEach, s.leftSince, "`bucket-relay each` skips the files in the subdirectories of "+path, each.SubdirectoriesRemedy)
+	if c.OK() {
+		c.Status = spool.StatusWaiting
+	}
+	return c
+}
+
+func (s EachStatus) skipsSubdirectories() bool {
+	return s.Serving.SkipsSubdirectories && !s.leftSince.IsZero()
 }
 
 // issues returns the issues of `bucket-relay each` in the inbox at path. None of them stops the
@@ -148,7 +164,10 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	all = append(all, s.workIssues(subject, path)...)
 	if s.Leftovers > 0 {
 		add("each-leftovers", s.Leftovers, "commands of `bucket-relay each` left files beside their input",
-			fmt.Sprintf("move or delete the directories in %s/.relay/each/leftovers, and make the command write elsewhere, for example to standard output with --out", path))
+			fmt.Sprintf("move or delete the directories in %s/.relay/each/leftovers, and make the command write elsewhere, for example to {result} with --results", path))
+	}
+	if u := s.Unsent; u.Entries > 0 {
+		add("each-results-unsent", u.Entries, u.Reason(), each.UnsentRemedy)
 	}
 	if a := s.Chain.Abandoned; a.Files > 0 {
 		add("each-outputs-abandoned", a.Files, a.Reason(), each.AbandonedRemedy)

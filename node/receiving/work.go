@@ -136,7 +136,7 @@ func (s EachStatus) avoidedIssues(subject health.Subject) []health.Issue {
 
 // isHeldUp reports whether the running process is blocked, hangs or leaves files in the inbox.
 func (s EachStatus) isHeldUp() bool {
-	return !s.Blocker.OK() || sidecar.IsOverdue(s.Activity.Since) || sidecar.IsOverdue(s.leftSince)
+	return !s.Blocker.OK() || sidecar.IsOverdue(s.Activity.Since) || sidecar.IsOverdue(s.leftSince) || s.skipsSubdirectories()
 }
 
 // Backlog returns [httpapi.EachCounts.Backlog] and the start of its age: the files that wait because of a fault of

@@ -226,6 +226,7 @@ func workOf(s receiving.EachStatus, outboxes []sending.Status) *httpapi.Work {
 		return nil
 	}
 	out := &httpapi.Work{Files: w.Files, OldestS: secondsSince(w.Oldest), State: w.State, Urgent: w.IsUrgent, FilesPerS: w.FilesPerS}
+	out.Dropped = s.Serving.Dropped
 	for _, o := range outboxes {
 		dir := cmp.Or(o.Config.Copy, o.Path)
 		if isWithin(s.Serving.Out, dir) || isWithin(s.Serving.RealOut, dir) {

@@ -139,6 +139,7 @@ func (l layout) writeFlagFiles() error {
 	return errors.Join(
 		setFlagFile(l.dirs.relay, spool.NumberedFlag, l.cfg.Numbered),
 		setFlagFile(l.dirs.relay, spool.BySenderFlag, l.cfg.BySender),
+		setFlagFile(l.dirs.relay, spool.SubdirectoriesFlag, l.cfg.Subdirectories),
 		setFlagFile(l.dirs.relay, spool.TreeFlag, l.cfg.Tree),
 		setFlagFile(l.dirs.relay, trackingFlag, l.cfg.AcknowledgeProcessed),
 	)

@@ -118,7 +118,7 @@ func MoveFree(from disk.Dir, source string, to *disk.Tree, name string, before f
 		default:
 			return as, err
 		}
-		if spool.CheckPath(as) != nil {
+		if len(as) > spool.MaxPathBytes {
 			name = path.Base(name)
 			as = name
 		}

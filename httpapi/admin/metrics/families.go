@@ -127,6 +127,7 @@ var (
 	metricWorkFiles    = gauge("inbox_unfinished_files", "Files of a worker that are unread, running or due for a retry.", "inbox", "collector")
 	metricWorkOldest   = gauge("inbox_unfinished_oldest_seconds", "Time since the oldest unfinished file of a worker arrived.", "inbox", "collector")
 	metricWorkUrgent   = gauge("inbox_unfinished_urgent", "1 if the inbox has the option worker, or its 'each' is blocked, hangs or has stopped unexpectedly.", "inbox", "collector")
+	metricEachDropped  = counter("inbox_each_dropped_files_total", "Files whose command has succeeded without output, so that 'bucket-relay each' has published nothing.", "inbox", "collector")
 	metricHeldBack     = gauge("inbox_held_back_files", "Files that 'bucket-relay each --ordered' holds back behind a failed file.", "inbox", "collector")
 	metricLeftovers    = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
 	metricNotRetained  = gauge("inbox_unprotected_files", "Files that an inbox with `acknowledge: processed` has published since it was opened, and that no sender retains. Other inboxes have no series.", "inbox", "collector")

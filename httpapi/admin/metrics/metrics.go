@@ -273,6 +273,7 @@ func (s scrape) inbox(sp httpapi.Spool) {
 		s.emit(metricWorkFiles, float64(w.Files), sp.Name, c.Collector)
 		s.emit(metricWorkOldest, w.OldestS, sp.Name, c.Collector)
 		s.emit(metricWorkUrgent, boolValue(w.Urgent), sp.Name, c.Collector)
+		s.emit(metricEachDropped, float64(w.Dropped), sp.Name, c.Collector)
 	}
 	if sp.Each != nil && sp.Each.Unreadable == "" {
 		s.emit(metricInboxDead, float64(sp.Each.Dead), sp.Name, c.Collector)

@@ -9,7 +9,7 @@ import { state } from './state.js';
 // The number of nodes whose errors are shown. A file may go to thousands of sites.
 const MAX_FAILED_NODES = 10;
 const MAX_STEPS = 40; // shown before the user asks for the rest
-const MAX_NAMED = 5; // collectors in each list of the summary
+const MAX_NAMED = 5; // collectors in each list of the summary, and results in a step
 
 const box = document.querySelector('#trace');
 
@@ -36,11 +36,19 @@ const stepTexts = {
   'not-taken': (s) => (s.copied ? `is in ${s.spool} and is not queued` : `is in outbox ${s.spool} and has not been picked up`),
   unread: (s) => `is in the inbox of ${recipient(s)} and has not been consumed yet`,
   tried: (s) => `was taken from the inbox of ${recipient(s)} by bucket-relay each`,
+  results: (s) => describeResults(s.results),
+  dropped: (s) => `was dropped from the inbox of ${recipient(s)}: its command succeeded without output`,
 };
 
 function recipient(s) {
   const [cluster, collector] = (s.queue || `@${s.spool || ''}`).split('@');
   return shortName(s.collector_name) || collector || `any inbox of ${cluster}`;
+}
+
+function describeResults({ directory, files, names }) {
+  const listed = names.slice(0, MAX_NAMED);
+  const more = files > listed.length ? ` and ${number(files - listed.length)} more` : '';
+  return `has ${count(files, 'result')} in ${directory}: ${listed.join(', ')}${more}`;
 }
 
 const onPeer = (s) => (s.peer && !s.collector_name ? ` on ${s.peer}` : '');

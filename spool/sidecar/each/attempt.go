@@ -37,8 +37,13 @@ type Result struct {
 	Why string `json:"why,omitempty"`
 	// NextS is the backoff before the next attempt, in seconds.
 	NextS float64 `json:"next_s,omitempty"`
-	// PublishedAs is the name of the output or of the uploaded file, or "" if there is none.
+	// PublishedAs is the name of the output or of the uploaded file, or "" if there is none. With [Config.HasResults], it
+	// is the first result that has got another name because its own was in use.
 	PublishedAs string `json:"published_as,omitempty"`
+	// Results is the number of files that were published with [Config.HasResults].
+	Results int `json:"results,omitempty"`
+	// IsDropped is set if the command has succeeded without output, so that nothing was published.
+	IsDropped bool `json:"dropped,omitempty"`
 	// Leftovers is the directory with the files that the command left beside its input, or "".
 	Leftovers string `json:"leftovers,omitempty"`
 	// IsRepeat is set if a server has rejected the file for the same reason as before, and the rejection
@@ -54,7 +59,6 @@ type Result struct {
 	isWorkerFile  bool            // the inbox has the option `worker`
 	isTempFailure bool            // see verdictTempFailure
 	isCheck       bool            // the result of Destination.Check, not of an attempt
-	isDropped     bool            // the output was empty, and nothing was published
 	droppedEmpty  bool            // the input and the output were empty, and nothing was published
 	isSystemEntry bool            // the output is in an outbox, which may leave it out
 	timedOut      bool            // an upload has exceeded Config.Timeout
@@ -62,9 +66,6 @@ type Result struct {
 	blockErr      error           // a cause that blocks all files, or nil
 	blocker       sidecar.Blocker // describes blockErr without the command's output
 }
-
-// slowCommandTime is how long a command may run before the runner reports it.
-const slowCommandTime = 15 * time.Minute
 
 // verdict is what the end of a command or an upload means for its file. It is decided before the file is moved, whereas
 // an Outcome says where the file has ended up.
@@ -140,11 +141,12 @@ func (r *runner) attempt(in *input) Result {
 	if v != verdictDone && v != verdictRejected && r.ctx.Err() != nil {
 		res.Outcome = PutBack
 	}
-	if v != verdictDone && end.ran {
-		if hasEnded := r.endProcesses(in.dir, in.try, workName(in.path)); !hasEnded {
-			res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
-			return res
-		}
+	mayHaveProcesses := v != verdictDone && end.ran
+	hasEnded := !mayHaveProcesses || r.endProcesses(in.dir, in.try, workName(in.path))
+	r.closeOutput(in) // on a full disk, settle needs the space
+	if !hasEnded {
+		res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
+		return res
 	}
 	settled = r.settle(in, v, end, log, &res)
 	return res
@@ -153,96 +155,13 @@ func (r *runner) attempt(in *input) Result {
 // explainFailure returns Result.Why for a failed attempt.
 func (r *runner) explainFailure(cause error, lastLine string, log *command.Log) string {
 	why := cause.Error()
-	if lastLine != "" {
+	if lastLine != "" && !errors.Is(cause, errInvalidResult) { // the command has seen no problem
 		why += ": " + lastLine
 	}
 	if r.hasHitSandbox(log) { // a dead letter has no separate field for a remedy
 		why += "; " + sandboxRemedy
 	}
 	return why
-}
-
-// runFor runs the command for a file and publishes what it writes.
-func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, commandResult) {
-	defer time.AfterFunc(slowCommandTime, func() {
-		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", in.path, slowCommandTime))
-	}).Stop()
-	out, err := r.begin(in)
-	if errors.Is(err, spool.ErrName) {
-		return verdictRejected, commandResult{err: err}
-	}
-	if err != nil {
-		return verdictBlocked, commandResult{err: err}
-	}
-	wasInputEmpty := out != nil && in.isEmpty() // the command may change its input
-	end := r.runWith(in, out, log)
-	v := classify(end)
-	if out == nil {
-		return v, end
-	}
-	if v == verdictDone {
-		if err := r.finishOutput(in, out, wasInputEmpty, res); err != nil {
-			v = verdictBlocked
-			end.err = fmt.Errorf("cannot store the command's output: %w", err)
-		}
-	}
-	if res.isDropped && log.Text() != "" { // a shell pipe can fail and still exit with 0
-		r.reportError(fmt.Errorf("%q is removed without an output: the command exited with 0, but wrote %q to standard error", in.path, log.LastLine()))
-	}
-	if err := out.close(); err != nil { // the next attempt or start removes an incomplete output
-		r.reportError(err)
-	}
-	return v, end
-}
-
-// finishOutput publishes the output of a successful command, or removes it if it is empty. See Config.KeepEmpty for
-// the exception.
-func (r *runner) finishOutput(in *input, out *output, wasInputEmpty bool, res *Result) (err error) {
-	keepsEmpty := wasInputEmpty && r.cfg.KeepEmpty
-	if out.size == 0 && !keepsEmpty {
-		err = out.removePart()
-		res.isDropped = err == nil
-		res.droppedEmpty = err == nil && wasInputEmpty
-	} else {
-		res.PublishedAs, err = r.publishOutput(in, out)
-	}
-	res.isSystemEntry = sidecar.IsSystemEntry(res.PublishedAs, false) && out.isInNodeOutbox()
-	return err
-}
-
-// begin makes an attempt durable before it starts, and creates its output. The output is nil without Config.Out.
-func (r *runner) begin(in *input) (*output, error) {
-	if err := in.saveTag(); err != nil {
-		return nil, err
-	}
-	if err := in.saveChecksum(); err != nil {
-		return nil, err
-	}
-	if err := in.dir.Sync(); err != nil {
-		return nil, err
-	}
-	if r.cfg.Out == "" {
-		return nil, nil
-	}
-	return r.createOutput(in)
-}
-
-// runWith runs the command and sends its standard output to out, or to cfg.Stdout if out is nil.
-func (r *runner) runWith(in *input, out *output, log *command.Log) commandResult {
-	stderr := &command.Stream{Log: log, To: r.cfg.Stderr, IsStderr: true}
-	if out != nil {
-		return r.run(in, out, stderr).withWriteError(out.writeErr)
-	}
-	stdout := &command.Stream{Log: log, To: r.cfg.Stdout, IsResult: true}
-	end := r.run(in, stdout, stderr)
-	if errors.Is(end.err, command.ErrOutputLeftOpen) {
-		end.err = nil // the command itself succeeded, and all of its own output was copied
-	}
-	hasResult := end.err == nil && stdout.Err == nil && stdout.IsWritten
-	if hasResult && r.cfg.SyncStdout != nil {
-		stdout.Err = r.cfg.SyncStdout()
-	}
-	return end.withWriteError(stdout.Err)
 }
 
 // settle removes the input after a success, or else moves it to its next place. It then clears the work directory. It
@@ -389,6 +308,12 @@ func (r *runner) nextTry(in *input, v verdict) (slot, time.Duration) {
 	return slotAfter(pause, tries, waits), pause
 }
 
+// The values of Why.Code for a command that has exited with 0.
+const (
+	codeNoOutput      = "no-output"
+	codeInvalidResult = "invalid-result"
+)
+
 // codeOf returns the Why.Code for a failed command.
 func codeOf(end commandResult) string {
 	switch {
@@ -400,6 +325,10 @@ func codeOf(end commandResult) string {
 		return "output-open"
 	case errors.Is(end.err, command.ErrUnsafeName), errors.Is(end.err, spool.ErrName):
 		return "unsafe-name"
+	case errors.Is(end.err, errNoOutput):
+		return codeNoOutput
+	case errors.Is(end.err, errInvalidResult):
+		return codeInvalidResult
 	case end.code < 0:
 		return "signal"
 	}

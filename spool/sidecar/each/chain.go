@@ -39,7 +39,7 @@ const (
 )
 
 // UnprotectedRemedy is the remedy for [ChainStatus.Unprotected].
-const UnprotectedRemedy = "to protect the outputs too, set --out to an outbox on a local Linux file system"
+const UnprotectedRemedy = "to protect the outputs too, publish them in an outbox on a local Linux file system"
 
 // chain follows outputs until they have left their outbox, and then removes the notes of their inputs.
 // It is safe for concurrent use, except that only one goroutine may check links.
@@ -227,7 +227,7 @@ func (c *chain) check(batch []followed) (waiting []followed, err error) {
 		return append(waiting, left...), err
 	}
 	for _, f := range left {
-		if removeErr := removeIfLastName(stages.get(f.note.detail).dir, linkName(f.id)); removeErr != nil {
+		if removeErr := removeLeftLinks(stages.get(f.note.detail).dir, f.id); removeErr != nil {
 			waiting, err = append(waiting, f), removeErr
 		}
 	}

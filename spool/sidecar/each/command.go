@@ -1,6 +1,7 @@
 package each
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -46,9 +47,9 @@ func (end commandResult) withWriteError(err error) commandResult {
 	return commandResult{ran: end.ran, outputFailed: true, err: fmt.Errorf("cannot write the command's output: %w", err)}
 }
 
-// run runs the command for a file until it exits, times out or r.kill ends.
-func (r *runner) run(in *input, stdout, stderr io.Writer) commandResult {
-	end := r.processes.Run(r.kill, command.Attempt{
+// run runs the command for a file until it exits, times out or r.kill ends. results may be nil.
+func (r *runner) run(in *input, results *results, stdout, stderr io.Writer) commandResult {
+	a := command.Attempt{
 		Line:          r.cfg.line(),
 		Paths:         command.Paths{Input: filepath.Join(in.dir.Path(), in.name)},
 		Group:         r.store.groupOf(in.dir, in.try, workName(in.path)),
@@ -58,11 +59,20 @@ func (r *runner) run(in *input, stdout, stderr io.Writer) commandResult {
 		Timeout:       r.cfg.Timeout,
 		ExitTimeout:   r.cfg.seams.exitTimeout,
 		OutputTimeout: r.cfg.seams.outputTimeout,
-	})
-	if end.Ran && end.Err != nil {
+	}
+	if results != nil {
+		a.Paths.Result = filepath.Join(results.dirPath(), results.baseName())
+		a.Env = append(a.Env, "RELAY_RESULTS="+results.dirPath())
+	}
+	exit := r.processes.Run(r.kill, a)
+	if exit.Ran && exit.Err != nil {
 		in.restoreTag()
 	}
-	return commandResult{code: end.Code, ran: end.Ran, err: end.Err, timeout: end.TimedOut, startFailed: end.StartFailed}
+	end := commandResult{code: exit.Code, ran: exit.Ran, err: exit.Err, timeout: exit.TimedOut, startFailed: exit.StartFailed}
+	if exit.StartFailed || exit.Code == exitNotFound {
+		end.err = cmp.Or(a.Line.CheckLineEndings(), end.err)
+	}
+	return end
 }
 
 // environment returns the variables that describe an input to its command.

@@ -34,13 +34,19 @@ type Config struct {
 	Subdirectories bool
 	// Out is the directory in which outputs are published, usually an outbox. It may be empty.
 	Out string
+	// HasResults gives each attempt an empty directory, whose files are its output. Otherwise the output is the
+	// command's standard output.
+	HasResults bool
+	// Empty says what a success without output means. The default is EmptyFail with HasResults, and otherwise EmptyDrop.
+	Empty EmptyRule
 	// Share says that Out is on a network or FUSE file system. All files then wait while that is not mounted. The runner
 	// creates a missing Out on the share, and waits for a missing Inbox.
 	Share bool
 	// KeepEmpty publishes an empty output if the input was empty too. No other empty output is published.
 	KeepEmpty bool
 	// Command is the program and its arguments. Each {} is replaced with the path of the file. If
-	// there is no {}, the file is the standard input.
+	// there is no {}, the file is the standard input. With HasResults, {result} is replaced with a path
+	// in the directory of results.
 	Command []string
 	// To is the alternative to Command. It receives each file.
 	To remote.Destination
@@ -62,6 +68,7 @@ type Config struct {
 	// Grace is how long running commands may continue after shutdown begins.
 	Grace time.Duration
 	// Stdout and Stderr receive the output of commands as it arrives. Stdout is unused if Out is set.
+	// With HasResults, Stderr receives both streams.
 	// If a write to Stdout fails, the input is kept and all files wait.
 	Stdout, Stderr io.Writer
 	// SyncStdout, if set, makes Stdout durable. It is called before an input is removed whose command
@@ -82,6 +89,15 @@ type Config struct {
 	senderDirectories bool // the inbox has a directory for each sender; set by resolve
 	seams             seams
 }
+
+// EmptyRule says what happens to a file whose command has succeeded without output.
+type EmptyRule string
+
+// The values of [Config.Empty].
+const (
+	EmptyFail EmptyRule = "fail" // the attempt has failed
+	EmptyDrop EmptyRule = "drop" // the file is done, and counts as dropped
+)
 
 // Service has the shell commands that show the runner's log and restart the runner. Both may be empty.
 type Service struct{ LogCommand, RestartCommand string }
@@ -112,6 +128,7 @@ type seams struct {
 	outputTimeout time.Duration                 // 0: exitTimeout; a short one fails a command on a busy machine
 	checkInterval time.Duration                 // 0: checkInterval
 	lookahead     int                           // 0: lookaheadFiles
+	maxResults    int                           // 0: MaxResults
 	bounds        intake.Bounds                 // zero: intake.DefaultBounds
 }
 
@@ -120,7 +137,23 @@ func (s seams) scaled(d time.Duration) time.Duration {
 	return time.Duration(d.Seconds() * float64(s.second))
 }
 
-func (c Config) line() command.Line { return command.Line{Words: c.Command} }
+func (c Config) line() command.Line { return command.Line{Words: c.Command, HasResults: c.HasResults} }
+
+// withoutOutput describes a command that has no output.
+func (c Config) withoutOutput() string {
+	if c.HasResults {
+		return "left no file at {result} or in $RELAY_RESULTS"
+	}
+	return "wrote nothing to its standard output"
+}
+
+// logStreams names what a command prints besides its output.
+func (c Config) logStreams() string {
+	if c.HasResults {
+		return "the log"
+	}
+	return "standard error"
+}
 
 // Validate reports all configuration errors at once, one per line.
 func (c Config) Validate() error {
@@ -129,15 +162,7 @@ func (c Config) Validate() error {
 	if c.Inbox == "" {
 		problem("no inbox: specify the directory whose files to process")
 	}
-	if c.To != nil && (len(c.Command) > 0 || c.Out != "") {
-		problem("--to cannot be combined with a command or with --out")
-	}
-	if c.Share && c.Out == "" {
-		problem("--share has no effect without --out")
-	}
-	if c.KeepEmpty && c.Out == "" {
-		problem("--keep-empty has no effect without --out")
-	}
+	found = append(found, c.validateOutput())
 	if c.To == nil && (len(c.Command) == 0 || c.Command[0] == "") {
 		problem(`no command: put it after --, as in: each INBOX -- import-order "{}"`)
 	}
@@ -165,6 +190,32 @@ func (c Config) Validate() error {
 	}
 	if c.Timeout < 0 || c.Grace < 0 {
 		problem("--timeout and --grace cannot be negative")
+	}
+	return errors.Join(found...)
+}
+
+// validateOutput is the part of Validate that concerns the output.
+func (c Config) validateOutput() error {
+	var found []error
+	problem := func(text string) { found = append(found, errors.New(text)) }
+	if c.To != nil && (len(c.Command) > 0 || c.Out != "") {
+		problem("--to cannot be combined with a command or with --out or --results")
+	}
+	if c.HasResults && c.Out == "" {
+		problem("--results needs a directory")
+	}
+	if c.Share && c.Out == "" {
+		problem("--share has no effect without --out or --results")
+	}
+	if c.KeepEmpty && (c.Out == "" || c.HasResults) {
+		problem("--keep-empty has no effect without --out")
+	}
+	switch {
+	case c.Empty == "":
+	case c.Empty != EmptyFail && c.Empty != EmptyDrop:
+		problem(fmt.Sprintf("--empty %q is unknown: must be fail or drop", c.Empty))
+	case c.Out == "":
+		problem("--empty has no effect without --out or --results")
 	}
 	return errors.Join(found...)
 }
@@ -199,6 +250,12 @@ func (c Config) resolve() (Config, error) {
 		if below, err := filepath.Rel(c.Inbox, c.Out); c.Subdirectories && err == nil && filepath.IsLocal(below) {
 			return c, fmt.Errorf("outbox %s is inside the inbox: the command would process its own output", c.Out)
 		}
+	}
+	if c.Empty == "" && c.HasResults {
+		c.Empty = EmptyFail
+	}
+	if c.seams.maxResults == 0 {
+		c.seams.maxResults = MaxResults
 	}
 	if c.Report == nil {
 		c.Report = func(Result) {}

@@ -128,6 +128,9 @@ func (s *foreignStage) clean(ctx context.Context) (err error) {
 }
 
 func (s *foreignStage) cleanEntry(e disk.Entry) error {
+	if e.Type.IsDir() {
+		return s.cleanDir(e.Name)
+	}
 	if !e.Type.IsRegular() {
 		return nil
 	}
@@ -147,6 +150,24 @@ func (s *foreignStage) cleanEntry(e disk.Entry) error {
 		return s.empty(e.Name)
 	case age >= foreignExpiry && (isLastLink || strings.HasSuffix(e.Name, partSuffix)):
 		return s.dir.Remove(e.Name)
+	}
+	return nil
+}
+
+// cleanDir is cleanEntry for the results of an input, or for their further links.
+func (s *foreignStage) cleanDir(name string) error {
+	st, err := s.dir.Stat(name)
+	if err != nil {
+		return err
+	}
+	age := s.now.Sub(st.Changed())
+	switch _, suffix := cutSuffix(name); {
+	case suffix == resultsWholeSuffix && age >= sidecar.StuckAfter:
+		s.abandoned++
+	case suffix == resultsPartSuffix && age >= foreignExpiry:
+		return removeTree(s.dir, name)
+	case suffix == furtherSuffix && s.hasWitness && age >= s.grace:
+		return removeFurtherLinks(s.dir, name)
 	}
 	return nil
 }

@@ -26,50 +26,51 @@ const (
 
 // The reasons why an output cannot be followed.
 const (
-	notAnOutbox  = "--out is not the outbox of a node"
-	lacksLinks   = "the file system of --out lacks hard links, link counts or symbolic links"
-	lacksTagging = "the file system of --out lacks extended attributes"
+	notAnOutbox  = "--out or --results is not the outbox of a node"
+	lacksLinks   = "the file system of --out or --results lacks hard links, link counts or symbolic links"
+	lacksTagging = "the file system of --out or --results lacks extended attributes"
 )
 
 func linkName(id spool.TrackingID) string { return string(id) + linkSuffix }
 
-// tagFor decides whether the output of a tracked input is followed, and tags the .part file accordingly. The tag of a
-// followed output has the tracking id. Recovery reads the id from there, and an outbox that archives such a file copies
-// it, so that the link count still drops.
-func (o *output) tagFor(in *input) (err error) {
-	id := in.trackingID()
-	if id == "" {
-		return o.setTag(outputTag(in.tag, ""))
-	}
-	o.unprotected, err = o.checkLinks()
-	if err != nil {
-		return err
-	}
-	if o.unprotected != "" {
-		return o.setTag(outputTag(in.tag, ""))
-	}
-	if err := o.setTag(outputTag(in.tag, id)); err != nil {
-		return err
-	}
-	o.followedID = spool.TrackingIDOf(o.part.Tag()) // SetTag does nothing if the file system cannot store tags
-	if o.followedID == "" {
-		o.unprotected = lacksTagging
-	}
-	return nil
-}
-
-func (o *output) setTag(tag string) error {
-	if tag == "" {
+// prepareLinks decides whether the output of a tracked input can be followed.
+func (o *output) prepareLinks(in *input) (err error) {
+	if in.trackingID() == "" {
 		return nil
 	}
-	return o.part.SetTag(tag)
+	o.unprotected, err = o.checkLinks()
+	if err == nil && o.unprotected == "" {
+		o.followedID = in.trackingID()
+	}
+	return err
+}
+
+// setTag tags a file of the output. It replaces a tag that the command has copied or moved from its input.
+//
+// The tag of a followed output has the tracking id. Recovery reads the id from there, and an outbox that archives such
+// a file copies it, so that the link count still drops.
+func (o *output) setTag(f disk.File, in *input, seed spool.IDSeed) error {
+	tag := outputTag(in.tag, seed, o.followedID)
+	if tag == f.Tag() {
+		return nil
+	}
+	err := f.SetTag(tag)
+	if err != nil && in.trackingID() == "" && !disk.IsFull(err) {
+		o.tagErr = err
+		return nil
+	}
+	if err == nil && o.followedID != "" && f.Tag() == "" { // SetTag does nothing if the file system cannot store tags
+		o.followedID = ""
+		o.unprotected = lacksTagging
+	}
+	return err
 }
 
 // outputTag returns the tag of an output. Every output inherits the flag of a possible duplicate. A worker's output also
-// inherits the hops, and gets an id that is derived from its input's. followedID is "" unless the output is followed.
-func outputTag(inputTag string, followedID spool.TrackingID) (tag string) {
+// inherits the hops, and gets the id of the seed. followedID is "" unless the output is followed.
+func outputTag(inputTag string, seed spool.IDSeed, followedID spool.TrackingID) (tag string) {
 	if spool.IsWorkerFile(inputTag) {
-		tag = spool.HopsOf(inputTag) + spool.OnwardSeed(inputTag).TagLines()
+		tag = spool.HopsOf(inputTag) + seed.TagLines()
 	}
 	if followedID != "" {
 		tag += spool.TrackingTag + string(followedID)
@@ -148,29 +149,25 @@ func removeIfLastName(stage disk.Dir, name string) error {
 	return disk.RemoveIfExists(stage, name)
 }
 
-// link creates the output link of a .whole file, if the output is followed. The next sync of the staging directory makes
-// the link durable.
-func (o *output) link() error {
+// linkFirst creates the output link for a staged file, if the output is followed. The next sync of the staging directory
+// makes the link durable.
+func (o *output) linkFirst(dir disk.Dir, name string) error {
 	if o.followedID == "" {
 		return nil
 	}
-	stage, name := o.outbox.Stage, linkName(o.followedID)
-	err := stage.Link(o.wholeName(), stage, name)
+	stage, link := o.outbox.Stage, linkName(o.followedID)
+	err := dir.Link(name, stage, link)
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	// The link is from an interrupted attempt, or the inbox has published the file a second time.
-	whole, err := stage.Stat(o.wholeName())
-	if err != nil {
-		return err
-	}
-	if old, err := stage.Stat(name); err == nil && old.Ino == whole.Ino {
+	if disk.IsSameInode(dir, name, stage, link) {
 		return nil
 	}
-	if err := disk.RemoveIfExists(stage, name); err != nil {
+	if err := disk.RemoveIfExists(stage, link); err != nil {
 		return err
 	}
-	return stage.Link(o.wholeName(), stage, name)
+	return dir.Link(name, stage, link)
 }
 
 // note returns the note for the input of a complete output. It is zero unless the output is followed.
@@ -181,18 +178,14 @@ func (o *output) note() note {
 	return note{kind: noteOutput, detail: o.outbox.Stage.Path(), path: o.targetPath()}
 }
 
-// recoverNote completes the link of a complete output and the note of its input.
-func (s *store) recoverNote(in *input, o *output) error {
-	tag, err := readTag(o.outbox.Stage, o.wholeName())
-	if err != nil {
-		return err
-	}
+// recoverNote completes the link of a complete output and the note of its input. tag is the tag of the output.
+func (s *store) recoverNote(in *input, o *output, tag string) error {
 	if err := in.recoverTag(); err != nil {
 		return err
 	}
 	o.followedID = spool.TrackingIDOf(tag)
 	if o.followedID != "" {
-		if err := errors.Join(o.link(), o.outbox.Stage.Sync()); err != nil {
+		if err := errors.Join(o.content.link(), o.outbox.Stage.Sync()); err != nil {
 			return err
 		}
 		in.tag = tag // the input may be gone, but the output has the same tracking id
@@ -201,17 +194,17 @@ func (s *store) recoverNote(in *input, o *output) error {
 	return s.recordSuccess(in)
 }
 
-// removeStaleLink removes a link that no note refers to. A crash leaves such a link after its note was
-// removed, or before its output was complete.
-func (s *store) removeStaleLink(stage disk.Dir, name string) error {
-	n, err := readNote(s.notes, strings.TrimSuffix(name, linkSuffix))
+// removeStaleLinks removes the links for a tracking id if no note refers to them. A crash leaves such links after their
+// note was removed, or before their output was complete.
+func (s *store) removeStaleLinks(stage disk.Dir, id spool.TrackingID) error {
+	n, err := readNote(s.notes, string(id))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if n.hasOutput() {
 		return nil
 	}
-	return removeIfLastName(stage, name)
+	return removeLeftLinks(stage, id)
 }
 
 // outputState is what a link says about its output.
@@ -253,7 +246,7 @@ func (s *stageDirs) get(path string) stageDirState {
 	return d
 }
 
-// stateOf reads the output link for a tracking id in the staging directory at path.
+// stateOf reads the output links for a tracking id in the staging directory at path.
 func (s *stageDirs) stateOf(path string, id spool.TrackingID) (outputState, error) {
 	stage := s.get(path)
 	if errors.Is(stage.err, fs.ErrNotExist) {
@@ -262,11 +255,11 @@ func (s *stageDirs) stateOf(path string, id spool.TrackingID) (outputState, erro
 	if stage.err != nil {
 		return outputWaiting, stage.err
 	}
-	link, err := stage.dir.Stat(linkName(id))
+	link, err := waitingLink(stage.dir, id, stage.hasWitness)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return outputLost, nil
-	case err != nil || link.Links > 1:
+	case err != nil || link != "":
 		return outputWaiting, err
 	case !stage.hasWitness:
 		return outputLost, nil

@@ -154,6 +154,10 @@ func failureClass(code string) string {
 		return "ended by a signal"
 	case "output-open":
 		return "output left open"
+	case codeNoOutput:
+		return "no output"
+	case codeInvalidResult:
+		return "invalid result"
 	case "crash":
 		return "interrupted by a crash"
 	case codeInputChanged:

@@ -311,21 +311,30 @@ func TestOrderedRejectsWhatItCannotOrder(t *testing.T) {
 // the last publication ahead, as a coarse clock would.
 func TestOutputWaitsForTheClock(t *testing.T) {
 	t.Parallel()
-	outbox, err := openOutbox(disktest.MemDir(t), spool.NewSpoolID(), disk.Open)
-	if err != nil {
-		t.Fatal(err)
-	}
-	o := &output{outbox: outbox, ordered: true, whileInUse: func(do func() error) error { return do() }}
-	defer func() { _ = o.close() }()
-	if err := o.create(&input{path: "a", try: 1}); err != nil {
-		t.Fatal(err)
-	}
-	o.earlierOutputsAt = time.Now().Add(100 * time.Millisecond)
-	if err := o.complete(); err != nil {
-		t.Fatal(err)
-	}
-	if st, err := outbox.Stage.Stat(o.wholeName()); err != nil || !st.Changed().After(o.earlierOutputsAt) {
-		t.Errorf("the output has the time %v, not after %v: %v", st.Changed(), o.earlierOutputsAt, err)
+	for _, hasResults := range []bool{false, true} {
+		r := &runner{
+			cfg:    Config{Out: disktest.MemDir(t), Ordered: true, HasResults: hasResults, seams: seams{open: disk.Open}},
+			store:  &store{id: spool.NewSpoolID()},
+			status: &status{},
+		}
+		in := &input{path: "a", try: 1}
+		o, err := r.createOutput(in)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = o.outbox.Close() }()
+		name := o.names.whole
+		if out, ok := o.content.(*results); ok {
+			nodetest.MustWrite(t, filepath.Join(out.dirPath(), "result"), "")
+			name += "/result"
+		}
+		o.earlierOutputsAt = time.Now().Add(100 * time.Millisecond)
+		if err := o.complete(in); err != nil {
+			t.Fatal(err)
+		}
+		if st, err := disk.NewTree(o.outbox.Stage).Stat(name); err != nil || !st.Changed().After(o.earlierOutputsAt) {
+			t.Errorf("%s has the time %v, not after %v: %v", name, st.Changed(), o.earlierOutputsAt, err)
+		}
 	}
 }
 

@@ -26,24 +26,28 @@ import (
 // The input is removed between complete and publish. If it were removed earlier, a crash could lose both files. If it
 // were removed later, a crash could leave an input without a staged output, and the command would run again.
 // runner.publishOutput takes these steps, and staging.go has the part of the next start.
+//
+// A directory of results takes the same steps under other names, and publish empties it file by file.
 
-// output is the standard output of one attempt on its way into the outbox. The attempt's goroutine owns it.
+// output is what one attempt has written, on its way into the outbox. The attempt's goroutine owns it.
 type output struct {
 	// outbox is opened again for each attempt, in case it was recreated. Its Root is the outbox itself, and its Stage
 	// is the staging directory.
 	outbox    *sidecar.Outbox
 	inputPath string // the path that the input had in the inbox
-	stem      string // the staged name without its suffix, such as "1.a.csv"; see stemOf
 	ordered   bool   // see Config.Ordered
+	content   content
+	names     stagedNames
+	published publication // grows with each call of publish
 
-	// These fields describe the .part file. Recovery starts from a .whole file, and does not set them.
-	part     disk.File // nil once it is closed
-	size     int64     // in bytes
-	writeErr error     // the errors of all writes
+	// These fields concern an incomplete output. Recovery starts from a complete one, and does not set them.
+	isComplete bool
+	tagErr     error // why the output of an untracked input lacks its tag
 	// earlierOutputsAt is a time by which all earlier outputs had been published. It is set only if ordered is.
 	earlierOutputsAt time.Time
 	// whileInUse repeats an operation for as long as another program, such as a virus scanner, holds the file open.
-	whileInUse func(func() error) error
+	whileInUse     func(func() error) error
+	retryUntilDone func(func() error) bool
 
 	// These fields concern only the output of a tracked input; see link.go.
 	followedID  spool.TrackingID // the input's tracking id if the output is followed, and otherwise ""
@@ -51,30 +55,63 @@ type output struct {
 	witnessMu   *sync.Mutex      // see store.witnessMu
 }
 
+// content is the part of an output that differs between a [stream] and [results]. The methods are in the order of
+// their use.
+type content interface {
+	// create creates the empty, incomplete output.
+	create() error
+	// inspect examines the output of a successful command. It returns errInvalidResult if the command is at fault.
+	inspect() (isEmpty bool, err error)
+	// seal tags the incomplete output, and makes it durable.
+	seal(in *input) error
+	// link creates the output links that seal has not created. Recovery calls it too.
+	link() error
+	// revoke undoes the rename to the complete name, if that has taken place.
+	revoke() error
+	// tag returns the tag of a complete output.
+	tag() (string, error)
+	// moveIntoOutbox durably publishes what is left of a complete output.
+	moveIntoOutbox() error
+	// discard removes an incomplete output.
+	discard() error
+}
+
 // createOutput opens the outbox, and creates the empty output of an attempt. The caller must close the output.
+// createOutput returns spool.ErrName if the file system rejects the name.
 func (r *runner) createOutput(in *input) (*output, error) {
 	outbox, err := openOutbox(r.cfg.Out, r.store.id, r.cfg.seams.open)
 	if err != nil {
 		return nil, err
 	}
-	out := &output{outbox: outbox, ordered: r.cfg.Ordered, whileInUse: r.whileInUse, witnessMu: &r.store.witnessMu}
-	if err := out.create(in); err != nil {
-		return nil, errors.Join(err, out.close())
+	out := &output{
+		outbox:         outbox,
+		inputPath:      in.path,
+		ordered:        r.cfg.Ordered,
+		whileInUse:     r.whileInUse,
+		retryUntilDone: r.retryUntilDone,
+		witnessMu:      &r.store.witnessMu,
+	}
+	if r.cfg.HasResults {
+		out.content = &results{output: out, limit: r.cfg.seams.maxResults}
+		out.names = resultsNames(in.try, in.path)
+	} else {
+		out.content = &stream{output: out}
+		out.names = streamNames(stemOf(in.try, in.path))
+	}
+	if err := out.create(); err != nil {
+		return nil, errors.Join(err, outbox.Close())
 	}
 	return out, nil
 }
 
-// publishOutput takes steps 4 to 6 of an attempt whose command has succeeded. It returns the path of the output in the
-// outbox, or "" if that is unknown. An error means that the output is discarded and that the command must run again.
-func (r *runner) publishOutput(in *input, out *output) (publishedAs string, err error) {
-	if err := out.tagFor(in); err != nil {
-		if in.trackingID() != "" || disk.IsFull(err) {
-			return "", err
-		}
-		r.reportError(fmt.Errorf("the output for %q lacks the flag of a possible duplicate: %w", in.path, err))
+// publishOutput takes steps 4 to 6 of an attempt whose command has succeeded. An error means that the output is not
+// published, and that the command must run again.
+func (r *runner) publishOutput(in *input, out *output) error {
+	if err := out.complete(in); err != nil {
+		return err
 	}
-	if err := out.complete(); err != nil {
-		return "", err
+	if out.tagErr != nil {
+		r.reportError(fmt.Errorf("the output for %q lacks the flag of a possible duplicate: %w", in.path, out.tagErr))
 	}
 
 	// The input is done now, and its command never runs again. No later step may fail the attempt, so each is retried
@@ -82,16 +119,13 @@ func (r *runner) publishOutput(in *input, out *output) (publishedAs string, err 
 	in.successNote = out.note()
 	in.closeOriginal()
 	if !r.retryUntilDone(func() error { return r.store.recordSuccess(in) }) {
-		return "", nil
+		return nil
 	}
 	if !r.retryUntilDone(in.removeInputDurably) {
-		return "", nil
+		return nil
 	}
 	r.retryUntilDone(func() error {
-		as, err := out.publish()
-		if as != "" { // a retry that only repeats the sync does not know the path
-			publishedAs = as
-		}
+		err := out.publish()
 		if mount.IsUnreachable(err) && r.store.hasStage(r.cfg.Out, r.cfg.seams.open) { // the share has been mounted again
 			out.reopen(r.store.id, r.cfg.seams.open)
 		}
@@ -100,164 +134,144 @@ func (r *runner) publishOutput(in *input, out *output) (publishedAs string, err 
 	if in.trackingID() != "" {
 		r.chain.follow(out)
 	}
-	return publishedAs, nil
+	return nil
 }
 
-// The names of the output in the staging directory.
-func (o *output) partName() string  { return o.stem + partSuffix }
-func (o *output) wholeName() string { return o.stem + wholeSuffix }
-
-// pathFileName is the file that holds the input's path, if that path is too long to be part of the stem.
-func (o *output) pathFileName() string { return o.stem + pathSuffix }
-
-// targetPath is the path that the output gets in the outbox, unless another file has it.
+// targetPath is the input's path without the number of an ordered inbox. A stream gets that path in the outbox, unless
+// another file has it.
 func (o *output) targetPath() string { return publicName(o.inputPath, o.ordered) }
 
-// create creates the empty .part file. It returns spool.ErrName if the file system rejects the name.
-func (o *output) create(in *input) error {
-	o.inputPath = in.path
-	o.stem = stemOf(in.try, in.path)
+func (o *output) create() error {
 	if o.ordered {
-		// Publishing an output changes the staging directory. So does createPart, so the time is read first.
+		// Publishing an output changes the staging directory. So does creating one, so the time is read first.
 		st, err := o.outbox.Stage.Self()
 		if err != nil {
 			return err
 		}
 		o.earlierOutputsAt = st.Changed()
 	}
-	err := o.createPart()
+	return o.nameError(o.content.create())
+}
+
+// nameError returns spool.ErrName if err means that the file system rejects the input's name, and otherwise err.
+func (o *output) nameError(err error) error {
 	if disk.IsRejectedName(err) {
 		return fmt.Errorf("%w: the file system of %s cannot store it; send the file under another name", spool.ErrName, o.outbox.Root.Path())
 	}
 	return err
 }
 
-func (o *output) createPart() (err error) {
-	// An attempt that did not count had the same number, and may have failed to remove its file.
-	if err := disk.RemoveIfExists(o.outbox.Stage, o.partName()); err != nil {
+// complete durably gives the output its complete name. From then on the input is done.
+//
+// After an error, the command must run again. Retrying is not safe, because a second sync can succeed although the
+// first has lost data.
+func (o *output) complete(in *input) error {
+	if err := o.prepareLinks(in); err != nil {
 		return err
 	}
-	o.part, err = o.outbox.Stage.Create(o.partName(), 0o666) // the umask determines the permissions
-	return err
-}
-
-// Write appends to the .part file. After an error, the caller closes the pipe from the command.
-func (o *output) Write(p []byte) (int, error) {
-	n, err := o.part.Write(p)
-	o.size += int64(n)
-	o.writeErr = errors.Join(o.writeErr, err)
-	return n, err
-}
-
-// complete durably turns the .part file into the .whole file. From then on the input is done.
-//
-// After an error, complete removes the output, and the command must run again. Retrying is not safe, because a
-// second sync can succeed although the first has lost data.
-func (o *output) complete() error {
-	if err := o.renameToWhole(); err != nil {
-		stage := o.outbox.Stage
-		return errors.Join(err, disk.RemoveIfExists(stage, o.partName()), disk.RemoveIfExists(stage, o.wholeName()))
+	if err := o.content.seal(in); err != nil {
+		return err
 	}
+	if !fitsInEntry(o.inputPath) { // otherwise the complete name contains the path
+		if err := disk.ReplaceFile(o.outbox.Stage, o.names.path, []byte(o.inputPath), 0o640); err != nil {
+			return err
+		}
+	}
+	if err := o.renameToWhole(); err != nil {
+		return errors.Join(o.nameError(err), o.content.revoke())
+	}
+	o.isComplete = true
 	return nil
 }
 
-// renameToWhole takes the steps of complete. It closes the .part file, also after an error.
 func (o *output) renameToWhole() error {
 	stage := o.outbox.Stage
-	syncErr := o.syncPart()
-	if err := errors.Join(syncErr, o.closePart()); err != nil {
+	if err := o.whileInUse(func() error { return stage.Rename(o.names.part, stage, o.names.whole) }); err != nil {
 		return err
 	}
-	if err := o.whileInUse(func() error { return stage.Rename(o.partName(), stage, o.wholeName()) }); err != nil {
-		return err
-	}
-	if err := o.link(); err != nil {
+	if err := o.content.link(); err != nil {
 		return err
 	}
 	return stage.Sync()
 }
 
-// syncPart makes durable what recovery needs to publish a .whole file: its content, and the input's path.
-func (o *output) syncPart() error {
-	if o.ordered {
-		// An ordered outbox may sort files by their change times, so this output needs a later one than its predecessor.
-		if err := sidecar.AwaitClockTick(o.part, time.Now(), o.earlierOutputsAt); err != nil {
-			return err
-		}
-	}
-	if err := o.part.Sync(); err != nil {
-		return err
-	}
-	if fitsInEntry(o.inputPath) { // the stem contains the path
+// awaitTurn lets a file get a later change time than the earlier outputs, because an ordered outbox may sort files by
+// that time. It sets the file's modification time.
+func (o *output) awaitTurn(f disk.File, mtime time.Time) error {
+	if !o.ordered {
 		return nil
 	}
-	return disk.ReplaceFile(o.outbox.Stage, o.pathFileName(), []byte(o.inputPath), 0o640)
+	return sidecar.AwaitClockTick(f, mtime, o.earlierOutputsAt)
 }
 
-// publish durably moves the .whole file into the outbox. The input must already be removed durably.
-//
-// publish may be called again after an error or a crash. It returns the output's path in the outbox, or "" if an
-// earlier call has put the output there.
-func (o *output) publish() (as string, err error) {
-	as, err = o.moveIntoOutbox()
+// publish durably moves a complete output into the outbox. The input must already be removed durably. publish may be
+// called again after an error or a crash.
+func (o *output) publish() error {
+	err := o.content.moveIntoOutbox()
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("cannot move the output for %q into %s: %w; give this user write access to the file's directory there",
+		return fmt.Errorf("cannot move the output for %q into %s: %w; give this user write access to the file's directory there",
 			o.inputPath, o.outbox.Root.Path(), fs.ErrPermission)
 	}
-	if err := errors.Join(err, o.outbox.Root.Sync()); err != nil {
-		return as, err
+	if err != nil || fitsInEntry(o.inputPath) {
+		return err
 	}
-	if fitsInEntry(o.inputPath) { // there is no .path file
-		return as, nil
+	if err := o.outbox.Stage.Sync(); err != nil { // a directory of results must not return without its path
+		return err
 	}
-	return as, disk.RemoveIfExists(o.outbox.Stage, o.pathFileName())
+	return disk.RemoveIfExists(o.outbox.Stage, o.names.path)
 }
 
-// moveIntoOutbox moves the .whole file into the outbox without replacing another file.
+// move moves a staged file to a path in the outbox without replacing another file. The next sync of the outbox makes
+// that durable. It does nothing if the staged file is gone.
 //
-// That is normally one rename. NFS has no rename that refuses to replace, so there the move is a hard link followed
+// The move is normally one rename. NFS has no rename that refuses to replace, so there the move is a hard link followed
 // by the removal of the staged name. An earlier call may have stopped between the two.
-func (o *output) moveIntoOutbox() (as string, err error) {
-	root, stage := o.outbox.Root, o.outbox.Stage
-	isHalfMoved, err := o.isLinkedInOutbox()
+func (o *output) move(dir disk.Dir, name, target string) error {
+	root := o.outbox.Root
+	isHalfMoved, err := o.isLinkedInOutbox(dir, name, target)
 	if errors.Is(err, fs.ErrNotExist) { // an earlier call has moved the file
-		return "", nil
+		return nil
 	}
 	if err != nil {
-		return "", err
+		return err
 	}
-	if !isHalfMoved {
-		return sidecar.MoveFree(disk.WithLinkFallback(stage), o.wholeName(), root, o.targetPath(), nil)
+	if isHalfMoved {
+		// A second link would publish the file twice. Make the first link durable, and then remove the staged name.
+		root.MarkUnsynced(target)
+		if err := root.Sync(); err != nil {
+			return err
+		}
+		return dir.Remove(name)
 	}
-	// A second link would publish the output twice. Make the first link durable, and then remove the staged name.
-	root.MarkUnsynced(o.inputPath)
-	if err := root.Sync(); err != nil {
-		return "", err
+	as, err := sidecar.MoveFree(disk.WithLinkFallback(dir), name, root, target, nil)
+	if err != nil {
+		return err
 	}
-	return "", stage.Remove(o.wholeName())
+	o.published.add(target, as)
+	return nil
 }
 
-// isLinkedInOutbox reports whether the .whole file also has a name in the outbox. It returns fs.ErrNotExist if there
-// is no .whole file.
-func (o *output) isLinkedInOutbox() (bool, error) {
-	root, stage := o.outbox.Root, o.outbox.Stage
-	st, err := stage.Stat(o.wholeName())
+// isLinkedInOutbox reports whether a staged file also has a name in the outbox. It returns fs.ErrNotExist if there
+// is no such staged file.
+func (o *output) isLinkedInOutbox(dir disk.Dir, name, target string) (bool, error) {
+	st, err := dir.Stat(name)
 	if err != nil {
 		return false, err
 	}
-	stagedNames := uint64(1) // the .whole file
+	ownLinks := uint64(1) // the staged file
 	if o.followedID != "" {
-		stagedNames++ // its output link
+		ownLinks++ // its output link
 	}
-	if st.Links <= stagedNames {
+	if st.Links <= ownLinks {
 		return false, nil
 	}
 	// The file has a further name, but that may belong to a backup. Try the usual path first. The file is elsewhere in
 	// the outbox if that path was taken, or if the node has moved the file into a queue.
-	if disk.IsSameInode(stage, o.wholeName(), root, o.targetPath()) {
+	if disk.IsSameInode(dir, name, o.outbox.Root, target) {
 		return true, nil
 	}
-	return hasInode(context.Background(), root, st.Ino)
+	path, err := findInode(context.Background(), o.outbox.Root, st.Ino)
+	return path != "", err
 }
 
 // reopen opens the outbox again. Open directories of a share stay unusable after the share has been mounted again.
@@ -277,23 +291,23 @@ func (o *output) isInNodeOutbox() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// removePart closes and removes the .part file, so that nothing is published.
-func (o *output) removePart() error {
-	closeErr := o.closePart()
-	removeErr := o.whileInUse(func() error { return o.outbox.Stage.Remove(o.partName()) })
-	return errors.Join(closeErr, removeErr)
-}
-
-func (o *output) closePart() error {
-	err := o.part.Close()
-	o.part = nil
-	return err
-}
-
-// close closes the outbox. It first removes an output that is still being written.
-func (o *output) close() error {
-	if o.part != nil {
-		return errors.Join(o.removePart(), o.outbox.Close())
+// closeOutput removes the output of an attempt unless it is complete, and closes the outbox. The next attempt or start
+// removes an output that remains after an error.
+func (r *runner) closeOutput(in *input) {
+	out := in.output
+	if out == nil {
+		return
 	}
-	return o.outbox.Close()
+	var err error
+	_, hasResults := out.content.(*results)
+	switch {
+	case out.isComplete:
+	case hasResults && errors.Is(in.checkInput(), fs.ErrNotExist) && in.trackingID() == "":
+		err = r.store.keepResults(out.outbox.Stage, out.names.part, r.reportError)
+	default:
+		err = out.content.discard()
+	}
+	if err := errors.Join(err, out.outbox.Close()); err != nil {
+		r.reportError(err)
+	}
 }

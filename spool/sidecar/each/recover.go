@@ -15,8 +15,8 @@ import (
 // attempt counts, because its command may have caused the crash.
 func (r *runner) recover() error {
 	s := r.store
-	// A killed runner may have left unsynced notes. Its report on the outputs is outdated.
-	if err := errors.Join(s.notes.Sync(), disk.RemoveIfExists(s.each, chainFile)); err != nil {
+	// A killed runner may have left unsynced notes. Its reports on the outputs are outdated.
+	if err := errors.Join(s.notes.Sync(), disk.RemoveIfExists(s.each, chainFile), disk.RemoveIfExists(s.each, unsentFile)); err != nil {
 		return err
 	}
 	if err := s.eachTry(s.migrate); err != nil {
@@ -24,7 +24,8 @@ func (r *runner) recover() error {
 	}
 	// The outputs come first. They show which inputs in try/ are done. Their names also depend on whether the previous
 	// runner was ordered, which recordOrder overwrites.
-	if err := s.recoverOutputs(r.cfg.Out, r.cfg.seams.open); err != nil {
+	outputs := outputRecovery{store: s, open: r.cfg.seams.open, endProcesses: r.endProcesses, reportError: r.reportError}
+	if err := outputs.run(r.cfg.Out); err != nil {
 		return err
 	}
 	if err := s.recordOrder(r.cfg); err != nil {

@@ -45,6 +45,7 @@ type runner struct {
 	processes *command.Processes
 	failed    *failedFiles
 	chain     *chain
+	unsent    *unsentWatch
 
 	finder       *intake.Finder
 	backlog      backlog       // unused with cfg.Ordered
@@ -121,6 +122,9 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	if cfg.OnStart != nil {
 		cfg.OnStart()
 	}
+	if cfg.skipsDeliveries() {
+		r.reportError(errors.New("senders may deliver files into subdirectories of this inbox; " + SubdirectoriesRemedy))
+	}
 	for {
 		replaced := r.loop()
 		r.drain()
@@ -150,6 +154,7 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 	r.status.hasAllNotes, _ = hasAllNotes(s.each) // after an error, recovery checks all files
 	r.status.reset()
 	r.chain = &chain{store: s, seams: cfg.seams, reportError: r.reportError, added: make(chan struct{}, 1)}
+	r.unsent = &unsentWatch{journal: s.each, outbox: cfg.Out, seams: cfg.seams, reportError: r.reportError}
 	r.failed = newFailedFiles()
 	if cfg.To != nil {
 		r.check = neverChecked
@@ -243,6 +248,9 @@ func (r *runner) loop() error {
 	wg.Go(func() { r.chain.followLoop(following) })
 	if r.cfg.Out != "" {
 		wg.Go(func() { r.chain.cleanLoop(following, r.cfg.Out) })
+	}
+	if r.cfg.HasResults {
+		wg.Go(func() { r.unsent.checkLoop(following) })
 	}
 	defer wg.Wait()
 	defer stop()
@@ -551,7 +559,12 @@ func (r *runner) checkInbox() error {
 		r.finder.Rescan()
 	}
 	st := r.finder.Stats()
+	r.tally.tally.SkipsSubdirectories = false
 	for why, n := range st.Rejected {
+		if why.Code == intake.CodeDirectory { // the finder's remedy is for an outbox
+			why.Remedy = SubdirectoriesRemedy
+			r.tally.tally.SkipsSubdirectories = r.cfg.skipsDeliveries()
+		}
 		r.reportOnce(fmt.Sprintf("skipping files: %s (example file: %q); %s", why.Text, n.Sample, why.Remedy), why.Text)
 	}
 	if hidden := st.LeftOut[intake.Hidden]; hidden.N > 0 && acceptsTree(r.cfg.Inbox) {

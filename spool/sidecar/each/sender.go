@@ -15,6 +15,15 @@ func hasSenderDirectories(inbox string) bool {
 	return err == nil
 }
 
+// SubdirectoriesRemedy is the remedy for a runner that skips the files in subdirectories.
+const SubdirectoriesRemedy = "to process the files in subdirectories, start `each` with --subdirectories"
+
+// skipsDeliveries reports whether senders may deliver files into subdirectories that the runner does not enter.
+func (c Config) skipsDeliveries() bool {
+	_, err := os.Lstat(filepath.Join(c.Inbox, relayDir, spool.SubdirectoriesFlag))
+	return err == nil && !c.Subdirectories && !c.Ordered
+}
+
 // acceptsTree reports whether senders may deliver hidden files. In any other inbox, such files belong to local programs.
 func acceptsTree(inbox string) bool {
 	_, err := os.Lstat(filepath.Join(inbox, relayDir, spool.TreeFlag))

@@ -20,11 +20,14 @@ const maxTallyPathBytes = 600
 // Tally is what the runners of an inbox have done, as of the last checkInterval.
 type Tally struct {
 	Finished   int64  `json:"finished"`              // the inputs that have succeeded
+	Dropped    int64  `json:"dropped,omitempty"`     // those of them that had no output; see [EmptyDrop]
 	LastFailed bool   `json:"last_failed,omitempty"` // the latest attempt has failed
 	Streak     Streak `json:"streak,omitzero"`
 	Slots      int    `json:"slots,omitempty"` // Config.Parallel; a runner of version 0.10.0 does not state it
 	// HasEnded is set if the last runner was no service, and has ended on request. It may be scheduled to run again.
 	HasEnded bool `json:"has_ended,omitempty"`
+	// SkipsSubdirectories is set while senders may deliver into a subdirectory that the runner skips.
+	SkipsSubdirectories bool `json:"skips_subdirectories,omitempty"`
 	// Oldest is the hash of the input that arrived first, and Arrived is when it did. The rename out of the inbox
 	// erases that time from the file itself.
 	Oldest  string    `json:"oldest,omitempty"`
@@ -108,7 +111,7 @@ type tallyWriter struct {
 // keeps its time of arrival. The node ages the others from their first failure.
 func newTallyWriter(dir disk.Dir, out string, failed *failedFiles) *tallyWriter {
 	last, _, _ := sidecar.ReadReport[Tally](dir, servedFile) // a damaged tally starts again at zero
-	t := &tallyWriter{dir: dir, tally: Tally{Finished: last.Finished}, arrivals: map[string]time.Time{}}
+	t := &tallyWriter{dir: dir, tally: Tally{Finished: last.Finished, Dropped: last.Dropped}, arrivals: map[string]time.Time{}}
 	if out != "" {
 		realOut, _ := safepath.RealPath(out) // the first attempt reports a missing directory
 		t.tally.Out = sidecar.Truncate(out, maxTallyPathBytes)
@@ -136,6 +139,9 @@ func (t *tallyWriter) record(res Result) {
 	t.tally.LastFailed = res.Outcome != Done
 	if res.Outcome == Done {
 		t.tally.Finished++
+	}
+	if res.IsDropped {
+		t.tally.Dropped++
 	}
 	if res.Outcome != Retry {
 		delete(t.arrivals, res.Name)

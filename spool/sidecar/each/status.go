@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
@@ -33,6 +34,8 @@ func (r *runner) attemptBlocker(end commandResult) sidecar.Blocker {
 		return sidecar.BlockerOf(end.err)
 	case end.outputFailed && r.cfg.Out == "":
 		return sidecar.Blocker{Condition: spool.Stuck("", end.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one")}
+	case errors.Is(end.err, command.ErrLineEndings):
+		return sidecar.BlockerOf(end.err)
 	case end.code == exitNotFound:
 		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 127 (not found)", "install the missing program or correct PATH; "+r.cfg.Service.log()+" names the program")}
 	case end.code == exitNotExecutable:

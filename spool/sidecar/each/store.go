@@ -57,6 +57,8 @@ type store struct {
 	id      spool.SpoolID
 	later   backoffQueue
 	sent    sentRecords
+
+	outputLog outputLog
 	// uploadsOnly is set if no command runs, so that most inputs need no work directory.
 	uploadsOnly bool
 	witnessMu   sync.Mutex // held while the witness in a staging directory is checked or created
@@ -85,6 +87,7 @@ type input struct {
 	arrived     time.Time     // when the file arrived in the inbox; zero for a retry
 	regularSlot slot          // the backoff that an early attempt has interrupted; otherwise zero
 	task        *sidecar.Task // receives the progress of the attempt; nil outside it
+	output      *output       // set by begin; nil without Config.Out
 	deadID      spool.ID      // set by makeDeadLetter
 
 	// The input's tag; see tag.go.
@@ -244,7 +247,7 @@ func (s *store) close() error {
 	for _, d := range s.tries {
 		dirs = append(dirs, d)
 	}
-	errs := []error{s.sent.close(), s.later.closeOpen()}
+	errs := []error{s.sent.close(), s.outputLog.close(), s.later.closeOpen()}
 	for _, d := range dirs {
 		if d != nil {
 			errs = append(errs, d.Close())

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -33,11 +35,11 @@ const (
 // WaitingOutputs describes the outputs whose inputs are pending because the outputs have not left their outbox.
 type WaitingOutputs struct {
 	Files  int    `json:"files"`
-	Oldest string `json:"oldest"` // the name of the output that has waited longest
+	Oldest string `json:"oldest"` // the name of the input whose output has waited longest
 	Since  int64  `json:"since"`  // when it was published, as a Unix time
 	// HeldAt is when the oldest output was last found in the outbox of a running node, or else when the runner started.
 	HeldAt int64 `json:"held_at"`
-	// Reason says why an overdue output was not found there. It is "" if it was.
+	// Reason says why an overdue output was not found in a queue there. It is "" if it was.
 	Reason string `json:"reason,omitempty"`
 	Remedy string `json:"remedy,omitempty"`
 }
@@ -59,9 +61,9 @@ func (w WaitingOutputs) Condition() spool.Condition {
 		c.SetRemedy("%s", w.Remedy)
 	case c.Status == spool.StatusStuck:
 		c.SetReason("`each` has stopped checking it")
-		c.SetRemedy("check that `each` is not suspended, and that the disk of --out responds")
+		c.SetRemedy("check that `each` is not suspended, and that the disk of the outbox responds")
 	}
-	c.SetReason("`bucket-relay each` keeps an input pending until its output %q has left the outbox: %s", w.Oldest, c.Reason)
+	c.SetReason("`bucket-relay each` keeps %q pending until its output has left the outbox: %s", w.Oldest, c.Reason)
 	return c
 }
 
@@ -115,19 +117,20 @@ func (c *chain) diagnoseIfDue(ctx context.Context, checkErr error) {
 	if began.Before(d.searchAt) {
 		return
 	}
-	reason, remedy, err := c.search(ctx, f)
+	found, err := c.search(ctx, f)
 	if ctx.Err() != nil {
 		return
 	}
 	if err = cmp.Or(err, checkErr); err != nil {
 		b := sidecar.BlockerOf(err)
-		reason, remedy = b.Reason, b.Remedy
+		found = finding{reason: b.Reason, remedy: b.Remedy}
 	}
-	if reason == "" {
+	if found.isHeld {
 		d.heldAt = began
 	}
-	isNew := !d.isReported || d.reason != reason
-	d.reason, d.remedy = reason, remedy
+	isNew := !d.isReported || d.reason != found.reason
+	d.reason = found.reason
+	d.remedy = found.remedy
 	d.isReported = true
 	d.searchAt = time.Now().Add(min(maxSearchInterval, max(c.seams.scaled(minSearchInterval), searchPause*time.Since(began))))
 	if cond := c.reportWaiting().Condition(); isNew {
@@ -135,64 +138,125 @@ func (c *chain) diagnoseIfDue(ctx context.Context, checkErr error) {
 	}
 }
 
-// search returns the reason why an output cannot leave, or "" if it is in the outbox of a running node or has just left.
-func (c *chain) search(ctx context.Context, f followed) (reason, remedy string, err error) {
+// finding is what a search says about an overdue output.
+type finding struct {
+	isHeld         bool // it is in the outbox of a running node, which may yet send it, or it has just left
+	reason, remedy string
+}
+
+// search looks for an overdue output. Of several results, it takes one that has not left.
+func (c *chain) search(ctx context.Context, f followed) (finding, error) {
+	held := finding{isHeld: true}
 	outbox := filepath.Dir(filepath.Dir(f.note.detail))
 	root, err := c.seams.open(outbox)
 	if err != nil {
-		return "", "", err
+		return held, err
 	}
 	tree := disk.NewTree(root)
 	defer func() { _ = tree.Close() }() // only read
-	linkPath := stageDir + "/" + filepath.Base(f.note.detail) + "/" + linkName(f.id)
-	link, err := tree.Stat(linkPath)
-	if err != nil || link.Links == 1 {
-		return "", "", err
+	linkPath, link, err := statWaitingLink(tree, f)
+	if err != nil || linkPath == "" {
+		return held, err
 	}
 	isServed, err := disk.IsLocked(filepath.Join(outbox, relayDir), outboxLockName)
 	if err != nil {
-		return "", "", err
+		return held, err
 	}
 	if !isServed {
-		return "no running node uses the outbox " + outbox, "start its node; if the outbox has moved, restart `each` with the new path as --out", nil
+		return finding{
+			reason: "no running node uses the outbox " + outbox,
+			remedy: "start its node; if the outbox has moved, restart `each` with the new path as --out or --results",
+		}, nil
 	}
-	if sidecar.IsSystemEntry(f.note.path, false) && disk.IsSameInode(tree, f.note.path, tree, linkPath) {
-		return leftOutReason, leftOutRemedy, nil
-	}
-	if found, err := hasInode(ctx, root, link.Ino); found || err != nil {
-		return "", "", err
+	path, err := findInode(ctx, root, link.Ino)
+	if err != nil || path != "" {
+		return findingAt(outbox, path), err
 	}
 	if link, err = tree.Stat(linkPath); err != nil || link.Links == 1 {
-		return "", "", err
+		return held, ignoreMissing(err)
 	}
-	return "the outbox no longer has the output, but a backup or an archive has a hard link to it",
-		"delete that link, and upgrade a node of version 0.4.0 or earlier; list the links with: find / -samefile " + filepath.Join(outbox, linkPath), nil
+	return finding{
+		reason: "the outbox no longer has the output, but a backup or an archive has a hard link to it",
+		remedy: "delete that link, and upgrade a node of version 0.4.0 or earlier; list the links with: find / -samefile " + filepath.Join(outbox, linkPath),
+	}, nil
 }
 
-// hasInode reports whether a file below d, other than a staged one, has the given inode number. It can miss a file that moves.
-func hasInode(ctx context.Context, d disk.Dir, ino uint64) (found bool, err error) {
+// statWaitingLink returns the path in an outbox of a link whose output has not left, or "".
+func statWaitingLink(outbox *disk.Tree, f followed) (string, disk.Stat, error) {
+	stagePath := stageDir + "/" + filepath.Base(f.note.detail)
+	stage, err := outbox.OpenDir(stagePath)
+	if err != nil {
+		return "", disk.Stat{}, err
+	}
+	defer func() { _ = stage.Close() }() // the removal of a link need not be durable
+	isWitnessed, err := hasWitness(stage)
+	if err != nil {
+		return "", disk.Stat{}, err
+	}
+	name, err := waitingLink(stage, f.id, isWitnessed)
+	if err != nil || name == "" {
+		return "", disk.Stat{}, err
+	}
+	st, err := outbox.Stat(stagePath + "/" + name)
+	return stagePath + "/" + name, st, err
+}
+
+// findingAt describes an output that has the given path in the outbox of a running node.
+func findingAt(outbox, path string) finding {
+	if strings.HasPrefix(path, relayDir+"/") { // it is in a queue
+		return finding{isHeld: true}
+	}
+	if spool.IsHidden(path) {
+		return finding{reason: fmt.Sprintf("the outbox leaves out the hidden file %q", path), remedy: UnsentRemedy}
+	}
+	if sidecar.IsSystemEntry(path, false) {
+		return finding{reason: fmt.Sprintf("%s, such as %q", leftOutReason, path), remedy: leftOutRemedy}
+	}
+	trace := message.Run("trace", message.Word(filepath.Join(outbox, path)))
+	return finding{
+		isHeld: true,
+		reason: fmt.Sprintf("the outbox has not taken %q", path),
+		remedy: message.Format("%s shows why; if the outbox leaves the file out, rename or delete it", trace).String(),
+	}
+}
+
+// findInode returns the path of a file below d, other than a staged one, that has the given inode number, or "". It can
+// miss a file that moves.
+func findInode(ctx context.Context, d disk.Dir, ino uint64) (path string, err error) {
 	err = disk.Each(d, func(e disk.Entry) (err error) {
+		path, err = findInodeAt(ctx, d, e, ino)
 		switch {
-		case e.Type.IsRegular():
-			var st disk.Stat
-			st, err = d.Stat(e.Name)
-			found = err == nil && st.Ino == ino
-		case e.Type.IsDir() && e.Name != stageDir:
-			err = withSub(d, e.Name, func(sub disk.Dir) (err error) {
-				found, err = hasInode(ctx, sub, ino)
-				return err
-			})
-		}
-		switch {
-		case found:
+		case path != "":
 			return fs.SkipAll
 		case errors.Is(err, fs.ErrNotExist), disk.IsNotPermitted(err): // such as lost+found
 			return nil
 		}
 		return cmp.Or(err, ctx.Err())
 	})
-	if found {
-		return true, nil
+	if path != "" {
+		return path, nil
 	}
-	return false, err
+	return "", err
+}
+
+// findInodeAt is findInode for one entry of d.
+func findInodeAt(ctx context.Context, d disk.Dir, e disk.Entry, ino uint64) (path string, err error) {
+	if e.Type.IsRegular() {
+		st, err := d.Stat(e.Name)
+		if err != nil || st.Ino != ino {
+			return "", err
+		}
+		return e.Name, nil
+	}
+	if !e.Type.IsDir() || e.Name == stageDir {
+		return "", nil
+	}
+	err = withSub(d, e.Name, func(sub disk.Dir) (err error) {
+		path, err = findInode(ctx, sub, ino)
+		return err
+	})
+	if path == "" {
+		return "", err
+	}
+	return e.Name + "/" + path, nil
 }

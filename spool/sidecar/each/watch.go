@@ -30,6 +30,7 @@ type Counts struct {
 	Order   OrderStatus     // the files that the running process holds back to keep their order
 	Retries RetryStatus     // the files that the running process will retry
 	Chain   ChainStatus     // the outputs that the running process follows, cannot protect or has found
+	Unsent  UnsentResults   // the results that the running process has seen stay in their outbox
 	// WithoutNotes is set if a process of version 0.4.0 or earlier is running or has left files in the journal. It writes no
 	// notes, so [States] reports no file as processed until a later version has started.
 	WithoutNotes bool
@@ -104,6 +105,10 @@ func (c *Counts) readReports(each disk.Dir) (err error) {
 		return err
 	}
 	c.Retries, err = readReport[RetryStatus](each, retriesFile)
+	if err != nil {
+		return err
+	}
+	c.Unsent, err = readReport[UnsentResults](each, unsentFile)
 	if err != nil {
 		return err
 	}

@@ -183,7 +183,7 @@ func (s *store) clearEntry(parent disk.Dir, name string) (kept string, err error
 	}
 	if st.Mode.IsDir() {
 		makeWritable(filepath.Join(parent.Path(), name), st.Mode)
-		file, err := findFile(parent, name, "", func(string, fs.FileMode) bool { return true })
+		file, err := firstFile(parent, name)
 		if hasNoFiles := err == nil && file == ""; hasNoFiles {
 			if err := removeTree(parent, name); err == nil {
 				return "", nil
@@ -198,6 +198,9 @@ func isWorkName(name string) bool {
 	return err == nil && len(sum) == 16
 }
 
+// leftoversStamp is the layout of the time in the name of leftovers.
+const leftoversStamp = "20060102T150405.000000Z"
+
 // moveToLeftovers moves an entry to a new directory in leftovers/. If the entry is a work
 // directory, it is itself renamed to leftovers/<time>.
 func (s *store) moveToLeftovers(parent disk.Dir, name string, isWork bool) (kept string, err error) {
@@ -208,7 +211,7 @@ func (s *store) moveToLeftovers(parent disk.Dir, name string, isWork bool) (kept
 	leftovers := disk.NewTree(dir)
 	defer func() { err = errors.Join(err, leftovers.Close()) }()
 	for {
-		stamp := time.Now().UTC().Format("20060102T150405.000000Z")
+		stamp := time.Now().UTC().Format(leftoversStamp)
 		to := stamp
 		if !isWork {
 			to += "/" + name

@@ -113,7 +113,7 @@ func isCmdSyntax(word string) bool {
 // batch files among the words.
 func (l Line) cmdLine(words []string, p Paths, scripts string) (string, error) {
 	if slices.ContainsFunc(words, l.hasName) {
-		if err := checkStaysText(p.Input, strings.Join(words, " ")+"\n"+scripts); err != nil {
+		if err := checkStaysText(p.Input+p.Result, strings.Join(words, " ")+"\n"+scripts); err != nil {
 			return "", err
 		}
 	}

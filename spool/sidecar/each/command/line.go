@@ -7,8 +7,11 @@ import (
 	"strings"
 )
 
-// inputPlaceholder stands for the path of the input.
-const inputPlaceholder = "{}"
+const (
+	inputPlaceholder  = "{}"
+	resultPlaceholder = "{result}"
+	shellVariable     = "$" + resultPlaceholder // belongs to a script, and is no placeholder
+)
 
 // safeArgChars lists the characters that may accompany a placeholder in an argument, because no shell or
 // interpreter treats them as code.
@@ -17,11 +20,14 @@ const safeArgChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ012345
 // Line is a program and its arguments, with their placeholders.
 type Line struct {
 	Words []string
+	// HasResults makes {result} a placeholder. Otherwise it is text.
+	HasResults bool
 }
 
 // Paths holds the values of the placeholders.
 type Paths struct {
-	Input string
+	Input  string // for {}
+	Result string // for {result}
 }
 
 // Validate reports every way in which the line could run the name of a file as code.
@@ -29,16 +35,27 @@ func (l Line) Validate() error {
 	var found []error
 	for _, word := range l.Words {
 		rest := l.expand(word, Paths{})
-		if rest != word && strings.Trim(rest, safeArgChars) != "" {
-			found = append(found, fmt.Errorf("{} in %q would run a file name as code: pass it as a separate argument, as in: %s", word, scriptExample))
+		if rest == word || strings.Trim(rest, safeArgChars) == "" {
+			continue
 		}
+		placeholder, example := inputPlaceholder, scriptExample
+		if !strings.Contains(word, inputPlaceholder) {
+			placeholder = resultPlaceholder
+		}
+		if l.HasResults {
+			example = resultExample
+		}
+		found = append(found, fmt.Errorf("%s in %q would run a file name as code: pass it as a separate argument, as in: %s", placeholder, word, example))
 	}
 	return errors.Join(append(found, l.checkSystem(), checkScriptBlock(l.Words))...)
 }
 
-// expand replaces the placeholders in a word.
+// expand replaces the placeholders in a word. It makes one pass, because a file's name may itself contain one.
 func (l Line) expand(word string, p Paths) string {
-	return strings.ReplaceAll(word, inputPlaceholder, p.Input)
+	if !l.HasResults || !strings.Contains(word, resultPlaceholder) {
+		return strings.ReplaceAll(word, inputPlaceholder, p.Input)
+	}
+	return strings.NewReplacer(shellVariable, shellVariable, resultPlaceholder, p.Result, inputPlaceholder, p.Input).Replace(word)
 }
 
 func (l Line) hasPlaceholder(word string) bool { return l.expand(word, Paths{}) != word }

@@ -16,6 +16,8 @@ const (
 	findProcess = "fuser -v "
 	// scriptExample shows how a script gets a file's path.
 	scriptExample = `sh -c 'import-order "$1"' sh "{}"`
+	// resultExample shows how a script also gets the path for its result.
+	resultExample = `sh -c 'gzip -c "$1" > "$2"' sh "{}" "{result}.gz"`
 )
 
 // checkSystem accepts every line.

@@ -20,6 +20,8 @@ const (
 	findProcess = "Resource Monitor, under Associated Handles, by searching for "
 	// scriptExample shows how a script gets a file's path.
 	scriptExample = `import.bat "{}"`
+	// resultExample shows how a script also gets the path for its result.
+	resultExample = `convert.bat "{}" "{result}.pdf"`
 )
 
 var (

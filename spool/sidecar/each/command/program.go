@@ -1,14 +1,19 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // FindProgram verifies that the program exists and is executable.
@@ -29,16 +34,12 @@ func (l Line) CheckProgram() error {
 	if err != nil {
 		return err
 	}
-	f, err := safepath.Open(path)
+	head, err := readHead(path)
 	if err != nil {
 		return err
 	}
-	head, err := io.ReadAll(io.LimitReader(f, programHeadBytes))
-	isBinary := strings.Contains(string(head), "\x00")
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	line, _, _ := strings.Cut(string(head), "\n")
+	isBinary := strings.Contains(head, "\x00")
+	line, _, _ := strings.Cut(head, "\n")
 	line, isScript := strings.CutPrefix(line, "#!")
 	words := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' }) // a carriage return is part of the name
 	switch {
@@ -52,7 +53,52 @@ func (l Line) CheckProgram() error {
 		interpreter = words[1]
 	}
 	if _, err := exec.LookPath(interpreter); err != nil {
-		return fmt.Errorf("the interpreter of %s cannot run: %w", path, err)
+		return cmp.Or(l.CheckLineEndings(), fmt.Errorf("the interpreter of %s cannot run: %w", path, err))
 	}
 	return nil
+}
+
+// ErrLineEndings is returned for a script whose lines end with CRLF. The system takes the carriage return for a part of
+// the interpreter's name, and a shell takes it for a command. Both then report a missing program.
+var ErrLineEndings = errors.New("has Windows line endings (CRLF)")
+
+// CheckLineEndings returns ErrLineEndings with a remedy if that explains why a program was not found. The script is the
+// program, or the first argument of a shell.
+func (l Line) CheckLineEndings() error {
+	script, err := exec.LookPath(l.Words[0])
+	if err != nil || runtime.GOOS == "windows" {
+		return nil
+	}
+	if isShell(script) && len(l.Words) > 1 {
+		script = l.Words[1]
+	}
+	if st, err := os.Stat(script); err != nil || !st.Mode().IsRegular() {
+		return nil
+	}
+	head, _ := readHead(script) // an unreadable script explains nothing
+	line, _, _ := strings.Cut(head, "\n")
+	if !strings.HasSuffix(line, "\r") || strings.Contains(head, "\x00") {
+		return nil
+	}
+	return &spool.RemedyError{
+		Err:    fmt.Errorf("the script %s %w", script, ErrLineEndings),
+		Remedy: message.Format(`convert it with: sed -i 's/\r$//' %s`, message.ShellWord(script)),
+	}
+}
+
+func isShell(path string) bool {
+	switch filepath.Base(path) {
+	case "sh", "bash", "dash", "ksh", "zsh":
+		return true
+	}
+	return false
+}
+
+func readHead(path string) (string, error) {
+	f, err := safepath.Open(path)
+	if err != nil {
+		return "", err
+	}
+	head, err := io.ReadAll(io.LimitReader(f, programHeadBytes))
+	return string(head), errors.Join(err, f.Close())
 }

@@ -18,6 +18,9 @@ func Work(w httpapi.Work) string {
 	if w.FilesPerS > 0 && w.State != httpapi.WorkStopped {
 		text += fmt.Sprintf(", %.0f finished per minute", 60*w.FilesPerS)
 	}
+	if w.Dropped > 0 {
+		text += ", " + console.Count(int(w.Dropped), "file", "files") + " dropped without output"
+	}
 	return text
 }
 

@@ -38,7 +38,8 @@ NAME is the file's name with its subdirectories, such as 2026/order-17.json, or 
 file id from a log or 'bucket-relay dead ls'. If no file has exactly that name,
 order-17.json is searched for in all subdirectories. A pattern such as 'order-*'
 always searches them. If an inbox renamed the file because its name was in
-use, trace the new name to follow the file further.
+use, trace the new name to follow the file further. The same applies to the
+results of 'bucket-relay each --results', which a step names.
 
 An absolute path, or a path that begins with ./, names one entry of an outbox, a
 copied directory or an inbox. If an entry is left out, for example because it is
@@ -363,6 +364,10 @@ func describeStep(s httpapi.Step, wide bool) string {
 		return fmt.Sprintf("is in %s%s but is not queued%s", sourceText(s), sinceText(s), because(s.Reason))
 	case httpapi.StepUnread:
 		return "is in " + recipient + sinceText(s) + ": " + cmp.Or(s.Reason, "no consumer has taken it yet")
+	case httpapi.StepResults:
+		return describeResults(s.Results, wide)
+	case httpapi.StepDropped:
+		return "was dropped from " + recipient + ": its command succeeded without output"
 	case httpapi.StepTried:
 		return fmt.Sprintf("was taken from %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s), nextRetryText(s))
 	}

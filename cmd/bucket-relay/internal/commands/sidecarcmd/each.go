@@ -137,8 +137,10 @@ func NewEach() *cobra.Command {
 		},
 		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
 	}
+	cmd.Flags().StringVar(&cfg.Out, "results", "", "publish the files that the command writes at {result} in this existing `DIRECTORY`")
+	cmd.Flags().StringVar((*string)(&cfg.Empty), "empty", "", "whether a success without output is a failure, or drops the file: `fail|drop` (default: fail with --results, drop with --out)")
 	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
-	cmd.Flags().BoolVar(&cfg.Share, "share", false, "the directory of --out is on a share: wait while that is not mounted")
+	cmd.Flags().BoolVar(&cfg.Share, "share", false, "the directory of --out or --results is on a share: wait while that is not mounted")
 	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done sidecar is")
 	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
@@ -152,9 +154,15 @@ func NewEach() *cobra.Command {
 	asService.register(cmd)
 	to.register(cmd)
 	cli.CompleteFlag(cmd, "out", cli.Directories)
+	cli.CompleteFlag(cmd, "results", cli.Directories)
+	cli.CompleteFlag(cmd, "empty", cobra.FixedCompletions([]string{string(each.EmptyFail), string(each.EmptyDrop)}, cobra.ShellCompDirectiveNoFileComp))
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		cfg.Inbox, cfg.Command = c.Args[0], c.Args[1:]
+		cfg.HasResults = c.Cmd.Flags().Changed("results")
+		if cfg.HasResults && c.Cmd.Flags().Changed("out") {
+			return cli.Usage(errors.New("--results cannot be combined with --out: a command writes either files or its standard output"))
+		}
 		return dispatchEach(ctx, c, &cfg, &to, &asService)
 	})
 }
@@ -258,10 +266,14 @@ type eachReporter struct {
 	progress bool
 	started  time.Time
 	counts   map[each.Outcome]int
+	dropped  int // of the files that are done
 }
 
 func (t *eachReporter) report(r each.Result) {
 	t.counts[r.Outcome]++
+	if r.IsDropped {
+		t.dropped++
+	}
 	if t.JSON {
 		_ = json.NewEncoder(t.Stdout).Encode(r) // keep processing files even if the reader has gone
 	}
@@ -278,6 +290,9 @@ func (t *eachReporter) report(r each.Result) {
 
 func (t *eachReporter) summary() string {
 	text := console.Count(t.counts[each.Done], "file", "files") + " done"
+	if t.dropped > 0 {
+		text += fmt.Sprintf(" (%d dropped without output)", t.dropped)
+	}
 	if n := t.counts[each.DeadLettered]; n > 0 {
 		text += ", " + console.Count(n, "dead letter", "dead letters")
 	}
@@ -300,6 +315,9 @@ func resultText(r each.Result) string {
 		return text + console.Printable(r.Why) + "; the file is now a dead letter, see " + cli.Suggest("dead", "ls")
 	case each.Gone:
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
+	}
+	if r.Results > 0 && r.PublishedAs != "" {
+		return text + "a result was published as " + console.Printable(r.PublishedAs) + " because its name was in use"
 	}
 	if _, bare, _ := spool.SplitNumberedName(r.Name); r.PublishedAs != "" && r.PublishedAs != r.Name && r.PublishedAs != bare {
 		return text + "published as " + console.Printable(r.PublishedAs) + " because the name was in use"

@@ -1,0 +1,250 @@
+package each
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// MaxResults is the number of results that one attempt may leave.
+const MaxResults = 1_000_000
+
+const (
+	// sortedResults is the number of names in a directory that are sorted at a time.
+	sortedResults = 1 << 14
+	// resultsPerSync bounds the directories that the outbox must remember for its next sync.
+	resultsPerSync = 1 << 12
+	// fullDiskBytes is the free space below which a command may have failed to write.
+	fullDiskBytes = 1 << 20
+)
+
+// results is the content of an output that is a directory, in which a command creates files. One rename of the directory
+// completes all of them. No list of the files is kept, because a job may leave any number. results_seal.go has the steps
+// between the command's exit and that rename.
+type results struct {
+	output *output
+	limit  int // see MaxResults
+
+	files    int  // counted by inspect
+	isLinked bool // seal has created the first output link
+	unsynced int  // the files and directories that were published since the outbox's last sync
+}
+
+func (r *results) stage() disk.Dir { return r.output.outbox.Stage }
+
+// dirPath returns the absolute path of the directory in which the command writes.
+func (r *results) dirPath() string { return filepath.Join(r.stage().Path(), r.output.names.part) }
+
+// baseName returns the input's name without its directories and its last extension.
+func (r *results) baseName() string {
+	name := path.Base(r.output.targetPath())
+	return strings.TrimSuffix(name, path.Ext(name))
+}
+
+// targetOf returns the path in the outbox for a path in the directory of results.
+func (r *results) targetOf(result string) string {
+	dir, _ := path.Split(r.output.targetPath())
+	return dir + result
+}
+
+func (r *results) create() error {
+	// An attempt that did not count had the same number, and may have failed to remove its directory.
+	if err := ignoreMissing(removeTree(r.stage(), r.output.names.part)); err != nil {
+		return err
+	}
+	dir, err := r.stage().Sub(r.output.names.part, true)
+	if err != nil {
+		return err
+	}
+	return dir.Close()
+}
+
+// checkSpace returns an error if the disk is full. The runner does not see the command's writes. After such an error,
+// neither a failure nor a success of the command can be believed.
+func (r *results) checkSpace() error {
+	space, err := r.stage().Space()
+	if err != nil {
+		return nil // the next step reports a disk that has failed
+	}
+	lacksBytes := space.FreeBytes < min(fullDiskBytes, space.TotalBytes/100)
+	lacksInodes := space.TotalInodes > 0 && space.FreeInodes == 0
+	if lacksBytes || lacksInodes {
+		return &fs.PathError{Op: "write", Path: r.output.outbox.Root.Path(), Err: syscall.ENOSPC}
+	}
+	return nil
+}
+
+// link does nothing. After a crash, recovery could not find the results that are published already, so seal creates all
+// links in advance.
+func (r *results) link() error { return nil }
+
+// revoke renames the directory back, because a crash during its removal would leave a part of it to be published.
+func (r *results) revoke() error {
+	names := r.output.names
+	var err error
+	r.output.retryUntilDone(func() error {
+		err = ignoreMissing(r.stage().Rename(names.whole, r.stage(), names.part))
+		if err == nil {
+			err = r.stage().Sync()
+		}
+		return err
+	})
+	r.output.isComplete = err != nil // the next start decides by the name that it finds
+	return err
+}
+
+// tag returns the tag of any result, or fs.ErrNotExist if all are published.
+func (r *results) tag() (string, error) {
+	first, err := firstFile(r.stage(), r.output.names.whole)
+	if err != nil {
+		return "", err
+	}
+	if first == "" {
+		return "", fs.ErrNotExist
+	}
+	return readTag(disk.NewTree(r.stage()), r.output.names.whole+"/"+first)
+}
+
+func (r *results) moveIntoOutbox() error {
+	whole := r.output.names.whole
+	dir, err := r.stage().Sub(whole, false)
+	if err != nil {
+		return ignoreMissing(err) // an earlier call has finished
+	}
+	moveErr := r.moveFiles(dir, "")
+	if err := errors.Join(moveErr, dir.Close(), r.output.outbox.Root.Sync()); err != nil {
+		return err
+	}
+	return removeEmptyTree(r.stage(), whole)
+}
+
+// moveFiles publishes the files below a directory in the natural order of their names, so that page 2 precedes page 10.
+func (r *results) moveFiles(dir disk.Dir, prefix string) error {
+	r.output.outbox.Root.MarkUnsynced(r.targetOf(prefix)) // a killed runner may have published files there
+	for after := ""; ; {
+		entries, err := entriesAfter(dir, after, sortedResults)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if err := r.moveEntry(dir, e, prefix+e.Name); err != nil {
+				return err
+			}
+		}
+		if len(entries) < sortedResults {
+			return nil
+		}
+		after = entries[len(entries)-1].Name
+	}
+}
+
+func (r *results) moveEntry(dir disk.Dir, e disk.Entry, result string) error {
+	r.unsynced++
+	if r.unsynced%resultsPerSync == 0 {
+		if err := r.output.outbox.Root.Sync(); err != nil {
+			return err
+		}
+	}
+	if e.Type.IsDir() {
+		return withSub(dir, e.Name, func(sub disk.Dir) error { return r.moveFiles(sub, result+"/") })
+	}
+	return r.output.move(dir, e.Name, r.targetOf(result))
+}
+
+func (r *results) discard() error {
+	o := r.output
+	if err := o.whileInUse(func() error { return ignoreMissing(removeTree(r.stage(), o.names.part)) }); err != nil {
+		return err
+	}
+	if r.isLinked {
+		if err := removeLeftLinks(r.stage(), o.followedID); err != nil {
+			return err
+		}
+	}
+	return r.stage().Sync() // if the results returned without their input, recovery would keep them
+}
+
+// keepResults keeps the incomplete results of an attempt whose input is gone, because the command may have moved the
+// input there. The inbox may be on another disk, so its leftovers only get a file that names the place.
+func (s *store) keepResults(stage disk.Dir, name string, report func(error)) error {
+	file, err := firstFile(stage, name)
+	if err == nil && file == "" {
+		return removeTree(stage, name)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	stamp := time.Now().UTC().Format(leftoversStamp)
+	text := "a command has removed its input, and has not succeeded; its results are not published, and are in " +
+		filepath.Join(stage.Path(), stamp+keptSuffix)
+	if err := stage.Rename(name, stage, stamp+keptSuffix); err != nil {
+		return err
+	}
+	report(errors.New(text))
+	leftovers, err := sidecar.DurableSub(s.each, leftoversDir)
+	if err != nil {
+		return err
+	}
+	writeErr := disk.ReplaceFile(leftovers, stamp+".txt", fmt.Appendln(nil, text), 0o644)
+	return errors.Join(writeErr, leftovers.Close(), stage.Sync())
+}
+
+// firstFile returns the path of any non-directory below parent/name, or "".
+func firstFile(parent disk.Dir, name string) (string, error) {
+	return findFile(parent, name, "", func(string, fs.FileMode) bool { return true })
+}
+
+// entriesAfter returns at most limit entries of a directory: those whose names come next after the given name.
+func entriesAfter(dir disk.Dir, after string, limit int) ([]disk.Entry, error) {
+	var entries []disk.Entry
+	last := "" // once it is set, no later name can be part of the result
+	trim := func() {
+		slices.SortFunc(entries, func(a, b disk.Entry) int { return spool.CompareNames(a.Name, b.Name) })
+		if len(entries) >= limit {
+			entries = entries[:limit]
+			last = entries[limit-1].Name
+		}
+	}
+	err := disk.Each(dir, func(e disk.Entry) error {
+		isTooLate := last != "" && spool.CompareNames(e.Name, last) > 0
+		if isTooLate || spool.CompareNames(e.Name, after) <= 0 {
+			return nil
+		}
+		entries = append(entries, e)
+		if len(entries) == 2*limit {
+			trim()
+		}
+		return nil
+	})
+	trim()
+	return entries, err
+}
+
+// removeEmptyTree removes a directory that contains only directories. It never removes a file.
+func removeEmptyTree(parent disk.Dir, name string) error {
+	if parent.RemoveSub(name) == nil {
+		return nil
+	}
+	err := withSub(parent, name, func(dir disk.Dir) error {
+		return disk.Each(dir, func(e disk.Entry) error {
+			if !e.Type.IsDir() {
+				return nil
+			}
+			return removeEmptyTree(dir, e.Name)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return parent.RemoveSub(name)
+}
