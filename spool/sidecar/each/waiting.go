@@ -210,7 +210,7 @@ func findingAt(outbox, path string) finding {
 		return finding{reason: fmt.Sprintf("the outbox leaves out the hidden file %q", path), remedy: UnsentRemedy}
 	}
 	if sidecar.IsSystemEntry(path, false) {
-		return finding{reason: fmt.Sprintf("%s, such as %q", leftOutReason, path), remedy: leftOutRemedy}
+		return finding{reason: leftOutReason, remedy: fmt.Sprintf("%s %q", leftOutRemedy, path)}
 	}
 	trace := message.Run("trace", message.Word(filepath.Join(outbox, path)))
 	return finding{

@@ -1,0 +1,58 @@
+package command
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func TestPlaceholdersAreReplacedOnce(t *testing.T) {
+	paths := Paths{Input: "/in/{result}.mov", Result: "/out/{}"}
+	for _, c := range []struct {
+		word       string
+		hasResults bool
+		want       string
+	}{
+		{"{}:{result}.mp4", true, "/in/{result}.mov:/out/{}.mp4"},
+		{"echo ${result}", true, "echo ${result}"},
+		{"{result}", false, "{result}"},
+	} {
+		if got := (Line{HasResults: c.hasResults}).expand(c.word, paths); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestResultInsideCodeIsRejected(t *testing.T) {
+	for word, isAccepted := range map[string]bool{
+		"{result}-%d.pdf":                   true,
+		"--output={result}.mp4":             true,
+		"result=$(date); echo ${result}":    true,
+		"cat > {result}.txt":                false,
+		"echo ${result} > {result}":         false,
+		"open('{result}', 'w').write('ok')": false,
+	} {
+		if err := (Line{Words: []string{"program", word}, HasResults: true}).Validate(); (err == nil) != isAccepted {
+			t.Errorf("%s: got %v", word, err)
+		}
+		if err := (Line{Words: []string{"program", word}}).Validate(); err != nil {
+			t.Errorf("%s without results: got %v", word, err)
+		}
+	}
+}
+
+func TestResultFollowsTheRulesOfWindows(t *testing.T) {
+	for _, words := range []string{"powershell,-Command,Out-File,{result}", "cmd,/c,sort,>,{result}"} {
+		if err := (Line{Words: strings.Split(words, ","), HasResults: true}).checkOnWindows(); err == nil {
+			t.Errorf("%s is accepted", words)
+		}
+	}
+	l := Line{Words: []string{"a.bat", "{result}.pdf"}, HasResults: true}
+	got, err := l.cmdLine(l.Words, Paths{Result: `D:\out\R&D`}, "")
+	if want := `cmd.exe /d /e:on /v:off /s /c "a.bat "D:\out\R&D.pdf""`; got != want || err != nil {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
+	if _, err := l.cmdLine(l.Words, Paths{Result: `D:\out\%PATH%`}, ""); !errors.Is(err, ErrUnsafeName) {
+		t.Errorf("got %v", err)
+	}
+}
