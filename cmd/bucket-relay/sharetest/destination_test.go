@@ -90,6 +90,18 @@ func TestSubvolumeInAnInboxStopsOnlyItsOwnFiles(t *testing.T) {
 	awaitFiles(t, n.inbox, files{"other/a.csv": "2"})
 }
 
+func TestEachResultsOverwriteNothing(t *testing.T) {
+	t.Parallel()
+	onEach(t, allKinds, func(t *testing.T, v *volume) {
+		inbox := newDir(t, "/srv")
+		put(t, v.stored, files{"a-00": "old"})
+		put(t, inbox, files{"a.csv": "12", "May/b.csv": "3"})
+		start(t, asAlice(t, "bucket-relay", "each", inbox, "--subdirectories", "--results", v.dir, "--", "split", "-d", "-b", "1", "{}", "{result}-"))
+		awaitFiles(t, v.stored, files{"a-00": "old", "a-00~2": "1", "a-01": "2", "May/b-00": "3"})
+		awaitFiles(t, inbox, nil)
+	})
+}
+
 func TestEachOutOverwritesNothing(t *testing.T) {
 	t.Parallel()
 	onEach(t, allKinds, func(t *testing.T, v *volume) {

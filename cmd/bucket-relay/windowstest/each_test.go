@@ -31,7 +31,10 @@ func startEach(t *testing.T, script string, inputs []string, args ...string) *ea
 	for _, name := range inputs {
 		put(t, e.in, name, name)
 	}
-	cmd := relay(sharedPC, append([]string{"each", "in", "--out", "out"}, args...)...)
+	if !slices.Contains(args, "--results") {
+		args = append([]string{"--out", "out"}, args...)
+	}
+	cmd := relay(sharedPC, append([]string{"each", "in"}, args...)...)
 	cmd.Dir, cmd.Env = dir, append(cmd.Env, "WINEPATH="+sharedPC.Path(filepath.Join(dir, "bin")))
 	e.process = wine.Start(t, cmd)
 	logOnFailure(t, "each", e.process.Output)
@@ -155,4 +158,12 @@ func TestEachRejectsWhatWindowsCannotDo(t *testing.T) {
 			t.Errorf("%s: exit code %d\n%s", args, code, output)
 		}
 	}
+}
+
+func TestEachPublishesResults(t *testing.T) {
+	t.Parallel()
+	script := `copy /y "%~1" "%~2" >nul && mkdir "%RELAY_RESULTS%\pages" && copy /y "%~1" "%RELAY_RESULTS%\pages\1" >nul`
+	e := startEach(t, script, []string{"R&D.csv", "100%.csv"}, "--results", "out", "--", "import", "{}", "{result}.txt")
+	awaitFiles(t, e.out, files{"R&D.txt": "R&D.csv", "pages/1": "R&D.csv"})
+	e.awaitDeadLetter("100%.csv", "cannot be passed safely")
 }

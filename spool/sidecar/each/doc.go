@@ -3,7 +3,7 @@
 // letters, whether or not Run is active. [Watch] and [Find] read the journal for a node.
 //
 // A file leaves the inbox by a rename that is durable before its command starts, so a crash never
-// forgets an attempt. The command's standard output can be published in an outbox exactly once,
+// forgets an attempt. The command's output can be published in an outbox exactly once,
 // however often the command ran. The package itself does not use a node or the network, and does not
 // interpret file contents.
 //
@@ -14,8 +14,9 @@
 // files that the command has created there. A slot is a directory of inputs that are retried at the same time. An early
 // attempt is the extra retry that each waiting input gets when the runner starts.
 //
-// An output is what a command writes to its standard output, if [Config.Out] is set. It is written in the staging
-// directory, a hidden directory of the outbox, and published by a rename into the outbox itself.
+// An output is what a command writes for [Config.Out]. It is either a stream, the command's standard output, or a
+// directory of results. It is written in the staging directory, a hidden directory of the outbox, and published by
+// renames into the outbox itself. An input is dropped if its command has succeeded without output.
 //
 // A tag is the extended attribute in which an inbox records a file's sender and ids. A file is tracked if its tag has a
 // tracking id: its sender retains it, and queries its state until it is processed. A note is a small file in the
@@ -32,12 +33,13 @@
 // run.go has the main loop, backlog.go sorts the unread files, and attempt.go runs one attempt.
 // checksum.go detects a command that changes its input.
 // The package command starts and kills an attempt's processes, and workdir.go manages its directory. output.go publishes
-// its output, and share.go keeps the outputs off the bare mount point of a share. On Windows, inuse.go waits for a file
-// that another program holds.
+// its output, which is defined in stream.go or results.go. outputlog.go records results for a trace, and unsent.go
+// reports those that an outbox leaves out. share.go keeps the outputs off the bare mount point of a share. On Windows,
+// inuse.go waits for a file that another program holds.
 //
 // backoff.go schedules retries, and dead.go stores dead letters. recover.go recovers the inputs after a crash, and
-// staging.go the outputs. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run, and
-// blocked.go reports the ones that wait.
+// recover_outputs.go the outputs. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
+// and blocked.go reports the ones that wait.
 //
 // A [remote.Destination] takes the place of the command. deliver.go calls it, and sent.go and sentlog.go store its progress.
 // failed.go decides whether a rejection is due to the file or the server, and login.go waits after a rejected login.
@@ -64,6 +66,8 @@
 //	                              written when the first attempt starts and then every minute, and removed at the end
 //	  served                      the [Tally] in the same form; it outlasts the process, until [Retire] removes it
 //	  chain                       its [ChainStatus] in the same form, if that has been non-zero
+//	  unsent                      its [UnsentResults] in the same form
+//	  outputs, outputs.old        a [Publication] for each input with results or without output: a checksum and JSON on a line
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
 //	  try/<n>/.tag.<hash>         a symbolic link whose target is the path and the tag of a command's tracked input
@@ -76,12 +80,17 @@
 //	  notes/<tracking id>         the state of a tracked file; see below
 //	  notes/<hash>                an input with this path had a tag that could not be read; it is pending
 //	  leftovers/<time>/           files that a command left beside its input
+//	  leftovers/<time>.txt        names a directory <time>.kept
 //
 //	<outbox>/.each/<uuid>/        the staging directory; <uuid> is the ID of the journal
 //	  <n>.<name>.part             the output of the n-th attempt so far
 //	  <n>.<name>.whole            the complete, durable output; the input is done
+//	  <n>.<hash>.results/         like .part, for results; the command writes here
+//	  <n>.<name>.files/           like .whole: the results that are not published yet
+//	  <time>.kept/                incomplete results whose input is gone, so that they may be the only copy
 //	  <tracking id>.sent          the output link: a hard link to a followed output, until the output has left;
 //	                              the runner of another inbox may then replace it with an empty file
+//	  <tracking id>.more/<inode>  the links to all results but the one that has the output link
 //	  .witness-1, .witness-2      the witness: one symbolic link with two names
 //
 // <path> is the file's path in the inbox, and <hash> is the first half of the path's SHA-256 in
@@ -91,7 +100,7 @@
 //   - In try/, an upload gets a work directory. So does one whose name looks like a <hash>.
 //   - In later/, a file without directories keeps its name. Any other is stored as <hash>/<path>.
 //   - In dead/, <name> is <hash>, and the reason holds the path.
-//   - In the outbox, <name> is .<hash>, and the file <n>.<name>.path holds the path.
+//   - In the outbox, <name> is .<hash>, and the file <n>.<name>.path or .files-path holds the path.
 //
 // Format version 1, which bucket-relay 0.3.0 wrote, stored a running attempt as try/<n>/<name>. Run
 // moves such files into work directories and raises the version. DeadLetters, Watch and Find accept both
@@ -106,6 +115,8 @@
 //	3 the command exits with 0             [6 rename .whole to <outbox>/<path>, sync]
 //	                                        7 remove the work directory, or move it to leftovers/
 //
+// Results take the same steps. Step 4 also creates their links, and step 6 renames them one by one.
+//
 // At start, Run removes each .part and completes steps 5 to 7 for each .whole. It then kills the
 // surviving processes of the other attempts in try/ and schedules their files again. The
 // interrupted attempts count toward [Config.Tries]. An input that differs from its checksum becomes a dead letter.
@@ -119,7 +130,8 @@
 //	failed <code>        durable before the file becomes a dead letter; <code> is the Code of its [Why]
 //	changed              failed, but the next query makes the inbox forget the file, so that its sender delivers it again
 //	discarded            durable before a dead letter is removed; expires after 30 days
-//	output <directory>   pending until the link count of <directory>/<tracking id>.sent is 1
+//	output <directory>   pending until the link count of <directory>/<tracking id>.sent is 1, and that of each
+//	                     link in <tracking id>.more
 //	lost <directory>     the same, but failed for as long as that link is missing
 //	requested            pending; durable before the inbox forgets a lost file, and before a refill leaves the inbox
 //

@@ -94,7 +94,7 @@ func (s *store) logPublication(p Publication, report func(error)) {
 		return
 	}
 	if isReported := s.outputLog.hasFailed.Swap(true); !isReported {
-		report(fmt.Errorf("`trace` will not show what has become of %q and perhaps of later files: %w", p.Input, err))
+		report(fmt.Errorf("a trace will not show what has become of %q and perhaps of later files: %w", p.Input, err))
 	}
 }
 

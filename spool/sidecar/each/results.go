@@ -91,16 +91,15 @@ func (r *results) link() error { return nil }
 // revoke renames the directory back, because a crash during its removal would leave a part of it to be published.
 func (r *results) revoke() error {
 	names := r.output.names
-	var err error
-	r.output.retryUntilDone(func() error {
-		err = ignoreMissing(r.stage().Rename(names.whole, r.stage(), names.part))
-		if err == nil {
-			err = r.stage().Sync()
+	renameBack := func() error {
+		if err := ignoreMissing(r.stage().Rename(names.whole, r.stage(), names.part)); err != nil {
+			return err
 		}
-		return err
-	})
-	r.output.isComplete = err != nil // the next start decides by the name that it finds
-	return err
+		return r.stage().Sync()
+	}
+	isRevoked := r.output.retryUntilDone(renameBack)
+	r.output.isComplete = !isRevoked // the runner is stopping, and the next start decides by the name that it finds
+	return nil
 }
 
 // tag returns the tag of any result, or fs.ErrNotExist if all are published.

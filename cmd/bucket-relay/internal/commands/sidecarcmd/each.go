@@ -26,6 +26,7 @@ or SFTP with --to, until a signal stops it. No running node is required.
 
   bucket-relay each /srv/in -- import-order "{}"
   bucket-relay each /srv/in --to s3://orders/incoming/
+  bucket-relay each /srv/in --results /srv/done -- ffmpeg -i "{}" "{result}.mp4"
 
 {} is replaced by the path of the file, which ends in the file's own name.
 PowerShell needs the quotation marks around it.
@@ -40,6 +41,7 @@ directly, not by a shell. Its environment has these variables:
                             deduplicate by it
   RELAY_POSSIBLE_DUPLICATE  1 if another inbox may also have the file,
                             otherwise empty
+  RELAY_RESULTS             with --results, the directory for the results
 
 The command's exit code decides what happens to the file:
 
@@ -63,23 +65,30 @@ without a service.
 
 Hidden files and directories stay in the inbox, even if it has the option tree.
 
-With --out, the command's standard output is published in that directory under
-the input's name (a~2.json if a.json exists). It is complete, durable and
-published once, even if the command ran several times. Empty output creates no
-file, except for an empty input with --keep-empty. Without --out, the output
-goes to standard output. If it cannot be written, the input is kept.
+With --results, each attempt gets an empty directory. If the command succeeds,
+every file in it is published, with its relative path. {result} is a path in
+that directory, and ends in the input's name without its last extension. Only
+regular files are results, and a job may leave 1,000,000.
 
-A shell pipe hides the failure of its first command, so its file is removed. Run
-a pipe with 'bash -o pipefail -c'.
+With --out, the command's standard output is published under the input's name.
+Without either flag, it goes to standard output. If it cannot be written, the
+input is kept.
 
-With --share, the directory of --out is on a mounted share, such as NFS or SMB.
-All files wait while the share is not mounted. A missing directory is created on
-the share, and a missing inbox is awaited. On NFS, a crash at the moment of
-publishing can repeat an output.
+An output is complete, durable and published once, even if the command ran
+several times. It replaces nothing, and becomes a~2.json if a.json exists.
+
+A success without output is a failure with --results. With --out, it drops the
+file. --empty changes that. A shell pipe hides the failure of its first command,
+so run it with 'bash -o pipefail -c'.
+
+With --share, the directory for the outputs is on a mounted share, such as NFS
+or SMB. All files wait while the share is not mounted. A missing directory is
+created on the share, and a missing inbox is awaited. On NFS, a crash at the
+moment of publishing can repeat an output.
 
 If the inbox has 'acknowledge: processed', the sender retains a file until
-its command or upload has succeeded, or until 'dead rm' has removed it. With
---out, the output must also have left the outbox.
+its command or upload has succeeded, or until 'dead rm' has removed it. All its
+outputs must also have left the outbox.
 
 Do not write results next to {}, as 'gzip "{}"' does. Such files are moved to
 .relay/each/leftovers in the inbox and are not delivered.
@@ -120,7 +129,7 @@ func NewEach() *cobra.Command {
   sudo bucket-relay each /srv/B --start -- /usr/bin/wc -c "{}"
   sudo bucket-relay each /srv/B --stop
   sudo -u bucket-relay bucket-relay each /srv/B --out /srv/out -- tr a-z A-Z
-  sudo -u bucket-relay bucket-relay each /srv/B --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /srv/out/"$RELAY_NAME".gz' sh "{}"
+  sudo -u bucket-relay bucket-relay each /srv/B --results /srv/out --parallel 4 --timeout 10m -- sh -c 'gzip > "$RELAY_RESULTS/$RELAY_NAME.gz"'
   sudo -u bucket-relay bucket-relay each /srv/B --ordered --key '^order-(\d+)' --parallel 8 -- cat
   sudo -u bucket-relay bucket-relay each /srv/B --ordered --by-sender --parallel 8 -- cat
   sudo bucket-relay each /srv/B --out /mnt/nas/in --share --subdirectories --keep-empty --start -- cat
