@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/bucket-relay/bucket-relay/node/machine/service/device"
 )
 
 // The files in an instance's directory that systemd reads.
@@ -17,7 +19,8 @@ const (
 // InstanceSettings are the differences between an instance and its template. Paths are absolute and clean.
 type InstanceSettings struct {
 	Writable    []string
-	Readable    []string      // paths for which [IsHiddenFromInstances] is true
+	Readable    []string // paths for which [IsHiddenFromInstances] is true
+	Devices     []device.Selection
 	MountPoints []string      // see Settings
 	RunsCommand bool          // the instance runs a program of the operator
 	Grace       time.Duration // how long its work may continue after SIGTERM
@@ -34,6 +37,9 @@ func IsHiddenFromInstances(path string) bool {
 // Validate returns an error if systemd cannot open one of the paths.
 func (s InstanceSettings) Validate() error {
 	paths := slices.Concat(s.Writable, s.Readable)
+	for _, d := range s.Devices {
+		paths = slices.Concat(paths, []string{d.Required}, d.Nodes, d.Aliases)
+	}
 	for _, path := range paths {
 		if strings.ContainsFunc(path, unicode.IsControl) {
 			return fmt.Errorf("systemd cannot open %q for the service, because the path has a control character", path)
@@ -76,5 +82,6 @@ func (s InstanceSettings) DropIn(command string) string {
 		}
 		lines = append(lines, bindSettings("BindReadOnlyPaths=", path)...)
 	}
+	lines = append(lines, deviceSettings(s.Devices)...)
 	return strings.Join(lines, "\n") + "\n"
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/node/machine/service/device"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
@@ -55,7 +56,7 @@ func (s *serviceFlags) register(cmd *cobra.Command) {
 	f := pflag.NewFlagSet("service", pflag.ContinueOnError)
 	f.BoolVar(&s.start, "start", false, "install this command line as a service and start it, or change that service")
 	f.BoolVar(&s.stop, "stop", false, "stop that service, and remove it with its copies of the credentials")
-	f.StringArrayVar(&s.allow, "allow", nil, "with --start, open the sandbox for this further `PATH`; may be repeated")
+	f.StringArrayVar(&s.allow, "allow", nil, "with --start, open the sandbox for this further `PATH`, which may be a device; may be repeated")
 	f.StringArrayVar(&s.env, "env", nil, "with --start, give the service the variable `NAME=VALUE`, or NAME with its current value; may be repeated")
 	f.StringVar(&s.hostKey, "host-key", "", "with --start, trust the SFTP server's host key if it has this `FINGERPRINT`, without asking")
 	f.BoolVar(&s.check, checkFlag, false, "test the arguments and exit")
@@ -164,7 +165,7 @@ func (s *serviceFlags) install(ctx context.Context, c *cli.Call, j job, i servic
 		return none, err
 	}
 	for _, path := range s.allow {
-		if _, err := p.Require(path); err != nil {
+		if err := p.Allow(path); err != nil {
 			return none, fmt.Errorf("--allow: %w", err)
 		}
 	}
@@ -180,8 +181,16 @@ func (s *serviceFlags) install(ctx context.Context, c *cli.Call, j job, i servic
 		return none, err
 	}
 	return serviceResult{
-		Action: "started", Unit: i.Unit(), User: definition.User.Name, Dir: i.Dir(), Args: p.Args,
-		Writable: p.Settings.Writable, Readable: p.Settings.Readable, LogCommand: logCommand(i.Unit()), Notes: p.Notes,
+		Action:     "started",
+		Unit:       i.Unit(),
+		User:       definition.User.Name,
+		Dir:        i.Dir(),
+		Args:       p.Args,
+		Writable:   p.Settings.Writable,
+		Readable:   p.Settings.Readable,
+		Devices:    service.DeviceNodes(p.Settings.Devices),
+		LogCommand: logCommand(i.Unit()),
+		Notes:      p.Notes,
 	}, nil
 }
 
@@ -211,16 +220,11 @@ func (s *serviceFlags) flagsForService(flags *pflag.FlagSet) (args []string) {
 
 // finishCheck completes the trial of a service, given the result of the command's own check. --start shows the output.
 func (s *serviceFlags) finishCheck(c *cli.Call, err error) error {
-	user := userdb.OwnName()
 	for _, path := range s.allow {
-		info, failure := os.Stat(path)
-		if failure == nil {
-			failure = perm.CheckReadable(path)
-		}
-		if failure != nil {
-			err = errors.Join(err, fmt.Errorf("cannot read %s (%w); let the user %s read it", path, failure, user))
-		} else if info.IsDir() && errors.Is(perm.CheckWritable(path), os.ErrPermission) {
-			fmt.Fprintf(c.Stderr, "the service may only read %s; to let it write, run: sudo %s\n", path, cli.CommandLine("grant", user, path))
+		notes, failure := checkOpened(path)
+		err = errors.Join(err, failure)
+		for _, note := range notes {
+			fmt.Fprintln(c.Stderr, note)
 		}
 	}
 	if err == nil {
@@ -231,6 +235,29 @@ func (s *serviceFlags) finishCheck(c *cli.Call, err error) error {
 		fmt.Fprintln(c.Stderr, "If the path exists, the sandbox hides it: open it with --allow.")
 	}
 	return cli.ErrShown
+}
+
+// checkOpened tests a path for which --start has opened the sandbox. It returns notes for the operator.
+func checkOpened(path string) (notes []string, _ error) {
+	devices, err := device.Find(path)
+	switch {
+	case err == nil:
+		return devices.Check()
+	case !errors.Is(err, device.ErrOrdinary):
+		return nil, fmt.Errorf("inside the sandbox, %w; check the unit's drop-ins for a setting that hides the device", err)
+	}
+	user := userdb.OwnName()
+	if err := perm.CheckReadable(path); err != nil {
+		return nil, fmt.Errorf("cannot read %s (%w); let the user %s read it", path, err, user)
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if info.IsDir() && errors.Is(perm.CheckWritable(path), os.ErrPermission) {
+		notes = append(notes, fmt.Sprintf("the service may only read %s; to let it write, run: sudo %s", path, cli.CommandLine("grant", user, path)))
+	}
+	return notes, nil
 }
 
 func stopService(ctx context.Context, c *cli.Call, j job, i service.Instance) error {

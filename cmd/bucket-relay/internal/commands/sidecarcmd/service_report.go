@@ -21,6 +21,7 @@ type serviceResult struct {
 	Args        []string `json:"args,omitempty"`
 	Writable    []string `json:"writable,omitempty"` // opened in the sandbox
 	Readable    []string `json:"readable,omitempty"`
+	Devices     []string `json:"devices,omitempty"`
 	LogCommand  string   `json:"log_command,omitempty"`
 	StopCommand string   `json:"stop_command,omitempty"`
 	Notes       []string `json:"notes,omitempty"`
@@ -34,7 +35,7 @@ func printServiceResult(w io.Writer, r serviceResult) {
 	}
 	for _, row := range [][2]string{
 		{"arguments", shellWords(r.Args)}, {"user", r.User}, {"settings", r.Dir}, {"opened", shellWords(r.Writable)},
-		{"read-only", shellWords(r.Readable)}, {"log", r.LogCommand}, {"remove", r.StopCommand},
+		{"read-only", shellWords(r.Readable)}, {"devices", shellWords(r.Devices)}, {"log", r.LogCommand}, {"remove", r.StopCommand},
 	} {
 		if row[1] != "" {
 			fmt.Fprintf(w, "  %-9s  %s\n", row[0], console.Printable(row[1]))

@@ -24,7 +24,7 @@ var (
 	scriptWord = regexp.MustCompile(`[^\s"'=@;|&<>()]+`)
 	// valuePrefix matches the text before a path in -tDIRECTORY and in curl's @FILE.
 	valuePrefix = regexp.MustCompile(`^(-[A-Za-z]|@)`)
-	// systemPath matches the paths that an argument never opens. Many are not meant as paths, as in `tr / _`.
+	// systemPath matches the paths that an argument never opens as files. Many are not meant as paths, as in `tr / _`.
 	systemPath = regexp.MustCompile(`^/(etc|usr|var|var/lib|run|home|(dev|proc|sys)(/.*)?)?$`)
 	// secretPath matches the directories with the secrets of the node or of all instances.
 	secretPath = regexp.MustCompile(`^(/etc/bucket-relay(/each|/fetch)?|/var/lib/bucket-relay(/.*)?)$`)
@@ -151,8 +151,10 @@ func (p *Plan) noteMountedFile(path string) {
 // openVariables opens the variables' values that are paths, and makes them absolute. Lists such as PATH open nothing.
 func (p *Plan) openVariables() error {
 	for _, name := range slices.Sorted(maps.Keys(p.Variables)) {
-		var err error
-		switch value := p.Variables[name]; {
+		value := p.Variables[name]
+		err := p.openDevicesIn(value)
+		switch {
+		case err != nil:
 		case strings.Contains(value, ":"):
 		case isRelativePath(value):
 			p.Variables[name], err = p.openRelative(value)
@@ -167,6 +169,9 @@ func (p *Plan) openVariables() error {
 }
 
 func (p *Plan) openArgument(arg string) (string, error) {
+	if err := p.openDevicesIn(arg); err != nil {
+		return "", err
+	}
 	value := valueOf(arg)
 	isOneWord := exists(value) || scriptWord.FindString(value) == value
 	switch {
@@ -181,8 +186,7 @@ func (p *Plan) openArgument(arg string) (string, error) {
 	case systemPath.MatchString(filepath.Clean(value)):
 		return arg, nil
 	}
-	_, err := p.Require(value)
-	return arg, err
+	return arg, p.openUnlessDevice(value, p.Require)
 }
 
 // valueOf returns an argument without a prefix such as --to=, -t or @.
@@ -215,10 +219,10 @@ func (p *Plan) openRelative(relative string) (string, error) {
 		return "", err
 	}
 	if exists(path) && !systemPath.MatchString(path) {
-		_, err = p.Require(path)
+		err = p.openUnlessDevice(path, p.Require)
 	} else {
 		p.Notes = append(p.Notes, fmt.Sprintf("the service has another working directory, so it gets %s in place of %s", path, relative))
-		err = p.openNearest(path)
+		err = errors.Join(p.openDevicesIn(path), p.openNearest(path))
 	}
 	if strings.HasSuffix(relative, "/") {
 		path += "/"
@@ -258,6 +262,9 @@ func (p *Plan) openEmbedded(text string) (err error) {
 // openNearest opens an absolute path, or its nearest existing ancestor.
 func (p *Plan) openNearest(path string) error {
 	path = filepath.Clean(path)
+	if !systemPath.MatchString(path) && exists(path) {
+		return p.openUnlessDevice(path, p.Open)
+	}
 	for !exists(path) && path != filepath.Dir(path) {
 		path = filepath.Dir(path)
 	}

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/node/machine/service/device"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
@@ -23,13 +24,18 @@ type Plan struct {
 
 	definition  service.Definition
 	credentials map[string][]byte // by file name
+	findDevices func(path string) (device.Selection, error)
 }
 
 // NewPlan returns an empty plan for an instance with the given definition.
 func NewPlan(i service.Instance, d service.Definition) *Plan {
 	return &Plan{
-		Instance: i, Variables: map[string]string{}, Settings: service.InstanceSettings{MountPoints: service.MountPoints(nil)},
-		definition: d, credentials: map[string][]byte{},
+		Instance:    i,
+		Variables:   map[string]string{},
+		Settings:    service.InstanceSettings{MountPoints: service.MountPoints(nil)},
+		definition:  d,
+		credentials: map[string][]byte{},
+		findDevices: device.Find,
 	}
 }
 
