@@ -2,7 +2,7 @@
 
 gate=(lint test standard api system quick-start race-core alerts)
 # The gate's suites system, quick-start and race-core are parts of root, full, packages and race.
-all=(lint test standard api alerts measured root full packages containers recipes wine shares race arm-vet fuzz)
+all=(lint test standard api alerts measured root full packages programs containers recipes wine shares race arm-vet fuzz)
 
 declare -A about=(
   [lint]="the linters and the house rules"
@@ -17,6 +17,7 @@ declare -A about=(
   [root]="all tests that need root, such as mounts, partitions and emulated links"
   [full]="slow tests, long sweeps, further seeds, older releases and real servers"
   [packages]="all package scenarios: upgrades, removal, services and the manual's commands"
+  [programs]="ffmpeg, tesseract, pdfseparate and unzip as services of each --results"
   [containers]="the manual's set-up for Kubernetes, in Docker"
   [recipes]="the manual's recipes for Compose, Python and HTTP, and its Go client"
   [wine]="a Windows site under Wine"
@@ -31,6 +32,7 @@ suite_api() { make api; }
 suite_alerts() { .ci/alerts; }
 suite_quick-start() { .ci/packages quick_start; }
 suite_packages() { .ci/packages; }
+suite_programs() { .ci/packages real_programs; }
 suite_containers() { .ci/containers; }
 suite_recipes() { .ci/recipes/run; }
 suite_race-core() { go run ./.ci/tests race-core; }

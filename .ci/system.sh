@@ -19,6 +19,18 @@ copy_system() {
   ip link set lo up
 }
 
+# separate_devices ROOT gives a copy its own /dev with only the standard entries. Otherwise a device that a test
+# creates would appear on this machine.
+separate_devices() {
+  local dir
+  mount -t tmpfs -o mode=0755 own-devices "$1"/dev
+  cp -a /dev/{null,zero,full,random,urandom,tty,ptmx,fd,stdin,stdout,stderr} "$1"/dev
+  for dir in pts shm; do
+    mkdir "$1/dev/$dir"
+    mount --bind "/dev/$dir" "$1/dev/$dir"
+  done
+}
+
 # boot ROOT UNIT replaces this process with systemd, which starts UNIT and none of this machine's
 # services. It also needs new IPC, UTS and cgroup namespaces. The copy shares this machine's kernel,
 # so its sysctls are read-only and its modprobe always fails.
