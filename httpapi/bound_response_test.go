@@ -41,6 +41,9 @@ func largestResponses() map[string]any {
 
 	target, queue, step := populated[Target](), populated[Queue](), populated[Step]()
 	target.Detail, queue.Detail, step.Detail = detail, detail, detail
+	withResults := step
+	withResults.Results = &Results{Names: slices.Repeat([]string{"page-1.pdf"}, 100)}
+	step.Results = nil // only an event has results, and a search reports 100 of those for an inbox
 	outbox := populated[Spool]()
 	outbox.Detail = detail
 	outbox.Targets = slices.Repeat([]Target{target}, 5)
@@ -58,6 +61,7 @@ func largestResponses() map[string]any {
 		"5000 stuck queues":                &QueueList{Queues: slices.Repeat([]Queue{queue}, 5000)},
 		"history":                          &HistoryPage{Deliveries: slices.Repeat([]Delivery{delivery}, MaxHistoryPage)},
 		"500 events and 5000 locations":    &Trace{Steps: slices.Repeat([]Step{step}, 5500)},
+		"results of 10 inboxes":            &Trace{Steps: slices.Repeat([]Step{withResults}, 1000)},
 		"1000 warnings":                    &status,
 	}
 }

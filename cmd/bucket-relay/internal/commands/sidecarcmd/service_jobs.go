@@ -90,6 +90,7 @@ func completeEach(ctx context.Context, p *instance.Plan, cfg *each.Config) (inbo
 			return "", nil, err
 		}
 		p.Notes = append(p.Notes, notes...)
+		p.Notes = append(p.Notes, suggestSubdirectories(node.Config.Collectors, inbox, *cfg)...)
 		p.Notes = append(p.Notes, suggestWorker(node.Config.Collectors, inbox, queryClusters(ctx, node))...)
 	}
 	if cfg.Grace > each.DefaultGrace {
