@@ -70,12 +70,12 @@ type Step struct {
 	ClaimedHops  []string `json:"claimed_hops,omitempty"`
 	// Copied reports that Spool is a copied directory, in which the file stays.
 	Copied bool `json:"copied,omitempty"`
+	// TakenOver reports that the inbox already had the file from another program, so it was not sent.
+	TakenOver bool `json:"taken_over,omitempty"`
 	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
 	Superseded bool `json:"superseded,omitempty"`
 	// Winner names the sender of that version, unless the version has the file's content or comes from its outbox.
 	Winner string `json:"winner,omitempty"`
-	// TakenOver reports that the inbox already had the file from another program, so it was not sent.
-	TakenOver bool `json:"taken_over,omitempty"`
 	// SavedBytes is the size of a delivered file minus the size of its patch, before compression. It is omitted if
 	// the file was sent whole.
 	SavedBytes int64 `json:"saved_bytes,omitempty"`
