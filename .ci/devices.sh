@@ -113,7 +113,7 @@ names_a_missing_group() {
   chmod 0660 /dev/dri/card0
   prints 'note: the user bucket-relay cannot use /dev/dri/card0 without the group gpu-users' "${start[@]}" --allow /dev/dri -- probe
   chmod 0660 /dev/dri/renderD128
-  rejects 'without the group gpu-users' "${start[@]}" -- probe /dev/dri/renderD128
+  prints 'note: the user bucket-relay cannot use /dev/dri/renderD128 without the group gpu-users' "${start[@]}" -- probe /dev/dri/renderD128
   remedy=$(! "${start[@]}" --allow /dev/dri -- probe 2>&1)
   [[ $remedy != *--allow* ]] || fail "the remedy repeats --allow: $remedy"
   bash -exc "$(grep -oP "run 'sudo \K[^']+" <<<"$remedy")"

@@ -139,6 +139,14 @@ func (s seams) scaled(d time.Duration) time.Duration {
 
 func (c Config) line() command.Line { return command.Line{Words: c.Command, HasResults: c.HasResults} }
 
+// Warnings returns the likely mistakes in a valid configuration.
+func (c Config) Warnings() []error {
+	if len(c.Command) == 0 {
+		return nil
+	}
+	return c.line().Warnings()
+}
+
 // withoutOutput describes a command that has no output.
 func (c Config) withoutOutput() string {
 	if c.HasResults {

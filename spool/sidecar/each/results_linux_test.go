@@ -252,6 +252,20 @@ func TestResultThatTheOutboxLeavesOutIsReportedUntilItIsGone(t *testing.T) {
 	w.awaitCounts("the end of the report", func(c Counts) bool { return c.Unsent == UnsentResults{} })
 }
 
+func TestResultWithATemporaryNameIsReported(t *testing.T) {
+	t.Parallel()
+	w := newResultsFixture(t, "mkdir a.tmp; : >a.tmp/1; : >a.tmp/2; : >b~; : >good")
+	w.useOutbox()
+	w.cfg.seams.checkInterval = time.Millisecond
+	w.put("a")
+	want := UnsentResults{Entries: 2, Example: filepath.Join(w.out, "a.tmp")}
+	w.start()
+	w.awaitCounts("the report", func(c Counts) bool { return c.Unsent == want })
+	if !strings.Contains(want.Reason(), "ends in .tmp") {
+		t.Errorf("the reason is %q", want.Reason())
+	}
+}
+
 func TestHiddenResultsInAPlainDirectoryAreNoProblem(t *testing.T) {
 	t.Parallel()
 	w := newResultsFixture(t, `cat "$1" >.hidden`)

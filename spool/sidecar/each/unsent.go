@@ -16,8 +16,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
-// An outbox raises an alarm for most files that it cannot send. It leaves out hidden files and system entries without
-// one, because producers create them for their own use. A result is meant to be sent, so the runner reports those.
+// An outbox raises an alarm for most files that it cannot send. It leaves out hidden files, system entries and temporary
+// names without one, because producers create them for their own use. A result is meant to be sent, so the runner
+// reports those.
 
 const (
 	unsentFile = "unsent"
@@ -29,7 +30,7 @@ const (
 
 // UnsentResults describes the results that stay in an outbox because of their names.
 type UnsentResults struct {
-	Entries  int    `json:"entries"` // files and hidden directories
+	Entries  int    `json:"entries"` // files and whole directories
 	Example  string `json:"example"` // the absolute path of the oldest
 	IsHidden bool   `json:"hidden,omitempty"`
 }
@@ -39,6 +40,8 @@ func (u UnsentResults) Reason() string {
 	why := leftOutReason
 	if u.IsHidden {
 		why = "an outbox leaves out names that begin with a dot"
+	} else if ending := spool.IncompleteSuffix(u.Example); ending != "" {
+		why = fmt.Sprintf("an outbox takes a name that ends in %s for unfinished, unless its setting final_names lists it", ending)
 	}
 	others := ""
 	if u.Entries > 1 {
@@ -58,6 +61,12 @@ func leftOutEntry(path string) string {
 	}
 	if sidecar.IsSystemEntry(path, false) {
 		return path
+	}
+	for end := range len(path) + 1 {
+		isEntry := end == len(path) || path[end] == '/'
+		if isEntry && spool.IncompleteSuffix(path[:end]) != "" {
+			return path[:end]
+		}
 	}
 	return ""
 }

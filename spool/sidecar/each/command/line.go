@@ -10,6 +10,7 @@ import (
 const (
 	inputPlaceholder  = "{}"
 	resultPlaceholder = "{result}"
+	misspelledResult  = "{results}"
 	shellVariable     = "$" + resultPlaceholder // belongs to a script, and is no placeholder
 )
 
@@ -34,6 +35,9 @@ type Paths struct {
 func (l Line) Validate() error {
 	var found []error
 	for _, word := range l.Words {
+		if l.HasResults && strings.HasPrefix(word, misspelledResult) {
+			found = append(found, fmt.Errorf("%s in %q is no placeholder: write %s", misspelledResult, word, resultPlaceholder))
+		}
 		rest := l.expand(word, Paths{})
 		if rest == word || strings.Trim(rest, safeArgChars) == "" {
 			continue
@@ -48,6 +52,22 @@ func (l Line) Validate() error {
 		found = append(found, fmt.Errorf("%s in %q would run a file name as code: pass it as a separate argument, as in: %s", placeholder, word, example))
 	}
 	return errors.Join(append(found, l.checkSystem(), checkScriptBlock(l.Words))...)
+}
+
+// Warnings returns the likely mistakes in a valid line.
+func (l Line) Warnings() (found []error) {
+	looksLikeResult := func(word string) bool {
+		before, after, has := strings.Cut(word, resultPlaceholder)
+		return has && strings.Trim(before+after, safeArgChars) == ""
+	}
+	if !l.HasResults && slices.ContainsFunc(l.Words, looksLikeResult) {
+		found = append(found, errors.New(resultPlaceholder+" is plain text without --results, so no file that the command writes there is published; "+
+			"to publish such files, add --results DIRECTORY"))
+	}
+	if err := l.CheckLineEndings(); err != nil && isShell(l.Words[0]) { // a shell runs such a script, with wrong arguments
+		found = append(found, err)
+	}
+	return found
 }
 
 // expand replaces the placeholders in a word. It makes one pass, because a file's name may itself contain one.

@@ -56,3 +56,18 @@ func TestResultFollowsTheRulesOfWindows(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestLikelyMistakesWithTheResultAreNamed(t *testing.T) {
+	forgotten := Line{Words: []string{"pdfseparate", "{}", "{result}-%d.pdf"}}
+	if found := forgotten.Warnings(); len(found) != 1 || !strings.Contains(found[0].Error(), "add --results") {
+		t.Errorf("without --results, the warnings are %v", found)
+	}
+	code := Line{Words: []string{"python3", "-c", "print(f'{result}')"}}
+	if found := code.Warnings(); found != nil {
+		t.Errorf("a program's own braces have the warnings %v", found)
+	}
+	misspelled := Line{Words: []string{"cp", "{}", "{results}.txt"}, HasResults: true}
+	if err := misspelled.Validate(); err == nil || !strings.Contains(err.Error(), "write {result}") {
+		t.Errorf("the misspelled placeholder has the error %v", err)
+	}
+}

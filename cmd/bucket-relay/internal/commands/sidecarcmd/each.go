@@ -139,6 +139,9 @@ func NewEach() *cobra.Command {
 			if (to.url != "" || asService.stop) && len(args) == 1 {
 				return nil
 			}
+			if cmd.ArgsLenAtDash() > 1 && len(asService.allow) > 0 {
+				return cli.Usage(errors.New("--allow takes one path; repeat the flag, or put a pattern of devices in quotes, as in --allow '/dev/nvidia*'"))
+			}
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
 				return cli.Usage(errors.New(`give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order "{}"`))
 			}
@@ -204,6 +207,11 @@ func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destin
 	}
 	if err := cfg.Validate(); err != nil {
 		return cli.Usage(err)
+	}
+	if !asService.check { // --start has printed them
+		for _, warning := range cfg.Warnings() {
+			errorPrinter(c.Stderr, "each")(warning)
+		}
 	}
 	switch {
 	case asService.start:
@@ -290,7 +298,7 @@ func (t *eachReporter) report(r each.Result) {
 		t.line.Above(t.Stderr, text)
 	}
 	if r.Leftovers != "" {
-		t.line.Above(t.Stderr, console.Printable(r.Name+": the command left files beside its input; they were moved to "+r.Leftovers))
+		t.line.Above(t.Stderr, console.Printable(r.Name+": the command left files beside its input; they were moved to "+r.Leftovers+"; to publish files, use --results and {result}"))
 	}
 	if t.progress {
 		t.line.Show(-1, t.summary)

@@ -22,17 +22,21 @@ import (
 
 const serviceHelp = `With sudo and --start, the command line becomes a systemd service that runs as
 the node's user. It gets private copies of the credentials, and its sandbox is
-opened for the paths that the command line names. Nothing changes unless a check
-as that service succeeds. Repeat the whole command to change the service, and
-use --stop in place of --start to remove it.`
+opened for the paths and devices that the command line names. Nothing changes
+unless a check as that service succeeds. Repeat the whole command to change the
+service, and use --stop in place of --start to remove it.`
 
 // checkFlag makes the command test its arguments and exit. --start passes it to the trial of the service.
 const checkFlag = "check-service"
+
+// mentionedFlag names a device that the trial tests, but does not require.
+const mentionedFlag = "check-device"
 
 // serviceFlags are the flags that turn each or fetch into a service.
 type serviceFlags struct {
 	start, stop, check bool
 	allow, env         []string
+	mentioned          []string
 	hostKey            string
 	set                *pflag.FlagSet
 }
@@ -61,6 +65,8 @@ func (s *serviceFlags) register(cmd *cobra.Command) {
 	f.StringVar(&s.hostKey, "host-key", "", "with --start, trust the SFTP server's host key if it has this `FINGERPRINT`, without asking")
 	f.BoolVar(&s.check, checkFlag, false, "test the arguments and exit")
 	f.Lookup(checkFlag).Hidden = true
+	f.StringArrayVar(&s.mentioned, mentionedFlag, nil, "test this device too")
+	f.Lookup(mentionedFlag).Hidden = true
 	s.set = f
 	cli.AddFlagGroup(cmd, "Flags for a service", f)
 	cli.NoCompletion(cmd, "env", "host-key")
@@ -177,6 +183,9 @@ func (s *serviceFlags) install(ctx context.Context, c *cli.Call, j job, i servic
 	for _, path := range p.Needed {
 		checkFlags = append(checkFlags, "--allow="+path)
 	}
+	for _, path := range p.Mentioned {
+		checkFlags = append(checkFlags, "--"+mentionedFlag+"="+path)
+	}
 	if err := p.Install(ctx, checkFlags, j.isWorking); err != nil {
 		return none, err
 	}
@@ -220,9 +229,13 @@ func (s *serviceFlags) flagsForService(flags *pflag.FlagSet) (args []string) {
 
 // finishCheck completes the trial of a service, given the result of the command's own check. --start shows the output.
 func (s *serviceFlags) finishCheck(c *cli.Call, err error) error {
-	for _, path := range s.allow {
+	for _, path := range slices.Concat(s.allow, s.mentioned) {
 		notes, failure := checkOpened(path)
-		err = errors.Join(err, failure)
+		if slices.Contains(s.allow, path) {
+			err = errors.Join(err, failure)
+		} else if failure != nil {
+			notes = append(notes, failure.Error())
+		}
 		for _, note := range notes {
 			fmt.Fprintln(c.Stderr, note)
 		}

@@ -16,6 +16,8 @@ func (p *Plan) Allow(path string) error {
 		return err
 	}
 	switch err = p.openDevices(path); {
+	case err == nil:
+		p.Needed = appendNew(p.Needed, path)
 	case errors.Is(err, device.ErrOrdinary):
 		_, err = p.Require(path)
 	case errors.Is(err, device.ErrAll):
@@ -33,7 +35,6 @@ func (p *Plan) openDevices(path string) error {
 		return err
 	}
 	p.Settings.Devices = append(p.Settings.Devices, selection)
-	p.Needed = appendNew(p.Needed, path)
 	if service.IsHiddenFromInstances(path) { // a link in a home directory
 		p.Settings.Readable = appendNew(p.Settings.Readable, path)
 	}
@@ -44,6 +45,9 @@ func (p *Plan) openDevices(path string) error {
 // reports whether the path is left to the rules for files.
 func (p *Plan) openIfDevice(path string) (isOrdinary bool, _ error) {
 	switch err := p.openDevices(path); {
+	case err == nil:
+		p.Mentioned = appendNew(p.Mentioned, path)
+		return false, nil
 	case errors.Is(err, device.ErrOrdinary):
 		return true, nil
 	case errors.Is(err, device.ErrAll): // as in tar --exclude=/dev/*

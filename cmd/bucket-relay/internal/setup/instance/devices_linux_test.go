@@ -25,7 +25,7 @@ func newPlanWithDevice(links ...string) *Plan {
 
 func opensOnlyTheDevice(p *Plan) bool {
 	nodes := service.DeviceNodes(p.Settings.Devices)
-	return slices.Equal(nodes, []string{"/dev/stand-in"}) && len(p.Needed) == 1 && p.Settings.Writable == nil
+	return slices.Equal(nodes, []string{"/dev/stand-in"}) && len(p.Needed)+len(p.Mentioned) == 1 && p.Settings.Writable == nil
 }
 
 func TestCommandOpensTheDeviceThatItNames(t *testing.T) {

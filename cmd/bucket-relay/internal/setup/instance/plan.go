@@ -19,6 +19,7 @@ type Plan struct {
 	Variables map[string]string // may hold secrets
 	Settings  service.InstanceSettings
 	Needed    []string // the paths that the service must be able to read
+	Mentioned []string // devices on the command line, which may be mere text, as in grep /dev/sda1
 	Journals  []string // directories of the service that a trial run by root may have created
 	Notes     []string // for the operator
 
