@@ -40,14 +40,15 @@ func (TokenRevoke) kind() Kind { return KindTokenRevoke }
 // Each node gossips the highest level that it supports. A node stops if it receives a command or
 // snapshot of a higher level, so neither may be sent until all raft servers support that level.
 const (
-	LevelTokens          = 2 // supports tokens
-	LevelCollectorTokens = 3 // records which token registered a collector
-	LevelHandover        = 4 // supports CollectorReplace and View.MinLevel
-	LevelFleet           = 5 // supports tunnels
-	LevelGrants          = 6 // supports GrantPut and Table.Grants
-	LevelApprovals       = 7 // supports ApprovalPut and Grant.Approvals
-	LevelDecisions       = 8 // supports Grant.Decisions
-	LevelSendOptions     = 9 // supports Grant.SendOptions
+	LevelTokens          = 2  // supports tokens
+	LevelCollectorTokens = 3  // records which token registered a collector
+	LevelHandover        = 4  // supports CollectorReplace and View.MinLevel
+	LevelFleet           = 5  // supports tunnels
+	LevelGrants          = 6  // supports GrantPut and Table.Grants
+	LevelApprovals       = 7  // supports ApprovalPut and Grant.Approvals
+	LevelDecisions       = 8  // supports Grant.Decisions
+	LevelSendOptions     = 9  // supports Grant.SendOptions
+	LevelWork            = 10 // supports ScopeWork; no command or snapshot needs it
 )
 
 // Level returns the feature level required to apply the command. Every release supports level 0.

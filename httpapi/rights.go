@@ -47,6 +47,7 @@ func (a Authorize) Check(r *http.Request, right Right, cluster string) error {
 type Caller struct {
 	Node     string    // id of the client node, from its certificate
 	Site     string    // the name that the token was issued for
+	WorkerOf string    // the invitation's name, if workers share the token; Site is then the worker's name
 	Token    string    // id of the token
 	Expires  time.Time // of the token
 	Clusters []string  // the clusters that the token's scopes name

@@ -49,6 +49,7 @@ type SiteRecord struct {
 
 	Token         string    `json:"token,omitempty"`      // id of the token
 	TokenName     string    `json:"token_name,omitempty"` // the name that the token was issued for
+	WorkerOf      string    `json:"worker_of,omitempty"`  // as in [Site]; a removed worker keeps it
 	TokenExpires  time.Time `json:"token_expires,omitzero"`
 	TokenRevision uint64    `json:"token_revision,omitempty"` // of the rights in the token
 	TokenKey      string    `json:"token_key,omitempty"`      // id of the network key that signed the token

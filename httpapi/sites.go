@@ -30,6 +30,8 @@ type Site struct {
 	Verified bool   `json:"verified,omitempty"`
 	Version  string `json:"version,omitempty"` // empty if the site has sent no report
 	Windows  bool   `json:"windows,omitempty"` // the site has reported that it runs Windows
+	// WorkerOf is the name of the invitation if the site is a worker of the command work. Such a site may vanish.
+	WorkerOf string `json:"worker_of,omitempty"`
 
 	FirstSeen   time.Time `json:"first_seen,omitzero"` // the first contact of this machine; omitted if it is unknown
 	LastContact time.Time `json:"last_contact"`

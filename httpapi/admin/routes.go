@@ -70,7 +70,7 @@ var api = []Route{
 	{"GET /v1/clusters/{name}/collectors/{id}", httpapi.RightRead, 0},
 	{"PUT /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
 	{"DELETE /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
-	{"POST /v1/clusters/{name}/collectors/{id}/drain?undo", httpapi.RightOperate, consensus | forPage},
+	{"POST /v1/clusters/{name}/collectors/{id}/drain?undo", httpapi.RightCollect, consensus | forPage},
 	{"GET /v1/clusters/{name}/inheritance", httpapi.RightCollect, consensus},
 
 	{"POST /v1/certificate", httpapi.RightFollow, 0},

@@ -59,7 +59,7 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 	if err != nil {
 		return fmt.Errorf("%w: %w", httpapi.ErrNoToken, err)
 	}
-	from.caller = cmp.Or(token.Holder, "token "+token.ID)
+	from.caller = cmp.Or(token.NameOf(who.Client), "token "+token.ID)
 	isFromSite := isSiteRequest(token, right)
 	open := openRequest{token: token.ID, isFromSite: isFromSite}
 	// A poll of the table also tests for this right, and must not count as a forbidden upload.

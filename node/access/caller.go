@@ -17,7 +17,11 @@ func (c *Control) Identify(r *http.Request) httpapi.Caller {
 		return httpapi.Caller{}
 	}
 	token := peerOf(r.Context()).token
-	caller := httpapi.Caller{Node: c.guard.PeerOf(r.TLS).Client, Site: token.Holder, Token: token.ID, Expires: token.Expires, Revision: token.Revision}
+	node := c.guard.PeerOf(r.TLS).Client
+	caller := httpapi.Caller{Node: node, Site: token.NameOf(node), Token: token.ID, Expires: token.Expires, Revision: token.Revision}
+	if token.IsForWorkers() {
+		caller.WorkerOf = token.Holder
+	}
 	if token.ID != "" {
 		caller.Key = token.Key.String()
 	}
@@ -56,5 +60,5 @@ func (c *Control) Sender(r *http.Request) spool.Sender {
 	case token.ID == "":
 		token, _ = keyring.Granted(r.TLS, time.Time{}) // Authorize has checked the expiry
 	}
-	return spool.Sender{Proof: spool.ProofToken, Token: token.ID, Name: token.Holder, Node: who.Client}
+	return spool.Sender{Proof: spool.ProofToken, Token: token.ID, Name: token.NameOf(who.Client), Node: who.Client}
 }

@@ -112,7 +112,7 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 		Token: token.Text, NetworkID: in.Network.ID(), Options: req.Options,
 	}
 	raw, _ := json.Marshal(inv) // strings always encode
-	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(inv.Options), raw), token.ID
+	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(scopes, inv.Options), raw), token.ID
 	return out, nil
 }
 

@@ -39,7 +39,7 @@ func (in Invitations) inviteReplacement(r *admin.Request, req httpapi.Invitation
 		Options: done.Request.Options, Subdirectories: done.Request.Subdirectories,
 	}
 	raw, _ := json.Marshal(inv) // strings always encode
-	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(inv.Options), raw), done.Token.ID
+	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(done.Request.Scopes, inv.Options), raw), done.Token.ID
 	return out, nil
 }
 

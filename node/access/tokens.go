@@ -80,7 +80,7 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	}
 	now := time.Now().UTC().Truncate(time.Second) // tokens have a precision of one second
 	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid.Truncate(time.Second)), Holder: req.Site}
-	if t.static {
+	if t.static && !token.IsForWorkers() {
 		text := ring.Sign(&token, peerOf(ctx).key)
 		return httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: caller, Text: text}, nil
 	}
@@ -103,6 +103,11 @@ func checkCallerKey(ctx context.Context, ring *keyring.Ring) error {
 func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.Token, req httpapi.TokenRequest) (httpapi.Token, error) {
 	if err := rs.CheckSendOptionLevel(req.SendOptions); err != nil {
 		return httpapi.Token{}, err
+	}
+	if token.IsForWorkers() {
+		if err := rs.member.CheckLevel(fsm.LevelWork); err != nil {
+			return httpapi.Token{}, fmt.Errorf("an invitation for workers: %w", err)
+		}
 	}
 	hasGrant := req.Site != "" && rs.CheckGrantLevel() == nil
 	if hasGrant {
@@ -146,7 +151,7 @@ func checkRequest(req httpapi.TokenRequest) (time.Duration, error) {
 	if len(req.Scopes) == 0 || len(req.Scopes) > MaxScopes {
 		return 0, fmt.Errorf("%w: a token has 1 to %d scopes: read, admin, send:CLUSTER or collect:CLUSTER; '*' is every cluster", httpapi.ErrInvalid, MaxScopes)
 	}
-	return valid, cmp.Or(checkSite(req), checkSiteOptions(req), checkSendOptions(req))
+	return valid, cmp.Or(checkSite(req), checkWork(req), checkSiteOptions(req), checkSendOptions(req))
 }
 
 // commonKey returns the newest network key that all members have. During a rotation, members that
@@ -162,9 +167,9 @@ func commonKey(ring *keyring.Ring, members []httpapi.Member) keyring.KeyID {
 	return keyring.KeyID{} // selects the newest network key
 }
 
-// checkScope validates a scope: read, admin, or send: or collect: followed by a cluster name or *.
+// checkScope validates a scope: read, admin, work, or send: or collect: followed by a cluster name or *.
 func checkScope(scope string) error {
-	if scope == keyring.ScopeRead || scope == keyring.ScopeAdmin {
+	if scope == keyring.ScopeRead || scope == keyring.ScopeAdmin || scope == fsm.ScopeWork {
 		return nil
 	}
 	for _, kind := range []string{keyring.ScopeSend, keyring.ScopeCollect} {

@@ -89,9 +89,12 @@ func CheckOptionChange(on, off fsm.InboxOptions) error {
 	return cmp.Or(CheckInboxOptions(on), CheckTurnedOff(on, off))
 }
 
-// InvitationVersion returns the format of an invitation with the given options. Release 0.4.0 ignores
+// InvitationVersion returns the format of an invitation with the given scopes and options. Release 0.4.0 ignores
 // options. Without processed, its inbox would silently lack a protection that the operator relies on.
-func InvitationVersion(options fsm.InboxOptions) string {
+func InvitationVersion(scopes []string, options fsm.InboxOptions) string {
+	if slices.Contains(scopes, fsm.ScopeWork) {
+		return keyring.InvitationVersionWork
+	}
 	for _, names := range options {
 		if RetainOption(names) != "" {
 			return keyring.InvitationVersionStrict

@@ -114,7 +114,7 @@ const credentialsLifetime = 30 * 24 * time.Hour
 // later than the token. They are valid from 1970, because a peer's clock may be weeks behind.
 // The token's network key signs the certificate, so that a forged token gains nothing that outlasts its network key.
 //
-// The certificate lists the token's holder and send scopes (see Granted) and its collect scopes (see
+// The certificate lists the node's name and the token's send scopes (see Granted) and its collect scopes (see
 // CheckCollector). The client node presents it to other nodes instead of the token, which they
 // could reuse. A certificate from a member of version 0.4.0 or earlier names no holder.
 func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error) {
@@ -136,7 +136,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 		}
 	}
 	c := Credentials{Certificate: r.upTo(t.Key).sign(leaf{
-		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}, Locality: strings.Fields(t.Holder)},
+		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}, Locality: strings.Fields(t.NameOf(clientID(public)))},
 		names:   []string{clientID(public) + clientName}, from: validFrom, until: until,
 	}, key)}
 	for _, m := range r.keys {

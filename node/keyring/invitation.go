@@ -14,6 +14,9 @@ const (
 	// InvitationVersionStrict has the same fields. It marks an invitation that release 0.4.0 must reject,
 	// because that release would ignore a field that protects files.
 	InvitationVersionStrict = "2"
+	// InvitationVersionWork has the same fields. It marks an invitation for workers, which releases up to 0.10.0 must
+	// reject, because they would join with it as a lasting site.
+	InvitationVersionWork = "3"
 )
 
 // InvitationText returns the one line that carries an invitation. object is a compact JSON object with at

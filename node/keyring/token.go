@@ -14,6 +14,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -70,6 +71,17 @@ func (t Token) May(scope string) bool {
 	}
 	kind, _, hasCluster := strings.Cut(scope, ":")
 	return hasCluster && slices.Contains(t.Scopes, kind+":*")
+}
+
+// IsForWorkers reports whether any number of workers share the token.
+func (t Token) IsForWorkers() bool { return slices.Contains(t.Scopes, fsm.ScopeWork) }
+
+// NameOf returns the name that the token proves for a client node, or "".
+func (t Token) NameOf(node string) string {
+	if t.IsForWorkers() && node != "" {
+		return fsm.WorkerName(t.Holder, node)
+	}
+	return t.Holder
 }
 
 // payload holds the fields of a token's JWT. CA is the public key of the network's CA, with which the

@@ -25,7 +25,7 @@ import (
 
 // commandLevel is the highest feature level of the replicated commands that this program understands. It
 // is gossiped, so that later releases can detect when all members support a command.
-const commandLevel = fsm.LevelSendOptions
+const commandLevel = fsm.LevelWork
 
 // announceTimeout bounds how long gossip may take to announce that the node is stopping.
 const announceTimeout = 2 * time.Second
@@ -176,6 +176,7 @@ func (m *Member) start(ctx context.Context, contested *contenders) {
 		m.removalLoop,         // finds the removed members that this node still lists
 		m.advertise.loop,      // watches the advertised address
 		m.sites.Loop,          // saves and shares the sites
+		m.expiryLoop,          // removes the workers that have vanished
 		m.legacy.offers.loop,  // watches the ports offered to legacy collectors
 	} {
 		m.wg.Go(func() { loop(ctx) })

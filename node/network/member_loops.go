@@ -181,6 +181,9 @@ func (m *Member) followLoop(ctx context.Context) {
 	}
 }
 
+// expiryLoop removes the workers of `work` that have vanished, while this member is the leader.
+func (m *Member) expiryLoop(ctx context.Context) { m.sites.ExpiryLoop(ctx, m) }
+
 // checkNetwork adopts the network id of the first server that responds, and rejects any other id. A node
 // outside raft cannot learn the id from the log.
 func (m *Member) checkNetwork(networkID string) error {

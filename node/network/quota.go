@@ -14,7 +14,7 @@ const (
 	// maxSiteCollectors limits the collectors of a client node with a token. It also limits the collectors
 	// of all nodes that share a token that names a site.
 	maxSiteCollectors = 256
-	// maxTokenCollectors limits the collectors of a token that names no site. A whole fleet may share it.
+	// maxTokenCollectors limits the collectors of a token that names no site, or is for workers. A whole fleet may share it.
 	maxTokenCollectors = 20_000
 )
 
@@ -41,12 +41,14 @@ func (q *quota) admit(state *fsm.FSM, put fsm.CollectorPut, site string) (done f
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	ofNode, ofToken := q.countLocked(state.View().Table, put)
+	grant, _ := state.View().Table.Grant(put.Token)
+	isForOneSite := put.Token != "" && site != "" && !grant.IsForWorkers()
 	remedy := message.Format("remove unused collectors with %s", message.RunOnMember("collectors rm"))
 	switch {
 	case isClient && ofNode >= maxSiteCollectors:
 		return nil, message.Errorf("%w: this node has reached the limit of %d collectors for a client node; %s, or move some to another site",
 			httpapi.ErrForbidden, maxSiteCollectors, remedy)
-	case put.Token != "" && site != "" && ofToken >= maxSiteCollectors:
+	case isForOneSite && ofToken >= maxSiteCollectors:
 		return nil, message.Errorf("%w: token %s of site %s has reached the limit of %d collectors; %s, or give each machine its own invitation",
 			httpapi.ErrForbidden, put.Token, site, maxSiteCollectors, remedy)
 	case put.Token != "" && ofToken >= maxTokenCollectors:

@@ -244,9 +244,12 @@ func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) e
 	return m.tables.respondChanged(w, r, "collector removed", r.PathValue("id"))
 }
 
-// serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain.
+// serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain. A site may drain its own.
 func (m *Member) serveDrain(w http.ResponseWriter, r *admin.Request, undo bool) error {
 	cluster, id := r.PathValue("name"), r.PathValue("id")
+	if err := m.checkCurrentOwner(r, cluster, id); err != nil {
+		return err
+	}
 	state, action := fsm.StateDraining, "collector draining"
 	if undo {
 		state, action = fsm.StateActive, "collector no longer draining"

@@ -10,9 +10,10 @@ import (
 
 // This file applies the setting silent_after to the lateness of files and to the metrics of sites.
 
-// AllowsSilence reports whether a site is silent, and silent_after still allows that.
+// AllowsSilence reports whether a site is silent, and silent_after still allows that. A worker may always vanish.
 func (r *Reporter) AllowsSilence(site httpapi.Site) bool {
-	return site.Silent && mayBeOff(site, r.cfg.State.Config().AllowedSilence(), time.Now())
+	hasVanished := site.WorkerOf != "" && site.Condition().OK()
+	return site.Silent && (hasVanished || mayBeOff(site, r.cfg.State.Config().AllowedSilence(), time.Now()))
 }
 
 func mayBeOff(site httpapi.Site, allowed time.Duration, now time.Time) bool {

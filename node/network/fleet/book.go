@@ -29,6 +29,8 @@ const (
 	// tombstoneLifetime is how long a removal is remembered. A member that was down for longer brings
 	// the site back into the list.
 	tombstoneLifetime = 90 * 24 * time.Hour
+	// workerTombstoneLifetime is short, because workers come and go by the thousand. The leader removes a worker again.
+	workerTombstoneLifetime = 2 * time.Minute
 )
 
 // Book is a member's record of the sites. Safe for concurrent use.
@@ -96,6 +98,7 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	e.Server = b.server
 	e.Token = c.Caller.Token
 	e.TokenName = c.Caller.Site
+	e.WorkerOf = c.Caller.WorkerOf
 	e.TokenExpires = c.Caller.Expires
 	b.bindLocked(e)
 	if e.TokenRevision != c.Caller.Revision || e.TokenKey != c.Caller.Key || (e.TokenRights == nil) != (c.Caller.Rights == nil) {
@@ -172,7 +175,15 @@ func (b *Book) Remove(node string) {
 	defer b.mu.Unlock()
 	if e := b.entries[node]; e != nil && !e.Removed {
 		b.touchLocked(node)
-		e.SiteRecord = httpapi.SiteRecord{NodeID: node, Contact: e.Contact, Removed: true, RemovedName: e.TokenName, Claim: e.Claim, TokenClaim: e.TokenClaim}
+		e.SiteRecord = httpapi.SiteRecord{
+			NodeID:      node,
+			Contact:     e.Contact,
+			Removed:     true,
+			RemovedName: e.TokenName,
+			WorkerOf:    e.WorkerOf,
+			Claim:       e.Claim,
+			TokenClaim:  e.TokenClaim,
+		}
 		b.updateNameRequestsLocked(e)
 		await.Signal(b.urgent)
 	}
@@ -199,6 +210,13 @@ func (b *Book) isSilentLocked(e *entry, now time.Time) bool {
 	limit := missedContacts*time.Duration(e.EveryMS)*time.Millisecond + b.slack
 	isOverdue := b.epoch != "" && min(now.Sub(e.heard), now.Sub(b.epochBegan)) > limit
 	return !e.Removed && (e.Silent || isOverdue || e.hasEnded())
+}
+
+func (e entry) tombstoneLifetime() time.Duration {
+	if e.WorkerOf != "" {
+		return workerTombstoneLifetime
+	}
+	return tombstoneLifetime
 }
 
 // hasEnded reports whether a short-lived site has said in its last report that it ends with undelivered files.
@@ -270,11 +288,8 @@ func (b *Book) since(serial uint64) (records []httpapi.SiteRecord, current uint6
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	for id, e := range b.entries {
-		if e.Removed && now.Sub(e.heard) > tombstoneLifetime {
-			delete(b.entries, id)
-			continue
-		}
+	b.dropTombstonesLocked(now)
+	for _, e := range b.entries {
 		if e.changedAt <= serial {
 			continue
 		}
@@ -295,7 +310,7 @@ func (b *Book) since(serial uint64) (records []httpapi.SiteRecord, current uint6
 // hasRoomLocked reports whether the book may record a site that it does not list with the caller's token.
 func (b *Book) hasRoomLocked(node string, caller httpapi.Caller) bool {
 	room := b.entries[node] != nil || len(b.entries) < maxSites || b.forgetRemovalLocked()
-	if room && caller.Site != "" {
+	if room && caller.Site != "" && caller.WorkerOf == "" {
 		sameToken := 0
 		for _, e := range b.entries {
 			if e.Token == caller.Token {

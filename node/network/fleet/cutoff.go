@@ -32,7 +32,7 @@ type cutOff struct {
 func findCutOff(entries []entry, around Surroundings, now time.Time) cutOff {
 	admitted := matching(entries, func(e entry) bool {
 		hasValidToken := !around.Table.IsRevoked(e.Token) && (e.TokenExpires.IsZero() || now.Before(e.usableUntil(now)))
-		return e.Server != "" && hasValidToken && !e.hasEnded()
+		return e.Server != "" && hasValidToken && !e.hasEnded() && e.WorkerOf == ""
 	})
 	slices.SortFunc(admitted, func(a, b entry) int { return a.Contact.Compare(b.Contact) })
 	if c := byRemovedKey(admitted, around); len(c.sites) > 0 { // the cause is certain, even before a site is silent

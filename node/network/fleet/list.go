@@ -54,6 +54,9 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 		sites[i].Rights = e.rights(around)
 		sites[i].Redundancy = e.redundancy(around)
 		dropLostWork(&sites[i], around.Table, now)
+		if e.WorkerOf != "" { // workers share their token
+			continue
+		}
 		if e.TokenName != "" {
 			machines[e.Token] = append(machines[e.Token], i)
 		}
@@ -120,10 +123,20 @@ func withReceivers(entries []entry, around Surroundings, now time.Time) []entry 
 	}
 	for node, r := range missing {
 		grant, _ := around.Table.Grant(r.Token)
-		entries = append(entries, entry{heard: now, SiteRecord: httpapi.SiteRecord{
-			NodeID: node, Contact: r.Contact.UTC(), Silent: r.Silent, ClockOffsetS: r.ClockOffsetS,
-			Token: r.Token, TokenName: cmp.Or(byToken[r.Token].TokenName, grant.Site), TokenExpires: byToken[r.Token].TokenExpires,
-		}})
+		record := httpapi.SiteRecord{
+			NodeID:       node,
+			Contact:      r.Contact.UTC(),
+			Silent:       r.Silent,
+			ClockOffsetS: r.ClockOffsetS,
+			Token:        r.Token,
+			TokenName:    cmp.Or(byToken[r.Token].TokenName, grant.Site),
+			TokenExpires: byToken[r.Token].TokenExpires,
+		}
+		if grant.IsForWorkers() {
+			record.TokenName = grant.NameOf(node)
+			record.WorkerOf = grant.Site
+		}
+		entries = append(entries, entry{heard: now, SiteRecord: record})
 	}
 	return entries
 }
@@ -184,6 +197,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 		Silent: e.Silent || !e.Restored.IsZero(), Restored: e.Restored,
 		FirstSeen: e.FirstSeen, Address: e.Address, Server: e.Server, Token: e.Token, ClockOffsetS: e.ClockOffsetS,
 	}
+	s.WorkerOf = e.WorkerOf
 	s.LastSent, s.LastReceived = timeOrNil(e.LastSent), timeOrNil(e.LastReceived)
 	if now.Before(s.LastContact) { // the clock of another member is ahead
 		s.LastContact = e.heard.UTC()
@@ -238,6 +252,9 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 			message.Format("start the site again if its outbox still exists; otherwise the files are lost, so produce them again and run %s", removeCommand(s.Name)))
 		ended.Since = s.LastContact
 		return ended
+	}
+	if isVanishing(s, around.Table) { // its last report is obsolete, and the senders report the jobs that wait
+		return spool.Condition{}
 	}
 	var token, silence, reported spool.Condition
 	if s.Revoked {

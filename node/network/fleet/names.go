@@ -17,10 +17,17 @@ import (
 // A name request says since when a site has asked for a name; httpapi.SiteClaim is its wire format.
 // A name from a token beats a name from a configuration. Among tokens, a valid one beats a revoked or expired
 // one. Then the newest request wins, because its node has replaced the others. Among configurations the oldest
-// request wins, so that no site can take over a name.
+// request wins, so that no site can take over a name. For the same reason, workers come last, the oldest first.
 func assignNames(entries []entry, reserved []string, isLockedOut func(entry) bool) []string {
 	slices.SortFunc(entries, func(x, y entry) int {
-		switch {
+		switch isWorker := x.WorkerOf != ""; {
+		case isWorker != (y.WorkerOf != ""):
+			if isWorker {
+				return 1
+			}
+			return -1
+		case isWorker:
+			return cmp.Or(x.FirstSeen.Compare(y.FirstSeen), cmp.Compare(x.NodeID, y.NodeID))
 		case x.TokenName != "" && y.TokenName != "" && isLockedOut(x) != isLockedOut(y):
 			if isLockedOut(x) {
 				return 1

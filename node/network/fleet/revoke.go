@@ -36,7 +36,7 @@ func (t *Tracker) Holders(tokens []httpapi.Token) Holders {
 	table, _ := t.cfg.Table()
 	tokenNames := map[string]string{}
 	for _, e := range t.book.listed(time.Now()) {
-		tokenNames[e.Token] = cmp.Or(e.TokenName, tokenNames[e.Token])
+		tokenNames[e.Token] = cmp.Or(e.WorkerOf, e.TokenName, tokenNames[e.Token])
 	}
 	h := newHolders(table, t.List(), tokens, tokenNames)
 	h.isRestored = t.cfg.Identity.Get().NetworkGeneration > 0
@@ -97,6 +97,10 @@ func (h Holders) Select(patterns []string) ([]Holder, error) {
 		}
 		for _, i := range found {
 			holder := holders[i]
+			if byName && holder.isForWorkers() && !strings.EqualFold(holder.Name, pattern) {
+				return nil, httpapi.Problemf(httpapi.ErrConflict, "the worker %s shares its invitation with all workers of %s; to end them all, use the name %[2]s",
+					pattern, holder.Name)
+			}
 			if byName && len(holder.Devices) > 1 && !strings.EqualFold(holder.Name, pattern) { // the caller may expect the other devices to keep working
 				return nil, httpapi.Problemf(httpapi.ErrConflict, "%s is one of %d machines of the site %s, whose tokens can be revoked only together; use the name %[3]s",
 					pattern, len(holder.Devices), holder.Name)
@@ -195,7 +199,7 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 		grant = impliedGrant(holder.Name, current)
 	}
 	// A token that was not made by invite may have further scopes, which an invitation never carries.
-	scopes := slices.DeleteFunc(slices.Clone(grant.Scopes), func(scope string) bool { return !strings.Contains(scope, ":") })
+	scopes := slices.DeleteFunc(slices.Clone(grant.Scopes), func(scope string) bool { return !strings.Contains(scope, ":") && scope != fsm.ScopeWork })
 	req := httpapi.TokenRequest{Site: holder.Name, Scopes: scopes, Subdirectories: grant.Subdirectories || r.Subdirectories}
 	for _, cluster := range r.Send {
 		req.Scopes = append(req.Scopes, "send:"+cluster)
@@ -222,7 +226,7 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 	case grant.HardLimit && left >= time.Minute:
 		req.Valid = left.String()
 	default:
-		req.Valid, req.Renew = defaultLifetime.String(), true
+		req.Valid, req.Renew = defaultLifetime.String(), !grant.IsForWorkers()
 	}
 	return req, nil
 }
@@ -261,6 +265,11 @@ func (h Holder) currentToken() httpapi.Token {
 		return httpapi.Token{}
 	}
 	return slices.MinFunc(h.Tokens, func(x, y httpapi.Token) int { return cmp.Compare(rank(x), rank(y)) })
+}
+
+// isForWorkers reports whether the holder's devices are workers.
+func (h Holder) isForWorkers() bool {
+	return slices.ContainsFunc(h.Devices, func(s httpapi.Site) bool { return s.WorkerOf != "" })
 }
 
 // isGone reports whether a site was revoked and removed. Only its exact name still selects it.

@@ -142,6 +142,9 @@ func (c rightsChange) namedParts() []string {
 // apply returns the changed grant with the old revision, or why the change does not fit the site. byName is
 // false if only a pattern has selected the site.
 func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
+	if g.IsForWorkers() {
+		return g, message.Errorf("its workers start from the text of their invitation; create another with %s", message.Run("invite").With("--work").Mention())
+	}
 	g.Scopes = edited(g.Scopes, c.add, c.remove)
 	if len(g.Scopes) == 0 {
 		return g, message.Errorf("it would have no right left; to lock it out, run %s", message.Run("sites revoke", message.Site(g.Site)))

@@ -111,8 +111,7 @@ func (a Admin) serveInheritance(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteJSON(w, out)
 }
 
-// remove removes a site by its name or node id. It removes the collectors first, so that a failed removal can
-// be repeated.
+// remove removes a site by its name or node id.
 func (t *Tracker) remove(ctx context.Context, network Collectors, name string, force bool) error {
 	sites := t.List()
 	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == name || strings.EqualFold(s.Name, name) })
@@ -120,11 +119,16 @@ func (t *Tracker) remove(ctx context.Context, network Collectors, name string, f
 		return message.Errorf("%w: the network has no site %.120q; %s lists the sites", httpapi.ErrNotFound, name, message.RunOnMember("sites"))
 	}
 	site := sites[i]
-	table, _ := t.cfg.Table()
 	if !force && !site.Silent && !site.Revoked {
 		return message.Errorf("%w: site %s was in contact %v ago and would return; first run %s, or add --force if you have stopped it",
 			httpapi.ErrConflict, site.Name, time.Since(site.LastContact).Round(time.Second), message.RunOnMember("sites revoke", message.Site(site.Name)))
 	}
+	return t.removeListed(ctx, network, site)
+}
+
+// removeListed removes the collectors first, so that a failed removal can be repeated.
+func (t *Tracker) removeListed(ctx context.Context, network Collectors, site httpapi.Site) error {
+	table, _ := t.cfg.Table()
 	for _, id := range site.Collectors {
 		c, listed := table.Collector(fsm.CollectorID(id))
 		if !listed || c.Node != site.NodeID || !c.External {

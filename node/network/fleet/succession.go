@@ -40,7 +40,10 @@ func (t *Tracker) Inherits(table fsm.Table, c fsm.Collector, heir Heir) bool {
 // still has a valid token never loses a collector, so a copy of an invitation cannot divert a site's files.
 func (h Heir) succeeds(table fsm.Table, c fsm.Collector, owner httpapi.SiteRecord) bool {
 	name, _ := requestedName(owner)
+	grant, _ := table.Grant(h.Token)
 	switch {
+	case grant.IsForWorkers(): // with effort, a worker could choose a key pair that gives it the name of a site
+		return false
 	case !c.External || h.Site == "" || !strings.EqualFold(name, h.Site):
 		return false
 	case h.Token == "" || h.Token == owner.Token || table.IsRevoked(h.Token):
@@ -59,7 +62,7 @@ func (b *Book) ownerOf(table fsm.Table, c fsm.Collector) httpapi.SiteRecord {
 		return httpapi.SiteRecord{Token: e.Token, TokenName: e.TokenName, TokenExpires: e.TokenExpires, Report: e.Report}
 	}
 	grant, _ := table.Grant(c.Token)
-	return httpapi.SiteRecord{Token: c.Token, TokenName: grant.Site}
+	return httpapi.SiteRecord{Token: c.Token, TokenName: grant.NameOf(c.Node)}
 }
 
 // isLockedOut reports whether the token of a site's last contact is revoked or has expired.

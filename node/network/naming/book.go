@@ -148,7 +148,7 @@ func (b *Book) NodesForSites() map[string]string {
 	for _, cluster := range table.Clusters {
 		for _, c := range cluster.Collectors {
 			if grant, found := table.Grant(c.Token); found {
-				names[c.Node] = cmp.Or(names[c.Node], grant.Site)
+				names[c.Node] = cmp.Or(names[c.Node], grant.NameOf(c.Node))
 			}
 		}
 	}

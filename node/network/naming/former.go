@@ -49,7 +49,7 @@ func (f formerCollectors) update(previous, table fsm.Table, listNames func() map
 	return f.Change(func(all map[string]FormerCollector) {
 		for _, c := range gone {
 			grant, _ := previous.Grant(c.Token)
-			if name := cmp.Or(names[c.Node], grant.Site); name != "" && name != c.Node {
+			if name := cmp.Or(names[c.Node], grant.NameOf(c.Node)); name != "" && name != c.Node {
 				all[string(c.ID)] = FormerCollector{Cluster: string(c.Cluster), NodeName: name, Token: c.Token, LeftMS: now}
 			}
 		}

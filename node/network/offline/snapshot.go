@@ -85,7 +85,7 @@ func collectorNames(view fsm.View) httpapi.CollectorNames {
 	for _, cluster := range view.Table.Clusters {
 		for _, c := range cluster.Collectors {
 			if grant, found := view.Table.Grant(c.Token); found {
-				nodes[c.Node] = grant.Site
+				nodes[c.Node] = grant.NameOf(c.Node)
 			}
 		}
 	}

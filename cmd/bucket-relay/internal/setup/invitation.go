@@ -66,6 +66,7 @@ type Invitation struct {
 }
 
 var (
+	knownVersions = []string{keyring.InvitationVersion, keyring.InvitationVersionStrict, keyring.InvitationVersionWork}
 	// header matches the start of an invitation, and captures its version.
 	header = regexp.MustCompile(Prefix + `(\d+):`)
 	// payload matches the base64url after the header.
@@ -113,7 +114,7 @@ func parseCompact(text string) (Invitation, error) {
 		return Invitation{}, ErrNoInvitation
 	case len(found) > 1:
 		return Invitation{}, ErrSeveral
-	case !slices.Contains([]string{keyring.InvitationVersion, keyring.InvitationVersionStrict}, text[found[0][2]:found[0][3]]):
+	case !slices.Contains(knownVersions, text[found[0][2]:found[0][3]]):
 		return Invitation{}, ErrVersion
 	}
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(payload.FindString(text[found[0][1]:]))
@@ -143,11 +144,14 @@ func parseCompact(text string) (Invitation, error) {
 // Text returns the invitation as one line.
 func (inv Invitation) Text() string {
 	raw, _ := json.Marshal(inv) // strings always encode
-	return keyring.InvitationText(config.InvitationVersion(inv.AllOptions()), raw)
+	return keyring.InvitationText(config.InvitationVersion(inv.rights().Scopes, inv.AllOptions()), raw)
 }
 
 // IsMember reports whether the invitation is for a member rather than a site.
 func (inv Invitation) IsMember() bool { return inv.Keys != "" }
+
+// IsForWorkers reports whether the invitation is for the command work.
+func (inv Invitation) IsForWorkers() bool { return inv.rights().IsForWorkers() }
 
 // AllOptions returns the options of the inboxes, including those in a site's token.
 func (inv Invitation) AllOptions() fsm.InboxOptions {

@@ -1,0 +1,106 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network/consensus"
+	"github.com/bucket-relay/bucket-relay/spool/await"
+)
+
+// This file removes the workers of the command work that have vanished. A worker that returns registers again.
+
+const (
+	// expiryFactor times failover_after is how long a silent worker stays listed. Its jobs have moved long before.
+	expiryFactor = 10
+	// expiryInterval is the time between two searches for vanished workers.
+	expiryInterval = 2 * time.Second
+)
+
+// isVanishing reports whether a site is a worker that the leader will remove, unless it returns.
+func isVanishing(s httpapi.Site, table fsm.Table) bool {
+	_, expires := expiryOf(s, table)
+	return expires
+}
+
+// expiryOf returns when the leader removes a site. A silent worker stays if its jobs must wait for it.
+func expiryOf(s httpapi.Site, table fsm.Table) (at time.Time, expires bool) {
+	switch {
+	case s.WorkerOf == "":
+		return at, false
+	case s.IsLockedOut():
+		return at, true
+	case !s.Silent:
+		return at, false
+	}
+	failoverAfter := fsm.DefaultFailoverAfter
+	for _, id := range s.Collectors {
+		c, _ := table.Collector(fsm.CollectorID(id))
+		failoverAfter = cmp.Or(table.Clusters[c.Cluster].FailoverAfter, failoverAfter)
+	}
+	return s.SilentSince().Add(expiryFactor * failoverAfter), failoverAfter != fsm.FailoverNever
+}
+
+// ExpiryLoop removes the vanished workers while this member is the leader, until ctx ends.
+func (t *Tracker) ExpiryLoop(ctx context.Context, network Collectors) {
+	for ctx.Err() == nil {
+		table, changed := t.cfg.Table()
+		if !slices.ContainsFunc(table.Grants, fsm.Grant.IsForWorkers) && !t.book.hasWorkers() {
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			}
+			continue
+		}
+		t.book.dropTombstones()
+		if t.cfg.Raft.Status().Role == consensus.RoleLeader {
+			t.removeExpired(ctx, network, table)
+		}
+		await.Sleep(ctx, expiryInterval)
+	}
+}
+
+func (t *Tracker) removeExpired(ctx context.Context, network Collectors, table fsm.Table) {
+	for _, s := range t.List() {
+		if at, expires := expiryOf(s, table); !expires || time.Now().Before(at) {
+			continue
+		}
+		if err := t.removeListed(ctx, network, s); err != nil {
+			t.cfg.Logger.Debug("cannot remove a vanished worker yet", "site", s.Name, "err", err)
+			return
+		}
+		t.cfg.Logger.Info("worker removed", "site", s.Name, "last_contact", s.LastContact, "locked_out", s.IsLockedOut())
+	}
+}
+
+// hasWorkers reports whether the book has a record of a worker, even a removed one.
+func (b *Book) hasWorkers() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, e := range b.entries {
+		if e.WorkerOf != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// dropTombstones forgets the removals that are old enough.
+func (b *Book) dropTombstones() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.dropTombstonesLocked(time.Now())
+}
+
+func (b *Book) dropTombstonesLocked(now time.Time) {
+	for id, e := range b.entries {
+		if e.Removed && now.Sub(e.heard) > e.tombstoneLifetime() {
+			delete(b.entries, id)
+			await.Signal(b.urgent)
+		}
+	}
+}
