@@ -143,9 +143,10 @@ func (r *runner) attempt(in *input) Result {
 	}
 	mayHaveProcesses := v != verdictDone && end.ran
 	hasEnded := !mayHaveProcesses || r.endProcesses(in.dir, in.try, workName(in.path))
-	r.closeOutput(in) // on a full disk, settle needs the space
-	if !hasEnded {
-		res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
+	r.closeOutput(in)                                                              // on a full disk, settle needs the space
+	mayBePublished := v != verdictDone && in.output != nil && in.output.isComplete // see results.revoke
+	if !hasEnded || mayBePublished {
+		res.Outcome = PutBack // the file stays in try/, where the next start waits for the process or finds the output's input
 		return res
 	}
 	settled = r.settle(in, v, end, log, &res)

@@ -92,7 +92,9 @@ func (r *results) link() error { return nil }
 func (r *results) revoke() error {
 	names := r.output.names
 	renameBack := func() error {
-		if err := ignoreMissing(r.stage().Rename(names.whole, r.stage(), names.part)); err != nil {
+		err := r.stage().Rename(names.whole, r.stage(), names.part)
+		wasNeverRenamed := errors.Is(err, fs.ErrNotExist) || disk.IsRejectedName(err)
+		if err != nil && !wasNeverRenamed {
 			return err
 		}
 		return r.stage().Sync()
