@@ -85,9 +85,10 @@
 //	<outbox>/.each/<uuid>/        the staging directory; <uuid> is the ID of the journal
 //	  <n>.<name>.part             the output of the n-th attempt so far
 //	  <n>.<name>.whole            the complete, durable output; the input is done
-//	  <n>.<hash>.results/         like .part, for results; the command writes here
+//	  <n>.<hash>.results/         the directory in which the command writes results
+//	  <n>.<hash>.collected/       like .part: the results that step 4 has moved out of that directory
 //	  <n>.<name>.files/           like .whole: the results that are not published yet
-//	  <time>.kept/                incomplete results whose input is gone, so that they may be the only copy
+//	  <time>.kept/                incomplete results that cannot be removed, or that may hold their missing input
 //	  <tracking id>.sent          the output link: a hard link to a followed output, until the output has left;
 //	                              the runner of another inbox may then replace it with an empty file
 //	  <tracking id>.more/<inode>  the links to all results but the one that has the output link

@@ -164,7 +164,7 @@ func (s *foreignStage) cleanDir(name string) error {
 	switch _, suffix := cutSuffix(name); {
 	case suffix == resultsWholeSuffix && age >= sidecar.StuckAfter:
 		s.abandoned++
-	case suffix == resultsPartSuffix && age >= foreignExpiry:
+	case (suffix == jobSuffix || suffix == resultsPartSuffix) && age >= foreignExpiry:
 		return removeTree(s.dir, name)
 	case suffix == furtherSuffix && s.hasWitness && age >= s.grace:
 		return removeFurtherLinks(s.dir, name)

@@ -17,6 +17,9 @@ const furtherSuffix = ".more" // follows the input's tracking id in the name of 
 
 func furtherName(id spool.TrackingID) string { return string(id) + furtherSuffix }
 
+// inodeName returns the name of a result's link in the directory of further links.
+func inodeName(st disk.Stat) string { return strconv.FormatUint(st.Ino, 10) }
+
 // furtherLinks creates the links of all results but the first.
 type furtherLinks struct {
 	stage disk.Dir
@@ -35,7 +38,7 @@ func (l *furtherLinks) add(id spool.TrackingID, dir disk.Dir, name string) (err 
 	if err != nil {
 		return err
 	}
-	linkName := strconv.FormatUint(st.Ino, 10)
+	linkName := inodeName(st)
 	if err := disk.RemoveIfExists(l.dir, linkName); err != nil { // a copy of the outbox has other inode numbers
 		return err
 	}
@@ -90,6 +93,39 @@ func removeLeftLinks(stage disk.Dir, id spool.TrackingID) error {
 		return err
 	}
 	return removeIfLastName(stage, linkName(id))
+}
+
+// unlinkResults durably removes the links to the results in a directory that will never be published. Their counts would
+// never drop, so a later publication of the same input would never seem to have left.
+func unlinkResults(stage disk.Dir, name string) error {
+	tree := disk.NewTree(stage)
+	unlink := func(dir disk.Dir, name, _ string) error {
+		st, err := dir.Stat(name)
+		if err != nil {
+			return err
+		}
+		if !st.Mode.IsRegular() || st.Links == 1 {
+			return nil
+		}
+		tag, err := readTag(dir, name)
+		if err != nil && !errors.Is(err, fs.ErrPermission) { // the runner has tagged each result that it has linked
+			return err
+		}
+		id := spool.TrackingIDOf(tag)
+		if id == "" {
+			return nil
+		}
+		if disk.IsSameInode(dir, name, stage, linkName(id)) {
+			return stage.Remove(linkName(id))
+		}
+		link := furtherName(id) + "/" + inodeName(st)
+		tree.MarkUnsynced(link)
+		return disk.RemoveIfExists(tree, link)
+	}
+	if err := walkResults(stage, name, "", resultVisitor{file: unlink}); err != nil {
+		return err
+	}
+	return tree.Sync()
 }
 
 // waitingLink returns the path below the staging directory of a link whose output has not left, or "". It returns

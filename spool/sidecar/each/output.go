@@ -92,7 +92,12 @@ func (r *runner) createOutput(in *input) (*output, error) {
 		witnessMu:      &r.store.witnessMu,
 	}
 	if r.cfg.HasResults {
-		out.content = &results{output: out, limit: r.cfg.seams.maxResults}
+		out.content = &results{
+			output:     out,
+			limit:      r.cfg.seams.maxResults,
+			incomplete: incompleteResults{stage: outbox.Stage, journal: r.store.each, reportError: r.reportError},
+			fullDisk:   &r.store.fullDisk,
+		}
 		out.names = resultsNames(in.try, in.path)
 	} else {
 		out.content = &stream{output: out}
@@ -299,11 +304,11 @@ func (r *runner) closeOutput(in *input) {
 		return
 	}
 	var err error
-	_, hasResults := out.content.(*results)
+	results, hasResults := out.content.(*results)
 	switch {
 	case out.isComplete:
 	case hasResults && errors.Is(in.checkInput(), fs.ErrNotExist) && in.trackingID() == "":
-		err = r.store.keepResults(out.outbox.Stage, out.names.part, r.reportError)
+		err = results.keep()
 	default:
 		err = out.content.discard()
 	}

@@ -80,7 +80,7 @@ func (c outputRecovery) recoverOutbox(path string) (err error) {
 			return err
 		}
 	}
-	if err := outbox.Stage.Sync(); err != nil { // results must return neither without their input nor without their path
+	if err := outbox.Stage.Sync(); err != nil { // if removed results returned without their input, they would be kept
 		return err
 	}
 	for _, name := range staged.pathFiles {
@@ -103,7 +103,7 @@ func removeParts(stage disk.Dir) (remaining stagedEntries, err error) {
 		switch stem, suffix := cutSuffix(e.Name); suffix {
 		case partSuffix:
 			return stage.Remove(e.Name)
-		case resultsPartSuffix:
+		case jobSuffix, resultsPartSuffix:
 			remaining.partResults = append(remaining.partResults, e.Name)
 		case wholeSuffix, resultsWholeSuffix:
 			remaining.wholes = append(remaining.wholes, e.Name)
@@ -119,7 +119,8 @@ func removeParts(stage disk.Dir) (remaining stagedEntries, err error) {
 
 // clearResults removes the incomplete results of an interrupted attempt, or keeps them if their input is gone.
 func (c outputRecovery) clearResults(stage disk.Dir, name string) error {
-	number, work, _ := strings.Cut(strings.TrimSuffix(name, resultsPartSuffix), ".")
+	stem, _ := cutSuffix(name)
+	number, work, _ := strings.Cut(stem, ".")
 	try, err := strconv.Atoi(number)
 	if err != nil || try < 1 || !isWorkName(work) {
 		return nil // this package has not created it
@@ -131,10 +132,11 @@ func (c outputRecovery) clearResults(stage disk.Dir, name string) error {
 	if !c.endProcesses(dir, try, work) { // a process could still write results, or move its input there
 		return fmt.Errorf("a process of an interrupted attempt is still using %s/%s", dir.Path(), work)
 	}
+	incomplete := incompleteResults{stage: stage, journal: c.store.each, reportError: c.reportError}
 	if input, _ := findInput(dir, work); input == "" { // in doubt, the results are kept
-		return c.store.keepResults(stage, name, c.reportError)
+		return incomplete.keep(name)
 	}
-	return removeTree(stage, name)
+	return incomplete.remove(name)
 }
 
 // recoverWhole takes the steps that follow output.complete in runner.publishOutput. The previous runner may have taken

@@ -2,18 +2,15 @@ package each
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // MaxResults is the number of results that one attempt may leave.
@@ -24,26 +21,29 @@ const (
 	sortedResults = 1 << 14
 	// resultsPerSync bounds the directories that the outbox must remember for its next sync.
 	resultsPerSync = 1 << 12
-	// fullDiskBytes is the free space below which a command may have failed to write.
-	fullDiskBytes = 1 << 20
 )
 
-// results is the content of an output that is a directory, in which a command creates files. One rename of the directory
-// completes all of them. No list of the files is kept, because a job may leave any number. results_seal.go has the steps
-// between the command's exit and that rename.
+// results is the content of an output that is a directory, in which a command creates files. One rename of a directory
+// completes all of them. No list of the files is kept, because a job may leave any number. results_collect.go and
+// results_seal.go have the steps between the command's exit and that rename.
 type results struct {
 	output *output
-	limit  int // see MaxResults
 
-	files    int  // counted by inspect
-	isLinked bool // seal has created the first output link
-	unsynced int  // the files and directories that were published since the outbox's last sync
+	// These fields concern incomplete results. Recovery does not set them.
+	limit        int // see MaxResults
+	incomplete   incompleteResults
+	fullDisk     *fullDiskEvents
+	fullDiskMark int64       // from fullDisk, before the command started
+	collected    publication // what inspect has found, under the names that it wants in the outbox
+	isLinked     bool        // seal has created the first output link
+
+	unsynced int // the files and directories that were published since the outbox's last sync
 }
 
 func (r *results) stage() disk.Dir { return r.output.outbox.Stage }
 
 // dirPath returns the absolute path of the directory in which the command writes.
-func (r *results) dirPath() string { return filepath.Join(r.stage().Path(), r.output.names.part) }
+func (r *results) dirPath() string { return filepath.Join(r.stage().Path(), r.output.names.job) }
 
 // baseName returns the input's name without its directories and its last extension.
 func (r *results) baseName() string {
@@ -58,27 +58,26 @@ func (r *results) targetOf(result string) string {
 }
 
 func (r *results) create() error {
-	// An attempt that did not count had the same number, and may have failed to remove its directory.
-	if err := ignoreMissing(removeTree(r.stage(), r.output.names.part)); err != nil {
+	// An attempt that did not count had the same number, and may have failed to remove its directories.
+	if err := r.removeDirs(); err != nil {
 		return err
 	}
-	dir, err := r.stage().Sub(r.output.names.part, true)
+	r.fullDiskMark = r.fullDisk.mark()
+	dir, err := r.stage().Sub(r.output.names.job, true)
 	if err != nil {
 		return err
 	}
 	return dir.Close()
 }
 
-// checkSpace returns an error if the disk is full. The runner does not see the command's writes. After such an error,
-// neither a failure nor a success of the command can be believed.
+// checkSpace returns an error if the disk is full, or if any attempt has found it full since this one began. The runner
+// does not see the command's writes. After such an error, neither a failure nor a success of the command can be believed.
 func (r *results) checkSpace() error {
-	space, err := r.stage().Space()
-	if err != nil {
-		return nil // the next step reports a disk that has failed
+	if isDiskFull(r.stage()) {
+		r.fullDisk.begin()
+		r.fullDisk.end()
 	}
-	lacksBytes := space.FreeBytes < min(fullDiskBytes, space.TotalBytes/100)
-	lacksInodes := space.TotalInodes > 0 && space.FreeInodes == 0
-	if lacksBytes || lacksInodes {
+	if r.fullDisk.hasOccurredSince(r.fullDiskMark) {
 		return &fs.PathError{Op: "write", Path: r.output.outbox.Root.Path(), Err: syscall.ENOSPC}
 	}
 	return nil
@@ -163,41 +162,32 @@ func (r *results) moveEntry(dir disk.Dir, e disk.Entry, result string) error {
 }
 
 func (r *results) discard() error {
-	o := r.output
-	if err := o.whileInUse(func() error { return ignoreMissing(removeTree(r.stage(), o.names.part)) }); err != nil {
+	if isDiskFull(r.stage()) { // the removal hides that from the other attempts
+		r.fullDisk.begin()
+		defer r.fullDisk.end()
+	}
+	if err := r.output.whileInUse(r.removeDirs); err != nil {
 		return err
 	}
 	if r.isLinked {
-		if err := removeLeftLinks(r.stage(), o.followedID); err != nil {
+		if err := removeLeftLinks(r.stage(), r.output.followedID); err != nil {
 			return err
 		}
 	}
 	return r.stage().Sync() // if the results returned without their input, recovery would keep them
 }
 
-// keepResults keeps the incomplete results of an attempt whose input is gone, because the command may have moved the
-// input there. The inbox may be on another disk, so its leftovers only get a file that names the place.
-func (s *store) keepResults(stage disk.Dir, name string, report func(error)) error {
-	file, err := firstFile(stage, name)
-	if err == nil && file == "" {
-		return removeTree(stage, name)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	stamp := time.Now().UTC().Format(leftoversStamp)
-	text := "a command has removed its input, and has not succeeded; its results are not published, and are in " +
-		filepath.Join(stage.Path(), stamp+keptSuffix)
-	if err := stage.Rename(name, stage, stamp+keptSuffix); err != nil {
+func (r *results) removeDirs() error {
+	if err := r.incomplete.remove(r.output.names.job); err != nil {
 		return err
 	}
-	report(errors.New(text))
-	leftovers, err := sidecar.DurableSub(s.each, leftoversDir)
-	if err != nil {
-		return err
-	}
-	writeErr := disk.ReplaceFile(leftovers, stamp+".txt", fmt.Appendln(nil, text), 0o644)
-	return errors.Join(writeErr, leftovers.Close(), stage.Sync())
+	return r.incomplete.remove(r.output.names.part)
+}
+
+// keep replaces discard if the input is gone.
+func (r *results) keep() error {
+	jobErr := r.incomplete.keep(r.output.names.job)
+	return errors.Join(jobErr, r.incomplete.keep(r.output.names.part))
 }
 
 // firstFile returns the path of any non-directory below parent/name, or "".

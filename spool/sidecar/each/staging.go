@@ -22,14 +22,16 @@ const (
 	pathSuffix  = ".path"  // holds an input's path that is too long to be part of the stem
 
 	// A runner of version 0.10.0 or earlier leaves names with these suffixes alone.
-	resultsPartSuffix  = ".results"    // like partSuffix, for a directory of results
+	jobSuffix          = ".results"    // the directory in which a command writes its results
+	resultsPartSuffix  = ".collected"  // like partSuffix, for the results that are collected from there
 	resultsWholeSuffix = ".files"      // like wholeSuffix
 	resultsPathSuffix  = ".files-path" // like pathSuffix
-	keptSuffix         = ".kept"       // incomplete results whose input is gone
+	keptSuffix         = ".kept"       // incomplete results whose input is gone, or that cannot be removed
 )
 
 // stagedNames has the names of one output in the staging directory.
 type stagedNames struct {
+	job   string // while the command writes results; "" for a stream
 	part  string // while it is incomplete
 	whole string // once it is complete
 	path  string // the file that holds the input's path, if that path is too long to be part of the stem
@@ -44,6 +46,7 @@ func streamNames(stem string) stagedNames {
 func resultsNames(try int, inputPath string) stagedNames {
 	stem := stemOf(try, inputPath)
 	return stagedNames{
+		job:   fmt.Sprintf("%d.%s%s", try, workName(inputPath), jobSuffix),
 		part:  fmt.Sprintf("%d.%s%s", try, workName(inputPath), resultsPartSuffix),
 		whole: stem + resultsWholeSuffix,
 		path:  stem + resultsPathSuffix,

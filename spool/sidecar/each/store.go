@@ -59,6 +59,7 @@ type store struct {
 	sent    sentRecords
 
 	outputLog outputLog
+	fullDisk  fullDiskEvents
 	// uploadsOnly is set if no command runs, so that most inputs need no work directory.
 	uploadsOnly bool
 	witnessMu   sync.Mutex // held while the witness in a staging directory is checked or created
