@@ -96,6 +96,9 @@ func (r *runner) finishOutput(in *input, wasInputEmpty bool, res *Result) error 
 	if err != nil {
 		return err
 	}
+	if results, hasResults := out.content.(*results); hasResults && !isEmpty {
+		r.store.logPublication(results.plan(), r.reportError)
+	}
 	keepsEmpty := wasInputEmpty && r.cfg.KeepEmpty
 	switch {
 	case !isEmpty || keepsEmpty:
@@ -110,7 +113,7 @@ func (r *runner) finishOutput(in *input, wasInputEmpty bool, res *Result) error 
 	}
 	res.describeOutput(out)
 	if res.IsDropped || res.Results > 0 {
-		p := out.describe()
+		p := out.describe(out.published)
 		r.store.logPublication(p, r.reportError)
 		r.unsent.add(p)
 	}

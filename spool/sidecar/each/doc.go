@@ -67,7 +67,8 @@
 //	  served                      the [Tally] in the same form; it outlasts the process, until [Retire] removes it
 //	  chain                       its [ChainStatus] in the same form, if that has been non-zero
 //	  unsent                      its [UnsentResults] in the same form
-//	  outputs, outputs.old        a [Publication] for each input with results or without output: a checksum and JSON on a line
+//	  outputs, outputs.old        a [Publication] for each input with results or without output: a checksum and JSON on a line;
+//	                              a plan in the same form precedes that of results
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
 //	  try/<n>/.tag.<hash>         a symbolic link whose target is the path and the tag of a command's tracked input

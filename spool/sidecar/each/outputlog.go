@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -35,6 +36,9 @@ type Publication struct {
 	Names   []string  `json:"names,omitempty"` // the paths in Dir of the first 100 results
 	// LeftOut has up to 100 files and hidden directories in Dir that a plain outbox does not send.
 	LeftOut []string `json:"left_out,omitempty"`
+	// IsPlan marks a line of the log that precedes the commit point, and has the names that the results want. After a
+	// crash, only that line knows the results that were published already. [Publications] omits it.
+	IsPlan bool `json:"plan,omitempty"`
 }
 
 // publication collects what an output has published.
@@ -61,24 +65,49 @@ func (p *publication) add(target, as string) {
 	}
 }
 
-// describe returns what the output has published so far.
-func (o *output) describe() Publication {
+// describe returns the line of the log for files of the output.
+func (o *output) describe(files publication) Publication {
 	p := Publication{
 		Version: outputLogVersion,
 		At:      time.Now().UTC(),
 		Input:   o.inputPath,
 		Dir:     o.outbox.Root.Path(),
-		Files:   o.published.files,
-		Names:   o.published.names,
+		Files:   files.files,
+		Names:   files.names,
 	}
-	if len(o.published.leftOut) > 0 && o.isInNodeOutbox() {
-		p.LeftOut = o.published.leftOut
+	if len(files.leftOut) > 0 && o.isInNodeOutbox() {
+		p.LeftOut = files.leftOut
 	}
 	return p
 }
 
-// outputLog logs publications for `trace`, because the name of an input does not reveal those of its results. No
-// guarantee depends on the log, so it is not synced. It is safe for concurrent use.
+// plan returns the line of the log that announces the collected results.
+func (r *results) plan() Publication {
+	p := r.output.describe(r.collected)
+	p.IsPlan = true
+	return p
+}
+
+// logRecovered logs a publication that recovery has finished. The plan supplies what an earlier runner has published.
+func (s *store) logRecovered(p Publication, report func(error)) {
+	var last Publication
+	findLast := func(logged Publication) {
+		if logged.Input == p.Input {
+			last = logged
+		}
+	}
+	_ = readOutputLog(context.Background(), s.each, findLast) // without the plan, the line only has fewer results
+	if last.IsPlan && last.Files > p.Files {
+		p.Files = last.Files
+		p.Names = slices.SortedFunc(slices.Values(last.Names), spool.CompareNames)
+	}
+	if p.Files > 0 {
+		s.logPublication(p, report)
+	}
+}
+
+// outputLog logs publications for `trace`, because the name of an input does not reveal those of its results. It is
+// synced only for a plan with left-out results, whose report depends on it. It is safe for concurrent use.
 type outputLog struct {
 	hasFailed atomic.Bool
 
@@ -117,6 +146,10 @@ func (l *outputLog) add(journal disk.Dir, p Publication) error {
 	l.size += int64(n)
 	if err != nil {
 		return errors.Join(err, l.closeLocked())
+	}
+	if p.IsPlan && len(p.LeftOut) > 0 {
+		syncErr := l.file.Sync()
+		return errors.Join(syncErr, journal.Sync())
 	}
 	return nil
 }
@@ -164,7 +197,11 @@ func Publications(ctx context.Context, inbox string, visit func(Publication)) er
 	if err != nil {
 		return ignoreMissing(err)
 	}
-	readErr := readOutputLog(ctx, d.each, visit)
+	readErr := readOutputLog(ctx, d.each, func(p Publication) {
+		if !p.IsPlan {
+			visit(p)
+		}
+	})
 	return errors.Join(readErr, d.close())
 }
 

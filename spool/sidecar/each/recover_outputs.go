@@ -160,8 +160,8 @@ func (c outputRecovery) recoverWhole(outbox *sidecar.Outbox, name string, wasOrd
 	if err := out.publish(); err != nil {
 		return err
 	}
-	if suffix == resultsWholeSuffix && out.published.files > 0 {
-		c.store.logPublication(out.describe(), c.reportError)
+	if suffix == resultsWholeSuffix {
+		c.store.logRecovered(out.describe(out.published), c.reportError)
 	}
 	return nil
 }
