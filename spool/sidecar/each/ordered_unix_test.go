@@ -328,6 +328,9 @@ func TestOutputWaitsForTheClock(t *testing.T) {
 			nodetest.MustWrite(t, filepath.Join(out.dirPath(), "result"), "")
 			name += "/result"
 		}
+		if _, err := o.content.inspect(); err != nil {
+			t.Fatal(err)
+		}
 		o.earlierOutputsAt = time.Now().Add(100 * time.Millisecond)
 		if err := o.complete(in); err != nil {
 			t.Fatal(err)
