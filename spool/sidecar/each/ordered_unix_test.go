@@ -313,7 +313,7 @@ func TestOutputWaitsForTheClock(t *testing.T) {
 	t.Parallel()
 	for _, hasResults := range []bool{false, true} {
 		r := &runner{
-			cfg:    Config{Out: disktest.MemDir(t), Ordered: true, HasResults: hasResults, seams: seams{open: disk.Open}},
+			cfg:    Config{Out: disktest.MemDir(t), Ordered: true, HasResults: hasResults, seams: seams{open: disk.Open, maxResults: 1}},
 			store:  &store{id: spool.NewSpoolID()},
 			status: &status{},
 		}
