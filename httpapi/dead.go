@@ -22,6 +22,8 @@ type DeadList struct {
 	// Total counts all matching dead letters. Only the first page has it, because later pages would
 	// have to read everything again.
 	Total int `json:"total,omitempty"`
+	// AtWorkers counts the files of GET /v1/failed, which GET /v1/dead does not list. No filter applies to it.
+	AtWorkers int `json:"at_workers,omitempty"`
 	// Time is when the listing began, by the node's clock. A change that passes it as
 	// [DeadFilter.Before] does not affect later dead letters. Older nodes omit it.
 	//
@@ -48,6 +50,8 @@ type DeadFile struct {
 	Output string `json:"output,omitempty"`
 	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
 	CollectorName string `json:"collector_name,omitempty"`
+	// Note says why a file that has failed at its consumer has no error text.
+	Note string `json:"note,omitempty"`
 }
 
 // DeadFilter selects the dead letters that match all fields that are set. An empty filter selects
@@ -82,7 +86,11 @@ type DeadChanged struct {
 	Failed int      `json:"failed,omitempty"` // number of files that are still dead letters, and of unknown ids
 	// Errors maps each failed id to an error message.
 	Errors map[string]string `json:"errors,omitempty"`
-	// Structures has the structure of the error messages.
+	// AtWorkers counts the files of GET /v1/failed, which a change of dead letters ignores.
+	AtWorkers int `json:"at_workers,omitempty"`
+	// Notes names the collectors that keep dead letters of the changed files, and says what becomes of those.
+	Notes []string `json:"notes,omitempty"`
+	// Structures has the structure of the error messages and the notes.
 	Structures Structures `json:"structures,omitempty"`
 	// Cut reports that IDs and Errors were truncated at 200,000 entries. The numbers in Files and
 	// Failed still count all files.
@@ -122,7 +130,7 @@ func (c *DeadChanged) Render(r Renderer) {
 	for id, sentence := range c.Errors {
 		ids, sentences = append(ids, id), append(sentences, sentence)
 	}
-	c.Structures = c.Structures.Render(r, sentences)
+	c.Structures = c.Structures.Render(r, sentences, c.Notes)
 	for i, id := range ids {
 		c.Errors[id] = sentences[i]
 	}

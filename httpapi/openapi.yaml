@@ -371,6 +371,59 @@ paths:
           description: The problems
           content: { application/json: { schema: { $ref: '#/components/schemas/ProblemList' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/failed:
+    get:
+      operationId: listFailedFiles
+      tags: [node]
+      x-right: read
+      summary: List the node's retained files that have failed at their consumers, oldest first
+      parameters:
+        - { name: spool, in: query, schema: { type: string }, description: Name of the outbox }
+        - { name: collector, in: query, schema: { type: string }, description: Name or id of the collector at which the files have failed }
+        - { name: cluster, in: query, schema: { type: string }, description: Cluster of that collector }
+        - { name: code, in: query, schema: { type: string }, description: Error code of the dead letters }
+        - { name: name, in: query, schema: { type: string }, description: 'A glob pattern for the file name, such as *.json' }
+        - { name: after, in: query, schema: { type: string }, description: The field `next` of the previous page }
+        - { name: before, in: query, schema: { type: string, format: date-time }, description: Only files that became dead letters before this time }
+        - { name: limit, in: query, schema: { type: integer, minimum: 0, maximum: 10000, default: 10000 }, description: 'Maximum number of results. With 0, the files are only counted' }
+        - { $ref: '#/components/parameters/Node' }
+      responses:
+        '200':
+          description: One page of failed files. Pass `next` as `after` to get the next page
+          content: { application/json: { schema: { $ref: '#/components/schemas/DeadList' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/failed/retry:
+    post:
+      operationId: retryFailedFiles
+      tags: [node]
+      x-right: operate
+      summary: Have all failed files that match a filter processed again
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/DeadFilter' } } }
+      responses:
+        '200':
+          description: The files that were requeued or that failed
+          content: { application/json: { schema: { $ref: '#/components/schemas/DeadChanged' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/failed/remove:
+    post:
+      operationId: removeFailedFiles
+      tags: [node]
+      x-right: operate
+      summary: Permanently delete all failed files that match a filter, and their dead letters
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/DeadFilter' } } }
+      responses:
+        '200':
+          description: The files that were deleted or that failed
+          content: { application/json: { schema: { $ref: '#/components/schemas/DeadChanged' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/queues:
     get:
       operationId: listQueues
@@ -1658,7 +1711,9 @@ components:
         ids: { type: array, items: { type: string }, description: 'The ids that these files had as dead letters.' }
         failed: { type: integer, description: 'number of files that are still dead letters, and of unknown ids' }
         errors: { type: object, additionalProperties: { type: string }, description: 'Maps each failed id to an error message.' }
-        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the error messages.' }
+        at_workers: { type: integer, description: 'Counts the files of GET /v1/failed, which a change of dead letters ignores.' }
+        notes: { type: array, items: { type: string }, description: 'Names the collectors that keep dead letters of the changed files, and says what becomes of those.' }
+        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the error messages and the notes.' }
         cut: { type: boolean, description: 'Reports that `ids` and `errors` were truncated at 200,000 entries. The numbers in `files` and `failed` still count all files.' }
         more: { type: boolean, description: 'Reports that the node could not process all files at once. Repeat the request.' }
     DeadFile:
@@ -1680,6 +1735,7 @@ components:
         at: { type: string, format: date-time, description: 'when the file became a dead letter, in UTC' }
         output: { type: string, description: 'The last 1000 bytes, at most, that the failed command printed. For a caller without the scope admin it is omitted, and its last line is removed from `reason`.' }
         collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
+        note: { type: string, description: 'Says why a file that has failed at its consumer has no error text.' }
     DeadFilter:
       description: 'Selects the dead letters that match all fields that are set. An empty filter selects all dead letters.'
       type: object
@@ -1700,6 +1756,7 @@ components:
         more: { type: boolean, description: 'Reports that there are more dead letters. They are on the next page or, if `next` is empty, beyond what the node can list.' }
         next: { type: string, description: 'The value to pass as the parameter `after` to get the next page.' }
         total: { type: integer, description: 'Counts all matching dead letters. Only the first page has it, because later pages would have to read everything again.' }
+        at_workers: { type: integer, description: 'Counts the files of GET /v1/failed, which GET /v1/dead does not list. No filter applies to it.' }
         time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later dead letters. Older nodes omit it.' }
     Decision:
       type: object

@@ -21,6 +21,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
+	"github.com/bucket-relay/bucket-relay/node/history/deadletter"
 	"github.com/bucket-relay/bucket-relay/node/network/fleet"
 	"github.com/bucket-relay/bucket-relay/node/status/query"
 )
@@ -82,7 +83,7 @@ func (n *Node) localHandlers() []admin.Handlers {
 	own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.network.Names().AllNodes}
 	return []admin.Handlers{
 		n.reporter.Handlers(), n.activity.Handlers(), n.overview.Handlers(), n.overview.History(own).Handlers(),
-		n.outboxes.Handlers(), n.dead.Handlers(), {"POST /v1/reload": n.serveReload},
+		n.outboxes.Handlers(), n.dead.Handlers(), n.failedFiles().Handlers(), {"POST /v1/reload": n.serveReload},
 	}
 }
 
@@ -123,4 +124,9 @@ func publicAddress(advertise, listening string) string {
 		return ""
 	}
 	return net.JoinHostPort(advertise, strconv.Itoa(int(at.Port())))
+}
+
+// failedFiles returns the retained files that have failed at their consumers. The uploaders record their history.
+func (n *Node) failedFiles() *deadletter.Letters {
+	return deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes.FailedFiles()}, AtWorkers: true, CollectorNames: n.collectorNames})
 }

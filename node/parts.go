@@ -96,6 +96,7 @@ func (n *Node) openParts() (err error) {
 	n.inboxes, err = receiving.New(n.life, receiving.Config{
 		Machine: n.env.Machine, DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
+		IsMember:       n.cfg.Kind() == config.KindMember,
 		OnMemberName:   n.network.Names().RecordSender,
 		OnOtherNetwork: n.recordOtherNetwork, Own: n.own, CheckDirectory: n.checkDirectory,
 		Pause: func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
@@ -122,7 +123,12 @@ func (n *Node) connectReporting() {
 	name := n.cfg.Name
 	nodeID := n.id.Get().NodeID
 	isClient := n.cfg.Kind() == config.KindClient
-	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history, CollectorNames: n.collectorNames})
+	n.dead = deadletter.New(deadletter.Config{
+		Sources:        []deadletter.Source{n.outboxes, n.inboxes},
+		History:        n.history,
+		CollectorNames: n.collectorNames,
+		CountAtWorkers: n.outboxes.CountFailed,
+	})
 	n.notifier = notify.New(notify.Config{
 		Node: name, Machine: n.env.Machine, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Peers: n.reachableMembers,
 		Logger: n.log.With("component", "notify"),

@@ -44,11 +44,12 @@ type jobRun struct {
 // poolWorker is a node with a worker's inbox, and the destination of its `each`.
 type poolWorker struct {
 	*resident
-	pool     *pool
-	stopEach func()
-	slots    int
-	jobTime  func(job string) time.Duration // guarded by pool.mu; a job with a negative time fails after it
-	isBroken bool                           // guarded by pool.mu; every job fails as with exit code 75
+	pool        *pool
+	stopEach    func()
+	slots       int
+	sendsErrors bool
+	jobTime     func(job string) time.Duration // guarded by pool.mu; a job with a negative time fails after it
+	isBroken    bool                           // guarded by pool.mu; every job fails as with exit code 75
 }
 
 const poolNode = `
@@ -251,7 +252,7 @@ func (p *pool) deadLetters() (n int) {
 
 func (w *poolWorker) startEach() {
 	w.consume(func(ctx context.Context) {
-		cfg := each.Config{Inbox: filepath.Join(w.dir, "in"), To: w, Parallel: w.slots, Tries: 5, Poller: simnet.Poll}
+		cfg := each.Config{Inbox: filepath.Join(w.dir, "in"), To: w, Parallel: w.slots, Tries: 5, SendErrors: w.sendsErrors, Poller: simnet.Poll}
 		if err := each.Run(ctx, ctx, cfg); err != nil {
 			w.pool.t.Error(err)
 		}

@@ -56,4 +56,5 @@ const WithdrawalTime = 5 * time.Minute
 type WorkerReport struct {
 	States []Processing // of the named files after the action, in their order
 	Load   Load
+	Jobs   []Job // replaces the other fields if [WorkerAction.IsForJobs]
 }

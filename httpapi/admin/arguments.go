@@ -30,6 +30,10 @@ var translations = map[string][]translation{
 	"POST /v1/dead/retry":  {timeIn("before"), (*arguments).resolveDeadFilter},
 	"POST /v1/dead/remove": {timeIn("before"), (*arguments).resolveDeadFilter},
 
+	"GET /v1/failed":         {timeIn("before"), (*arguments).resolveDeadFilter},
+	"POST /v1/failed/retry":  {timeIn("before"), (*arguments).resolveDeadFilter},
+	"POST /v1/failed/remove": {timeIn("before"), (*arguments).resolveDeadFilter},
+
 	"POST /v1/queues/move": {timeIn("before"), (*arguments).resolveQueue, (*arguments).resolveDestination},
 	"POST /v1/queues/drop": {timeIn("before"), (*arguments).resolveQueue},
 	"POST /v1/queues/skip": {(*arguments).resolveQueue},

@@ -83,6 +83,10 @@ var presentations = map[string]func(Handler) Handler{
 	"GET /v1/dead":         hideOutput,
 	"POST /v1/dead/retry":  present(changeResult, presentDeadChanged),
 	"POST /v1/dead/remove": present(changeResult, presentDeadChanged),
+
+	"GET /v1/failed":         hideOutput,
+	"POST /v1/failed/retry":  present(changeResult, presentDeadChanged),
+	"POST /v1/failed/remove": present(changeResult, presentDeadChanged),
 }
 
 const changeResult = "result of the change, which may have taken effect"

@@ -56,6 +56,9 @@ var api = []Route{
 	{"POST /v1/dead/remove?node", httpapi.RightOperate, proxied | forPage},
 	{"DELETE /v1/dead/{id}?node", httpapi.RightOperate, proxied},
 	{"POST /v1/dead/{id}/retry?node", httpapi.RightOperate, proxied},
+	{"GET /v1/failed?spool&collector&cluster&code&name&before&after&limit&node", httpapi.RightRead, proxied | forPage},
+	{"POST /v1/failed/retry?node", httpapi.RightOperate, proxied | forPage},
+	{"POST /v1/failed/remove?node", httpapi.RightOperate, proxied | forPage},
 
 	{"GET /v1/queues?queue&spool&node", httpapi.RightRead, proxied},
 	{"POST /v1/queues/move?node", httpapi.RightOperate, proxied | forPage},

@@ -212,6 +212,22 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.WantClean(addr)
 }
 
+func TestPageRetriesFilesThatHaveFailedAtWorkers(t *testing.T) {
+	b, s := pagetest.Open(t), newHealthyNetwork()
+	outbox := &s.nodes[0].Spools[0]
+	outbox.Retained = httpapi.Retained{Files: 1, Failed: 1}
+	s.dead = []httpapi.DeadFile{{ID: "1", Spool: outbox.Name, Name: "a.avi", Collector: "w1", Reason: "exit code 1", Output: "<b>no</b> `codec`", At: time.Now()}}
+	addr := s.serve(t, nil)
+	b.Visit(addr, 1280, 800)
+	b.Want("the clusters", drawn)
+	click(b, "#tab-dead")
+	click(b, "#dead summary")
+	b.Want("the output as text", text("#dead", `1 file failed at workers.*a.avi.*failed at w1\s+<b>no<.b> .codec.`))
+	press(b, "#dead", "Retry 1 file")
+	wantChange(t, b, s, "retry at workers 1")
+	b.WantClean(addr)
+}
+
 // Retrying or removing dead letters applies to the files that match the filter of the displayed
 // list. To remove many files, the user must confirm by typing how many there are.
 func TestPageChangesDeadLetters(t *testing.T) {

@@ -26,9 +26,11 @@ func (s *fakeNetwork) handlers() admin.Handlers {
 		"GET /v1/trace": func(w http.ResponseWriter, r *admin.Request) error {
 			return admin.WriteJSON(w, s.trace(r.FormValue("name")))
 		},
-		"GET /v1/dead":         s.listDead,
-		"POST /v1/dead/retry":  s.changeDead("retry"),
-		"POST /v1/dead/remove": s.changeDead("remove"),
+		"GET /v1/dead":          s.listDead,
+		"POST /v1/dead/retry":   s.changeDead("retry"),
+		"POST /v1/dead/remove":  s.changeDead("remove"),
+		"GET /v1/failed":        s.listDead,
+		"POST /v1/failed/retry": s.changeDead("retry at workers"),
 		"POST /v1/queues/move": change(s, func(_ *admin.Request, c httpapi.QueueChange) (string, any) {
 			done := httpapi.QueueChanged{Files: 102, Time: time.Now()}
 			if c.To == "" {

@@ -36,6 +36,8 @@ type DeadRow struct {
 	Spool string `json:"spool"`
 	Label string `json:"label"` // the outbox or inbox with its node
 	Files int    `json:"files"`
+	// AtWorkers says that the row counts the files of an outbox that have failed at their consumers.
+	AtWorkers bool `json:"at_workers,omitempty"`
 }
 
 func (d DeadRow) matches(f filter) bool { return f.matches(d.Name, d.Spool, d.Label) }
@@ -110,6 +112,9 @@ func (s *survey) newDeadRows() []DeadRow {
 		for _, sp := range n.Spools {
 			if files := deadLetters(sp); files > 0 {
 				rows = append(rows, DeadRow{Node: n.id(), Name: n.Name, Spool: sp.Name, Label: s.names.ofSpool(sp, n.Name), Files: files})
+			}
+			if files := sp.Retained.Failed; files > 0 {
+				rows = append(rows, DeadRow{Node: n.id(), Name: n.Name, Spool: sp.Name, Label: s.names.ofSpool(sp, n.Name), Files: files, AtWorkers: true})
 			}
 		}
 	}

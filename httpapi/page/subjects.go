@@ -182,7 +182,7 @@ func addExpectation(p *Problem, listed listedProblem) {
 }
 
 func (x subjects) addDeadLetters(p *Problem, listed listedProblem) {
-	i := slices.IndexFunc(x.deadRows, func(d DeadRow) bool { return d.Node == listed.node.id() && d.Spool == listed.Name })
+	i := slices.IndexFunc(x.deadRows, func(d DeadRow) bool { return d.Node == listed.node.id() && d.Spool == listed.Name && !d.AtWorkers })
 	if i < 0 {
 		return
 	}

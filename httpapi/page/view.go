@@ -90,7 +90,9 @@ func (s *survey) summary() Summary {
 		f.Work = f.Work.plus(w.load)
 	}
 	for _, d := range s.deadRows {
-		f.Dead += d.Files
+		if !d.AtWorkers { // the inboxes count those
+			f.Dead += d.Files
+		}
 	}
 	for _, lane := range s.lanes {
 		f.FilesPerS += lane.FilesPerS

@@ -70,6 +70,11 @@ func (c *Client) askAt(ctx context.Context, to link.Endpoint, path, cluster stri
 
 // sendQuery sends a query on the connections of the files and reads the response.
 func (c *Client) sendQuery(ctx context.Context, req *http.Request, to link.Endpoint, cluster string, query []byte, timeout time.Duration) (*http.Response, []byte, error) {
+	return fetch(c.prepareQuery(ctx, req, to, cluster, query), c.pooled, req, to, timeout)
+}
+
+// prepareQuery completes the request of a query, and returns its context.
+func (c *Client) prepareQuery(ctx context.Context, req *http.Request, to link.Endpoint, cluster string, query []byte) context.Context {
 	if cluster != "" {
 		req.Header.Set(headerCluster, cluster)
 	}
@@ -79,10 +84,9 @@ func (c *Client) sendQuery(ctx context.Context, req *http.Request, to link.Endpo
 		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(query)), int64(len(query))
 	}
 	// The response releases files, so it needs a connection that would be allowed to carry them.
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(conn httptrace.GotConnInfo) { c.peers.get(to.Address).checkConn(conn, c.access) },
 	})
-	return fetch(ctx, c.pooled, req, to, timeout)
 }
 
 // queryRejection returns the error for an unsuccessful response to a query. Only a collector's own

@@ -101,12 +101,17 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 
 // fetch sends a request and reads at most maxResponseBytes of the response.
 func fetch(ctx context.Context, via *http.Transport, req *http.Request, to link.Endpoint, timeout time.Duration) (*http.Response, []byte, error) {
+	return fetchUpTo(ctx, via, req, to, timeout, maxResponseBytes)
+}
+
+// fetchUpTo is like fetch with another limit.
+func fetchUpTo(ctx context.Context, via *http.Transport, req *http.Request, to link.Endpoint, timeout time.Duration, limit int64) (*http.Response, []byte, error) {
 	limited, cancel := dial.WithResponseTimeout(ctx, timeout)
 	defer cancel()
 	var body []byte
 	resp, err := roundTrip(via, req.WithContext(limited))
 	if err == nil {
-		body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+		body, err = io.ReadAll(io.LimitReader(resp.Body, limit))
 		_ = resp.Body.Close()
 	}
 	if err == nil {

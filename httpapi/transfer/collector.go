@@ -79,6 +79,8 @@ type CollectorConfig struct {
 	TakeOver func(spool.Takeover) (spool.Matches, error)
 	// Worker is nil unless the inbox has the option `worker`.
 	Worker Worker
+	// Jobs is nil unless the inbox acknowledges processed files.
+	Jobs Jobs
 	// MaxOpenFiles is the process's limit on open files, or 0 for no limit. Batches use at most a
 	// quarter of it.
 	MaxOpenFiles int
@@ -110,7 +112,7 @@ type CollectorConfig struct {
 //	RELAY-PATCH /<name>     send a patch      201 or 200 with the receipt
 //	RELAY-ASK /             query processing  200 with a state for each file
 //	RELAY-ASK /existing     take over files   200 with a match for each file
-//	RELAY-ASK /<action>     direct a worker   200 with a state for each file
+//	RELAY-ASK /<action>     direct a consumer 200 with a state for each file
 //
 // A body is not read until the inbox has accepted the file, so a peer that sends "Expect:
 // 100-continue" does not transmit a rejected body. Only the body of a repeat without a digest is read
@@ -237,6 +239,8 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 		return c.ask(r, body)
 	case c.isWorkerRequest(r):
 		return c.act(r, body)
+	case c.isJobsRequest(r):
+		return c.actOnJobs(r, body)
 	case r.Method == methodAsk && r.URL.Path == "/"+takeoverPath && c.cfg.TakeOver != nil:
 		return c.takeOver(r, body, readTakeover)
 	case r.Method == methodAsk && r.URL.Path == "/"+verifyPath && c.cfg.TakeOver != nil:

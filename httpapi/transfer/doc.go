@@ -112,6 +112,17 @@
 // and may have the states 6 withdrawn, 7 withdrawn-in-doubt and 8 output-pending. The body of /inspect may be empty.
 // Other collectors respond 405.
 //
+// # Jobs
+//
+// A collector that acknowledges processed files accepts a query for up to 128 files at /explain, /retry and /discard, and
+// first applies that [spool.WorkerAction]. Versions up to 0.10.0 respond 405. The response has the type
+// application/vnd.bucket-relay.jobs, and a [spool.Job] for each file:
+//
+//	jobs    = 1*(state:byte age:uvarint [failure]) checksum:8 bytes
+//	failure = reason:string code:string attempts:uvarint cause:string output:string
+//
+// The age is in milliseconds, and only state 3 has a failure. Its cause and its output have up to 1000 bytes each.
+//
 // # Taking over
 //
 // The sender of a copied directory asks with "RELAY-ASK /existing" which files another program has put into the inbox.

@@ -115,6 +115,10 @@ func (c *Collector) act(r *http.Request, body io.Reader) (responseFunc, error) {
 
 // Act sends an action to a worker, as [link.Link.Act] describes. The request is safe for every kind of collector.
 func (c *Client) Act(ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {
+	if action.IsForJobs() {
+		report.Jobs, err = c.actOnJobs(ctx, to, cluster, action, keys)
+		return report, err
+	}
 	var sorted []askedKey
 	if len(keys) > 0 {
 		sorted, err = sortKeys(keys)

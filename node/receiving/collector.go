@@ -75,6 +75,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		Published: in.publishedFunc(r, record), Recovered: record.recovered, TakenOver: record.takenOver, Removed: record.removed,
 		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,
 		Worker: c.Worker, Cluster: string(c.Cluster),
+		Discarded: record.discarded,
 		HasOutput: each.HasOutput,
 		Retries:   inbox.Retries{Find: each.FindRetry, Forget: each.ForgetRetries},
 		OpenDir:   in.openDir, // the inbox opens its path again before it publishes a file

@@ -29,8 +29,9 @@ type EachStatus struct {
 
 	Work Work // set only in a Status
 
-	isWorker bool // the inbox has the option worker
-	pace     pace
+	isWorker  bool // the inbox has the option worker
+	isTracked bool // the inbox acknowledges processed files; set only in a Status
+	pace      pace
 
 	stoppedSince   time.Time // see StoppedSince
 	blockedSince   time.Time // since when the node has seen a Blocker; zero without one
@@ -168,7 +169,9 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	if s.Dead > 0 {
 		c := spool.Stuck(spool.CodeDeadLetters, "`bucket-relay each` has dead letters",
 			deadRemedy("returns a file to the inbox", "deletes it"))
-
+		if s.isTracked {
+			c.SetRemedy("%s; on the sender, these commands do the same with --workers", c.RemedyText())
+		}
 		all = append(all, subject.Issue("each-dead", c).Affecting(s.Dead, time.Time{}))
 	}
 	return all

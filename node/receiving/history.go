@@ -30,7 +30,12 @@ func (r recorder) recovered(last inbox.Publication, unconfirmed []inbox.Publicat
 }
 
 // removed implements inbox.Config.Removed.
-func (r recorder) removed(all []inbox.Publication) {
+func (r recorder) removed(all []inbox.Publication) { r.withdrawn(all, "another worker has it") }
+
+// discarded implements inbox.Config.Discarded.
+func (r recorder) discarded(all []inbox.Publication) { r.withdrawn(all, "its sender has cancelled it") }
+
+func (r recorder) withdrawn(all []inbox.Publication, reason string) {
 	if !r.history.Keeps() {
 		return
 	}
@@ -38,7 +43,7 @@ func (r recorder) removed(all []inbox.Publication) {
 	for i, e := range events {
 		events[i] = history.Event{
 			At: time.Now(), Kind: history.Withdrawn, Name: e.Name, As: e.As, ID: e.ID, Size: e.Size, Spool: e.Spool, Queue: e.Queue,
-			Reason: "another worker has it",
+			Reason: reason,
 		}
 	}
 	r.history.Record(events)

@@ -50,6 +50,7 @@ type Config struct {
 	DataDir   string
 	Backlog   *datadir.Backlog // holds the writes that a full data directory rejects
 	NodeID    string
+	IsMember  bool
 	Network   Network
 	Guard     *keyring.Guard // authenticates connections; nil in an open network
 	Authorize httpapi.Authorize
@@ -133,6 +134,7 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
 		OnOtherNetwork: in.cfg.OnOtherNetwork, OpenBase: r.baseOpener(), OutboxID: r.outboxID, TakeOver: r.takeOver,
 		Worker: r.newWorker(),
+		Jobs:   in.newJobs(r, log),
 		Pause:  func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
 	})
 	if inbox.Conflict(c.OnConflict) == inbox.ConflictReplace {

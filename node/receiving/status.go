@@ -38,6 +38,7 @@ func (in *Inboxes) Statuses() (all []Status) {
 			Stats: box.Stats(), Each: *r.each.status.Load(), Unprotected: r.retention.unprotected(),
 		}
 		s.Each = s.Each.withWork(s.Stats.Unread)
+		s.Each.isTracked = r.acknowledgesProcessed()
 		if r.listener != nil {
 			s.RefusedConns = r.listener.Refused()
 		}

@@ -81,6 +81,8 @@ type Config struct {
 	TakenOver func([]Publication)
 	// Removed, if not nil, is called with the files that a worker has deleted because another worker has them.
 	Removed func([]Publication)
+	// Discarded is like Removed for [Inbox.Discard].
+	Discarded func([]Publication)
 	// Monitor observes the disk operations of the inbox. It may be nil.
 	Monitor *disk.Monitor
 	// Logger is nil for no logging.

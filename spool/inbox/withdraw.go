@@ -55,7 +55,7 @@ func (in *Inbox) Act(action spool.WorkerAction, keys []string, readsInPlace bool
 	case spool.WorkerRestore:
 		err = in.changeFiles(items, in.restore)
 	case spool.WorkerRemove:
-		err = in.changeFiles(items, func(rows []row) error { return in.removeUnread(rows, readsInPlace) })
+		err = in.changeFiles(items, func(rows []row) error { return in.removeUnread(rows, readsInPlace, in.cfg.Removed) })
 	}
 	if err != nil {
 		return nil, err
@@ -317,8 +317,8 @@ func (in *Inbox) restoreOverdue() {
 }
 
 // removeUnread deletes the files among rows that are withdrawn or can be. The rows go first, because a row without a
-// file means that the file is processed.
-func (in *Inbox) removeUnread(rows []row, readsInPlace bool) error {
+// file means that the file is processed. report may be nil.
+func (in *Inbox) removeUnread(rows []row, readsInPlace bool, report func([]Publication)) error {
 	if err := in.withdraw(rows, withdrawalScope{readsInPlace: readsInPlace, takesRetries: true}); err != nil {
 		return err
 	}
@@ -347,8 +347,8 @@ func (in *Inbox) removeUnread(rows []row, readsInPlace bool) error {
 			in.withdrawals.releaseName(removed[i].PublishedAs, k)
 		}
 	}
-	if in.cfg.Removed != nil {
-		in.cfg.Removed(removed)
+	if report != nil {
+		report(removed)
 	}
 	for _, k := range keys {
 		if err := in.parts.remove(k); err != nil {

@@ -33,6 +33,9 @@ type retainedCommon struct {
 	shared, exclusive, fixed bool
 }
 
+// Name is like [Item.Name].
+func (f *RetainedFile) Name() string { return f.name }
+
 // Size returns the size in bytes.
 func (f *RetainedFile) Size() int64 { return f.size }
 
@@ -137,6 +140,18 @@ func (q *Queue) Release(files []*RetainedFile) {
 		q.addLocked(w)
 	}
 	await.Signal(q.wake)
+}
+
+// Reclaim turns retained files into items that the caller owns, for a move or a drop on an operator's order. The items
+// count as undelivered. Reclaim never waits for the disk.
+func (q *Queue) Reclaim(files []*RetainedFile) []Item {
+	items := make([]Item, len(files))
+	for i, f := range files {
+		items[i] = q.ItemOf(f)
+		items[i].retained = false
+	}
+	q.unretain(items)
+	return items
 }
 
 // unretain turns the retained files among items into dequeued items.

@@ -11,14 +11,14 @@ import { changed, state } from './state.js';
 export function deadList() {
   return new PagedList({
     query: () => ({ list: 'dead', filter: state.filter }),
-    id: (row) => `${row.node} ${row.spool}`,
+    id: (row) => `${row.node} ${row.spool} ${Boolean(row.at_workers)}`,
     make: () => new DeadLetters().element,
     update: (e, row) => e.letters.show(row),
     empty: 'No dead letters on the nodes. Those at a site are listed with that site.',
   });
 }
 
-// DeadLetters is the expandable row of one outbox or inbox.
+// DeadLetters is the expandable row of one outbox or inbox, or of the files of an outbox that have failed at workers.
 export class DeadLetters {
   constructor() {
     Object.assign(this, { filter: {}, selected: new Set(), list: null, get: latestOnly() });
@@ -42,18 +42,18 @@ export class DeadLetters {
   }
 
   // show updates the heading and returns the element.
-  show({ node, spool, label, files: total }) {
-    Object.assign(this, { node, spool });
+  show({ node, spool, label, files: total, at_workers: atWorkers }) {
+    Object.assign(this, { node, spool, route: atWorkers ? 'v1/failed' : 'v1/dead', atWorkers });
     this.element.dataset.name = spool;
     this.element.classList.toggle('editable', state.view.operate);
-    setChildren(this.element.firstChild, el('b', {}, label), el('span', {}, count(total, 'dead letter')));
+    setChildren(this.element.firstChild, el('b', {}, label), el('span', {}, atWorkers ? `${files(total)} failed at workers` : count(total, 'dead letter')));
     return this.element;
   }
 
   async load(after) {
     const filter = after ? this.list.filter : this.filter;
     try {
-      const list = await this.get('v1/dead', { node: this.node, spool: this.spool, ...filter, limit: 100, after });
+      const list = await this.get(this.route, { node: this.node, spool: this.spool, ...filter, limit: 100, after });
       if (!list) return;
       // Later pages keep the total, time and filter of the first page, even if the form has changed since. The
       // buttons must apply to the files that were counted.
@@ -73,7 +73,8 @@ export class DeadLetters {
     this.rows.replaceChildren(...dead.map((d) => el('li', {},
       el('input', { type: 'checkbox', 'aria-label': `Select ${d.name}`, onchange: (event) => this.select(d.id, event.target.checked) }),
       el('div', {}, el('b', {}, d.name), el('span', { className: 'soft' }, ` ${size(d.size)} · ${d.code} · `, when(d.at)),
-        message('reason', `${d.reason}${d.attempts ? ` (${count(d.attempts, 'attempt', 'attempts')})` : ''}`)))));
+        message('reason', `${d.reason}${d.attempts ? ` (${count(d.attempts, 'attempt', 'attempts')})` : ''}`),
+        ...(this.atWorkers ? failure(d) : [])))));
     this.drawButtons();
   }
 
@@ -94,7 +95,7 @@ export class DeadLetters {
         type: 'button', className: 'danger',
         onclick: () => confirm({
           title: `Permanently remove ${files(n)}?`, danger: true, mustType: n, button: `Remove ${files(n)}`,
-          body: [el('p', {}, 'The files will be deleted and never delivered. This cannot be undone.')],
+          body: [el('p', {}, `The files will be deleted and never ${this.atWorkers ? 'processed' : 'delivered'}. This cannot be undone.`)],
         }, () => this.change('remove', selection)),
       }, `Remove ${files(n)} …`),
       el('span', { className: 'soft' }, selected.length ? 'applies to the selected files' : 'applies to all matching files, on all pages'),
@@ -102,11 +103,18 @@ export class DeadLetters {
   }
 
   async change(action, selection) {
-    const done = await call(`v1/dead/${action}`, { node: this.node }, selection);
+    const done = await call(`${this.route}/${action}`, { node: this.node }, selection);
     const firstError = Object.values(done.errors || {})[0];
     const failed = done.failed ? ` ${number(done.failed)} failed: ${firstError}` : '';
-    notify(`${files(done.files)} ${action === 'retry' ? 'requeued' : 'removed'}.${failed}`, Boolean(done.failed));
+    const notes = (done.notes || []).map((note) => ` Warning: ${note}.`).join('');
+    notify(`${files(done.files)} ${action === 'retry' ? 'requeued' : 'removed'}.${failed}${notes}`, Boolean(failed || notes));
     await this.load();
     changed();
   }
+}
+
+// failure returns the worker of a failed file, and what its command has printed. That text is untrusted.
+function failure(d) {
+  const worker = el('p', { className: 'soft' }, `failed at ${d.collector_name || d.collector}`);
+  return [worker, d.output && el('pre', { className: 'output' }, d.output), message('soft', d.note)].filter(Boolean);
 }

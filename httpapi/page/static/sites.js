@@ -142,6 +142,9 @@ function siteBody(row) {
       [queriedAt, queriedRights] = [new Date(), rights()];
       spools.show(list);
       dead.replaceChildren(...list.rows.filter((s) => s.dead).map((s) => new DeadLetters().show({ node: site.id, spool: s.name, label: s.kind === 'inbox' ? s.label : `${s.name} on ${site.name}`, files: s.dead })));
+      for (const s of list.rows.filter((row) => row.retained?.failed)) {
+        dead.append(new DeadLetters().show({ node: site.id, spool: s.name, label: `${s.name} on ${site.name}`, files: s.retained.failed, at_workers: true }));
+      }
       setText(status, `As the site responded at ${timestamp(queriedAt)}.`);
     } catch (err) {
       setText(status, `Cannot query the site: ${err.message}`);

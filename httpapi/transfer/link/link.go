@@ -44,6 +44,9 @@ type Link interface {
 	// Act asks a worker to apply an action to up to [MaxAsk] files. It is otherwise like Ask, and
 	// [CodeNotAcknowledged] means that the collector is no worker. After any other error, the worker may
 	// have applied the action. Only [spool.WorkerInspect] allows keys to be empty.
+	//
+	// An action for jobs has up to [spool.MaxJobs] files, and needs no worker. [CodeNotAcknowledged] then means that the
+	// collector does not offer the action.
 	Act(ctx context.Context, cluster string, action spool.WorkerAction, keys []string) (spool.WorkerReport, error)
 
 	// Capabilities returns what the link has learned about the collector so far. The value

@@ -5,5 +5,7 @@
 // file that `bucket-relay each` could not process. Each outbox and inbox provides a [Store], and
 // [Letters] combines the stores into one paginated list, and serves the admin API's routes for it.
 //
+// A second Letters serves the retained files that have failed at their consumers; see [Config.AtWorkers].
+//
 // Packages spool/outbox and spool/sidecar/each keep the files on disk.
 package deadletter

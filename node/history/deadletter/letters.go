@@ -14,10 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-var (
-	errUnknownID       = message.Errorf("%w: no dead letter has this id; %s lists the ids", httpapi.ErrNotFound, message.Run("dead ls"))
-	errMayBeIncomplete = httpapi.Problemf(httpapi.ErrConflict, "the download may be incomplete; check it, and retry it by its id or with --code")
-)
+var errMayBeIncomplete = httpapi.Problemf(httpapi.ErrConflict, "the download may be incomplete; check it, and retry it by its id or with --code")
 
 // Store gives access to selected dead letters of one outbox or inbox.
 type Store struct {
@@ -30,6 +27,8 @@ type Store struct {
 	// MayBeIncomplete is set if a retry could deliver part of a file. Such dead letters are retried
 	// only if the filter has their ids or their code. Otherwise their retry fails.
 	MayBeIncomplete bool
+	// Notes, if not nil, says what Retry and Remove have left undone on other nodes.
+	Notes func() []message.Text
 }
 
 // Source is a set of outboxes or inboxes.
@@ -42,7 +41,11 @@ type Source interface {
 // Config configures Letters.
 type Config struct {
 	Sources []Source
-	History *history.Log // records retries and removals; may be nil
+	// AtWorkers says that the sources have the files that have failed at their consumers. They have their own routes.
+	AtWorkers bool
+	// CountAtWorkers, if not nil, counts such files for the responses about other dead letters.
+	CountAtWorkers func() int
+	History        *history.Log // records retries and removals; may be nil
 	// CollectorNames returns the current names of the collectors. It may be nil.
 	CollectorNames func() httpapi.CollectorNames
 }
@@ -87,7 +90,7 @@ func (l *Letters) remove(ctx context.Context, f httpapi.DeadFilter) (httpapi.Dea
 // ends, it stops between two files. An unknown id counts as a failure; a file that another caller handled
 // first does not.
 func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history.Kind, apply func(Store, func(httpapi.DeadFile) bool) error) (httpapi.DeadChanged, error) {
-	var done httpapi.DeadChanged
+	done := httpapi.DeadChanged{AtWorkers: l.countAtWorkers()}
 	stores := l.stores(f.Spool, selectorOf(f))
 	if f.Spool != "" && len(stores) == 0 {
 		return done, message.Errorf("%w: the node has no open outbox or inbox named %.100q; %s shows the names", httpapi.ErrInvalid, f.Spool, message.Run("dead ls"))
@@ -106,6 +109,9 @@ func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history
 		})
 		for _, id := range selected {
 			picked[id] = false
+		}
+		if store.Notes != nil {
+			done.Notes = append(done.Notes, done.Structures.AddAll(store.Notes())...)
 		}
 		if err == nil {
 			continue
@@ -129,12 +135,27 @@ func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history
 			done.Done(id)
 		}
 	}
+	errUnknownID := message.Errorf("%w: no dead letter has this id; %s lists the ids", httpapi.ErrNotFound, l.listCommand())
 	for _, id := range f.IDs {
 		if _, known := picked[id]; !known {
 			done.Fail(id, errUnknownID)
 		}
 	}
 	return done, nil
+}
+
+func (l *Letters) countAtWorkers() int {
+	if l.cfg.CountAtWorkers == nil {
+		return 0
+	}
+	return l.cfg.CountAtWorkers()
+}
+
+func (l *Letters) listCommand() message.Command {
+	if l.cfg.AtWorkers {
+		return message.Run("dead ls").With("--workers")
+	}
+	return message.Run("dead ls")
 }
 
 // stores returns the selected dead letters of the named spool, or of all spools if the name is "".

@@ -15,6 +15,13 @@ import (
 
 // Handlers returns the handlers of the admin API for dead letters.
 func (l *Letters) Handlers() admin.Handlers {
+	if l.cfg.AtWorkers {
+		return admin.Handlers{
+			"GET /v1/failed":         l.serveList,
+			"POST /v1/failed/retry":  serveMany("failed files retried", l.retry),
+			"POST /v1/failed/remove": serveMany("failed files removed", l.remove),
+		}
+	}
 	return admin.Handlers{
 		"GET /v1/dead":             l.serveList,
 		"POST /v1/dead/retry":      serveMany("dead letters requeued", l.retry),
@@ -35,12 +42,14 @@ func (l *Letters) serveList(w http.ResponseWriter, r *admin.Request) error {
 		return httpapi.OrUnavailable(err)
 	}
 	list.Time = now
+	list.AtWorkers = l.countAtWorkers()
 	if len(list.Dead) > 0 && l.cfg.CollectorNames != nil {
 		view := display.Viewer{Names: l.cfg.CollectorNames}.View()
 		names := view.Names()
 		for i := range list.Dead {
 			d := &list.Dead[i]
 			d.CollectorName, d.Reason = names.OfQueue(httpapi.QueueName(d.Cluster, d.Collector)), view.Stored(d.Reason)
+			d.Note = view.Stored(d.Note)
 			if d.Cluster == "" && d.Collector == "" { // in an inbox, which has the id of its collector
 				d.CollectorName = names.Name(d.Spool)
 			}

@@ -63,6 +63,8 @@
 //
 // A follow-up is the request that ends a move at a worker, by removing or restoring the worker's copy.
 //
+// A job is a retained file as an operator sees it (jobs.go). A discard is the request that deletes a job at its holder.
+//
 // A lead is a retained file whose state has just changed. The next query asks for its neighbors.
 //
 // A differing copy is a queued file whose content is no longer the content that a collector received under its id.

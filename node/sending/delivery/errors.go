@@ -37,3 +37,6 @@ func (e *changeError) Error() string { return e.text.String() }
 func (e *changeError) Unwrap() error { return e.kind }
 
 func (e *changeError) Explain() (reason, remedy message.Text) { return e.text, nil }
+
+// ErrNotChanged is returned when a file that has failed at its consumer cannot be retried or removed. The file stays.
+var ErrNotChanged = errors.New("the file stays")

@@ -25,7 +25,7 @@ type holder struct {
 	holding
 	target queryTarget
 
-	moving   int       // files that a move has reserved
+	moving   int       // files that a move or an operator has reserved
 	querying bool      // a query is in flight, or the files that it has finished are being removed
 	round    uint32    // counts the rounds of queries; see query.go
 	queryAt  time.Time // when the next query is due
@@ -43,10 +43,11 @@ type holding struct {
 	failed int // files in the state failed
 	behind int // files in a final state; only an ordered queue keeps them
 
-	unstored    unstored
-	immovable   immovable
-	failedMoves failedMoves
-	rechecks    rechecks
+	unstored     unstored
+	immovable    immovable
+	failedMoves  failedMoves
+	rechecks     rechecks
+	explanations explanations
 
 	query    *query          // the query whose response is awaited, or nil
 	leads    []*retainedFile // the files whose state the last query has changed, oldest first
@@ -64,7 +65,7 @@ type retainedFile struct {
 	processing unique.Handle[spool.Processing] // the last response; zero before the first
 	round      uint32                          // the last round that has asked for the file or must not
 
-	isMoving bool // a move has reserved the file, so responses about it are ignored
+	isMoving bool // a move or an operator has reserved the file, so responses about it are ignored
 	binding  binding
 	travels  travels
 	stalls   *stalls // nil unless the file has moved while it was stalled
@@ -147,6 +148,12 @@ func (h *holder) search(id spool.ID) (i int, found bool) {
 	return slices.BinarySearchFunc(h.files, id, func(f *retainedFile, id spool.ID) int { return h.from.files.Compare(h.idOf(f), id) })
 }
 
+// has reports whether the holder still lists a file.
+func (h *holder) has(f *retainedFile) bool {
+	i, found := h.search(h.idOf(f))
+	return found && h.files[i] == f
+}
+
 // retain retains the files of a request whose receipts ask for it.
 func (h *holder) retain(r *request, items []outbox.Item, now time.Time) {
 	h.target.node, h.target.link = r.node, r.link
@@ -184,10 +191,34 @@ func (h *holder) remove(f *retainedFile) {
 	}
 }
 
+// removeAll removes pending or failed files, which must be sorted. It moves each other file at most once.
+func (h *holder) removeAll(files []*retainedFile) {
+	at := make([]int, 0, len(files)+1)
+	for _, f := range files {
+		i, _ := h.search(h.idOf(f))
+		at = append(at, i)
+		h.bytes -= f.Size()
+		h.setState(f, spool.Processing{State: spool.ProcessingPending})
+	}
+	at = append(at, len(h.files))
+	kept := h.files[:at[0]]
+	for j := range files {
+		kept = append(kept, h.files[at[j]+1:at[j+1]]...)
+	}
+	clear(h.files[len(kept):])
+	h.files = kept
+	if len(h.files) == 0 { // no query would end the report of a failure
+		h.clear()
+	}
+}
+
 // setState records a response for a file that is not in a final state.
 func (h *holder) setState(f *retainedFile, p spool.Processing) {
 	if f.state().State == spool.ProcessingFailed {
 		h.failed--
+		if p != f.state() {
+			delete(h.explanations, f)
+		}
 		f.binding = unbound // an operator may have returned the dead letter to the inbox
 	}
 	f.processing = unique.Make(p)

@@ -70,6 +70,7 @@ func (q *queue) runQuery(qu *query) {
 
 	q.env.events.outcomes(qu, changes)
 	q.removeFinished(finished)
+	rememberFailures(q, qu, changes)
 	if len(finished) > 0 && h.isStandIn {
 		q.settleIfEmpty(h.to)
 	}

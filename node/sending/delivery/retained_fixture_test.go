@@ -269,6 +269,9 @@ func inBubble(t *testing.T, mode fsm.Mode, collectors []string, test func(*testi
 }
 
 func (l *retainLink) Act(_ context.Context, _ string, action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {
+	if action.IsForJobs() { // like version 0.10.0
+		return report, failWith(link.Refused, link.CodeNotAcknowledged)
+	}
 	time.Sleep(time.Millisecond)
 	l.b.change(l.id, func(in *fakeInbox) { report, err = in.act(action, keys) })
 	time.Sleep(time.Millisecond)

@@ -220,9 +220,10 @@ func (d diagnosis) full() spool.Condition {
 	return c
 }
 
-// FailedRemedy returns the remedy for retained files that are dead letters at a collector.
-func FailedRemedy(at fsm.CollectorID) message.Text {
+// FailedRemedy returns the remedy for retained files that are dead letters at a collector. Its commands run on the
+// sender, so they are the same for every collector.
+func FailedRemedy(fsm.CollectorID) message.Text {
 	id := message.Choice("ID")
 	return message.Format("run %s; %s processes a file again, and %s discards it",
-		message.RunAtCollector(at, "dead ls"), message.RunAtCollector(at, "dead retry", id), message.RunAtCollector(at, "dead rm", id).With("--yes"))
+		message.Run("dead ls").With("--workers"), message.Run("dead retry", id).With("--workers"), message.Run("dead rm", id).With("--workers").With("--yes"))
 }

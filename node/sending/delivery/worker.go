@@ -35,6 +35,8 @@ type worker struct {
 	env   *environment
 	queue *queue // sends files to the worker; its methods take queue.mu, so mu must not be held
 
+	discards discards // also for a collector that is no worker
+
 	followUpMu longlock.Mutex // held while follow-ups are sent, so that none is in flight twice
 
 	mu        sync.Mutex // guards the fields below; never held across I/O

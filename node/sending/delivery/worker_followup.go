@@ -11,7 +11,11 @@ import (
 // The worker needs its ledger rows to find the files, so it gets no watermarks while it has follow-ups.
 type followUps map[spool.ID]spool.WorkerAction
 
+// hasFollowUps reports whether the collector must get no watermarks. Discards count too.
 func (w *worker) hasFollowUps() bool {
+	if w.discards.isPending() {
+		return true
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.followUps) > 0

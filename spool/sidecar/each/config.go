@@ -67,6 +67,8 @@ type Config struct {
 	// SyncStdout, if set, makes Stdout durable. It is called before an input is removed whose command
 	// wrote to Stdout, possibly by several goroutines at once.
 	SyncStdout func() error
+	// SendErrors lets the sender of a dead letter read its reason and the end of what its command has printed.
+	SendErrors bool
 	// Service is set if the runner is a service. Remedies then name its commands, and the node expects it to run.
 	Service Service
 	// OnStart, if set, is called once the inbox is locked and recovered.

@@ -128,6 +128,7 @@ type DeadLetters struct {
 	Forget func([]spool.TrackingID) error
 
 	openDir func(path string) (disk.Dir, error) // nil: disk.Open
+	entries []string                            // the only entries of dead/ to visit; nil for all
 }
 
 // journalDirs are the open directories of a journal that a runner may be using: the inbox, .relay/each and dead/.
@@ -197,7 +198,7 @@ func (a DeadLetters) walk(ctx context.Context, visit func(journalDirs, Dead) err
 	if err != nil {
 		return fmt.Errorf("read the dead letters of %s: %w", a.Inbox, err)
 	}
-	err = disk.Each(d.dead, func(e disk.Entry) error {
+	err = a.eachEntry(d.dead, func(e disk.Entry) error {
 		_, seq, name, ok := spool.CutFileName(e.Name)
 		if !ok {
 			return ctx.Err()

@@ -159,6 +159,7 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	}
 	r.tally = newTallyWriter(s.each, cfg.Out, r.failed)
 	r.tally.tally.Slots = cfg.Parallel
+	r.tally.tally.SendsErrors = cfg.SendErrors
 	r.writeTally()
 	r.tracker, err = sidecar.Track(s.each)
 	if err != nil {

@@ -23,6 +23,8 @@ type Tally struct {
 	LastFailed bool   `json:"last_failed,omitempty"` // the latest attempt has failed
 	Streak     Streak `json:"streak,omitzero"`
 	Slots      int    `json:"slots,omitempty"` // Config.Parallel; a runner of version 0.10.0 does not state it
+	// SendsErrors is [Config.SendErrors].
+	SendsErrors bool `json:"sends_errors,omitempty"`
 	// HasEnded is set if the last runner was no service, and has ended on request. It may be scheduled to run again.
 	HasEnded bool `json:"has_ended,omitempty"`
 	// Oldest is the hash of the input that arrived first, and Arrived is when it did. The rename out of the inbox

@@ -34,6 +34,10 @@ where <queue> is a name from 'bucket-relay queue ls'. Files that 'bucket-relay
 each' could not process are in .relay/each/dead/ in their inbox. Doubtful
 downloads of 'bucket-relay fetch' are in .fetch/ in their outbox.
 
+A sender keeps each file for a worker, or for another inbox with 'processed',
+until it is processed. With --workers, these commands run on the sender, and act
+on its files that have become dead letters at such inboxes.
+
 To see the history of a dead letter, use 'bucket-relay trace'.`,
 	}, newDeadList(), newDeadRetry(), newDeadRemove())
 }
@@ -47,24 +51,39 @@ func newDeadList() *cobra.Command {
 the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.
 
 A file that failed at several inboxes has one row for each inbox. These
-rows have the same id.`,
+rows have the same id.
+
+With --workers, list this node's files that have failed at their consumers, each
+with the last lines that its command has printed. --wide shows up to 1000 bytes.
+A member gets that text from other members. In any other case, 'each' needs
+--send-errors.`,
 		Example: `  sudo bucket-relay dead ls
+  sudo bucket-relay dead ls --workers
   sudo bucket-relay dead ls --site a
   sudo bucket-relay dead ls --cluster files --name '*.txt'`,
 	}
 	filter := deadFlags(cmd)
 	wide := cli.WideFlag(cmd)
 	node := nodeFlag(cmd)
+	atWorkers := workersFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		c.Node = c.Node.At(*node)
 		if err := completeFilter(ctx, c, filter); err != nil {
 			return err
 		}
 		ctx = httpapi.WithResolvedIDs(ctx)
-		list, err := listDead(ctx, c.Node, *filter)
+		list, err := listDead(ctx, c.Node, listerFor(*atWorkers), *filter)
 		return cli.Show(c, list, err, func(w io.Writer, list deadList) {
 			asked := console.Printable(askedNode(ctx, c.Node, *node))
-			printDead(w, list, asked, isFiltered(*filter), *wide)
+			if *atWorkers {
+				printFailed(w, list, asked, isFiltered(*filter), *wide)
+			} else {
+				others := mentionFailed(c, list.atWorkers)
+				printDead(w, list, asked, isFiltered(*filter), *wide, others)
+				if len(list.Dead) > 0 && others != "" {
+					fmt.Fprintf(c.Stderr, "the list has only the node's own dead letters%s\n", others)
+				}
+			}
 			if _, isTerminal := console.Width(c.Stderr); isTerminal { // cron would mail the note
 				fmt.Fprintf(c.Stderr, "only node %s was asked; to ask another, use --node or --site\n", asked)
 			}
@@ -92,16 +111,19 @@ type deadList struct {
 	Dead  []httpapi.DeadFile `json:"dead"`
 	Total int                `json:"total"`
 	More  bool               `json:"more"` // there are more than the node can list
+
+	atWorkers int // see httpapi.DeadList
 }
 
-func listDead(ctx context.Context, c *httpapi.Client, filter httpapi.DeadFilter) (deadList, error) {
+func listDead(ctx context.Context, c *httpapi.Client, list deadLister, filter httpapi.DeadFilter) (deadList, error) {
 	all := deadList{Dead: []httpapi.DeadFile{}}
 	for after := ""; ; {
-		page, err := c.ListDead(ctx, filter, after, httpapi.MaxDeadPage)
+		page, err := list(c, ctx, filter, after, httpapi.MaxDeadPage)
 		if err != nil {
 			return all, err
 		}
 		all.Dead = append(all.Dead, page.Dead...)
+		all.atWorkers = page.AtWorkers
 		all.Total += page.Total // only the first page has a total
 		if after = page.Next; after == "" {
 			all.More = page.More
@@ -125,7 +147,8 @@ func isFiltered(f httpapi.DeadFilter) bool {
 	return cmp.Or(f.Spool, f.Cluster, f.Collector, f.Code, f.Name) != ""
 }
 
-func printDead(w io.Writer, list deadList, node string, filtered, wide bool) {
+// printDead appends others to the sentence for an empty list.
+func printDead(w io.Writer, list deadList, node string, filtered, wide bool, others string) {
 	if len(list.Dead) == 0 && list.More {
 		return // there may be dead letters that the node could not list
 	}
@@ -138,14 +161,14 @@ func printDead(w io.Writer, list deadList, node string, filtered, wide bool) {
 		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), where, reason)
 	}
 	if filtered {
-		cli.PrintOr(w, t, "no dead letters match the filter flags")
+		cli.PrintOr(w, t, "no dead letters match the filter flags"+others)
 		return
 	}
-	cli.PrintOr(w, t, "there are no dead letters on node "+node)
+	cli.PrintOr(w, t, "there are no dead letters on node "+node+others)
 }
 
 func newDeadRetry() *cobra.Command {
-	d := deadChange{past: "retried", key: "retried", act: (*httpapi.Client).RetryDeadAll, confirmed: true}
+	d := deadChange{past: "retried", key: "retried", act: (*httpapi.Client).RetryDeadAll, actAtWorkers: (*httpapi.Client).RetryFailed, confirmed: true}
 	return d.command(&cobra.Command{
 		Use:   "retry ID… | --all",
 		Short: "Retry dead letters",
@@ -154,9 +177,14 @@ have a file do not receive it again. Dead letters of 'bucket-relay each' return
 to their inbox. Downloads of 'bucket-relay fetch' may be incomplete and are sent as
 they are, so they are retried only by id or with --code.
 
+With --workers, the node gives its copy of each failed file to any worker, and
+the dead letter is deleted. That also works if the worker is gone. An inbox that
+is no worker, and the inbox of an ordered outbox, retry their own dead letters.
+
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.`,
 		Example: `  sudo bucket-relay dead retry 6f1c….1
-  sudo bucket-relay dead retry --all --collector b`,
+  sudo bucket-relay dead retry --all --collector b
+  sudo bucket-relay dead retry --workers --all`,
 	})
 }
 
@@ -170,12 +198,14 @@ another inbox has received the file and the outbox has an archive. The file
 is then archived. If 'bucket-relay fetch --delete' has fetched a file, it then
 deletes the original on the server too.
 
+With --workers, delete this node's copy of each failed file, and its dead letter.
+
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.
 Without --yes, the command only reports how many files it would delete.`,
 		Example: `  sudo bucket-relay dead rm 6f1c….1 --yes
   sudo bucket-relay dead rm --all --code too-large --yes`,
 	}
-	d := deadChange{past: "removed permanently", key: "removed", act: (*httpapi.Client).RemoveDeadAll}
+	d := deadChange{past: "removed permanently", key: "removed", act: (*httpapi.Client).RemoveDeadAll, actAtWorkers: (*httpapi.Client).RemoveFailed}
 	cmd.Flags().BoolVar(&d.confirmed, "yes", false, "confirm the deletion")
 	return d.command(cmd)
 }
@@ -229,10 +259,11 @@ const (
 
 // deadChange is a command that applies one action to selected dead letters.
 type deadChange struct {
-	past      string // the action's past participle, for messages
-	key       string // field name of the ids in the JSON output
-	act       func(*httpapi.Client, context.Context, httpapi.DeadFilter) (httpapi.DeadChanged, error)
-	confirmed bool // if false, only report what would be done
+	past         string // the action's past participle, for messages
+	key          string // field name of the ids in the JSON output
+	act          deadAction
+	actAtWorkers deadAction // replaces act with --workers
+	confirmed    bool       // if false, only report what would be done
 }
 
 func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
@@ -240,22 +271,27 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.ValidArgsFunction = cli.CompleteFromNode(deadIDs)
 	filter, node := deadFlags(cmd), nodeFlag(cmd)
 	all := cmd.Flags().Bool("all", false, "select all dead letters that match the filter flags")
+	atWorkers := workersFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		c.Node = c.Node.At(*node)
+		listCommand := []string{"dead", "ls"}
+		if *atWorkers {
+			listCommand = append(listCommand, "--workers")
+		}
 		switch {
 		case *all && len(c.Args) > 0:
 			return cli.Usage(errors.New("give ids or --all, not both"))
 		case !*all && isFiltered(*filter):
 			return cli.Usage(errors.New("filter flags require --all"))
 		case !*all && len(c.Args) == 0:
-			return cli.Usage(errors.New("give the ids from " + c.SuggestForNode("dead", "ls") + ", or --all"))
+			return cli.Usage(errors.New("give the ids from " + c.SuggestForNode(listCommand...) + ", or --all"))
 		}
 		if err := completeFilter(ctx, c, filter); err != nil {
 			return err
 		}
 		ctx = httpapi.WithResolvedIDs(ctx)
 		if !d.confirmed {
-			return requireYes(ctx, c, *all, *filter)
+			return requireYes(ctx, c, listerFor(*atWorkers), *all, *filter)
 		}
 		filters := []httpapi.DeadFilter{*filter}
 		if !*all {
@@ -264,7 +300,7 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 				filters = append(filters, httpapi.DeadFilter{IDs: ids})
 			}
 		}
-		done, err := d.run(ctx, c.Node, filters)
+		done, err := d.run(ctx, c.Node, filters, *atWorkers)
 		if err != nil {
 			return err
 		}
@@ -273,10 +309,10 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 }
 
 // requireYes returns an error that says how many files would be removed and asks for --yes.
-func requireYes(ctx context.Context, c *cli.Call, all bool, filter httpapi.DeadFilter) error {
+func requireYes(ctx context.Context, c *cli.Call, lister deadLister, all bool, filter httpapi.DeadFilter) error {
 	files, bound := len(slices.Compact(slices.Sorted(slices.Values(c.Args)))), ""
 	if all {
-		counted, err := c.Node.ListDead(ctx, filter, "", 0)
+		counted, err := lister(c.Node, ctx, filter, "", 0)
 		if err != nil {
 			return err
 		}
@@ -286,7 +322,7 @@ func requireYes(ctx context.Context, c *cli.Call, all bool, filter httpapi.DeadF
 		case files > httpapi.MaxDeadPage: // too many to list, and several may belong to one file
 			bound = "up to "
 		case files > 1:
-			list, err := listDead(ctx, c.Node, filter)
+			list, err := listDead(ctx, c.Node, lister, filter)
 			if err != nil {
 				return err
 			}
@@ -297,16 +333,18 @@ func requireYes(ctx context.Context, c *cli.Call, all bool, filter httpapi.DeadF
 }
 
 // run sends one request per filter and sums the responses.
-func (d *deadChange) run(ctx context.Context, c *httpapi.Client, filters []httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+func (d *deadChange) run(ctx context.Context, c *httpapi.Client, filters []httpapi.DeadFilter, atWorkers bool) (httpapi.DeadChanged, error) {
 	done := httpapi.DeadChanged{IDs: []string{}, Errors: map[string]string{}}
 	for _, f := range filters {
-		got, err := d.act(c, ctx, f)
+		got, err := d.request(ctx, c, f, atWorkers)
 		if err != nil {
 			return done, err
 		}
 		done.Files += got.Files
 		done.IDs = append(done.IDs, got.IDs...)
 		done.Failed += got.Failed
+		done.AtWorkers = got.AtWorkers
+		done.Notes = append(done.Notes, got.Notes...)
 		maps.Copy(done.Errors, got.Errors)
 		if f.IDs == nil { // a caller that gave the ids already knows them
 			done.Cut, done.More = got.Cut, got.More
@@ -323,10 +361,14 @@ func (d *deadChange) report(c *cli.Call, done httpapi.DeadChanged) error {
 		"files": done.Files, "failures": done.Failed, "cut": done.Cut,
 	}
 	err := cli.Show(c, document, nil, func(w io.Writer, _ map[string]any) {
-		if done.Files > 0 || done.Failed == 0 {
-			fmt.Fprintf(w, "%s %s\n", console.Count(done.Files, "file", "files"), d.past)
+		others := mentionFailed(c, done.AtWorkers)
+		if done.Files > 0 || done.Failed == 0 || others != "" {
+			fmt.Fprintf(w, "%s %s%s\n", console.Count(done.Files, "file", "files"), d.past, others)
 		}
 	})
+	for _, note := range done.Notes {
+		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(note))
+	}
 	if done.Cut && c.JSON {
 		fmt.Fprintln(c.Stderr, "the list of ids is truncated because it is too long for one response")
 	}

@@ -144,6 +144,7 @@ func NewEach() *cobra.Command {
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
 	cli.DurationVar(cmd, &cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
 	cli.DurationVar(cmd, &cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
+	cmd.Flags().BoolVar(&cfg.SendErrors, "send-errors", false, "let the sender of a dead letter read its error text, which may contain secrets, with 'dead ls --workers'")
 	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories, as for every inbox with by_sender; $RELAY_NAME is then a relative path")
 	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files of a numbered inbox in order, also through retries")
 	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")

@@ -1,0 +1,148 @@
+package transfer
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// This file holds both ends of the actions for which [spool.WorkerAction.IsForJobs] is true. doc.go shows their format.
+
+const (
+	// jobsType is the Content-Type of the response.
+	jobsType = "application/vnd.bucket-relay.jobs"
+	// maxFailureBytes limits the cause of a failure, and also its output.
+	maxFailureBytes = 1000
+	// maxJobsBytes allows for spool.MaxJobs records of the greatest length.
+	maxJobsBytes = spool.MaxJobs*(2*maxReasonBytes+2*maxFailureBytes+32) + checksumBytes
+	// maxAgeMillis is about 35 years.
+	maxAgeMillis = 1 << 40
+	// perJob is added to the response timeout for each file, because a change of a dead letter needs several syncs.
+	perJob = 100 * time.Millisecond
+	// explainTimeout is short, because an operator waits for the list of failures.
+	explainTimeout = firstByteTimeout + spool.MaxJobs*perPart
+)
+
+// Jobs lets senders follow their files in an inbox with `acknowledge: processed`. It must be safe for concurrent use.
+type Jobs interface {
+	// Act applies an action to files, which it knows by their idempotency keys, and returns their states afterwards.
+	// from decides whether the result may have what a command has printed.
+	Act(ctx context.Context, action spool.WorkerAction, keys []string, from spool.Sender) ([]spool.Job, error)
+}
+
+// isJobsRequest reports whether a request has an action for jobs, and this collector offers it.
+func (c *Collector) isJobsRequest(r *http.Request) bool {
+	return c.cfg.Jobs != nil && r.Method == methodAsk && actionOf(r).IsForJobs()
+}
+
+// actOnJobs applies the action of a request, and responds with its jobs.
+func (c *Collector) actOnJobs(r *http.Request, body io.Reader) (responseFunc, error) {
+	query, keys, err := c.readKeys(r, body)
+	if err != nil {
+		return nil, err
+	}
+	if len(keys) > spool.MaxJobs {
+		return nil, fmt.Errorf("%w: the request names more than %d files", httpapi.ErrBadBody, spool.MaxJobs)
+	}
+	jobs, err := c.cfg.Jobs.Act(r.Context(), actionOf(r), keys, c.keySpaceOf(r).sender)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	response := encodeJobs(query, jobs)
+	return func(w http.ResponseWriter) {
+		w.Header().Set("Content-Type", jobsType)
+		_, _ = w.Write(response) // the peer may have disconnected
+	}, nil
+}
+
+// actOnJobs sends an action for jobs, and returns them in the order of keys.
+func (c *Client) actOnJobs(ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string) ([]spool.Job, error) {
+	sorted, err := sortKeys(keys)
+	if err != nil {
+		return nil, badOffer(err)
+	}
+	timeout := explainTimeout
+	if action != spool.JobExplain {
+		timeout += time.Duration(len(keys)) * perJob
+	}
+	query := encodeQuery(sorted)
+	req := c.newRequest(methodAsk, to, string(action))
+	resp, body, err := fetchUpTo(c.prepareQuery(ctx, req, to, cluster, query), c.pooled, req, to, timeout, maxJobsBytes)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode/100 != 2 {
+		return nil, queryRejection(to, resp, body)
+	}
+	if resp.Header.Get("Content-Type") != jobsType {
+		return nil, badStates(resp.StatusCode, "the response to a query does not come from a collector")
+	}
+	inOrderSent, err := decodeJobs(query, body, len(keys))
+	if err != nil {
+		return nil, badStates(resp.StatusCode, err.Error())
+	}
+	jobs := make([]spool.Job, len(keys))
+	for i, k := range sorted {
+		jobs[k.index] = inOrderSent[i]
+	}
+	return jobs, nil
+}
+
+// encodeJobs returns the response to a query. It keeps the start of a long cause, and the end of a long output.
+func encodeJobs(query []byte, jobs []spool.Job) []byte {
+	var b []byte
+	for _, job := range jobs {
+		b = append(b, byte(max(0, slices.Index(workerStateCodes, job.State)))) // the sender rejects 0
+		b = binary.AppendUvarint(b, uint64(min(max(0, job.Age.Milliseconds()), maxAgeMillis)))
+		if job.State != spool.ProcessingFailed {
+			continue
+		}
+		f := job.Failure
+		b = appendString(b, printableReason(job.Reason))
+		b = appendString(b, printableReason(f.Code))
+		b = binary.AppendUvarint(b, uint64(min(max(0, f.Attempts), maxStated)))
+		b = appendString(b, f.Cause[:min(len(f.Cause), maxFailureBytes)])
+		b = appendString(b, f.Output[max(0, len(f.Output)-maxFailureBytes):])
+	}
+	return append(b, checksumOf(query, b)...)
+}
+
+// decodeJobs parses the response to a query for n files. It returns either n jobs or an error.
+func decodeJobs(query, body []byte, n int) ([]spool.Job, error) {
+	end := len(body) - checksumBytes
+	if end < 0 || !bytes.Equal(body[end:], checksumOf(query, body[:end])) {
+		return nil, errors.New("the response is incomplete or does not match the query")
+	}
+	jobs := make([]spool.Job, n)
+	r := fieldReader{rest: body[:end]}
+	for i := range jobs {
+		job := &jobs[i]
+		job.State = workerStateCodes[r.number(uint64(len(workerStateCodes)-1))]
+		job.Age = time.Duration(r.number(maxAgeMillis)) * time.Millisecond
+		r.require(job.State != "")
+		if job.State != spool.ProcessingFailed {
+			continue
+		}
+		job.Reason = r.string(maxReasonBytes)
+		job.Failure.Code = r.string(maxReasonBytes)
+		job.Failure.Attempts = int(r.number(maxStated))
+		job.Failure.Cause = strings.ToValidUTF8(r.string(maxFailureBytes), "?")
+		job.Failure.Output = strings.ToValidUTF8(r.string(maxFailureBytes), "?")
+		r.require(!strings.ContainsFunc(job.Reason+job.Failure.Code, notPrintable))
+	}
+	if !r.complete() {
+		return nil, fmt.Errorf("the response does not have a valid state for each of the %d files", n)
+	}
+	return jobs, nil
+}

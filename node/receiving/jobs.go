@@ -1,0 +1,151 @@
+package receiving
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
+)
+
+// jobs implements transfer.Jobs for an inbox with `acknowledge: processed`. The collector has bound each idempotency key
+// to its sender, and a tracking id is a hash of that key, so a sender reaches only its own files.
+type jobs struct {
+	role       *role
+	log        *slog.Logger
+	isOnMember bool
+	index      each.DeadIndex
+}
+
+// newJobs returns transfer.CollectorConfig.Jobs.
+func (in *Inboxes) newJobs(r *role, log *slog.Logger) transfer.Jobs {
+	if !r.acknowledgesProcessed() {
+		return nil
+	}
+	return &jobs{role: r, log: log, isOnMember: in.cfg.IsMember}
+}
+
+// Act implements transfer.Jobs.
+func (j *jobs) Act(ctx context.Context, action spool.WorkerAction, keys []string, from spool.Sender) ([]spool.Job, error) {
+	if j.role.stalled.Load() {
+		return nil, errInboxStalled
+	}
+	ids, err := inbox.TrackingIDs(keys)
+	if err != nil {
+		return nil, err
+	}
+	return unlessStalled(&j.role.monitor, func() ([]spool.Job, error) {
+		if err := j.change(ctx, action, keys, ids); err != nil {
+			return nil, err
+		}
+		all, err := j.states(keys, ids)
+		if err != nil || action != spool.JobExplain {
+			return all, err
+		}
+		return all, j.explain(ctx, all, ids, j.mayReadErrors(from))
+	})
+}
+
+// change applies an action. The dead letters come last, because a file may become one meanwhile.
+func (j *jobs) change(ctx context.Context, action spool.WorkerAction, keys []string, ids []spool.TrackingID) error {
+	if action == spool.JobExplain {
+		return nil
+	}
+	if action == spool.JobDiscard {
+		serving, err := j.serving()
+		if err != nil {
+			return err
+		}
+		readsInPlace := !serving.IsRunning && !serving.IsExpected
+		if err := j.role.inbox.Load().Discard(keys, readsInPlace); err != nil {
+			return err
+		}
+	}
+	dead, _, err := j.deadLetters(ids)
+	if err != nil {
+		return err
+	}
+	apply := dead.Remove
+	if action == spool.JobRetry {
+		apply = dead.Retry
+	}
+	changed := 0
+	err = apply(ctx, func(each.Dead) bool {
+		changed++
+		return true
+	})
+	if changed > 0 {
+		j.log.Info("dead letters changed by their sender", "change", action, "files", changed)
+	}
+	return err
+}
+
+// states returns the jobs without their failures.
+func (j *jobs) states(keys []string, ids []spool.TrackingID) ([]spool.Job, error) {
+	states, err := j.role.inbox.Load().States(keys)
+	if err != nil {
+		return nil, err
+	}
+	outputs, err := each.OutputsSince(j.role.cfg.Spool, ids)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]spool.Job, len(states))
+	for i, state := range states {
+		all[i].Processing = state
+		if since, isWaiting := outputs[ids[i]]; isWaiting && state.State == spool.ProcessingPending {
+			all[i].State = spool.ProcessingOutputPending
+			all[i].Age = time.Since(since)
+		}
+	}
+	return all, nil
+}
+
+// explain adds the failures to jobs.
+func (j *jobs) explain(ctx context.Context, all []spool.Job, ids []spool.TrackingID, withText bool) error {
+	dead, idOf, err := j.deadLetters(ids)
+	if err != nil {
+		return err
+	}
+	whys := map[spool.TrackingID]each.Why{}
+	err = dead.Each(ctx, func(d each.Dead) error {
+		whys[idOf(d)] = d.Why
+		return nil
+	})
+	for i, id := range ids {
+		why, isDead := whys[id]
+		if !isDead {
+			continue
+		}
+		all[i].Age = time.Since(why.At)
+		all[i].Failure = spool.Failure{Code: why.Code, Attempts: why.Tries}
+		if withText {
+			all[i].Failure.Cause = why.Reason
+			all[i].Failure.Output = why.Output
+		}
+	}
+	return err
+}
+
+// mayReadErrors reports whether a sender gets what a command has printed. A member may read that in the admin API of
+// another member anyway. In a network without a key, so may everyone.
+func (j *jobs) mayReadErrors(from spool.Sender) bool {
+	mayUseAPI := from.Proof == spool.ProofMember || from.Proof == spool.ProofUnavailable
+	if j.isOnMember && mayUseAPI {
+		return true
+	}
+	serving, err := j.serving()
+	return err == nil && serving.SendsErrors
+}
+
+func (j *jobs) serving() (each.Serving, error) {
+	watch := each.Watch{Inbox: j.role.cfg.Spool}
+	return watch.Serving()
+}
+
+func (j *jobs) deadLetters(ids []spool.TrackingID) (each.DeadLetters, func(each.Dead) spool.TrackingID, error) {
+	return j.index.Select(each.DeadLetters{Inbox: j.role.cfg.Spool, Forget: j.role.forget}, ids)
+}

@@ -1,0 +1,39 @@
+package spool
+
+import "time"
+
+// The actions by which a sender follows its files at any inbox with `acknowledge: processed`, even if the inbox is no
+// worker. Version 0.10.0 offers none of them. Their values appear in the file protocol.
+const (
+	// JobExplain changes nothing, and also reports why files have failed.
+	JobExplain WorkerAction = "explain"
+	// JobRetry returns dead letters to the inbox.
+	JobRetry WorkerAction = "retry"
+	// JobDiscard deletes the files that are unread, await a retry or are dead letters. Their state becomes
+	// [ProcessingUnknown] or [ProcessingDiscarded].
+	JobDiscard WorkerAction = "discard"
+)
+
+// MaxJobs is the most files in one such action.
+const MaxJobs = 128
+
+// IsForJobs reports whether the response to the action has [WorkerReport.Jobs].
+func (a WorkerAction) IsForJobs() bool { return a == JobExplain || a == JobRetry || a == JobDiscard }
+
+// Job is what an inbox reports to a sender about one of its files. The state may be [ProcessingOutputPending].
+type Job struct {
+	Processing
+	// Age is how long the file has been a dead letter, or how long its output has been waiting.
+	Age     time.Duration
+	Failure Failure // only after [JobExplain]
+}
+
+// Failure says why a file is a dead letter of 'each'. It is zero if the inbox cannot find the dead letter.
+type Failure struct {
+	Code     string // such as "exit-65"
+	Attempts int
+	// Cause is the reason of the dead letter, and Output is the end of what its command has printed. They are untrusted
+	// and may hold secrets. Both are empty unless the sender may read them.
+	Cause  string
+	Output string
+}
