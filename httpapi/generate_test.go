@@ -23,7 +23,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		problemJSON{}, Status{}, ProblemList{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{}, Paused{},
 		KeyDependents{}, KeyCarry{}, KeyCarried{}, ApprovalList{}, ReloadRequest{},
 		History{}, HistoryPage{}, SharedSettings{}, Notified{}, Resend{}, Resent{}, Wait{}, Waited{},
-		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},
+		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{}, Withdrawal{}, Withdrawn{},
 		Clusters{}, NamedCollector{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		GenerationNotice{}, RejoinRequest{}, Rejoined{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Parked{}, Reach{}, SiteRecords{},

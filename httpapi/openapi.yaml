@@ -487,6 +487,22 @@ paths:
           description: The number of files
           content: { application/json: { schema: { $ref: '#/components/schemas/QueueChanged' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/queues/withdraw:
+    post:
+      operationId: withdrawJobs
+      tags: [node]
+      x-right: operate
+      summary: Permanently discard the node's jobs for a cluster, also those that wait at workers
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/Withdrawal' } } }
+      responses:
+        '200':
+          description: The numbers of files that were discarded and that stay
+          content: { application/json: { schema: { $ref: '#/components/schemas/Withdrawn' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/clusters:
     get:
       operationId: listClusters
@@ -3301,6 +3317,30 @@ components:
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'the earliest time at which one of the files last changed, in UTC' }
         left_out: { type: boolean, description: 'Set if the outbox''s list of left-out entries counts these files too.' }
+    Withdrawal:
+      description: 'A request to discard a node''s jobs for one cluster: the unsent files, and the files that wait at inboxes with `acknowledge: processed`.'
+      type: object
+      required: [cluster]
+      properties:
+        cluster: { type: string }
+        spool: { type: string, description: 'the outbox; the default is all outboxes' }
+        name: { type: string, description: 'a glob pattern such as `*.avi`, in the syntax of Go''s path.Match' }
+        before: { type: string, format: date-time, description: 'Limits the change to files that the node has found before that time. The default is now. It does not apply to the queued copies of a copied directory.' }
+        dry_run: { type: boolean, description: 'count the files without changing them' }
+    Withdrawn:
+      description: 'The result of a `Withdrawal`, or what it would be in a dry run. In mode `all`, a queued file counts once for each inbox.'
+      type: object
+      required: [unsent, waiting, deferred, running, failed, left, unclaimed, time]
+      properties:
+        unsent: { type: integer, description: 'files that were discarded at the sender' }
+        waiting: { type: integer, description: 'files that were discarded at their inboxes' }
+        deferred: { type: integer, description: 'Counts the files whose inboxes do not respond. The node has discarded its copies, and keeps asking until it stops.' }
+        running: { type: integer, description: 'files that a consumer has begun; they stay' }
+        failed: { type: integer, description: 'files that are dead letters at their inboxes; they stay' }
+        left: { type: integer, description: 'files that wait at their inboxes, and could not be discarded' }
+        unclaimed: { type: integer, description: 'Counts the files of any cluster that the node has not accepted yet, for example because they are being written. They stay.' }
+        notes: { type: array, items: { type: string }, description: 'Explains `deferred` and `left`.' }
+        time: { type: string, format: date-time, description: 'The effective `before`. After a dry run, pass it to spare the files that were not counted.' }
     Work:
       description: 'Counts the unfinished files of an inbox that ''bucket-relay each'' serves, or that has the option worker. The values are a few seconds old, or up to a minute for 100,000 files or more.'
       type: object

@@ -20,7 +20,8 @@ const MaxJobs = 128
 // IsForJobs reports whether the response to the action has [WorkerReport.Jobs].
 func (a WorkerAction) IsForJobs() bool { return a == JobExplain || a == JobRetry || a == JobDiscard }
 
-// Job is what an inbox reports to a sender about one of its files. The state may be [ProcessingOutputPending].
+// Job is what an inbox reports to a sender about one of its files. The state may be [ProcessingRunning] or
+// [ProcessingOutputPending].
 type Job struct {
 	Processing
 	// Age is how long the file has been a dead letter, or how long its output has been waiting.

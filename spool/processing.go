@@ -25,6 +25,8 @@ const (
 	ProcessingWithdrawnInDoubt ProcessingState = "withdrawn-in-doubt"
 	// ProcessingOutputPending means that 'each' has succeeded, but has not seen the output leave its outbox.
 	ProcessingOutputPending ProcessingState = "output-pending"
+	// ProcessingRunning means that 'each' is making an attempt. Only a [Job] has this state.
+	ProcessingRunning ProcessingState = "running"
 )
 
 // Withdrawn reports whether a worker keeps the file out of its inbox.

@@ -38,6 +38,8 @@ var translations = map[string][]translation{
 	"POST /v1/queues/drop": {timeIn("before"), (*arguments).resolveQueue},
 	"POST /v1/queues/skip": {(*arguments).resolveQueue},
 
+	"POST /v1/queues/withdraw": {timeIn("before")},
+
 	"PUT /v1/clusters/{name}":                        {durationIn("failover_after")},
 	"GET /v1/clusters/{name}/collectors/{id}":        {(*arguments).resolvePath},
 	"PUT /v1/clusters/{name}/collectors/{id}":        {(*arguments).resolvePath},

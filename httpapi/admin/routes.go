@@ -63,6 +63,7 @@ var api = []Route{
 	{"GET /v1/queues?queue&spool&node", httpapi.RightRead, proxied},
 	{"POST /v1/queues/move?node", httpapi.RightOperate, proxied | forPage},
 	{"POST /v1/queues/drop?node", httpapi.RightOperate, proxied},
+	{"POST /v1/queues/withdraw?node", httpapi.RightOperate, proxied},
 	{"POST /v1/queues/skip?node", httpapi.RightOperate, proxied | forPage},
 
 	{"GET /v1/clusters?index&wait&consistent&site&network", httpapi.RightFollow, 0},

@@ -121,7 +121,8 @@
 //	jobs    = 1*(state:byte age:uvarint [failure]) checksum:8 bytes
 //	failure = reason:string code:string attempts:uvarint cause:string output:string
 //
-// The age is in milliseconds, and only state 3 has a failure. Its cause and its output have up to 1000 bytes each.
+// A state may also be 8, or 9 running. The age is in milliseconds, and only state 3 has a failure. Its cause and its
+// output have up to 1000 bytes each.
 //
 // # Taking over
 //

@@ -34,6 +34,9 @@ const (
 	explainTimeout = firstByteTimeout + spool.MaxJobs*perPart
 )
 
+// jobStateCodes continues workerStateCodes.
+var jobStateCodes = slices.Concat(workerStateCodes, []spool.ProcessingState{spool.ProcessingRunning})
+
 // Jobs lets senders follow their files in an inbox with `acknowledge: processed`. It must be safe for concurrent use.
 type Jobs interface {
 	// Act applies an action to files, which it knows by their idempotency keys, and returns their states afterwards.
@@ -103,7 +106,7 @@ func (c *Client) actOnJobs(ctx context.Context, to link.Endpoint, cluster string
 func encodeJobs(query []byte, jobs []spool.Job) []byte {
 	var b []byte
 	for _, job := range jobs {
-		b = append(b, byte(max(0, slices.Index(workerStateCodes, job.State)))) // the sender rejects 0
+		b = append(b, byte(max(0, slices.Index(jobStateCodes, job.State)))) // the sender rejects 0
 		b = binary.AppendUvarint(b, uint64(min(max(0, job.Age.Milliseconds()), maxAgeMillis)))
 		if job.State != spool.ProcessingFailed {
 			continue
@@ -128,7 +131,7 @@ func decodeJobs(query, body []byte, n int) ([]spool.Job, error) {
 	r := fieldReader{rest: body[:end]}
 	for i := range jobs {
 		job := &jobs[i]
-		job.State = workerStateCodes[r.number(uint64(len(workerStateCodes)-1))]
+		job.State = jobStateCodes[r.number(uint64(len(jobStateCodes)-1))]
 		job.Age = time.Duration(r.number(maxAgeMillis)) * time.Millisecond
 		r.require(job.State != "")
 		if job.State != spool.ProcessingFailed {

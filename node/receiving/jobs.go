@@ -85,6 +85,10 @@ func (j *jobs) change(ctx context.Context, action spool.WorkerAction, keys []str
 
 // states returns the jobs without their failures.
 func (j *jobs) states(keys []string, ids []spool.TrackingID) ([]spool.Job, error) {
+	running, err := each.Running(j.role.cfg.Spool) // first, so that a file that ends meanwhile does not seem to wait
+	if err != nil {
+		return nil, err
+	}
 	states, err := j.role.inbox.Load().States(keys)
 	if err != nil {
 		return nil, err
@@ -96,9 +100,14 @@ func (j *jobs) states(keys []string, ids []spool.TrackingID) ([]spool.Job, error
 	all := make([]spool.Job, len(states))
 	for i, state := range states {
 		all[i].Processing = state
-		if since, isWaiting := outputs[ids[i]]; isWaiting && state.State == spool.ProcessingPending {
+		since, hasOutput := outputs[ids[i]]
+		switch {
+		case state.State != spool.ProcessingPending:
+		case hasOutput:
 			all[i].State = spool.ProcessingOutputPending
 			all[i].Age = time.Since(since)
+		case running[ids[i]]:
+			all[i].State = spool.ProcessingRunning
 		}
 	}
 	return all, nil

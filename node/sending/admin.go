@@ -19,13 +19,14 @@ import (
 // Handlers returns the handlers of the admin API that change outboxes.
 func (o *Outboxes) Handlers() admin.Handlers {
 	return admin.Handlers{
-		"POST /v1/queues/move": o.serveMove,
-		"POST /v1/queues/drop": o.serveDrop,
-		"POST /v1/queues/skip": o.serveSkip,
-		"POST /v1/pause":       o.Router.servePause,
-		"POST /v1/resume":      o.Router.serveResume,
-		"POST /v1/wait":        o.serveWait,
-		"POST /v1/resend":      o.serveResend,
+		"POST /v1/queues/move":     o.serveMove,
+		"POST /v1/queues/drop":     o.serveDrop,
+		"POST /v1/queues/skip":     o.serveSkip,
+		"POST /v1/queues/withdraw": o.serveWithdraw,
+		"POST /v1/pause":           o.Router.servePause,
+		"POST /v1/resume":          o.Router.serveResume,
+		"POST /v1/wait":            o.serveWait,
+		"POST /v1/resend":          o.serveResend,
 	}
 }
 

@@ -80,7 +80,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"a stand-in has the dead letters": {retaining(100, 3e9, func(s *Status, q *delivery.QueueStatus) {
 			failed(50, false)(s, q)
 			q.Retained.FailedAt = "k2"
-		}), spool.StatusStuck, "files have failed at inbox k2", "k2"},
+		}), spool.StatusStuck, "files have failed at inbox k2", "dead ls --workers"},
 		"queries fail": {retaining(100, 3e9, func(_ *Status, q *delivery.QueueStatus) {
 			q.Condition = spool.Waiting(spool.CodeRetained, "503", "check it")
 		}),

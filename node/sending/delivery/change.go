@@ -174,18 +174,26 @@ func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 // Drop deletes the files of a queue that entered it before a time.
 func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Changed, error) {
 	return u.eachWaiting(ctx, name, before, allFiles, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
-		errs, err := from.Drop(ctx, items)
-		var left, dropped []outbox.Item
-		for i, it := range items {
-			if err != nil || errs[i] != nil {
-				left = append(left, it)
-			} else {
-				dropped = append(dropped, it)
-			}
-		}
-		u.events.record(history.Removed, name, dropped, func(_ int, e *history.Event) { e.Reason = "dropped by an operator" })
-		return len(items) - len(left), left, errors.Join(append(errs, err)...)
+		return u.dropItems(ctx, from, items)
 	})
+}
+
+// dropItems deletes files for an operator. It returns their number and the files that stay.
+func (u *Uploader) dropItems(ctx context.Context, from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
+	if len(items) == 0 {
+		return 0, nil, nil
+	}
+	errs, err := from.Drop(ctx, items)
+	var left, dropped []outbox.Item
+	for i, it := range items {
+		if err != nil || errs[i] != nil {
+			left = append(left, it)
+		} else {
+			dropped = append(dropped, it)
+		}
+	}
+	u.events.record(history.Removed, from.Name(), dropped, func(_ int, e *history.Event) { e.Reason = "dropped by an operator" })
+	return len(items) - len(left), left, errors.Join(append(errs, err)...)
 }
 
 // eachWaiting suspends a queue, forgets its receipts in scope, calls do with batches of the files that entered it

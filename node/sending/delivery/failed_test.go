@@ -44,3 +44,15 @@ func TestFailedFilesAtAnOlderCollector(t *testing.T) {
 		b.wantPublished("a", "bad", "bad?")
 	})
 }
+
+func TestWithdrawalKeepsTheFilesOfAnOlderCollector(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		b.start()
+		b.deliver("job")
+		got, err := b.up.Withdraw(t.Context(), Withdrawal{Cluster: "c", Matches: func(string) bool { return true }})
+		if err != nil || got.Left != 1 || got.Waiting+got.Deferred > 0 || len(got.Notes) != 1 {
+			t.Errorf("got %+v, %v", got, err)
+		}
+		b.wantRetained("a", 1, 0)
+	})
+}

@@ -114,6 +114,17 @@ func (l *Ledger) Discard(key Sum) {
 	l.change(key, func(r *Record) { r.flags |= flagDiscarded })
 }
 
+// Cancel discards a version that some targets have yet to get. e is its first entry. A new entry without targets
+// supersedes all its entries, so the caller must call Repeat for the targets that still need the version.
+func (l *Ledger) Cancel(e Entry) Record {
+	seq := l.addEntry(Entry{Name: e.Name, IsLater: e.IsLater})
+	return l.change(SumOf(e.Name), func(r *Record) {
+		r.Version = seq
+		r.clearOwed()
+		r.flags = r.flags&^flagDue | flagDiscarded
+	})
+}
+
 // ResendDiscarded undoes Discard. The caller must first call Repeat for every target that may lack the version.
 func (l *Ledger) ResendDiscarded(key Sum) {
 	l.change(key, func(r *Record) { r.flags &^= flagDiscarded })

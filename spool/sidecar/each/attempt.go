@@ -50,7 +50,7 @@ type Result struct {
 	isUndecided   bool            // see verdictUndecided
 	arrived       time.Time       // see input.arrived
 	began         time.Time
-	isWorkerFile  bool            // the inbox has the option `worker`
+	isTracked     bool            // the node may withdraw or discard the file
 	isTempFailure bool            // see verdictTempFailure
 	isCheck       bool            // the result of Destination.Check, not of an attempt
 	isDropped     bool            // the output was empty, and nothing was published
@@ -124,7 +124,7 @@ func (r *runner) attempt(in *input) Result {
 		}
 	}
 	res.isTempFailure = v == verdictTempFailure
-	res.isWorkerFile = spool.IsWorkerFile(in.tag)
+	res.isTracked = in.trackingID() != ""
 	res.TookS = time.Since(began).Seconds()
 	if end.err != nil {
 		res.lastLine = log.lastLine()

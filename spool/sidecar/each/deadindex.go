@@ -2,7 +2,6 @@ package each
 
 import (
 	"errors"
-	"io/fs"
 	"slices"
 	"sync"
 	"time"
@@ -131,31 +130,4 @@ func (a DeadLetters) eachEntry(dead disk.Dir, visit func(disk.Entry) error) erro
 		}
 	}
 	return nil
-}
-
-// OutputsSince returns since when the outputs of files have been waiting to leave their outbox. It omits the files
-// that have no such output.
-func OutputsSince(inbox string, ids []spool.TrackingID) (since map[spool.TrackingID]time.Time, err error) {
-	d, err := DeadLetters{Inbox: inbox}.open()
-	if err != nil {
-		return nil, ignoreMissing(err)
-	}
-	defer func() { err = errors.Join(err, d.close()) }()
-	since = map[spool.TrackingID]time.Time{}
-	err = withSub(d.each, notesDir, func(notes disk.Dir) error {
-		for _, id := range ids {
-			n, _ := readNote(notes, string(id)) // States reports notes that cannot be read
-			if n.kind != noteOutput {
-				continue
-			}
-			if st, err := notes.Stat(string(id)); err == nil {
-				since[id] = st.MTime
-			}
-		}
-		return nil
-	})
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return since, err
 }

@@ -47,7 +47,8 @@
 // tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
 // waiting.go reports why an output does not leave, and foreign.go frees the outputs of another or a lost inbox.
 // lost.go turns a file that only its sender still has into a dead letter, and refill.go gets a changed file from its sender.
-// substitute.go tracks a file that has lost its tag. deadindex.go finds the dead letters that a sender names.
+// substitute.go tracks a file that has lost its tag. deadindex.go finds the dead letters that a sender names,
+// and pending.go the files that are running or wait for their outputs.
 //
 // # On disk
 //

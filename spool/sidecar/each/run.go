@@ -63,7 +63,7 @@ type runner struct {
 	check        checkState         // of cfg.To
 	login        *sidecar.LoginWait // set during the wait after a rejected login
 	reconcileAt  time.Time          // when the notes are next compared with the files
-	isWorker     bool               // an input has come from the inbox of a worker, whose files may be withdrawn
+	isTracking   bool               // an input has had a tracking id, so files may be withdrawn
 	notesSeen    disk.Stat          // notes/ at the last search for withdrawn files
 	refills      refills
 	tally        *tallyWriter
@@ -300,7 +300,7 @@ func (r *runner) record(res Result) {
 	if res.changed != nil {
 		r.retryUntilDone(func() error { return r.awaitRefill(*res.changed) })
 	}
-	r.isWorker = r.isWorker || res.isWorkerFile
+	r.isTracking = r.isTracking || res.isTracked
 	r.tally.record(res)
 	if isUrgent := r.tally.tally.Streak.record(res); isUrgent {
 		r.writeTally()

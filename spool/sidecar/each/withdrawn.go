@@ -79,7 +79,7 @@ func ForgetRetries(inbox disk.Dir, ids []spool.TrackingID) (err error) {
 // forgetWithdrawn ends the reports on the failed files that have left the journal. It lists later/ only if a note may have
 // been removed since the last call.
 func (r *runner) forgetWithdrawn() {
-	if !r.isWorker {
+	if !r.isTracking {
 		return
 	}
 	notes, err := r.store.notes.Self()

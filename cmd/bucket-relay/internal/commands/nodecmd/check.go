@@ -82,6 +82,9 @@ each outbox, archive and inbox as the node does, with hidden temporary files.`,
 		for _, d := range managedDirectories(cfg) {
 			fmt.Fprintf(c.Stdout, "managed %s %s, for the cluster %s\n", d.Kind, d.Path, d.Cluster)
 		}
+		for _, note := range notesOn(cfg) {
+			fmt.Fprintf(c.Stdout, "note: %s\n", note)
+		}
 		if readsAll {
 			fmt.Fprintln(c.Stdout, "the service may read files whatever their owner and mode; to withdraw that, run: sudo bucket-relay add --read-all=false")
 		}
@@ -92,6 +95,16 @@ each outbox, archive and inbox as the node does, with hidden temporary files.`,
 		fmt.Fprintf(c.Stdout, "%s is valid: %s\n", cfg.File, summary(cfg))
 		return nil
 	})
+}
+
+// notesOn returns the limits of correct settings. They are no warnings, because a configuration does not show which
+// inboxes are workers.
+func notesOn(c config.Config) []string {
+	hasPriority := func(u config.Uploader) bool { return u.Nexthop.Urgent() != nil }
+	if slices.ContainsFunc(c.Uploaders, hasPriority) {
+		return []string{"`priority: high` overtakes only the files that are still on this node, and not the files that are already at workers"}
+	}
+	return []string{}
 }
 
 // summary describes what a configuration would run.
@@ -148,7 +161,7 @@ func printCheck(c *cli.Call, cfg config.Config, machineProblems int, readsAll bo
 	}
 	shown := c.PrintJSON(map[string]any{
 		"ok": err == nil, "problems": cli.Findings(problems), "warnings": cli.Findings(cfg.Warnings), "obstacles": machineProblems, "tests": len(cfg.Tests),
-		"managed": managedDirectories(cfg), "read_all": readsAll,
+		"managed": managedDirectories(cfg), "read_all": readsAll, "notes": notesOn(cfg),
 	})
 	if shown == nil && err != nil {
 		return cli.Usage(cli.ErrShown)

@@ -1,0 +1,99 @@
+package queuecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+const withdrawHelp = `With --withdraw, give a CLUSTER. The command then cancels this node's jobs for
+it: the unsent files, the files of a copied directory that are not staged yet,
+and the files that wait at workers or other inboxes with 'processed'. Running
+jobs finish, and failed jobs stay. A copied file is sent again only after a
+change or a 'resend'. An inbox that is off drops its files when it returns,
+unless this node restarts first. Its consumer may begin some before that. The
+exit code is 1 if an inbox keeps files that wait.`
+
+// withdrawFlags are the flags with which queue drop cancels the jobs for a cluster.
+type withdrawFlags struct {
+	isSet bool
+	name  string
+}
+
+func (f *withdrawFlags) register(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.isSet, "withdraw", false, "discard the jobs for a whole cluster, also those that wait at workers")
+	cmd.Flags().StringVar(&f.name, "name", "", "with --withdraw, select files whose names match this pattern, such as '*.avi', or '*/*.avi' in subdirectories")
+	cli.NoCompletion(cmd, "name")
+}
+
+// withdraw runs queue drop --withdraw. Unless the command is confirmed already, it first counts the files.
+func (q *queueChange) withdraw(ctx context.Context, c *cli.Call, req httpapi.Withdrawal) error {
+	if strings.Contains(req.Cluster, "@") {
+		return cli.Usage(errors.New("--withdraw needs a cluster, and not a queue, because jobs move between the workers"))
+	}
+	if err := req.Check(); err != nil {
+		return cli.Usage(err)
+	}
+	isDryRun := req.DryRun
+	req.DryRun = isDryRun || !q.confirmed
+	node := c.Node.QueuesAt(q.node)
+	done, err := node.Withdraw(ctx, req)
+	if err != nil {
+		return explainMissingRoute(err, "--withdraw")
+	}
+	if req.DryRun && !isDryRun && done.Files() > 0 {
+		what := fmt.Sprintf("drop %s for cluster %s on %s", console.Count(done.Files(), "file", "files"), console.Printable(req.Cluster), lookup.QueueOwner(ctx, c.Node, q.node))
+		if err := confirm(ctx, c, done.Files(), what); err != nil {
+			return err
+		}
+		req.DryRun = false
+		req.Before = done.Time
+		unclaimed := done.Unclaimed
+		done, err = node.Withdraw(ctx, req)
+		if err != nil {
+			return err
+		}
+		done.Unclaimed = unclaimed
+	}
+	err = cli.Show(c, done, nil, func(w io.Writer, done httpapi.Withdrawn) { printWithdrawn(w, done, isDryRun) })
+	warnOfWithdrawal(c, done)
+	return cli.FailUnless(done.Left == 0 || isDryRun, err)
+}
+
+func printWithdrawn(w io.Writer, done httpapi.Withdrawn, isDryRun bool) {
+	text := console.Count(done.Files(), "file", "files") + " dropped permanently"
+	if isDryRun {
+		text = "this would drop " + console.Count(done.Files(), "file", "files")
+	}
+	text += fmt.Sprintf(": %d unsent, %d at workers", done.Unsent, done.Waiting)
+	if done.Deferred > 0 {
+		text += fmt.Sprintf(", %d at workers that do not respond", done.Deferred)
+	}
+	fmt.Fprintf(w, "%s; %s running and will finish\n", text, console.Count(done.Running, "is", "are"))
+}
+
+// warnOfWithdrawal names the files that stay.
+func warnOfWithdrawal(c *cli.Call, done httpapi.Withdrawn) {
+	if done.Left > 0 {
+		fmt.Fprintf(c.Stderr, "warning: %s cannot be withdrawn, and will be processed\n", console.Count(done.Left, "file", "files"))
+	}
+	for _, note := range done.Notes {
+		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(note))
+	}
+	if done.Unclaimed > 0 {
+		fmt.Fprintf(c.Stderr, "warning: this omits %s that the node has not accepted yet; repeat the command when %s shows no such files\n",
+			console.Count(done.Unclaimed, "file", "files"), c.Suggest("spools"))
+	}
+	if done.Failed > 0 {
+		fmt.Fprintf(c.Stderr, "this omits %s; see %s\n", console.Count(done.Failed, "failed file", "failed files"), c.SuggestForNode("dead", "ls", "--workers"))
+	}
+}

@@ -1,0 +1,312 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// Withdrawal selects the jobs that an operator cancels.
+type Withdrawal struct {
+	Cluster fsm.ClusterName
+	Matches func(name string) bool
+	Before  time.Time // files that are claimed later stay; zero for no limit
+	DryRun  bool
+}
+
+// Withdrawn is the result of a withdrawal, or what it would be. A file counts once for each of its queues.
+type Withdrawn struct {
+	Unsent  int // dropped from the queues
+	Waiting int // dropped at their collectors
+	// Deferred counts the files that the sender has dropped, and whose collectors have not responded yet.
+	Deferred int
+	Running  int // stay retained until they finish
+	Failed   int // stay retained, because they are dead letters
+	Left     int // wait at their collectors, and could not be dropped
+	// Notes explains Deferred and Left.
+	Notes []message.Text
+}
+
+// withdrawer is one run of Withdraw.
+type withdrawer struct {
+	Withdrawal
+	uploader *Uploader
+
+	mu     sync.Mutex // guards result while collectors are asked
+	result Withdrawn
+}
+
+// KnowsCluster reports whether the table has a cluster, or the outbox has a queue for it.
+func (u *Uploader) KnowsCluster(name fsm.ClusterName) bool {
+	_, isListed := u.routes().Table.Clusters[name]
+	return isListed || len(u.handlesOf(name)) > 0
+}
+
+// Withdraw drops the selected files that no consumer has begun, or that await a retry: in the queues, and at the
+// collectors that acknowledge processed files. After an error, the result counts the files so far.
+func (u *Uploader) Withdraw(ctx context.Context, w Withdrawal) (Withdrawn, error) {
+	ctx, leave, err := u.enter(ctx)
+	if err != nil {
+		return Withdrawn{}, err
+	}
+	defer leave()
+	run := &withdrawer{Withdrawal: w, uploader: u}
+	if w.DryRun {
+		err = run.count(ctx)
+	} else {
+		err = run.drop(ctx)
+	}
+	return run.result, err
+}
+
+// handlesOf returns the pool and the queues of a cluster that have a directory, sorted by name.
+func (u *Uploader) handlesOf(cluster fsm.ClusterName) (handles []handle) {
+	for _, files := range u.outbox.Queues() {
+		if !strings.HasPrefix(files.Name(), outbox.QueueName(string(cluster), "")) {
+			continue
+		}
+		if h, err := u.find(files.Name()); err == nil {
+			handles = append(handles, h)
+		}
+	}
+	slices.SortFunc(handles, func(a, b handle) int { return cmp.Compare(a.files.Name(), b.files.Name()) })
+	return handles
+}
+
+func (w *withdrawer) count(ctx context.Context) error {
+	err := w.uploader.outbox.EachUnconfirmed(outbox.QueueName(string(w.Cluster), ""), func(name string, isDead bool) {
+		if !isDead && w.Matches(name) {
+			w.result.Unsent++
+		}
+	})
+	return errors.Join(err, w.withdrawRetained(ctx))
+}
+
+// drop suspends the whole cluster, so that no file escapes into a queue that is done already.
+func (w *withdrawer) drop(ctx context.Context) error {
+	handles := w.uploader.handlesOf(w.Cluster)
+	var queues []*queue
+	for _, h := range handles {
+		h.suspend()
+		defer h.resume()
+		if h.queue != nil {
+			h.queue.setChanging(true)
+			defer h.queue.setChanging(false)
+			queues = append(queues, h.queue)
+		}
+	}
+
+	// 1. The workers lose their files at once, because an upload in flight may take long.
+	if err := w.withdrawRetained(ctx); err != nil {
+		return err
+	}
+
+	// 2. The requests and moves in flight end, and their files follow. This pass counts the files that stay.
+	for _, q := range queues {
+		if err := q.unload(ctx); err != nil {
+			return err
+		}
+	}
+	w.result.Running = 0
+	w.result.Failed = 0
+	w.result.Left = 0
+	if err := w.withdrawRetained(ctx); err != nil {
+		return err
+	}
+
+	// 3. The unsent files are dropped.
+	asked := map[*queue]*jobsAt{}
+	for _, h := range handles {
+		if err := w.dropUnsent(ctx, h, asked); err != nil {
+			return err
+		}
+	}
+	for _, at := range asked {
+		w.noteFailure(at)
+	}
+	return nil
+}
+
+func (w *withdrawer) selects(it outbox.Item) bool {
+	return w.Matches(it.Name) && (w.Before.IsZero() || it.Since.Before(w.Before))
+}
+
+// withdrawRetained handles the files that have a receipt.
+func (w *withdrawer) withdrawRetained(ctx context.Context) error {
+	all := selectJobs(w.uploader.clusterView(w.Cluster).known, func(h *holder, f *retainedFile) bool {
+		if !w.selects(h.from.files.ItemOf(&f.RetainedFile)) {
+			return false
+		}
+		if f.state().State == spool.ProcessingFailed {
+			w.result.Failed++
+			return false
+		}
+		return true
+	})
+	return forEachCollector(all, func(at *jobsAt) error {
+		defer w.noteFailure(at)
+		for _, b := range at.batches {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := w.withdrawBatch(ctx, at, b); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (w *withdrawer) withdrawBatch(ctx context.Context, at *jobsAt, b *jobBatch) error {
+	if w.DryRun {
+		w.classify(at, b.files, at.act(ctx, spool.JobExplain, b.idsOf(b.files)))
+		return nil
+	}
+	release, err := b.reserve(true)
+	if err != nil {
+		return err
+	}
+	defer release()
+	ids := b.idsOf(b.files)
+	jobs := at.act(ctx, spool.JobDiscard, ids)
+	if jobs == nil && !at.isOlder() {
+		at.collector.worker.discards.add(at.collector, ids)
+	}
+	_, err = b.drop(ctx, at, w.classify(at, b.files, jobs))
+	return err
+}
+
+// classify counts files by the response of their holder, which is nil after a failure. It returns the files to drop.
+func (w *withdrawer) classify(at *jobsAt, files []*retainedFile, jobs []spool.Job) (dropped []*retainedFile) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r := &w.result
+	if at.isOlder() {
+		r.Left += len(files)
+		return nil
+	}
+	if jobs == nil {
+		r.Deferred += len(files)
+		return files
+	}
+	for i, job := range jobs {
+		switch {
+		case isGone(job.State), w.DryRun && job.State == spool.ProcessingPending:
+			r.Waiting++
+			dropped = append(dropped, files[i])
+		case job.State == spool.ProcessingRunning:
+			r.Running++
+		case job.State == spool.ProcessingFailed:
+			r.Failed++
+		case job.State == spool.ProcessingPending:
+			r.Left++
+			w.noteLocked(message.Format("%s keeps files between two attempts; repeat the command, unless `each` has --ordered there", at.name()))
+		}
+	}
+	return dropped
+}
+
+// dropUnsent drops the selected files of a queue or pool. asked has the collectors that were asked for files in doubt.
+func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]*jobsAt) error {
+	var stay []outbox.Item
+	defer func() { h.files.Return(stay...) }()
+	for {
+		items, err := h.files.Dequeue(ctx, spool.MaxJobs)
+		if err != nil || len(items) == 0 {
+			stay = append(stay, items...)
+			return err
+		}
+		var selected []outbox.Item
+		for _, it := range items {
+			if w.selects(it) {
+				selected = append(selected, it)
+			} else {
+				stay = append(stay, it)
+			}
+		}
+		running := w.discardInDoubt(ctx, h.queue, selected, asked)
+		for i := range selected {
+			selected[i].Released = false // it counts as discarded, even if it has had a receipt
+		}
+		dropped, left, err := w.uploader.dropItems(ctx, h.files, selected)
+		w.result.Unsent += max(0, dropped-running)
+		w.result.Running += running
+		stay = append(stay, left...)
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// discardInDoubt has files without a receipt deleted wherever they may be, and returns how many of them are running. After
+// a restart, all files of a queue are such files until their receipts are recalled. q is nil for a pool.
+func (w *withdrawer) discardInDoubt(ctx context.Context, q *queue, items []outbox.Item, asked map[*queue]*jobsAt) (running int) {
+	if q == nil {
+		return 0
+	}
+	for _, collector := range w.uploader.clusterView(w.Cluster).listed {
+		var ids []spool.ID
+		for _, it := range items {
+			if mayBeAt(collector, q, it) {
+				ids = append(ids, q.idAt(collector, it.ID))
+			}
+		}
+		if len(ids) == 0 {
+			continue
+		}
+		at := cmp.Or(asked[collector], newJobsAt(collector))
+		asked[collector] = at
+		jobs := at.act(ctx, spool.JobDiscard, ids)
+		if jobs == nil && !at.isOlder() {
+			collector.worker.discards.add(collector, ids)
+		}
+		for _, job := range jobs {
+			if job.State == spool.ProcessingRunning {
+				running++
+			}
+		}
+	}
+	return running
+}
+
+// mayBeAt reports whether a collector may have a file of the queue q that has no receipt.
+func mayBeAt(collector, q *queue, it outbox.Item) bool {
+	f := newFile(it, time.Now())
+	if collector == q {
+		return it.Released || it.FromEarlierRun || f.inDoubt()
+	}
+	mayHaveMoved := it.Released || q.dir.files.MovedEarlier(it)
+	return !it.Fixed && (mayHaveMoved || f.standIn.id == collector.id)
+}
+
+// noteFailure explains why a collector has not dropped its files, if it has not.
+func (w *withdrawer) noteFailure(at *jobsAt) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case at.failure == nil:
+	case at.isOlder():
+		w.noteLocked(message.Format("%s lacks the option processed or runs version 0.10.0 or earlier, so it keeps the files that it has", at.name()))
+	case !at.target.listed:
+		w.noteLocked(message.Format("%s has left the table, so it keeps the files that it has", at.name()))
+	default:
+		w.noteLocked(message.Format("%s does not respond; it drops its files when it returns, unless this node restarts first, "+
+			"but its consumer may begin some of them before that", at.name()))
+	}
+}
+
+func (w *withdrawer) noteLocked(note message.Text) {
+	isSame := func(other message.Text) bool { return other.String() == note.String() }
+	if !slices.ContainsFunc(w.result.Notes, isSame) {
+		w.result.Notes = append(w.result.Notes, note)
+	}
+}

@@ -1,0 +1,133 @@
+package sending
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// claimWait is how long a withdrawal waits for the files that were submitted just before it.
+const claimWait = 5 * time.Second
+
+// serveWithdraw discards the jobs for a cluster. It has no timeout. The counted changes are durable when it responds.
+func (o *Outboxes) serveWithdraw(w http.ResponseWriter, r *admin.Request) error {
+	var req httpapi.Withdrawal
+	if err := r.Decode(&req); err != nil {
+		return err
+	}
+	if err := req.Check(); err != nil {
+		return err
+	}
+	roles, err := o.rolesFor(req)
+	if err != nil {
+		return err
+	}
+	var done httpapi.Withdrawn
+	if req.Before.IsZero() || req.Before.After(time.Now()) {
+		done.Unclaimed = awaitClaims(r.Context(), roles)
+		req.Before = time.Now().UTC().Add(time.Millisecond) // the time of a claim is an estimate
+	}
+	done.Time = req.Before
+	for _, box := range roles {
+		var notes []message.Text
+		notes, err = box.withdraw(r.Context(), req, &done)
+		for _, note := range notes {
+			text, _ := r.Renderer().Sentence(note.String(), message.Detail{Reason: note})
+			done.Notes = append(done.Notes, text)
+		}
+		if err != nil {
+			break
+		}
+	}
+	if !req.DryRun {
+		r.ChangeLog().Info("queue changed by request", "change", "jobs withdrawn", "cluster", req.Cluster, "name", req.Name, "files", done.Files(), "left", done.Left)
+	}
+	if err != nil {
+		return queueProblem(err)
+	}
+	slices.Sort(done.Notes)
+	done.Notes = slices.Compact(done.Notes)
+	return admin.WriteJSON(w, done)
+}
+
+// rolesFor returns the outboxes that a withdrawal concerns.
+func (o *Outboxes) rolesFor(req httpapi.Withdrawal) ([]*role, error) {
+	roles := slices.Clone(o.dirs.roles())
+	if req.Spool != "" {
+		box, err := o.outboxOf(req.Spool)
+		if err != nil {
+			return nil, err
+		}
+		roles = []*role{box}
+	}
+	roles = slices.DeleteFunc(roles, func(r *role) bool { return !r.uploader.KnowsCluster(fsm.ClusterName(req.Cluster)) })
+	if len(roles) == 0 {
+		return nil, message.Errorf("%w: the node has no outbox for a cluster named %.100q; %s lists the queues", httpapi.ErrInvalid, req.Cluster, message.Run("queue ls"))
+	}
+	return roles, nil
+}
+
+// awaitClaims scans the directories, and waits up to claimWait for their files. It returns how many are still unclaimed.
+func awaitClaims(ctx context.Context, roles []*role) (unclaimed int) {
+	ctx, cancel := context.WithTimeout(ctx, claimWait)
+	defer cancel()
+	var drains []*drain
+	for _, r := range roles {
+		d := r.beginSettledDrain()
+		defer d.close()
+		drains = append(drains, d)
+	}
+	pollWait(ctx, func() bool {
+		isScanned := !slices.ContainsFunc(drains, func(d *drain) bool { return !d.state().isScanned })
+		unclaimed = 0
+		for _, r := range roles {
+			unclaimed += r.countUnclaimed()
+		}
+		return isScanned && unclaimed == 0
+	})
+	return unclaimed
+}
+
+// countUnclaimed returns the number of files that are to go, and are still with a finder.
+func (r *role) countUnclaimed() int {
+	var a Account
+	if r.copying != nil {
+		a.addEntries(r.copying.Status().Stats)
+	} else {
+		a.addEntries(r.outbox.Stats().Stats)
+	}
+	return a.ToGo
+}
+
+// withdraw adds its counts to done. The backlog of a copied directory goes first, because it would refill the queues.
+func (r *role) withdraw(ctx context.Context, req httpapi.Withdrawal, done *httpapi.Withdrawn) (notes []message.Text, _ error) {
+	queued := delivery.Withdrawal{Cluster: fsm.ClusterName(req.Cluster), Matches: req.Matches, Before: req.Before, DryRun: req.DryRun}
+	if r.copying != nil {
+		if diskguard.IsStalled(r.copying.Monitor()) {
+			return nil, diskguard.ErrStalled
+		}
+		files, err := r.copying.Withdraw(ctx, copydir.Withdrawal{Cluster: req.Cluster, Matches: req.Matches, Before: req.Before, DryRun: req.DryRun})
+		if err != nil {
+			return nil, err
+		}
+		done.Unsent += files
+		queued.Before = time.Time{} // a copy may be much younger than its version
+	}
+	result, err := r.uploader.Withdraw(ctx, queued)
+	done.Unsent += result.Unsent
+	done.Waiting += result.Waiting
+	done.Deferred += result.Deferred
+	done.Running += result.Running
+	done.Failed += result.Failed
+	done.Left += result.Left
+	return result.Notes, err
+}
