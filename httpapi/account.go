@@ -21,6 +21,8 @@ type Account struct {
 	LeftS          float64 `json:"left_s,omitempty"`      // the time that the files to go need at that speed
 	// Counting is set while the directory may have more entries, because a scan has not ended or cannot see all of them.
 	Counting bool `json:"counting,omitempty"`
+	// Jobs is omitted until an inbox has asked the open outbox to retain a file.
+	Jobs Jobs `json:"jobs,omitzero"`
 }
 
 // Files returns the number of files that are not left out.
@@ -52,6 +54,9 @@ type Wait struct {
 	Verify bool `json:"verify,omitempty"`
 	// Repair implies Verify. It also sends the files that are missing or differ, and compares them again.
 	Repair bool `json:"repair,omitempty"`
+	// Processed also waits until each file is processed or has failed. A directory is then delivered only if none has failed
+	// or was discarded. It cannot be combined with Verify or Repair.
+	Processed bool `json:"processed,omitempty"`
 }
 
 // WaitOutcome is the state of a wait.
@@ -66,7 +71,7 @@ const (
 
 // Waited is the state of a wait.
 type Waited struct {
-	Done        bool              `json:"done"` // all directories are delivered, or one has failed; with verify, none is pending
+	Done        bool              `json:"done"` // all directories are delivered, or one has failed; with verify or processed, none is pending
 	Directories []WaitedDirectory `json:"directories"`
 }
 
@@ -81,6 +86,8 @@ type WaitedDirectory struct {
 	LeftOut []LeftOut   `json:"left_out,omitempty"`
 	// Verification is set when the comparison of a copied directory has begun.
 	Verification *Verification `json:"verification,omitempty"`
+	// Processing is set for an open directory, if the request has asked for processed files.
+	Processing *WaitedProcessing `json:"processing,omitempty"`
 	// Unasked has the inboxes that could not be asked whether they have lost files. They do not change the outcome.
 	Unasked []UnaskedInbox `json:"unasked,omitempty"`
 }
@@ -105,9 +112,12 @@ func (w Waited) Outcome() WaitOutcome {
 
 // Wait returns when the files that some directories have now are delivered or left out, or when one has failed. It calls
 // progress about once a second. After an error it returns the last state that it received. A node of version 0.7.0 or
-// older returns ErrNotFound, and so does version 0.8.0 for a verification.
+// older returns ErrNotFound, and so does version 0.8.0 for a verification, and 0.10.0 for processed files.
 func (c *Client) Wait(ctx context.Context, w Wait, progress func(Waited)) (Waited, error) {
 	state, err := postAndFollow(ctx, c, "/v1/wait", w, 0, func(state Waited) bool { return state.Done }, progress)
+	if w.Processed {
+		return state, checkProcessed(state, err)
+	}
 	if w.Verify || w.Repair {
 		return state, checkVerified(state, err)
 	}

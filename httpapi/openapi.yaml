@@ -1493,6 +1493,7 @@ components:
         bytes_per_s: { type: integer, format: int64, description: 'over the last 30 seconds, before compression; omitted while nothing moves' }
         left_s: { type: number, description: 'the time that the files to go need at that speed' }
         counting: { type: boolean, description: 'Set while the directory may have more entries, because a scan has not ended or cannot see all of them.' }
+        jobs: { $ref: '#/components/schemas/Jobs' }
     Activity:
       description: 'The response to GET /v1/activity: the node''s traffic in the last hour. The node keeps it in memory, so it starts empty after a restart.'
       type: object
@@ -1975,6 +1976,15 @@ components:
         warnings: { type: array, items: { type: string } }
         dependent_sites: { type: array, items: { $ref: '#/components/schemas/DependentSites' }, description: 'Has the sites that the loss of one member would cut off, whatever `failure_tolerance` is.' }
         problems: { type: array, items: { $ref: '#/components/schemas/ListedProblem' }, description: 'The responding member''s list of problems. Version 0.6.0 and older omit it.' }
+    HeldFile:
+      description: 'A file whose command has succeeded, and whose result has not passed the next stage of a chain.'
+      type: object
+      required: [name, inbox, held_s, remedy]
+      properties:
+        name: { type: string }
+        inbox: { type: string, description: 'names the inbox that has processed the file' }
+        held_s: { type: number, description: 'the age of the result in seconds' }
+        remedy: { type: string }
     History:
       description: 'The response to GET /v1/history. It is streamed, so the deliveries come first.'
       type: object
@@ -2063,6 +2073,16 @@ components:
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
         replace: { type: boolean, description: 'Invites the next device of the existing site `name`, with its current rights, and revokes its other tokens.' }
+    Jobs:
+      description: 'Counts the files of an `Account` by their outcomes. A file that an operator has discarded is in no count.'
+      type: object
+      required: [done, to_go, failed]
+      properties:
+        done: { type: integer, description: 'files that are processed, or delivered to an inbox that reports no outcomes' }
+        to_go: { type: integer, description: 'files that are unsent, wait at an inbox or are running' }
+        failed: { type: integer, description: 'files that have failed at the sender or at their consumers' }
+        per_s: { type: number, description: 'How many files end each second, over the last 30 seconds or the last 20 changes. It is omitted while unknown.' }
+        left_s: { type: number, description: 'the time that the files to go need at that rate' }
     KeyCarried:
       description: 'The response to POST /v1/keys/carry. It omits the devices that already use the new network key.'
       type: object
@@ -3282,12 +3302,13 @@ components:
         directories: { type: array, items: { type: string }, description: 'Has paths or names of outboxes and copied directories. The default is all of them.' }
         verify: { type: boolean, description: 'Also compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails the directory. The request must not name an outbox.' }
         repair: { type: boolean, description: 'Implies `verify`. It also sends the files that are missing or differ, and compares them again.' }
+        processed: { type: boolean, description: 'Also waits until each file is processed or has failed. A directory is then delivered only if none has failed or was discarded. It cannot be combined with `verify` or `repair`.' }
     Waited:
       description: 'The state of a wait.'
       type: object
       required: [done, directories]
       properties:
-        done: { type: boolean, description: 'all directories are delivered, or one has failed; with verify, none is pending' }
+        done: { type: boolean, description: 'all directories are delivered, or one has failed; with verify or processed, none is pending' }
         directories: { type: array, items: { $ref: '#/components/schemas/WaitedDirectory' } }
     WaitedDirectory:
       description: 'The state of one directory of a wait.'
@@ -3302,7 +3323,15 @@ components:
         account: { $ref: '#/components/schemas/Account' }
         left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' } }
         verification: { $ref: '#/components/schemas/Verification' }
+        processing: { $ref: '#/components/schemas/WaitedProcessing' }
         unasked: { type: array, items: { $ref: '#/components/schemas/UnaskedInbox' }, description: 'Has the inboxes that could not be asked whether they have lost files. They do not change the outcome.' }
+    WaitedProcessing:
+      description: 'What a wait for processed files adds to the state of a directory.'
+      type: object
+      properties:
+        unsupported: { type: string, description: 'Says why the directory learns no outcomes at all. It then fails, unless the request has named no directories and another directory learns outcomes.' }
+        unreporting: { type: array, items: { type: string }, description: 'Names up to 20 inboxes that report no outcomes. Their files count once they are delivered.' }
+        held: { $ref: '#/components/schemas/HeldFile' }
     Waiting:
       description: 'Counts the files that remain in an outbox for the same reason. Files that the filter excludes and files that are being written have the status ok.'
       type: object

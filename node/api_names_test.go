@@ -59,6 +59,9 @@ var requestsByName = []namedRequest{
 	{"GET /v1/dead collector", "GET /v1/dead?collector=n3", `^200 .*"total":2`},
 	{"GET /v1/dead collector", "GET /v1/dead?collector=n2", `^200 {"dead":\[\]`},
 	{"POST /v1/dead/remove collector", `POST /v1/dead/remove {"collector":"n3@n3","name":"*.large-1"}`, `^200 {"files":1`},
+	{"GET /v1/failed collector", "GET /v1/failed?collector=n3", `^200 {"dead":\[\]`},
+	{"POST /v1/failed/remove collector", `POST /v1/failed/remove {"collector":"n3@n3"}`, `^200 {"files":0`},
+	{"POST /v1/failed/retry collector", `POST /v1/failed/retry {"collector":"n3 on n3"}`, `^200 {"files":0`},
 	{"POST /v1/dead/retry collector", `POST /v1/dead/retry {"collector":"n3 on n3"}`, `^200 {"files":1`},
 
 	{"POST /v1/sites/rights sites", `POST /v1/sites/rights {"sites":["a"],"renew":true,"lifetime":"30d","dry_run":true}`, `^200 `},

@@ -41,3 +41,13 @@ func TestWorkersFlagAtAnOlderNode(t *testing.T) {
 		got.checkStderr(t, "--workers needs a node of version 0.11.0")
 	}
 }
+
+func TestWaitForProcessedFilesAtAnOlderNode(t *testing.T) {
+	for _, response := range []string{"400 bad-body", `{"done":true,"directories":[{"name":"o","path":"/o","outcome":"delivered"}]}`} {
+		f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{"spools":[]}`}, "POST /v1/wait": {response}})
+		got := f.runAt(t, "wait", "--processed")
+		if got.code != 1 || !strings.Contains(got.err, "too old") {
+			t.Errorf("%s: got %+v", response, got)
+		}
+	}
+}

@@ -212,6 +212,16 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.WantClean(addr)
 }
 
+func TestPageBarShowsProcessedFiles(t *testing.T) {
+	b, s := pagetest.Open(t), newHealthyNetwork()
+	s.nodes[0].Spools[0].Account = &httpapi.Account{Delivered: 53, Jobs: httpapi.Jobs{Done: 16, ToGo: 35, Failed: 2, PerS: 0.5, LeftS: 70}}
+	addr := s.serve(t, nil)
+	b.Visit(addr, 1280, 800)
+	b.Want("the bar", `document.querySelector('.directory progress')?.value === 30`)
+	b.Want("the counts", text(".directory", `16\sof\s53\sjobs\sdone.*2\sfailed.*30.0.min.*left.*53\sof\s53\sfiles\sdelivered`))
+	b.WantClean(addr)
+}
+
 func TestPageRetriesFilesThatHaveFailedAtWorkers(t *testing.T) {
 	b, s := pagetest.Open(t), newHealthyNetwork()
 	outbox := &s.nodes[0].Spools[0]

@@ -31,9 +31,9 @@ func (d DirectoryRow) matches(f filter) bool { return f.matches(d.Name, d.Node, 
 func (d DirectoryRow) rank() int {
 	a := cmp.Or(d.Account, &httpapi.Account{ToGo: d.Files})
 	switch {
-	case a.Failed > 0:
+	case a.Failed+a.Jobs.Failed > 0:
 		return 0
-	case a.ToGo > 0 || a.Counting:
+	case a.ToGo+a.Jobs.ToGo > 0 || a.Counting:
 		return 1
 	}
 	return 2

@@ -33,6 +33,7 @@ type role struct {
 	log        *slog.Logger
 	monitor    *disk.Monitor
 	speed      speedometer
+	pace       jobPace
 	check      diskguard.Task
 	probe      diskguard.Task                  // examines the paths of a trace
 	hostErr    error                           // the result of checkHost; valid after responds has returned true

@@ -33,6 +33,13 @@ func (o *Outboxes) serveWait(w http.ResponseWriter, r *admin.Request) error {
 		return err
 	}
 	wait := o.newWaiter(r, spools)
+	if req.Processed {
+		if req.Verify || req.Repair {
+			return httpapi.Problemf(httpapi.ErrInvalid, "processed cannot be combined with verify or repair, because a consumer removes the files")
+		}
+		wait.outcomes = newOutcomeWait(req)
+		defer wait.outcomes.close()
+	}
 	if req.Verify || req.Repair {
 		if err := o.checkVerifiable(req, spools); err != nil {
 			return err
@@ -111,7 +118,8 @@ type waiter struct {
 	rechecks map[*role]*recheck
 	retries  map[*role]func() bool // the running calls of delivery.Uploader.RetryUnwritable
 	render   func(message.Text) string
-	verifier *verifier // nil in a plain wait
+	verifier *verifier    // nil in a plain wait
+	outcomes *outcomeWait // nil unless the files must be processed
 }
 
 func (o *Outboxes) newWaiter(r *admin.Request, spools []string) *waiter {
@@ -143,8 +151,11 @@ func (w *waiter) poll() httpapi.Waited {
 			state.Directories = append(state.Directories, httpapi.WaitedDirectory{Path: path, Outcome: httpapi.WaitFailed, Reason: "it has left the configuration"})
 		}
 	}
+	if w.outcomes != nil {
+		w.outcomes.judge(state.Directories)
+	}
 	state.Done = state.Outcome() != httpapi.WaitPending
-	if w.verifier != nil { // a failure must not end the repair of another directory
+	if w.verifier != nil || w.outcomes != nil { // a failure must not end the work on another directory
 		state.Done = !slices.ContainsFunc(state.Directories, func(d httpapi.WaitedDirectory) bool { return d.Outcome == httpapi.WaitPending })
 	}
 	return state
@@ -156,6 +167,8 @@ func (w *waiter) describe(v view) httpapi.WaitedDirectory {
 	switch {
 	case v.role != nil && v.role.copying != nil && w.verifier != nil:
 		w.describeVerified(v, &out)
+	case v.role != nil && w.outcomes != nil:
+		w.outcomes.describe(w, v, &out)
 	case v.role != nil:
 		w.describeOpen(v, &out)
 	case v.state == stateWaiting:
@@ -192,8 +205,8 @@ func (w *waiter) followRetry(r *role) (isRetried bool) {
 	return isRetried
 }
 
-// describeOpen judges a drain by a later status, which shows the dead letters among its files.
-func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
+// describeOpen judges a drain by a later status, which shows the dead letters among its files. It returns that status.
+func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 	isRetried := w.followRetry(v.role)
 	d := w.drains[v.role]
 	check := w.rechecks[v.role]
@@ -204,7 +217,7 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
 	out.Name, out.Account = s.Name, s.Account.Account
 	out.LeftOut = s.Account.RenderedReasons(w.render) // another directory may end the wait before this scan
 	if !drained.isScanned || d.state() != drained {   // a mount that returns restarts the drain
-		return
+		return s
 	}
 	if drained.isPassed {
 		out.LeftOut = s.Account.appendPendingLoss(out.LeftOut)
@@ -224,4 +237,5 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) {
 	case drained.isPassed && isRechecked && !s.mayHideFiles:
 		out.Outcome = httpapi.WaitDelivered
 	}
+	return s
 }

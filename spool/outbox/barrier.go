@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -41,12 +42,29 @@ func (o *Outbox) NewBarrier() *Barrier {
 // IsPassed reports whether each file has its receipts, is a dead letter or was discarded. A later call of [Outbox.Stats]
 // shows the last two cases.
 func (b *Barrier) IsPassed() bool {
+	return b.holdsForAll(func(q *Queue, last uint64) bool { return !q.awaitsReceiptUpTo(last) })
+}
+
+// IsFinished is like IsPassed, but also awaits the retained files. countEnded is called for each queue, and returns how
+// many of the retained files that covers accepts are no longer awaited.
+func (b *Barrier) IsFinished(countEnded func(q *Queue, covers func(*RetainedFile) bool) int) bool {
+	isFinished := true // each queue is visited, so that the caller sees all its ended files
+	isStable := b.holdsForAll(func(q *Queue, last uint64) bool {
+		ended := countEnded(q, func(f *RetainedFile) bool { return q.isUpTo(f.key(), last) })
+		isFinished = isFinished && q.retainsOnly(ended, last)
+		return true
+	})
+	return isStable && isFinished
+}
+
+// holdsForAll reports whether a condition holds for each queue with its last awaited seq, and no file has moved meanwhile.
+func (b *Barrier) holdsForAll(holds func(q *Queue, last uint64) bool) bool {
 	_, before := b.bounds("")
 	if b.o.ids.watermark() < before || b.o.adopter.remaining.Load() {
 		return false
 	}
 	for _, q := range b.o.Queues() {
-		if last, _ := b.bounds(q.name); q.awaitsReceiptUpTo(last) {
+		if last, _ := b.bounds(q.name); !holds(q, last) {
 			return false
 		}
 	}
@@ -88,6 +106,21 @@ func (s *barriers) follow(it Item, id spool.ID, queues ...string) {
 func (q *Queue) awaitsReceiptUpTo(seq uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	return q.awaitsReceiptUpToLocked(seq)
+}
+
+func (q *Queue) awaitsReceiptUpToLocked(seq uint64) bool {
 	lowest := q.lowestWaitingLocked()
 	return lowest.earlierSeq > 0 || (lowest.currentSeq > 0 && lowest.currentSeq <= seq)
 }
+
+// retainsOnly reports whether the files up to a seq are exactly n retained files.
+func (q *Queue) retainsOnly(n int, seq uint64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	retained := sort.Search(len(q.retained.files), func(i int) bool { return !q.isUpTo(q.retained.files[i].fileKey, seq) })
+	return retained == n && !q.awaitsReceiptUpToLocked(seq)
+}
+
+// isUpTo reports whether a file is of an earlier run, or has at most the given seq.
+func (q *Queue) isUpTo(k fileKey, seq uint64) bool { return k.epoch != q.o.ids.epoch || k.seq <= seq }

@@ -51,8 +51,31 @@ export function progress({ account: a, left_out: leftOut, status }) {
   const figures = [delivered, kinds, a.failed && `${number(a.failed)} failed`, a.to_go ? `${size(sent)} of ${size(total)}` : total && size(total),
     isMoving && speed(a.bytes_per_s), isMoving && a.left_s < YEAR_S && `about ${duration(a.left_s)} left`];
   const colour = a.failed ? 'stuck' : status === 'ok' && !isComplete ? 'running' : status;
-  return el('div', { className: 'progress' }, el('progress', { className: colour, max: 100, value: all ? percent : 0, 'aria-label': 'Progress' }),
-    el('p', {}, join(...figures.map((text) => text && text.replaceAll(' ', '\u00a0')))), a.left_out && leftOutLine(a.left_out, leftOut));
+  const bar = a.jobs ? jobsBar(a, status) : { className: colour, value: all ? percent : 0 };
+  return el('div', { className: 'progress' }, el('progress', { ...bar, max: 100, 'aria-label': 'Progress' }),
+    a.jobs && figureLine(jobFigures(a.jobs, status)), figureLine(figures), a.left_out && leftOutLine(a.left_out, leftOut));
+}
+
+const figureLine = (figures) => el('p', {}, join(...figures.map((text) => text && text.replaceAll(' ', '\u00a0'))));
+const countJobs = (jobs) => jobs.done + jobs.to_go + jobs.failed;
+
+// jobsBar returns the attributes of a bar that is full only when every file is processed.
+function jobsBar({ jobs, counting }, status) {
+  const isComplete = jobs.done === countJobs(jobs) && !counting;
+  const colour = status === 'ok' && !isComplete ? 'running' : status;
+  return { className: jobs.failed ? 'stuck' : colour, value: isComplete ? 100 : Math.min(99, Math.floor((100 * jobs.done) / countJobs(jobs))) };
+}
+
+function jobFigures(jobs, status) {
+  const isMoving = jobs.per_s > 0 && status !== 'down';
+  return [`${number(jobs.done)} of ${count(countJobs(jobs), 'job')} done`, jobs.failed && `${number(jobs.failed)} failed`,
+    isMoving && jobRate(jobs.per_s), isMoving && jobs.left_s < YEAR_S && `about ${duration(jobs.left_s)} left`];
+}
+
+// jobRate uses the shortest unit of time in which a job ends.
+function jobRate(perS) {
+  if (perS >= 1) return `${perS.toFixed(1)}/s`;
+  return perS * 60 >= 1 ? `${(perS * 60).toFixed(1)}/min` : `${(perS * 3600).toFixed(1)}/h`;
 }
 
 function leftOutLine(total, reasons = []) {

@@ -216,6 +216,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 		out.Clusters = one.Clusters
 		if s.Silent && out.Account != nil {
 			out.Account.BytesPerS, out.Account.LeftS = 0, 0
+			out.Account.Jobs.PerS, out.Account.Jobs.LeftS = 0, 0
 		}
 		out.Retained = one.Retained.After(now.Sub(r.At))
 		out.Work = one.Work.After(now.Sub(r.At))

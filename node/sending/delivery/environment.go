@@ -20,11 +20,12 @@ type environment struct {
 	events  *recorder
 	uploads uploads
 
-	ctx      context.Context // canceled by Close
-	wg       sync.WaitGroup
-	closing  atomic.Bool                // no new work starts
-	requests atomic.Int64               // in flight
-	period   atomic.Pointer[sendPeriod] // the state of the send window; never nil
+	ctx       context.Context // canceled by Close
+	wg        sync.WaitGroup
+	closing   atomic.Bool                // no new work starts
+	requests  atomic.Int64               // in flight
+	followers atomic.Int64               // open values of type Follower
+	period    atomic.Pointer[sendPeriod] // the state of the send window; never nil
 }
 
 // spawn runs f in a goroutine for which Close waits.

@@ -44,7 +44,7 @@ func (b *jobBatch) explain(ctx context.Context, at *jobsAt) (failed []*retainedF
 			why = explanation{Failure: jobs[i].Failure, at: now.Add(-jobs[i].Age), hasText: jobs[i].Failure.Cause != ""}
 			h.remember(f, why)
 		}
-		why.Code = cmp.Or(why.Code, codeOfReason(f.state().Reason))
+		why.Code = cmp.Or(why.Code, deadCodeOf(f.state().Reason))
 		why.Cause = cmp.Or(why.Cause, f.state().Reason)
 		failed = append(failed, f)
 		whys = append(whys, why)
@@ -83,7 +83,7 @@ func rememberFailures(q *queue, qu *query, changes []stateChange) {
 	}
 }
 
-// codeOfReason derives the code of a dead letter from a [spool.Processing.Reason], for a holder that has not stated it.
-func codeOfReason(reason string) string {
+// deadCodeOf derives the code of a dead letter from a [spool.Processing.Reason], for a holder that has not stated it.
+func deadCodeOf(reason string) string {
 	return strings.ReplaceAll(strings.Replace(reason, "exit code ", "exit-", 1), " ", "-")
 }

@@ -29,6 +29,7 @@ type holder struct {
 	querying bool      // a query is in flight, or the files that it has finished are being removed
 	round    uint32    // counts the rounds of queries; see query.go
 	queryAt  time.Time // when the next query is due
+	askedAt  time.Time // when the last query has ended, with or without a response
 	backoff  retry.Backoff
 	// quickRetries is how many more failed queries are repeated within seconds, because the collector has just returned.
 	quickRetries int

@@ -214,6 +214,7 @@ func (b *jobBatch) setPending(files []*retainedFile) {
 	for _, f := range files {
 		b.holder.setState(f, spool.Processing{State: spool.ProcessingPending})
 	}
+	b.holder.query = nil // its response may be older than the retry
 	b.holder.backoff.Reset()
 	b.holder.queryAt = time.Now()
 }

@@ -131,6 +131,19 @@ func (h *holder) beginQuery(now time.Time) *query {
 
 // nextPause returns the time until the next round.
 func (h *holder) nextPause() time.Duration {
+	pause := h.backOff()
+	isAwaited := h.env.followers.Load() > 0 && h.failure == nil
+	switch {
+	case !isAwaited:
+		return pause
+	case h.target.link.Path().Near:
+		return min(pause, followedNearPause)
+	}
+	return min(pause, followedDistantPause)
+}
+
+// backOff is nextPause while no operator waits.
+func (h *holder) backOff() time.Duration {
 	near, e := h.target.link.Path().Near, h.failure
 	isUnreachable := e != nil && e.Code == link.CodeUnreachable
 	switch {
@@ -215,6 +228,7 @@ func (h *holder) applyResponse(qu *query, states []spool.Processing, err error, 
 		return nil, nil
 	}
 	h.query = nil
+	h.askedAt = now
 	if err != nil {
 		h.recordFailure(link.ErrorOf(err), now)
 	} else {

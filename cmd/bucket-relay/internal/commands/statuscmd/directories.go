@@ -71,6 +71,9 @@ func (d directoryStatus) print(out lines) {
 	}
 	out.add(string(d.Kind), text)
 	out.add("", d.progress()+view.AndRetained(d.spool.Retained))
+	if d.Account != nil && d.Account.Jobs.Files() > 0 {
+		out.add("", "jobs: "+view.Jobs(d.Account.Jobs))
+	}
 	d.printWaiting(out)
 	out.add("", view.LeftOut(d.LeftOut, out.remedies))
 }

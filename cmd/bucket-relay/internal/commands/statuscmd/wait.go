@@ -44,6 +44,8 @@ go, the command succeeds and says that it could not ask.
 The output lists the entries that are left out, such as hidden files and links.
 They do not arrive, and --strict makes them an error.
 
+` + processedHelp + `
+
 With --verify, the node also compares every other file of a copied directory
 with each inbox, by the SHA-256 of what is on both disks now. That changes no
 file. Use --verify --strict before you delete the originals; it also fails if a
@@ -56,7 +58,7 @@ the files out of the inbox. A file that differs is only sent to an inbox with
 'replace' or 'tree'. An original that its disk has damaged fails, and is not
 sent. A file that is open or has failed delays no other file's repair.
 
-Neither flag works for an outbox, a cluster in mode one or key, a numbered
+Neither of these two works for an outbox, a cluster in mode one or key, a numbered
 inbox, or an inbox of version 0.8.0 or earlier. A file that has arrived as
 NAME~2 counts as a difference.
 
@@ -67,6 +69,7 @@ unreachable inbox, a pause and a closed send window only prolong the wait. With
 also gives 1.`,
 		Example: `  sudo bucket-relay wait
   sudo bucket-relay wait /srv/A --timeout 2h && echo arrived
+  sudo bucket-relay wait /srv/jobs --processed
   sudo bucket-relay wait /srv/A --strict --json
   sudo bucket-relay wait /srv/exports --verify --strict
   sudo bucket-relay wait /srv/exports --repair --timeout 6h`,
@@ -76,18 +79,25 @@ also gives 1.`,
 	strict := cmd.Flags().Bool("strict", false, "fail if an entry is left out")
 	verify := cmd.Flags().Bool("verify", false, "also compare each copied directory with its inboxes")
 	repair := cmd.Flags().Bool("repair", false, "like --verify, and send what is missing or differs")
+	processed := cmd.Flags().Bool("processed", false, "also wait until the consumers have finished the files, and list the failures")
 	cli.NoCompletion(cmd, "timeout")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		if *timeout < 0 {
 			return cli.Usage(errors.New("--timeout must not be negative"))
 		}
+		if *processed && (*verify || *repair) {
+			return cli.Usage(errors.New("--processed cannot be combined with --verify or --repair"))
+		}
 		w := &waiting{Call: c, line: console.NewLine(c.Stderr), shown: map[string]bool{}, earlier: map[string]httpapi.Account{}}
-		w.asked = httpapi.Wait{Verify: *verify || *repair, Repair: *repair}
+		w.asked = httpapi.Wait{Verify: *verify || *repair, Repair: *repair, Processed: *processed}
 		state, err := w.run(ctx, *timeout, *strict)
 		result := waitResult{OK: err == nil, Directories: append([]httpapi.WaitedDirectory{}, state.Directories...)}
 		if err != nil {
 			result.Error = cli.Explain(err)
 			w.showProblems(ctx, state)
+		}
+		if err != nil && *processed && ctx.Err() == nil {
+			result.Failed, result.Failures = w.listFailures(ctx, state)
 		}
 		return cmp.Or(cli.Show(c, result, nil, w.print), err)
 	})
@@ -98,6 +108,9 @@ type waitResult struct {
 	OK          bool                      `json:"ok"`
 	Error       string                    `json:"error,omitempty"`
 	Directories []httpapi.WaitedDirectory `json:"directories"`
+	// Failed has the first files that have failed at their consumers, and Failures counts all. Only --processed sets them.
+	Failed   []httpapi.DeadFile `json:"failed,omitempty"`
+	Failures int                `json:"failures,omitempty"`
 }
 
 // waiting is one run of wait.
@@ -140,6 +153,8 @@ func (w *waiting) follow(ctx context.Context, timeout time.Duration) (httpapi.Wa
 		return state, nil
 	case errors.Is(context.Cause(ctx), errTimeout) && slices.ContainsFunc(state.Directories, isComparing):
 		return state, errors.New("the timeout has passed before all files were compared")
+	case errors.Is(context.Cause(ctx), errTimeout) && w.asked.Processed:
+		return state, errors.New("the timeout has passed before all files were processed; the jobs continue")
 	case ctx.Err() != nil:
 		return state, context.Cause(ctx)
 	case errors.Is(err, httpapi.ErrNotFound):
@@ -217,6 +232,10 @@ func (w *waiting) showProgress(ctx context.Context, state httpapi.Waited) {
 	if w.states%5 == 0 && sum.BytesPerS == 0 {
 		w.showProblems(ctx, state)
 	}
+	if w.asked.Processed {
+		w.showJobs(state)
+		return
+	}
 	if !w.JSON {
 		sent, total := sum.Bytes()
 		w.line.Show(float64(sent)/float64(max(total, 1)), func() string { return view.BriefProgress(sum) })
@@ -283,6 +302,9 @@ func checkDelivered(state httpapi.Waited, isStrict bool) error {
 		if d.Outcome == httpapi.WaitFailed && d.Verification != nil {
 			return fmt.Errorf("%s is not verified: %s", d.Path, cmp.Or(d.Reason, "some files have failed"))
 		}
+		if d.Outcome == httpapi.WaitFailed && d.Processing != nil {
+			return fmt.Errorf("%s is not processed: %s", d.Path, cmp.Or(d.Reason, "some files have failed"))
+		}
 		if d.Outcome == httpapi.WaitFailed {
 			return fmt.Errorf("%s is not delivered: %s", d.Path, cmp.Or(d.Reason, "some files have failed"))
 		}
@@ -311,6 +333,9 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 			printVerified(out, d, w.asked.Repair)
 		} else {
 			fmt.Fprintf(out, "%s: %s\n", console.Printable(d.Path), view.Progress(a, d.Copied))
+			if w.asked.Processed && a.Jobs.Files() > 0 {
+				fmt.Fprintf(out, "  jobs: %s\n", view.Jobs(a.Jobs))
+			}
 			if w.asked.Verify {
 				fmt.Fprintf(out, "  %s\n", whyUnverified(d))
 			}
@@ -322,5 +347,7 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 			fmt.Fprintf(out, "  %s\n", text)
 		}
 		printUnasked(out, d.Unasked)
+		printProcessing(out, d)
 	}
+	w.printFailures(out, result)
 }

@@ -1,0 +1,100 @@
+package statuscmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+const processedHelp = `With --processed, wait until each file is processed or has failed, and list the
+failures. The exit code is 0 only if none has failed or was discarded. The inboxes
+need the option 'worker' or 'processed'. A file of 'each --out' is processed when
+its result has arrived at the next stage, so in a chain the command waits for the
+last stage. It names a file whose result is held there, and keeps waiting.`
+
+// maxFailuresShown limits the failed files in the text of a wait. With --json, the limit is one page of the API.
+const maxFailuresShown = 20
+
+// showJobs shows the progress of a wait for processed files. The bar omits the files that were done before the wait.
+func (w *waiting) showJobs(state httpapi.Waited) {
+	var sum httpapi.Jobs
+	earlier := 0
+	for _, d := range state.Directories {
+		w.showHeld(d)
+		jobs := jobsOf(d.Account)
+		sum.Done += jobs.Done
+		sum.ToGo += jobs.ToGo
+		sum.Failed += jobs.Failed
+		sum.PerS += jobs.PerS
+		sum.LeftS = max(sum.LeftS, jobs.LeftS)
+		earlier += min(jobs.Done, jobsOf(w.earlier[d.Path]).Done)
+	}
+	if !w.JSON {
+		share := float64(sum.Done+sum.Failed-earlier) / float64(max(1, sum.Files()-earlier))
+		w.line.Show(share, func() string { return view.Jobs(sum) })
+	}
+}
+
+// jobsOf also has counts before any inbox has asked to retain a file.
+func jobsOf(a httpapi.Account) httpapi.Jobs {
+	if a.Jobs != (httpapi.Jobs{}) {
+		return a.Jobs
+	}
+	return httpapi.Jobs{Done: a.Delivered, ToGo: a.ToGo, Failed: a.Failed}
+}
+
+func (w *waiting) showHeld(d httpapi.WaitedDirectory) {
+	if d.Processing == nil || d.Processing.Held == nil {
+		return
+	}
+	held := d.Processing.Held
+	reason := fmt.Sprintf("%s has succeeded at %s, but its result is held at a later stage", held.Name, held.Inbox)
+	w.showOnce(d.Path, httpapi.ListedProblem{Reason: reason, Remedy: held.Remedy})
+}
+
+// listFailures returns the first files of the directories that have failed at their consumers, and the number of all.
+func (w *waiting) listFailures(ctx context.Context, state httpapi.Waited) (files []httpapi.DeadFile, total int) {
+	limit := maxFailuresShown
+	if w.JSON {
+		limit = httpapi.MaxDeadPage
+	}
+	for _, d := range state.Directories {
+		if d.Account.Jobs.Failed == 0 {
+			continue
+		}
+		list, err := w.Node.ListFailed(httpapi.WithResolvedIDs(ctx), httpapi.DeadFilter{Spool: d.Name}, "", limit-len(files))
+		if err != nil {
+			fmt.Fprintf(w.Stderr, "cannot list the failed files of %s: %s\n", console.Printable(d.Path), console.Printable(err.Error()))
+		}
+		files = append(files, list.Dead...)
+		total += list.Total
+	}
+	return files, total
+}
+
+func printProcessing(out io.Writer, d httpapi.WaitedDirectory) {
+	switch p := d.Processing; {
+	case p == nil:
+	case p.Unsupported != "" && p.Unsupported != d.Reason:
+		fmt.Fprintf(out, "  only the delivery was awaited: %s\n", console.Printable(p.Unsupported))
+	case p.Unsupported == "" && len(p.Unreporting) > 0:
+		fmt.Fprintf(out, "  only the delivery was awaited for %s, without the option processed\n", console.Printable(strings.Join(p.Unreporting, ", ")))
+	}
+}
+
+func (w *waiting) printFailures(out io.Writer, result waitResult) {
+	if len(result.Failed) == 0 {
+		return
+	}
+	fmt.Fprintln(out)
+	view.PrintFailed(out, result.Failed, false)
+	if more := result.Failures - len(result.Failed); more > 0 {
+		fmt.Fprintf(out, "and %d more; %s lists all\n", more, w.Suggest("dead", "ls", "--workers"))
+	}
+	fmt.Fprintf(out, "to run them again, use %s\n", w.Suggest("dead", "retry", "--workers", "--all"))
+}

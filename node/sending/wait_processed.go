@@ -1,0 +1,127 @@
+package sending
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+const (
+	reasonNoOutcomes = "none of its inboxes reports outcomes; give them the option processed or worker"
+	reasonMaxAge     = "an outbox with max_age learns no outcomes"
+	// maxUnreporting limits the inboxes that a state names.
+	maxUnreporting = 20
+)
+
+// outcomeWait extends a wait until the files are processed.
+type outcomeWait struct {
+	// isNamed says that the request has named the directories, so each needs an inbox that reports outcomes.
+	isNamed   bool
+	followers map[*role]*delivery.Follower
+}
+
+func newOutcomeWait(req httpapi.Wait) *outcomeWait {
+	return &outcomeWait{isNamed: len(req.Directories) > 0, followers: map[*role]*delivery.Follower{}}
+}
+
+func (ow *outcomeWait) close() {
+	for _, f := range ow.followers {
+		f.Close()
+	}
+}
+
+// describe is [waiter.describeOpen] with the outcomes. It checks them first, so that the later status shows each file that
+// has become a dead letter or was dropped.
+func (ow *outcomeWait) describe(w *waiter, v view, out *httpapi.WaitedDirectory) {
+	r := v.role
+	if ow.followers[r] == nil {
+		ow.followers[r] = r.uploader.Follow()
+	}
+	follower, d := ow.followers[r], w.drains[r]
+	hasEnded, hasFailures := hasEnded(follower, d)
+	s := w.describeOpen(v, out)
+	hasEnded = hasEnded && d == w.drains[r]
+	state := follower.State()
+	out.Processing = waitedProcessing(state, w.render)
+
+	isDelivered := out.Outcome == httpapi.WaitDelivered
+	switch {
+	case state.Reporting == delivery.ReportingNone:
+		out.Processing.Unsupported = reasonNoOutcomes
+		if r.cfg.MaxAge > 0 {
+			out.Processing.Unsupported = reasonMaxAge
+		}
+	case hasFailures && r.outbox.Ordered() && !hasEnded:
+		out.Outcome = httpapi.WaitFailed
+		out.Reason = "a file has failed, and the outbox is ordered, so later files may wait behind it"
+	case out.Outcome == httpapi.WaitFailed && isHalted(s):
+	case !hasEnded:
+		out.Outcome = httpapi.WaitPending
+		out.Reason = ""
+	case isDelivered && hasFailures:
+		out.Outcome = httpapi.WaitFailed
+		out.Reason = "files have failed at their consumers"
+	case isDelivered && state.Discarded > 0:
+		out.Outcome = httpapi.WaitFailed
+		out.Reason = fmt.Sprintf("files were discarded at their consumers (%d)", state.Discarded)
+	case isDelivered && state.Reporting == delivery.ReportingUnknown:
+		out.Outcome = httpapi.WaitPending
+		out.Reason = "its inboxes have not said yet whether they report outcomes"
+	}
+}
+
+// judge fails the directories whose inboxes report no outcomes, unless the wait only includes them by default and another
+// directory has outcomes. They then count once they are delivered.
+func (ow *outcomeWait) judge(dirs []httpapi.WaitedDirectory) {
+	isUnsupported := func(d httpapi.WaitedDirectory) bool { return d.Processing != nil && d.Processing.Unsupported != "" }
+	hasOthers := slices.ContainsFunc(dirs, func(d httpapi.WaitedDirectory) bool { return !isUnsupported(d) })
+	for i, d := range dirs {
+		if isUnsupported(d) && (ow.isNamed || !hasOthers) {
+			dirs[i].Outcome = httpapi.WaitFailed
+			dirs[i].Reason = d.Processing.Unsupported
+		}
+	}
+}
+
+// hasEnded is [delivery.Follower.HasEnded] for the barriers of a drain, which may be nil.
+func hasEnded(follower *delivery.Follower, d *drain) (hasEnded, hasFailures bool) {
+	if d == nil {
+		return false, false
+	}
+	barriers := []*outbox.Barrier{d.queued}
+	if d.copied != nil {
+		barriers = append(barriers, d.copied.State().Barrier)
+	}
+	hasEnded = true
+	for _, b := range barriers {
+		if b == nil {
+			return false, hasFailures
+		}
+		ended, failures := follower.HasEnded(b)
+		hasEnded = hasEnded && ended
+		hasFailures = hasFailures || failures
+	}
+	return hasEnded, hasFailures
+}
+
+// isHalted reports whether the files that are to go wait for an operator, so that a failed wait cannot end otherwise.
+func isHalted(s Status) bool {
+	return countBlocked(s.Queues) > 0 || (s.Copy != nil && s.Copy.IsEmpty)
+}
+
+func waitedProcessing(state delivery.Following, render func(message.Text) string) *httpapi.WaitedProcessing {
+	p := &httpapi.WaitedProcessing{}
+	slices.SortFunc(state.Unreporting, func(a, b message.Text) int { return cmp.Compare(a.String(), b.String()) })
+	for _, name := range state.Unreporting[:min(len(state.Unreporting), maxUnreporting)] {
+		p.Unreporting = append(p.Unreporting, render(name))
+	}
+	if held := state.Held; held.Name != "" {
+		p.Held = &httpapi.HeldFile{Name: held.Name, Inbox: render(held.Collector), HeldS: held.Age.Seconds(), Remedy: render(held.Remedy)}
+	}
+	return p
+}
