@@ -170,6 +170,31 @@ func TestRetryKeepsDeadLetterIfTheSendersCopyIsDamaged(t *testing.T) {
 	})
 }
 
+// An ordered queue retains the processed files behind a failed one.
+func TestFailedJobOfOrderedOutboxReleasesTheFilesBehindIt(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newPool(t, 1, 0)
+		p.setOption("acknowledge: processed")
+		s := p.senders[0]
+		s.stop()
+		s.editSettings("spool: out,", "spool: out, ordered: true,")
+		s.start()
+		p.failJobs(2)
+		p.submit(1)
+		p.awaitFinished(1, time.Minute)
+		if got := s.awaitProcessed(nil); got.Outcome != httpapi.WaitFailed {
+			t.Errorf("the wait has ended with %+v", got)
+		}
+		done, err := s.localClient().RetryFailed(t.Context(), httpapi.DeadFilter{Name: jobName(1)})
+		p.wantChanged(done, err, 1, 0)
+		time.Sleep(time.Minute)
+		done, err = s.localClient().RemoveFailed(t.Context(), httpapi.DeadFilter{})
+		p.wantChanged(done, err, 1, 0)
+		p.wantFinished(2)
+	})
+}
+
 func TestFailedJobOfCopiedDirectoryIsRetriedOrLeftOut(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

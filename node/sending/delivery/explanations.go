@@ -3,10 +3,10 @@ package delivery
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/await"
 )
 
 // maxExplanations limits the failures that a holder remembers. Each takes up to 2 KB.
@@ -37,6 +37,7 @@ func (b *jobBatch) explain(ctx context.Context, at *jobsAt) (failed []*retainedF
 		}
 		if jobs != nil && jobs[i].State != spool.ProcessingFailed { // an operator has acted at the inbox
 			h.queryAt = now
+			await.Signal(b.queue.wake)
 			continue
 		}
 		why := h.explanations[f]
@@ -44,7 +45,7 @@ func (b *jobBatch) explain(ctx context.Context, at *jobsAt) (failed []*retainedF
 			why = explanation{Failure: jobs[i].Failure, at: now.Add(-jobs[i].Age), hasText: jobs[i].Failure.Cause != ""}
 			h.remember(f, why)
 		}
-		why.Code = cmp.Or(why.Code, deadCodeOf(f.state().Reason))
+		why.Code = cmp.Or(why.Code, deadCodeOf(f.state()))
 		why.Cause = cmp.Or(why.Cause, f.state().Reason)
 		failed = append(failed, f)
 		whys = append(whys, why)
@@ -81,9 +82,4 @@ func rememberFailures(q *queue, qu *query, changes []stateChange) {
 	for _, b := range selectBatches(q, fits) {
 		b.explain(q.env.ctx, at) // after a failure, the list asks again
 	}
-}
-
-// deadCodeOf derives the code of a dead letter from a [spool.Processing.Reason], for a holder that has not stated it.
-func deadCodeOf(reason string) string {
-	return strings.ReplaceAll(strings.Replace(reason, "exit code ", "exit-", 1), " ", "-")
 }

@@ -59,17 +59,16 @@ func (ff *FailedFiles) Each(ctx context.Context, visit func(FailedFile) error) e
 	return forEachCollector(ff.selectJobs(), func(at *jobsAt) error {
 		for _, b := range at.batches {
 			files, whys := b.explain(ctx, at)
-			ff.mu.Lock()
-			var err error
-			for i := 0; i < len(files) && err == nil; i++ {
-				err = visit(failedFile(at, b.itemOf(files[i]), whys[i]))
-			}
-			ff.mu.Unlock()
-			if err := cmp.Or(err, ctx.Err()); err != nil {
-				return err
+			for i, f := range files {
+				ff.mu.Lock()
+				err := visit(failedFile(at, b.itemOf(f), whys[i]))
+				ff.mu.Unlock()
+				if err != nil {
+					return err
+				}
 			}
 		}
-		return nil
+		return ctx.Err()
 	})
 }
 
@@ -210,22 +209,22 @@ func (ff *FailedFiles) queueForRetry(q *queue, files []*retainedFile) (*outbox.Q
 	return ff.uploader.outbox.Queue(outbox.QueueName(string(q.cluster), ""))
 }
 
-// intactFiles returns the files whose copies match their receipts, and the first error among the others. The dead letter
+// intactFiles returns the files whose copies match their receipts, and an error if there are others. The dead letter
 // of any other file may be its only good copy.
-func intactFiles(ctx context.Context, b *jobBatch, files []*retainedFile) (intact []*retainedFile, firstErr error) {
+func intactFiles(ctx context.Context, b *jobBatch, files []*retainedFile) (intact []*retainedFile, damageErr error) {
 	for _, f := range files {
 		_, release, err := b.queue.env.reader.open(ctx, b.holder.from.files, &file{item: b.itemOf(f)}, hashFirst)
 		if release != nil {
 			release()
 		}
-		if err == nil {
-			intact = append(intact, f)
-		} else if firstErr == nil {
-			firstErr = message.Errorf("%w: the sender's copy is missing or has changed; run %s", ErrNotChanged,
+		if err != nil {
+			damageErr = message.Errorf("%w: the sender's copy is missing or has changed; run %s", ErrNotChanged,
 				message.RunAtCollector(b.holder.to.id, "dead retry", message.Choice("ID")))
+			continue
 		}
+		intact = append(intact, f)
 	}
-	return intact, firstErr
+	return intact, damageErr
 }
 
 func (ff *FailedFiles) remove(ctx context.Context, at *jobsAt, b *jobBatch, files []*retainedFile) (int, error) {
@@ -245,10 +244,10 @@ func (ff *FailedFiles) remove(ctx context.Context, at *jobsAt, b *jobBatch, file
 		}
 	}
 	n, err := b.drop(ctx, at, gone)
-	if err == nil && n < len(files) {
-		err = fmt.Errorf("%w: its inbox has retried it, or cannot find its dead letter", ErrNotChanged)
+	if err != nil || n == len(files) {
+		return n, err
 	}
-	return n, err
+	return n, fmt.Errorf("%w: its inbox has retried it, or cannot find its dead letter", ErrNotChanged)
 }
 
 // isGone reports whether a file with this state after [spool.JobDiscard] has left its inbox unprocessed.

@@ -17,7 +17,7 @@ func TestFailedFilesAtAnOlderCollector(t *testing.T) {
 		b.start()
 		b.deliver("bad")
 		b.consume("a", spool.ProcessingFailed)
-		time.Sleep(time.Minute)
+		b.advance(time.Minute)
 		files := b.up.FailedFiles(func(outbox.DeadEntry) bool { return true })
 		var listed FailedFile
 		all := func(f FailedFile) bool {
