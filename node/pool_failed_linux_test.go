@@ -191,7 +191,9 @@ func TestFailedJobOfOrderedOutboxReleasesTheFilesBehindIt(t *testing.T) {
 		time.Sleep(time.Minute)
 		done, err = s.localClient().RemoveFailed(t.Context(), httpapi.DeadFilter{})
 		p.wantChanged(done, err, 1, 0)
-		p.wantFinished(2)
+		if left := s.files("out/.relay/queues/*/*"); len(left) > 0 || p.finished() != 2 {
+			t.Errorf("after %d results, the outbox has %q", p.finished(), left)
+		}
 	})
 }
 

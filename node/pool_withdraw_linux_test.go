@@ -76,7 +76,7 @@ func TestWorkerThatIsOffDropsWithdrawnJobsWhenItReturns(t *testing.T) {
 			t.Errorf("the notes are %q", done.Notes)
 		}
 		time.Sleep(time.Minute)
-		p.submit(1) // its watermark would hide the other files
+		p.submit(1)
 		w.start()
 		time.Sleep(3 * time.Second)
 		w.startEach()
@@ -108,13 +108,17 @@ func TestWithdrawalTakesRetriesAndLeavesFailedJobs(t *testing.T) {
 		p.failJobs(1)
 		w := p.workers[0]
 		w.setJobTime(-1)
-		p.submit(1)
+		p.submit(2)
 		time.Sleep(5 * time.Second)
-		p.senders[0].withdraw(httpapi.Withdrawal{}, httpapi.Withdrawn{Waiting: 1, Failed: 1})
-		w.setJobTime(0)
+		p.senders[0].withdraw(httpapi.Withdrawal{Name: "*[01]"}, httpapi.Withdrawn{Waiting: 1, Failed: 1})
 		time.Sleep(time.Minute)
-		if retries := w.inboxes.Statuses()[0].Each.Retries; p.finished() > 0 || retries.Files > 0 || p.deadLetters() != 1 {
-			t.Errorf("%d results, %d dead letters, and the retries %+v", p.finished(), p.deadLetters(), retries)
+		if retries := w.inboxes.Statuses()[0].Each.Retries; retries.Files != 1 {
+			t.Errorf("the inbox reports the retries %+v", retries)
+		}
+		w.setJobTime(0)
+		time.Sleep(5 * time.Minute)
+		if p.finished() != 1 || p.deadLetters() != 1 {
+			t.Errorf("%d results and %d dead letters", p.finished(), p.deadLetters())
 		}
 	})
 }

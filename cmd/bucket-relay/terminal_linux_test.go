@@ -26,7 +26,7 @@ func (f *fakeNode) runOnTerminal(t *testing.T, command string) string {
 	if err := errors.Join(numberErr, unlockErr, err); err != nil {
 		t.Fatal(err)
 	}
-	run(t.Context(), []string{command, "--addr", f.url}, streams{strings.NewReader(""), terminal, terminal})
+	run(t.Context(), append(strings.Fields(command), "--addr", f.url), streams{strings.NewReader(""), terminal, terminal})
 	if err := terminal.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -55,6 +55,14 @@ func TestBarOfWaitOmitsEarlierDeliveries(t *testing.T) {
 	const state = `{"directories":[{"account":{"delivered":900,"delivered_bytes":90000,"to_go":2,"to_go_bytes":100,"sent_bytes":50}}]}`
 	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{}`}, "POST /v1/wait": {state + `{"done":true}`}})
 	if got := f.runOnTerminal(t, "wait"); !strings.Contains(got, "\r[==========>         ] 0/2 files, 50 of 100 B\r") {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestBarOfWaitShowsJobs(t *testing.T) {
+	const state = `{"directories":[{"account":{"delivered":53,"jobs":{"done":16,"to_go":35,"failed":2,"per_s":0.5,"left_s":70}}}]}`
+	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{}`}, "POST /v1/wait": {state + `{"done":true}`}})
+	if got := f.runOnTerminal(t, "wait --processed"); !strings.Contains(got, "] 16 of 53 done, 2 failed, 30.0/min, about 1m10s left\r") {
 		t.Errorf("got %q", got)
 	}
 }

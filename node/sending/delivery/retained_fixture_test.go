@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -36,6 +37,7 @@ type fakeInbox struct {
 	queryErr  error // the response to each query
 	consumes  bool  // processes each file at once
 
+	jobsCode   string        // of the error for each action for jobs
 	uploadTime time.Duration // of each request with files
 	worker     *fakeWorker   // nil unless the inbox is a worker
 
@@ -269,8 +271,8 @@ func inBubble(t *testing.T, mode fsm.Mode, collectors []string, test func(*testi
 }
 
 func (l *retainLink) Act(_ context.Context, _ string, action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {
-	if action.IsForJobs() { // like version 0.10.0
-		return report, failWith(link.Refused, link.CodeNotAcknowledged)
+	if action.IsForJobs() { // by default, like version 0.10.0
+		return report, failWith(link.Refused, cmp.Or(l.b.inbox(l.id).jobsCode, link.CodeNotAcknowledged))
 	}
 	time.Sleep(time.Millisecond)
 	l.b.change(l.id, func(in *fakeInbox) { report, err = in.act(action, keys) })
