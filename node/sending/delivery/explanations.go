@@ -45,7 +45,7 @@ func (b *jobBatch) explain(ctx context.Context, at *jobsAt) (failed []*retainedF
 			why = explanation{Failure: jobs[i].Failure, at: now.Add(-jobs[i].Age), hasText: jobs[i].Failure.Cause != ""}
 			h.remember(f, why)
 		}
-		why.Code = cmp.Or(why.Code, deadCodeOf(f.state()))
+		why.Code = cmp.Or(why.Code, string(spool.ProcessingUnknown))
 		why.Cause = cmp.Or(why.Cause, f.state().Reason)
 		failed = append(failed, f)
 		whys = append(whys, why)

@@ -30,7 +30,7 @@ func TestFailedFilesAtAnOlderCollector(t *testing.T) {
 		if !errors.Is(err, ErrNotChanged) || !strings.Contains(err.Error(), "0.10.0") {
 			t.Errorf("remove: %v", err)
 		}
-		if listed.Code != "exit-65" || !strings.Contains(listed.Note.String(), "0.10.0") {
+		if listed.Cause != "exit code 65" || !strings.Contains(listed.Note.String(), "0.10.0") {
 			t.Errorf("listed %+v", listed)
 		}
 		b.wantRetained("a", 1, 0)
