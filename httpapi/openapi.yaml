@@ -371,6 +371,59 @@ paths:
           description: The problems
           content: { application/json: { schema: { $ref: '#/components/schemas/ProblemList' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/failed:
+    get:
+      operationId: listFailedFiles
+      tags: [node]
+      x-right: read
+      summary: List the node's retained files that have failed at their consumers, oldest first
+      parameters:
+        - { name: spool, in: query, schema: { type: string }, description: Name of the outbox }
+        - { name: collector, in: query, schema: { type: string }, description: Name or id of the collector at which the files have failed }
+        - { name: cluster, in: query, schema: { type: string }, description: Cluster of that collector }
+        - { name: code, in: query, schema: { type: string }, description: Error code of the dead letters }
+        - { name: name, in: query, schema: { type: string }, description: 'A glob pattern for the file name, such as *.json' }
+        - { name: after, in: query, schema: { type: string }, description: The field `next` of the previous page }
+        - { name: before, in: query, schema: { type: string, format: date-time }, description: Only files that became dead letters before this time }
+        - { name: limit, in: query, schema: { type: integer, minimum: 0, maximum: 10000, default: 10000 }, description: 'Maximum number of results. With 0, the files are only counted' }
+        - { $ref: '#/components/parameters/Node' }
+      responses:
+        '200':
+          description: One page of failed files. Pass `next` as `after` to get the next page
+          content: { application/json: { schema: { $ref: '#/components/schemas/DeadList' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/failed/retry:
+    post:
+      operationId: retryFailedFiles
+      tags: [node]
+      x-right: operate
+      summary: Have all failed files that match a filter processed again
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/DeadFilter' } } }
+      responses:
+        '200':
+          description: The files that were requeued or that failed
+          content: { application/json: { schema: { $ref: '#/components/schemas/DeadChanged' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/failed/remove:
+    post:
+      operationId: removeFailedFiles
+      tags: [node]
+      x-right: operate
+      summary: Permanently delete all failed files that match a filter, and their dead letters
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/DeadFilter' } } }
+      responses:
+        '200':
+          description: The files that were deleted or that failed
+          content: { application/json: { schema: { $ref: '#/components/schemas/DeadChanged' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/queues:
     get:
       operationId: listQueues
@@ -433,6 +486,22 @@ paths:
         '200':
           description: The number of files
           content: { application/json: { schema: { $ref: '#/components/schemas/QueueChanged' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/queues/withdraw:
+    post:
+      operationId: withdrawJobs
+      tags: [node]
+      x-right: operate
+      summary: Permanently discard the node's jobs for a cluster, also those that wait at workers
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/Withdrawal' } } }
+      responses:
+        '200':
+          description: The numbers of files that were discarded and that stay
+          content: { application/json: { schema: { $ref: '#/components/schemas/Withdrawn' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/clusters:
     get:
@@ -1424,6 +1493,7 @@ components:
         bytes_per_s: { type: integer, format: int64, description: 'over the last 30 seconds, before compression; omitted while nothing moves' }
         left_s: { type: number, description: 'the time that the files to go need at that speed' }
         counting: { type: boolean, description: 'Set while the directory may have more entries, because a scan has not ended or cannot see all of them.' }
+        jobs: { $ref: '#/components/schemas/Jobs' }
     Activity:
       description: 'The response to GET /v1/activity: the node''s traffic in the last hour. The node keeps it in memory, so it starts empty after a restart.'
       type: object
@@ -1658,7 +1728,9 @@ components:
         ids: { type: array, items: { type: string }, description: 'The ids that these files had as dead letters.' }
         failed: { type: integer, description: 'number of files that are still dead letters, and of unknown ids' }
         errors: { type: object, additionalProperties: { type: string }, description: 'Maps each failed id to an error message.' }
-        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the error messages.' }
+        at_workers: { type: integer, description: 'Counts the files of GET /v1/failed, which a change of dead letters ignores.' }
+        notes: { type: array, items: { type: string }, description: 'Names the collectors that keep dead letters of the changed files, and says what becomes of those.' }
+        structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the error messages and the notes.' }
         cut: { type: boolean, description: 'Reports that `ids` and `errors` were truncated at 200,000 entries. The numbers in `files` and `failed` still count all files.' }
         more: { type: boolean, description: 'Reports that the node could not process all files at once. Repeat the request.' }
     DeadFile:
@@ -1680,6 +1752,7 @@ components:
         at: { type: string, format: date-time, description: 'when the file became a dead letter, in UTC' }
         output: { type: string, description: 'The last 1000 bytes, at most, that the failed command printed. For a caller without the scope admin it is omitted, and its last line is removed from `reason`.' }
         collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
+        note: { type: string, description: 'Says why a file that has failed at its consumer has no error text.' }
     DeadFilter:
       description: 'Selects the dead letters that match all fields that are set. An empty filter selects all dead letters.'
       type: object
@@ -1700,6 +1773,7 @@ components:
         more: { type: boolean, description: 'Reports that there are more dead letters. They are on the next page or, if `next` is empty, beyond what the node can list.' }
         next: { type: string, description: 'The value to pass as the parameter `after` to get the next page.' }
         total: { type: integer, description: 'Counts all matching dead letters. Only the first page has it, because later pages would have to read everything again.' }
+        at_workers: { type: integer, description: 'Counts the files of GET /v1/failed, which GET /v1/dead does not list. No filter applies to it.' }
         time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later dead letters. Older nodes omit it.' }
     Decision:
       type: object
@@ -1902,6 +1976,15 @@ components:
         warnings: { type: array, items: { type: string } }
         dependent_sites: { type: array, items: { $ref: '#/components/schemas/DependentSites' }, description: 'Has the sites that the loss of one member would cut off, whatever `failure_tolerance` is.' }
         problems: { type: array, items: { $ref: '#/components/schemas/ListedProblem' }, description: 'The responding member''s list of problems. Version 0.6.0 and older omit it.' }
+    HeldFile:
+      description: 'A file whose command has succeeded, and whose result has not passed the next stage of a chain.'
+      type: object
+      required: [name, inbox, held_s, remedy]
+      properties:
+        name: { type: string }
+        inbox: { type: string, description: 'names the inbox that has processed the file' }
+        held_s: { type: number, description: 'the age of the result in seconds' }
+        remedy: { type: string }
     History:
       description: 'The response to GET /v1/history. It is streamed, so the deliveries come first.'
       type: object
@@ -1991,6 +2074,16 @@ components:
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
         replace: { type: boolean, description: 'Invites the next device of the existing site `name`, with its current rights, and revokes its other tokens.' }
+    Jobs:
+      description: 'Counts the files of an `Account` by their outcomes. A file that an operator has discarded is in no count.'
+      type: object
+      required: [done, to_go, failed]
+      properties:
+        done: { type: integer, description: 'files that are processed, or delivered to an inbox that reports no outcomes' }
+        to_go: { type: integer, description: 'files that are unsent, wait at an inbox or are running' }
+        failed: { type: integer, description: 'files that have failed at the sender or at their consumers' }
+        per_s: { type: number, description: 'How many files end each second, over the last 30 seconds or the last 20 changes. It is omitted while unknown.' }
+        left_s: { type: number, description: 'the time that the files to go need at that rate' }
     KeyCarried:
       description: 'The response to POST /v1/keys/carry. It omits the devices that already use the new network key.'
       type: object
@@ -3219,12 +3312,13 @@ components:
         directories: { type: array, items: { type: string }, description: 'Has paths or names of outboxes and copied directories. The default is all of them.' }
         verify: { type: boolean, description: 'Also compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails the directory. The request must not name an outbox.' }
         repair: { type: boolean, description: 'Implies `verify`. It also sends the files that are missing or differ, and compares them again.' }
+        processed: { type: boolean, description: 'Also waits until each file is processed or has failed. A directory is then delivered only if none has failed or was discarded. It cannot be combined with `verify` or `repair`.' }
     Waited:
       description: 'The state of a wait.'
       type: object
       required: [done, directories]
       properties:
-        done: { type: boolean, description: 'all directories are delivered, or one has failed; with verify, none is pending' }
+        done: { type: boolean, description: 'all directories are delivered, or one has failed; with verify or processed, none is pending' }
         directories: { type: array, items: { $ref: '#/components/schemas/WaitedDirectory' } }
     WaitedDirectory:
       description: 'The state of one directory of a wait.'
@@ -3239,7 +3333,15 @@ components:
         account: { $ref: '#/components/schemas/Account' }
         left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' } }
         verification: { $ref: '#/components/schemas/Verification' }
+        processing: { $ref: '#/components/schemas/WaitedProcessing' }
         unasked: { type: array, items: { $ref: '#/components/schemas/UnaskedInbox' }, description: 'Has the inboxes that could not be asked whether they have lost files. They do not change the outcome.' }
+    WaitedProcessing:
+      description: 'What a wait for processed files adds to the state of a directory.'
+      type: object
+      properties:
+        unsupported: { type: string, description: 'Says why the directory learns no outcomes at all. It then fails, unless the request has named no directories and another directory learns outcomes.' }
+        unreporting: { type: array, items: { type: string }, description: 'Names up to 20 inboxes that report no outcomes. Their files count once they are delivered.' }
+        held: { $ref: '#/components/schemas/HeldFile' }
     Waiting:
       description: 'Counts the files that remain in an outbox for the same reason. Files that the filter excludes and files that are being written have the status ok.'
       type: object
@@ -3254,6 +3356,30 @@ components:
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'the earliest time at which one of the files last changed, in UTC' }
         left_out: { type: boolean, description: 'Set if the outbox''s list of left-out entries counts these files too.' }
+    Withdrawal:
+      description: 'A request to discard a node''s jobs for one cluster: the unsent files, and the files that wait at inboxes with `acknowledge: processed`.'
+      type: object
+      required: [cluster]
+      properties:
+        cluster: { type: string }
+        spool: { type: string, description: 'the outbox; the default is all outboxes' }
+        name: { type: string, description: 'a glob pattern such as `*.avi`, in the syntax of Go''s path.Match' }
+        before: { type: string, format: date-time, description: 'Limits the change to files that the node has found before that time. The default is now. It does not apply to the queued copies of a copied directory.' }
+        dry_run: { type: boolean, description: 'count the files without changing them' }
+    Withdrawn:
+      description: 'The result of a `Withdrawal`, or what it would be in a dry run. In mode `all`, a queued file counts once for each inbox.'
+      type: object
+      required: [unsent, waiting, deferred, running, failed, left, unclaimed, time]
+      properties:
+        unsent: { type: integer, description: 'files that were discarded at the sender' }
+        waiting: { type: integer, description: 'files that were discarded at their inboxes' }
+        deferred: { type: integer, description: 'Counts the files whose inboxes do not respond. The node has discarded its copies, and keeps asking until it stops.' }
+        running: { type: integer, description: 'files that a consumer has begun; they stay' }
+        failed: { type: integer, description: 'files that are dead letters at their inboxes; they stay' }
+        left: { type: integer, description: 'files that wait at their inboxes, and could not be discarded' }
+        unclaimed: { type: integer, description: 'Counts the files of any cluster that the node has not accepted yet, for example because they are being written. They stay.' }
+        notes: { type: array, items: { type: string }, description: 'Explains `deferred` and `left`.' }
+        time: { type: string, format: date-time, description: 'The effective `before`. After a dry run, pass it to spare the files that were not counted.' }
     Work:
       description: 'Counts the unfinished files of an inbox that ''bucket-relay each'' serves, or that has the option worker. The values are a few seconds old, or up to a minute for 100,000 files or more.'
       type: object

@@ -56,7 +56,7 @@ type Result struct {
 	isUndecided   bool            // see verdictUndecided
 	arrived       time.Time       // see input.arrived
 	began         time.Time
-	isWorkerFile  bool            // the inbox has the option `worker`
+	isTracked     bool            // the node may withdraw or discard the file
 	isTempFailure bool            // see verdictTempFailure
 	isCheck       bool            // the result of Destination.Check, not of an attempt
 	droppedEmpty  bool            // the input and the output were empty, and nothing was published
@@ -126,7 +126,7 @@ func (r *runner) attempt(in *input) Result {
 		}
 	}
 	res.isTempFailure = v == verdictTempFailure
-	res.isWorkerFile = spool.IsWorkerFile(in.tag)
+	res.isTracked = in.trackingID() != ""
 	res.TookS = time.Since(began).Seconds()
 	if end.err != nil {
 		res.lastLine = log.LastLine()

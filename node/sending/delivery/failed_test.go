@@ -1,0 +1,77 @@
+package delivery
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// The collectors of the fixture offer no actions for jobs.
+func TestFailedFilesAtAnOlderCollector(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		b.start()
+		b.deliver("bad")
+		b.consume("a", spool.ProcessingFailed)
+		b.advance(time.Minute)
+		files := b.up.FailedFiles(func(outbox.DeadEntry) bool { return true })
+		var listed FailedFile
+		all := func(f FailedFile) bool {
+			listed = f
+			return true
+		}
+
+		err := files.Remove(t.Context(), all)
+		if !errors.Is(err, ErrNotChanged) || !strings.Contains(err.Error(), "0.10.0") {
+			t.Errorf("remove: %v", err)
+		}
+		if listed.Cause != "exit code 65" || !strings.Contains(listed.Note.String(), "0.10.0") {
+			t.Errorf("listed %+v", listed)
+		}
+		b.wantRetained("a", 1, 0)
+
+		if err := files.Retry(t.Context(), all); err != nil {
+			t.Fatal(err)
+		}
+		if notes := files.Notes(); len(notes) != 1 || !strings.Contains(notes[0].String(), "keeps its dead letters") {
+			t.Errorf("notes: %v", notes)
+		}
+		b.advance(time.Second)
+		b.wantPublished("a", "bad", "bad?")
+	})
+}
+
+func TestWithdrawalKeepsTheFilesOfAnOlderCollector(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		b.start()
+		b.deliver("job")
+		got, err := b.up.Withdraw(t.Context(), Withdrawal{Cluster: "c", Matches: func(string) bool { return true }})
+		if err != nil || got.Left != 1 || got.Waiting+got.Deferred > 0 || len(got.Notes) != 1 {
+			t.Errorf("got %+v, %v", got, err)
+		}
+		b.wantRetained("a", 1, 0)
+	})
+}
+
+func TestNoWatermarkPassesAFileThatItsCollectorHasYetToDiscard(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		b.start()
+		b.change("a", func(in *fakeInbox) { in.jobsCode = link.CodeUnreachable })
+		b.deliver("cancelled")
+		got, err := b.up.Withdraw(t.Context(), Withdrawal{Cluster: "c", Matches: func(string) bool { return true }})
+		if err != nil || got.Deferred != 1 {
+			t.Fatalf("got %+v, %v", got, err)
+		}
+		b.deliver("later")
+		b.change("a", func(in *fakeInbox) {
+			if in.isSettled(in.published[0].key) {
+				t.Error("the inbox can no longer find the file")
+			}
+		})
+	})
+}
