@@ -30,9 +30,15 @@ var translations = map[string][]translation{
 	"POST /v1/dead/retry":  {timeIn("before"), (*arguments).resolveDeadFilter},
 	"POST /v1/dead/remove": {timeIn("before"), (*arguments).resolveDeadFilter},
 
+	"GET /v1/failed":         {timeIn("before"), (*arguments).resolveDeadFilter},
+	"POST /v1/failed/retry":  {timeIn("before"), (*arguments).resolveDeadFilter},
+	"POST /v1/failed/remove": {timeIn("before"), (*arguments).resolveDeadFilter},
+
 	"POST /v1/queues/move": {timeIn("before"), (*arguments).resolveQueue, (*arguments).resolveDestination},
 	"POST /v1/queues/drop": {timeIn("before"), (*arguments).resolveQueue},
 	"POST /v1/queues/skip": {(*arguments).resolveQueue},
+
+	"POST /v1/queues/withdraw": {timeIn("before")},
 
 	"PUT /v1/clusters/{name}":                        {durationIn("failover_after")},
 	"GET /v1/clusters/{name}/collectors/{id}":        {(*arguments).resolvePath},

@@ -56,10 +56,14 @@ var api = []Route{
 	{"POST /v1/dead/remove?node", httpapi.RightOperate, proxied | forPage},
 	{"DELETE /v1/dead/{id}?node", httpapi.RightOperate, proxied},
 	{"POST /v1/dead/{id}/retry?node", httpapi.RightOperate, proxied},
+	{"GET /v1/failed?spool&collector&cluster&code&name&before&after&limit&node", httpapi.RightRead, proxied | forPage},
+	{"POST /v1/failed/retry?node", httpapi.RightOperate, proxied | forPage},
+	{"POST /v1/failed/remove?node", httpapi.RightOperate, proxied | forPage},
 
 	{"GET /v1/queues?queue&spool&node", httpapi.RightRead, proxied},
 	{"POST /v1/queues/move?node", httpapi.RightOperate, proxied | forPage},
 	{"POST /v1/queues/drop?node", httpapi.RightOperate, proxied},
+	{"POST /v1/queues/withdraw?node", httpapi.RightOperate, proxied},
 	{"POST /v1/queues/skip?node", httpapi.RightOperate, proxied | forPage},
 
 	{"GET /v1/clusters?index&wait&consistent&site&network", httpapi.RightFollow, 0},

@@ -56,7 +56,7 @@ type Result struct {
 	isUndecided   bool            // see verdictUndecided
 	arrived       time.Time       // see input.arrived
 	began         time.Time
-	isWorkerFile  bool            // the inbox has the option `worker`
+	isTracked     bool            // the node may withdraw or discard the file
 	isTempFailure bool            // see verdictTempFailure
 	isCheck       bool            // the result of Destination.Check, not of an attempt
 	droppedEmpty  bool            // the input and the output were empty, and nothing was published
@@ -126,7 +126,7 @@ func (r *runner) attempt(in *input) Result {
 		}
 	}
 	res.isTempFailure = v == verdictTempFailure
-	res.isWorkerFile = spool.IsWorkerFile(in.tag)
+	res.isTracked = in.trackingID() != ""
 	res.TookS = time.Since(began).Seconds()
 	if end.err != nil {
 		res.lastLine = log.LastLine()
@@ -143,9 +143,10 @@ func (r *runner) attempt(in *input) Result {
 	}
 	mayHaveProcesses := v != verdictDone && end.ran
 	hasEnded := !mayHaveProcesses || r.endProcesses(in.dir, in.try, workName(in.path))
-	r.closeOutput(in) // on a full disk, settle needs the space
-	if !hasEnded {
-		res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
+	r.closeOutput(in)                                                              // on a full disk, settle needs the space
+	mayBePublished := v != verdictDone && in.output != nil && in.output.isComplete // see results.revoke
+	if !hasEnded || mayBePublished {
+		res.Outcome = PutBack // the file stays in try/, where the next start waits for the process or finds the output's input
 		return res
 	}
 	settled = r.settle(in, v, end, log, &res)

@@ -49,7 +49,8 @@
 // tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
 // waiting.go reports why an output does not leave, and foreign.go frees the outputs of another or a lost inbox.
 // lost.go turns a file that only its sender still has into a dead letter, and refill.go gets a changed file from its sender.
-// substitute.go tracks a file that has lost its tag.
+// substitute.go tracks a file that has lost its tag. deadindex.go finds the dead letters that a sender names,
+// and pending.go the files that are running or wait for their outputs.
 //
 // # On disk
 //
@@ -67,7 +68,8 @@
 //	  served                      the [Tally] in the same form; it outlasts the process, until [Retire] removes it
 //	  chain                       its [ChainStatus] in the same form, if that has been non-zero
 //	  unsent                      its [UnsentResults] in the same form
-//	  outputs, outputs.old        a [Publication] for each input with results or without output: a checksum and JSON on a line
+//	  outputs, outputs.old        a [Publication] for each input with results or without output: a checksum and JSON on a line;
+//	                              a plan in the same form precedes that of results
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
 //	  try/<n>/.tag.<hash>         a symbolic link whose target is the path and the tag of a command's tracked input
@@ -85,9 +87,10 @@
 //	<outbox>/.each/<uuid>/        the staging directory; <uuid> is the ID of the journal
 //	  <n>.<name>.part             the output of the n-th attempt so far
 //	  <n>.<name>.whole            the complete, durable output; the input is done
-//	  <n>.<hash>.results/         like .part, for results; the command writes here
+//	  <n>.<hash>.results/         the directory in which the command writes results
+//	  <n>.<hash>.collected/       like .part: the results that step 4 has moved out of that directory
 //	  <n>.<name>.files/           like .whole: the results that are not published yet
-//	  <time>.kept/                incomplete results whose input is gone, so that they may be the only copy
+//	  <time>.kept/                incomplete results that cannot be removed, or that may hold their missing input
 //	  <tracking id>.sent          the output link: a hard link to a followed output, until the output has left;
 //	                              the runner of another inbox may then replace it with an empty file
 //	  <tracking id>.more/<inode>  the links to all results but the one that has the output link

@@ -313,7 +313,7 @@ func TestOutputWaitsForTheClock(t *testing.T) {
 	t.Parallel()
 	for _, hasResults := range []bool{false, true} {
 		r := &runner{
-			cfg:    Config{Out: disktest.MemDir(t), Ordered: true, HasResults: hasResults, seams: seams{open: disk.Open}},
+			cfg:    Config{Out: disktest.MemDir(t), Ordered: true, HasResults: hasResults, seams: seams{open: disk.Open, maxResults: 1}},
 			store:  &store{id: spool.NewSpoolID()},
 			status: &status{},
 		}
@@ -327,6 +327,9 @@ func TestOutputWaitsForTheClock(t *testing.T) {
 		if out, ok := o.content.(*results); ok {
 			nodetest.MustWrite(t, filepath.Join(out.dirPath(), "result"), "")
 			name += "/result"
+		}
+		if _, err := o.content.inspect(); err != nil {
+			t.Fatal(err)
 		}
 		o.earlierOutputsAt = time.Now().Add(100 * time.Millisecond)
 		if err := o.complete(in); err != nil {
