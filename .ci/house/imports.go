@@ -48,12 +48,13 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/internal/setup/instance": {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/setup/launch":   {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/setup/rotation": {"cmd", "node", "httpapi", "=spool"},
+	"cmd/bucket-relay/internal/work":           {"cmd/bucket-relay/internal/setup", "node", "httpapi", "=spool", "spool/sidecar/each", "fsm"},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
 	"node/nodetest":           {},
 	"node/nodetest/simnet":    {"httpapi/dial"},
 	"node/nodetest/ordertest": {"node", "httpapi", "spool", "fsm"},
-	"node/keyring":            {"=spool", "httpapi/dial"},
+	"node/keyring":            {"=spool", "httpapi/dial", "fsm"},
 	"node/machine/datadir":    {},
 	"node/machine/service":    {"=spool"}, // for spool/message
 	"node/config/sendwindow":  {},

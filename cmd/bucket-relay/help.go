@@ -64,7 +64,7 @@ func commandGroups(version string) []commandGroup {
 			statuscmd.NewStatus(), membercmd.NewHealth(), historycmd.NewTrace(),
 		}},
 		{title: "Work with files:", commands: []*cobra.Command{
-			statuscmd.NewWait(), sendcmd.NewSend(), sidecarcmd.NewEach(), sidecarcmd.NewFetch(),
+			statuscmd.NewWait(), sendcmd.NewSend(), sidecarcmd.NewEach(), sidecarcmd.NewWork(version), sidecarcmd.NewFetch(),
 		}},
 		{title: "See more detail:", isBrief: true, commands: []*cobra.Command{
 			statuscmd.NewPage(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(),

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/setupcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/statuscmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 )
 
 // streams are where a command reads and writes. Stdout carries results only.
@@ -29,7 +30,7 @@ func run(ctx context.Context, args []string, std streams) int {
 	std.out, std.err = console.Escaping(std.out), console.Escaping(std.err)
 	root := newRoot()
 	if slices.ContainsFunc(args, setup.Contains) { // many errors would print the argument
-		return cli.Report(std.err, root, cli.Usage(setupcmd.ErrInvitationArgument))
+		return cli.Report(std.err, root, cli.Usage(launch.ErrInvitationArgument))
 	}
 	root.SetArgs(args)
 	root.SetIn(std.in)

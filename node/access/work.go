@@ -1,12 +1,18 @@
 package access
 
 import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 )
 
 // checkWork validates a request for a token that workers share.
@@ -30,4 +36,27 @@ func checkWork(req httpapi.TokenRequest) error {
 		return httpapi.Problemf(httpapi.ErrInvalid, "an invitation for workers cannot renew itself, because a new worker starts from its text")
 	}
 	return nil
+}
+
+// PrepareNodeID returns the id that a site will have with a data directory. It stores a key pair there if there is none.
+func PrepareNodeID(dataDir string) (string, error) {
+	path := filepath.Join(dataDir, datadir.ClientFile)
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		key := keyring.NewClientKey()
+		raw, _ := json.Marshal(clientFile{Key: key.Secret()}) // bytes always encode
+		return key.ID(), datadir.WriteFile(path, raw)
+	}
+	if err != nil {
+		return "", err
+	}
+	var saved clientFile
+	if err := json.Unmarshal(raw, &saved); err != nil {
+		return "", err
+	}
+	key, err := keyring.ParseClientKey(saved.Key)
+	if err != nil {
+		return "", err
+	}
+	return key.ID(), nil
 }

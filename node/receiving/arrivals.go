@@ -20,6 +20,9 @@ func (in *Inboxes) publishedFunc(r *role, record recorder) func([]inbox.Publicat
 			if r.acknowledgesProcessed() {
 				r.retention.published(p, senderOf)
 			}
+			if r.cfg.Worker {
+				r.outcomes.published(p)
+			}
 			if in.cfg.Arrived != nil {
 				in.cfg.Arrived(Arrival{Collector: record.collector, Node: record.eventOf(p).Peer, Site: p.Sender.Name, Bytes: p.Size})
 			}

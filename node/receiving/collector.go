@@ -37,6 +37,7 @@ type role struct {
 	stalled   atomic.Bool       // the result of the last isStalled
 	check     diskguard.Task    // runs checkLocked
 	retention retentionObserver // used only with `acknowledge: processed`
+	outcomes  openOutcomes      // used only with the option worker
 
 	checking longlock.Mutex               // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
@@ -101,7 +102,7 @@ func (r *role) endpoint() transfer.Inbox {
 	case r.stalled.Load():
 		return stalledInbox{box, r.acknowledgesProcessed()}
 	case r.acknowledgesProcessed():
-		return observedInbox{trackingInbox{box, &r.monitor}, &r.retention}
+		return observedInbox{trackingInbox{box, &r.monitor}, &r.retention, &r.outcomes}
 	}
 	return box
 }

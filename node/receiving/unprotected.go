@@ -165,11 +165,14 @@ func (r *retentionObserver) epochLocked(id spool.ID) *epochFiles {
 type observedInbox struct {
 	trackingInbox
 	retention *retentionObserver
+	outcomes  *openOutcomes
 }
 
 func (in observedInbox) States(keys []string) ([]spool.Processing, error) {
 	in.retention.asked(keys)
-	return in.trackingInbox.States(keys)
+	states, err := in.trackingInbox.States(keys)
+	in.outcomes.answered(keys, states)
+	return states, err
 }
 
 func (in observedInbox) Settle(id spool.SpoolID, watermarks []spool.Watermark) {

@@ -64,6 +64,7 @@ func (w *worker) Act(action spool.WorkerAction, keys []string) (spool.WorkerRepo
 		}
 		if len(keys) > 0 {
 			report.States, err = box.Act(action, keys, !count.isServed)
+			w.role.outcomes.answered(keys, report.States)
 		}
 		report.Load = count.loadAfter(box.Arrivals())
 		return report, err

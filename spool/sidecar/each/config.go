@@ -37,6 +37,8 @@ type Config struct {
 	// HasResults gives each attempt an empty directory, whose files are its output. Otherwise the output is the
 	// command's standard output.
 	HasResults bool
+	// RejectsHidden fails an attempt that leaves a hidden result. It is for an outbox that nobody can tidy.
+	RejectsHidden bool
 	// Empty says what a success without output means. The default is EmptyFail with HasResults, and otherwise EmptyDrop.
 	Empty EmptyRule
 	// Share says that Out is on a network or FUSE file system. All files then wait while that is not mounted. The runner
@@ -80,6 +82,9 @@ type Config struct {
 	Service Service
 	// OnStart, if set, is called once the inbox is locked and recovered.
 	OnStart func()
+	// Linger, if set, is called after the last attempt. Until it returns, the runner keeps reporting the inputs as
+	// processed whose outputs leave the outbox.
+	Linger func()
 	// Report receives the result of each attempt. It is called by one goroutine at a time.
 	Report func(Result)
 	// OnError receives errors and warnings, such as a cause that blocks all files. It may receive
@@ -148,6 +153,12 @@ func (c Config) Warnings() []error {
 	}
 	return c.line().Warnings()
 }
+
+// HasStrayResult reports whether the command seems to use {result} without HasResults.
+func (c Config) HasStrayResult() bool { return c.line().HasStrayResult() }
+
+// FindProgram verifies that the command's program exists and is executable.
+func (c Config) FindProgram() error { return c.line().FindProgram() }
 
 // withoutOutput describes a command that has no output.
 func (c Config) withoutOutput() string {

@@ -93,10 +93,11 @@ func (r *runner) createOutput(in *input) (*output, error) {
 	}
 	if r.cfg.HasResults {
 		out.content = &results{
-			output:     out,
-			limit:      r.cfg.seams.maxResults,
-			incomplete: incompleteResults{stage: outbox.Stage, journal: r.store.each, reportError: r.reportError},
-			fullDisk:   &r.store.fullDisk,
+			output:        out,
+			limit:         r.cfg.seams.maxResults,
+			rejectsHidden: r.cfg.RejectsHidden,
+			incomplete:    incompleteResults{stage: outbox.Stage, journal: r.store.each, reportError: r.reportError},
+			fullDisk:      &r.store.fullDisk,
 		}
 		out.names = resultsNames(in.try, in.path)
 	} else {

@@ -30,12 +30,13 @@ type results struct {
 	output *output
 
 	// These fields concern incomplete results. Recovery does not set them.
-	limit        int // see MaxResults
-	incomplete   incompleteResults
-	fullDisk     *fullDiskEvents
-	fullDiskMark int64       // from fullDisk, before the command started
-	collected    publication // what inspect has found, under the names that it wants in the outbox
-	isLinked     bool        // seal has created the first output link
+	limit         int  // see MaxResults
+	rejectsHidden bool // see Config.RejectsHidden
+	incomplete    incompleteResults
+	fullDisk      *fullDiskEvents
+	fullDiskMark  int64       // from fullDisk, before the command started
+	collected     publication // what inspect has found, under the names that it wants in the outbox
+	isLinked      bool        // seal has created the first output link
 
 	unsynced int // the files and directories that were published since the outbox's last sync
 }

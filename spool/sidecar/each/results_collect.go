@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -123,6 +124,9 @@ func (c collector) inspectFile(dir disk.Dir, name, result string) error {
 	}
 	if spool.IsReserved(result) { // an archive could otherwise put files into the queues of the outbox
 		return invalidResult(result, "has a name that bucket-relay reserves for its own files", "make the command leave it out")
+	}
+	if c.results.rejectsHidden && strings.Contains("/"+result, "/.") {
+		return invalidResult(result, "is hidden, and an outbox sends no such file", "make the command leave it out, or pack the results into an archive")
 	}
 	if st.Links == 1 && st.Mode&0o600 != 0o600 { // a tag needs write permission
 		if err := safepath.Chmod(filepath.Join(dir.Path(), name), st.Mode.Perm()|0o600); err != nil {

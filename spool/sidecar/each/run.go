@@ -126,11 +126,16 @@ func Run(ctx, kill context.Context, cfg Config) error {
 		r.reportError(errors.New("senders may deliver files into subdirectories of this inbox; " + SubdirectoriesRemedy))
 	}
 	for {
+		stopFollowing := r.followOutputs()
 		replaced := r.loop()
 		r.drain()
 		if replaced == nil {
 			r.writeLastTally()
 		}
+		if replaced == nil && cfg.Linger != nil {
+			cfg.Linger()
+		}
+		stopFollowing()
 		if err := r.close(); err != nil || replaced == nil {
 			return err
 		}
@@ -239,12 +244,9 @@ func (r *runner) reopen(why error) *runner {
 	return nil
 }
 
-// loop starts commands until ctx ends or the inbox is replaced. In the second case it returns the
-// error that describes the replacement.
-func (r *runner) loop() error {
-	tick := time.NewTicker(r.cfg.seams.checkInterval)
-	defer tick.Stop()
-	following, stop := context.WithCancel(r.ctx)
+// followOutputs starts the loops that watch the published outputs. They outlast r.ctx, and end with a call to stop.
+func (r *runner) followOutputs() (stop func()) {
+	following, cancel := context.WithCancel(context.WithoutCancel(r.ctx))
 	var wg sync.WaitGroup
 	wg.Go(func() { r.chain.followLoop(following) })
 	if r.cfg.Out != "" {
@@ -253,8 +255,17 @@ func (r *runner) loop() error {
 	if r.cfg.HasResults {
 		wg.Go(func() { r.unsent.checkLoop(following) })
 	}
-	defer wg.Wait()
-	defer stop()
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// loop starts commands until ctx ends or the inbox is replaced. In the second case it returns the
+// error that describes the replacement.
+func (r *runner) loop() error {
+	tick := time.NewTicker(r.cfg.seams.checkInterval)
+	defer tick.Stop()
 	for {
 		r.startAttempts()
 		select {

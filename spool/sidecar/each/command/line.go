@@ -54,13 +54,17 @@ func (l Line) Validate() error {
 	return errors.Join(append(found, l.checkSystem(), checkScriptBlock(l.Words))...)
 }
 
-// Warnings returns the likely mistakes in a valid line.
-func (l Line) Warnings() (found []error) {
-	looksLikeResult := func(word string) bool {
+// HasStrayResult reports whether a word looks like a path with {result}, although that is no placeholder.
+func (l Line) HasStrayResult() bool {
+	return !l.HasResults && slices.ContainsFunc(l.Words, func(word string) bool {
 		before, after, has := strings.Cut(word, resultPlaceholder)
 		return has && strings.Trim(before+after, safeArgChars) == ""
-	}
-	if !l.HasResults && slices.ContainsFunc(l.Words, looksLikeResult) {
+	})
+}
+
+// Warnings returns the likely mistakes in a valid line.
+func (l Line) Warnings() (found []error) {
+	if l.HasStrayResult() {
 		found = append(found, errors.New(resultPlaceholder+" is plain text without --results, so no file that the command writes there is published; "+
 			"to publish such files, add --results DIRECTORY"))
 	}

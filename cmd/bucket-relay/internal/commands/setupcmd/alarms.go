@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/status/notify"
@@ -68,7 +69,7 @@ func readURL(ctx context.Context, c *cli.Call) (string, error) {
 	const maxBytes = 64 << 10
 	url, err := cli.Ask(ctx, c, "URL of the webhook: ")
 	if errors.Is(err, cli.ErrNoAnswer) {
-		url, err = readAtMost(ctx, c.Stdin, maxBytes)
+		url, err = launch.ReadAtMost(ctx, c.Stdin, maxBytes)
 	}
 	url = strings.TrimSpace(url)
 	if err == nil && url == "" {

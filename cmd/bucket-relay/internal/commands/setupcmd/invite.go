@@ -17,6 +17,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -45,6 +46,11 @@ use other addresses, such as public DNS names, give them with --server.
 If this machine is advertised by its host name, the invitation also has its IP
 addresses, for a site that cannot resolve the name.
 
+With --work, the invitation is for 'bucket-relay work'. Any number of workers use
+it at once, to take jobs from that cluster and to send results to the one of
+--send. The command creates the pool if needed. The invitation ends after
+--expires, and 'bucket-relay sites revoke NAME' ends all its workers.
+
 With --replace, the invitation is for the next device of an existing site, even a
 revoked one. It has the site's current rights and options, and those that --send
 and --collect add. All other tokens of the site are revoked at once, so run the
@@ -65,7 +71,7 @@ command makes it private. To cancel all invitations and tokens of a site, run
 type inviteFlags struct {
 	spools                  *spoolFlags
 	servers                 []string
-	expires                 string
+	expires, work           string
 	member, replace, dryRun bool
 	path                    func() string // of the configuration
 }
@@ -74,12 +80,13 @@ type inviteFlags struct {
 func NewInvite() *cobra.Command {
 	var o inviteFlags
 	cmd := &cobra.Command{
-		Use:   "invite NAME --send CLUSTER | --collect CLUSTER | --replace | --member",
+		Use:   "invite NAME --send CLUSTER | --collect CLUSTER | --work CLUSTER | --replace | --member",
 		Short: "Create an invitation for a new site or member, or for a site's new device",
 		Long:  inviteHelp,
 		Example: `  sudo bucket-relay invite a --send files > a.invite
   sudo bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
   sudo bucket-relay invite shop-4 --send sales --collect prices,replace --server hub1.example.com --server hub2.example.com
+  sudo bucket-relay invite farm --work videos --send done > farm.invite
   sudo bucket-relay invite a --replace > a.invite
   sudo bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
 		Args:              cobra.ExactArgs(1),
@@ -89,6 +96,8 @@ func NewInvite() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringArrayVar(&o.servers, "server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
 	flags.StringVar(&o.expires, "expires", "365d", "hard limit for a site's token, such as 730d or 12h; without this flag, the token renews itself")
+	flags.StringVar(&o.work, "work", "", "invite any number of workers that take their jobs from this `cluster`")
+	cli.CompleteFlag(cmd, "work", cli.CompleteFromNode(lookup.CompleteClusters))
 	flags.BoolVar(&o.member, "member", false, "invite a member instead of a site")
 	flags.BoolVar(&o.replace, "replace", false, "invite a new device for an existing site, and revoke the site's other tokens")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "with --replace, show what would change, and change nothing")
@@ -110,8 +119,10 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 		return cli.Usage(errors.New("--replace applies only to a site; a new member replaces a stopped member of the same name by itself"))
 	case o.dryRun && !o.replace:
 		return cli.Usage(errors.New("--dry-run applies only to --replace; any other invitation changes nothing that exists"))
+	case c.Cmd.Flags().Changed("work"):
+		return o.inviteWorkers(ctx, c, valid)
 	case !o.member && !o.replace && len(o.spools.scopes()) == 0:
-		return cli.Usage(errors.New("give --send CLUSTER or --collect CLUSTER for a site, --replace for a site's new device, or --member for a member"))
+		return cli.Usage(errors.New("give --send CLUSTER or --collect CLUSTER for a site, --work CLUSTER for workers, --replace for a site's new device, or --member for a member"))
 	}
 	inv.Servers, err = serverURLs(o.servers)
 	if err != nil {

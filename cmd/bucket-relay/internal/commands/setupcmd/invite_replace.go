@@ -77,6 +77,19 @@ func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, m
 	inv.Send = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeSend))
 	inv.Collect = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeCollect))
 	chooseSiteServers(c, &inv, members)
+	out := invited{
+		Invitation: inv.Text(),
+		Name:       inv.Name,
+		Servers:    inv.Servers,
+		TokenID:    result.Token.ID,
+		Expires:    result.Token.Expires,
+		Replaces:   &result.Old,
+	}
+	if inv.IsForWorkers() {
+		fmt.Fprintln(c.Stderr, "The earlier invitations of this name are revoked, and their workers end.")
+		describeWorkInvitation(c, inv, *result.Token)
+		return cli.Show(c, out, nil, printInvited)
+	}
 	describeInvitation(c, inv, result.Request, *result.Token)
 	if len(result.Old.Tokens) > 0 {
 		fmt.Fprintf(c.Stderr, "the old device is locked out: the network rejects its %s, and closes its tunnels\n", view.DescribeTokens(result.Old.Tokens))
@@ -90,14 +103,6 @@ func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, m
 			c.Suggest("token", "revoke", result.Token.ID))
 	}
 	fmt.Fprintln(c.Stderr, "keep the invitation secret, and pass it to 'sudo bucket-relay join --start' on the new device; on a device that is already configured, use 'join --renew'")
-	out := invited{
-		Invitation: inv.Text(),
-		Name:       inv.Name,
-		Servers:    inv.Servers,
-		TokenID:    result.Token.ID,
-		Expires:    result.Token.Expires,
-		Replaces:   &result.Old,
-	}
 	return cli.Show(c, out, nil, printInvited)
 }
 

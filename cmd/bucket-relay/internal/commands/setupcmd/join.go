@@ -5,17 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"regexp"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -73,9 +69,12 @@ its hub, --renew moves the site to the new network at its next start.`,
 	cli.GroupFlags(cmd, "Flags for a site", "proxy", "no-tunnel", "renew", "unmanaged")
 	cli.NoCompletion(cmd, "proxy")
 	return setupCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		inv, err := readInvitation(ctx, c)
+		inv, err := launch.ReadInvitation(ctx, c, c.Args)
 		if err != nil {
 			return err
+		}
+		if inv.IsForWorkers() {
+			return cli.Usage(errors.New("this invitation is for workers, which need no set-up; run 'bucket-relay work FILE -- COMMAND' with it"))
 		}
 		if inv.IsMember() && message.ThisSystem.IsWindows() {
 			return cli.Usage(config.FeatureMember.Refusal())
@@ -196,58 +195,4 @@ func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error 
 		}
 	}
 	return nil
-}
-
-// ErrInvitationArgument is the error for an invitation on the command line.
-var ErrInvitationArgument = errors.New("give 'bucket-relay join' the invitation in a file or on standard input; other users can see the arguments of a command")
-
-// secretRun matches an argument that may be a token or a piece of an invitation, and must not be printed.
-var secretRun = regexp.MustCompile(`[\w-]{60}`)
-
-// readInvitation reads the invitation from the file that the argument names, or from standard input.
-func readInvitation(ctx context.Context, c *cli.Call) (setup.Invitation, error) {
-	source, in := "standard input", c.Stdin
-	if len(c.Args) > 0 && c.Args[0] != "-" {
-		f, err := os.Open(c.Args[0])
-		if err != nil && secretRun.MatchString(c.Args[0]) {
-			return setup.Invitation{}, cli.Usage(fmt.Errorf("the argument is not a readable file (%w); %w", errors.Unwrap(err), ErrInvitationArgument))
-		}
-		if err != nil {
-			return setup.Invitation{}, err
-		}
-		defer func() { _ = f.Close() }() // only read
-		source, in = c.Args[0], f
-	} else if c.IsInteractive() {
-		fmt.Fprintln(c.Stderr, "Paste the invitation, and then press Enter"+message.BySystem(" and Ctrl-D.", ", Ctrl-Z and Enter."))
-	}
-	text, err := readAtMost(ctx, in, setup.MaxBytes)
-	if err != nil {
-		return setup.Invitation{}, fmt.Errorf("%s: %w", source, err)
-	}
-	if strings.TrimSpace(text) == "" {
-		return setup.Invitation{}, fmt.Errorf("%s is empty; create an invitation with '%sbucket-relay invite' on a member", source, service.Sudo)
-	}
-	inv, err := setup.Parse(text)
-	if err != nil {
-		return inv, fmt.Errorf("%s: %w", source, err)
-	}
-	return inv, nil
-}
-
-// readAtMost reads up to limit bytes. It returns when ctx ends, because a read from a terminal cannot
-// be interrupted.
-func readAtMost(ctx context.Context, r io.Reader, limit int64) (string, error) {
-	var text []byte
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		text, err = io.ReadAll(io.LimitReader(r, limit))
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return string(text), err
-	case <-ctx.Done():
-		return "", context.Cause(ctx)
-	}
 }

@@ -229,32 +229,13 @@ func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destin
 
 // runEach processes files until a signal arrives. A second signal terminates the running commands.
 func runEach(ctx context.Context, c *cli.Call, cfg each.Config) error {
-	kill, killNow := context.WithCancel(context.WithoutCancel(ctx))
-	defer killNow()
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	defer signal.Stop(signals)
-	go func() {
-		for _, end := range []context.CancelFunc{stop, killNow} {
-			select {
-			case <-signals:
-				end()
-			case <-kill.Done():
-				return
-			}
-		}
-	}()
-	t := &eachReporter{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), counts: map[each.Outcome]int{}}
+	ctx, kill, release := notifySignals(ctx)
+	defer release()
+	t := &eachReporter{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), counts: map[each.Outcome]int{}, describe: resultText}
 	_, terminal := console.Width(c.Stderr)
 	t.progress = terminal && (cfg.Out != "" || cfg.To != nil) // otherwise commands write to the terminal
-	cfg.Report, cfg.OnError = t.report, errorPrinter(c.Stderr, "each")
-	cfg.Stdout, cfg.Stderr = &passthroughWriter{w: console.Raw(c.Stdout)}, &passthroughWriter{w: console.Raw(c.Stderr), line: t.line}
-	cfg.SyncStdout = syncIfFile(c.Stdout)
-	if c.JSON {
-		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.Stderr)
-	}
+	cfg.Report = t.report
+	t.connect(&cfg, "each")
 	cfg.OnStart = func() { fmt.Fprintf(c.Stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
 	if cfg.Ordered && cfg.Key == "" && !cfg.BySender && cfg.Parallel > 1 {
 		cfg.OnError(errors.New("--ordered without --key or --by-sender processes one file at a time, whatever --parallel says"))
@@ -265,6 +246,29 @@ func runEach(ctx context.Context, c *cli.Call, cfg each.Config) error {
 	t.line.Erase()
 	fmt.Fprintf(c.Stderr, "%s in %s\n", t.summary(), console.Age(time.Since(t.started)))
 	return nil
+}
+
+// notifySignals returns a context that the first SIGTERM or SIGINT ends, and one that the second ends.
+func notifySignals(parent context.Context) (ctx, kill context.Context, release func()) {
+	kill, killNow := context.WithCancel(context.WithoutCancel(parent))
+	ctx, stop := context.WithCancel(parent)
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	go func() {
+		for _, end := range []context.CancelFunc{stop, killNow} {
+			select {
+			case <-signals:
+				end()
+			case <-kill.Done():
+				return
+			}
+		}
+	}()
+	return ctx, kill, func() {
+		signal.Stop(signals)
+		stop()
+		killNow()
+	}
 }
 
 // syncIfFile returns the Sync method of w if w is a regular file, and otherwise nil.
@@ -284,7 +288,20 @@ type eachReporter struct {
 	progress bool
 	started  time.Time
 	counts   map[each.Outcome]int
-	dropped  int // of the files that are done
+	dropped  int                      // of the files that are done
+	describe func(each.Result) string // returns the line for an attempt, or ""
+}
+
+// connect passes the errors and the commands' output to the reporter's streams.
+func (t *eachReporter) connect(cfg *each.Config, command string) {
+	cfg.OnError = errorPrinter(t.Stderr, command)
+	cfg.Stdout = &passthroughWriter{w: console.Raw(t.Stdout)}
+	cfg.Stderr = &passthroughWriter{w: console.Raw(t.Stderr), line: t.line}
+	cfg.SyncStdout = syncIfFile(t.Stdout)
+	if t.JSON {
+		cfg.Stdout = cfg.Stderr
+		cfg.SyncStdout = syncIfFile(t.Stderr)
+	}
 }
 
 func (t *eachReporter) report(r each.Result) {
@@ -295,7 +312,7 @@ func (t *eachReporter) report(r each.Result) {
 	if t.JSON {
 		_ = json.NewEncoder(t.Stdout).Encode(r) // keep processing files even if the reader has gone
 	}
-	if text := resultText(r); text != "" {
+	if text := t.describe(r); text != "" {
 		t.line.Above(t.Stderr, text)
 	}
 	if r.Leftovers != "" {

@@ -3,6 +3,6 @@
 package sidecarcmd
 
 // These commands and flags are supported.
-var errNoFetch, errNoUpload, errNoService error
+var errNoFetch, errNoUpload, errNoService, errNoWork error
 
 const systemHelp = serviceHelp

@@ -6,6 +6,7 @@ import "errors"
 var (
 	errNoFetch   = errors.New("fetch is not supported on Windows: run it on a Linux node, and let that node send the files to this site")
 	errNoUpload  = errors.New("each --to is not supported on Windows: send the files to a Linux node, and run it there")
+	errNoWork    = errors.New("work is not supported on Windows, where an inbox cannot be a worker: run it in WSL 2 or in a Linux container")
 	errNoService = errors.New("each --start is not supported on Windows\n" + taskHelp)
 )
 

@@ -1,0 +1,18 @@
+// Package work runs a site and an `each` in one process, as a worker that may vanish.
+//
+// [Run] composes parts that exist on their own. It writes a site's configuration into a private directory, opens a node,
+// and runs package each on the node's inbox. The senders retain every job until its results have arrived, so the
+// directory needs no lasting disk.
+//
+// # Stopping
+//
+// The order of the steps decides how many jobs run twice:
+//
+//  1. The worker drains its inbox in the table, and takes no more files. The senders withdraw the unread ones.
+//  2. The running commands finish, or are terminated after the grace period.
+//  3. The results leave the outbox, and the senders learn the outcomes. They would repeat a job otherwise.
+//  4. The worker leaves the table, which moves its remaining jobs at once, and removes its directory.
+//
+// A worker that may hold the only copy of a file skips the last step. The next worker that starts with the same
+// invitation and parent directory takes the directory over, as it does after a kill.
+package work

@@ -1,0 +1,179 @@
+package work
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
+	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/config/preflight"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// siteFile is the configuration of a worker's node. JSON is valid YAML.
+type siteFile struct {
+	Name       string       `json:"name"`
+	DataDir    string       `json:"data_dir"`
+	HTTP       string       `json:"http"`
+	Network    siteNetwork  `json:"network"`
+	Collectors []siteInbox  `json:"collectors"`
+	Uploaders  []siteOutbox `json:"uploaders,omitempty"`
+}
+
+type siteNetwork struct {
+	Servers   []string `json:"servers"`
+	TokenFile string   `json:"token_file"`
+	Tunnel    bool     `json:"tunnel"`
+	Heartbeat string   `json:"heartbeat"`
+	Proxy     string   `json:"proxy,omitempty"`
+}
+
+type siteInbox struct {
+	Cluster        string `json:"cluster"`
+	Spool          string `json:"spool"`
+	Worker         bool   `json:"worker"`
+	Subdirectories bool   `json:"subdirectories"`
+}
+
+type siteOutbox struct {
+	Spool          string     `json:"spool"`
+	NextHop        []siteRule `json:"nexthop"`
+	Subdirectories bool       `json:"subdirectories"`
+	Ready          string     `json:"ready"`
+	FinalNames     string     `json:"final_names"`
+}
+
+type siteRule struct {
+	Match   string `json:"match"`
+	Cluster string `json:"cluster"`
+}
+
+// heartbeat is shorter than a site's default, so that the members soon notice that a worker has vanished.
+const heartbeat = "10s"
+
+// prepareDir returns a directory with the configuration of the worker's node. It uses the first parent that is suitable.
+func prepareDir(cfg Config, servers []string) (*dir, config.Config, error) {
+	_, token, err := keyring.FromToken(cfg.Invitation.Token)
+	if err != nil {
+		return nil, config.Config{}, err
+	}
+	parents := defaultParents()
+	if cfg.Dir != "" {
+		parents = []string{cfg.Dir}
+	}
+	var errs []error
+	for _, parent := range parents {
+		d, site, err := prepareDirIn(parent, token.ID, cfg, servers)
+		if err == nil {
+			return d, site, nil
+		}
+		errs = append(errs, fmt.Errorf("cannot work in %s: %w", parent, err))
+	}
+	return nil, config.Config{}, fmt.Errorf("%w\nGive --dir a writable directory on a local file system with extended attributes and hard links, such as ext4, XFS or Btrfs", errors.Join(errs...))
+}
+
+func prepareDirIn(parent, tokenID string, cfg Config, servers []string) (*dir, config.Config, error) {
+	d, err := openDir(parent, tokenID)
+	if err != nil {
+		return nil, config.Config{}, err
+	}
+	site, err := configure(d, cfg, servers)
+	switch {
+	case err == nil:
+		return d, site, nil
+	case d.isResumed:
+		return nil, site, errors.Join(err, d.release())
+	}
+	return nil, site, errors.Join(err, d.remove())
+}
+
+// configure writes and loads the node's configuration, and tests the file system.
+func configure(d *dir, cfg Config, servers []string) (none config.Config, _ error) {
+	inv := cfg.Invitation
+	nodeID, err := access.PrepareNodeID(d.data())
+	if err != nil {
+		return none, err
+	}
+	file := siteFile{
+		Name:    fsm.WorkerName(inv.Name, nodeID),
+		DataDir: d.data(),
+		HTTP:    "127.0.0.1:0",
+		Network: siteNetwork{
+			Servers:   servers,
+			TokenFile: filepath.Join(d.path, "token"),
+			Tunnel:    true,
+			Heartbeat: heartbeat,
+			Proxy:     cfg.Proxy,
+		},
+		Collectors: []siteInbox{{Cluster: inv.Collect[0], Spool: d.inbox(), Worker: true, Subdirectories: true}},
+	}
+	for _, cluster := range inv.Send { // a result is complete when it appears, whatever its name
+		file.Uploaders = append(file.Uploaders, siteOutbox{
+			Spool:          d.outbox(),
+			NextHop:        []siteRule{{Cluster: cluster}},
+			Subdirectories: true,
+			Ready:          "rename",
+			FinalNames:     ".",
+		})
+	}
+	text, _ := json.MarshalIndent(file, "", "  ") // strings always encode
+	path := filepath.Join(d.path, "config.yaml")
+	if err := errors.Join(os.WriteFile(file.Network.TokenFile, []byte(inv.Token+"\n"), 0o600), os.WriteFile(path, text, 0o600)); err != nil {
+		return none, err
+	}
+	site, err := config.Load(path, func(string) string { return "" }, config.Overrides{})
+	if err != nil {
+		return none, err
+	}
+	if problems := (preflight.Check{Config: site}).ProbeSpools(func(config.SpoolProbe) bool { return true }); len(problems) > 0 {
+		return none, errors.New(problems[0].Message)
+	}
+	return site, nil
+}
+
+// findTimeout limits the test of the invitation's servers.
+const findTimeout = 10 * time.Second
+
+// findServers returns the addresses at which this machine reaches the members. It fails only if a member rejects the
+// invitation. The node keeps trying the others, because a worker may start before its network.
+func findServers(ctx context.Context, cfg Config) ([]string, error) {
+	plan := setup.Plan{Invitation: cfg.Invitation}
+	access, err := launch.InvitedAccess(plan)
+	if err != nil {
+		return nil, err
+	}
+	access.Route, err = proxy.Route(cfg.Proxy)
+	if err != nil {
+		return nil, fmt.Errorf("--proxy: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, findTimeout)
+	defer cancel()
+	servers, errs := launch.FindServers(ctx, access, plan)
+	var causes []string
+	for _, err := range errs {
+		if launch.IsRejection(err) {
+			return nil, rejected(err.Error())
+		}
+		if err != nil {
+			causes = append(causes, err.Error())
+		}
+	}
+	if len(causes) == len(servers) {
+		cfg.Notify("no member responds, and the worker keeps trying: " + strings.Join(causes, "; "))
+	}
+	return servers, nil
+}
+
+func rejected(cause string) error {
+	return fmt.Errorf("the network rejects the invitation: %s; create another with 'bucket-relay invite NAME --work CLUSTER' on a member", cause)
+}

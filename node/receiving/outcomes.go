@@ -1,0 +1,94 @@
+package receiving
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+// maxOpenOutcomes bounds the files that a worker remembers. A sender that retains nothing never asks for an outcome.
+const maxOpenOutcomes = 1 << 12
+
+// openOutcomes has the files of a worker whose senders have not been told how they ended. A sender repeats such a job
+// if the worker leaves the table. The zero value is ready to use. Safe for concurrent use.
+type openOutcomes struct {
+	mu   sync.Mutex
+	keys map[string]bool
+}
+
+func (o *openOutcomes) published(p inbox.Publication) {
+	key := spool.BareKey(p.ID)
+	if _, err := spool.ParseID(key); err != nil { // not from an outbox
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.keys == nil {
+		o.keys = map[string]bool{}
+	}
+	if len(o.keys) < maxOpenOutcomes {
+		o.keys[key] = true
+	}
+}
+
+// answered records the response to a sender's query.
+func (o *openOutcomes) answered(keys []string, states []spool.Processing) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for i, p := range states {
+		if p.State != spool.ProcessingPending && p.State != spool.ProcessingOutputPending {
+			delete(o.keys, spool.BareKey(keys[i]))
+		}
+	}
+}
+
+func (o *openOutcomes) all() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Collect(maps.Keys(o.keys))
+}
+
+// Jobs counts the files of a node's workers that keep it from leaving without a repeat.
+type Jobs struct {
+	Unfinished int // are unread, run, or wait for a retry
+	Sending    int // have results that are still in the outbox
+	Unreported int // have ended, and their senders have not asked yet
+}
+
+// Jobs counts the files of the inboxes with the option worker. It reads the disks.
+func (in *Inboxes) Jobs() (total Jobs, _ error) {
+	for _, r := range in.all() {
+		if !r.cfg.Worker {
+			continue
+		}
+		jobs, err := unlessStalled(&r.monitor, func() (Jobs, error) { return r.countJobs(in.cfg.NodeID) })
+		if err != nil {
+			return total, err
+		}
+		total.Unfinished += jobs.Unfinished
+		total.Sending += jobs.Sending
+		total.Unreported += jobs.Unreported
+	}
+	return total, nil
+}
+
+func (r *role) countJobs(nodeID string) (jobs Jobs, _ error) {
+	left, err := r.countLeft(nodeID)
+	if err != nil {
+		return jobs, err
+	}
+	jobs.Unfinished = left.unread + left.taken
+	states, err := r.inbox.Load().Act(spool.WorkerInspect, r.outcomes.all(), false)
+	for _, p := range states {
+		switch {
+		case p.State == spool.ProcessingOutputPending:
+			jobs.Sending++
+		case p.State.Final(), p.State == spool.ProcessingFailed:
+			jobs.Unreported++
+		}
+	}
+	return jobs, err
+}

@@ -1,0 +1,118 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/node/status"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/await"
+)
+
+// Worker is the view of a site that the command work needs. Its methods are safe for concurrent use.
+type Worker struct{ n *Node }
+
+// Worker returns the node as a worker. The node must be a site whose inboxes have the option worker.
+func (n *Node) Worker() Worker { return Worker{n} }
+
+// Registration returns why an inbox is not in the table. The condition is healthy if all are.
+func (w Worker) Registration() (worst spool.Condition) {
+	for _, r := range w.n.network.Registrations() {
+		worst = spool.Worst(worst, r.Condition)
+	}
+	return worst
+}
+
+// Outage returns the cause if no member has been usable for a while.
+func (w Worker) Outage() error { return w.n.network.Outage() }
+
+// Jobs counts the files in the inboxes. It reads the disk.
+func (w Worker) Jobs() (receiving.Jobs, error) { return w.n.inboxes.Jobs() }
+
+// SetDraining asks the senders to assign no more files to the node, or to do so again.
+func (w Worker) SetDraining(ctx context.Context, isDraining bool) error {
+	if isDraining {
+		w.n.state.SetPhase(status.Stopping)
+	}
+	var errs []error
+	for _, r := range w.n.network.Registrations() {
+		errs = append(errs, w.n.network.AtServer(ctx, func(ctx context.Context, server *httpapi.Client) error {
+			return server.DrainIn(ctx, string(r.Cluster), string(r.ID), isDraining)
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+const (
+	settlePoll = 50 * time.Millisecond
+	// reportTime is how long a worker waits for a sender that does not ask for the outcome of its job.
+	reportTime = 10 * time.Second
+	// reasonTime lets a sender fetch the error text of a failure that it has just learned of.
+	reasonTime = 300 * time.Millisecond
+)
+
+// Settle sends the results, and waits until the senders know how their jobs have ended. It returns early at the deadline,
+// when ctx ends, and during an outage. No command may be running. Only Leave and Close may follow it.
+func (w Worker) Settle(ctx context.Context, deadline time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	flushed := make(chan struct{})
+	go func() {
+		defer close(flushed)
+		w.n.outboxes.Flusher.Flush(ctx, deadline)
+	}()
+	defer func() { <-flushed }()
+	lastSending := time.Now()
+	var lastUnreported time.Time
+	for await.Sleep(ctx, settlePoll) {
+		jobs, err := w.Jobs()
+		switch {
+		case err != nil, w.Outage() != nil:
+			cancel()
+		case jobs.Sending > 0:
+			lastSending = time.Now()
+		case jobs.Unreported > 0 && time.Since(lastSending) < reportTime:
+			lastUnreported = time.Now()
+		case time.Since(lastUnreported) >= reasonTime && isClosed(flushed):
+			return
+		}
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// ErrOnlyCopies is returned by [Worker.CheckDisposable].
+var ErrOnlyCopies = errors.New("the worker has files of which no other node may have a copy")
+
+// CheckDisposable returns ErrOnlyCopies unless all results are delivered, and the senders have a copy of every unfinished
+// job. Call it after Settle.
+func (w Worker) CheckDisposable() error {
+	sentences, wouldLose := w.n.inboxes.LeftBehind()
+	if !wouldLose {
+		sentences = nil
+	}
+	for _, b := range w.n.outboxes.Flusher.Backlogs() {
+		if !b.IsDelivered() || b.Retained > 0 {
+			sentences = append(sentences, fmt.Sprintf("results in the outbox: %d", b.Unsent+b.Failed+b.Retained))
+		}
+	}
+	if len(sentences) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w (%s)", ErrOnlyCopies, strings.Join(sentences, "; "))
+}
+
+// Leave removes the node from the table and from the list of sites. The caller must then close the node.
+func (w Worker) Leave(ctx context.Context) error { return w.n.network.Leave(ctx) }
