@@ -51,6 +51,8 @@ type Collector struct {
 	// Worker makes the inbox part of a pool, in which senders move unfinished files to the workers that need them.
 	// It implies [AcknowledgeProcessed], and the mode one for a new cluster.
 	Worker bool `setting:"worker"`
+	// MaxUnfinished leaves further files with their senders while a worker has this many. The default, 0, is no limit.
+	MaxUnfinished UnfinishedLimit `setting:"max_unfinished"`
 	// FileMode is the mode of published files. It must allow the consumer to read them. The default
 	// is 0640.
 	FileMode fs.FileMode `setting:"file_mode"`
@@ -105,6 +107,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 			field{"numbered", f.boolean(&c.Numbered)},
 			field{"acknowledge", f.text((*string)(&c.Acknowledge))},
 			field{"worker", f.boolean(&c.Worker)},
+			field{"max_unfinished", f.unfinishedLimit(&c.MaxUnfinished)},
 			field{"file_mode", f.fileMode(&c.FileMode)},
 			field{"file_group", f.group(&c.FileGroup)},
 			field{"max_file_size", f.size(&c.MaxFileBytes)},
@@ -197,6 +200,7 @@ func (c Config) checkCollector(ps *Problems, i int) {
 		checkNumbered(k, col)
 	}
 	checkAcknowledge(k, col)
+	checkUnfinishedLimit(k, col)
 	if col.FileMode&0o400 == 0 {
 		k.problem("file_mode", `include read permission for the owner, as in "0640"`, "file_mode %#o does not let the owner read the files", col.FileMode)
 	}
