@@ -28,3 +28,14 @@ func (g Grant) NameOf(node string) string {
 	}
 	return g.Site
 }
+
+// WorkInvitation returns the name of an invitation whose workers take jobs from a cluster, or "". It ignores revoked
+// invitations. A site's table has none.
+func (t Table) WorkInvitation(cluster ClusterName) string {
+	for _, g := range t.Grants {
+		if g.IsForWorkers() && g.Allows("collect:"+string(cluster)) && !t.IsRevoked(g.Token) {
+			return g.Site
+		}
+	}
+	return ""
+}

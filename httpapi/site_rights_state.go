@@ -30,6 +30,8 @@ func (s Site) RightsState() (word, note string) {
 	switch {
 	case s.Token == "" || s.Revoked || hasUnknownRights || clockPreventsReport:
 		return "-", ""
+	case s.WorkerOf != "": // its rights never change
+		return "current", ""
 	case s.Managed == "":
 		return "upgrade", NoteUpgrade
 	case s.Rights != nil && s.Rights.State == RightsUpgrade:

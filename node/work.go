@@ -64,7 +64,7 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) {
 	flushed := make(chan struct{})
 	go func() {
 		defer close(flushed)
-		w.n.outboxes.Flusher.Flush(ctx, deadline)
+		w.n.outboxes.Flusher.FlushFinished(ctx, deadline)
 	}()
 	defer func() { <-flushed }()
 	lastSending := time.Now()

@@ -67,6 +67,15 @@ func (f *Flusher) WarnIfFlushIsShort(flush time.Duration) {
 // observes pauses and send windows. It tries unwritable directories once, and does not wait for other dead letters or
 // retained files. Only Close may follow it.
 func (f *Flusher) Flush(ctx context.Context, deadline time.Time) {
+	f.flush(ctx, deadline, flushQuiet)
+}
+
+// FlushFinished is like Flush for outboxes whose writers have ended. It does not wait for a further file.
+func (f *Flusher) FlushFinished(ctx context.Context, deadline time.Time) {
+	f.flush(ctx, deadline, flushPoll)
+}
+
+func (f *Flusher) flush(ctx context.Context, deadline time.Time, maxQuiet time.Duration) {
 	var retrying sync.WaitGroup
 	defer retrying.Wait()
 	ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -80,7 +89,7 @@ func (f *Flusher) Flush(ctx context.Context, deadline time.Time) {
 		})
 	})
 	length := time.Until(deadline)
-	quiet := min(flushQuiet, length/4)
+	quiet := min(maxQuiet, length/4)
 	f.quiet.Store(&quiet)
 	var retries []func() bool
 	for _, r := range f.dirs.roles() {

@@ -78,16 +78,29 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 			}
 		}
 	}
+	isWorker := map[string]bool{} // by the id of a collector
 	for _, site := range sites {
 		for _, id := range site.Collectors {
+			isWorker[id] = site.WorkerOf != ""
 			if site.IsLockedOut() { // the table lists it as alive until it misses heartbeats
 				failing[id] = collectorFailure{}
 			}
 		}
 	}
+	table, _ := r.cfg.Network.Table()
 	clusters, absences := r.cfg.Network.Clusters().Clusters, r.cfg.Network.Loopback()
 	for _, name := range slices.Sorted(maps.Keys(clusters)) {
-		if c := availability(name, clusters[name], failing, absences.AbsenceRemedy); !c.OK() {
+		cluster := clusters[name]
+		cluster.Collectors = slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c httpapi.ClusterCollector) bool {
+			failure, isFailing := failing[c.ID]
+			isGoing := !c.Alive || c.State != fsm.StateActive || (isFailing && !failure.isFull)
+			return isWorker[c.ID] && isGoing // workers may vanish
+		})
+		c := availability(name, cluster, failing, absences.AbsenceRemedy)
+		if invitation := table.WorkInvitation(fsm.ClusterName(name)); invitation != "" && len(cluster.Collectors) == 0 {
+			c = spool.NoWorker(spool.CodeUnavailable, name, invitation)
+		}
+		if !c.OK() {
 			all = append(all, health.Subject{Kind: health.KindCluster, Name: name}.Issue("availability", c))
 		}
 	}

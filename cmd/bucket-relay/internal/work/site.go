@@ -42,6 +42,7 @@ type siteInbox struct {
 	Cluster        string `json:"cluster"`
 	Spool          string `json:"spool"`
 	Worker         bool   `json:"worker"`
+	MaxUnfinished  string `json:"max_unfinished"`
 	Subdirectories bool   `json:"subdirectories"`
 }
 
@@ -115,7 +116,7 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 			Heartbeat: heartbeat,
 			Proxy:     cfg.Proxy,
 		},
-		Collectors: []siteInbox{{Cluster: inv.Collect[0], Spool: d.inbox(), Worker: true, Subdirectories: true}},
+		Collectors: []siteInbox{{Cluster: inv.Collect[0], Spool: d.inbox(), Worker: true, MaxUnfinished: "auto", Subdirectories: true}},
 	}
 	for _, cluster := range inv.Send { // a result is complete when it appears, whatever its name
 		file.Uploaders = append(file.Uploaders, siteOutbox{

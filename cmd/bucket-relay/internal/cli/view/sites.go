@@ -14,8 +14,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// SitesTable returns a table with one row for each site.
+// SitesTable returns a table with one row for each site, except that a large pool of workers has one row.
 func SitesTable(sites []httpapi.Site) *console.Table {
+	rest, pools := FoldWorkers(sites)
+	t := AllSitesTable(rest)
+	for _, p := range pools {
+		p.addRow(t)
+	}
+	return t
+}
+
+// AllSitesTable returns a table with one row for each site.
+func AllSitesTable(sites []httpapi.Site) *console.Table {
 	t := console.NewTable("SITE", "VERSION", console.Right+"CONTACT", console.Right+"SENT", console.Right+"RECEIVED",
 		console.Right+"BACKLOG", console.Right+"OLDEST", console.Right+"DEAD", console.Right+"TOKEN", "RIGHTS", "STATUS")
 	for _, s := range sites {
@@ -42,6 +52,9 @@ func SitesTable(sites []httpapi.Site) *console.Table {
 
 // siteStatusText returns the column STATUS.
 func siteStatusText(s httpapi.Site) string {
+	if s.WorkerOf != "" && s.Silent && s.Condition().OK() {
+		return "ok: silent; its jobs move, and it is removed unless it returns"
+	}
 	if len(s.Late) == 0 {
 		return ConditionText(s.Condition())
 	}

@@ -33,8 +33,9 @@ cluster's collectors:
   one   each file goes to one collector
   key   files with the same routing key go to the same collector
 
-If any cluster has failover_after: never, a FAILOVER column shows that setting
-for every cluster of mode one or key. The JSON output always includes it.`,
+More than five workers of one invitation appear as one entry, unless you give
+--wide. If any cluster has failover_after: never, a FAILOVER column shows that
+setting for every cluster of mode one or key. The JSON output always includes it.`,
 		Example: `  sudo bucket-relay clusters
   sudo bucket-relay clusters --json | jq '.clusters | keys'
   sudo bucket-relay clusters set images --mode one`,
@@ -46,12 +47,46 @@ for every cluster of mode one or key. The JSON output always includes it.`,
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		table, err := c.Node.Clusters(ctx, 0, 0)
 		return cli.Show(c, table, err, func(w io.Writer, table httpapi.Clusters) {
-			printClusters(w, table, table.CollectorNames(lookup.NodeNames(ctx, c.Node)), *wide)
+			members, _ := c.Node.Members(ctx) // without them, the table has ids
+			var pools []view.WorkerPool
+			if !*wide {
+				_, pools = view.FoldWorkers(members.Sites)
+			}
+			printClusters(w, table, collectorLabels{table.CollectorNames(lookup.NamesOfMembers(members)), pools, *wide})
 		})
 	})
 }
 
-func printClusters(w io.Writer, table httpapi.Clusters, names httpapi.CollectorNames, wide bool) {
+// collectorLabels names the collectors of a cluster.
+type collectorLabels struct {
+	names  httpapi.CollectorNames
+	pools  []view.WorkerPool // each has one label
+	isWide bool
+}
+
+func (l collectorLabels) of(name string, cluster httpapi.Cluster) (labels []string) {
+	poolOf := map[string]string{} // by node id
+	for _, p := range l.pools {
+		for _, s := range p.Workers {
+			poolOf[s.NodeID] = p.Name()
+		}
+	}
+	workers := map[string]int{} // by pool
+	for _, m := range cluster.Collectors {
+		if pool, isFolded := poolOf[m.Node]; isFolded {
+			workers[pool]++
+			continue
+		}
+		labels = append(labels, view.WithID(l.names.Name(m.ID), m.ID, l.isWide))
+	}
+	for pool, count := range workers {
+		labels = append(labels, fmt.Sprintf("%s (%d workers)", httpapi.CollectorName(name, pool), count))
+	}
+	slices.SortFunc(labels, httpapi.CompareNames)
+	return labels
+}
+
+func printClusters(w io.Writer, table httpapi.Clusters, labels collectorLabels) {
 	columns := []string{"CLUSTER", "MODE", "KEY", "COLLECTORS"}
 	for _, cluster := range table.Clusters {
 		// Add the column only if it is needed, because scripts may expect COLLECTORS to come last.
@@ -63,12 +98,7 @@ func printClusters(w io.Writer, table httpapi.Clusters, names httpapi.CollectorN
 	out := console.NewTable(columns...)
 	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
 		cluster := table.Clusters[name]
-		var labels []string
-		for _, m := range cluster.Collectors {
-			labels = append(labels, view.WithID(names.Name(m.ID), m.ID, wide))
-		}
-		slices.SortFunc(labels, httpapi.CompareNames)
-		row := []string{name, string(cluster.Mode), cluster.Key, strings.Join(labels, ", "), view.Failover(cluster.Failover())}
+		row := []string{name, string(cluster.Mode), cluster.Key, strings.Join(labels.of(name, cluster), ", "), view.Failover(cluster.Failover())}
 		out.Add(row[:len(columns)]...)
 	}
 	cli.PrintOr(w, out, "there are no clusters")

@@ -36,7 +36,7 @@ func printOptions(w io.Writer, sites []httpapi.Site) {
 	const maxLines = 10 // each site may have a cluster of its own
 	var notes siteNotes
 	for _, s := range sites {
-		if s.Revoked {
+		if s.Revoked || s.WorkerOf != "" {
 			continue
 		}
 		for _, flag := range s.OptionFlags() {

@@ -55,7 +55,8 @@ addresses, the last line says how many sites have learned them all.
 A name with a ~ belongs to a site that asks for the name of another node. A site
 of an older version sends no reports, and is listed under its node id.
 
-Every site that has an inbox is listed. If several machines use a
+Every site that has an inbox is listed, but more than five workers of one
+invitation share a row. If several machines use a
 token that was issued for one site, they are stuck until an operator removes
 them or gives each its own token. They still send and receive files.`,
 		Example: `  sudo bucket-relay sites
@@ -65,6 +66,7 @@ them or gives each its own token. They still send and receive files.`,
 		Annotations: map[string]string{cli.HasOwnAction: "yes"},
 	}
 	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, are late, have dead letters or failed files, have not caught up, depend on one member, have a wrong clock, ask for the name of another node, or whose token expires within 14 days")
+	all := cmd.Flags().Bool("all", false, "list each worker of a large pool")
 	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesAdopt(), newSitesRemove())
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		list, err := fetchSites(ctx, c.Node)
@@ -73,8 +75,14 @@ them or gives each its own token. They still send and receive files.`,
 			list.Sites, empty = slices.DeleteFunc(list.Sites, assess.IsUntroubled), "no site has a problem"
 		}
 		return cli.Show(c, list, err, func(w io.Writer, list httpapi.SiteList) {
-			cli.PrintOr(w, view.SitesTable(list.Sites), empty)
-			printAccounts(w, list.Sites, c.Suggest("spools", "--all"))
+			table := view.AllSitesTable(list.Sites)
+			listed := list.Sites
+			if !*all {
+				table = view.SitesTable(list.Sites)
+				listed, _ = view.FoldWorkers(list.Sites)
+			}
+			cli.PrintOr(w, table, empty)
+			printAccounts(w, listed, c.Suggest("spools", "--all"))
 			printRightsNotes(w, list.Sites)
 			if !*problems {
 				printOptions(w, list.Sites)
