@@ -564,9 +564,9 @@ paths:
         - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
       responses:
         '200':
-          description: The cluster
+          description: The cluster. For its backlog, a member waits up to 4 s for the other members.
           headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
-          content: { application/json: { schema: { $ref: '#/components/schemas/Cluster' } } }
+          content: { application/json: { schema: { $ref: '#/components/schemas/ClusterWithBacklog' } } }
         default: { $ref: '#/components/responses/Problem' }
     put:
       operationId: putCluster
@@ -1635,6 +1635,15 @@ components:
         failover_after: { type: string, example: '30s', description: 'Always a duration, so that older nodes can parse it. The value 167h59m59.999s means never.' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
         partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
+    ClusterBacklog:
+      description: 'Sums up the jobs that all members and sites have for one cluster. A site counts as of its last report.'
+      type: object
+      required: [unfinished, failed, partial]
+      properties:
+        unfinished: { type: integer, description: 'files that are unsent, wait at an inbox or are running' }
+        failed: { type: integer, description: 'files that are dead letters at their consumers; they are not unfinished' }
+        partial: { type: boolean, description: 'Set if the figure of a sender is missing, incomplete or outdated.' }
+        gaps: { type: array, items: { type: string }, description: 'Names up to 20 of those senders, each with the reason. The texts are for people.' }
     ClusterChange:
       description: 'The body of PUT /v1/clusters/{name}. An omitted field keeps its value. The result of a GET for the cluster is accepted too.'
       type: object
@@ -1643,6 +1652,7 @@ components:
         key: { type: string, description: 'in mode key, the regular expression that extracts the routing key' }
         failover_after: { type: string, example: '30s', description: 'a duration of at most 7 days, or `never`' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'read-only; if present, it must match the table' }
+        backlog: { $ref: '#/components/schemas/ClusterBacklog' }
     ClusterCollector:
       description: 'One collector of a cluster.'
       type: object
@@ -1657,6 +1667,17 @@ components:
         alive: { type: boolean, description: 'a hint from gossip; true if no hint is available' }
         external: { type: boolean, description: 'Set for a collector that no member of the network runs.' }
         absent_since: { type: string, format: date-time, description: 'The time, in UTC, of the last heartbeat of an external collector that has missed three heartbeats. It is omitted for other collectors. Files for an absent collector wait.' }
+    ClusterWithBacklog:
+      description: 'The response to GET /v1/clusters/{name}.'
+      type: object
+      required: [mode, collectors]
+      properties:
+        mode: { $ref: '#/components/schemas/Mode' }
+        key: { type: string, description: 'A regular expression for the file name, in mode key. Its first group is the routing key.' }
+        failover_after: { type: string, example: '30s', description: 'Always a duration, so that older nodes can parse it. The value 167h59m59.999s means never.' }
+        collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
+        partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
+        backlog: { $ref: '#/components/schemas/ClusterBacklog' }
     Clusters:
       description: 'The response to GET /v1/clusters: this node''s copy of the table.'
       type: object
@@ -2561,6 +2582,14 @@ components:
         done: { type: boolean }
         error: { type: string, description: 'why the resend stopped before it had tried all files' }
         until: { type: string, format: date-time, description: 'The effective `until`. After a dry run, a request that passes this time affects only files that were counted. It omits the unarchived files that have entered the archive since then.' }
+    Results:
+      description: 'Describes the files that a command has made from one input.'
+      type: object
+      required: [directory, files, names]
+      properties:
+        directory: { type: string, description: 'in which they were published' }
+        files: { type: integer }
+        names: { type: array, items: { type: string }, description: 'the paths of the first 100 in that directory' }
     Retained:
       description: 'Counts the files that an outbox has delivered to collectors with `acknowledge: processed`, and keeps until they are processed. They are not queued and are never late.'
       type: object
@@ -2663,6 +2692,7 @@ components:
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.' }
         fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted if the site has not reported them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
+        stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs of the site''s outboxes for at most 32 clusters. Version 0.10.0 and older omit it.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.' }
     SiteAdoption:
       description: 'The body of POST /v1/sites/adopt.'
@@ -2848,6 +2878,7 @@ components:
         retained: { $ref: '#/components/schemas/SiteRetained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
+        stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs for at most 32 clusters. Version 0.10.0 and older omit it.' }
     SiteRetained:
       description: 'Counts the retained files in a `SiteReport`.'
       type: object
@@ -2941,6 +2972,7 @@ components:
         dead: { type: integer, description: 'dead letters' }
         oldest_s: { type: number, description: 'age of the oldest queued file in seconds, 0 when none' }
         retained: { $ref: '#/components/schemas/Retained' }
+        stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs of an open outbox for each cluster that its rules can select or that it has files for.' }
         state: { type: string, description: 'why the spool does not work; empty if it works' }
         targets: { type: array, items: { $ref: '#/components/schemas/Target' }, description: 'outbox: one per collector, sorted by name or else by id' }
         pools: { type: array, items: { $ref: '#/components/schemas/Queue' }, description: 'outbox: the queues with files that wait for any collector of a cluster' }
@@ -2971,6 +3003,15 @@ components:
       properties:
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' } }
         nodes: { type: array, items: { $ref: '#/components/schemas/NodeSpools' }, description: 'Lists all nodes of the network, including this one. It is set only with ?all.' }
+    Stage:
+      description: 'Counts the jobs that one sender has for one cluster. In mode all, it counts the jobs of the inbox that has most.'
+      type: object
+      required: [cluster]
+      properties:
+        cluster: { type: string }
+        unfinished: { type: integer, description: 'Counts the files that are unsent, wait at an inbox or are running. It excludes failed files, because further workers would not finish them. An inbox that reports no outcomes finishes a file with its receipt.' }
+        failed: { type: integer, description: 'files that are dead letters at their consumers' }
+        at_least: { type: boolean, description: 'the sender has files that it has not counted or routed yet' }
     Status:
       description: 'The response to GET /v1/status: the node''s identity and state. Fields that do not apply to its kind of network are empty.'
       type: object
@@ -3035,9 +3076,9 @@ components:
         peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
         claimed_hops: { type: array, items: { type: string } }
         copied: { type: boolean, description: 'Reports that `spool` is a copied directory, in which the file stays.' }
+        taken_over: { type: boolean, description: 'Reports that the inbox already had the file from another program, so it was not sent.' }
         superseded: { type: boolean, description: 'Reports that the inbox has kept a newer version instead of the delivered or received file.' }
         winner: { type: string, description: 'Names the sender of that version, unless the version has the file''s content or comes from its outbox.' }
-        taken_over: { type: boolean, description: 'Reports that the inbox already had the file from another program, so it was not sent.' }
         saved_bytes: { type: integer, format: int64, description: 'The size of a delivered file minus the size of its patch, before compression. It is omitted if the file was sent whole.' }
         repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }
         retained: { type: boolean, description: 'Reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports an earlier delivery that the collector has yet to confirm again, as after a restart of the sender.' }
@@ -3050,14 +3091,6 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         next: { type: string, format: date-time, description: 'time of the next attempt' }
-    Results:
-      description: 'The files that a command has made from one input.'
-      type: object
-      required: [directory, files, names]
-      properties:
-        directory: { type: string, description: 'in which they were published' }
-        files: { type: integer }
-        names: { type: array, items: { type: string }, description: 'the paths of the first 100 in that directory' }
     StoredReport:
       description: 'A site''s last report.'
       type: object
@@ -3088,6 +3121,7 @@ components:
         retained: { $ref: '#/components/schemas/SiteRetained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
+        stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs for at most 32 clusters. Version 0.10.0 and older omit it.' }
         serial: { type: string, description: 'chosen by the site' }
         at: { type: string, format: date-time, description: 'when a member received the report' }
     Subject:

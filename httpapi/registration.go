@@ -116,6 +116,7 @@ type ClusterChange struct {
 	Key           string             `json:"key,omitempty"`                          // in mode key, the regular expression that extracts the routing key
 	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"` // a duration of at most 7 days, or `never`
 	Collectors    []ClusterCollector `json:"collectors,omitempty"`                   // read-only; if present, it must match the table
+	Backlog       *ClusterBacklog    `json:"backlog,omitempty"`                      // ignored
 }
 
 // CollectorChange is the body of PUT /v1/clusters/{name}/collectors/{id}. A [ClusterCollector] from

@@ -70,6 +70,8 @@ type SiteReport struct {
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
 	Spools []SiteSpool `json:"spools,omitempty"`
 	Sends  []SiteQueue `json:"sends,omitempty"` // at most 32
+	// Stages has the jobs for at most 32 clusters. Version 0.10.0 and older omit it.
+	Stages []Stage `json:"stages,omitempty"`
 }
 
 // SiteState has the counts and the condition of a site, or of one of its spools.
@@ -110,6 +112,7 @@ func (r SiteReport) Bounded() SiteReport {
 	out.StoredKey, out.Windows = boundedText(r.StoredKey, maxSiteName), r.Windows
 	out.FixedOptions = boundedFixedOptions(r.FixedOptions)
 	out.Reach = r.Reach.bounded()
+	out.Stages = boundedStages(r.Stages)
 	for _, id := range r.UnlistedRevocations {
 		if len(out.UnlistedRevocations) < MaxUnlistedRevocations && fsm.CheckIdent(id) == nil {
 			out.UnlistedRevocations = append(out.UnlistedRevocations, id)

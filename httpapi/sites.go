@@ -99,6 +99,8 @@ type Site struct {
 	FixedOptions map[string]map[string]string `json:"fixed_options,omitzero"`
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`
+	// Stages has the jobs of the site's outboxes for at most 32 clusters. Version 0.10.0 and older omit it.
+	Stages []Stage `json:"stages,omitempty"`
 	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.
 	Spools []Spool `json:"spools,omitempty"`
 }

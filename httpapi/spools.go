@@ -45,6 +45,8 @@ type Spool struct {
 	// Retained counts the files of an outbox that are delivered and not processed. A file that several collectors
 	// of a cluster have received counts once.
 	Retained Retained `json:"retained,omitzero"`
+	// Stages has the jobs of an open outbox for each cluster that its rules can select or that it has files for.
+	Stages []Stage `json:"stages,omitempty"`
 
 	State    string    `json:"state,omitempty"`    // why the spool does not work; empty if it works
 	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by name or else by id
@@ -212,6 +214,8 @@ type OutboxCounts struct {
 	// Swept counts the files that were removed from the archive because of their age.
 	Swept uint64        `json:"swept,omitempty"`
 	Times DeliveryTimes `json:"-"`
+	// Outcomes is indexed by cluster.
+	Outcomes map[string]Outcomes `json:"-"`
 }
 
 // InboxCounts are an inbox's totals since its node started.

@@ -90,9 +90,14 @@ func (n *Node) localHandlers() []admin.Handlers {
 // networkHandlers returns the handlers that a site does not offer through its tunnel.
 func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
+	var backlog func(context.Context, string) httpapi.ClusterBacklog
+	if n.cfg.Kind() != config.KindClient { // a site would fetch the spools of all nodes over its link
+		backlog = n.overview.Backlog
+	}
 	table := tables.New(tables.Config{
 		Network: n.network, Name: n.cfg.Name, Static: static, RecordContact: n.recordContact, NodeNames: n.network.Names().NodesForSites,
 		AllNodeNames: n.network.Names().AllNodes, CheckSite: n.checkSite, CheckFollower: n.checkFollower, Runs: n.network.Runs(),
+		Backlog: backlog,
 	})
 	scraped := &metrics.Collector{Status: n.reporter.Status, Problems: n.reporter.Problems, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
 	scraped.AllowsSilence = n.reporter.AllowsSilence

@@ -196,3 +196,14 @@ func TestInvalidChangesDoNotReachTheNetwork(t *testing.T) {
 		}
 	}
 }
+
+func TestPutIgnoresTheBacklogOfACluster(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		h := mustOpenAlone(t).confirming()
+		wantStatus(t, h, `PUT /v1/clusters/c {"mode":"one","backlog":{"unfinished":3,"failed":1,"partial":true,"gaps":["n2: off"]}}`, 204)
+		if body := wantStatus(t, h, "GET /v1/clusters", 200); strings.Contains(body, "backlog") {
+			t.Errorf("the table is %s", body)
+		}
+	})
+}

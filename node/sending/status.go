@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
@@ -39,6 +40,8 @@ type Status struct {
 	Rejected []Unclaimed // entries that cannot be claimed as they are, sorted by reason
 	Queues   []delivery.QueueStatus
 	Totals   delivery.Totals
+	Stages   []httpapi.Stage
+	Outcomes map[fsm.ClusterName]delivery.Outcomes
 	Fetchers []FetcherStatus
 	Copy     *CopyStatus // nil unless a directory is copied into the outbox
 	// NonWorkers has the inboxes without the option worker in clusters that have workers.
@@ -138,6 +141,8 @@ func (o *Outboxes) statusOf(v view) Status {
 	s.mayHideFiles = !claims.OK() || v.strays.Files > 0 || copied.mayHideFiles()
 	s.Account = new(r.account(s.Queues, s.Retained))
 	s.Account.Counting = s.Account.Counting || s.mayHideFiles
+	s.Stages = stagesOf(s, r.uploader.NamedClusters(), loopback.Table())
+	s.Outcomes = r.uploader.Outcomes()
 	s.WireBytes = make(map[string]uint64, len(s.Queues))
 	for i, q := range s.Queues {
 		s.WireBytes[q.Name] = r.links.WireBytes(q.Address)

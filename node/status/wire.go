@@ -41,8 +41,21 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 		HeldByRate: s.Throttled, Swept: s.Swept, Times: s.Totals.Times, Superseded: s.Totals.Superseded,
 		PreviousVersions: s.Stats.Versions.Versions, PreviousVersionBytes: s.Stats.Versions.Bytes, SavedBytes: s.Totals.SavedBytes,
 	}
+	out.Stages = s.Stages
+	out.Outbox.Outcomes = outcomesOf(s.Outcomes)
 	if s.Throttled {
 		out.Notes = append(out.Notes, "limited by rate: "+rateText(int64(s.Config.Rate))+" for the whole outbox")
+	}
+	return out
+}
+
+func outcomesOf(all map[fsm.ClusterName]delivery.Outcomes) map[string]httpapi.Outcomes {
+	if len(all) == 0 {
+		return nil
+	}
+	out := make(map[string]httpapi.Outcomes, len(all))
+	for cluster, ended := range all {
+		out[string(cluster)] = httpapi.Outcomes(ended)
 	}
 	return out
 }

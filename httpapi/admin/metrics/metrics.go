@@ -73,6 +73,7 @@ func (m *Collector) Collect(ch chan<- prometheus.Metric) {
 		switch sp.Kind {
 		case httpapi.KindOutbox:
 			s.outbox(sp)
+			s.stages(sp)
 		case httpapi.KindInbox:
 			s.inbox(sp)
 		}
@@ -180,7 +181,7 @@ func (s scrape) outbox(sp httpapi.Spool) {
 		s.emit(metricSuperseded, float64(c.Superseded), sp.Name)
 		s.emit(metricSaved, float64(c.SavedBytes), sp.Name)
 		s.emit(metricVersions, float64(c.PreviousVersionBytes), sp.Name)
-		s.deliveryTimes(c.Times, sp.Name)
+		s.times(metricTimes, c.Times, sp.Name)
 	}
 	if c := sp.Copy; c != nil {
 		s.emit(metricCopyBacklog, float64(c.Backlog), sp.Name)
@@ -300,14 +301,13 @@ func (s scrape) timestamp(m metric, t *time.Time, labels ...string) {
 	}
 }
 
-// deliveryTimes sends the histogram of an outbox.
-func (s scrape) deliveryTimes(t httpapi.DeliveryTimes, outbox string) {
-	labels := []string{outbox}
-	if !s.isNew(metricTimes, labels) {
+// times sends a histogram.
+func (s scrape) times(m metric, t httpapi.DeliveryTimes, labels ...string) {
+	if !s.isNew(m, labels) {
 		return
 	}
 	count, sum, upTo := t.Cumulative()
-	s.ch <- prometheus.MustNewConstHistogram(metricTimes.desc, count, sum, upTo, labels...)
+	s.ch <- prometheus.MustNewConstHistogram(m.desc, count, sum, upTo, labels...)
 }
 
 // isNew records a series and reports whether it is new. It also makes the labels valid UTF-8,

@@ -19,6 +19,8 @@ var (
 	metricSiteWorkFiles      = gauge("site_unfinished_files", "Unfinished files of a site's worker. A site reports 0 while the state is ok and all files are younger than 2 minutes. It is also 0 for a silent worker whose files may move.", "site", "inbox")
 	metricSiteWorkOldest     = gauge("site_unfinished_oldest_seconds", "Time since the oldest unfinished file of a site's worker arrived.", "site", "inbox")
 	metricSiteWorkUrgent     = gauge("site_unfinished_urgent", "Like relay_inbox_unfinished_urgent, for a site's worker.", "site", "inbox")
+	metricSiteJobs           = gauge("site_unfinished_jobs", "Like relay_cluster_unfinished_jobs, for a site that sends, as of its last report. Sites before 0.11.0 have no series.", "site", "cluster")
+	metricSiteFailedJobs     = gauge("site_failed_jobs", "Like relay_cluster_failed_jobs, for a site that sends.", "site", "cluster")
 	metricSiteToken          = gauge("site_token_expiry_timestamp_seconds", "Expiry time of a site's token.", "site")
 )
 
@@ -35,6 +37,10 @@ func (s scrape) site(site httpapi.Site) {
 		s.emit(metricSiteBacklog, float64(site.Backlog), site.Name)
 		s.timestamp(metricSiteOldest, site.Oldest, site.Name)
 		s.emit(metricSiteDead, float64(site.Dead), site.Name)
+	}
+	for _, stage := range site.Stages {
+		s.emit(metricSiteJobs, float64(stage.Unfinished), site.Name, stage.Cluster)
+		s.emit(metricSiteFailedJobs, float64(stage.Failed), site.Name, stage.Cluster)
 	}
 	for _, sp := range site.Spools {
 		if w := sp.Work; w != nil {

@@ -16,8 +16,18 @@ func (s *Server) cluster(w http.ResponseWriter, r *admin.Request) error {
 	if !ok {
 		return httpapi.Problemf(httpapi.ErrNotFound, "there is no cluster %q", name)
 	}
+	out := httpapi.ClusterWithBacklog{Cluster: c}
+	if s.showsBacklog(r) {
+		out.Backlog = new(s.cfg.Backlog(r.Context(), name))
+	}
 	admin.SetIndex(w, table.Index)
-	return admin.WriteLarge(w, r, c)
+	return admin.WriteLarge(w, r, out)
+}
+
+// showsBacklog reports whether a response has the backlog. It queries all members and tells of other senders, so it needs
+// the right to read.
+func (s *Server) showsBacklog(r *admin.Request) bool {
+	return s.cfg.Backlog != nil && r.Method != http.MethodHead && r.Authorize(httpapi.RightRead, "") == nil
 }
 
 func (s *Server) collector(w http.ResponseWriter, r *admin.Request) error {

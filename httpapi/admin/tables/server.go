@@ -54,6 +54,8 @@ type Config struct {
 	// CheckFollower, if not nil, is called for each request of a caller that keeps a copy of the table, and rejects it by
 	// returning an error. site and networkID are what the caller states, or "". index is the index of the caller's table.
 	CheckFollower func(r *http.Request, site, networkID string, index uint64) error
+	// Backlog, if not nil, returns the jobs that all nodes have for a cluster. It may wait for other members.
+	Backlog func(ctx context.Context, cluster string) httpapi.ClusterBacklog
 	// Runs may be nil.
 	Runs Runs
 }

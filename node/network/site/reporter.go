@@ -240,7 +240,8 @@ func sizeOf(report httpapi.SiteReport) int {
 
 // sameReport reports whether b is what a becomes when nothing but time passes. It ignores retained files.
 func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
-	return sameNode(a, b) && sameManagement(a, b) && sameActivity(a, b, elapsed)
+	sameFiles := sameActivity(a, b, elapsed) && slices.EqualFunc(a.Stages, b.Stages, similarStage)
+	return sameNode(a, b) && sameManagement(a, b) && sameFiles
 }
 
 // sameNode compares the site's name and version, and its means of contact with the members.
@@ -367,6 +368,7 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 	for _, cluster := range slices.Sorted(maps.Keys(queued)) {
 		r.Sends = append(r.Sends, httpapi.SiteQueue{Cluster: cluster, Queued: queued[cluster]})
 	}
+	r.Stages = stagesOf(spools)
 	return r.Bounded()
 }
 

@@ -26,6 +26,7 @@ type recorder struct {
 	history *history.Log // may be nil
 	log     *slog.Logger
 	dead    atomic.Uint64 // dead letters created
+	ended   outcomeCounter
 }
 
 // record adds one history event per file. If complete is not nil, it is called for each event.
@@ -94,16 +95,17 @@ func (r *recorder) movedBetweenWorkers(m *move, req *request, now time.Time) {
 	r.delivered(req, now)
 }
 
-// outcomes records the new states of retained files. Like delivered, it waits for the history. A file that is
-// pending again, because its dead letter is retried, gets no event.
+// outcomes counts and records the new states of retained files. Like delivered, it waits for the history. A file that
+// is pending again, because its dead letter is retried, gets no event.
 func (r *recorder) outcomes(query *query, changes []stateChange) {
+	now := time.Now()
+	r.ended.count(query.holder, changes, now)
 	if !r.history.Keeps() {
 		return
 	}
 	kinds := map[spool.ProcessingState]history.Kind{
 		spool.ProcessingDone: history.Processed, spool.ProcessingFailed: history.Failed, spool.ProcessingDiscarded: history.Discarded,
 	}
-	now := time.Now()
 	h := query.holder
 	events := make([]history.Event, 0, len(changes))
 	for _, c := range changes {

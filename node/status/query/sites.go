@@ -68,6 +68,7 @@ func addSiteReports(t *httpapi.Trace, sites []httpapi.Site, named string) {
 	isMentioned := mentionsOf(*t)
 	for _, s := range sites {
 		s.Spools, s.Sends = nil, nil
+		s.Stages = nil
 		if s.NodeID == named {
 			first = append(first, s)
 		} else if isMentioned(s) {
