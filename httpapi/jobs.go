@@ -18,14 +18,15 @@ type Jobs struct {
 // Files returns the sum of the counts.
 func (j Jobs) Files() int { return j.Done + j.ToGo + j.Failed }
 
-func (j Jobs) bounded() Jobs {
-	return Jobs{
-		Done:   boundedEntries(j.Done),
-		ToGo:   boundedEntries(j.ToGo),
-		Failed: boundedEntries(j.Failed),
-		PerS:   min(max(j.PerS, 0), maxSiteFiles),
-		LeftS:  min(max(j.LeftS, 0), maxSiteAgeS),
+// SiteJobs returns the jobs of a site's outbox. A report has no room for them, so they follow from its retained files, and
+// have no rate.
+func SiteJobs(a Account, r Retained) Jobs {
+	if r.Files == 0 {
+		return Jobs{}
 	}
+	retained := min(r.Files, a.Delivered)
+	failed := min(r.Failed, retained)
+	return Jobs{Done: a.Delivered - retained, ToGo: a.ToGo + retained - failed, Failed: a.Failed + failed}
 }
 
 // WaitedProcessing is what a wait for processed files adds to the state of a directory.

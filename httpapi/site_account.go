@@ -50,7 +50,6 @@ func (a SiteAccount) bounded() SiteAccount {
 			DeliveredBytes: boundedBytes(c.DeliveredBytes), ToGoBytes: boundedBytes(c.ToGoBytes), SentBytes: boundedBytes(min(c.SentBytes, c.ToGoBytes)),
 			BytesPerS: boundedBytes(c.BytesPerS), LeftS: min(max(c.LeftS, 0), maxSiteAgeS), Counting: c.Counting,
 			Directories: boundedEntries(c.Directories),
-			Jobs:        c.Jobs.bounded(),
 		}
 	}
 	for _, l := range a.LeftOut {

@@ -216,9 +216,11 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 		out.Clusters = one.Clusters
 		if s.Silent && out.Account != nil {
 			out.Account.BytesPerS, out.Account.LeftS = 0, 0
-			out.Account.Jobs.PerS, out.Account.Jobs.LeftS = 0, 0
 		}
 		out.Retained = one.Retained.After(now.Sub(r.At))
+		if out.Account != nil {
+			out.Account.Jobs = httpapi.SiteJobs(*out.Account, out.Retained)
+		}
 		out.Work = one.Work.After(now.Sub(r.At))
 		if one.Files > 0 {
 			out.OldestS = max(0, now.Sub(r.At).Seconds()) + float64(one.OldestS)
