@@ -56,7 +56,8 @@ The command's exit code decides what happens to the file:
 
 A restart retries the waiting files at once, without using up an attempt.
 On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and
-'bucket-relay dead retry' returns them to the inbox.
+'bucket-relay dead retry' returns them to the inbox. If the inbox is a worker,
+add --workers to run both commands on the sender.
 
 The node counts the inbox's unfinished files, also while this command is not
 running. They raise an alarm after a crash, while the service of --start is
