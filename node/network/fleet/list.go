@@ -214,6 +214,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	s.Backlog = r.Files
 	s.Dead = r.Dead
 	s.Sends = slices.Clone(r.Sends)
+	s.Stages = slices.Clone(r.Stages)
 	s.Managed = r.Managed
 	s.Unopened = slices.Clone(r.Unopened)
 	s.Overridden = slices.Clone(r.Overridden)
@@ -230,9 +231,11 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 		out.Clusters = one.Clusters
 		if s.Silent && out.Account != nil {
 			out.Account.BytesPerS, out.Account.LeftS = 0, 0
-			out.Account.Jobs.PerS, out.Account.Jobs.LeftS = 0, 0
 		}
 		out.Retained = one.Retained.After(now.Sub(r.At))
+		if out.Account != nil {
+			out.Account.Jobs = httpapi.SiteJobs(*out.Account, out.Retained)
+		}
 		out.Work = one.Work.After(now.Sub(r.At))
 		if one.Files > 0 {
 			out.OldestS = max(0, now.Sub(r.At).Seconds()) + float64(one.OldestS)
