@@ -113,6 +113,7 @@ var problemKinds = []problemKind{
 	{err: ErrBadQuery, status: 400, code: "bad-query", detail: true, title: "Invalid query parameter"},
 
 	{err: spool.ErrFull, status: 507, code: "full", retry: 2 * time.Second, title: "No space left"},
+	{err: spool.ErrAtLimit, status: 503, code: "at-limit", retry: time.Second, title: "The worker has enough unfinished files"},
 	{err: ErrBusy, status: 503, code: "busy", retry: time.Second, title: "Too many connections"},
 	{err: ErrUnavailable, status: 503, code: "unavailable", retry: time.Second, title: "Temporarily unavailable"},
 	{err: spool.ErrClosed, status: 503, code: "unavailable", retry: time.Second, title: "Temporarily unavailable"},

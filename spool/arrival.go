@@ -53,6 +53,8 @@ type Arrival struct {
 	// InOrder reports that the item must not be published unless the earlier InOrder items of the same
 	// batch are. If one of them fails, the item fails with [ErrBehind].
 	InOrder bool
+	// IgnoresLimit exempts the item from [ErrAtLimit], because its sender would lose a rejected file.
+	IgnoresLimit bool
 }
 
 // Staging is a file that an inbox is receiving. It is not safe for concurrent use. Exactly one of

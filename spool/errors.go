@@ -46,6 +46,8 @@ var (
 	ErrTooLarge = errors.New("file is too large")
 	// ErrFull is returned when the file system lacks free space. Retry later.
 	ErrFull = errors.New("no space left for the file")
+	// ErrAtLimit is returned when a worker holds as many unfinished files as it may. Retry later.
+	ErrAtLimit = errors.New("the worker has reached max_unfinished")
 	// ErrInFlight is returned when an upload with the same idempotency key is in flight. Retry
 	// soon.
 	ErrInFlight = errors.New("another upload of the same file is in progress")

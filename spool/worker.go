@@ -1,6 +1,9 @@
 package spool
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Load is what a worker reports to its senders about the files of all senders. A worker is an inbox whose unread files
 // their sender may withdraw.
@@ -17,6 +20,18 @@ type Load struct {
 	State    ConsumerState
 	// StoppedFor is how long the State has been [ConsumerStopped].
 	StoppedFor time.Duration
+	// Limit is the most files that the worker holds in Unread, Running and Receiving together, or 0 for any number.
+	Limit int
+	// Receiving counts the uploads in flight. It is 0 without a Limit.
+	Receiving int
+}
+
+// Room returns the number of further files that a worker with a Limit accepts.
+func (l Load) Room() int { return max(0, l.Limit-l.Unread-l.Running-l.Receiving) }
+
+// Fingerprint returns a text that changes with every field but StoppedFor.
+func (l Load) Fingerprint() string {
+	return fmt.Sprintf("%d.%d.%d.%d.%d.%d.%d.%s", l.Unread, l.Running, l.Slots, l.Retrying, l.Finished, l.Limit, l.Receiving, l.State)
 }
 
 // ConsumerState says whether the consumer of a worker should get files.
@@ -37,6 +52,9 @@ type WorkerAction string
 const (
 	// WorkerInspect changes nothing.
 	WorkerInspect WorkerAction = "inspect"
+	// WorkerAwait is like WorkerInspect, but takes one [Load.Fingerprint] instead of files. A worker that has stated a
+	// [Load.Limit] responds when its load differs, or after less than half a minute.
+	WorkerAwait WorkerAction = "await"
 	// WorkerWithdraw takes unread files out of the inbox, and keeps them. They return after [WithdrawalTime], unless
 	// the sender repeats the action.
 	WorkerWithdraw WorkerAction = "withdraw"

@@ -42,8 +42,13 @@ func (c *Client) Ask(ctx context.Context, to link.Endpoint, cluster string, keys
 
 // askAt sends a query to a path. It returns the states in the caller's order, and the load if the response has one.
 func (c *Client) askAt(ctx context.Context, to link.Endpoint, path, cluster string, keys []askedKey) ([]spool.Processing, *spool.Load, error) {
+	return c.askWith(ctx, c.newRequest(methodAsk, to, path), to, cluster, keys, firstByteTimeout+time.Duration(len(keys))*perPart)
+}
+
+// askWith is like askAt for a prepared request.
+func (c *Client) askWith(ctx context.Context, req *http.Request, to link.Endpoint, cluster string, keys []askedKey, timeout time.Duration) ([]spool.Processing, *spool.Load, error) {
 	query := encodeQuery(keys)
-	resp, body, err := c.sendQuery(ctx, c.newRequest(methodAsk, to, path), to, cluster, query, firstByteTimeout+time.Duration(len(keys))*perPart)
+	resp, body, err := c.sendQuery(ctx, req, to, cluster, query, timeout)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -54,7 +59,7 @@ func (c *Client) askAt(ctx context.Context, to link.Endpoint, path, cluster stri
 		return nil, nil, badStates(resp.StatusCode, "the response to a query does not come from a collector")
 	}
 	codes := stateCodes
-	if path != "" {
+	if actionOf(req) != "" {
 		codes = workerStateCodes
 	}
 	inOrderSent, err := decodeStates(query, body, len(keys), codes)

@@ -79,6 +79,8 @@ type CollectorConfig struct {
 	TakeOver func(spool.Takeover) (spool.Matches, error)
 	// Worker is nil unless the inbox has the option `worker`.
 	Worker Worker
+	// IsClosing reports whether the server is waiting for its requests to end. Nil means that it never does.
+	IsClosing func() bool
 	// Jobs is nil unless the inbox acknowledges processed files.
 	Jobs Jobs
 	// MaxOpenFiles is the process's limit on open files, or 0 for no limit. Batches use at most a
@@ -401,7 +403,7 @@ const unwritablePause = 24 * time.Hour
 // routineCodes holds the codes of rejections that need no operator action.
 var routineCodes = map[string]bool{
 	"bad-header": true, "under-way": true, "too-slow": true, "short-body": true, "unknown-upload": true, "method": true,
-	httpapi.CodeOffset: true, link.CodeBehind: true, link.CodePatchRejected: true,
+	httpapi.CodeOffset: true, link.CodeBehind: true, link.CodePatchRejected: true, link.CodeAtLimit: true,
 }
 
 // logRejection logs a rejection. It logs a warning if an operator may have to act, at most once per

@@ -106,6 +106,7 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 		return nil, err
 	}
 	d.Name = name
+	d.IgnoresLimit = isFromLegacyUploader(r)
 	c.attribute(&d.Arrival, sender)
 	length := r.ContentLength
 	if r.Method == methodPatched {

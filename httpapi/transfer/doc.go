@@ -112,6 +112,10 @@
 // and may have the states 6 withdrawn, 7 withdrawn-in-doubt and 8 output-pending. The body of /inspect may be empty.
 // Other collectors respond 405.
 //
+// A worker with the option `max_unfinished` appends ", limit=8, receiving=1". At its limit, it rejects a new file with
+// 503 "at-limit". With "Relay-Await: <[spool.Load.Fingerprint]>", it holds a request to /inspect until its load differs,
+// for up to 25 s.
+//
 // # Jobs
 //
 // A collector that acknowledges processed files accepts a query for up to 128 files at /explain, /retry and /discard, and

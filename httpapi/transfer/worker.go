@@ -20,6 +20,8 @@ const (
 	loadFormat   = "unread=%d, running=%d, finished=%d, stopped=%d, state=%s"
 	// slotsFormat follows loadFormat unless both values are zero. Version 0.10.0 ignores it.
 	slotsFormat = ", slots=%d, retrying=%d"
+	// limitFormat comes last, if the worker has a limit.
+	limitFormat = ", limit=%d, receiving=%d"
 	// maxStated keeps the sums of the counts and seconds that workers state from overflowing.
 	maxStated = 1 << 24
 )
@@ -38,10 +40,13 @@ type Worker interface {
 
 func formatLoad(l spool.Load) string {
 	text := fmt.Sprintf(loadFormat, l.Unread, l.Running, l.Finished, l.StoppedFor/time.Second, l.State)
-	if l.Slots == 0 && l.Retrying == 0 {
-		return text
+	if l.Slots != 0 || l.Retrying != 0 {
+		text += fmt.Sprintf(slotsFormat, l.Slots, l.Retrying)
 	}
-	return text + fmt.Sprintf(slotsFormat, l.Slots, l.Retrying)
+	if l.Limit != 0 {
+		text += fmt.Sprintf(limitFormat, l.Limit, l.Receiving)
+	}
+	return text
 }
 
 // loadOf returns the load in a response, or nil if it has no valid one.
@@ -60,9 +65,14 @@ func loadOf(resp *http.Response) *spool.Load {
 	if i := strings.Index(text, ", slots="); i >= 0 {
 		_, err = fmt.Sscanf(text[i:], slotsFormat, &l.Slots, &l.Retrying)
 	}
-	if err != nil || min(l.Unread, l.Running, l.Slots, l.Retrying, seconds) < 0 {
+	if i := strings.Index(text, ", limit="); i >= 0 && err == nil {
+		_, err = fmt.Sscanf(text[i:], limitFormat, &l.Limit, &l.Receiving)
+	}
+	if err != nil || min(l.Unread, l.Running, l.Slots, l.Retrying, l.Limit, l.Receiving, seconds) < 0 {
 		return nil
 	}
+	l.Limit = min(l.Limit, maxStated)
+	l.Receiving = min(l.Receiving, maxStated)
 	l.Slots = min(l.Slots, maxStated)
 	l.Retrying = min(l.Retrying, maxStated)
 	l.Unread = min(l.Unread, maxStated)
@@ -99,6 +109,7 @@ func (c *Collector) act(r *http.Request, body io.Reader) (responseFunc, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.hold(r)
 	report, err := c.cfg.Worker.Act(actionOf(r), keys)
 	if err != nil {
 		return nil, unavailable(err)
@@ -119,14 +130,7 @@ func (c *Client) Act(ctx context.Context, to link.Endpoint, cluster string, acti
 		report.Jobs, err = c.actOnJobs(ctx, to, cluster, action, keys)
 		return report, err
 	}
-	var sorted []askedKey
-	if len(keys) > 0 {
-		sorted, err = sortKeys(keys)
-		if err != nil {
-			return report, badOffer(err)
-		}
-	}
-	states, load, err := c.askAt(ctx, to, string(action), cluster, sorted)
+	states, load, err := c.askWorker(ctx, to, cluster, action, keys)
 	if err != nil {
 		return report, err
 	}
@@ -134,4 +138,18 @@ func (c *Client) Act(ctx context.Context, to link.Endpoint, cluster string, acti
 		return report, &link.Error{Outcome: link.Refused, Code: link.CodeQueryBlocked, Detail: "a proxy has removed the header " + headerWorker}
 	}
 	return spool.WorkerReport{States: states, Load: *load}, nil
+}
+
+func (c *Client) askWorker(ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string) ([]spool.Processing, *spool.Load, error) {
+	if len(keys) == 0 {
+		return c.askAt(ctx, to, string(action), cluster, nil)
+	}
+	if action == spool.WorkerAwait {
+		return c.awaitLoad(ctx, to, cluster, keys[0])
+	}
+	sorted, err := sortKeys(keys)
+	if err != nil {
+		return nil, nil, badOffer(err)
+	}
+	return c.askAt(ctx, to, string(action), cluster, sorted)
 }

@@ -37,6 +37,8 @@ type role struct {
 	stalled   atomic.Bool       // the result of the last isStalled
 	check     diskguard.Task    // runs checkLocked
 	retention retentionObserver // used only with `acknowledge: processed`
+	worker    transfer.Worker   // nil without the option `worker`
+	isClosing atomic.Bool
 
 	checking longlock.Mutex               // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
@@ -82,6 +84,9 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		CheckPath: func(hasUnread bool) error {
 			return in.cfg.Mounts.CheckReplacement(c.Spool, inbox.LedgerIDAt, hasUnread)
 		},
+	}
+	if c.Worker && c.MaxUnfinished != 0 {
+		cfg.Admits = r.admits
 	}
 	if former != "" {
 		return inbox.OpenMoved(in.life, cfg, former)
@@ -195,6 +200,7 @@ func (r *role) nextInboxLocked(life context.Context) (*inbox.Inbox, error) {
 // Close stops listening, lets running requests finish until ctx ends, aborts the others, and closes
 // the inbox. Senders retry the files that were not acknowledged.
 func (r *role) Close(ctx context.Context) error {
+	r.isClosing.Store(true)
 	return errors.Join(r.server.Close(ctx), r.closeInbox())
 }
 

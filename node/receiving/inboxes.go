@@ -117,6 +117,7 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.CollectorID, exclusive bool) (closeCollector func(context.Context) error, _ error) {
 	log := in.log.With("component", "collector", "collector", c.ID, "cluster", c.Cluster)
 	r := &role{cfg: c, started: time.Now(), each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
+	r.worker = r.newWorker()
 	r.open = func() (*inbox.Inbox, error) { return in.openInbox(r, log) }
 	r.inbox.Store(inbox.Unavailable(diskguard.ErrOpening))
 	r.each.status.Store(&EachStatus{})
@@ -133,9 +134,10 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Tree: c.Tree, Authorize: r.recordingContact(in.cfg.Authorize),
 		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
 		OnOtherNetwork: in.cfg.OnOtherNetwork, OpenBase: r.baseOpener(), OutboxID: r.outboxID, TakeOver: r.takeOver,
-		Worker: r.newWorker(),
-		Jobs:   in.newJobs(r, log),
-		Pause:  func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
+		Worker:    r.worker,
+		IsClosing: r.isClosing.Load,
+		Jobs:      in.newJobs(r, log),
+		Pause:     func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
 	})
 	if inbox.Conflict(c.OnConflict) == inbox.ConflictReplace {
 		handler = transfer.WithInboxID(handler, r.ledger.Load)

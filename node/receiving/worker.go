@@ -26,6 +26,7 @@ type worker struct {
 	backlog  inbox.BacklogCounter
 	watch    each.Watch
 	last     workerCount
+	limit    unfinishedLimit
 }
 
 // workerCount is one count of a worker's files.
@@ -41,7 +42,7 @@ func (r *role) newWorker() transfer.Worker {
 	if !r.cfg.Worker {
 		return nil
 	}
-	return &worker{role: r, watch: each.Watch{Inbox: r.cfg.Spool}}
+	return &worker{role: r, watch: each.Watch{Inbox: r.cfg.Spool}, limit: unfinishedLimit{setting: r.cfg.MaxUnfinished}}
 }
 
 // Load implements transfer.Worker.
@@ -65,7 +66,11 @@ func (w *worker) Act(action spool.WorkerAction, keys []string) (spool.WorkerRepo
 		if len(keys) > 0 {
 			report.States, err = box.Act(action, keys, !count.isServed)
 		}
+		receiving := box.Receiving() // first, so that a file that is published meanwhile is not missed
 		report.Load = count.loadAfter(box.Arrivals())
+		if report.Load.Limit > 0 {
+			report.Load.Receiving = receiving
+		}
 		return report, err
 	})
 }
@@ -91,6 +96,7 @@ func (w *worker) count(box *inbox.Inbox) (workerCount, error) {
 	if since := w.role.each.status.Load().StoppedSince(); load.State == spool.ConsumerStopped && !since.IsZero() {
 		load.StoppedFor = time.Since(since)
 	}
+	load.Limit = w.limit.observe(load, began)
 	age := min(maxCountAge, max(minCountAge, countPause*time.Since(began)))
 	w.last = workerCount{load: load, arrivals: arrivals, isServed: isServed, until: time.Now().Add(age)}
 	return w.last, nil

@@ -60,7 +60,8 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 			a.ToGoBytes += max(0, st.QueuedBytes-retained.Bytes)
 		}
 	}
-	a.Jobs = r.pace.measure(jobsOf(a.Account, st.Confirmed, retained, queues), a.Counting)
+	retired := delivery.QueueStatus{Retained: r.uploader.RetiredOutcomes()}
+	a.Jobs = r.pace.measure(jobsOf(a.Account, st.Confirmed, retained, append(slices.Clip(queues), retired)), a.Counting)
 	progress := r.uploader.Progress()
 	a.TrafficBytes = progress.TrafficBytes
 	a.SentBytes = min(progress.SentBytes, a.ToGoBytes)

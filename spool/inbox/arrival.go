@@ -118,13 +118,32 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 		return nil, err
 	}
 	a.PossibleDuplicate = a.PossibleDuplicate || in.mayHaveFromOtherSender(k, a)
+	if err := in.beginUpload(a); err != nil {
+		in.index.release(k)
+		return nil, err
+	}
 	s, err := stage(k, a)
 	if err != nil {
+		in.counts.receiving.Add(-1)
 		in.index.release(k)
 		return nil, err
 	}
 	return s, nil
 }
+
+// beginUpload counts an upload, unless Config.Admits rejects it. The upload counts until its file is one of the
+// [Inbox.Arrivals], so that concurrent senders cannot exceed a limit.
+func (in *Inbox) beginUpload(a spool.Arrival) error {
+	others := int(in.counts.receiving.Add(1)) - 1
+	if in.cfg.Admits == nil || a.IgnoresLimit || in.cfg.Admits(others) {
+		return nil
+	}
+	in.counts.receiving.Add(-1)
+	return spool.ErrAtLimit
+}
+
+// Receiving returns the number of uploads in flight.
+func (in *Inbox) Receiving() int { return int(in.counts.receiving.Load()) }
 
 // checkAdmissible returns an error if the item was already published or cannot have its name or size.
 func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {

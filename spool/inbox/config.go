@@ -49,6 +49,9 @@ type Config struct {
 	AcknowledgeProcessed bool
 	// Worker lets senders withdraw their unread files; see [Inbox.Act]. It needs AcknowledgeProcessed.
 	Worker bool
+	// Admits reports whether the inbox may receive a new file beside this many uploads in flight. Otherwise the file is
+	// rejected with spool.ErrAtLimit. Nil admits every file. It is called concurrently, and may call the inbox.
+	Admits func(receiving int) bool
 	// Cluster is the cluster of a worker. The ids of its outputs depend on it; see spool.OnwardSeed.
 	Cluster string
 	// Journal is asked about the files that have left the inbox. If it is nil, they count as processed.

@@ -392,6 +392,7 @@ func (s *staging) end() {
 	s.close()
 	s.in.health.uploads.record(s.row.key, cmp.Or(s.failure, s.err))
 	s.in.health.inUse.record(s.row.publishedAs, s.failure, s.in.cfg.seams.now)
+	s.in.counts.receiving.Add(-1)
 	s.in.index.release(s.row.key)
 	s.in.index.leave()
 }

@@ -46,6 +46,7 @@ type counts struct {
 	dead, published, renamed, duplicates, syncFailures, stagedBytes atomic.Int64
 
 	withdrawn atomic.Int64 // files that senders have withdrawn, and that have not returned
+	receiving atomic.Int64 // uploads in flight
 }
 
 // addPublished counts an item that is in the inbox.

@@ -14,8 +14,8 @@ import (
 
 // queueSet holds the open directories below queues/ or below dead/. It is safe for concurrent use.
 //
-// A directory is opened at most once, and stays open until the outbox is closed. A new directory is
-// durable before its Queue is returned, because a power cut could otherwise lose it with its files.
+// A directory is opened at most once, and stays open until the outbox is closed or [Queue.Detach] ends it. A new
+// directory is durable before its Queue is returned, because a power cut could otherwise lose it with its files.
 type queueSet struct {
 	parent   disk.Dir
 	kind     queueKind
@@ -27,6 +27,7 @@ type queueSet struct {
 	mu     sync.Mutex        // never held while the disk is used
 	byName map[string]*Queue // guarded by mu
 	size   atomic.Int64      // the length of byName
+	opened atomic.Int64      // counts the additions to byName
 }
 
 // get returns the named queue, and creates it if necessary.
@@ -54,6 +55,7 @@ func (s *queueSet) open(name string, create bool) (*Queue, error) {
 	defer s.mu.Unlock()
 	s.byName[name] = q
 	s.size.Add(1)
+	s.opened.Add(1)
 	return q, nil
 }
 

@@ -69,6 +69,7 @@ const (
 	CodeTokenOver   = "token-over"  // the token of the collector's node has expired or is revoked
 	CodePaused      = "paused"      // an operator has paused the inbox on its node
 	CodeFull        = "full"        // the inbox has no space for the file
+	CodeAtLimit     = "at-limit"    // the inbox is a worker that has reached max_unfinished
 	CodeFailed      = "failed"      // an error of unknown origin; see ErrorOf
 )
 

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -119,6 +120,7 @@ func (b *balancer) step(now time.Time) (next time.Time) {
 	if isActive {
 		next = now.Add(shareWait)
 		b.startMoves(cl, views)
+		startGiveBacks(cl, views)
 	}
 	for i, q := range cl.listed {
 		if !isActive {
@@ -128,6 +130,9 @@ func (b *balancer) step(now time.Time) (next time.Time) {
 		if !needsPoll {
 			continue
 		}
+		if isActive {
+			q.worker.startWatch(b.signal)
+		}
 		next = cmp.Or(next, now.Add(shareWait))
 		if at := q.worker.startPoll(isBusy, b.signal); !at.IsZero() && at.Before(next) {
 			next = at
@@ -136,7 +141,7 @@ func (b *balancer) step(now time.Time) (next time.Time) {
 	return next
 }
 
-// needsLoads reports whether the sender has a choice of workers and files for which it matters, or files that wait for a
+// needsLoads reports whether the sender has files and a choice of workers or a limited worker, or files that wait for a
 // free slot. An outbox with max_age retains no files, but needs the loads while it sends.
 func (b *balancer) needsLoads(cl clusterView, views []workerView, hasPending bool, now time.Time) bool {
 	hasWorker := slices.ContainsFunc(views, func(v workerView) bool { return v.kind == kindWorker })
@@ -148,13 +153,16 @@ func (b *balancer) needsLoads(cl clusterView, views []workerView, hasPending boo
 	}
 	isSending := slices.ContainsFunc(views, func(v workerView) bool { return now.Sub(v.lastReceipt) < shareWait })
 	hasFiles := isSending || cl.hasPooled || hasPending
-	return hasFiles && len(views) > 1
+	hasLimit := slices.ContainsFunc(views, func(v workerView) bool { return v.IsLimited() || v.isRejecting })
+	return hasFiles && (len(views) > 1 || hasLimit)
 }
 
 // startMoves starts at most one move for each taker.
 func (b *balancer) startMoves(cl clusterView, views []workerView) {
 	workers := workersForMoves(views)
 	advanceTurns(cl.listed, workers)
+	b.recordLosses(cl, workers, views)
+	maps.DeleteFunc(b.logged, func(w *worker, _ string) bool { return !slices.Contains(cl.listed, w.queue) })
 	for _, i := range balance.Takers(workers) {
 		taker := cl.listed[i].worker
 		if workers[i].State == balance.Working {
@@ -167,10 +175,15 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 			if views[offer.Donor].held == 0 {
 				continue
 			}
+			donor := workers[offer.Donor]
+			keepsUp := donor.State == balance.Working && !donor.GivesUp()
+			if cl.hasPooled && keepsUp && donor.IsLimited() { // the pool would only refill the donor
+				continue
+			}
 			plan := movePlan{
 				donor: cl.listed[offer.Donor].worker,
 				taker: taker,
-				from:  workers[offer.Donor],
+				from:  donor,
 				to:    workers[i],
 				reach: offer.Reach,
 			}
@@ -183,6 +196,21 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 			b.logOnce(m)
 			m.start(cl.failoverAfter, b.signal)
 			break
+		}
+	}
+	for i, q := range cl.listed {
+		q.worker.setWasFull(views[i].IsLimited() && views[i].Limit <= views[i].Unread+views[i].Running)
+	}
+}
+
+// recordLosses counts the loss of each lost worker against its jobs, before they move.
+func (b *balancer) recordLosses(cl clusterView, workers []balance.Worker, views []workerView) {
+	for i, w := range workers {
+		if w.State != balance.Lost || w.IsDraining || views[i].held == 0 {
+			continue
+		}
+		for _, q := range cl.known {
+			b.uploader.losses.record(q, func(h *holder) bool { return h.to == cl.listed[i] })
 		}
 	}
 }

@@ -65,15 +65,15 @@ func (u *Uploader) endClaim() {
 	u.attachAll()
 }
 
-// attachAll starts to empty every queue of the outbox. Outbox queues are never removed.
+// attachAll starts to empty every queue of the outbox.
 func (u *Uploader) attachAll() {
-	all := u.outbox.Queues()
+	opened := u.outbox.QueuesOpened()
 	u.mu.Lock()
 	known := u.attached
-	u.attached = max(known, len(all))
+	u.attached = max(known, opened)
 	u.mu.Unlock()
-	if len(all) > known {
-		for _, files := range all {
+	if opened > known {
+		for _, files := range u.outbox.Queues() {
 			u.attach(files)
 		}
 	}
@@ -86,6 +86,7 @@ func (u *Uploader) attach(files *outbox.Queue) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
+	case files.IsDetached():
 	case collector != "":
 		u.queueLocked(cluster, fsm.CollectorID(collector)).attach(files)
 	case u.router.pools[cluster] == nil && u.ctx.Err() == nil:

@@ -133,7 +133,7 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 		}
 		switch e := link.ErrorOf(err); {
 		case e.Local():
-		case e.FileSpecific():
+		case e.FileSpecific(), e.Code == link.CodeAtLimit:
 			c.markHealthy()
 			return
 		default:

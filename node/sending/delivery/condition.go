@@ -57,6 +57,8 @@ func (d diagnosis) sending() spool.Condition {
 		return d.unlisted()
 	case state == StatePaused:
 		return q.pause
+	case state == StateBackoff && d.isVanishedWorker():
+		return healthy
 	case state == StateBackoff:
 		return period.annotate(d.failing(), &q.env.cfg)
 	case period.closed && d.files > q.schedule.FilesInFlight():
@@ -75,6 +77,14 @@ func (d diagnosis) sending() spool.Condition {
 		return spool.Waiting(spool.CodeRetrying, message.Format("%s will be retried at %s: %s", files, d.collector(), cmp.Or(f.reason, "disk error")), d.retryRemedy(f))
 	}
 	return healthy
+}
+
+// isVanishedWorker reports whether the collector is a limited worker that does not respond, and no file waits for it. Such
+// workers come and go. The pool reports the files that find no worker.
+func (d diagnosis) isVanishedWorker() bool {
+	failure := d.q.collector.failure
+	isSilent := failure.Status == 0 && !failure.Untrusted()
+	return d.files == 0 && isSilent && d.q.worker.isLimited()
 }
 
 // retryRemedy returns the remedy for a delayed file, or nil if its failure has no specific remedy.

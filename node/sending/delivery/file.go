@@ -35,6 +35,7 @@ type file struct {
 	duplicate  bool      // another collector may have it already
 	flagged    bool      // its last offer was flagged as a possible duplicate, here or by an earlier hop
 	hasReceipt bool      // the outbox had a stored receipt when the file was last opened
+	wasUnread  bool      // the worker that issued the stored receipt has given the file back unread
 	recalled   bool      // a recall has asked for the file
 	standIn    standInState
 	patch      patchState
@@ -101,7 +102,7 @@ func (f *file) isUnwritable() bool { return f.code == link.CodeUnwritable }
 // countsFailure reports whether a failure belongs in the totals. The obstacle of a trial was counted with its dead letter.
 func (f *file) countsFailure(code string) bool {
 	isRepeated := f.trial != nil && code == link.CodeUnwritable
-	return code != link.CodeBehind && !isRepeated
+	return code != link.CodeBehind && code != link.CodeAtLimit && !isRepeated
 }
 
 // mobility says how a file can reach another collector of its cluster.
@@ -128,6 +129,7 @@ func (f *file) forNextQueue() *file {
 	return &file{
 		attempts: f.attempts, blamed: f.blamed, mismatches: f.mismatches, code: f.code, reason: f.reason, damage: f.damage,
 		duplicate: f.duplicate || f.inDoubt(),
+		wasUnread: f.wasUnread,
 	}
 }
 

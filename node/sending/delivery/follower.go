@@ -229,7 +229,12 @@ func (f *Follower) findHeld(ctx context.Context) (first HeldFile) {
 
 // countOutcomes returns the number of files that were processed or discarded since the start, and of the latter alone.
 func (f *Follower) countOutcomes() (finished, discarded uint64) {
-	for _, q := range f.uploader.allQueues() {
+	u := f.uploader
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	finished = u.retirement.processed + u.retirement.discarded
+	discarded = u.retirement.discarded
+	for _, q := range u.queues {
 		q.mu.Lock()
 		finished += q.retention.processed + q.retention.discarded
 		discarded += q.retention.discarded
@@ -254,7 +259,8 @@ func countEnded(q *queue, covers func(*outbox.RetainedFile) bool, since time.Tim
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, h := range q.retention.holders {
-		if h.failed+h.behind == 0 || h.askedAt.Before(since) {
+		isOutdated := h.askedAt.Before(since) && !h.target.hasLeft()
+		if h.failed+h.behind == 0 || isOutdated {
 			continue
 		}
 		for _, f := range h.files {

@@ -95,6 +95,8 @@ type queryTarget struct {
 	node           string
 	listed, paused bool
 	isWorker       bool
+	isLimited      bool // it is a worker with max_unfinished
+	isDraining     bool
 	failsOver      bool // a worker's files go to the other workers when it is lost
 	returns        int  // see collector.returns
 }
@@ -107,7 +109,9 @@ func (q *queue) queryTarget() queryTarget {
 	c := &q.collector
 	return queryTarget{
 		link: c.link, node: c.node, listed: c.listed, paused: !q.pause.OK(), returns: c.returns, isWorker: q.worker.isWorker(),
-		failsOver: c.mode == fsm.ModeOne && c.failoverAfter != fsm.FailoverNever && !q.env.outbox.Ordered(),
+		failsOver:  c.mode == fsm.ModeOne && c.failoverAfter != fsm.FailoverNever && !q.env.outbox.Ordered(),
+		isLimited:  q.worker.isLimited(),
+		isDraining: c.draining,
 	}
 }
 
@@ -118,8 +122,15 @@ func (h *holder) setTarget(t queryTarget, now time.Time) {
 		h.queryAt, h.quickRetries = now, retriesAfterReturn
 		h.backoff.Reset()
 	}
+	if t.isLimited && t.isDraining && !h.target.isDraining {
+		h.queryAt = now
+	}
 	h.target = t
-	if !t.listed && len(h.files) > 0 {
+	switch {
+	case h.isDeparted(): // no query would end the report of a failure
+		h.failure = nil
+		h.failures = 0
+	case !t.listed && len(h.files) > 0:
 		h.distrust = causeUnlisted
 	}
 }

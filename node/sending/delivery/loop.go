@@ -23,6 +23,8 @@ func (q *queue) loop() {
 		select {
 		case <-q.env.ctx.Done():
 			return
+		case <-q.retired:
+			return
 		case <-q.wake:
 		case <-arrivals:
 		case <-timer.C:
@@ -48,6 +50,7 @@ func (q *queue) work() time.Duration {
 		q.checkHolders()
 		q.expire()
 		q.load()
+		takeBack(q)
 		q.startRecall()
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
@@ -213,6 +216,9 @@ func (q *queue) startRequests() {
 	if !q.stateLocked().allowsRequests() || q.env.closing.Load() || q.retention.holdsOrderLocked() {
 		return
 	}
+	if now.Before(q.worker.rejectedUntil()) {
+		return
+	}
 	period := q.env.period.Load()
 	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
 	q.schedule.SetUrgentOnly(period.closed || q.retention.recall != recallOff)
@@ -278,6 +284,8 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 	consider(recheckAt, ok)
 	consider(q.loadAt, q.loadAt.After(began))
 	consider(q.failoverDeadlineLocked(now))
+	rejectedUntil := q.worker.rejectedUntil()
+	consider(rejectedUntil, rejectedUntil.After(began))
 	queryAt, ok := q.retention.deadlineLocked()
 	consider(queryAt, ok && q.mayAskLocked(q.env.period.Load()))
 	consider(now.Add(expiryInterval(q.env.cfg.MaxAge)), q.env.cfg.MaxAge > 0 && q.loaded > 0)

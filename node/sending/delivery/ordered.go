@@ -85,7 +85,8 @@ func (t *triage) sortInOrder(r *request) {
 		switch e := link.ErrorOf(r.results[i].Err); {
 		case e.Outcome == link.Settled: // the collector has had the file, so it holds nothing back
 			t.failed(f, e, false)
-		case ended:
+		case ended, e.Code == link.CodeAtLimit:
+			ended = true
 			f.resume = f.resume || e.Outcome != link.Refused
 			if e.Outcome == link.Unknown {
 				f.enterDoubt(t.now)

@@ -83,11 +83,11 @@ func (p *pool) loop() {
 // error is a disk error.
 func (p *pool) distributeUrgent() error {
 	for p.files.HasUrgent() && p.env.acceptsWork() {
-		q := p.uploader.queueForUrgent(p.cluster)
+		q, n := p.uploader.queueForUrgent(p.cluster)
 		if q == nil {
 			return nil
 		}
-		items, err := p.files.DequeueUrgent(p.env.ctx, schedule.MaxBatchFiles)
+		items, err := p.files.DequeueUrgent(p.env.ctx, n)
 		if err != nil || len(items) == 0 {
 			p.files.Return(items...)
 			return err
@@ -175,12 +175,12 @@ func (p *pool) expire() error {
 	return nil
 }
 
-// queueForUrgent returns the queue for the next urgent files of a cluster's pool, or nil if they must wait.
-func (u *Uploader) queueForUrgent(cluster fsm.ClusterName) *queue {
+// queueForUrgent returns the queue for the next urgent files of a cluster's pool and its capacity, or nil if they must wait.
+func (u *Uploader) queueForUrgent(cluster fsm.ClusterName) (q *queue, capacity int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.router.pauseOf(cluster, "").OK() {
-		return nil
+		return nil, 0
 	}
 	return u.router.chooseForUrgent(u.router.listed[cluster])
 }

@@ -71,6 +71,7 @@ func (q *queue) runQuery(qu *query) {
 	q.env.events.outcomes(qu, changes)
 	q.removeFinished(finished)
 	rememberFailures(q, qu, changes)
+	q.uploader.losses.follow(q, qu, changes)
 	if len(finished) > 0 && h.isStandIn {
 		q.settleIfEmpty(h.to)
 	}
@@ -134,6 +135,8 @@ func (h *holder) nextPause() time.Duration {
 	pause := h.backOff()
 	isAwaited := h.env.followers.Load() > 0 && h.failure == nil
 	switch {
+	case h.target.isLimited && h.target.isDraining && h.failure == nil && len(h.files) > h.failed:
+		return min(pause, drainingPause)
 	case !isAwaited:
 		return pause
 	case h.target.link.Path().Near:
@@ -154,7 +157,7 @@ func (h *holder) backOff() time.Duration {
 		return h.backoff.Next(retry.Unavailable)
 	case near && h.target.isWorker && len(h.files) > h.failed:
 		return h.backoff.Next(retry.Await) / workerQueryFactor
-	case near:
+	case near, h.target.isLimited && e == nil && len(h.files) > h.failed:
 		return h.backoff.Next(retry.Await)
 	}
 	return h.backoff.Next(retry.AwaitMetered)

@@ -29,6 +29,7 @@ type queue struct {
 	id       fsm.CollectorID
 	name     string        // of the directory
 	wake     chan struct{} // capacity 1: the loop has something to do
+	retired  chan struct{} // closed when the uploader has forgotten the queue
 	trials   trials
 	worker   *worker
 
@@ -59,6 +60,7 @@ func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.Col
 		pause: pause, schedule: s, collector: collector{id: id, log: env.cfg.Logger, schedule: s, unlistedSince: time.Now()},
 		retention: retention{limit: MaxRetained, ordered: env.outbox.Ordered()},
 	}
+	q.retired = make(chan struct{})
 	q.trials.q = q
 	q.worker = &worker{env: env, queue: q}
 	return q

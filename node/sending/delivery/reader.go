@@ -57,9 +57,10 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 	tag := src.Tag()
 	f.hasReceipt = src.HasReceipt()
 	hasOwnReceipt := f.hasReceipt && !f.item.Shared() // the receipt of a shared file may belong to another queue
+	mayHaveRun := hasOwnReceipt && !f.wasUnread
 	o.Arrival = spool.Arrival{
 		Key: f.item.ID.String(), Name: f.item.Name, Size: src.Size(), MTime: f.item.MTime, Hops: spool.HopsOf(tag),
-		Position: src.Position(), PossibleDuplicate: f.duplicate || hasOwnReceipt || spool.PossibleDuplicate(tag),
+		Position: src.Position(), PossibleDuplicate: f.duplicate || mayHaveRun || spool.PossibleDuplicate(tag),
 		IDSeed: spool.OnwardSeed(tag),
 	}
 	if !schedule.IsLarge(src.Size()) {

@@ -43,6 +43,7 @@ func (q *queue) recordAndSort(r *request, t *triage) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.recordLocked(r, t.now, t.stopping)
+	t.hasPool = q.collector.mode == fsm.ModeOne
 	switch {
 	case r.InOrder:
 		q.order.sending = nil
@@ -91,6 +92,7 @@ func (q *queue) recordLocked(r *request, now time.Time, stopping bool) {
 	q.env.cfg.OpenFiles.release(r.Descriptors)
 	q.collector.recordResponse(r, now, stopping)
 	q.worker.observeReceipts(r, now)
+	q.worker.observeRejections(r, now)
 	for i, f := range r.Files {
 		if err := r.results[i].Err; err == nil && r.isMove {
 			q.totals.countMove(f)
@@ -117,6 +119,10 @@ func (q *queue) dispose(t *triage) {
 	q.release(len(t.dead), q.dir.deadLetter(q.env.ctx, t.dead))
 	q.renew(ctx, t.changed)
 	q.passOn(t.refused)
+	if len(t.unassigned) > 0 {
+		q.uploader.wakeBalancer(q.cluster) // the router follows limits only in a cluster with a balancer
+		q.move(t.unassigned, "", false)
+	}
 }
 
 // removeDelivered removes delivered files. A file that has changed since it was sent is sent again

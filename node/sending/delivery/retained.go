@@ -19,7 +19,7 @@ const MaxRetained = 100_000
 type retention struct {
 	limit   int       // MaxRetained, except in tests
 	ordered bool      // the outbox is ordered
-	holders []*holder // never removed; empty until the queue retains its first file
+	holders []*holder // only retirement removes them; empty until the queue retains its first file
 	recall  recallState
 
 	forgottenAt          time.Time // when receipts were last forgotten

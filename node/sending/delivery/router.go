@@ -111,7 +111,8 @@ func (r *router) choose(cl fsm.Cluster, queues []*queue, name string, old bool) 
 		return nil
 	}
 	if r.Urgent != nil && r.Urgent(name) {
-		return r.chooseForUrgent(queues)
+		q, _ := r.chooseForUrgent(queues)
+		return q
 	}
 	if p := r.pools[cl.Name]; p != nil && !p.files.Empty() {
 		return nil // do not overtake the files in the pool

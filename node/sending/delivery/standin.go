@@ -32,6 +32,7 @@ type standInState struct {
 func (q *queue) startStandIn() {
 	now := time.Now()
 	cl, others := q.substitutes(now)
+	others = q.uploader.withoutFull(q.cluster, others, now)
 	if len(others) == 0 {
 		return
 	}

@@ -27,6 +27,7 @@ func (u *Uploader) Totals() Totals {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	sum := Totals{DeadLetters: u.events.dead.Load(), Failures: map[string]uint64{}}
+	sum.merge(&u.retirement.totals)
 	for _, q := range u.queues {
 		q.addTotalsTo(&sum)
 	}

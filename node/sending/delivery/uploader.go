@@ -30,14 +30,17 @@ type Uploader struct {
 	openLink link.Opener
 	cancel   context.CancelFunc // ends ctx
 
+	losses losses
+
 	routesChanged atomic.Bool           // claims in format version 1 must be routed again
 	claimErr      atomic.Pointer[error] // why the last claim failed; nil if it succeeded
 
-	mu       sync.Mutex // guards the fields below
-	router   router
-	queues   map[string]*queue        // by name; never removed
-	attached int                      // number of outbox queues that have been attached
-	down     map[fsm.CollectorID]bool // collectors whose nodes gossip considers failed
+	mu         sync.Mutex // guards the fields below
+	router     router
+	retirement retirement
+	queues     map[string]*queue        // by name; only retirement removes them
+	attached   int                      // outbox.Outbox.QueuesOpened at the last attachAll
+	down       map[fsm.CollectorID]bool // collectors whose nodes gossip considers failed
 }
 
 // Open starts an uploader on an open outbox and resumes its queues. open supplies the link to each
@@ -115,6 +118,7 @@ func (u *Uploader) SetRoutes(r Routes) {
 		}
 		q.configure(len(u.router.listed[q.cluster]), u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
 	}
+	u.startRetiringLocked()
 	u.wakeQueuesLocked() // a queue also depends on the entries and pauses of its stand-ins
 	for _, p := range u.router.pools {
 		p.setPausedLocked(!r.pauseOf(p.cluster, "").OK())

@@ -47,6 +47,7 @@ type worker struct {
 	contact   contact
 	incoming  int // files of the move to this worker that is in flight
 	followUps followUps
+	refill    refill
 }
 
 // contact records when a worker was asked, and whether it has responded.
@@ -141,7 +142,10 @@ func (w *worker) observeReceipts(r *request, now time.Time) {
 			w.setOtherLocked()
 			return
 		}
-		w.observeLocked(*load, r.link.Path().Near, now)
+		isOvertaken := w.refill.isWatching && load.Finished < w.gauge.Load().Finished // by the response to a held poll
+		if !isOvertaken {
+			w.observeLocked(*load, r.link.Path().Near, now)
+		}
 		w.contact.lastReceipt = now
 		return
 	}
@@ -154,6 +158,7 @@ func (w *worker) observeLocked(load spool.Load, isNear bool, now time.Time) {
 	c.last = now
 	c.respondingSince = cmp.Or(c.respondingSince, now)
 	c.silentSince = time.Time{}
+	w.observeRoomLocked(load)
 	if isNews := w.gauge.Observe(load, now); isNews && isNear {
 		c.interval = retry.WorkerPolling(isNear).First
 	}
@@ -240,6 +245,7 @@ func (w *worker) expireLoad() {
 	defer w.mu.Unlock()
 	w.gauge.Expire()
 	w.turn = balance.Turn{}
+	w.refill.wasFull = false
 	if len(w.followUps) == 0 {
 		w.contact.silentSince = time.Time{}
 	}
@@ -283,7 +289,9 @@ type workerView struct {
 	isHealthy    bool // see workerFacts
 	mayTake      bool // a move to the worker may start
 	hasFollowUps bool
-	held         int // the unfinished files of this outbox at the worker; set by clusterView.views
+	isRejecting  bool // see refill.rejectedUntil
+	wasFull      bool // see refill.wasFull
+	held         int  // the unfinished files of this outbox at the worker; set by clusterView.views
 
 	lastReceipt, respondingSince, lastSilence time.Time
 }
@@ -299,6 +307,8 @@ func (w *worker) view(now time.Time) workerView {
 		isCurrent:       w.gauge.IsCurrent(),
 		isHealthy:       facts.isHealthy,
 		hasFollowUps:    len(w.followUps) > 0,
+		isRejecting:     now.Before(w.refill.rejectedUntil),
+		wasFull:         w.refill.wasFull,
 		lastReceipt:     c.lastReceipt,
 		respondingSince: c.respondingSince,
 		lastSilence:     c.lastSilence,
@@ -311,6 +321,9 @@ func (w *worker) view(now time.Time) workerView {
 		v.Horizon = nearHorizon
 	}
 	isLate := c.isPolling && now.Sub(c.last) > 2*v.Horizon
+	if v.IsLimited() { // held polls report its load at once
+		v.Horizon = nearHorizon
+	}
 	switch {
 	case w.kind == kindOther, facts.isPaused:
 		v.State = balance.Unsure
@@ -320,6 +333,6 @@ func (w *worker) view(now time.Time) workerView {
 		v.State = balance.Unsure
 	}
 	// A follow-up must not meet a file that has returned to the worker.
-	v.mayTake = facts.isHealthy && w.incoming == 0 && !v.hasFollowUps
+	v.mayTake = facts.isHealthy && w.incoming == 0 && !v.hasFollowUps && !v.isRejecting
 	return v
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 )
 
 // shareWait is how long files wait in the pool for the workers whose share they are. After that, a worker with a slow
@@ -16,10 +17,11 @@ const shareWait = time.Second
 // they must wait in the pool. since is when that wait began. See [queue.capacity] for bulk.
 func (r *router) chooseInModeOne(queues []*queue, files int, since time.Time, bulk bool) (q *queue, capacity int) {
 	now := time.Now()
-	candidates, workers := r.availableWorkers(queues, now)
+	candidates, views := r.availableWorkers(queues, now)
 	if len(candidates) == 0 {
 		return leastFull(r.preferOtherNodes(queues), bulk)
 	}
+	candidates, workers := withRoom(candidates, views)
 	for _, s := range balance.Shares(workers, files) {
 		q := candidates[s.Worker]
 		capacity, _ := q.capacity(now, bulk, false)
@@ -29,6 +31,9 @@ func (r *router) chooseInModeOne(queues []*queue, files int, since time.Time, bu
 		if bulk {
 			capacity = min(capacity, balance.Portion(workers, s.Worker, files))
 		}
+		if w := workers[s.Worker]; w.IsLimited() {
+			capacity = min(capacity, w.Room())
+		}
 		if capacity > 0 {
 			return q, capacity
 		}
@@ -36,18 +41,27 @@ func (r *router) chooseInModeOne(queues []*queue, files int, since time.Time, bu
 	return nil, 0
 }
 
-// chooseForUrgent returns the collector for urgent files in mode one, or nil if none is healthy.
-func (r *router) chooseForUrgent(queues []*queue) *queue {
-	candidates, workers := r.availableWorkers(queues, time.Now())
+// chooseForUrgent returns the collector for urgent files in mode one, and how many it may get at a time. It returns nil
+// if none is healthy and below its limit.
+func (r *router) chooseForUrgent(queues []*queue) (q *queue, capacity int) {
+	candidates, views := r.availableWorkers(queues, time.Now())
 	if len(candidates) == 0 {
-		return forUrgent(r.preferOtherNodes(queues))
+		return forUrgent(r.preferOtherNodes(queues)), schedule.MaxBatchFiles
 	}
-	return candidates[balance.Shares(workers, 1)[0].Worker]
+	candidates, workers := withRoom(candidates, views)
+	if len(candidates) == 0 {
+		return nil, 0
+	}
+	best := balance.Shares(workers, 1)[0].Worker
+	if workers[best].IsLimited() {
+		return candidates[best], min(workers[best].Room(), schedule.MaxBatchFiles)
+	}
+	return candidates[best], schedule.MaxBatchFiles
 }
 
 // availableWorkers returns the healthy collectors of a cluster, starting at a random one to break ties. It returns none
 // unless the cluster consists of workers, because the counts of other collectors are unknown.
-func (r *router) availableWorkers(queues []*queue, now time.Time) (candidates []*queue, workers []balance.Worker) {
+func (r *router) availableWorkers(queues []*queue, now time.Time) (candidates []*queue, views []workerView) {
 	if len(queues) == 0 || r.balancers[queues[0].cluster] == nil {
 		return nil, nil
 	}
@@ -62,7 +76,7 @@ func (r *router) availableWorkers(queues []*queue, now time.Time) (candidates []
 		}
 		v.IsLocal = r.RetainingHere[q.id]
 		candidates = append(candidates, q)
-		workers = append(workers, v.Worker)
+		views = append(views, v)
 	}
-	return candidates, workers
+	return candidates, views
 }

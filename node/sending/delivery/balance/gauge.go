@@ -12,11 +12,12 @@ const decay = 0.75
 
 // Gauge follows the loads of one worker. The zero value knows nothing.
 type Gauge struct {
-	load     spool.Load
-	at       time.Time // when load was observed; zero if it is outdated
-	stall    time.Duration
-	skipping time.Duration // how long the worker has begun no file, although it has had unread files and a free slot
-	untaken  int           // see TakeFinished
+	load        spool.Load
+	statedSlots int       // load.Slots may be a guess
+	at          time.Time // when load was observed; zero if it is outdated
+	stall       time.Duration
+	skipping    time.Duration // how long the worker has begun no file, although it has had unread files and a free slot
+	untaken     int           // see TakeFinished
 
 	mostRunning int  // stands in for the slots of an `each` of version 0.10.0
 	hasStalled  bool // see Worker.HasStalled
@@ -27,6 +28,7 @@ type Gauge struct {
 // Observe records a load, and reports whether it differs from the last one.
 func (g *Gauge) Observe(load spool.Load, now time.Time) (isNews bool) {
 	last := g.load
+	g.statedSlots = load.Slots
 	load.Slots = cmp.Or(load.Slots, g.guessSlots(load))
 	elapsed := max(0, now.Sub(g.at))
 	finished := 0
@@ -87,10 +89,17 @@ func (g *Gauge) TakeFinished() int {
 
 // Expire forgets the counts, because the sender stops following them. It keeps the pace, the slots and the consumer's state.
 func (g *Gauge) Expire() {
-	g.load = spool.Load{Slots: g.load.Slots, State: g.load.State}
+	g.load = spool.Load{Slots: g.load.Slots, State: g.load.State, Limit: g.load.Limit}
 	g.at = time.Time{}
 	g.stall = 0
 	g.skipping = 0
+}
+
+// Load returns the last load as the worker has stated it, without the counts that have expired.
+func (g *Gauge) Load() spool.Load {
+	load := g.load
+	load.Slots = g.statedSlots
+	return load
 }
 
 // IsCurrent reports whether the gauge has a load that has not expired.
@@ -104,6 +113,8 @@ func (g *Gauge) Worker(failoverAfter time.Duration) Worker {
 		Running:    g.load.Running,
 		Retrying:   g.load.Retrying,
 		Slots:      g.load.Slots,
+		Limit:      g.load.Limit,
+		Receiving:  g.load.Receiving,
 		Stall:      g.stall,
 		HasStalled: g.hasStalled,
 	}

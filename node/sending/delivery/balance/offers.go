@@ -68,6 +68,9 @@ func Offers(workers []Worker, taker int, failoverAfter time.Duration) (offers []
 		}
 		p := pair{workers: workers, taker: taker, d: d, t: workers[taker]}
 		files, reach := p.offer(failoverAfter)
+		if p.t.IsLimited() {
+			files = min(files, p.t.Room())
+		}
 		if files > 0 {
 			offers = append(offers, Offer{Donor: donor, Files: min(files, MaxMove), Reach: reach})
 		}
@@ -144,6 +147,9 @@ func (p pair) movesRetries() bool {
 
 // accepted returns the most files that the taker gets from a donor that has this many to give.
 func (p pair) accepted(files int) int {
+	if p.t.IsLimited() && (p.d.GivesUp() || p.d.State > OnTrial) { // new files would otherwise fill the room
+		return min(files, p.t.Room())
+	}
 	if p.d.GivesUp() {
 		return p.share(files)
 	}

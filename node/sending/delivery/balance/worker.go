@@ -21,18 +21,19 @@ const longWait = 30 * time.Second
 
 // Worker is what one sender knows of a worker. The counts include the files of other senders.
 type Worker struct {
-	State           State
-	Unread, Running int
-	Retrying        int           // files that await a retry, and can be withdrawn
-	Slots           int           // attempts that it runs at a time; 0 if that is unknown
-	Unsent          int           // files that this sender has assigned to the worker, and that are not in Unread yet
-	Pace            time.Duration // 0 until the worker has finished a file
-	Stall           time.Duration // how long it has had work without finishing a file
-	Horizon         time.Duration // must be positive
-	Delay           Delay
-	HasStalled      bool // it has finished no file since it gave up a stalled one, so it may be busy or dead
-	IsLocal         bool // it runs on the sender's node
-	IsDraining      bool // it takes no files, and gives what a Failing worker gives
+	State            State
+	Unread, Running  int
+	Retrying         int           // files that await a retry, and can be withdrawn
+	Slots            int           // attempts that it runs at a time; 0 if that is unknown
+	Unsent           int           // files that this sender has assigned to the worker, and that are not in Unread yet
+	Limit, Receiving int           // see spool.Load
+	Pace             time.Duration // 0 until the worker has finished a file
+	Stall            time.Duration // how long it has had work without finishing a file
+	Horizon          time.Duration // must be positive
+	Delay            Delay
+	HasStalled       bool // it has finished no file since it gave up a stalled one, so it may be busy or dead
+	IsLocal          bool // it runs on the sender's node
+	IsDraining       bool // it takes no files, and gives what a Failing worker gives
 }
 
 // Unfinished returns the number of files that the worker runs, has not begun or is about to get.

@@ -25,7 +25,7 @@ match and exclude take shell patterns and can be repeated, as in
 top, **/a/b at any depth, and match=logs/ selects a subtree.
 exclude_from=FILE reads a file for rsync's --exclude-from.
 ` + listOptions("--send", config.SendSchema()) + "\n" + listOptions("--copy", config.CopySchema()) + "\n" +
-		listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp
+		listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp + limitHelp
 }
 
 // listOptions lists the options of a flag on indented lines.
@@ -175,3 +175,8 @@ func noteSwitchesLeftOn(w io.Writer, options setup.LocalOptions, cfg config.Conf
 		fmt.Fprintf(w, "note: %s stays on, because no-%[1]s restores the default or the centre's value; %[1]s=false turns it off\n", name)
 	}
 }
+
+// limitHelp continues cli.InboxOptionsHelp with an option that the centre cannot choose.
+const limitHelp = `
+With max_unfinished=N, a worker holds at most N files, and the rest wait at the
+senders. max_unfinished=auto follows the slots and the pace of 'each'.`
