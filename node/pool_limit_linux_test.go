@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
@@ -187,5 +190,36 @@ func TestBacklogDoesNotStarveTheFilesOfALostWorker(t *testing.T) {
 		nodetest.Within(t, time.Minute, "the moved jobs", func() (bool, string) { return p.countRuns(jobRun.isFlagged) > 0, "" })
 		time.Sleep(20 * time.Second)
 		p.wantCalmSenders()
+	})
+}
+
+func TestLimitedWorkerRefillsThroughATunnel(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
+		p := &pool{world: newWorld(t, "m1"), runs: map[string][]jobRun{}}
+		p.Host("site").SetDelay(40 * time.Millisecond)
+		w := &poolWorker{resident: p.addSite("site"), pool: p, slots: 1}
+		if !config.SupportsProcessed(w.dir) {
+			t.Skip("the file system has no extended attributes")
+		}
+		w.stop()
+		w.editSettings("cluster: site, spool: in", "cluster: site, spool: in, worker: true, max_unfinished: auto")
+		w.start()
+		w.setJobTime(time.Second)
+		w.startEach()
+		t.Cleanup(func() { w.stopEach() })
+		p.must(p.members[0].adminClient().SetCluster(t.Context(), "site", httpapi.ClusterSpec{Mode: fsm.ModeOne}))
+		time.Sleep(time.Minute)
+		submit := func(jobs int) {
+			for range jobs {
+				p.members[0].send(w.resident, jobName(p.jobs))
+				p.jobs++
+			}
+		}
+		submit(20)
+		p.awaitFinished(20, 20*1150*time.Millisecond)
+
+		w.setJobTime(100 * time.Second) // longer than a poll is held
+		submit(3)
+		p.awaitFinished(23, 302*time.Second)
 	})
 }
