@@ -128,3 +128,17 @@ func TestJobThatKillsItsWorkersFails(t *testing.T) {
 		})
 	}
 }
+
+func TestKilledWorkerWithoutJobsIsNoProblemOfItsQueue(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
+		p := newLimitedPool(t, "auto", 1, time.Second, time.Second)
+		p.submit(4)
+		p.awaitFinished(4, time.Minute)
+		time.Sleep(time.Minute)
+		p.workers[0].kill()
+		p.submit(4)
+		p.awaitFinished(8, time.Minute)
+		time.Sleep(time.Minute)
+		p.wantCalmSenders()
+	})
+}
