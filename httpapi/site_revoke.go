@@ -32,6 +32,8 @@ type RevokedSite struct {
 	Retained int `json:"retained,omitempty"`
 	// Inboxes has the site's collectors. They stay in the table, so that files wait for a new device.
 	Inboxes []SiteInbox `json:"inboxes"`
+	// IsForWorkers is set if the name is that of an invitation for workers. Inboxes is then empty, because they vanish.
+	IsForWorkers bool `json:"for_workers,omitempty"`
 }
 
 // SiteInbox is a collector of a revoked site.

@@ -28,6 +28,14 @@ func (w Worker) Registration() (worst spool.Condition) {
 	return worst
 }
 
+// Rejection returns why the members reject the node's token, or "".
+func (w Worker) Rejection() string {
+	if c := w.n.network.Status(new(httpapi.Status)); c.Code == spool.CodeToken {
+		return c.Reason
+	}
+	return ""
+}
+
 // Outage returns the cause if no member has been usable for a while.
 func (w Worker) Outage() error { return w.n.network.Outage() }
 

@@ -175,6 +175,10 @@ func (h Holders) Describe(holder Holder) httpapi.RevokedSite {
 		}
 	}
 	slices.Sort(out.Tokens)
+	if holder.isForWorkers() {
+		out.IsForWorkers = true
+		return out
+	}
 	for _, s := range holder.Devices {
 		out.Backlog, out.Retained = out.Backlog+s.Backlog, out.Retained+s.Retained.Files
 		for _, id := range s.Collectors {
@@ -267,9 +271,9 @@ func (h Holder) currentToken() httpapi.Token {
 	return slices.MinFunc(h.Tokens, func(x, y httpapi.Token) int { return cmp.Compare(rank(x), rank(y)) })
 }
 
-// isForWorkers reports whether the holder's devices are workers.
+// isForWorkers reports whether the holder is an invitation for workers.
 func (h Holder) isForWorkers() bool {
-	return slices.ContainsFunc(h.Devices, func(s httpapi.Site) bool { return s.WorkerOf != "" })
+	return slices.Contains(h.currentToken().Scopes, fsm.ScopeWork)
 }
 
 // isGone reports whether a site was revoked and removed. Only its exact name still selects it.

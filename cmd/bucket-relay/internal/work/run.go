@@ -12,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
@@ -139,8 +138,8 @@ func (w *worker) watch(ctx context.Context) error {
 			return err
 		default:
 		}
-		if st := w.node.Status(); st.Code == spool.CodeToken {
-			return rejected(st.Why)
+		if cause := site.Rejection(); cause != "" {
+			return rejected(cause)
 		}
 		isConnected := site.Registration().OK() && site.Outage() == nil
 		if isConnected && !hasJoined && w.join(ctx) {
@@ -198,7 +197,8 @@ func (w *worker) setDraining(ctx context.Context, isDraining bool) error {
 // end leaves the table, closes the node and removes the directory, unless that could lose a file.
 func (w *worker) end() error {
 	site := w.node.Worker()
-	if site.CheckDisposable() == nil && w.node.Status().Code != spool.CodeToken {
+	isRejected := site.Rejection() != ""
+	if site.CheckDisposable() == nil && !isRejected {
 		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
 		if err := site.Leave(ctx); err != nil {
@@ -210,6 +210,10 @@ func (w *worker) end() error {
 	if err == nil {
 		return errors.Join(closeErr, w.dir.remove())
 	}
-	kept := fmt.Errorf("%w %s: %w; the next worker that starts here with this invitation takes it over", ErrKept, w.dir.path, err)
+	remedy := "the next worker that starts here with this invitation takes it over"
+	if isRejected {
+		remedy = "rescue the files that you need, and delete it"
+	}
+	kept := fmt.Errorf("%w %s: %w; %s", ErrKept, w.dir.path, err, remedy)
 	return errors.Join(kept, closeErr, w.dir.release())
 }

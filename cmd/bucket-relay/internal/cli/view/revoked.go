@@ -15,6 +15,10 @@ import (
 
 // PrintFateOfFiles says what happens to the files for and from a revoked device.
 func PrintFateOfFiles(c *cli.Call, w io.Writer, s httpapi.RevokedSite, waiting WaitingFiles) {
+	if s.IsForWorkers {
+		fmt.Fprintln(w, "  its workers end at once, and their unfinished jobs return to the pool")
+		return
+	}
 	for _, inbox := range s.Inboxes {
 		fate := "new files wait at their senders until a new device takes over"
 		if inbox.FailsOver {

@@ -95,7 +95,8 @@ func printRevokedSites(c *cli.Call, w io.Writer, result httpapi.RevokedSites, co
 	if len(result.Sites) == 1 {
 		name = result.Sites[0].Name
 	}
-	if !result.DryRun {
+	isForWorkers := len(result.Sites) == 1 && result.Sites[0].IsForWorkers
+	if !result.DryRun && !isForWorkers {
 		fmt.Fprintf(w, "to put a device in its place, run %s\n", c.Suggest("invite", name, "--replace"))
 	}
 }
