@@ -43,7 +43,6 @@ func (q *queue) recordAndSort(r *request, t *triage) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.recordLocked(r, t.now, t.stopping)
-	t.hasPool = q.collector.mode == fsm.ModeOne
 	switch {
 	case r.InOrder:
 		q.order.sending = nil
@@ -119,10 +118,6 @@ func (q *queue) dispose(t *triage) {
 	q.release(len(t.dead), q.dir.deadLetter(q.env.ctx, t.dead))
 	q.renew(ctx, t.changed)
 	q.passOn(t.refused)
-	if len(t.unassigned) > 0 {
-		q.uploader.wakeBalancer(q.cluster) // the router follows limits only in a cluster with a balancer
-		q.move(t.unassigned, "", false)
-	}
 }
 
 // removeDelivered removes delivered files. A file that has changed since it was sent is sent again

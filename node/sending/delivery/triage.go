@@ -30,14 +30,12 @@ type triage struct {
 	took     time.Duration // of the request
 	stopping bool          // failures count against no file, for example because the uploader has canceled its requests
 	ordered  bool
-	hasPool  bool // the cluster has the mode one
 
-	delivered  []*file // the collector has the file
-	vanished   []*file // the file is no longer on disk
-	dead       []*file // the collector will never accept the file
-	changed    []*file // the file has changed since it was claimed
-	refused    []*file // another collector should be tried at once
-	unassigned []*file // the file returns to the pool
+	delivered []*file // the collector has the file
+	vanished  []*file // the file is no longer on disk
+	dead      []*file // the collector will never accept the file
+	changed   []*file // the file has changed since it was claimed
+	refused   []*file // another collector should be tried at once
 }
 
 // sort handles the results of a request to the queue's own collector.
@@ -55,10 +53,8 @@ func (t *triage) sortStandIn(r *request) {
 func (t *triage) each(r *request, failed func(*file, *link.Error) (requeue bool)) {
 	var requeued []*file
 	for i, f := range r.Files {
-		if isAtLimit(r.results[i].Err) {
-			if requeue := t.atLimit(f, r); requeue {
-				requeued = append(requeued, f)
-			}
+		if isAtLimit(r.results[i].Err) { // no failure and no attempt; see unassign
+			requeued = append(requeued, f)
 			continue
 		}
 		f.attempts++

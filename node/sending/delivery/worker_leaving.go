@@ -28,7 +28,7 @@ func (h *holder) isDeparted() bool {
 
 func isUnfinished(f *retainedFile) bool { return f.state().State != spool.ProcessingFailed }
 
-// takeBack moves the files of a queue that wait for departed workers to the pool. The caller must hold workMu.
+// takeBack moves the files of a queue that wait for departed or full workers to the pool. The caller must hold workMu.
 func takeBack(q *queue) {
 	q.mu.Lock()
 	mayMove := q.pause.OK() && !time.Now().Before(q.failover.reassignAt) && !q.env.closing.Load()
@@ -43,6 +43,7 @@ func takeBack(q *queue) {
 	if q.queryTarget().hasLeft() {
 		takeBackUnsent(q)
 	}
+	unassign(q)
 }
 
 func takeBackRetained(q *queue) {

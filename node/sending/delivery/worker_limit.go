@@ -175,12 +175,21 @@ func (u *Uploader) withoutFull(cluster fsm.ClusterName, ids []fsm.CollectorID, n
 	})
 }
 
-// atLimit handles a file that a full worker has rejected. That is no failure, so the file's state stays as it was. The
-// file returns to the pool unless it depends on this worker.
-func (t *triage) atLimit(f *file, r *request) (requeue bool) {
-	if !t.hasPool || r.toStandIn || f.mobility() != byMove || f.resume {
-		return true
+// unassign returns the files that wait for a full worker to the pool, unless they depend on that worker. The caller must
+// hold workMu.
+func unassign(q *queue) {
+	if !time.Now().Before(q.worker.rejectedUntil()) {
+		return
 	}
-	t.unassigned = append(t.unassigned, f)
-	return false
+	q.mu.Lock()
+	hasPool := q.collector.mode == fsm.ModeOne
+	files := q.schedule.Remove(func(f *file, isDelayed bool) bool {
+		isFree := f.mobility() == byMove && !f.resume
+		return hasPool && isFree && !isDelayed
+	})
+	q.mu.Unlock()
+	if len(files) > 0 {
+		q.uploader.wakeBalancer(q.cluster) // the router follows limits only in a cluster with a balancer
+		q.move(files, "", false)
+	}
 }
