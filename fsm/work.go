@@ -29,13 +29,10 @@ func (g Grant) NameOf(node string) string {
 	return g.Site
 }
 
-// WorkInvitation returns the name of an invitation whose workers take jobs from a cluster, or "". It ignores revoked
-// invitations. A site's table has none.
-func (t Table) WorkInvitation(cluster ClusterName) string {
-	for _, g := range t.Grants {
-		if g.IsForWorkers() && g.Allows("collect:"+string(cluster)) && !t.IsRevoked(g.Token) {
-			return g.Site
-		}
-	}
-	return ""
+// InvitesWorkers reports whether an invitation that is not revoked lets workers take the jobs of a cluster. A site's
+// table has no invitations.
+func (t Table) InvitesWorkers(cluster ClusterName) bool {
+	return slices.ContainsFunc(t.Grants, func(g Grant) bool {
+		return g.IsForWorkers() && g.Allows("collect:"+string(cluster)) && !t.IsRevoked(g.Token)
+	})
 }

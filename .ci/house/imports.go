@@ -48,7 +48,9 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/internal/setup/instance": {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/setup/launch":   {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/setup/rotation": {"cmd", "node", "httpapi", "=spool"},
-	"cmd/bucket-relay/internal/work":           {"cmd/bucket-relay/internal/setup", "node", "httpapi", "=spool", "spool/sidecar/each", "fsm"},
+	"cmd/bucket-relay/internal/work": {
+		"cmd/bucket-relay/internal/setup", "cmd/bucket-relay/internal/setup/launch", "node", "httpapi", "=spool", "spool/sidecar/each", "fsm",
+	},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
 	"node/nodetest":           {},

@@ -37,6 +37,7 @@ var (
 const (
 	ScopeRead    = "read"
 	ScopeAdmin   = "admin"
+	ScopeWork    = fsm.ScopeWork
 	ScopeSend    = "send:"
 	ScopeCollect = "collect:"
 )

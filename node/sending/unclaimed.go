@@ -45,22 +45,14 @@ func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all [
 		if remedy := s.remedy(why, count.Sample); remedy != nil {
 			c.SetRemedy("%s", remedy)
 		}
-		if invitation := s.awaitedWorkers(why); invitation != "" {
-			c = spool.NoWorker(spool.CodeUnclaimed, why.Cluster, invitation)
+		if why.Kind == intake.NoCollector && s.table.InvitesWorkers(fsm.ClusterName(why.Cluster)) {
+			c = spool.NoWorker(spool.CodeUnclaimed, why.Cluster)
 			c.Since = count.Oldest
 		}
 		all = append(all, Unclaimed{Condition: c, Files: count.N, Sample: count.Sample, why: why})
 	}
 	slices.SortFunc(all, func(a, b Unclaimed) int { return cmp.Compare(a.why.Text, b.why.Text) })
 	return all
-}
-
-// awaitedWorkers returns the name of the invitation for whose workers the files wait, or "".
-func (s unclaimedSteps) awaitedWorkers(why intake.Reason) string {
-	if why.Kind != intake.NoCollector || why.Cluster == "" {
-		return ""
-	}
-	return s.table.WorkInvitation(fsm.ClusterName(why.Cluster))
 }
 
 // remedy returns the remedy of a reason with its command, or nil if it has none. sample names one of the files.

@@ -97,8 +97,8 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 			return isWorker[c.ID] && isGoing // workers may vanish
 		})
 		c := availability(name, cluster, failing, absences.AbsenceRemedy)
-		if invitation := table.WorkInvitation(fsm.ClusterName(name)); invitation != "" && len(cluster.Collectors) == 0 {
-			c = spool.NoWorker(spool.CodeUnavailable, name, invitation)
+		if len(cluster.Collectors) == 0 && table.InvitesWorkers(fsm.ClusterName(name)) {
+			c = spool.NoWorker(spool.CodeUnavailable, name)
 		}
 		if !c.OK() {
 			all = append(all, health.Subject{Kind: health.KindCluster, Name: name}.Issue("availability", c))

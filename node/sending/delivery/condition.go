@@ -255,8 +255,8 @@ func (p *pool) conditionLocked(r *router, depth outbox.Depth) spool.Condition {
 		return healthy
 	case !r.pauseOf(p.cluster, "").OK():
 		return r.pauseOf(p.cluster, "")
-	case len(r.listed[p.cluster]) == 0 && r.Table.WorkInvitation(p.cluster) != "":
-		return spool.NoWorker(spool.CodeRetrying, string(p.cluster), r.Table.WorkInvitation(p.cluster))
+	case len(r.listed[p.cluster]) == 0 && r.Table.InvitesWorkers(p.cluster):
+		return spool.NoWorker(spool.CodeRetrying, string(p.cluster))
 	case len(r.listed[p.cluster]) == 0:
 		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no inboxes", p.cluster),
 			message.Format("add an inbox to that cluster, or move the files to another cluster with %s",

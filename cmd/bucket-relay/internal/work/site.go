@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/preflight"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 )
 
 // siteFile is the configuration of a worker's node. JSON is valid YAML.
@@ -129,7 +129,7 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 	}
 	text, _ := json.MarshalIndent(file, "", "  ") // strings always encode
 	path := filepath.Join(d.path, "config.yaml")
-	if err := errors.Join(os.WriteFile(file.Network.TokenFile, []byte(inv.Token+"\n"), 0o600), os.WriteFile(path, text, 0o600)); err != nil {
+	if err := errors.Join(datadir.WriteFile(file.Network.TokenFile, []byte(inv.Token+"\n")), datadir.WriteFile(path, text)); err != nil {
 		return none, err
 	}
 	site, err := config.Load(path, func(string) string { return "" }, config.Overrides{})

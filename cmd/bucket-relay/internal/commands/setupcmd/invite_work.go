@@ -11,9 +11,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // inviteWorkers creates an invitation for the command work, and the pool if it is missing.
@@ -34,7 +34,7 @@ func (o *inviteFlags) inviteWorkers(ctx context.Context, c *cli.Call, valid time
 	}
 	chooseSiteServers(c, &inv, members)
 	token, err := c.Node.NewToken(ctx, httpapi.TokenRequest{
-		Scopes:         append(setup.ClusterScopes(inv.Send, inv.Collect), fsm.ScopeWork),
+		Scopes:         append(setup.ClusterScopes(inv.Send, inv.Collect), keyring.ScopeWork),
 		Valid:          valid.String(),
 		Site:           inv.Name,
 		Options:        inv.Options,
@@ -65,10 +65,11 @@ func (o *inviteFlags) workInvitation(name string) (inv setup.Invitation, err err
 		Name:           name,
 		Collect:        []string{o.work},
 		Send:           o.spools.send,
-		Options:        fsm.InboxOptions{o.work: {config.OptionWorker}},
+		Options:        map[string][]string{o.work: {config.OptionWorker}},
 		Subdirectories: true,
 	}
-	if inv.Servers, err = serverURLs(o.servers); err != nil {
+	inv.Servers, err = serverURLs(o.servers)
+	if err != nil {
 		return inv, err
 	}
 	return inv, inv.CheckNames()
@@ -82,7 +83,7 @@ func checkNoSite(ctx context.Context, c *cli.Call, name string) error {
 	}
 	for _, t := range all.Tokens {
 		isValid := !t.Revoked && time.Now().Before(t.Expires)
-		if isValid && strings.EqualFold(t.Site, name) && !slices.Contains(t.Scopes, fsm.ScopeWork) {
+		if isValid && strings.EqualFold(t.Site, name) && !slices.Contains(t.Scopes, keyring.ScopeWork) {
 			return fmt.Errorf("a site is already named %s; choose another name for the workers", t.Site)
 		}
 	}
@@ -91,7 +92,7 @@ func checkNoSite(ctx context.Context, c *cli.Call, name string) error {
 
 // explainOlderMember names the member if it has rejected the scope work as unknown.
 func explainOlderMember(ctx context.Context, c *cli.Call, err error) error {
-	if !errors.Is(err, httpapi.ErrInvalid) || !strings.Contains(err.Error(), `scope "`+fsm.ScopeWork+`"`) {
+	if !errors.Is(err, httpapi.ErrInvalid) || !strings.Contains(err.Error(), `scope "`+keyring.ScopeWork+`"`) {
 		return err
 	}
 	status, statusErr := c.Node.Status(ctx)
@@ -106,7 +107,7 @@ func createPool(ctx context.Context, c *cli.Call, name string) error {
 	if _, exists := table.Clusters[name]; err != nil || exists {
 		return err
 	}
-	if err := c.Node.SetCluster(ctx, name, httpapi.ClusterSpec{Mode: fsm.ModeOne}); err != nil {
+	if err := c.Node.SetCluster(ctx, name, httpapi.ClusterSpec{Mode: "one"}); err != nil {
 		return fmt.Errorf("create the pool %s: %w", name, err)
 	}
 	fmt.Fprintf(c.Details(), "note: created the cluster %s in mode one\n", name)
