@@ -97,6 +97,15 @@ func (c *Client) DrainIn(ctx context.Context, cluster, collector string, drain b
 	return c.change(ctx, http.MethodPost, path, nil)
 }
 
+// DrainSite starts or ends the drain of the calling site's collectors. node is its id.
+func (c *Client) DrainSite(ctx context.Context, node string, drain bool) error {
+	path := "/v1/sites/" + url.PathEscape(node) + "/drain"
+	if !drain {
+		path += "?undo"
+	}
+	return c.change(ctx, http.MethodPost, path, nil)
+}
+
 func collectorPath(cluster, id string) string {
 	return "/v1/clusters/" + url.PathEscape(cluster) + "/collectors/" + url.PathEscape(id)
 }

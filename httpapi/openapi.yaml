@@ -795,6 +795,18 @@ paths:
           description: The old device and the new token
           content: { application/json: { schema: { $ref: '#/components/schemas/ReplacedSite' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/sites/{site}/drain:
+    post:
+      operationId: drainSite
+      tags: [internal]
+      x-right: follow
+      summary: Drain the collectors of the calling client node. The caller must present the certificate of that node
+      parameters:
+        - { name: site, in: path, required: true, schema: { type: string }, description: Node id of the site }
+        - { name: undo, in: query, schema: { type: boolean }, description: End the drain }
+      responses:
+        '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/sites/{site}/leave:
     post:
       operationId: leaveSites
@@ -2615,6 +2627,7 @@ components:
         backlog: { type: integer, description: 'Counts the files in the site''s outboxes at its last report. They stay on its device.' }
         retained: { type: integer, description: 'Counts the files that the site had delivered, and that were not processed at its last report.' }
         inboxes: { type: array, items: { $ref: '#/components/schemas/SiteInbox' }, description: 'Has the site''s collectors. They stay in the table, so that files wait for a new device.' }
+        for_workers: { type: boolean, description: 'Set if the name is that of an invitation for workers. Inboxes is then empty, because they vanish.' }
     RevokedSites:
       description: 'The response to POST /v1/sites/revoke.'
       type: object
@@ -2657,6 +2670,7 @@ components:
         verified: { type: boolean, description: 'Set if the name comes from the site''s token instead of its configuration.' }
         version: { type: string, description: 'empty if the site has sent no report' }
         windows: { type: boolean, description: 'the site has reported that it runs `windows`' }
+        worker_of: { type: string, description: 'The name of the invitation if the site is a worker of the command work. Such a site may vanish.' }
         first_seen: { type: string, format: date-time, description: 'the first contact of this machine; omitted if it is unknown' }
         last_contact: { type: string, format: date-time }
         silent: { type: boolean, description: 'the site has missed three heartbeats' }
@@ -2807,6 +2821,7 @@ components:
         restored: { type: string, format: date-time, description: 'As in `Site`. Of two records with the same contact, the one without it wins.' }
         token: { type: string, description: 'id of the token' }
         token_name: { type: string, description: 'the name that the token was issued for' }
+        worker_of: { type: string, description: 'as in `Site`; a removed worker keeps it' }
         token_expires: { type: string, format: date-time }
         token_revision: { type: integer, format: int64, description: 'of the rights in the token' }
         token_key: { type: string, description: 'id of the network key that signed the token' }

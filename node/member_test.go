@@ -32,7 +32,7 @@ func TestOtherNodesRejectTheRoutesOfAMember(t *testing.T) {
 				"GET /v1/members", "DELETE /v1/members/n", "GET /v1/health", "POST /v1/leader/transfer", "POST /v1/internal/bootstrap-check {}",
 				"GET /v1/snapshot", "PUT /v1/snapshot x", "PUT /v1/clusters/c {}", "DELETE /v1/clusters/c", "GET /v1/clusters/c/inheritance",
 				"DELETE /v1/clusters/c/collectors/i", "POST /v1/clusters/c/collectors/i/drain",
-				"GET /v1/sites", "DELETE /v1/sites/s", "POST /v1/sites/s/leave", "POST /v1/sites/s/replace {}", "POST /v1/sites/rights {}",
+				"GET /v1/sites", "DELETE /v1/sites/s", "POST /v1/sites/s/leave", "POST /v1/sites/s/drain", "POST /v1/sites/s/replace {}", "POST /v1/sites/rights {}",
 				"POST /v1/sites/revoke {}", "POST /v1/sites/adopt {}", "POST /v1/internal/sites {}", "POST /v1/internal/grants {}",
 				"GET /v1/sites/s/first", "GET /v1/tokens", "DELETE /v1/tokens/t",
 			},

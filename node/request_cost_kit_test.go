@@ -50,6 +50,7 @@ func worstAdminRequests(site string) map[string][]costlyRequest {
 			costlyRequest{name: "an invalid number", body: `{"port":` + fill("9", adminBytes) + `}`},
 		),
 		"DELETE /v1/clusters/{name}/collectors/{id}": nil,
+		"POST /v1/sites/{site}/drain":                nil,
 		"POST /v1/sites/{site}/leave":                nil,
 		"GET /v1/sites/{site}/first":                 nil,
 		"POST /v1/login-links":                       nil,

@@ -47,13 +47,9 @@ func (w Worker) SetDraining(ctx context.Context, isDraining bool) error {
 	if isDraining {
 		w.n.state.SetPhase(status.Stopping)
 	}
-	var errs []error
-	for _, r := range w.n.network.Registrations() {
-		errs = append(errs, w.n.network.AtServer(ctx, func(ctx context.Context, server *httpapi.Client) error {
-			return server.DrainIn(ctx, string(r.Cluster), string(r.ID), isDraining)
-		}))
-	}
-	return errors.Join(errs...)
+	return w.n.network.AtServer(ctx, func(ctx context.Context, server *httpapi.Client) error {
+		return server.DrainSite(ctx, w.n.id.Get().NodeID, isDraining)
+	})
 }
 
 const (

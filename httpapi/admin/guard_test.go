@@ -92,6 +92,7 @@ func TestThreatEachRouteChecksItsRight(t *testing.T) {
 		"POST /v1/certificate": httpapi.RightFollow, "POST /v1/watch": httpapi.RightFollow, "POST /v1/sites/{site}/leave": httpapi.RightFollow, "POST /v1/internal/sites": httpapi.RightMember, "POST /v1/internal/grants": httpapi.RightMember,
 		"PUT /v1/clusters/{name}/collectors/{id}": httpapi.RightCollect, "DELETE /v1/clusters/{name}/collectors/{id}": httpapi.RightCollect,
 		"GET /v1/clusters/{name}/inheritance": httpapi.RightCollect,
+		"POST /v1/sites/{site}/drain":         httpapi.RightFollow,
 		"GET /v1/sites/{site}/first":          httpapi.RightFollow,
 		"GET /register":                       httpapi.RightLegacy, "GET /remove": httpapi.RightLegacy, "POST /v1/internal/bootstrap-check": httpapi.RightMember,
 		"POST /v1/internal/generation": httpapi.RightMember,

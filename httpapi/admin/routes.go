@@ -74,7 +74,7 @@ var api = []Route{
 	{"GET /v1/clusters/{name}/collectors/{id}", httpapi.RightRead, 0},
 	{"PUT /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
 	{"DELETE /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
-	{"POST /v1/clusters/{name}/collectors/{id}/drain?undo", httpapi.RightCollect, consensus | forPage},
+	{"POST /v1/clusters/{name}/collectors/{id}/drain?undo", httpapi.RightOperate, consensus | forPage},
 	{"GET /v1/clusters/{name}/inheritance", httpapi.RightCollect, consensus},
 
 	{"POST /v1/certificate", httpapi.RightFollow, 0},
@@ -106,6 +106,7 @@ var api = []Route{
 	{"POST /v1/sites/revoke", httpapi.RightOperate, consensus | forPage},
 	{"POST /v1/sites/adopt", httpapi.RightOperate, consensus},
 	{"POST /v1/sites/{site}/replace", httpapi.RightOperate, consensus},
+	{"POST /v1/sites/{site}/drain?undo", httpapi.RightFollow, consensus},
 	{"POST /v1/sites/{site}/leave", httpapi.RightFollow, consensus},
 	{"GET /v1/sites/{site}/first", httpapi.RightFollow, consensus},
 	{"POST /v1/internal/sites", httpapi.RightMember, consensus},

@@ -41,6 +41,7 @@ func (n *Network) Handlers() admin.Handlers {
 		"PUT /v1/clusters/{name}/collectors/{id}":        n.servePutCollector,
 		"DELETE /v1/clusters/{name}/collectors/{id}":     admin.On(n.Member, (*Member).serveDeleteCollector),
 		"POST /v1/clusters/{name}/collectors/{id}/drain": admin.OnParsed(n.Member, admin.Flag("undo"), (*Member).serveDrain),
+		"POST /v1/sites/{site}/drain":                    admin.OnParsed(n.Member, admin.Flag("undo"), (*Member).serveDrainSite),
 
 		"GET /v1/snapshot": admin.OnParsed(n.Member, checkSave, serveSave),
 		"PUT /v1/snapshot": admin.OnParsed(n.Member, parseLoad, serveLoad),
@@ -244,22 +245,52 @@ func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) e
 	return m.tables.respondChanged(w, r, "collector removed", r.PathValue("id"))
 }
 
-// serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain. A site may drain its own.
+// serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain.
 func (m *Member) serveDrain(w http.ResponseWriter, r *admin.Request, undo bool) error {
 	cluster, id := r.PathValue("name"), r.PathValue("id")
-	if err := m.checkCurrentOwner(r, cluster, id); err != nil {
+	if err := m.setDraining(r.Context(), cluster, id, !undo); err != nil {
 		return err
 	}
-	state, action := fsm.StateDraining, "collector draining"
+	return m.tables.respondChanged(w, r, drainAction(undo), id)
+}
+
+// serveDrainSite lets a site that is about to stop drain its own collectors.
+func (m *Member) serveDrainSite(w http.ResponseWriter, r *admin.Request, undo bool) error {
+	node := r.PathValue("site")
+	if r.Authorize(httpapi.RightNode, node) != nil {
+		return httpapi.Problemf(httpapi.ErrForbidden, "only node %.100q may drain itself; an operator drains its inboxes", node)
+	}
+	if err := m.Confirm(r.Context()); err != nil {
+		return err
+	}
+	table, _ := m.tables.get()
+	for _, name := range table.Names() {
+		for _, c := range table.Clusters[name].Collectors {
+			if c.Node != node || !c.External {
+				continue
+			}
+			if err := m.setDraining(r.Context(), string(name), string(c.ID), !undo); err != nil {
+				return err
+			}
+		}
+	}
+	return m.tables.respondChanged(w, r, drainAction(undo), node)
+}
+
+func (m *Member) setDraining(ctx context.Context, cluster, id string, isDraining bool) error {
+	body := fsm.CollectorState{Cluster: fsm.ClusterName(cluster), ID: fsm.CollectorID(id), State: fsm.StateActive}
+	if isDraining {
+		body.State = fsm.StateDraining
+	}
+	_, err := m.Write(ctx, body, func(ctx context.Context, c *httpapi.Client) error { return c.DrainIn(ctx, cluster, id, isDraining) })
+	return err
+}
+
+func drainAction(undo bool) string {
 	if undo {
-		state, action = fsm.StateActive, "collector no longer draining"
+		return "collector no longer draining"
 	}
-	_, err := m.Write(r.Context(), fsm.CollectorState{Cluster: fsm.ClusterName(cluster), ID: fsm.CollectorID(id), State: state},
-		func(ctx context.Context, c *httpapi.Client) error { return c.DrainIn(ctx, cluster, id, !undo) })
-	if err != nil {
-		return err
-	}
-	return m.tables.respondChanged(w, r, action, id)
+	return "collector draining"
 }
 
 // catchUpLimit is how long the response to a change waits for this node's table.

@@ -138,7 +138,7 @@ func TestThreatClientNodeChangesOnlyWhatIsItsOwn(t *testing.T) {
 		for _, call := range []string{
 			put("a/collectors/new", "them", 5, true), put("a/collectors/new", "", 5, true), put("a/collectors/new", "me", 5, false),
 			"DELETE /v1/clusters/a/collectors/theirs", "DELETE /v1/clusters/a/collectors/members",
-			"POST /v1/sites/them/leave", "DELETE /v1/sites/them", "POST /v1/internal/sites",
+			"POST /v1/sites/them/leave", "POST /v1/sites/them/drain", "DELETE /v1/sites/them", "POST /v1/internal/sites",
 		} {
 			wantStatus(t, h, call, 403)
 		}

@@ -87,7 +87,6 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 			}
 		}
 	}
-	table, _ := r.cfg.Network.Table()
 	clusters, absences := r.cfg.Network.Clusters().Clusters, r.cfg.Network.Loopback()
 	for _, name := range slices.Sorted(maps.Keys(clusters)) {
 		cluster := clusters[name]
@@ -97,7 +96,7 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 			return isWorker[c.ID] && isGoing // workers may vanish
 		})
 		c := availability(name, cluster, failing, absences.AbsenceRemedy)
-		if len(cluster.Collectors) == 0 && table.InvitesWorkers(fsm.ClusterName(name)) {
+		if len(cluster.Collectors) == 0 && r.invitesWorkers(name) {
 			c = spool.NoWorker(spool.CodeUnavailable, name)
 		}
 		if !c.OK() {
@@ -105,6 +104,11 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 		}
 	}
 	return all
+}
+
+func (r *Reporter) invitesWorkers(cluster string) bool {
+	table, _ := r.cfg.Network.Table()
+	return table.InvitesWorkers(fsm.ClusterName(cluster))
 }
 
 // collectorFailure describes a collector that accepts no files, even if its node is alive.
