@@ -16,7 +16,7 @@ const maxOpenOutcomes = 1 << 12
 // if the worker leaves the table. The zero value is ready to use. Safe for concurrent use.
 type openOutcomes struct {
 	mu   sync.Mutex
-	keys map[string]bool
+	keys map[string]string // the idempotency keys, by their bare form
 }
 
 func (o *openOutcomes) published(p inbox.Publication) {
@@ -27,10 +27,10 @@ func (o *openOutcomes) published(p inbox.Publication) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.keys == nil {
-		o.keys = map[string]bool{}
+		o.keys = map[string]string{}
 	}
 	if len(o.keys) < maxOpenOutcomes {
-		o.keys[key] = true
+		o.keys[key] = p.ID
 	}
 }
 
@@ -48,7 +48,7 @@ func (o *openOutcomes) answered(keys []string, states []spool.Processing) {
 func (o *openOutcomes) all() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return slices.Collect(maps.Keys(o.keys))
+	return slices.Collect(maps.Values(o.keys))
 }
 
 // Jobs counts the files of a node's workers that keep it from leaving without a repeat.
@@ -81,7 +81,7 @@ func (r *role) countJobs(nodeID string) (jobs Jobs, _ error) {
 		return jobs, err
 	}
 	jobs.Unfinished = left.unread + left.taken
-	states, err := r.inbox.Load().Act(spool.WorkerInspect, r.outcomes.all(), false)
+	states, err := r.inbox.Load().StatesWithOutputs(r.outcomes.all())
 	for _, p := range states {
 		switch {
 		case p.State == spool.ProcessingOutputPending:

@@ -46,10 +46,11 @@ func (b Backlog) isWaiting() bool { return b.Partial || b.Unsent > 0 }
 
 // Flusher empties the outboxes of a stopping node, and counts the files that stay. Safe for concurrent use.
 type Flusher struct {
-	dirs    *outboxDirs
-	log     *slog.Logger
-	quiet   atomic.Pointer[time.Duration] // how long Flush waits for a further file; nil before Flush
-	flushed atomic.Bool                   // Flush has left nothing to send
+	dirs         *outboxDirs
+	log          *slog.Logger
+	quiet        atomic.Pointer[time.Duration] // how long Flush waits for a further file; nil before Flush
+	hasNoWriters atomic.Bool                   // FlushFinished was called
+	flushed      atomic.Bool                   // Flush has left nothing to send
 }
 
 // WarnIfFlushIsShort logs each outbox in which a closed file can wait for longer than a flush of the given length.
@@ -72,6 +73,7 @@ func (f *Flusher) Flush(ctx context.Context, deadline time.Time) {
 
 // FlushFinished is like Flush for outboxes whose writers have ended. It does not wait for a further file.
 func (f *Flusher) FlushFinished(ctx context.Context, deadline time.Time) {
+	f.hasNoWriters.Store(true)
 	f.flush(ctx, deadline, flushPoll)
 }
 
@@ -278,6 +280,9 @@ func (f *Flusher) logBacklogs() {
 			log.Info("delivered files stay in the outbox until they are processed", "files", b.Retained)
 		}
 		for _, l := range b.LeftOut {
+			if f.hasNoWriters.Load() && l.Reason == intake.EmptyDir.Text { // it remains from delivered files
+				continue
+			}
 			log.Warn("the flush has left out entries", "entries", l.Entries, "example", l.Sample, "reason", l.Reason,
 				"remedy", "if you need them, save them before the directory is removed")
 		}

@@ -68,10 +68,23 @@ func (in *Inbox) Act(action spool.WorkerAction, keys []string, readsInPlace bool
 	return states, err
 }
 
+// StatesWithOutputs is like [Inbox.Act] without an action, and also reports [spool.ProcessingOutputPending].
+func (in *Inbox) StatesWithOutputs(keys []string) ([]spool.Processing, error) {
+	if err := in.enterAvailable(); err != nil {
+		return nil, err
+	}
+	defer in.index.leave()
+	states, err := in.exactStates(keys)
+	if err == nil && in.cfg.HasOutput != nil {
+		in.markOutputs(keys, states)
+	}
+	return states, err
+}
+
 // markOutputs distinguishes the pending files that have succeeded, so that their sender does not repeat them elsewhere.
 func (in *Inbox) markOutputs(keys []string, states []spool.Processing) {
 	for i, key := range keys {
-		k, _ := parseKey(key) // Act has checked it
+		k, _ := parseKey(key) // exactStates has checked it
 		if states[i].State == spool.ProcessingPending && in.cfg.HasOutput(in.dirs.root, k.trackingID()) {
 			states[i].State = spool.ProcessingOutputPending
 		}
