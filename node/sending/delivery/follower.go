@@ -117,6 +117,8 @@ func (f *Follower) HasEnded(b *outbox.Barrier) (hasEnded, hasFailures bool) {
 func (f *Follower) State() Following {
 	finished, discarded := f.countOutcomes()
 	hasRetained := finished > f.finished || f.uploader.outbox.Stats().Retained > 0
+	routes := f.uploader.routes()
+	invitesWorkers := slices.ContainsFunc(routes.Selectable(), routes.Table.InvitesWorkers)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := Following{Discarded: int(discarded - f.discarded), Held: f.held}
@@ -130,7 +132,7 @@ func (f *Follower) State() Following {
 	switch {
 	case f.uploader.cfg.MaxAge > 0, f.isAsked && !reportsAny && !hasRetained:
 		s.Reporting = ReportingNone
-	case reportsAny, hasRetained:
+	case reportsAny, hasRetained, finished > 0, invitesWorkers: // the workers of a pool may all have left
 		s.Reporting = ReportingSome
 	}
 	return s
