@@ -101,8 +101,9 @@ func isClosed(c <-chan struct{}) bool {
 var ErrOnlyCopies = errors.New("the worker has files of which no other node may have a copy")
 
 // CheckDisposable returns ErrOnlyCopies unless all results are delivered, and the senders have a copy of every unfinished
-// job. Call it after Settle.
-func (w Worker) CheckDisposable() error {
+// job. No command may be running.
+func (w Worker) CheckDisposable(ctx context.Context) error {
+	w.n.outboxes.Flusher.Count(ctx) // a backlog that stays uncounted is not delivered
 	sentences, wouldLose := w.n.inboxes.LeftBehind()
 	if !wouldLose {
 		sentences = nil

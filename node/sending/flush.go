@@ -140,6 +140,9 @@ func (f *Flusher) countFinished() (n uint64) {
 	return n
 }
 
+// Count brings the backlogs up to date, unless ctx ends first.
+func (f *Flusher) Count(ctx context.Context) { f.scan(ctx) }
+
 // scan waits until all outboxes have examined their whole directory or ctx ends. Without a flush, it only counts.
 func (f *Flusher) scan(ctx context.Context) {
 	var scans []chan struct{}

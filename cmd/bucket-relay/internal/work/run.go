@@ -198,14 +198,12 @@ func (w *worker) setDraining(ctx context.Context, isDraining bool) error {
 func (w *worker) end() error {
 	site := w.node.Worker()
 	isRejected := site.Rejection() != ""
-	if site.CheckDisposable() == nil && !isRejected {
-		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-		defer cancel()
-		if err := site.Leave(ctx); err != nil {
+	if withinRequestTimeout(site.CheckDisposable) == nil && !isRejected {
+		if err := withinRequestTimeout(site.Leave); err != nil {
 			w.cfg.Notify("cannot leave the table, so the members remove this worker later: " + err.Error())
 		}
 	}
-	err := site.CheckDisposable() // again, because a file may have arrived before the worker left
+	err := withinRequestTimeout(site.CheckDisposable) // again, because a file may have arrived before the worker left
 	closeErr := w.node.Close()
 	if err == nil {
 		return errors.Join(closeErr, w.dir.remove())
@@ -216,4 +214,10 @@ func (w *worker) end() error {
 	}
 	kept := fmt.Errorf("%w %s: %w; %s", ErrKept, w.dir.path, err, remedy)
 	return errors.Join(kept, closeErr, w.dir.release())
+}
+
+func withinRequestTimeout(do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	return do(ctx)
 }
