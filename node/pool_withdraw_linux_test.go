@@ -100,6 +100,24 @@ func TestWithdrawalFindsJobsWhoseReceiptsARestartHasForgotten(t *testing.T) {
 	})
 }
 
+func TestWithdrawalLeavesAFailedJobThatARestartHasForgotten(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newPool(t, 1, 0)
+		s := p.senders[0]
+		p.failJobs(1)
+		_, err := s.localClient().Pause(t.Context(), httpapi.PauseChange{Kind: httpapi.PauseCollector, Name: "w1"})
+		p.must(err)
+		s.stop()
+		s.start()
+		s.withdraw(httpapi.Withdrawal{}, httpapi.Withdrawn{Failed: 1})
+		s.withdraw(httpapi.Withdrawal{}, httpapi.Withdrawn{Failed: 1}) // the sender still has its copy
+		if got := p.deadLetters(); got != 1 {
+			t.Errorf("the worker has %d dead letters", got)
+		}
+	})
+}
+
 func TestWithdrawalTakesRetriesAndLeavesFailedJobs(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

@@ -12,13 +12,17 @@ const (
 	// JobDiscard deletes the files that are unread, await a retry or are dead letters. Their state becomes
 	// [ProcessingUnknown] or [ProcessingDiscarded].
 	JobDiscard WorkerAction = "discard"
+	// JobCancel is like JobDiscard, but keeps dead letters. The sender may not know yet that a file has failed.
+	JobCancel WorkerAction = "cancel"
 )
 
 // MaxJobs is the most files in one such action.
 const MaxJobs = 128
 
 // IsForJobs reports whether the response to the action has [WorkerReport.Jobs].
-func (a WorkerAction) IsForJobs() bool { return a == JobExplain || a == JobRetry || a == JobDiscard }
+func (a WorkerAction) IsForJobs() bool {
+	return a == JobExplain || a == JobRetry || a == JobDiscard || a == JobCancel
+}
 
 // Job is what an inbox reports to a sender about one of its files. The state may be [ProcessingRunning] or
 // [ProcessingOutputPending].

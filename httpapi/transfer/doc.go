@@ -118,8 +118,9 @@
 //
 // # Jobs
 //
-// A collector that acknowledges processed files accepts a query for up to 128 files at /explain, /retry and /discard, and
-// first applies that [spool.WorkerAction]. Versions up to 0.10.0 respond 405. The response has the type
+// A collector that acknowledges processed files accepts a query for up to 128 files at /explain, /retry, /discard and
+// /cancel, and first applies that [spool.WorkerAction]. Versions up to 0.10.0 respond 405. So does a collector with a
+// network key if the sender has no credentials, because it cannot separate such senders. The response has the type
 // application/vnd.bucket-relay.jobs, and a [spool.Job] for each file:
 //
 //	jobs    = 1*(state:byte age:uvarint [failure]) checksum:8 bytes

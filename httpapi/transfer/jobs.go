@@ -46,7 +46,8 @@ type Jobs interface {
 
 // isJobsRequest reports whether a request has an action for jobs, and this collector offers it.
 func (c *Collector) isJobsRequest(r *http.Request) bool {
-	return c.cfg.Jobs != nil && r.Method == methodAsk && actionOf(r).IsForJobs()
+	isOffered := c.cfg.Jobs != nil && r.Method == methodAsk && actionOf(r).IsForJobs()
+	return isOffered && c.keySpaceOf(r).sender.Proof != spool.ProofNone // such a sender could name the files of another
 }
 
 // actOnJobs applies the action of a request, and responds with its jobs.

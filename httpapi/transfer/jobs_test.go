@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -52,6 +53,20 @@ func TestCollectorWithoutJobsDeclines(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		s := serveCollector(t, newFakeInbox(t), func(*Collector) {})
+		_, err := newTestClient(t).Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.JobDiscard, []string{"key"})
+		if err == nil || link.ErrorOf(err).Code != link.CodeNotAcknowledged {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestSenderWithoutCredentialsCannotActOnJobs(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		s := serveCollector(t, newFakeInbox(t), func(c *Collector) {
+			c.cfg.Jobs = failedJobs{}
+			c.cfg.Identify = func(*http.Request) spool.Sender { return spool.Sender{Proof: spool.ProofNone} }
+		})
 		_, err := newTestClient(t).Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.JobDiscard, []string{"key"})
 		if err == nil || link.ErrorOf(err).Code != link.CodeNotAcknowledged {
 			t.Errorf("got %v", err)

@@ -45,7 +45,7 @@ func PrepareNodeID(dataDir string) (string, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		key := keyring.NewClientKey()
 		raw, _ := json.Marshal(clientFile{Key: key.Secret()}) // bytes always encode
-		return key.ID(), datadir.WriteFile(path, raw)
+		return key.ID(), datadir.WriteSecret(path, string(raw))
 	}
 	if err != nil {
 		return "", err

@@ -54,7 +54,7 @@ func (j *jobs) change(ctx context.Context, action spool.WorkerAction, keys []str
 	if action == spool.JobExplain {
 		return nil
 	}
-	if action == spool.JobDiscard {
+	if action == spool.JobDiscard || action == spool.JobCancel {
 		serving, err := j.serving()
 		if err != nil {
 			return err
@@ -63,6 +63,9 @@ func (j *jobs) change(ctx context.Context, action spool.WorkerAction, keys []str
 		if err := j.role.inbox.Load().Discard(keys, readsInPlace); err != nil {
 			return err
 		}
+	}
+	if action == spool.JobCancel {
+		return nil
 	}
 	dead, _, err := j.deadLetters(ids)
 	if err != nil {

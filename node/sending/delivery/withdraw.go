@@ -177,7 +177,7 @@ func (w *withdrawer) withdrawBatch(ctx context.Context, at *jobsAt, b *jobBatch)
 	}
 	defer release()
 	ids := b.idsOf(b.files)
-	jobs := at.act(ctx, spool.JobDiscard, ids)
+	jobs := at.act(ctx, spool.JobCancel, ids)
 	if jobs == nil && !at.isOlder() {
 		at.collector.worker.discards.add(at.collector, ids)
 	}
@@ -233,7 +233,14 @@ func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]
 				stay = append(stay, it)
 			}
 		}
-		running := w.discardInDoubt(ctx, h.queue, selected, asked)
+		running, failed := w.discardInDoubt(ctx, h.queue, selected, asked)
+		selected = slices.DeleteFunc(selected, func(it outbox.Item) bool {
+			if failed[it.ID] {
+				stay = append(stay, it)
+			}
+			return failed[it.ID]
+		})
+		w.result.Failed += len(failed)
 		for i := range selected {
 			selected[i].Released = false // it counts as discarded, even if it has had a receipt
 		}
@@ -247,16 +254,18 @@ func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]
 	}
 }
 
-// discardInDoubt has files without a receipt deleted wherever they may be, and returns how many of them are running. After
-// a restart, all files of a queue are such files until their receipts are recalled. q is nil for a pool.
-func (w *withdrawer) discardInDoubt(ctx context.Context, q *queue, items []outbox.Item, asked map[*queue]*jobsAt) (running int) {
+// discardInDoubt has files without a receipt deleted wherever they may be, and returns how many of them are running and which
+// have failed. After a restart, all files of a queue are such files until their receipts are recalled. q is nil for a pool.
+func (w *withdrawer) discardInDoubt(ctx context.Context, q *queue, items []outbox.Item, asked map[*queue]*jobsAt) (running int, failed map[spool.ID]bool) {
 	if q == nil {
-		return 0
+		return 0, nil
 	}
+	failed = map[spool.ID]bool{}
 	for _, collector := range w.uploader.clusterView(w.Cluster).listed {
-		var ids []spool.ID
+		var ids, ownIDs []spool.ID
 		for _, it := range items {
 			if mayBeAt(collector, q, it) {
+				ownIDs = append(ownIDs, it.ID)
 				ids = append(ids, q.idAt(collector, it.ID))
 			}
 		}
@@ -265,17 +274,20 @@ func (w *withdrawer) discardInDoubt(ctx context.Context, q *queue, items []outbo
 		}
 		at := cmp.Or(asked[collector], newJobsAt(collector))
 		asked[collector] = at
-		jobs := at.act(ctx, spool.JobDiscard, ids)
+		jobs := at.act(ctx, spool.JobCancel, ids)
 		if jobs == nil && !at.isOlder() {
 			collector.worker.discards.add(collector, ids)
 		}
-		for _, job := range jobs {
-			if job.State == spool.ProcessingRunning {
+		for i, job := range jobs {
+			switch job.State {
+			case spool.ProcessingRunning:
 				running++
+			case spool.ProcessingFailed:
+				failed[ownIDs[i]] = true
 			}
 		}
 	}
-	return running
+	return running, failed
 }
 
 // mayBeAt reports whether a collector may have a file of the queue q that has no receipt.

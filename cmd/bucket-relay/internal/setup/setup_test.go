@@ -93,7 +93,7 @@ func TestParseRejectsBadInvitations(t *testing.T) {
 		want error
 	}{
 		"a token":       {good.Token, ErrNoInvitation},
-		"newer version": {strings.Replace(good.Text(), "-1:", "-3:", 1), ErrVersion},
+		"newer version": {strings.Replace(good.Text(), "-1:", "-99:", 1), ErrVersion},
 		"newer option":  {with(func(i *Invitation) { i.Options = map[string][]string{"a": {"future"}} }), ErrVersion},
 		"no servers":    {with(func(i *Invitation) { i.Servers = nil }), ErrDamaged},
 		"bad token":     {with(func(i *Invitation) { i.Token = "x" }), ErrDamaged},

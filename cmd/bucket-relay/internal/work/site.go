@@ -129,7 +129,7 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 	}
 	text, _ := json.MarshalIndent(file, "", "  ") // strings always encode
 	path := filepath.Join(d.path, "config.yaml")
-	if err := errors.Join(datadir.WriteFile(file.Network.TokenFile, []byte(inv.Token+"\n")), datadir.WriteFile(path, text)); err != nil {
+	if err := errors.Join(datadir.WriteSecret(file.Network.TokenFile, inv.Token), datadir.WriteSecret(path, string(text))); err != nil {
 		return none, err
 	}
 	site, err := config.Load(path, func(string) string { return "" }, config.Overrides{})

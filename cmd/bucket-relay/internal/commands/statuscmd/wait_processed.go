@@ -12,10 +12,11 @@ import (
 )
 
 const processedHelp = `With --processed, wait until each file is processed or has failed, and list the
-failures. The exit code is 0 only if none has failed or was discarded. The inboxes
-need the option 'worker' or 'processed'. A file of 'each --out' is processed when
-its result has arrived at the next stage, so in a chain the command waits for the
-last stage. It names a file whose result is held there, and keeps waiting.`
+failures. The exit code is 0 only if none has failed or is discarded meanwhile.
+The inboxes need the option 'worker' or 'processed'. A file of 'each --out' is
+processed when its result has arrived at the next stage, so in a chain the
+command waits for the last stage. It names a file whose result is held there,
+and keeps waiting.`
 
 // maxFailuresShown limits the failed files in the text of a wait. With --json, the limit is one page of the API.
 const maxFailuresShown = 20
