@@ -7,7 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Discard durably deletes and forgets those of the files that are unread, withdrawn or await a retry, because their
+// Discard durably deletes and forgets the named files that are unread, withdrawn or await a retry, because their
 // sender has cancelled them. It needs no [Config.Worker]. See [Inbox.Act] for readsInPlace.
 //
 // Errors: as for [Inbox.States], and ErrInFlight.

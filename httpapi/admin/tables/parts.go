@@ -24,7 +24,7 @@ func (s *Server) cluster(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteLarge(w, r, out)
 }
 
-// showsBacklog reports whether a response has the backlog. It queries all members and tells of other senders, so it needs
+// showsBacklog reports whether a response has the backlog. It queries all members and reveals other senders, so it needs
 // the right to read.
 func (s *Server) showsBacklog(r *admin.Request) bool {
 	return s.cfg.Backlog != nil && r.Method != http.MethodHead && r.Authorize(httpapi.RightRead, "") == nil

@@ -201,7 +201,7 @@ func (f *Follower) heldLoop(ctx context.Context) {
 	}
 }
 
-// findHeld asks each holder about its oldest unfinished files. Of those that are held, it returns the first by name.
+// findHeld asks each holder about its oldest unfinished files. It returns the first held file by name.
 func (f *Follower) findHeld(ctx context.Context) (first HeldFile) {
 	selected := map[*holder]int{}
 	all := selectJobs(f.uploader.allQueues(), func(h *holder, file *retainedFile) bool {

@@ -37,7 +37,7 @@ type Config struct {
 	// HasResults gives each attempt an empty directory, whose files are its output. Otherwise the output is the
 	// command's standard output.
 	HasResults bool
-	// RejectsHidden fails an attempt that leaves a hidden result. It is for an outbox that nobody can tidy.
+	// RejectsHidden fails an attempt that leaves a hidden result. It is for an outbox that no operator can tidy.
 	RejectsHidden bool
 	// Empty says what a success without output means. The default is EmptyFail with HasResults, and otherwise EmptyDrop.
 	Empty EmptyRule

@@ -119,7 +119,7 @@ func (l *deadListing) refresh(dead disk.Dir) (*deadListing, error) {
 	})
 }
 
-// eachEntry visits the entries of dead/, or only those that a DeadIndex has selected.
+// eachEntry visits the entries of dead/, or only the entries that a DeadIndex has selected.
 func (a DeadLetters) eachEntry(dead disk.Dir, visit func(disk.Entry) error) error {
 	if a.entries == nil {
 		return disk.Each(dead, visit)

@@ -34,7 +34,7 @@
 // checksum.go detects a command that changes its input.
 // The package command starts and kills an attempt's processes, and workdir.go manages its directory. output.go publishes
 // its output, which is defined in stream.go or results.go. outputlog.go records results for a trace, and unsent.go
-// reports those that an outbox leaves out. share.go keeps the outputs off the bare mount point of a share. On Windows,
+// reports results that an outbox leaves out. share.go keeps the outputs off the bare mount point of a share. On Windows,
 // inuse.go waits for a file that another program holds.
 //
 // backoff.go schedules retries, and dead.go stores dead letters. recover.go recovers the inputs after a crash, and

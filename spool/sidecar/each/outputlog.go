@@ -106,7 +106,7 @@ func (s *store) logRecovered(p Publication, report func(error)) {
 	}
 }
 
-// outputLog logs publications for `trace`, because the name of an input does not reveal those of its results. It is
+// outputLog logs publications for `trace`, because the name of an input does not reveal its results' names. It is
 // synced only for a plan with left-out results, whose report depends on it. It is safe for concurrent use.
 type outputLog struct {
 	hasFailed atomic.Bool

@@ -10,7 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
-// This file tells a sender why a file is pending. No file is deleted because of these answers.
+// This file reports to a sender why a file is pending. No file is deleted because of these answers.
 
 // OutputsSince returns since when the outputs of files have been waiting to leave their outbox. It omits the files
 // that have no such output.

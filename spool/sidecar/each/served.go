@@ -20,7 +20,7 @@ const maxTallyPathBytes = 600
 // Tally is what the runners of an inbox have done, as of the last checkInterval.
 type Tally struct {
 	Finished   int64  `json:"finished"`              // the inputs that have succeeded
-	Dropped    int64  `json:"dropped,omitempty"`     // those of them that had no output; see [EmptyDrop]
+	Dropped    int64  `json:"dropped,omitempty"`     // the finished files that had no output; see [EmptyDrop]
 	LastFailed bool   `json:"last_failed,omitempty"` // the latest attempt has failed
 	Streak     Streak `json:"streak,omitzero"`
 	Slots      int    `json:"slots,omitempty"` // Config.Parallel; a runner of version 0.10.0 does not state it

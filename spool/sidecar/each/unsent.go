@@ -99,7 +99,7 @@ func (w *unsentWatch) add(p Publication) {
 	}
 }
 
-// checkLoop reports the unsent results until ctx ends. It begins with those of earlier runners.
+// checkLoop reports the unsent results until ctx ends. It begins with the results of earlier runners.
 func (w *unsentWatch) checkLoop(ctx context.Context) {
 	if err := readOutputLog(ctx, w.journal, w.add); err != nil && ctx.Err() == nil {
 		w.reportError(fmt.Errorf("cannot read which results were not sent: %w", err))

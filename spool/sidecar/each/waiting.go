@@ -144,7 +144,7 @@ type finding struct {
 	reason, remedy string
 }
 
-// search looks for an overdue output. Of several results, it takes one that has not left.
+// search looks for an overdue output. Of several results, it takes a result that has not left.
 func (c *chain) search(ctx context.Context, f followed) (finding, error) {
 	held := finding{isHeld: true}
 	outbox := filepath.Dir(filepath.Dir(f.note.detail))

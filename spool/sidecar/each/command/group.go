@@ -26,5 +26,5 @@ func (g Group) Kill() (isLeft bool) {
 // Release frees the resources of a finished attempt. Processes that a successful command has left keep running.
 func (g Group) Release() { releaseGroup(g.Variable) }
 
-// HowToFind tells an operator how to find the processes.
+// HowToFind returns instructions for finding the processes.
 func (g Group) HowToFind() string { return findProcess + g.Dir }

@@ -26,7 +26,7 @@ type Attempt struct {
 	Line  Line
 	Paths Paths
 	Group Group
-	// Env has the variables, as NAME=value, that the command gets in addition to those of this process.
+	// Env has the variables, as NAME=value, that the command gets in addition to this process's variables.
 	Env []string
 	// Stdout and Stderr receive the command's output. After an error, the command's next write fails.
 	Stdout, Stderr io.Writer
@@ -59,7 +59,7 @@ type Processes struct {
 func NewProcesses() *Processes { return &Processes{waited: make(chan struct{}, 1)} }
 
 // Run runs a command until it exits, times out or ctx ends. After a failure, it kills the command's process group.
-// The caller must call [Group.Release] when the attempt is over.
+// The caller must call [Group.Release] when the attempt has finished.
 func (p *Processes) Run(ctx context.Context, a Attempt) Exit {
 	// On Linux a command is killed when the thread that started it ends, and Go may end any idle
 	// thread (golang/go#27505).
