@@ -89,14 +89,15 @@ func (b *jobBatch) returnToPool(files []*retainedFile, isDuplicate func(*retaine
 	for i, f := range files {
 		items[i].Note = &file{duplicate: isDuplicate(f), wasUnread: !isDuplicate(f)}
 	}
-	var moved []outbox.Item
-	left := items
 	pool, err := q.env.outbox.Queue(outbox.QueueName(string(q.cluster), ""))
-	if err == nil {
-		moved, left, err = q.env.events.move(context.WithoutCancel(q.env.ctx), q.dir.files, pool, items, reason)
-		pool.Return(moved...)
-		q.uploader.attach(pool)
+	if err != nil {
+		q.dir.setFault(opMove, err)
+		q.dir.files.Return(items...)
+		return len(items) == 0
 	}
+	moved, left, err := q.env.events.move(context.WithoutCancel(q.env.ctx), q.dir.files, pool, items, reason)
+	pool.Return(moved...)
+	q.uploader.attach(pool)
 	q.dir.setFault(opMove, err)
 	q.dir.files.Return(left...)
 	return len(moved) == len(items)
