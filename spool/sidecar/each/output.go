@@ -66,7 +66,7 @@ type content interface {
 	seal(in *input) error
 	// link creates the output links that seal has not created. Recovery calls it too.
 	link() error
-	// revoke undoes the rename to the complete name, if that has taken place.
+	// revoke undoes the rename to the complete name, if that has taken place. It may be called again after an error.
 	revoke() error
 	// tag returns the tag of a complete output.
 	tag() (string, error)
@@ -184,7 +184,11 @@ func (o *output) complete(in *input) error {
 		}
 	}
 	if err := o.renameToWhole(); err != nil {
-		return errors.Join(o.nameError(err), o.content.revoke())
+		// The command must not run again beside an output with a complete name. If the runner stops before the
+		// revocation succeeds, the next start decides by the name that it finds.
+		isRevoked := o.retryUntilDone(o.content.revoke)
+		o.isComplete = !isRevoked
+		return o.nameError(err)
 	}
 	o.isComplete = true
 	return nil

@@ -91,17 +91,12 @@ func (r *results) link() error { return nil }
 // revoke renames the directory back, because a crash during its removal would leave a part of it to be published.
 func (r *results) revoke() error {
 	names := r.output.names
-	renameBack := func() error {
-		err := r.stage().Rename(names.whole, r.stage(), names.part)
-		wasNeverRenamed := errors.Is(err, fs.ErrNotExist) || disk.IsRejectedName(err)
-		if err != nil && !wasNeverRenamed {
-			return err
-		}
-		return r.stage().Sync()
+	err := r.stage().Rename(names.whole, r.stage(), names.part)
+	wasNeverRenamed := errors.Is(err, fs.ErrNotExist) || disk.IsRejectedName(err)
+	if err != nil && !wasNeverRenamed {
+		return err
 	}
-	isRevoked := r.output.retryUntilDone(renameBack)
-	r.output.isComplete = !isRevoked // the runner is stopping, and the next start decides by the name that it finds
-	return nil
+	return r.stage().Sync()
 }
 
 // tag returns the tag of any result, or fs.ErrNotExist if all are published.

@@ -104,6 +104,28 @@ func TestResultsThatCannotBeRevokedArePublishedOnce(t *testing.T) {
 	wantFiles(t, "outbox", tree(t, w.out), "r=x")
 }
 
+func TestStreamThatCannotBeRevokedAtOnceIsPublishedOnce(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, `echo x`)
+	w.cfg.Out = w.out
+	d := disktest.New(t)
+	w.cfg.seams.open = d.Open
+	var isCommitted atomic.Bool
+	failOnce(d, syscall.EIO,
+		func(op disktest.Op) bool {
+			if opOn("rename", partSuffix)(op) {
+				isCommitted.Store(true)
+			}
+			return isCommitted.Load() && isStageSync(op)
+		},
+		opOn("remove", wholeSuffix))
+	w.put("a")
+	w.runUntil("a again", "a done")
+	w.runUntilEmpty()
+	wantFiles(t, "outbox", tree(t, w.out), "a=x")
+	wantFiles(t, "staged", glob(w.out, stageDir, "*", "*"))
+}
+
 // A power cut could otherwise leave some of the results under the complete name.
 func TestRevokedResultsAreDurablyIncompleteBeforeTheirRemoval(t *testing.T) {
 	t.Parallel()

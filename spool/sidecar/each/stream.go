@@ -51,7 +51,13 @@ func (s *stream) seal(in *input) error {
 
 func (s *stream) link() error { return s.output.linkFirst(s.stage(), s.output.names.whole) }
 
-func (s *stream) revoke() error { return disk.RemoveIfExists(s.stage(), s.output.names.whole) }
+func (s *stream) revoke() error {
+	err := disk.RemoveIfExists(s.stage(), s.output.names.whole)
+	if disk.IsRejectedName(err) { // the rename has failed for the same reason
+		return nil
+	}
+	return err
+}
 
 func (s *stream) tag() (string, error) { return readTag(s.stage(), s.output.names.whole) }
 
