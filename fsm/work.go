@@ -29,10 +29,9 @@ func (g Grant) NameOf(node string) string {
 	return g.Site
 }
 
-// InvitesWorkers reports whether an invitation that is not revoked lets workers take the jobs of a cluster. A site's
-// table has no invitations.
+// InvitesWorkers reports whether an invitation that is not revoked lets workers take the jobs of a cluster.
 func (t Table) InvitesWorkers(cluster ClusterName) bool {
-	return slices.ContainsFunc(t.Grants, func(g Grant) bool {
+	return t.Clusters[cluster].InvitesWorkers || slices.ContainsFunc(t.Grants, func(g Grant) bool {
 		return g.IsForWorkers() && g.Allows("collect:"+string(cluster)) && !t.IsRevoked(g.Token)
 	})
 }

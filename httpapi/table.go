@@ -42,6 +42,8 @@ type Cluster struct {
 	// Partial is set if the list has only the collectors of one site, whose token may not send to the
 	// cluster. Files must not be routed by such a list.
 	Partial bool `json:"partial,omitempty"`
+	// InvitesWorkers is set if the cluster has an invitation for workers, so that it may be without collectors.
+	InvitesWorkers bool `json:"invites_workers,omitempty"`
 }
 
 // ClusterCollector is one collector of a cluster.
@@ -79,7 +81,9 @@ func (c Cluster) Failover() string {
 // reachable. If alive is nil, all collectors count as alive.
 func NewClusters(table fsm.Table, alive func(fsm.Collector) bool) Clusters {
 	out := Clusters{Index: table.Index, Clusters: make(map[string]Cluster, len(table.Clusters)), Revoked: table.Revoked, Grants: table.Grants}
+	table.Grants = slices.DeleteFunc(slices.Clone(table.Grants), func(g fsm.Grant) bool { return !g.IsForWorkers() }) // for speed
 	for name, c := range table.Clusters {
+		c.InvitesWorkers = table.InvitesWorkers(name)
 		out.Clusters[string(name)] = newCluster(c, alive)
 	}
 	return out
@@ -117,7 +121,7 @@ func (c Clusters) Absent() map[fsm.CollectorID]time.Time {
 }
 
 func newCluster(c fsm.Cluster, alive func(fsm.Collector) bool) Cluster {
-	out := Cluster{Mode: c.Mode, Partial: c.Partial, Collectors: make([]ClusterCollector, 0, len(c.Collectors))}
+	out := Cluster{Mode: c.Mode, Partial: c.Partial, InvitesWorkers: c.InvitesWorkers, Collectors: make([]ClusterCollector, 0, len(c.Collectors))}
 	if out.Mode == "" {
 		out.Mode = fsm.ModeAll
 	}
@@ -176,7 +180,7 @@ type tableReader struct {
 }
 
 func (r *tableReader) cluster(name fsm.ClusterName, c Cluster) (fsm.Cluster, error) {
-	out := fsm.Cluster{Name: name, Mode: c.Mode, FailoverAfter: fsm.DefaultFailoverAfter, Partial: c.Partial}
+	out := fsm.Cluster{Name: name, Mode: c.Mode, FailoverAfter: fsm.DefaultFailoverAfter, Partial: c.Partial, InvitesWorkers: c.InvitesWorkers}
 	if err := fsm.CheckIdent(string(name)); err != nil {
 		return out, err
 	}

@@ -62,7 +62,8 @@ func (c Clusters) ChangeFrom(base Clusters, tag string) (change TableChange, wor
 // hasSettingsOf reports whether two clusters differ at most in their collectors. It runs for each cluster
 // and each waiting site, which is too often for reflection.
 func (c Cluster) hasSettingsOf(other Cluster) bool {
-	return c.Mode == other.Mode && c.Key == other.Key && c.FailoverAfter == other.FailoverAfter && c.Partial == other.Partial
+	routesAlike := c.Mode == other.Mode && c.Key == other.Key && c.FailoverAfter == other.FailoverAfter
+	return routesAlike && c.Partial == other.Partial && c.InvitesWorkers == other.InvitesWorkers
 }
 
 // changedCollectors returns the new and changed collectors of a cluster, and the ids of the lost ones.

@@ -203,7 +203,7 @@ const legacyPollInterval = 5 * time.Second
 // indexes.
 func sameCollectors(a, b fsm.Table) bool {
 	return maps.EqualFunc(a.Clusters, b.Clusters, func(x, y fsm.Cluster) bool {
-		return x.Partial == y.Partial && slices.Equal(x.Collectors, y.Collectors)
+		return x.Partial == y.Partial && x.InvitesWorkers == y.InvitesWorkers && slices.Equal(x.Collectors, y.Collectors)
 	})
 }
 
