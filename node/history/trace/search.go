@@ -191,17 +191,43 @@ func (s *Search) CheckLimit() error {
 	return nil
 }
 
-// AddDead adds a step for a dead letter of an outbox, or of an inbox if queue is empty.
+// AddDead adds a step for a dead letter of an outbox's queue.
 func (s *Search) AddDead(d httpapi.DeadFile, queue string) {
-	retry, remove := message.Run("dead retry", message.Word(d.ID)), message.Run("dead rm", message.Word(d.ID)).With("--yes")
+	retry, remove := deadCommands(d)
 	remedy := message.Format("%s sends it again, and %s deletes it", retry, remove)
-	switch {
-	case queue == "":
-		remedy = message.Format("%s returns it to the inbox, and %s deletes it", retry, remove)
-	case d.Code == outbox.CodeDiffers:
+	if d.Code == outbox.CodeDiffers {
 		remedy = message.Format("%s deletes it; a retry fails again unless you restore the delivered content", remove)
 	}
-	step := httpapi.Step{Step: httpapi.StepSetAside, Now: true, At: Time(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue, Attempts: d.Attempts}
+	s.addDead(d, queue, remedy)
+}
+
+// AddFailed adds a step for a dead letter of an inbox. isTracked says that the inbox reports outcomes to its senders.
+func (s *Search) AddFailed(d httpapi.DeadFile, isTracked bool) {
+	retry, remove := deadCommands(d)
+	remedy := message.Format("%s returns it to the inbox, and %s deletes it", retry, remove)
+	if isTracked {
+		remedy = message.Format("%s; on the sender, `dead ls`, `dead retry` and `dead rm` do the same with --workers", remedy)
+	}
+	s.addDead(d, "", remedy)
+}
+
+func deadCommands(d httpapi.DeadFile) (retry, remove message.Command) {
+	id := message.Word(d.ID)
+	return message.Run("dead retry", id), message.Run("dead rm", id).With("--yes")
+}
+
+func (s *Search) addDead(d httpapi.DeadFile, queue string, remedy message.Text) {
+	step := httpapi.Step{
+		Step:     httpapi.StepSetAside,
+		Now:      true,
+		At:       Time(d.At),
+		Name:     d.Name,
+		ID:       d.ID,
+		Size:     &d.Size,
+		Spool:    d.Spool,
+		Queue:    queue,
+		Attempts: d.Attempts,
+	}
 	step.SetCondition(spool.Stuck(spool.CodeDeadLetters, d.WithoutOutput().Reason, remedy)) // only an admin may see a command's output
 	s.Add(step)
 }

@@ -49,6 +49,8 @@ type Result struct {
 	// IsRepeat is set if a server has rejected the file for the same reason as before, and the rejection
 	// uses up no attempt. That can happen every 16 s for as long as the server rejects all files.
 	IsRepeat bool `json:"-"`
+	// IsTracked is set if the file's sender follows it, so that the node may withdraw or discard it.
+	IsTracked bool `json:"-"`
 
 	failure       *remote.Failure // why an attempt or a check has failed, or nil
 	lastLine      string          // of a failed command
@@ -56,7 +58,6 @@ type Result struct {
 	isUndecided   bool            // see verdictUndecided
 	arrived       time.Time       // see input.arrived
 	began         time.Time
-	isTracked     bool            // the node may withdraw or discard the file
 	isTempFailure bool            // see verdictTempFailure
 	isCheck       bool            // the result of Destination.Check, not of an attempt
 	droppedEmpty  bool            // the input and the output were empty, and nothing was published
@@ -126,7 +127,7 @@ func (r *runner) attempt(in *input) Result {
 		}
 	}
 	res.isTempFailure = v == verdictTempFailure
-	res.isTracked = in.trackingID() != ""
+	res.IsTracked = in.trackingID() != ""
 	res.TookS = time.Since(began).Seconds()
 	if end.err != nil {
 		res.lastLine = log.LastLine()
@@ -144,7 +145,7 @@ func (r *runner) attempt(in *input) Result {
 	mayHaveProcesses := v != verdictDone && end.ran
 	hasEnded := !mayHaveProcesses || r.endProcesses(in.dir, in.try, workName(in.path))
 	r.closeOutput(in)                                                              // on a full disk, settle needs the space
-	mayBePublished := v != verdictDone && in.output != nil && in.output.isComplete // see results.revoke
+	mayBePublished := v != verdictDone && in.output != nil && in.output.isComplete // see output.complete
 	if !hasEnded || mayBePublished {
 		res.Outcome = PutBack // the file stays in try/, where the next start waits for the process or finds the output's input
 		return res

@@ -320,7 +320,7 @@ func (r *runner) record(res Result) {
 	if res.changed != nil {
 		r.retryUntilDone(func() error { return r.awaitRefill(*res.changed) })
 	}
-	r.isTracking = r.isTracking || res.isTracked
+	r.isTracking = r.isTracking || res.IsTracked
 	r.tally.record(res)
 	if isUrgent := r.tally.tally.Streak.record(res); isUrgent {
 		r.writeTally()

@@ -348,7 +348,11 @@ func resultText(r each.Result) string {
 		}
 		return text + fmt.Sprintf("%s; retrying in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
 	case each.DeadLettered:
-		return text + console.Printable(r.Why) + "; the file is now a dead letter, see " + cli.Suggest("dead", "ls")
+		text += console.Printable(r.Why) + "; the file is now a dead letter, see " + cli.Suggest("dead", "ls")
+		if r.IsTracked {
+			text += ", or 'bucket-relay dead ls --workers' on its sender"
+		}
+		return text
 	case each.Gone:
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
 	}
