@@ -46,6 +46,7 @@ func (w Worker) Jobs() (receiving.Jobs, error) { return w.n.inboxes.Jobs() }
 func (w Worker) SetDraining(ctx context.Context, isDraining bool) error {
 	if isDraining {
 		w.n.state.SetPhase(status.Stopping)
+		w.n.inboxes.ForgetReturnedJobs()
 	}
 	return w.n.network.AtServer(ctx, func(ctx context.Context, server *httpapi.Client) error {
 		return server.DrainSite(ctx, w.n.id.Get().NodeID, isDraining)
@@ -54,7 +55,7 @@ func (w Worker) SetDraining(ctx context.Context, isDraining bool) error {
 
 const (
 	settlePoll = 50 * time.Millisecond
-	// reportTime is how long a worker waits for a sender that does not ask for the outcome of its job.
+	// reportTime is how long a worker waits for a sender that does not ask for the outcome of its job, or take it back.
 	reportTime = 10 * time.Second
 	// reasonTime lets a sender fetch the error text of a failure that it has just learned of.
 	reasonTime = 300 * time.Millisecond
@@ -80,7 +81,7 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) {
 			cancel()
 		case jobs.Sending > 0:
 			lastSending = time.Now()
-		case jobs.Unreported > 0 && time.Since(lastSending) < reportTime:
+		case jobs.Unreported+jobs.Withdrawn+jobs.Returned > 0 && time.Since(lastSending) < reportTime:
 			lastUnreported = time.Now()
 		case time.Since(lastUnreported) >= reasonTime && isClosed(flushed):
 			return
@@ -107,6 +108,9 @@ func (w Worker) CheckDisposable(ctx context.Context) error {
 	sentences, wouldLose := w.n.inboxes.LeftBehind()
 	if !wouldLose {
 		sentences = nil
+	}
+	if jobs, _ := w.Jobs(); jobs.Returned > 0 { // LeftBehind has reported an unreadable inbox
+		sentences = append(sentences, fmt.Sprintf("jobs that their sender could not take back: %d", jobs.Returned))
 	}
 	for _, b := range w.n.outboxes.Flusher.Backlogs() {
 		if !b.IsDelivered() || b.Retained > 0 {

@@ -17,6 +17,9 @@ const maxOpenOutcomes = 1 << 12
 type openOutcomes struct {
 	mu   sync.Mutex
 	keys map[string]string // the idempotency keys, by their bare form
+	// returned has the bare keys of the files that their senders have tried to take, and have left here. A sender does
+	// that if its own copy is damaged.
+	returned map[string]bool
 }
 
 func (o *openOutcomes) published(p inbox.Publication) {
@@ -39,10 +42,52 @@ func (o *openOutcomes) answered(keys []string, states []spool.Processing) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i, p := range states {
-		if p.State != spool.ProcessingPending && p.State != spool.ProcessingOutputPending {
+		if !isUnfinished(p) && p.State != spool.ProcessingOutputPending {
 			delete(o.keys, spool.BareKey(keys[i]))
+			delete(o.returned, spool.BareKey(keys[i]))
 		}
 	}
+}
+
+func isUnfinished(p spool.Processing) bool {
+	return p.State == spool.ProcessingPending || p.State.Withdrawn()
+}
+
+// restored records that a sender has returned files to the inbox.
+func (o *openOutcomes) restored(keys []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.keys == nil {
+		o.keys = map[string]string{}
+	}
+	if o.returned == nil {
+		o.returned = map[string]bool{}
+	}
+	for _, key := range keys {
+		if len(o.returned) < maxOpenOutcomes {
+			o.returned[spool.BareKey(key)] = true
+			o.keys[spool.BareKey(key)] = key
+		}
+	}
+}
+
+func (o *openOutcomes) isReturned(key string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.returned[spool.BareKey(key)]
+}
+
+// ForgetReturnedJobs resets [Jobs.Returned]. Before a worker drains, a move can fail for harmless reasons.
+func (in *Inboxes) ForgetReturnedJobs() {
+	for _, r := range in.all() {
+		r.outcomes.forgetReturned()
+	}
+}
+
+func (o *openOutcomes) forgetReturned() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.returned = nil
 }
 
 func (o *openOutcomes) all() []string {
@@ -56,6 +101,8 @@ type Jobs struct {
 	Unfinished int // are unread, run, or wait for a retry
 	Sending    int // have results that are still in the outbox
 	Unreported int // have ended, and their senders have not asked yet
+	Withdrawn  int // their senders are taking them back
+	Returned   int // their senders could not take them back, so this may be their only intact copy
 }
 
 // Jobs counts the files of the inboxes with the option worker. It reads the disks.
@@ -71,6 +118,8 @@ func (in *Inboxes) Jobs() (total Jobs, _ error) {
 		total.Unfinished += jobs.Unfinished
 		total.Sending += jobs.Sending
 		total.Unreported += jobs.Unreported
+		total.Withdrawn += jobs.Withdrawn
+		total.Returned += jobs.Returned
 	}
 	return total, nil
 }
@@ -81,9 +130,14 @@ func (r *role) countJobs(nodeID string) (jobs Jobs, _ error) {
 		return jobs, err
 	}
 	jobs.Unfinished = left.unread + left.taken
-	states, err := r.inbox.Load().StatesWithOutputs(r.outcomes.all())
-	for _, p := range states {
+	keys := r.outcomes.all()
+	states, err := r.inbox.Load().StatesWithOutputs(keys)
+	for i, p := range states {
 		switch {
+		case isUnfinished(p) && r.outcomes.isReturned(keys[i]):
+			jobs.Returned++
+		case p.State.Withdrawn():
+			jobs.Withdrawn++
 		case p.State == spool.ProcessingOutputPending:
 			jobs.Sending++
 		case p.State.Final(), p.State == spool.ProcessingFailed:

@@ -65,6 +65,9 @@ func (w *worker) Act(action spool.WorkerAction, keys []string) (spool.WorkerRepo
 		}
 		if len(keys) > 0 {
 			report.States, err = box.Act(action, keys, !count.isServed)
+			if action == spool.WorkerRestore {
+				w.role.outcomes.restored(keys)
+			}
 			w.role.outcomes.answered(keys, report.States)
 		}
 		receiving := box.Receiving() // first, so that a file that is published meanwhile is not missed
