@@ -67,6 +67,8 @@ type Collector struct {
 	ReserveBytes int64 `setting:"reserve"`
 	// Managed is set if the inbox comes from the site's token instead of the file. See [Managed].
 	Managed bool `setting:"-"`
+	// IsOfWork is set by `bucket-relay work`, which processes the inbox in the node's own process.
+	IsOfWork bool `setting:"-"`
 }
 
 // Acknowledge is the moment at which a collector releases a file's sender from keeping the file.

@@ -45,8 +45,11 @@ type Subject struct {
 
 // Issue returns an issue of the subject. cause distinguishes it from the subject's other issues.
 func (s Subject) Issue(cause string, c spool.Condition) Issue {
-	return Issue{Subject: s, Condition: c, Cause: string(s.Kind) + " " + s.Name + ": " + cause}
+	return Issue{Subject: s, Condition: c, Cause: s.Cause(cause)}
 }
+
+// Cause returns the [Issue.Cause] of the subject's issue with the given cause.
+func (s Subject) Cause(cause string) string { return string(s.Kind) + " " + s.Name + ": " + cause }
 
 // Issue is one problem. Its condition is never ok, even if the issue is only advice.
 type Issue struct {

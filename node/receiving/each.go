@@ -191,7 +191,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		if s.isTracked {
 			c.SetRemedy("%s; on the sender, these commands do the same with --workers", c.RemedyText())
 		}
-		all = append(all, subject.Issue("each-dead", c).Affecting(s.Dead, time.Time{}))
+		all = append(all, subject.Issue(causeDeadLetters, c).Affecting(s.Dead, time.Time{}))
 	}
 	return all
 }

@@ -50,6 +50,9 @@ func (in *Inboxes) Statuses() (all []Status) {
 			s.Issues = append(s.Issues, s.Each.trackingIssues(r.subject(), r.cfg.Spool)...)
 			s.Warnings = append(s.Warnings, s.Each.trackingWarnings()...)
 		}
+		if r.cfg.IsOfWork {
+			s.Issues = issuesOfWork(r.subject(), s.Issues)
+		}
 		all = append(all, s)
 	}
 	return all

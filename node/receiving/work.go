@@ -155,7 +155,7 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 	var issue health.Issue
 	switch {
 	case !w.bypassedSince.IsZero() && s.Waiting == 0: // its inbox may be empty
-		issue = subject.Issue("worker-stopped", spool.Waiting(spool.CodeWorkerStopped,
+		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped,
 			"the worker is stopped: no program finishes its files before they move to other workers",
 			"start or repair the program that reads "+path+", or use `bucket-relay each` for long jobs; "+
 				"this warning ends when a file is finished or the node restarts"))
@@ -167,11 +167,11 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 		if s.isWorker {
 			remedy += "; a file that another worker has taken over then runs a second time"
 		}
-		issue = subject.Issue("each-left", spool.Stuck(spool.CodeEach, "files are waiting for `bucket-relay each`, which is not running ("+files+")", remedy))
+		issue = subject.Issue(causeLeftInJournal, spool.Stuck(spool.CodeEach, "files are waiting for `bucket-relay each`, which is not running ("+files+")", remedy))
 	case !w.IsUrgent:
 		return nil
 	case !s.stoppedSince.IsZero():
-		issue = subject.Issue("worker-stopped", spool.Waiting(spool.CodeWorkerStopped, "the worker is stopped with "+files+": `bucket-relay each` is not running",
+		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the worker is stopped with "+files+": `bucket-relay each` is not running",
 			message.Format("start `bucket-relay each` for %s; if the inbox no longer needs it, run %s", path, message.Run("each", message.Word(path)).With("--stop").AsRoot())))
 		issue.Since = slices.MaxFunc([]time.Time{s.stoppedSince, w.Oldest}, time.Time.Compare)
 		issue.IsMinor = !WarnsOfWorker(issue.Code, issue.Since, 0)
@@ -179,7 +179,7 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 			issue.Status = spool.StatusStuck
 		}
 	case w.State == httpapi.WorkStopped:
-		issue = subject.Issue("worker-stopped", spool.Waiting(spool.CodeWorkerStopped, "the worker is stopped with "+files+": no program takes them",
+		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the worker is stopped with "+files+": no program takes them",
 			"start or repair the program that reads "+path))
 		issue.Since = slices.MaxFunc([]time.Time{s.pace.advanced, w.Oldest}, time.Time.Compare)
 	case w.State == httpapi.WorkBehind && sidecar.IsOverdue(w.oldestUnread):

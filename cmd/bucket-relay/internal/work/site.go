@@ -136,6 +136,7 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 	if err != nil {
 		return none, err
 	}
+	site.Collectors[0].IsOfWork = true
 	if problems := (preflight.Check{Config: site}).ProbeSpools(func(config.SpoolProbe) bool { return true }); len(problems) > 0 {
 		return none, errors.New(problems[0].Message)
 	}

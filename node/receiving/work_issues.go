@@ -1,0 +1,46 @@
+package receiving
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// The causes of the issues that differ for `bucket-relay work`.
+const (
+	causeLeftInJournal = "each-left"
+	causeWorkerStopped = "worker-stopped"
+	causeDeadLetters   = "each-dead"
+)
+
+var eachToWork = strings.NewReplacer("`bucket-relay each`", "`bucket-relay work`", "`each`", "`work`")
+
+// issuesOfWork adapts the issues of an inbox to `bucket-relay work`. Its consumer starts and stops with the node, so a
+// stopped consumer is no problem. Its dead letters are handled on their sender, because it has no admin commands.
+func issuesOfWork(subject health.Subject, all []health.Issue) (adapted []health.Issue) {
+	for _, issue := range all {
+		switch issue.Cause {
+		case subject.Cause(causeLeftInJournal), subject.Cause(causeWorkerStopped):
+			continue
+		case subject.Cause(causeDeadLetters):
+			issue.SetReason("jobs have failed at this worker")
+			issue.SetRemedy("on their sender, `bucket-relay dead ls --workers` shows the reasons; `dead retry` and `dead rm` take that flag too")
+		default:
+			issue.SetReason("%s", namingWork(issue.ReasonText()))
+			issue.SetRemedy("%s", namingWork(issue.RemedyText()))
+		}
+		adapted = append(adapted, issue)
+	}
+	return adapted
+}
+
+// namingWork returns a text that names the command which the operator has started.
+func namingWork(text message.Text) message.Text {
+	text = slices.Clone(text)
+	for i := range text {
+		text[i].Words = eachToWork.Replace(text[i].Words)
+	}
+	return text
+}

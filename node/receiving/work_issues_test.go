@@ -1,0 +1,40 @@
+package receiving
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
+)
+
+func issuesAtWork(s EachStatus) []health.Issue {
+	s.isWorker = true
+	s = s.following(EachStatus{}, inbox.Unread{}).withWork(inbox.Unread{})
+	return issuesOfWork(health.Subject{}, s.issues(health.Subject{}, "in"))
+}
+
+// The node opens a moment before the runner does.
+func TestResumedDirectoryOfWorkIsNoProblem(t *testing.T) {
+	for _, counts := range []each.Counts{{Waiting: 1}, {Taken: 1}} {
+		if got := issuesAtWork(EachStatus{Counts: counts, Serving: each.Serving{IsExpected: true}}); len(got) > 0 {
+			t.Errorf("with %+v, the issues are %+v", counts, got)
+		}
+	}
+}
+
+func TestIssuesOfWorkNameItsCommands(t *testing.T) {
+	s := running(0)
+	s.Dead = 1
+	s.Retries = each.RetryStatus{Files: 1, IsCommand: true, Oldest: "a.mov", Reason: "exit code 1"}
+	var texts string
+	for _, issue := range issuesAtWork(s) {
+		texts += issue.Reason + ": " + issue.Remedy + "\n"
+	}
+	for _, want := range []string{"`bucket-relay work` will retry", "dead ls --workers"} {
+		if !strings.Contains(texts, want) || strings.Contains(texts, "each`") {
+			t.Errorf("want %q and no mention of each in:\n%s", want, texts)
+		}
+	}
+}
