@@ -107,10 +107,18 @@ func (q *queue) queryTarget() queryTarget {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c := &q.collector
+	isLimited := q.worker.isLimited()
+	// A limited worker that drains gives its files back and deletes them, so they cannot wait for it.
+	waitsForEver := c.failoverAfter == fsm.FailoverNever && !(isLimited && c.draining)
 	return queryTarget{
-		link: c.link, node: c.node, listed: c.listed, paused: !q.pause.OK(), returns: c.returns, isWorker: q.worker.isWorker(),
-		failsOver:  c.mode == fsm.ModeOne && c.failoverAfter != fsm.FailoverNever && !q.env.outbox.Ordered(),
-		isLimited:  q.worker.isLimited(),
+		link:       c.link,
+		node:       c.node,
+		listed:     c.listed,
+		paused:     !q.pause.OK(),
+		returns:    c.returns,
+		isWorker:   q.worker.isWorker(),
+		failsOver:  c.mode == fsm.ModeOne && !waitsForEver && !q.env.outbox.Ordered(),
+		isLimited:  isLimited,
 		isDraining: c.draining,
 	}
 }

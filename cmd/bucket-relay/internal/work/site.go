@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config/preflight"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // siteFile is the configuration of a worker's node. JSON is valid YAML.
@@ -100,6 +101,9 @@ func prepareDirIn(parent, tokenID string, cfg Config, servers []string) (*dir, c
 
 // configure writes and loads the node's configuration, and tests the file system.
 func configure(d *dir, cfg Config, servers []string) (none config.Config, _ error) {
+	if inbox.CheckTags(d.inbox()) != nil {
+		return none, errors.New("its file system has no extended attributes")
+	}
 	inv := cfg.Invitation
 	nodeID, err := access.PrepareNodeID(d.data())
 	if err != nil {
@@ -133,6 +137,9 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 		return none, err
 	}
 	site, err := config.Load(path, func(string) string { return "" }, config.Overrides{})
+	if problems, ok := errors.AsType[config.Problems](err); ok { // their positions and remedies concern a generated file
+		return none, errors.New(problems[0].Message)
+	}
 	if err != nil {
 		return none, err
 	}
