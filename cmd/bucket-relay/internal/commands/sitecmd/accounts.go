@@ -20,9 +20,9 @@ func printAccounts(w io.Writer, sites []httpapi.Site, all string) {
 			switch a := s.Account; {
 			case a == nil:
 			case a.ToGo+a.Failed > 0:
-				unfinished = append(unfinished, accountText(site.Name, s))
-			case s.Copy != nil, a.LeftOut > 0:
-				finished = append(finished, accountText(site.Name, s))
+				unfinished = append(unfinished, accountText(site, s))
+			case s.Copy != nil, countLeftOut(site, s) > 0:
+				finished = append(finished, accountText(site, s))
 			}
 		}
 	}
@@ -39,10 +39,22 @@ func printAccounts(w io.Writer, sites []httpapi.Site, all string) {
 	}
 }
 
-func accountText(site string, s httpapi.Spool) string {
-	text := console.Printable(s.Name+" on "+site) + ": " + view.Progress(*s.Account, s.Copy != nil)
-	if s.Account.LeftOut > 0 {
-		text += fmt.Sprintf("; %d left out", s.Account.LeftOut)
+func accountText(site httpapi.Site, s httpapi.Spool) string {
+	text := console.Printable(s.Name+" on "+site.Name) + ": " + view.Progress(*s.Account, s.Copy != nil)
+	if n := countLeftOut(site, s); n > 0 {
+		text += fmt.Sprintf("; %d left out", n)
 	}
 	return text
+}
+
+// countLeftOut counts the entries that an outbox does not send. It omits the empty directories of a worker, which its
+// sent results have left behind.
+func countLeftOut(site httpapi.Site, s httpapi.Spool) int {
+	n := s.Account.LeftOut
+	for _, l := range s.LeftOut {
+		if site.WorkerOf != "" && l.Kind == "empty-directory" {
+			n -= l.Entries
+		}
+	}
+	return n
 }
