@@ -37,15 +37,20 @@ const (
 // shotsEnv is the environment variable that names the directory for screenshots.
 const shotsEnv = "BUCKET_DEMO_SHOTS"
 
+// networkChanged is the error of the requests that Chromium aborts when an address of the machine changes, as when
+// another test starts a container. It also affects requests to loopback addresses.
+const networkChanged = "net::ERR_NETWORK_CHANGED"
+
 // Browser is a headless browser with one page. It records the page's console output and the URLs
 // that the page requests.
 type Browser struct {
 	t   *testing.T
 	ctx context.Context
 
-	mu       sync.Mutex
-	console  []string // errors, warnings, exceptions
-	requests []string // URLs
+	mu        sync.Mutex
+	console   []string // errors, warnings, exceptions
+	requests  []string // URLs
+	lacksFile bool     // a network change has aborted the download of the document, a script or a style sheet
 }
 
 // Open puts the test in the full tier, calls t.Parallel, and opens a window that closes with the test. It
@@ -100,6 +105,10 @@ func (b *Browser) recordEvent(event any) {
 	switch e := event.(type) {
 	case *network.EventRequestWillBeSent:
 		b.requests = append(b.requests, e.Request.URL)
+	case *network.EventLoadingFailed:
+		if e.ErrorText == networkChanged && e.Type != network.ResourceTypeFetch {
+			b.lacksFile = true
+		}
 	case *cdp.EventExceptionThrown:
 		b.console = append(b.console, (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error())
 	case *cdp.EventConsoleAPICalled:
@@ -109,6 +118,9 @@ func (b *Browser) recordEvent(event any) {
 		}
 		b.console = append(b.console, fmt.Sprintf("%s: %s", e.Type, strings.Join(args, " ")))
 	case *log.EventEntryAdded:
+		if strings.Contains(e.Entry.Text, networkChanged) { // not a fault of the page
+			return
+		}
 		b.console = append(b.console, fmt.Sprintf("%s: %s (%s)", e.Entry.Level, e.Entry.Text, e.Entry.URL))
 	}
 }
@@ -129,10 +141,39 @@ func (b *Browser) AcceptCertificates() {
 	}
 }
 
-// Visit loads a page in a window of the given size.
+// Visit loads a page in a window of the given size. It loads the page again if a network change has aborted one of its
+// files, because a page without one of its modules never starts.
 func (b *Browser) Visit(addr string, width, height int64) {
 	b.t.Helper()
-	b.Run(chromedp.EmulateViewport(width, height), chromedp.Navigate(addr))
+	b.Run(chromedp.EmulateViewport(width, height))
+	load := chromedp.Navigate(addr)
+	nodetest.Within(b.t, waitTimeout, "all files of the page", func() (bool, string) {
+		err := chromedp.Do(b.ctx, load)
+		if b.takeLacksFile() {
+			load = chromedp.Reload()
+			return false, networkChanged
+		}
+		if err != nil {
+			b.t.Fatalf("browser: %v", err)
+		}
+		return true, ""
+	})
+}
+
+// takeLacksFile reports whether a network change has aborted a file since the last call.
+func (b *Browser) takeLacksFile() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	lacksFile := b.lacksFile
+	b.lacksFile = false
+	return lacksFile
+}
+
+// consoleText returns the page's console output, for failure messages.
+func (b *Browser) consoleText() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return strings.Join(b.console, "\n")
 }
 
 // Want waits until a JavaScript expression is true in the page. what describes it if the test fails.
@@ -146,7 +187,7 @@ func (b *Browser) Want(what, expression string) {
 		}
 		state := fmt.Sprintf("%s is false (error: %v)", expression, err)
 		if time.Since(start) > waitTimeout { // reading the text is expensive, and only a failure prints it
-			state += "\npage: " + b.Text()
+			state += "\nconsole: " + b.consoleText() + "\npage: " + b.Text()
 		}
 		return false, state
 	})
