@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -24,6 +25,9 @@ type ClusterRow struct {
 	Pool       int      `json:"pool"`     // the part of Files that may go to any collector
 	OldestS    float64  `json:"oldest_s"`
 	Work       Workload `json:"work,omitzero"`
+	// NoWorker is set if the cluster is meant for workers of the command work, and has none. Collectors and Reachable omit
+	// the workers that have vanished.
+	NoWorker bool `json:"no_worker,omitempty"`
 	spool.Condition
 
 	queues []QueueRow
@@ -51,14 +55,26 @@ type QueueRow struct {
 	In          []OutboxQueue `json:"in"`    // the queues that have files, or a problem with retained files
 	Nodes       []string      `json:"nodes"` // ids of the nodes that have this queue
 	Work        Workload      `json:"work,omitzero"`
+	// WorkerOf is as in [httpapi.Site]. Workers is set if the row is the sum of the queues for such workers.
+	WorkerOf string       `json:"worker_of,omitempty"`
+	Workers  WorkerCounts `json:"workers,omitempty"`
+	// Vanished replaces Unreachable for such a worker, unless its site has a problem.
+	Vanished bool `json:"vanished,omitempty"`
+	// WorkerProblem is the condition of such a worker's site, unless it is ok.
+	WorkerProblem spool.Condition `json:"worker_problem,omitzero"`
 
-	nodeID string // of the node that runs the collector
-	worker worker
+	lastContact time.Time // of such a worker
+	nodeID      string    // of the node that runs the collector
+	worker      worker
 	// failure is set if deliveries fail although the table lists the collector as alive. Its inbox may be full, for example.
 	failure *httpapi.Target
 }
 
 func (r QueueRow) isFailing() bool { return r.failure != nil }
+
+func (r QueueRow) acceptsFiles() bool {
+	return r.State == fsm.StateActive && r.Unreachable == "" && !r.Vanished
+}
 
 // OutboxQueue is the queue of one outbox, as its node reported it.
 type OutboxQueue struct {
@@ -122,6 +138,10 @@ func (s *survey) queueRows() map[string][]QueueRow {
 	}
 	byCluster := map[string][]QueueRow{}
 	for _, row := range rows {
+		if row.awaitsVanishedWorker() { // its jobs move by themselves
+			row.Vanished = true
+			row.SetCondition(spool.Condition{Status: spool.StatusOK})
+		}
 		if row.Unreachable != "" && row.Condition().OK() {
 			row.SetCondition(spool.Waiting(spool.CodeRetrying, row.Unreachable, ""))
 		}
@@ -140,7 +160,7 @@ func (s *survey) queueRows() map[string][]QueueRow {
 func (s *survey) collectorRows() map[string]*QueueRow {
 	names := s.nodeNames()
 	failing := s.failingCollectors()
-	lockedOut := s.lockedOutSites()
+	sites := s.sitesByID()
 	rows := map[string]*QueueRow{}
 	for name, cluster := range s.clusters.Clusters {
 		for _, c := range cluster.Collectors {
@@ -150,19 +170,34 @@ func (s *survey) collectorRows() map[string]*QueueRow {
 			row.State = c.State
 			row.worker = s.workers[spoolID{c.Node, c.ID}]
 			row.Work = row.worker.load
-			switch failure := failing[row.Queue.Queue]; {
-			case lockedOut[c.Node] != "": // the table lists it as alive until it misses heartbeats
-				row.Unreachable = fmt.Sprintf("inbox %s receives no files, because %s", row.Name, lockedOut[c.Node])
-			case !c.Alive:
-				row.Unreachable = fmt.Sprintf("inbox %s is unreachable", row.Name)
-			case failure != nil:
-				row.Unreachable = cmp.Or(failure.Reason, "deliveries to inbox "+row.Name+" fail")
-				row.failure = failure
-			}
+			row.setReachability(c, sites[c.Node], failing[row.Queue.Queue])
 			rows[row.Queue.Queue] = row
 		}
 	}
 	return rows
+}
+
+// setReachability records why the collector receives no files. site is nil for a member, and failure is nil unless
+// deliveries fail.
+func (r *QueueRow) setReachability(c httpapi.ClusterCollector, site *SiteRow, failure *httpapi.Target) {
+	if site != nil && site.WorkerOf != "" {
+		r.WorkerOf = site.WorkerOf
+		r.lastContact = site.LastContact
+		if isTroubled(site.Status) {
+			r.WorkerProblem = site.Condition
+		}
+	}
+	switch {
+	case r.WorkerOf != "" && r.WorkerProblem.OK(): // the queue's own condition shows any failure that matters
+		r.Vanished = site.Status == statusVanished || !c.Alive
+	case site != nil && site.lockedOut != "": // the table lists it as alive until it misses heartbeats
+		r.Unreachable = fmt.Sprintf("inbox %s receives no files, because %s", r.Name, site.lockedOut)
+	case !c.Alive:
+		r.Unreachable = fmt.Sprintf("inbox %s is unreachable", r.Name)
+	case failure != nil:
+		r.Unreachable = cmp.Or(failure.Reason, "deliveries to inbox "+r.Name+" fail")
+		r.failure = failure
+	}
 }
 
 // failingCollectors returns, by queue name, the failure of each collector that fails for all
@@ -205,6 +240,11 @@ func (s *survey) newClusterRows() []ClusterRow {
 		rows[i].Files = queued[row.Name]
 	}
 	rows = s.addSiteBacklogs(rows)
+	for i, row := range rows {
+		if row.lacksWorkers(s.rights) {
+			rows[i].explainNoWorker(s.jobsWaitFor(row))
+		}
+	}
 	slices.SortFunc(rows, func(a, b ClusterRow) int {
 		return cmp.Or(worseFirst(a.Status, b.Status), httpapi.CompareNames(a.Name, b.Name))
 	})
@@ -245,7 +285,9 @@ func newClusterRow(name string, c httpapi.Cluster, queues []QueueRow) ClusterRow
 		if q.Collector == "" {
 			row.Pool = q.Files
 		}
-		if q.State != "" && q.Unreachable == "" {
+		if q.Vanished {
+			row.Collectors--
+		} else if q.State != "" && q.Unreachable == "" {
 			row.Reachable++
 		}
 	}
@@ -263,7 +305,7 @@ func (c ClusterRow) availability() spool.Condition {
 		return spool.Condition{Status: spool.StatusWaiting, Reason: "the cluster has no inboxes", Remedy: "add an inbox to this cluster; files for it wait until then"}
 	case c.Reachable == 0:
 		return c.outage()
-	case !slices.ContainsFunc(c.queues, func(q QueueRow) bool { return q.State == fsm.StateActive && q.Unreachable == "" }):
+	case !slices.ContainsFunc(c.queues, QueueRow.acceptsFiles):
 		return spool.Condition{Status: spool.StatusWaiting, Reason: "all reachable inboxes are draining", Remedy: "stop draining an inbox, or start another one"}
 	}
 	return spool.Condition{Status: spool.StatusOK}

@@ -22,7 +22,10 @@ type DirectoryRow struct {
 	// Reported is when the figures arrived. It is omitted if they are current.
 	Reported    time.Time `json:"reported,omitzero"`
 	LastContact time.Time `json:"last_contact,omitzero"` // only for a site
+	Workers     int       `json:"workers,omitempty"`     // set if the row is the sum of the outboxes of that many workers
 	httpapi.SiteAccount
+
+	workerOf string // as in [httpapi.Site]
 }
 
 func (d DirectoryRow) matches(f filter) bool { return f.matches(d.Name, d.Node, d.Path) }
@@ -50,7 +53,10 @@ func (s *survey) newDirectoryRows() (rows []DirectoryRow) {
 		rows = appendDirectories(rows, node, seen.Spools)
 	}
 	for _, site := range s.sites {
-		node := DirectoryRow{ID: site.ID, Node: site.Name, Reported: site.Reported, LastContact: site.LastContact}
+		if site.Status == statusVanished {
+			continue
+		}
+		node := DirectoryRow{ID: site.ID, Node: site.Name, Reported: site.Reported, LastContact: site.LastContact, workerOf: site.WorkerOf}
 		if site.Silent {
 			node.Status = statusSilent
 		}
@@ -74,7 +80,21 @@ func appendDirectories(rows []DirectoryRow, node DirectoryRow, spools []httpapi.
 		row.Status = cmp.Or(node.Status, spool.Status(sp.Status), spool.StatusOK)
 		row.Files = sp.Queued + sp.InFlight
 		row.SiteAccount = httpapi.SiteAccountOf(sp)
+		if row.workerOf != "" {
+			row.omitEmptyDirectories()
+		}
 		rows = append(rows, row)
 	}
 	return rows
+}
+
+// omitEmptyDirectories stops counting the directories that a worker's sent results have left behind.
+func (d *DirectoryRow) omitEmptyDirectories() {
+	i := slices.IndexFunc(d.LeftOut, func(l httpapi.LeftOut) bool { return l.Kind == "empty-directory" })
+	if i < 0 || d.Account == nil {
+		return
+	}
+	d.Account = new(*d.Account) // the site's report shares the account and the list
+	d.Account.LeftOut -= d.LeftOut[i].Entries
+	d.LeftOut = slices.Concat(d.LeftOut[:i], d.LeftOut[i+1:])
 }

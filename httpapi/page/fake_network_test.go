@@ -56,11 +56,13 @@ func (s *fakeNetwork) networkProblems() (all []httpapi.ListedProblem) {
 		p.SetCondition(c)
 		all = append(all, p)
 	}
-	rows := &survey{nodes: s.nodes, clusters: s.table, sites: newSiteRows(s.sites, s.table, time.Now())}
+	rows := &survey{nodes: s.nodes, clusters: s.table, rights: s.rights, sites: newSiteRows(s.sites, s.table, time.Now())}
 	rows.names = rows.collectorNames()
 	rows.queues = rows.queueRows()
 	for _, c := range rows.newClusterRows() {
-		if c.Reachable < c.Collectors || (c.Mode != "" && isTroubled(c.availability().Status)) {
+		if c.NoWorker {
+			add(httpapi.SourceCluster, c.Name, spool.NoWorker(spool.CodeUnavailable, c.Name))
+		} else if c.Reachable < c.Collectors || (c.Mode != "" && isTroubled(c.availability().Status)) {
 			add(httpapi.SourceCluster, c.Name, spool.Waiting(spool.CodeUnavailable, "cluster "+c.Name+" lacks collectors", "check the nodes of the collectors"))
 		}
 	}

@@ -39,6 +39,7 @@ type Lane struct {
 	From       []End        `json:"from"`
 	To         []End        `json:"to"`
 	Work       Workload     `json:"work,omitzero"`
+	NoWorker   bool         `json:"no_worker,omitempty"` // as in [ClusterRow]
 	// Next and Back name the clusters that get the workers' output. Those in Back close a loop.
 	Next string `json:"next,omitempty"`
 	Back string `json:"back,omitempty"`
@@ -75,6 +76,9 @@ type End struct {
 	Source string   `json:"source,omitempty"` // names the clusters whose workers write to a sender
 	// Linked is set for an inbox whose worker has an output, and for a sender that gets the output of the lane above.
 	Linked bool `json:"linked,omitempty"`
+	// WorkerOf is as in [httpapi.Site]. A group has it if all members are workers of one invitation.
+	WorkerOf string `json:"worker_of,omitempty"`
+	Vanished int    `json:"vanished,omitempty"` // members whose status is vanished
 
 	stages []string // the clusters after an inbox, or before a sender
 }
@@ -83,7 +87,7 @@ func (e End) matches(f filter) bool { return f.matches(e.Name, e.Node, e.Collect
 
 // worsen applies a condition if it is worse than the end's status.
 func (e *End) worsen(c spool.Condition) {
-	if worseFirst(c.Status, e.Status) < 0 {
+	if isTroubled(c.Status) && worseFirst(c.Status, e.Status) < 0 {
 		e.Status = c.Status
 		e.Reason = c.Reason
 		e.Troubled = 1
@@ -124,7 +128,7 @@ func newFlow(all []Lane, f filter) Flow {
 		flow.Hidden += lane.Clusters
 	}
 	for i, lane := range flow.Lanes {
-		flow.Lanes[i].From, flow.Lanes[i].To = fitSenders(lane.From), fitInboxes(lane.To)
+		flow.Lanes[i].From, flow.Lanes[i].To = fitSenders(foldEnds(lane.From)), fitInboxes(foldEnds(lane.To))
 	}
 	slices.SortFunc(flow.Lanes, inOrder)
 	links.connect(flow.Lanes)
@@ -142,6 +146,8 @@ func (l *Lane) estimateSites() {
 		case e.Kind != kindSite && e.Measured:
 			others = append(others, e)
 			rest -= e.FilesPerS
+		case e.WorkerOf != "": // foldEnds keeps a worker with a problem visible
+			return
 		case e.Kind != kindSite, e.Measured, len(sites) > 0 && familyOf(e.Name) != familyOf(sites[0].Name):
 			return
 		default:
@@ -186,6 +192,7 @@ func mergeLanes(lanes []Lane) (merged []Lane) {
 			sender.Count = edges[0].Count
 			sender.Troubled = min(sender.Troubled, edges[0].Count)
 			sender.Dead = edges[0].Dead
+			sender.Vanished = edges[0].Vanished
 			sum.From = append(sum.From, sender)
 		}
 		merged = append(merged, sum)
@@ -199,6 +206,9 @@ func fitSenders(ends []End) []End {
 		return fit(ends, maxEnds)
 	}
 	name := func(e End) string {
+		if e.WorkerOf != "" {
+			return workersName(e.WorkerOf)
+		}
 		if e.Kind == kindSite {
 			return familyOf(e.Name)
 		}
@@ -248,8 +258,11 @@ func mergeEnds(ends []End, name string) End {
 	if len(ends) == 1 {
 		return ends[0]
 	}
-	sum := End{Kind: ends[0].Kind, Name: name, Status: spool.StatusOK}
+	sum := End{Kind: ends[0].Kind, Name: name, Status: spool.StatusOK, WorkerOf: ends[0].WorkerOf}
 	for _, e := range ends {
+		if e.WorkerOf != sum.WorkerOf {
+			sum.WorkerOf = ""
+		}
 		if e.Kind != sum.Kind {
 			sum.Kind = ""
 		}
@@ -258,6 +271,7 @@ func mergeEnds(ends []End, name string) End {
 		}
 		sum.Count += e.Count
 		sum.Troubled += e.Troubled
+		sum.Vanished += e.Vanished
 		sum.Unread += e.Unread
 		sum.Files += e.Files
 		sum.OldestS = max(sum.OldestS, e.OldestS)
@@ -269,6 +283,9 @@ func mergeEnds(ends []End, name string) End {
 		sum.Sending = sum.Sending || e.Sending
 		sum.Measured = sum.Measured || e.Measured
 		sum.Estimated = sum.Estimated || e.Estimated
+	}
+	if sum.Vanished > 0 && sum.Vanished == sum.Count && sum.Troubled == 0 {
+		sum.Status = statusVanished
 	}
 	return sum
 }

@@ -41,7 +41,7 @@ const defaultCacheTime = 2 * time.Second
 // Config configures the page.
 type Config struct {
 	Network Network
-	// Table returns the table with the rights of the sites. If it is nil, the page lists no unused invitations.
+	// Table returns the table with the rights of the sites. If it is nil, the page knows no invitations.
 	Table func() fsm.Table
 	// Authorize determines only whether the page offers actions to a viewer. Nil allows everything.
 	Authorize httpapi.Authorize
@@ -120,11 +120,11 @@ func (h *handler) rows(r *http.Request) (any, error) {
 	case "problems":
 		return paginate(s.problemGroups[of], from), nil
 	case "directories":
-		return paginateBy(directoryRows, matching(s.directories, f), from), nil
+		return paginateBy(directoryRows, foldDirectories(matching(s.directories, f)), from), nil
 	case "clusters":
 		return paginate(matching(s.clusterRows, f), from), nil
 	case "queues":
-		return paginate(matching(s.queues[of], f), from), nil
+		return paginate(foldUnlessOpened(matching(s.queues[of], f), r.FormValue("workers"), sumQueues), from), nil
 	case "nodes":
 		return paginate(matching(s.nodeRows, f), from), nil
 	case "spools":
@@ -142,7 +142,9 @@ func (h *handler) sites(r *http.Request) (SiteList, error) {
 		return SiteList{}, err
 	}
 	rows := sortedSites(matching(s.sites, filterOf(r)), r.FormValue("sort"), r.FormValue("reverse") != "")
-	list := newSiteList(rows, r.FormValue("by"), r.FormValue("group"), offset(r))
+	groups, rows := groupSites(rows, r.FormValue("by"), r.FormValue("group"))
+	list := SiteList{Groups: groups, Sites: len(rows)}
+	list.List = paginate(foldUnlessOpened(rows, r.FormValue("workers"), sumSites), offset(r))
 	var unused []Invitation
 	if h.cfg.Table != nil {
 		unused = unusedInvitations(h.cfg.Table(), s.sites, s.at)
@@ -181,7 +183,11 @@ func (h *handler) currentSurvey(ctx context.Context) (*survey, error) {
 	if time.Since(h.last.at) < h.cfg.CacheTime {
 		return h.last, nil
 	}
-	s, err := takeSurvey(ctx, h.cfg.Network, h.last)
+	var rights fsm.Table
+	if h.cfg.Table != nil {
+		rights = h.cfg.Table()
+	}
+	s, err := takeSurvey(ctx, h.cfg.Network, rights, h.last)
 	if err != nil {
 		return nil, err
 	}

@@ -10,8 +10,9 @@ import (
 
 // Invitation is a valid invitation that no listed site uses.
 type Invitation struct {
-	Name    string `json:"name"`
-	TokenID string `json:"token_id"`
+	Name         string `json:"name"`
+	TokenID      string `json:"token_id"`
+	IsForWorkers bool   `json:"for_workers,omitempty"`
 }
 
 func (i Invitation) matches(f filter) bool { return f.matches(i.Name) }
@@ -26,7 +27,7 @@ func unusedInvitations(table fsm.Table, sites []SiteRow, now time.Time) (unused 
 		isUnused := g.Site != "" && !used[g.Token]
 		isExpired := !g.Renews() && g.ExpiresMS <= now.UnixMilli()
 		if isUnused && !isExpired && !table.IsRevoked(g.Token) {
-			unused = append(unused, Invitation{Name: g.Site, TokenID: g.Token})
+			unused = append(unused, Invitation{Name: g.Site, TokenID: g.Token, IsForWorkers: g.IsForWorkers()})
 		}
 	}
 	slices.SortStableFunc(unused, func(a, b Invitation) int { return httpapi.CompareNames(a.Name, b.Name) })

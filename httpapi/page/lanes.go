@@ -30,6 +30,8 @@ type laneParts struct {
 	sent    map[string]float64  // files per second that the outboxes deliver, by queue name
 	sending map[string]bool     // the queues with files in flight
 	sources map[output][]string // the clusters whose workers write there
+
+	lacksWorker map[string]bool // by cluster
 }
 
 // output is the way from an outbox to a cluster. Without an outbox it stands for a whole node, as a site is drawn.
@@ -54,6 +56,10 @@ func (s *survey) sourcesOfOutputs() map[output][]string {
 func (s *survey) newLanes() []Lane {
 	parts := laneParts{table: s.clusters, senders: map[string][]End{}, inboxes: map[string]End{}, sent: map[string]float64{}, sending: map[string]bool{}}
 	parts.sources = s.sourcesOfOutputs()
+	parts.lacksWorker = map[string]bool{}
+	for _, c := range s.clusterRows {
+		parts.lacksWorker[c.Name] = c.NoWorker
+	}
 	for _, n := range s.nodes {
 		if n.isDown() {
 			n.Spools, n.Activity = s.lastSeen[n.id()].Spools, httpapi.Activity{}
@@ -128,10 +134,15 @@ func (p laneParts) addOutbox(nodeID string, blank End, sp httpapi.Spool, rates m
 	for _, pool := range sp.Pools {
 		add(pool.Cluster, pool.Files, pool.OldestS, pool.Condition())
 	}
+	queued := queuedByCluster(sp, p.table)
+	awaitsWorker := len(sp.Clusters) == 1 && p.lacksWorker[sp.Clusters[0]]
+	if len(ends) == 0 && awaitsWorker { // the outbox has no queue until a worker registers
+		add(sp.Clusters[0], sp.Queued, sp.OldestS, spool.Condition{Status: spool.StatusOK})
+		queued[sp.Clusters[0]] = sp.Queued
+	}
 	if len(ends) == 0 && blank.Troubled > 0 {
 		add("", sp.Queued, sp.OldestS, spool.Condition{Status: spool.StatusOK})
 	}
-	queued := queuedByCluster(sp, p.table)
 	for cluster, e := range ends {
 		if cluster != "" {
 			e.Files = queued[cluster]
@@ -146,6 +157,7 @@ func (p laneParts) lane(c ClusterRow) Lane {
 		Name: c.Name, Clusters: 1, Mode: c.Mode, Status: c.Status, Collectors: c.Collectors, Reachable: c.Reachable, Pool: c.Pool,
 		From: p.senders[c.Name], Work: c.Work,
 	}
+	lane.NoWorker = c.NoWorker
 	if isTroubled(c.Status) {
 		lane.Troubled = 1
 	}
@@ -168,6 +180,12 @@ func (p laneParts) lane(c ClusterRow) Lane {
 		end.OldestS = q.OldestS
 		end.Work = q.Work
 		end.stages = q.worker.next
+		end.WorkerOf = q.WorkerOf
+		if q.Vanished {
+			end.Status = statusVanished
+			end.Vanished = 1
+		}
+		end.worsen(q.WorkerProblem)
 		end.worsen(q.worker.condition)
 		if q.Unreachable != "" {
 			end.worsen(spool.Condition{Status: statusDown, Reason: cmp.Or(q.Reason, q.Unreachable)})

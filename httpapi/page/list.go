@@ -21,6 +21,10 @@ const (
 	statusSilent  spool.Status = "silent"  // a site has stopped reporting
 	statusLate    spool.Status = "late"    // an expected file of a site is overdue
 	statusUnknown spool.Status = "unknown" // the node cannot be queried
+
+	// These are no faults:
+	statusVanished spool.Status = "vanished" // a worker of the command work is out of contact
+	statusIdle     spool.Status = "idle"     // a cluster for such workers has neither a worker nor a job
 )
 
 // rank returns the sort order of a status, with the worst first.

@@ -15,7 +15,7 @@ func TestListsUseNaturalOrder(t *testing.T) {
 		f.sites, f.dead = append(f.sites, httpapi.Site{Name: name}), make([]httpapi.DeadFile, 1)
 		f.table.Clusters[name] = httpapi.Cluster{Collectors: []httpapi.ClusterCollector{{ID: "n10"}, {ID: "n9"}, {ID: "n1"}}}
 	}
-	s, err := takeSurvey(t.Context(), f, &survey{})
+	s, err := takeSurvey(t.Context(), f, f.rights, &survey{})
 	if err != nil {
 		t.Fatal(err)
 	}

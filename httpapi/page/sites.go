@@ -47,6 +47,9 @@ type SiteRow struct {
 	RetainedFor int `json:"retained_for,omitempty"`
 	// Late has the names of the expectations whose file is overdue from the site.
 	Late []string `json:"late,omitempty"`
+	// WorkerOf is as in [httpapi.Site]. Workers is set if the row is the sum of such workers.
+	WorkerOf string       `json:"worker_of,omitempty"`
+	Workers  WorkerCounts `json:"workers,omitempty"`
 	spool.Condition
 
 	token     string   // id
@@ -58,6 +61,9 @@ type SiteRow struct {
 
 func (r SiteRow) matches(f filter) bool {
 	if r.Revoked && f.matches("revoked") {
+		return true
+	}
+	if r.WorkerOf != "" && f.matches(r.WorkerOf) {
 		return true
 	}
 	if len(r.Late) > 0 && f.matches(string(statusLate)) {
@@ -80,6 +86,7 @@ func (r SiteRow) listedStatus() spool.Status {
 type SiteList struct {
 	Groups      []SiteGroup      `json:"groups"`      // the largest groups, sorted by name
 	Invitations List[Invitation] `json:"invitations"` // the first page of those that match the filter
+	Sites       int              `json:"sites"`       // the sites in the list, including the folded workers
 	List[SiteRow]
 }
 
@@ -111,6 +118,7 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 		}
 		row.setClusters(site, slices.Compact(collects[site.NodeID]))
 		row.Revoked = site.Revoked
+		row.WorkerOf = site.WorkerOf
 		if site.Revoked {
 			row.lockedOut = "the site's token was revoked"
 		} else if site.TokenExpires != nil && now.After(*site.TokenExpires) {
@@ -119,7 +127,9 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 		if site.Oldest != nil {
 			row.OldestS = max(0, now.Sub(*site.Oldest).Seconds())
 		}
-		if site.Silent && row.Status != spool.StatusStuck {
+		if hasVanished(site) {
+			row.markVanished()
+		} else if site.Silent && row.Status != spool.StatusStuck {
 			row.Status = statusSilent
 		}
 		rows = append(rows, row)
@@ -156,10 +166,7 @@ func (r *SiteRow) setClusters(site httpapi.Site, collects []string) {
 
 // countFilesForSites sets QueuedFor and RetainedFor from the rows of the queues.
 func (s *survey) countFilesForSites() {
-	byID := make(map[string]*SiteRow, len(s.sites))
-	for i := range s.sites {
-		byID[s.sites[i].ID] = &s.sites[i]
-	}
+	byID := s.sitesByID()
 	for _, queues := range s.queues {
 		for _, q := range queues {
 			if site := byID[q.nodeID]; site != nil {
@@ -170,15 +177,13 @@ func (s *survey) countFilesForSites() {
 	}
 }
 
-// lockedOutSites returns why the network rejects a site's token, by the site's id.
-func (s *survey) lockedOutSites() map[string]string {
-	reasons := map[string]string{}
-	for _, site := range s.sites {
-		if site.lockedOut != "" {
-			reasons[site.ID] = site.lockedOut
-		}
+// sitesByID returns the rows of the sites by their ids.
+func (s *survey) sitesByID() map[string]*SiteRow {
+	byID := make(map[string]*SiteRow, len(s.sites))
+	for i := range s.sites {
+		byID[s.sites[i].ID] = &s.sites[i]
 	}
-	return reasons
+	return byID
 }
 
 // siteOrders has the orders of the list of sites. Each but the name starts with the sites that are most
@@ -215,15 +220,18 @@ func sortedSites(rows []SiteRow, order string, reverse bool) []SiteRow {
 	})
 }
 
-// newSiteList groups the rows by name, version or status. If group is not empty, it lists only the
-// sites of that group.
-func newSiteList(rows []SiteRow, by, group string, from int) SiteList {
+// groupSites groups the rows by name, version or status. It also returns the rows of the given group, or all rows if
+// group is empty.
+func groupSites(rows []SiteRow, by, group string) ([]SiteGroup, []SiteRow) {
 	key := func(r SiteRow) string {
 		switch by {
 		case "version":
 			return cmp.Or(r.Version, "unknown")
 		case "status":
 			return string(r.listedStatus())
+		}
+		if r.WorkerOf != "" {
+			return workersName(r.WorkerOf)
 		}
 		return familyOf(r.Name)
 	}
@@ -242,14 +250,18 @@ func newSiteList(rows []SiteRow, by, group string, from int) SiteList {
 	if group != "" {
 		rows = slices.DeleteFunc(slices.Clone(rows), func(r SiteRow) bool { return key(r) != group })
 	}
-	return SiteList{Groups: groups, List: paginate(rows, from)}
+	return groups, rows
 }
 
 // addSite adds the site to each cluster that it sends to.
 func (p laneParts) addSite(site SiteRow, rates arrivals) {
 	for _, q := range site.sends {
 		end := End{Kind: kindSite, Name: site.Name, Count: 1, Status: spool.StatusOK, Files: site.queuedFor(q)}
-		if q.Queued > 0 {
+		end.WorkerOf = site.WorkerOf
+		if site.Status == statusVanished {
+			end.Status = statusVanished
+			end.Vanished = 1
+		} else if q.Queued > 0 {
 			end.OldestS = site.OldestS
 			end.Sending = slices.ContainsFunc(site.spools, func(sp httpapi.Spool) bool { return sp.Account != nil && sp.Account.BytesPerS > 0 })
 		}

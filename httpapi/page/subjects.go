@@ -93,6 +93,10 @@ func (x subjects) addSite(p *Problem, name string) {
 	p.ID = "site " + site.ID
 	p.Status = site.Status
 	p.Title, p.similar = "Site "+name+" is "+state, "sites are "+state
+	if site.WorkerOf != "" {
+		p.Title = "Worker " + name + " is " + state
+		p.similar = "workers of " + site.WorkerOf + " are " + state
+	}
 	if site.Status == statusSilent {
 		p.advice = "check the power and the link of these sites, and remove the retired sites"
 	}
@@ -113,6 +117,13 @@ func (x subjects) addQueue(p *Problem, name string) (isExplained bool) {
 	if p.Files > q.Files { // a node lists one problem for all queues with the same cause
 		p.Files, p.Deliveries = 0, p.Files
 	}
+	if q.Vanished && q.Condition().OK() && p.Status == spool.StatusWaiting {
+		p.Status = statusVanished
+		p.Title = "Jobs wait for the vanished worker " + q.Node
+		p.similar = "workers of " + q.WorkerOf + " have vanished with jobs"
+		p.Remedy = ""
+		p.subject = q.Node
+	}
 	return x.downClusters[q.Cluster] && p.Status == spool.StatusWaiting && p.Code == spool.CodeRetrying
 }
 
@@ -120,6 +131,15 @@ func (x subjects) addQueue(p *Problem, name string) (isExplained bool) {
 func (x subjects) addCluster(p *Problem, name string) (isExplained bool) {
 	c := x.clusterByName[name]
 	if c == nil {
+		return false
+	}
+	if c.NoWorker {
+		p.Title = "Cluster " + name + " has no worker"
+		p.similar = "clusters have no worker"
+		p.Reason = "" // the title has it
+		if c.Status == statusIdle {
+			p.Status = statusIdle
+		}
 		return false
 	}
 	var reasons []string

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -80,6 +81,7 @@ type survey struct {
 	at       time.Time
 	nodes    []NodeReport
 	clusters httpapi.Clusters
+	rights   fsm.Table // for its invitations; may be empty
 	sites    []SiteRow
 
 	// lastSeen holds the last response of each node, by id. The diagram and the chart use it for a
@@ -106,13 +108,13 @@ type seenReport struct {
 }
 
 // takeSurvey queries the network. previous is the last survey, or an empty one.
-func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey, error) {
+func takeSurvey(ctx context.Context, network Network, rights fsm.Table, previous *survey) (*survey, error) {
 	nodes := network.Survey(ctx)
 	table, err := network.Clusters(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s := &survey{nodes: nodes, clusters: table, lastSeen: map[string]seenReport{}}
+	s := &survey{nodes: nodes, clusters: table, rights: rights, lastSeen: map[string]seenReport{}}
 	if ctx.Err() != nil {
 		return nil, httpapi.ErrUnavailable // the request was canceled, so the survey may be incomplete
 	}

@@ -29,6 +29,7 @@ type Summary struct {
 	NoLeader bool    `json:"no_leader"`
 	Sites    int     `json:"sites"`
 	SitesOK  int     `json:"sites_ok"`
+	Vanished int     `json:"vanished,omitempty"` // the workers among SitesOK that have vanished
 	Clusters int     `json:"clusters"`
 	Files    int     `json:"files"`    // queued files, including those at sites
 	AtSites  int     `json:"at_sites"` // the part of Files that sites have reported
@@ -79,6 +80,9 @@ func (s *survey) summary() Summary {
 	for _, site := range s.sites {
 		if !isTroubled(site.listedStatus()) {
 			f.SitesOK++
+		}
+		if site.Status == statusVanished {
+			f.Vanished++
 		}
 		f.Files += site.Files
 		f.OldestS = max(f.OldestS, site.OldestS)

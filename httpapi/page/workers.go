@@ -113,6 +113,9 @@ func (s *survey) findWorkers() map[spoolID]worker {
 			if site.Silent {
 				w.load.FilesPerS = 0
 			}
+			if site.Status == statusVanished {
+				w = worker{outbox: w.outbox, next: w.next}
+			}
 			workers[spoolID{site.ID, sp.Name}] = w
 		}
 	}

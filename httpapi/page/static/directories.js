@@ -27,7 +27,7 @@ export function directoryList(card) {
 
 function drawDirectory(e, d) {
   const title = el('p', { className: 'description' }, el('b', {}, d.path || d.name), !state.view.site && el('span', { className: 'soft' }, `on ${d.node}`),
-    d.path && handling(d.copied), d.status !== 'ok' && badge(d.status));
+    d.workers && el('a', { href: '#sites' }, count(d.workers, 'worker')), d.path && handling(d.copied), d.status !== 'ok' && badge(d.status));
   const age = d.reported && el('p', { className: 'soft age' }, 'reported ', when(d.reported), ...(Date.parse(d.last_contact) > Date.parse(d.reported) ? [', last contact ', when(d.last_contact)] : []));
   setChildren(e, el('div', {}, title, age), progress(d) || el('p', { className: 'soft' }, join(backlog(d.files) || 'no files queued', 'progress is not reported')));
 }

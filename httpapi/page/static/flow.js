@@ -5,6 +5,7 @@ import { el, setChildren, setText, svg, syncList } from './dom.js';
 import { count, delay, deliveries, duration, join, localize, number, rate, size, unfinished } from './format.js';
 
 const NOUNS = { outbox: ['outbox', 'outboxes'], inbox: ['inbox', 'inboxes'], site: ['site', 'sites'], '': ['sender', 'senders'] };
+const WORKER_NOUNS = ['worker', 'workers'];
 const STOPPED = ['stuck', 'down', 'silent'];
 const PATH_LENGTH = 20; // characters that fit into a box
 
@@ -40,9 +41,10 @@ export function drawFlow(parent, flow, { select, empty = '' } = {}) {
 const colour = (item, members) => (item.troubled && item.troubled < members ? 'waiting' : item.status);
 
 // drawOutput labels the line that leaves the workers of a lane.
-function drawOutput(output, { next, back }) {
+function drawOutput(output, { next, back, to }) {
+  const command = to.every((end) => end.worker_of) ? 'work' : 'each --out';
   output.hidden = !next && !back;
-  setChildren(output, el('span', {}, el('code', {}, 'each --out'), ' ', join(next && `to ${next}`, back && `loops back to ${back}`)));
+  setChildren(output, el('span', {}, el('code', {}, command), ' ', join(next && `to ${next}`, back && `loops back to ${back}`)));
 }
 
 function drawHub(box, lane, select) {
@@ -52,9 +54,11 @@ function drawHub(box, lane, select) {
     setChildren(box, el('b', {}, 'no cluster'));
     return;
   }
+  const lacksInboxes = lane.status !== 'idle' && (lane.reachable < lane.collectors || !lane.collectors);
+  const reachable = lane.collectors ? `${number(lane.reachable)} of ${number(lane.collectors)} reachable` : 'no inboxes';
   setChildren(box, el('b', {}, lane.name),
     el('small', {}, join(lane.clusters > 1 ? count(lane.clusters, 'cluster') : lane.mode ? `mode ${lane.mode}` : 'not in the table', lane.files_per_s && rate(lane.files_per_s))),
-    el('small', { className: lane.reachable < lane.collectors || !lane.collectors ? 'alert' : '' }, lane.collectors ? `${number(lane.reachable)} of ${number(lane.collectors)} reachable` : 'no inboxes'),
+    el('small', { className: lacksInboxes ? 'alert' : '' }, lane.no_worker ? 'no worker' : reachable),
     lane.pool && el('small', { className: 'pool' }, `${number(lane.pool)} for any inbox`),
     lane.work?.files && el('small', { className: 'pool' }, `${number(lane.work.files)} unfinished`),
     lane.work?.delay && el('strong', { className: 'delay' }, delay(lane.work)));
@@ -64,7 +68,8 @@ function drawSide(side, ends, lane, makeBox, select) {
   const [edges, rows] = side.children;
   const id = (end) => JSON.stringify([end.kind, end.name, end.node, !end.name && end.troubled > 0]);
   const isFrom = side.classList.contains('from');
-  side.dataset.empty = ends.length ? '' : isFrom ? 'no known senders' : 'no inboxes';
+  const noInbox = lane.no_worker ? 'no worker' : 'no inboxes';
+  side.dataset.empty = ends.length ? '' : isFrom ? 'no known senders' : noInbox;
   syncList(rows, ends, id, () => el('div', {}, makeBox(), el('span', { className: 'label' })), (e, end) => {
     e.className = `end ${edgeState(end)} ${colour(end, end.count)}`;
     e.classList.toggle('linked', Boolean(end.linked));
@@ -112,20 +117,22 @@ function troubleOf({ work, status, troubled, count: members }) {
 }
 
 function drawBox(box, end, lane, select) {
-  const [one, many] = NOUNS[end.kind];
+  const [one, many] = end.worker_of ? WORKER_NOUNS : NOUNS[end.kind];
   const isGroup = end.count > 1;
-  const title = end.name || count(end.count, one, many);
-  const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== end.name && (!end.collector || end.collector === end.name) ? `on ${end.node}` : one;
+  const title = (end.worker_of && end.node) || end.name || count(end.count, one, many);
+  const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== title && (!end.collector || end.collector === end.name) ? `on ${end.node}` : one;
   const name = end.work && end.collector === end.name ? `${title} on ${end.node}` : shortPath(title); // a worker has no line for its place
   const trouble = troubleOf(end);
-  const details = !end.work && join(place, end.unread && `${number(end.unread)} unread`);
+  const vanished = end.vanished && (isGroup ? `${number(end.vanished)} vanished` : 'vanished');
+  const showsPlace = !end.work || (isGroup && end.worker_of);
+  const details = join(showsPlace && place, vanished, !end.work && end.unread && `${number(end.unread)} unread`);
   const chain = end.work ? !end.work.partial && `finishes ${rate(end.work.files_per_s)}` : end.source && `from ${end.source}`;
   const separator = details || trouble || end.dead ? ' · ' : '';
   box.className = `box ${colour(end, end.count)}`;
-  box.title = [join(title, place), end.source && `Output of ${end.source}`, end.collector && `Collector id: ${end.collector}`, localize(end.reason || '')].filter(Boolean).join('\n');
+  box.title = [join(title, place, vanished), end.source && `Output of ${end.source}`, end.collector && `Collector id: ${end.collector}`, localize(end.reason || '')].filter(Boolean).join('\n');
   setChildren(box, el('b', {}, name), end.work && el('small', { className: 'work' }, unfinished(end.work) || (end.work.partial ? 'no backlog reported' : 'no unfinished files')),
     el('small', {}, details && `${details} `, trouble && el('span', { className: end.troubled ? 'alert' : 'alert waiting' }, `${trouble} `),
-      end.dead && el('span', { className: 'alert stuck' }, trouble ? `${number(end.dead)} dead` : count(end.dead, 'dead letter')), chain && separator + chain));
+      end.dead && el('span', { className: 'alert stuck' }, trouble ? `${number(end.dead)} dead` : count(end.dead, 'dead letter')), !vanished && chain && separator + chain));
   if (!select) return;
   box.onclick = () => {
     if (end.kind === 'inbox') select('clusters', lane.name);

@@ -44,6 +44,13 @@ export function delay(work) {
   return work.delay === 'behind' ? 'falling behind' : work.delay;
 }
 
+// workerCounts describes the workers of a folded row, as in '100 workers: 97 ok, 3 vanished'.
+export function workerCounts(counts) {
+  const states = ['ok', 'draining', 'vanished'].filter((state) => counts[state]);
+  const total = count(states.reduce((sum, state) => sum + counts[state], 0), 'worker');
+  return states.join() === 'ok' ? total : `${total}: ${states.map((state) => `${number(counts[state])} ${state}`).join(', ')}`;
+}
+
 // retained describes the files that are delivered and not processed, or returns '' if there are none. A table cell passes brief.
 export function retained(r, { brief = false } = {}) {
   if (!r?.files) return '';

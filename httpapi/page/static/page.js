@@ -7,7 +7,7 @@ import { directoryList } from './directories.js';
 import { $, el, setChildren, setText, syncList } from './dom.js';
 import { drawFlow } from './flow.js';
 import { count, duration, join, number, rate, relative, setNodeTime, size, speed, timestamp } from './format.js';
-import { drawProblems } from './problems.js';
+import { countFaults, drawProblems } from './problems.js';
 import { clusterList, nodeList } from './rows.js';
 import { storedSession } from './session.js';
 import { siteView } from './sites.js';
@@ -58,7 +58,8 @@ function drawBanner() {
 function draw(view) {
   document.body.classList.remove('loading');
   setText($('source'), `${view.node}, ${timestamp(view.time)}`);
-  document.title = `${view.problems.total ? `(${view.problems.total}) ` : ''}Bucket-Relay, ${view.node}`;
+  const faults = countFaults(view.problems);
+  document.title = `${faults ? `(${faults}) ` : ''}Bucket-Relay, ${view.node}`;
   $('logout').hidden = !hasSession();
   $('read-only').hidden = view.operate;
   if (view.site) setText($('read-only'), 'Read-only. This page shows only this site.');
@@ -101,6 +102,7 @@ function drawSummary({ summary: f, site }) {
   const disk = f.disk?.disk;
   const low = disk && (disk.free_bytes < 0.1 * disk.size_bytes || disk.free_bytes < (disk.reserve_bytes || 0));
   const leader = f.no_leader ? 'no leader' : f.leader && `leader: ${f.leader}`;
+  const contact = f.vanished ? `${count(f.vanished, 'worker has', 'workers have')} vanished` : 'all in contact';
   const tiles = [
     movesOnlyBytes(f) ? ['Transferring', 'clusters', speed(speedOf(f)), 'files are on their way']
       : ['Delivered', 'clusters', rate(f.files_per_s), speedOf(f) ? `files, now ${speed(speedOf(f))}` : 'files in the last minute'],
@@ -109,7 +111,7 @@ function drawSummary({ summary: f, site }) {
     f.retained && ['Not processed', 'nodes', number(f.retained.files), join(`oldest ${duration(f.retained.oldest_s)}`, f.retained.failed && `${number(f.retained.failed)}\u00a0failed`)],
     ['Dead letters', 'dead', number(f.dead), f.dead ? 'not delivered' : 'nothing to review', f.dead && 'stuck'],
     !site && ['Nodes up', 'nodes', `${f.up} of ${f.nodes}`, leader, (f.no_leader || f.up < f.nodes) && 'stuck'],
-    f.sites && ['Sites ok', 'sites', `${number(f.sites_ok)} of ${number(f.sites)}`, f.sites_ok < f.sites ? `${count(f.sites - f.sites_ok, 'site')} with problems` : 'all in contact', f.sites_ok < f.sites && 'waiting'],
+    f.sites && ['Sites ok', 'sites', `${number(f.sites_ok)} of ${number(f.sites)}`, f.sites_ok < f.sites ? `${count(f.sites - f.sites_ok, 'site')} with problems` : contact, f.sites_ok < f.sites && 'waiting'],
     disk && ['Fullest disk', 'nodes', `${size(disk.free_bytes)} free`, `on ${f.disk.name}`, low && 'waiting'],
   ].filter(Boolean);
   syncList($('summary'), tiles, ([title]) => title, ([, to]) => el('button', { type: 'button', onclick: () => show(to) }), (e, [title, , value, detail, status]) => {

@@ -7,12 +7,16 @@ import { PagedList } from './list.js';
 import { show, state } from './state.js';
 
 const FOLDED = 4; // number of problems that are visible until the user asks for all
+const NO_FAULTS = ['idle', 'vanished']; // the statuses of entries about workers that come and go
 
 let unfolded = false;
 
+// countFaults returns the number of problems in the page's title.
+export const countFaults = ({ rows, total }) => total - rows.filter((p) => NO_FAULTS.includes(p.status)).length;
+
 export function drawProblems({ problems, summary }) {
   const urgent = problems.rows.filter((p) => p.status === 'stuck' || p.status === 'down').length;
-  const others = problems.rows.filter((p) => p.status !== 'advice').length - urgent;
+  const others = problems.rows.filter((p) => p.status !== 'advice' && !NO_FAULTS.includes(p.status)).length - urgent;
   const [status, verdict, detail] = verdictOf(urgent, others, summary);
   $('problems').className = `card ${status}`;
   setText($('verdict'), verdict);

@@ -3,7 +3,7 @@
 import { queueButtons, pause, resume, setMode } from './actions.js';
 import { progress } from './directories.js';
 import { badge, el, message, setButtons, setChildren, syncList, when } from './dom.js';
-import { backlog, count, duration, files, join, number, retained, secondsSince, senders, size, unfinished } from './format.js';
+import { backlog, count, duration, files, join, number, retained, secondsSince, senders, size, unfinished, workerCounts } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { state } from './state.js';
 
@@ -12,7 +12,7 @@ export function clusterList() {
     query: () => ({ list: 'clusters', filter: state.filter }),
     id: (c) => c.name,
     make: () => expandable(clusterBody),
-    update: (e, c) => e.show(c, ...cells(c, c.mode ? `mode ${c.mode}` : 'not in the table', `${number(c.reachable)} of ${number(c.collectors)} reachable`,
+    update: (e, c) => e.show(c, ...cells(c, c.mode ? `mode ${c.mode}` : 'not in the table', c.no_worker ? 'no worker' : `${number(c.reachable)} of ${number(c.collectors)} reachable`,
       join(backlog(c.files, c.oldest_s), c.at_sites && `${number(c.at_sites)} of them at sites`, unfinished(c.work)), c.pool ? `${files(c.pool)} for any inbox` : '')),
     heading: heading('Cluster', 'Mode', 'Inboxes', 'Backlog', 'Unassigned'),
     empty: 'No clusters yet. A cluster is created when its first inbox registers.',
@@ -21,16 +21,36 @@ export function clusterList() {
 
 function clusterBody(row) {
   const buttons = el('p', { className: 'buttons' });
-  const queues = new PagedList({
-    query: () => ({ list: 'queues', of: row.item.name, filter: state.filter }), id: (q) => q.queue, make: makeRow, update: updateQueue, empty: 'The cluster has no inboxes.',
-  });
+  const notes = el('div', { className: 'notes' });
+  const queues = queueList(() => ({ of: row.item.name }));
   return {
-    element: el('div', {}, buttons, queues.element),
+    element: el('div', {}, notes, buttons, queues.element),
     load() {
+      setChildren(notes, row.item.no_worker && message('remedy', row.item.remedy));
+      queues.empty = row.item.no_worker ? '' : 'The cluster has no inboxes.';
       setButtons(buttons, [state.view.operate && !state.view.static && row.item.mode && ['Set mode …', () => setMode(row.item)]]);
       queues.load();
     },
   };
+}
+
+// queueList lists the queues of a cluster. selection returns the parameters that select them.
+function queueList(selection) {
+  return new PagedList({
+    query: () => ({ list: 'queues', ...selection(), filter: state.filter }),
+    id: (q) => q.queue,
+    make: (q) => (q.workers ? expandable(workersBody) : makeRow()),
+    update: (e, q) => (q.workers ? updateWorkers(e, q) : updateQueue(e, q)),
+  });
+}
+
+// workersBody lists the queues behind the folded row of an invitation's workers.
+const workersBody = (row) => queueList(() => ({ of: row.item.cluster, workers: row.item.worker_of }));
+
+function updateWorkers(row, q) {
+  const figures = join(workerCounts(q.workers), backlog(q.files, q.oldest_s), unfinished(q.work), retained(q.retained));
+  row.classList.add('folded');
+  row.show(q, badge(q.status), el('b', {}, q.name), el('span', { className: 'soft' }, figures));
 }
 
 const makeRow = () => el('div', { className: 'row' }, el('div', { className: 'description' }), el('p', { className: 'buttons' }));
@@ -51,7 +71,9 @@ const queueName = (q) => (q.collector ? q.name : `any inbox of ${q.cluster}`);
 
 function updateQueue(row, q) {
   const place = q.collector ? (q.state ? q.name === q.collector && `on ${q.node}` : 'no longer in the table') : 'for any inbox';
-  describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q), unfinished(q.work), retained(q.retained)));
+  const ofWorker = q.vanished ? { status: 'vanished' } : q.worker_problem;
+  const shown = q.status === 'ok' ? { ...q, ...ofWorker } : q;
+  describe(row, shown, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q), unfinished(q.work), retained(q.retained)));
   row.firstChild.title = q.collector ? `Collector id: ${q.collector}` : '';
   setButtons(row.lastChild, queueButtons(q));
 }

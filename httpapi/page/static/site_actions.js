@@ -286,3 +286,23 @@ export async function revokeSite(site) {
     notify(`Site ${site.name} is revoked.`);
   });
 }
+
+// revokeWorkers ends all workers of an invitation.
+export async function revokeWorkers(invitation) {
+  const request = { sites: [invitation] };
+  try {
+    await call('v1/sites/revoke', {}, { ...request, dry_run: true });
+  } catch (err) {
+    notify(`Cannot revoke ${invitation}: ${err.message}`, true);
+    return;
+  }
+  confirm({
+    title: `Revoke the invitation ${invitation}?`,
+    button: 'End all its workers',
+    danger: true,
+    body: [p('All workers of this invitation end, and it admits no new worker. This cannot be undone.'), p('Their jobs move to other workers, or wait at their senders.')],
+  }, async () => {
+    await call('v1/sites/revoke', {}, request);
+    notify(`The invitation ${invitation} is revoked.`);
+  });
+}

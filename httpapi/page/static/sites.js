@@ -4,13 +4,13 @@ import { removeSite } from './actions.js';
 import { latestOnly } from './api.js';
 import { DeadLetters } from './dead.js';
 import { badge, el, message, setButtons, setChildren, setText, syncList, when } from './dom.js';
-import { backlog, count, join, number, relative, retained, timestamp, unfinished } from './format.js';
+import { backlog, count, join, number, relative, retained, timestamp, unfinished, workerCounts } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { spoolList } from './rows.js';
-import { changeSite, inboxNames, inviteSite, outboxNames, replaceDevice, revokeSite } from './site_actions.js';
+import { changeSite, inboxNames, inviteSite, outboxNames, replaceDevice, revokeSite, revokeWorkers } from './site_actions.js';
 import { state } from './state.js';
 
-const STATUSES = ['stuck', 'silent', 'late', 'waiting', 'ok'];
+const STATUSES = ['stuck', 'silent', 'late', 'waiting', 'ok', 'vanished'];
 const FEW_SITES = 10; // a list of this length needs no groups
 
 // The columns, with the parameter sort of page/sites.json.
@@ -23,7 +23,7 @@ export function siteCells(s) {
   const clusters = (verb, names, last) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '),
     last && el('span', { className: 'soft' }, ' · last ', when(last)));
   const figures = join(backlog(s.files, s.oldest_s), unfinished(s.work), retained(s.retained, { brief: true }), s.dead && count(s.dead, 'dead letter'));
-  const all = cells(s, [clusters('sends', outboxNames({ send: s.sends || [], send_options: s.rights?.send_options }), s.last_sent),
+  const all = cells(s, [s.workers && el('span', { className: 'line' }, workerCounts(s.workers)), clusters('sends', outboxNames({ send: s.sends || [], send_options: s.rights?.send_options }), s.last_sent),
     clusters('collects', inboxNames({ collect: s.collects || [], options: s.rights?.options }), s.last_received),
     s.late && el('span', { className: 'line warn' }, `expected file missing: ${s.late.join(', ')}`),
     s.rights_note && el('span', { className: 'line warn', title: s.rights_note }, `rights: ${s.rights_state}`)],
@@ -72,19 +72,15 @@ export function siteView(parent) {
   const groups = el('div', { className: 'groups' }), total = el('p', { className: 'soft' }), buttons = el('p', { className: 'buttons' });
   const inviteHint = el('p', { id: 'invite-hint', hidden: true }, message('soft', 'To invite a site or replace a device, log in with `sudo bucket-relay page --invite`.'));
   const invitations = el('div', { id: 'invitations' });
-  const list = new PagedList({
-    path: 'page/sites.json',
-    query: () => ({ filter: field.value.trim(), by: by.value, group, sort: sort.value, reverse: reverse ? 'yes' : '' }),
-    id: (s) => s.id,
-    make: () => expandable(siteBody),
-    update: (e, s) => e.show(s, ...siteCells(s)),
+  const query = () => ({ filter: field.value.trim(), by: by.value, group, sort: sort.value, reverse: reverse ? 'yes' : '' });
+  const list = siteList({
+    query,
     heading: titles,
-    order: '',
     empty: 'No sites yet. A site appears here when it has joined with an invitation.',
     received(response) {
       if (group && !response.total) choose(''); // the group no longer exists
       const { sites } = state.view.summary;
-      setText(total, response.total < sites ? `${number(response.total)} of ${count(sites, 'site')}` : count(sites, 'site'));
+      setText(total, response.sites < sites ? `${number(response.sites)} of ${count(sites, 'site')}` : count(sites, 'site'));
       setButtons(buttons, [state.view.invite && !state.view.static && ['Invite …', inviteSite, 'main']]);
       inviteHint.hidden = state.view.invite || !state.view.operate || state.view.static;
       drawInvitations(invitations, response.invitations);
@@ -107,10 +103,51 @@ export function siteView(parent) {
   };
 }
 
+// siteList returns a list of sites. options has further arguments of PagedList, and must have query.
+function siteList(options) {
+  return new PagedList({
+    path: 'page/sites.json',
+    id: (s) => s.id,
+    make: (s) => expandable(s.workers ? (row) => workersBody(row, options.query) : siteBody),
+    update: (e, s) => e.show(s, ...siteCells(s)),
+    order: '',
+    ...options,
+  });
+}
+
+// workersBody lists the sites behind the folded row of an invitation's workers. query returns the parameters of the outer list.
+function workersBody(row, query) {
+  const buttons = el('p', { className: 'buttons' });
+  const workers = siteList({ query: () => ({ ...query(), workers: row.item.worker_of }) });
+  return {
+    element: el('div', {}, buttons, workers.element),
+    load() {
+      setButtons(buttons, tokenButtons(row.item));
+      workers.load();
+    },
+  };
+}
+
+// tokenButtons returns the actions on a site's token. Workers share their token, and its rights never change.
+function tokenButtons(site) {
+  const hasToken = state.view.operate && site.token_expires && !site.revoked;
+  if (site.worker_of) return [hasToken && ['Revoke the invitation …', () => revokeWorkers(site.worker_of), 'danger']];
+  return [
+    hasToken && (site.verified || site.rights) && ['Change …', () => changeSite(site)],
+    state.view.invite && site.token_expires && site.verified && ['Replace device …', () => replaceDevice(site)],
+    hasToken && ['Revoke …', () => revokeSite(site), 'danger'],
+  ];
+}
+
+function describeUnused({ name, token_id: id, for_workers: isForWorkers }) {
+  if (!isForWorkers) return `No listed device uses this invitation. To cancel it, run \`bucket-relay token revoke ${id}\`.`;
+  return `No worker uses this invitation now. \`bucket-relay work\` starts one. To cancel the invitation, run \`bucket-relay sites revoke ${name}\`.`;
+}
+
 // drawInvitations lists the invitations that no site uses.
 function drawInvitations(e, { rows, total }) {
   const row = (one) => el('div', { className: 'row' }, el('div', { className: 'description' }, badge('unknown', 'invited'), el('b', {}, one.name),
-    message('soft', `No listed device uses this invitation. To cancel it, run \`bucket-relay token revoke ${one.token_id}\`.`)));
+    message('soft', describeUnused(one))));
   setChildren(e, ...rows.map(row), total > rows.length && el('p', { className: 'soft' }, `${count(total - rows.length, 'more invitation is', 'more invitations are')} unused. Search for a name to see it.`));
 }
 
@@ -155,13 +192,12 @@ function siteBody(row) {
     element: el('div', {}, notes, buttons, status, spools.element, dead),
     load() {
       const site = row.item;
-      setChildren(notes, site.status === 'silent' && message('reason', site.reason), message('remedy', site.remedy), message('reason', site.rights_note && `Rights: ${site.rights_note}`), message('reason', join(
+      const vanished = site.status === 'vanished' && message('reason', "The worker's jobs move to other workers. It leaves this list unless it returns.");
+      setChildren(notes, vanished, site.status === 'silent' && message('reason', site.reason), message('remedy', site.remedy), message('reason', site.rights_note && `Rights: ${site.rights_note}`), message('reason', join(
         site.last_contact && `Last contact at ${timestamp(site.last_contact)}${site.address ? ` from ${site.address}` : ''}${site.server ? ` to ${site.server}` : ''}`,
         !queriedAt && site.reported && `figures reported ${relative(site.reported)}`, `node id ${site.id}`)));
-      const { operate } = state.view, hasToken = operate && site.token_expires && !site.revoked;
-      setButtons(buttons, [!site.revoked && ['Query the site', query], hasToken && (site.verified || site.rights) && ['Change …', () => changeSite(site)],
-        state.view.invite && site.token_expires && site.verified && ['Replace device …', () => replaceDevice(site)],
-        hasToken && ['Revoke …', () => revokeSite(site), 'danger'], operate && (site.silent || site.revoked) && ['Remove …', () => removeSite(site), 'danger']]);
+      setButtons(buttons, [!site.revoked && ['Query the site', query], ...tokenButtons(site),
+        state.view.operate && (site.silent || site.revoked) && ['Remove …', () => removeSite(site), 'danger']]);
       if (queriedAt && queriedRights !== rights()) { // the response describes the site before a change
         queriedAt = null;
         dead.replaceChildren();

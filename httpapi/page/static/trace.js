@@ -131,7 +131,8 @@ function summaryText({ delivered, missing = [], processed, unprocessed = [], par
 
 // siteLine draws a site of a trace like a row in the list of sites.
 function siteLine(s) {
-  const status = s.silent && s.status !== 'stuck' ? 'silent' : s.status;
+  const silence = s.worker_of && s.status === 'ok' ? 'vanished' : 'silent';
+  const status = s.silent && s.status !== 'stuck' ? silence : s.status;
   return el('div', { className: 'cells' }, ...siteCells({ ...s, status, sends: s.rights?.send || s.sends?.map((q) => q.cluster), collects: s.rights?.collect, files: s.backlog, oldest_s: s.oldest ? secondsSince(s.oldest) : 0 }));
 }
 
