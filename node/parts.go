@@ -81,6 +81,7 @@ func (n *Node) openParts() (err error) {
 	n.history, n.historyErr = history.Open(history.Config{
 		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: usable,
 		FirstStart: n.id.Get().Incarnation == 1, Logger: n.log, Observe: n.recordTransfers,
+		OnRemoval: n.network.Names().ForgetWorkers,
 	})
 	if n.historyErr != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)

@@ -34,6 +34,8 @@ type Config struct {
 	// Observe is called by the writer with the events of each batch, even if they cannot be written. It misses the
 	// events that are dropped because the queue is full. It may be nil, and must not wait for a disk or modify the events.
 	Observe func([]Event)
+	// OnRemoval is called by the writer when it has removed the events up to a time. It may be nil, and must not block.
+	OnRemoval func(until time.Time)
 
 	bootID func() string // nil except in tests
 }
@@ -85,6 +87,7 @@ func Open(cfg Config) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
+	files.onRemoval = cfg.OnRemoval
 	boot := bootID()
 	if cfg.bootID != nil {
 		boot = cfg.bootID()

@@ -32,8 +32,9 @@ const (
 // segments are the files of a history. One goroutine writes; any may read.
 type segments struct {
 	dir                 string
-	limit, segmentLimit int64        // size limits in bytes: total, and per segment
-	freeBytes           func() int64 // returns the free space available, in bytes
+	limit, segmentLimit int64           // size limits in bytes: total, and per segment
+	freeBytes           func() int64    // returns the free space available, in bytes
+	onRemoval           func(time.Time) // see Config.OnRemoval
 
 	// Only the writer uses these.
 	bound   int64     // effective total limit; lowered when free space runs short
@@ -236,8 +237,12 @@ func (s *segments) trim(extra, limit int64) error {
 // removeOldest removes the oldest segment, which must exist.
 func (s *segments) removeOldest() error {
 	oldest := s.all()[0].number
+	info, statErr := os.Stat(s.path(oldest))
 	if err := safepath.Remove(s.path(oldest)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+	if statErr == nil && s.onRemoval != nil {
+		s.onRemoval(info.ModTime())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

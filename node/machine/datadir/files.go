@@ -87,6 +87,8 @@ const (
 	// FormerCollectorsFile is the Index of the collectors that have left the table:
 	//
 	//	{"version":1,"collectors":{"c-1f0a…":{"cluster":"prices","node_name":"shop-2","token":"…","left_ms":1798371000000}}}
+	//
+	// The entry of a worker also has "worker":true.
 	FormerCollectorsFile = "former-collectors.json"
 	// ListedCollectorsFile is the Index of the collectors in the table, with the time since which each has been active:
 	//

@@ -42,11 +42,12 @@ type Book struct {
 	nodes  *nodeNames
 	listed listedCollectors
 	former formerCollectors
+	expiry workerExpiry
 }
 
 // Open reads the names that earlier runs have saved.
 func Open(cfg Config) (_ *Book, err error) {
-	b := &Book{cfg: cfg}
+	b := &Book{cfg: cfg, expiry: workerExpiry{changed: make(chan struct{}, 1)}}
 	if cfg.Kind == config.KindStatic {
 		return b, nil
 	}
@@ -85,10 +86,16 @@ func (b *Book) Loop(ctx context.Context, previous fsm.Table) {
 		if err := b.listed.update(table, time.Now()); err != nil {
 			b.cfg.Logger.Warn("cannot save the list of collectors; messages may show their ids", "err", err)
 		}
+		now := time.Now()
+		b.nodes.recordListedWorkers(previous, now)
+		if err := b.forgetExpiredWorkers(now); err != nil {
+			b.cfg.Logger.Warn("cannot remove the saved names of departed workers", "err", err)
+		}
 		previous = table
 		select {
 		case <-ctx.Done():
 		case <-changed:
+		case <-b.expiry.changed:
 		}
 	}
 }

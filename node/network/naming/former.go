@@ -3,9 +3,7 @@ package naming
 import (
 	"cmp"
 	"log/slog"
-	"maps"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -13,7 +11,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 )
 
-// maxFormerCollectors bounds the records of former collectors. Beyond it, the oldest go by their ids again.
+// maxFormerCollectors bounds the records of former collectors. Beyond it, the oldest go by their ids again,
+// beginning with those of workers.
 const maxFormerCollectors = 4096
 
 // FormerCollector is a node's record of a collector that has left the table. Queues, dead letters, pauses and
@@ -23,6 +22,7 @@ type FormerCollector struct {
 	NodeName string `json:"node_name"`
 	Token    string `json:"token,omitempty"` // id of the token that registered it; only raft members know it
 	LeftMS   int64  `json:"left_ms"`
+	IsWorker bool   `json:"worker,omitempty"` // its node was a worker of the command work
 }
 
 // formerCollectors has the records by collector id.
@@ -50,7 +50,13 @@ func (f formerCollectors) update(previous, table fsm.Table, listNames func() map
 		for _, c := range gone {
 			grant, _ := previous.Grant(c.Token)
 			if name := cmp.Or(names[c.Node], grant.NameOf(c.Node)); name != "" && name != c.Node {
-				all[string(c.ID)] = FormerCollector{Cluster: string(c.Cluster), NodeName: name, Token: c.Token, LeftMS: now}
+				all[string(c.ID)] = FormerCollector{
+					Cluster:  string(c.Cluster),
+					NodeName: name,
+					Token:    c.Token,
+					LeftMS:   now,
+					IsWorker: isWorkerName(name, c.Node),
+				}
 			}
 		}
 		for _, cluster := range table.Clusters {
@@ -58,10 +64,7 @@ func (f formerCollectors) update(previous, table fsm.Table, listNames func() map
 				delete(all, string(c.ID))
 			}
 		}
-		oldestFirst := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return cmp.Compare(all[a].LeftMS, all[b].LeftMS) })
-		for _, id := range oldestFirst[:max(0, len(all)-maxFormerCollectors)] {
-			delete(all, id)
-		}
+		evict(all, maxFormerCollectors, func(_ string, c FormerCollector) age { return age{c.IsWorker, c.LeftMS} })
 	})
 }
 

@@ -1,12 +1,10 @@
 package naming
 
 import (
-	"cmp"
 	"encoding/json"
 	"log/slog"
 	"maps"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -70,12 +68,7 @@ func (ns *nodeNames) add(names map[string]string) {
 		}
 		ns.byID[id] = nodeName{Name: name, SeenMS: now}
 	}
-	if excess := len(ns.byID) - maxNodeNames; excess > 0 {
-		oldestFirst := slices.SortedFunc(maps.Keys(ns.byID), func(x, y string) int { return cmp.Compare(ns.byID[x].SeenMS, ns.byID[y].SeenMS) })
-		for _, id := range oldestFirst[:excess] {
-			delete(ns.byID, id)
-		}
-	}
+	evict(ns.byID, maxNodeNames, func(id string, n nodeName) age { return age{isWorkerName(n.Name, id), n.SeenMS} })
 }
 
 // get returns the name of a node, or "".

@@ -113,6 +113,7 @@ func (b *balancer) loop() {
 // step starts the polls and moves that are due. It returns the time of the next step, or zero if there is no work.
 func (b *balancer) step(now time.Time) (next time.Time) {
 	cl := b.uploader.clusterView(b.cluster)
+	maps.DeleteFunc(b.logged, func(w *worker, _ string) bool { return !slices.Contains(cl.listed, w.queue) })
 	views, hasPending := cl.views(now)
 	mayAsk := b.env.acceptsWork() && !b.env.period.Load().closed
 	isActive := mayAsk && b.needsLoads(cl, views, hasPending, now)
@@ -162,7 +163,6 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 	workers := workersForMoves(views)
 	advanceTurns(cl.listed, workers)
 	b.recordLosses(cl, workers, views)
-	maps.DeleteFunc(b.logged, func(w *worker, _ string) bool { return !slices.Contains(cl.listed, w.queue) })
 	for _, i := range balance.Takers(workers) {
 		taker := cl.listed[i].worker
 		if workers[i].State == balance.Working {
