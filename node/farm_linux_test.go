@@ -1,0 +1,160 @@
+package node
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+)
+
+const (
+	// workerExpiry is how long a silent worker stays in the table.
+	workerExpiry = 10 * fsm.DefaultFailoverAfter
+	// expirySlack covers the worker's last heartbeat and the leader's next search.
+	expirySlack = 20 * time.Second
+)
+
+// wantListedFor fails the test if a worker leaves the hub's table, or the hub raises an alarm, within the given time.
+func (f *farm) wantListedFor(d time.Duration, w *farmWorker) {
+	f.t.Helper()
+	for start := time.Now(); time.Since(start) < d; time.Sleep(5 * time.Second) {
+		f.hub.wantNoAlarm()
+		if !slices.Contains(f.hub.listedWorkers(), w.nodeID) {
+			f.t.Fatalf("%s has left the table after %s", w.siteName(), time.Since(start))
+		}
+	}
+}
+
+// wantOnlyMembersInRaft checks raft's configuration and gossip on each running member.
+func (f *farm) wantOnlyMembersInRaft() {
+	f.t.Helper()
+	for _, m := range f.runningMembers() {
+		health, err := m.adminClient().Health(f.t.Context())
+		f.must(err)
+		members, err := m.adminClient().Members(f.t.Context())
+		f.must(err)
+		if len(health.Nodes) != len(f.members) || len(members.Members) != len(f.members) {
+			f.t.Errorf("%s has the nodes %+v and the members %+v", m.name, health.Nodes, members.Members)
+		}
+	}
+}
+
+func TestKilledWorkerLeavesTheTableWithoutAlarm(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		w := f.startWorkers("laptop")[0]
+		f.submit(2)
+		f.awaitResults(time.Minute)
+		f.kill(w)
+		f.wantListedFor(workerExpiry-expirySlack, w)
+		f.awaitNoWorker(2 * expirySlack)
+	})
+}
+
+func TestSleepingWorkerRegistersAgainAndGetsJobs(t *testing.T) {
+	t.Parallel()
+	for name, sleepsOn := range map[string]time.Duration{"just after its removal": 0, "after the members have forgotten it": 10 * time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simnet.Test(t, func(t *testing.T) {
+				f := newFarm(t, "hub")
+				w := f.startWorkers("laptop")[0]
+				f.submit(2)
+				f.awaitResults(time.Minute)
+				f.Isolate("laptop")
+				f.awaitNoWorker(workerExpiry + expirySlack)
+				time.Sleep(sleepsOn)
+
+				f.Heal()
+				w.awaitListed(f.hub)
+				f.submit(2)
+				f.awaitResults(time.Minute)
+				f.wantListedFor(workerExpiry+expirySlack, w)
+			})
+		})
+	}
+}
+
+func TestJobsOfASleepingWorkerMoveToAnother(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		f.startWorkers("laptop", "desktop")
+		f.submit(20)
+		time.Sleep(3 * farmJobTime / 2)
+		f.Isolate("laptop")
+		f.awaitResults(workerExpiry / 2)
+	})
+}
+
+func TestNextLeaderRemovesAWorkerAndTakesItBack(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub", "second", "third")
+		first := f.members[1]
+		if f.awaitLeader(f.members...) != first {
+			f.must(f.hub.adminClient().TransferLeadership(t.Context(), first.name))
+		}
+		workers := f.startWorkers("laptop", "a", "b", "c")
+		f.submit(8)
+		f.awaitResults(time.Minute)
+		f.wantOnlyMembersInRaft()
+
+		f.kill(workers[1:]...)
+		f.Isolate("laptop")
+		time.Sleep(workerExpiry / 2)
+		first.stop()
+		f.awaitLeader(f.runningMembers()...) // the workers have taken no vote with them
+		first.start()
+		f.awaitOK(f.members...)
+		f.awaitNoWorker(workerExpiry/2 + expirySlack)
+
+		f.Heal()
+		for _, m := range f.members {
+			workers[0].awaitListed(m)
+		}
+		f.submit(2)
+		f.awaitResults(time.Minute)
+		f.wantOnlyMembersInRaft()
+	})
+}
+
+// The member returns with its saved list of sites after the others have forgotten the removal.
+func TestReturningMemberBringsNoWorkerBack(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub", "second", "third")
+		w := f.startWorkers("laptop")[0]
+		time.Sleep(10 * time.Second)
+		absent := f.members[2]
+		absent.stop()
+		f.awaitLeader(f.runningMembers()...)
+		w.leave()
+		time.Sleep(workerExpiry)
+		absent.start()
+		f.awaitOK(f.members...)
+		f.awaitNoWorker(time.Minute)
+	})
+}
+
+func TestWorkersTokenPermitsOnlyItsClusters(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		f.must(f.hub.adminClient().SetCluster(t.Context(), "other", httpapi.ClusterSpec{Mode: fsm.ModeOne}))
+		w := f.startWorkers("laptop")[0]
+		w.stopEach()
+		w.stop()
+		w.editSettings("cluster: work", "cluster: other")
+		w.start()
+		time.Sleep(time.Minute)
+		table, _ := f.hub.network.Table()
+		if c := w.Worker().Registration(); c.OK() || len(table.Clusters["other"].Collectors) > 0 {
+			t.Errorf("the registration is %+v, and the cluster is %+v", c, table.Clusters["other"])
+		}
+	})
+}
