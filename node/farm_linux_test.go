@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 const (
@@ -92,6 +93,8 @@ func TestJobsOfASleepingWorkerMoveToAnother(t *testing.T) {
 }
 
 func TestNextLeaderRemovesAWorkerAndTakesItBack(t *testing.T) {
+	tier.Full(t)
+	tier.Gate(t)
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		f := newFarm(t, "hub", "second", "third")
