@@ -63,7 +63,7 @@ bench: build ## measure a relay against the disk's own speed (BENCHFLAGS: see bi
 	bin/bucket-relay bench $(BENCHFLAGS)
 
 .PHONY: benchmarks
-benchmarks: build ## compare with NSQ, NATS, rsync and Syncthing, and update deploy/manual/reference/benchmarks.md (see that page)
+benchmarks: build ## compare with NSQ, NATS, rsync, Syncthing and GNU parallel, and update deploy/manual/reference/benchmarks.md (see that page)
 	.ci/benchmarks
 
 .PHONY: microbench
@@ -88,6 +88,8 @@ release-check: cross arm wine debian13 ## test what CI leaves to a release: othe
 	$(MAKE) benchmarks BENCHPARTS=local BENCHMARKS= BENCHFLAGS="--scale 0.01 --runs 1"
 	$(MAKE) benchmarks BENCHPARTS=links BENCHMARKS= LINKFLAGS="--scale 0.01 --profiles lte --workloads readings,large,second,idle"
 	$(MAKE) benchmarks BENCHPARTS=pool BENCHMARKS= POOLFLAGS="--scale 0.1"
+	go -C cmd/bucket-compare test ./...
+	$(MAKE) benchmarks BENCHPARTS=farm BENCHMARKS= FARMFLAGS="--runs 1 --scale 0.1 --workers 10 --replacements 2"
 
 .PHONY: cross
 cross: ## build for every platform into dist/

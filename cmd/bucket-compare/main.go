@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/farm"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/links"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/local"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/pool"
@@ -26,6 +27,7 @@ Commands:
   local   NSQ, NATS and rsync, between two directories on one disk
   links   rsync and Syncthing, over emulated slow links (needs root)
   pool    NATS, as a work queue whose workers fail, lag or join
+  farm    GNU parallel, beside workers that come and go
 
 "bucket-compare COMMAND --help" lists a command's requirements and flags.
 To build the programs into bin/, run this in the root of the repository:
@@ -60,7 +62,7 @@ func main() {
 // parse returns the comparison that args select. If they ask for help, it prints the help and returns [flag.ErrHelp].
 func parse(args []string, stdout io.Writer) (comparison, error) {
 	if len(args) == 0 {
-		return nil, errors.New("missing command; use local, links or pool")
+		return nil, errors.New("missing command; use local, links, pool or farm")
 	}
 	flags := flag.NewFlagSet(args[0], flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // main prints the error
@@ -73,11 +75,13 @@ func parse(args []string, stdout io.Writer) (comparison, error) {
 		c, help = new(links.Comparison), links.Help
 	case "pool":
 		c, help = new(pool.Comparison), pool.Help
+	case "farm":
+		c, help = new(farm.Comparison), farm.Help
 	case "help", "-h", "-help", "--help":
 		fmt.Fprint(stdout, usage)
 		return nil, flag.ErrHelp
 	default:
-		return nil, fmt.Errorf("unknown command %q; use local, links or pool", args[0])
+		return nil, fmt.Errorf("unknown command %q; use local, links, pool or farm", args[0])
 	}
 	err := c.Parse(flags, args[1:])
 	if errors.Is(err, flag.ErrHelp) {

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 )
 
 // Options holds the flags that all comparisons have.
@@ -38,6 +40,22 @@ func (o *Options) Parse(flags *flag.FlagSet, args []string) error {
 		err = errors.Join(err, errors.New("--scale must be above 0 and at most 1"))
 	}
 	return err
+}
+
+// ListFlag defines a flag that selects some of the default and the optional choices.
+func ListFlag(flags *flag.FlagSet, selected *[]string, name string, defaults []string, optional ...string) {
+	*selected = defaults
+	choices := slices.Concat(defaults, optional)
+	all := strings.Join(choices, ",")
+	flags.Func(name, "comma-separated `list` of "+name+" (default "+strings.Join(defaults, ",")+")", func(text string) error {
+		*selected = strings.Split(text, ",")
+		for _, choice := range *selected {
+			if !slices.Contains(choices, choice) {
+				return fmt.Errorf("%q is not one of %s", choice, all)
+			}
+		}
+		return nil
+	})
 }
 
 // MakeAbsolute converts each path that is not empty, so that it stays valid for a program in a [Workspace].

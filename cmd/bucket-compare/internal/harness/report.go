@@ -22,7 +22,7 @@ type Program struct{ Title, Path string }
 var Rsync = []Program{{"rsync", "rsync"}, {"OpenSSH", "ssh"}}
 
 // versionPattern matches the versions of all programs. The relay's version can be any word.
-const versionPattern = `(?:^bucket-relay |OpenSSH_| version | v)([^\s,]+)`
+const versionPattern = `(?:^bucket-relay |^GNU parallel |OpenSSH_| version | v)([^\s,]+)`
 
 // Versions runs the programs on a host, and returns their titles with their versions, without duplicates.
 // It fails if a program is missing.

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
@@ -63,11 +61,11 @@ type Comparison struct {
 func (c *Comparison) Parse(flags *flag.FlagSet, args []string) error {
 	c.Runs = 1
 	flags.StringVar(&c.baseline, "baseline", "", "`path` of another version of bucket-relay, to measure in the same run")
-	listFlag(flags, &c.profiles, "profiles", []string{"wan", "lte", "sat", "2g"})
-	listFlag(flags, &c.tools, "tools",
+	harness.ListFlag(flags, &c.profiles, "profiles", []string{"wan", "lte", "sat", "2g"})
+	harness.ListFlag(flags, &c.tools, "tools",
 		[]string{"relay", "relay-tunnel", "baseline", "baseline-tunnel", "rsync", "rsync-open", "rsync-bbr", "syncthing"},
 		"processed", "processed-tunnel")
-	listFlag(flags, &c.workloads, "workloads", []string{"readings", "logs", "large", "second", "minute", "idle"},
+	harness.ListFlag(flags, &c.workloads, "workloads", []string{"readings", "logs", "large", "second", "minute", "idle"},
 		"stopped", "versions", "tree", "tree-new", "tree-large")
 	flags.IntVar(&c.jobs, "jobs", 8, "number of backlogs that cross slow links at the same time")
 	flags.DurationVar(&c.window, "window", 10*time.Minute, "duration of minute, idle, stopped and tree-new; --scale shortens it")
@@ -112,20 +110,4 @@ func (c *Comparison) Run(ctx context.Context, stdout io.Writer) error {
 		}
 	}
 	return err
-}
-
-// listFlag defines a flag that selects some of the default and the optional choices.
-func listFlag(flags *flag.FlagSet, selected *[]string, name string, defaults []string, optional ...string) {
-	*selected = defaults
-	choices := slices.Concat(defaults, optional)
-	all := strings.Join(choices, ",")
-	flags.Func(name, "comma-separated `list` of "+name+" (default "+strings.Join(defaults, ",")+")", func(text string) error {
-		*selected = strings.Split(text, ",")
-		for _, choice := range *selected {
-			if !slices.Contains(choices, choice) {
-				return fmt.Errorf("%q is not one of %s", choice, all)
-			}
-		}
-		return nil
-	})
 }
