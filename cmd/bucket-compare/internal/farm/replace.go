@@ -23,7 +23,7 @@ type replacement struct {
 	*member
 	workers []*process
 	rows    [][]string // the member's footprint at each moment
-	stopErr error      // the failures of workers after SIGTERM
+	faults  error      // the failures after which the trial continues
 }
 
 // reportReplacements runs the case replace. After a failure, it prints the rows that it has.
@@ -39,7 +39,7 @@ func (c *Comparison) reportReplacements(ctx context.Context, stdout io.Writer) e
 			return err
 		}
 		repeats, err = b.countRepeats()
-		return errors.Join(err, r.stopErr)
+		return errors.Join(err, r.faults)
 	})
 	harness.PrintTable(stdout, footprintHead, r.rows, 1, len(footprintHead))
 	if err != nil {
@@ -138,30 +138,34 @@ func (r *replacement) stopAll() error {
 	return r.awaitExits(stopped)
 }
 
-// awaitExits waits for workers that have received SIGTERM. It adds their failures to stopErr, and the trial continues.
+// awaitExits waits for workers that have received SIGTERM. It adds their failures to faults, and the trial continues.
 func (r *replacement) awaitExits(workers []*process) error {
 	for _, worker := range workers {
 		if err := r.Await("a worker to stop", func() bool { return len(worker.exited) > 0 }); err != nil {
 			return err
 		}
 		if err := <-worker.exited; err != nil {
-			r.stopErr = errors.Join(r.stopErr, fmt.Errorf("worker after SIGTERM: %w", err))
+			r.faults = errors.Join(r.faults, fmt.Errorf("worker after SIGTERM: %w", err))
 		}
 	}
 	return nil
 }
 
-// record waits until the table has only the running workers, and then adds a row. It adds the row even if the table
-// does not shrink.
+// record waits until the member lists only the running workers, and then adds a row. If old workers remain, it adds that
+// failure to faults, and the trial continues.
 func (r *replacement) record(moment string) error {
-	expiryErr := r.awaitPool("the old workers to leave the table", func(pool []inbox) bool { return len(pool) == len(r.workers) })
+	err := r.awaitPool("the old workers to leave", func(pool []inbox) bool {
+		sites, err := r.countSites()
+		return err == nil && sites == len(r.workers) && len(pool) == len(r.workers)
+	})
+	r.faults = errors.Join(r.faults, err)
 	if err := r.Sleep(settleTime); err != nil {
 		return err
 	}
 	cells, err := r.footprint()
 	if err != nil {
-		return errors.Join(expiryErr, err)
+		return err
 	}
 	r.rows = append(r.rows, append([]string{moment}, cells...))
-	return expiryErr
+	return nil
 }
