@@ -76,8 +76,7 @@ func TestReleasedJoinRejectsAnInvitationForWorkers(t *testing.T) {
 	join := exec.CommandContext(t.Context(), released, "join", f.invitation,
 		"--config", filepath.Join(dir, "relay.yaml"), "--dir", dir, "--data-dir", filepath.Join(dir, "data"), "--http", "127.0.0.1:0")
 	text, err := join.CombinedOutput()
-	t.Logf("%s", text)
-	if err == nil || !strings.Contains(string(text), "newer") {
+	if err == nil || !strings.Contains(string(text), "comes from a newer version") {
 		t.Errorf("join: %v\n%s", err, text)
 	}
 	if written, err := os.ReadDir(dir); err != nil || len(written) > 0 {

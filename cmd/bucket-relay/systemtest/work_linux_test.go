@@ -75,11 +75,11 @@ func TestNextWorkerDeliversTheResultsThatAnotherHasKept(t *testing.T) {
 	f.wantNoTrace()
 }
 
-// With such a long failover_after, only the worker's departure can move the job.
+// Without fail-over, only the worker's departure can move the jobs.
 func TestJobThatOutlastsTheGraceMovesAtOnce(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t)
-	f.mustRun("clusters", "set", "work", "--failover-after", "1h")
+	f.mustRun("clusters", "set", "work", "--failover-after", "never")
 	slow := f.startWorker("--grace", "100ms", "--", "sh", "-c", "echo begun; exec sleep 600")
 	f.submit("running", "unread")
 	slow.awaitOutput("begun")
@@ -90,6 +90,33 @@ func TestJobThatOutlastsTheGraceMovesAtOnce(t *testing.T) {
 	f.wantNoTrace()
 	f.startWorker(copyJob...)
 	f.awaitResults("running", "unread")
+}
+
+// Each job waits until both workers have begun a job.
+func TestSeveralWorkersShareAMachineAndAnInvitation(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t)
+	const meet = `touch "$0/$PPID"; until [ "$(ls "$0" | wc -l)" -ge 2 ]; do sleep 0.05; done; cp "$1" "$2.out"`
+	command := []string{"--", "sh", "-c", meet, f.mkdir("begun"), "{}", "{result}"}
+	first := f.startWorker(command...)
+	second := f.startWorker(command...)
+	f.submit("a", "b", "c", "d")
+	f.awaitResults("a", "b", "c", "d")
+	if dirs := f.workerDirs(); len(dirs) != 2 {
+		t.Errorf("the directories are %v", dirs)
+	}
+	first.stop()
+	second.stop()
+	f.wantNoTrace()
+}
+
+func TestJobsWithoutAWorkerAlarmOnlyByTheirAge(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t)
+	f.submit("job")
+	f.hub.awaitMatch("status", "cluster work has no worker")
+	f.mustRun("status", "--check")
+	f.hub.awaitMatch("status --check --warn-after 1s", "WARNING")
 }
 
 func TestWorkTakesItsResultFromStandardOutput(t *testing.T) {
