@@ -1,4 +1,4 @@
-# Three nodes and a pool of two workers. See "Workers in Compose" in manual/tasks/services.md.
+# Three nodes and a pool of two workers. See "Three members in Compose" in manual/tasks/services.md.
 #
 #   app -> n1:/outbox -> n2:/inbox -> worker2 -> n2:/outbox -> n1:/inbox -> app
 #                     -> n3:/inbox -> worker3 -> n3:/outbox ->
