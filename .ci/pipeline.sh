@@ -120,6 +120,13 @@ three_nodes() {
   retry shows n1 "{ ${commands[-2]}"$'\n'"${commands[-1]}"$'\n'"} 2>/dev/null" "$(grep '^{"healthy"' README.md | sed 's/"n[1-3]"/"n…"/')"
 }
 
+# add_member adds n4 as the third member, as network.md describes, and gives it a worker.
+add_member() {
+  succeeds n1 'sudo bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join --start'
+  succeeds n4 'sudo bucket-relay add --collect work=/srv/work,worker --send archive=/srv/done'
+  succeeds n4 "$(grep -m 1 '^sudo bucket-relay each' deploy/manual/tutorials/pipeline.md)"
+}
+
 # retire_worker retires n4 while it has unread orders, as nodes.md describes.
 retire_worker() {
   follow_block $'# On n2 and n4\nsudo systemctl stop bucket-relay-each@work' ''
@@ -135,6 +142,7 @@ retire_worker() {
 pipeline() {
   local before
   follow_page deploy/manual/tutorials/pipeline.md
+  add_member # early, because a new member waits before it votes
   all_archived
   succeeds n1 'sudo bucket-relay trace archive/rush-1.txt'
   says n2 'bucket-relay init --dry-run' 'already has a node for the service'
