@@ -120,11 +120,11 @@ three_nodes() {
   retry shows n1 "{ ${commands[-2]}"$'\n'"${commands[-1]}"$'\n'"} 2>/dev/null" "$(grep '^{"healthy"' README.md | sed 's/"n[1-3]"/"n…"/')"
 }
 
-# add_member adds n4 as the third member, as network.md describes, and gives it a worker.
+# add_member adds n4 as the third member, as network.md describes, and gives it the worker of pipeline.md.
 add_member() {
-  succeeds n1 'sudo bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join --start'
-  succeeds n4 'sudo bucket-relay add --collect work=/srv/work,worker --send archive=/srv/done'
+  succeeds n1 'sudo bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join --collect work=/srv/work,worker --send archive=/srv/done --start'
   succeeds n4 "$(grep -m 1 '^sudo bucket-relay each' deploy/manual/tutorials/pipeline.md)"
+  retry on n1 'sudo bucket-relay clusters | grep -q "work on n4"'
 }
 
 # retire_worker retires n4 while it has unread orders, as nodes.md describes.
@@ -140,12 +140,14 @@ retire_worker() {
 }
 
 pipeline() {
-  local before
+  local before adding
   follow_page deploy/manual/tutorials/pipeline.md
-  add_member # early, because a new member waits before it votes
+  add_member & # early, because a new member waits before it votes
+  adding=$!
   all_archived
   succeeds n1 'sudo bucket-relay trace archive/rush-1.txt'
   says n2 'bucket-relay init --dry-run' 'already has a node for the service'
+  wait "$adding" || fail "n4 has not joined"
   before=$(network_state)
   follow_page deploy/manual/tutorials/admin-api.md
   diff <(echo "$before") <(network_state) || fail "admin-api.md has not undone its changes"
