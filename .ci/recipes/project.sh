@@ -18,6 +18,7 @@ docker() {
 clean_up() {
   docker ps --all --quiet --filter "label=$COMPOSE_PROJECT_NAME" | xargs -r docker rm --force --volumes >/dev/null
   docker compose down --volumes --rmi local --timeout 0 || true
+  [[ ! -e $work/volumes ]] || xargs -r docker volume rm --force <"$work/volumes" >/dev/null || true
   docker image rm "$BASE" >/dev/null || true
   rm -rf "$work"
 }
