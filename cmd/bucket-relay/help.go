@@ -22,15 +22,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/statuscmd"
 )
 
-const rootHelp = `bucket-relay moves files from one service or site to the next without losing
-any. It is for files that you would otherwise move with rsync and cron.
+const rootHelp = `bucket-relay moves files from one service or site to the next, and processes
+them on a pool of workers. It loses no file, needs no broker, and has no single
+point of failure.
 
 Files leave a directory called an outbox, and arrive in one called an inbox.
 A cluster is a named destination with one or more inboxes. Each machine runs a
 node: the first is a member, and the machines that it invites are sites.
-
-Three commands show what is happening: status for this machine, health for the
-network, and trace for one file.
 
 Most commands query a running node, by default the one on this machine.`
 
@@ -39,10 +37,10 @@ const rootExample = `  # Move every file from /srv/A on machine a to /srv/B on m
   b$ sudo bucket-relay invite a --send files > a.invite
   a$ sudo bucket-relay join a.invite --send files=/srv/A --start
 
-  # See this machine, the network and one file:
-  a$ sudo bucket-relay status
-  b$ sudo bucket-relay health
-  b$ sudo bucket-relay trace hello.txt`
+  # Convert a library of videos on any number of machines:
+  nas$ sudo bucket-relay init --copy videos=/srv/films --collect done=/srv/mp4 --start
+  nas$ sudo bucket-relay invite farm --work videos --send done > farm.invite
+  any$ bucket-relay work farm.invite -- ffmpeg -i "{}" "{result}.mp4"`
 
 // commandGroup is a section of the help.
 type commandGroup struct {

@@ -142,3 +142,19 @@ func resolve(root *cobra.Command, line string) error {
 	}
 	return nil
 }
+
+// A longer text belongs in the manual.
+func TestHelpBeforeTheFlagsIsShort(t *testing.T) {
+	const maxLines = 66
+	for _, cmd := range allCommands(completeRoot()) {
+		var help strings.Builder
+		cmd.SetOut(&help)
+		if err := cmd.Help(); err != nil {
+			t.Fatal(err)
+		}
+		text, _, _ := strings.Cut(help.String(), "\nFlags")
+		if lines := strings.Count(text, "\n"); lines > maxLines {
+			t.Errorf("%s --help has %d lines before its flags, and the limit is %d", cmd.CommandPath(), lines, maxLines)
+		}
+	}
+}

@@ -8,7 +8,7 @@ section: net
 priority: optional
 maintainer: Bucket-Relay <https://github.com/bucket-relay/bucket-relay>
 description: |
-  Moves files between services and sites without losing any.
+  Moves files between machines, and processes them on a pool of workers.
   A service puts a file into an outbox directory. Bucket-Relay sends it over HTTP
   and publishes it in an inbox directory, where the next service takes it.
 homepage: https://github.com/bucket-relay/bucket-relay

@@ -34,12 +34,11 @@ directory already has some, the command asks first.
 --copy with the directory of an outbox replaces that outbox. A site's default
 outbox closes when its cluster gets another directory, unless it has been used.
 
-` + copyHelp + `
+With --copy, the node only reads the directory, and sends each new or changed
+file once. 'bucket-relay init --help' explains --copy and --mode.
 
 ` + optionsHelp() + `
 Whatever the flags do not name stays as it is.
-
-` + modeHelp + `
 
 ` + alarmsHelp() + `
 

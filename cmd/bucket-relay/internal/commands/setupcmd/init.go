@@ -41,7 +41,7 @@ The node listens on every interface. Unless you give --advertise, other machines
 reach it by its host name. With --join, they use its own entry in that list, or
 else the IP address from which it reaches them.
 
-` + optionsHelp() + `
+` + optionsPointer + `
 
 ` + directoriesHelp + `
 

@@ -31,7 +31,7 @@ it uses a directory outside --dir that only the invitation names.
 
 ` + directoriesHelp + `
 
-` + optionsHelp() + `
+` + optionsPointer + `
 
 Nothing is changed if no server can be verified, or if a file exists with other
 content. A configuration that has only comments, as the package installs it, is

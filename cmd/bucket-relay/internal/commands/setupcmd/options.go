@@ -15,7 +15,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// optionsHelp is the part of the help that init, join and add share.
+// optionsPointer stands for optionsHelp in the help of init and join.
+const optionsPointer = `Options follow a comma, as in --send sales,ordered or --collect work,worker.
+'bucket-relay add --help' lists them.`
+
+// optionsHelp is the part of add's help that lists the options of outboxes and inboxes.
 func optionsHelp() string {
 	return `Settings follow a comma, under their names in the configuration, as in
 sales,ordered,rate=1MB/s. no-NAME restores the default. A value with a comma

@@ -28,94 +28,38 @@ or SFTP with --to, until a signal stops it. No running node is required.
   bucket-relay each /srv/in --to s3://orders/incoming/
   bucket-relay each /srv/in --results /srv/done -- ffmpeg -i "{}" "{result}.mp4"
 
-{} is replaced by the path of the file, which ends in the file's own name.
-PowerShell needs the quotation marks around it.
-Without {}, the file is the command's standard input. The command is run
-directly, not by a shell. Its environment has these variables:
-
+{} is replaced by the file's path. Without {}, the file is the command's standard
+input. No shell runs the command. Its environment has these variables:
   RELAY_NAME                the file's name in the inbox
-  RELAY_SENDER              the name of the site or member that sent the file;
-                            empty if it is unknown
+  RELAY_SENDER              the site or member that sent the file, if it is known
   RELAY_ATTEMPT             the number of the attempt, starting at 1
-  RELAY_FILE_ID             the same for all attempts and all copies of a file;
-                            deduplicate by it
-  RELAY_POSSIBLE_DUPLICATE  1 if another inbox may also have the file,
-                            otherwise empty
+  RELAY_FILE_ID             the same for all attempts and all copies of a file
+  RELAY_POSSIBLE_DUPLICATE  1 if another inbox may also have the file
   RELAY_RESULTS             with --results, the directory for the results
 
 The command's exit code decides what happens to the file:
-
   0         Success. The file is removed.
-  65        Invalid file. It becomes a dead letter immediately.
+  65        Invalid file. It becomes a dead letter; see 'bucket-relay dead ls'.
   75        Temporary failure. The file is retried without limit.
-  126, 127  The command cannot run. The file is retried without limit, and all
-            other files wait.
-  other     Failure. The file is retried after 16 s, 31 s, 96 s and so on. It
-            becomes a dead letter after --tries attempts, four hours by default.
-            Termination by a signal or by --timeout also counts as a failure.
+  126, 127  The command cannot run. All files wait until it can.
+  other     Failure. The file is retried, and is a dead letter after --tries.
 
-A restart retries the waiting files at once, without using up an attempt.
-On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and
-'bucket-relay dead retry' returns them to the inbox. If the inbox is a worker,
-add --workers to run both commands on the sender.
+With --results, every file that a successful command has written at {result} or
+in $RELAY_RESULTS is published. {result} ends in the input's name without its
+extension. With --out, the standard output is published under the input's name.
+An output is published once and whole, and replaces nothing. After a crash, the
+command can run again for a file, so it should be safe to repeat.
 
-The node counts the inbox's unfinished files, also while this command is not
-running. They raise an alarm after a crash, while the service of --start is
-stopped, and in an inbox with the option worker. --stop ends the count, also
-without a service.
-
-Hidden files and directories stay in the inbox, even if it has the option tree.
-
-With --results, each attempt gets an empty directory. If the command succeeds,
-every file in it is published, with its relative path. {result} is a path in
-that directory, and ends in the input's name without its last extension. Only
-regular files are results, and a job may leave 1,000,000.
-
-With --out, the command's standard output is published under the input's name.
-Without either flag, it goes to standard output. If it cannot be written, the
-input is kept.
-
-An output is complete, durable and published once, even if the command ran
-several times. It replaces nothing, and becomes a~2.json if a.json exists.
-
-A success without output is a failure with --results. With --out, it drops the
-file. --empty changes that. A shell pipe hides the failure of its first command,
-so run it with 'bash -o pipefail -c'.
-
-With --share, the directory for the outputs is on a mounted share, such as NFS
-or SMB. All files wait while the share is not mounted. A missing directory is
-created on the share, and a missing inbox is awaited. On NFS, a crash at the
-moment of publishing can repeat an output.
-
-If the inbox has 'acknowledge: processed', the sender retains a file until
-its command or upload has succeeded, or until 'dead rm' has removed it. All its
-outputs must also have left the outbox.
-
-Do not write results next to {}, as 'gzip "{}"' does. Such files are moved to
-.relay/each/leftovers in the inbox and are not delivered.
-
-A retry never gets a file that a failed command has changed. The file is
-restored, is delivered again by its sender, or becomes a dead letter.
-
-After a crash, the command runs again for unfinished files, so it should be safe
-to repeat. Files are processed oldest first, except for retries and with
---parallel. That holds for a backlog of up to 65,536 files.
-
-With --ordered, a file starts only after the earlier files with its key are done.
-The inbox needs 'numbered: true'. --key is a regular expression whose first
-group, or else whose whole match, is the key. Different keys run in parallel.
-With --by-sender, each sender's files are ordered separately. With both flags, a
-file waits only for earlier files with the same sender and the same key. Without
-either flag, all files have one key and run one at a time. A failing file holds
-back its key until it succeeds or 'bucket-relay dead rm' removes it. --key,
-RELAY_NAME and the output use the name without its number.
+With --ordered, a file starts only after the earlier files are done. The inbox
+needs the option numbered. With --by-sender and --key, a file waits only for
+earlier files with the same sender and the same key.
 
 ` + eachToHelp + `
 
 ` + systemHelp + `
 
-After SIGTERM or Ctrl-C, running commands have --grace to finish. A second
-signal terminates them. An attempt that is terminated this way does not count.`
+The manual has the details in tasks/each.md and reference/each-and-fetch.md.
+The package installs it in /usr/share/doc/bucket-relay/manual.`
 
 // NewEach returns the command each.
 func NewEach() *cobra.Command {
@@ -154,7 +98,7 @@ func NewEach() *cobra.Command {
 	cmd.Flags().StringVar((*string)(&cfg.Empty), "empty", "", "whether a success without output is a failure, or drops the file: `fail|drop` (default: fail with --results, drop with --out)")
 	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
 	cmd.Flags().BoolVar(&cfg.Share, "share", false, "the directory of --out or --results is on a share: wait while that is not mounted")
-	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done sidecar is")
+	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done file is")
 	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
 	cli.DurationVar(cmd, &cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")

@@ -13,11 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/sftp"
 )
 
-const eachToHelp = `With --to, each file is uploaded instead, and removed when the server has it. The
-file arrives whole, replaces nothing (a~2.json if a.json exists) and is not
-duplicated by a crash. While the server is unreachable or full, or rejects the
-credentials, all files wait and 'bucket-relay spools' shows why.
-
+const eachToHelp = `With --to, each file is uploaded whole, and removed when the server has it:
   s3://BUCKET/PREFIX         uses the standard AWS variables and files
   sftp://USER@HOST:PORT/DIR  needs --identity or --password-file, and the
                              server's host key in --known-hosts`
