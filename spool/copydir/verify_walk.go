@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// verifyWorkers is the number of groups that are compared at the same time. The sender hashes some of them while the
+	// verifySlots is the number of groups that are compared at the same time. The sender hashes some of them while the
 	// inboxes hash the others.
-	verifyWorkers = 4
+	verifySlots = 4
 	// groupBytes ends a group. A file of this size is a group of its own.
 	groupBytes = 8 << 20
 )
@@ -55,11 +55,11 @@ func (v *Verification) compareAll(ctx context.Context, isLast bool) error {
 	v.postponed = map[ledger.Sum]postponedFile{}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var workers sync.WaitGroup
-	slots := make(chan struct{}, verifyWorkers)
+	var comparing sync.WaitGroup
+	slots := make(chan struct{}, verifySlots)
 	start := func(files []*comparedFile) {
 		slots <- struct{}{}
-		workers.Go(func() {
+		comparing.Go(func() {
 			defer func() { <-slots }()
 			if err := v.compareGroup(ctx, files, isLast); err != nil {
 				cancel(err)
@@ -79,7 +79,7 @@ func (v *Verification) compareAll(ctx context.Context, isLast bool) error {
 	if err := w.eachGroup(ctx, start); err != nil {
 		cancel(err)
 	}
-	workers.Wait()
+	comparing.Wait()
 	v.isPartial = v.isPartial || w.omission != nil
 	return cmp.Or(context.Cause(ctx), w.omission)
 }

@@ -136,7 +136,7 @@ func (o *Outbox) createParts() {
 		queues: o.queues, claims: o.claims, counts: map[string]int{}}
 	o.mover = &mover{ordered: cfg.Ordered, ids: ids, origins: &o.origins, digests: o.digests, positions: o.positions, barriers: &o.barriers, claims: o.claims}
 	o.remover = &remover{archive: o.archive, bodies: o.bodies, positions: o.positions, resent: o.resent,
-		workers: semaphore.NewWeighted(maxRemovers - 1)}
+		slots: semaphore.NewWeighted(maxRemovers - 1)}
 	o.remover.logsOrder.Store(cfg.Ordered)
 	if o.archive != nil {
 		o.archive.order.runs = ids.runs()

@@ -24,7 +24,7 @@ type remover struct {
 	bodies    *bodyStore
 	positions *positionStore
 	resent    *resentRecords
-	workers   *semaphore.Weighted // limits the extra goroutines of forEachConcurrently
+	slots     *semaphore.Weighted // limits the extra goroutines of forEachConcurrently
 }
 
 // disposal is what a queue does with the content of a file that leaves it. Queue.prepareRemoval chooses it, and
@@ -181,11 +181,11 @@ func (rm *remover) forEachConcurrently(n int, do func(i int)) {
 	}
 	var wg sync.WaitGroup
 	for i := 1; i < n; i++ {
-		if acquired := rm.workers.TryAcquire(1); !acquired {
+		if acquired := rm.slots.TryAcquire(1); !acquired {
 			break
 		}
 		wg.Go(func() {
-			defer rm.workers.Release(1)
+			defer rm.slots.Release(1)
 			work()
 		})
 	}

@@ -72,9 +72,9 @@ func (rs *resender) resend(ctx context.Context, files []Archived, admit func(int
 	errs, stats := make([]error, len(files)), make([]disk.Stat, len(files))
 	// The copies do not use forEachConcurrently, whose goroutines belong to the deliveries.
 	var wg sync.WaitGroup
-	for worker := range maxRemovers {
+	for first := range maxRemovers {
 		wg.Go(func() {
-			for i := worker; i < len(files); i += maxRemovers {
+			for i := first; i < len(files); i += maxRemovers {
 				if err := ctx.Err(); err != nil {
 					errs[i] = err
 					continue

@@ -247,7 +247,7 @@ func (r *runner) chooseMove(in *input, v verdict, end commandResult, log *comman
 	isLastTry := in.try >= r.cfg.Tries && !in.isEarly()
 	switch {
 	case res.Outcome == PutBack && in.isEarly():
-		return func() error { return r.store.postpone(in, in.regularSlot) }
+		return func() error { return r.store.postpone(in, in.regularDir) }
 	case res.Outcome == PutBack:
 		return func() error { return r.store.putBack(in) }
 	case v == verdictRejected, v == verdictFailed && isLastTry:
@@ -292,10 +292,10 @@ func (r *runner) moveInput(in *input, move func() error, res *Result) (moved boo
 // backoff takes about 22 minutes.
 const maxTempFailWaits = 6
 
-// nextTry returns the slot and the backoff for a file's next attempt.
-func (r *runner) nextTry(in *input, v verdict) (slot, time.Duration) {
+// nextTry returns the backoff directory and the backoff for a file's next attempt.
+func (r *runner) nextTry(in *input, v verdict) (backoffDir, time.Duration) {
 	if in.isEarly() && (v == verdictFailed || v == verdictTempFailure) {
-		return in.regularSlot, max(0, time.Until(time.Unix(in.regularSlot.due, 0)))
+		return in.regularDir, max(0, time.Until(time.Unix(in.regularDir.due, 0)))
 	}
 	tries, waits := in.try, in.waits+1
 	pause := r.cfg.seams.backoff(waits)
@@ -307,7 +307,7 @@ func (r *runner) nextTry(in *input, v verdict) (slot, time.Duration) {
 		tries, waits = in.try-1, in.waits
 		pause = r.cfg.seams.backoff(1)
 	}
-	return slotAfter(pause, tries, waits), pause
+	return backoffDirAfter(pause, tries, waits), pause
 }
 
 // The values of Why.Code for a command that has exited with 0.

@@ -14,34 +14,34 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// slot is a directory of later/. Its files have the same due time and number of attempts. There
-// are at most a few hundred slots however many files wait, and only slots are kept in memory.
-type slot struct {
+// backoffDir names a directory of later/. Its files have the same due time and number of attempts. There
+// are at most a few hundred of them however many files wait, and only their names are kept in memory.
+type backoffDir struct {
 	due   int64 // Unix time in seconds
 	tries int   // attempts used
 	waits int   // backoffs so far, including this one
 }
 
-func (s slot) String() string { return fmt.Sprintf("%d.%d.%d", s.due, s.tries, s.waits) }
+func (s backoffDir) String() string { return fmt.Sprintf("%d.%d.%d", s.due, s.tries, s.waits) }
 
-func parseSlot(text string) (s slot, ok bool) {
+func parseBackoffDir(text string) (s backoffDir, ok bool) {
 	_, err := fmt.Sscanf(text, "%d.%d.%d", &s.due, &s.tries, &s.waits)
 	return s, err == nil && s.String() == text
 }
 
-// slotAfter returns the slot for a backoff that starts now. Long backoffs are rounded up so that
-// files share slots.
-func slotAfter(pause time.Duration, tries, waits int) slot {
+// backoffDirAfter returns the backoff directory for a backoff that starts now. Long backoffs are rounded up so that
+// files share a directory.
+func backoffDirAfter(pause time.Duration, tries, waits int) backoffDir {
 	due, step := time.Now().Add(pause).Unix(), int64(1)
 	for step < int64(pause/time.Second)/16 {
 		step *= 2
 	}
-	return slot{due: (due + step - 1) / step * step, tries: tries, waits: waits}
+	return backoffDir{due: (due + step - 1) / step * step, tries: tries, waits: waits}
 }
 
-// slotPath returns the location of a file within a slot. That is normally its spool.FlatName. A
+// backoffPath returns the location of a file within a backoff directory. That is normally its spool.FlatName. A
 // path that is too long for that is stored as <hash>/<path>, or unchanged if it has no directories.
-func slotPath(path string) string {
+func backoffPath(path string) string {
 	if fitsInEntry(path) {
 		return spool.FlatName(path)
 	}
@@ -56,37 +56,37 @@ func slotPath(path string) string {
 type backoffQueue struct {
 	dir disk.Dir // later/
 
-	mu    sync.Mutex // held while a slot is filled or removed
-	slots map[slot]bool
-	// inherited has the slots of an earlier runner. They are due at once, because the command may have been repaired.
+	mu   sync.Mutex // held while a backoff directory is filled or removed
+	dirs map[backoffDir]bool
+	// inherited has the backoff directories of an earlier runner. They are due at once, because the command may have been repaired.
 	// They accept no further file, so each file gets one early attempt.
-	inherited map[slot]bool
-	// inUseUntil has the Unix time of the next visit for each slot with a file that another program holds open.
-	inUseUntil map[slot]int64
+	inherited map[backoffDir]bool
+	// inUseUntil has the Unix time of the next visit for each backoff directory with a file that another program holds open.
+	inUseUntil map[backoffDir]int64
 
-	open         *disk.Tree   // the slot that claimDue is emptying, or nil
-	slot         slot         // the name of open
+	open         *disk.Tree   // the backoff directory that claimDue is emptying, or nil
+	openName     backoffDir   // the name of open
 	entries      []disk.Entry // the next entries of open
 	hasFileInUse bool         // an entry of open was in use
 }
 
 func (l *backoffQueue) load() error {
-	l.slots = map[slot]bool{}
-	l.inherited = map[slot]bool{}
-	l.inUseUntil = map[slot]int64{}
+	l.dirs = map[backoffDir]bool{}
+	l.inherited = map[backoffDir]bool{}
+	l.inUseUntil = map[backoffDir]int64{}
 	return disk.Each(l.dir, func(e disk.Entry) error {
-		if s, ok := parseSlot(e.Name); ok {
-			l.slots[s], l.inherited[s] = true, true
+		if s, ok := parseBackoffDir(e.Name); ok {
+			l.dirs[s], l.inherited[s] = true, true
 		}
 		return nil
 	})
 }
 
-// next returns the slot that is due first, if there is one, and the Unix time from which its files may run.
-func (l *backoffQueue) next(now time.Time) (first slot, firstDue int64, ok bool) {
+// next returns the backoff directory that is due first, if there is one, and the Unix time from which its files may run.
+func (l *backoffQueue) next(now time.Time) (first backoffDir, firstDue int64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for s := range l.slots {
+	for s := range l.dirs {
 		due := s.due
 		if l.inherited[s] {
 			due = min(due, now.Unix())
@@ -109,8 +109,8 @@ func (l *backoffQueue) firstDue() time.Time {
 	return time.Time{}
 }
 
-// move durably moves a file into a slot, or into a later one if its name is taken there.
-func (l *backoffQueue) move(from disk.Dir, name, path string, s slot) error {
+// move durably moves a file into a backoff directory, or into a later one if its name is taken there.
+func (l *backoffQueue) move(from disk.Dir, name, path string, s backoffDir) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ; ; s.due++ {
@@ -130,18 +130,18 @@ func (l *backoffQueue) move(from disk.Dir, name, path string, s slot) error {
 	}
 }
 
-// putLocked durably moves a file into slotDir, the directory of slot s. It first makes a new slot durable.
-func (l *backoffQueue) putLocked(from disk.Dir, name, path string, s slot, slotDir *disk.Tree) error {
-	if !l.slots[s] {
+// putLocked durably moves a file into opened, which is the backoff directory s. It first makes a new directory durable.
+func (l *backoffQueue) putLocked(from disk.Dir, name, path string, s backoffDir, opened *disk.Tree) error {
+	if !l.dirs[s] {
 		if err := l.dir.Sync(); err != nil {
 			return err
 		}
-		l.slots[s] = true
+		l.dirs[s] = true
 	}
-	if err := slotDir.Put(from, name, slotPath(path), false); err != nil {
+	if err := opened.Put(from, name, backoffPath(path), false); err != nil {
 		return err
 	}
-	return slotDir.Sync()
+	return opened.Sync()
 }
 
 // claimDue starts the next attempt of a file that is due. It returns nil if no file is due. It
@@ -157,10 +157,10 @@ func (l *backoffQueue) claimDue(s *store, now time.Time, clearEntry func(parent 
 		l.entries = l.entries[1:]
 		in, err := l.claimEntry(s, e, now, clearEntry)
 		if in != nil {
-			if l.slot.due > now.Unix() && !clockWentBack(l.slot, now) { // an early attempt
-				in.regularSlot = l.slot
+			if l.openName.due > now.Unix() && !clockWentBack(l.openName, now) { // an early attempt
+				in.regularDir = l.openName
 			}
-			// The move should be durable before the emptied slot is removed. If this sync fails,
+			// The move should be durable before the emptied backoff directory is removed. If this sync fails,
 			// the attempt repeats it and reports the error.
 			_ = in.dir.Sync()
 			return in, nil
@@ -173,24 +173,24 @@ func (l *backoffQueue) claimDue(s *store, now time.Time, clearEntry func(parent 
 	}
 }
 
-// claimEntry starts the next attempt of the file in an entry of the open slot. If another file with the same path has
+// claimEntry starts the next attempt of the file in an entry of the open backoff directory. If another file with the same path has
 // an attempt, claimEntry postpones the file by a second and returns nil.
 func (l *backoffQueue) claimEntry(s *store, e disk.Entry, now time.Time, clearEntry func(parent disk.Dir, name string) error) (*input, error) {
 	name, path, err := l.resolve(e, clearEntry)
 	if err != nil {
 		return nil, err
 	}
-	in, err := s.claim(l.open, name, path, l.slot.tries+1, l.slot.waits)
+	in, err := s.claim(l.open, name, path, l.openName.tries+1, l.openName.waits)
 	if errors.Is(err, fs.ErrExist) {
-		return nil, l.move(l.open, name, path, slot{due: now.Unix() + 1, tries: l.slot.tries, waits: l.slot.waits})
+		return nil, l.move(l.open, name, path, backoffDir{due: now.Unix() + 1, tries: l.openName.tries, waits: l.openName.waits})
 	}
 	return in, err
 }
 
-// resolve returns the location and the inbox path of the input in an entry of the open slot. If the
+// resolve returns the location and the inbox path of the input in an entry of the open backoff directory. If the
 // entry holds no input, resolve passes it to the function clearEntry and returns fs.ErrNotExist.
 func (l *backoffQueue) resolve(e disk.Entry, clearEntry func(parent disk.Dir, name string) error) (name, path string, err error) {
-	if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() {
+	if path, ok := cutBackoffName(e.Name); ok && e.Type.IsRegular() {
 		return e.Name, path, nil
 	}
 	l.mu.Lock() // waits for backoffQueue.move, whose new directories are empty at first
@@ -205,22 +205,22 @@ func (l *backoffQueue) resolve(e disk.Entry, clearEntry func(parent disk.Dir, na
 	return "", "", cmp.Or(clearEntry(l.open, e.Name), fs.ErrNotExist)
 }
 
-// cutSlotName returns the inbox path of a regular file in a slot.
-func cutSlotName(name string) (path string, ok bool) {
+// cutBackoffName returns the inbox path of a regular file in a backoff directory.
+func cutBackoffName(name string) (path string, ok bool) {
 	if spool.CheckName(name) == nil {
 		return name, true
 	}
 	return spool.CutFlatName(name)
 }
 
-// slotBatchNames is how many names of a slot are read at a time.
-const slotBatchNames = 256
+// backoffBatchNames is how many names of a backoff directory are read at a time.
+const backoffBatchNames = 256
 
-// read reads the next entries of a slot that is due, and removes empty slots.
+// read reads the next entries of a backoff directory that is due, and removes empty directories.
 func (l *backoffQueue) read(now time.Time) (found bool, err error) {
 	if l.hasFileInUse { // the listing would return the same files again
 		l.hasFileInUse = false
-		l.inUseUntil[l.slot] = now.Unix() + 1
+		l.inUseUntil[l.openName] = now.Unix() + 1
 		return false, l.closeOpen()
 	}
 	for {
@@ -235,13 +235,13 @@ func (l *backoffQueue) read(now time.Time) (found bool, err error) {
 				l.drop(first)
 				return false, err
 			}
-			l.open, l.slot = disk.NewTree(dir), first
+			l.open, l.openName = disk.NewTree(dir), first
 		}
 		list, err := l.open.List()
 		if err != nil {
 			return false, err
 		}
-		entries, err := list.Next(slotBatchNames)
+		entries, err := list.Next(backoffBatchNames)
 		if err = errors.Join(err, list.Close()); err != nil && !errors.Is(err, io.EOF) {
 			return false, err
 		}
@@ -252,23 +252,23 @@ func (l *backoffQueue) read(now time.Time) (found bool, err error) {
 		if err := l.closeOpen(); err != nil {
 			return false, err
 		}
-		l.drop(l.slot)
+		l.drop(l.openName)
 	}
 }
 
-// clockWentBack reports whether a slot is due so far in the future that the clock must have been
-// set back after the slot was created.
-func clockWentBack(s slot, now time.Time) bool {
+// clockWentBack reports whether a backoff directory is due so far in the future that the clock must have been
+// set back after the directory was created.
+func clockWentBack(s backoffDir, now time.Time) bool {
 	return s.due-now.Unix() > 2*int64(backoffFor(s.waits)/time.Second)
 }
 
-// drop removes an empty slot. The slot stays if a file has arrived in the meantime. A directory
+// drop removes an empty backoff directory. It stays if a file has arrived in the meantime. A directory
 // that cannot be removed is left for the next start.
-func (l *backoffQueue) drop(s slot) {
+func (l *backoffQueue) drop(s backoffDir) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.dir.RemoveSub(s.String()); !errors.Is(err, fs.ErrExist) {
-		delete(l.slots, s)
+		delete(l.dirs, s)
 		delete(l.inherited, s)
 		delete(l.inUseUntil, s)
 	}

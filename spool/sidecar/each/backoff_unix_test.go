@@ -15,11 +15,11 @@ import (
 func TestStartRetriesAtOnceWithoutUsingUpAttempts(t *testing.T) {
 	w := newFixture(t, "exit 1")
 	w.cfg.Tries, w.cfg.seams.backoff = 20, backoffFor
-	slotDir := fmt.Sprintf("%s/.relay/each/later/%s", w.in, slotAfter(24*time.Hour, 19, 19))
-	if err := os.MkdirAll(slotDir, 0o755); err != nil {
+	dir := fmt.Sprintf("%s/.relay/each/later/%s", w.in, backoffDirAfter(24*time.Hour, 19, 19))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.MustWrite(t, slotDir+"/a", "a")
+	nodetest.MustWrite(t, dir+"/a", "a")
 	var want []string
 	for range 3 {
 		want = append(want, "a again")

@@ -23,7 +23,7 @@ const (
 )
 
 // exitPoll is the interval at which killed processes are checked. They usually exit at once, and their
-// attempt occupies a worker until then.
+// attempt occupies a slot until then.
 const exitPoll = 5 * time.Millisecond
 
 // commandResult describes how a command or an upload ended.

@@ -11,7 +11,7 @@
 //
 // The runner is the process that calls Run, and the journal is its directory .relay/each. An input is a file that the
 // runner has taken from the inbox. Each attempt gives the command its input in a work directory, and leftovers are
-// files that the command has created there. A slot is a directory of inputs that are retried at the same time. An early
+// files that the command has created there. A backoff directory holds inputs that are retried at the same time. An early
 // attempt is the extra retry that each waiting input gets when the runner starts.
 //
 // An output is what a command writes for [Config.Out]. It is either a stream, the command's standard output, or a

@@ -245,10 +245,10 @@ var failedBeforeStart = &remote.Failure{
 // a file whose path is too long for a directory entry. No attempt may be running.
 func (r *runner) openRetryStatus() error {
 	since := map[string]time.Time{}
-	err := eachAttemptDir(r.store.each, func(sub disk.Dir, s slot) error {
+	err := eachAttemptDir(r.store.each, func(sub disk.Dir, s backoffDir) error {
 		first := r.firstFailure(s)
 		return disk.Each(sub, func(e disk.Entry) error {
-			if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() && len(since) < maxFailedFiles {
+			if path, ok := cutBackoffName(e.Name); ok && e.Type.IsRegular() && len(since) < maxFailedFiles {
 				since[path] = first
 			}
 			return nil
@@ -259,8 +259,9 @@ func (r *runner) openRetryStatus() error {
 	return err
 }
 
-// firstFailure estimates from their backoffs when the files of a slot first failed, so that a restart does not reset their age.
-func (r *runner) firstFailure(s slot) time.Time {
+// firstFailure estimates from their backoffs when the files of a backoff directory first failed,
+// so that a restart does not reset their age.
+func (r *runner) firstFailure(s backoffDir) time.Time {
 	first, now := time.Unix(s.due, 0), time.Now()
 	for waits := range min(s.waits, r.cfg.Tries+maxTempFailWaits) {
 		first = first.Add(-r.cfg.seams.backoff(waits + 1))

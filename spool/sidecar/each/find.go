@@ -31,9 +31,9 @@ func Find(inbox, name string) (found []Tried, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = eachAttemptDir(d.each, func(sub disk.Dir, s slot) error {
+	err = eachAttemptDir(d.each, func(sub disk.Dir, s backoffDir) error {
 		tree := disk.NewTree(sub)
-		_, err := tree.Stat(slotPath(name)) // format version 1 uses this in try/ too
+		_, err := tree.Stat(backoffPath(name)) // format version 1 uses this in try/ too
 		if s.due == 0 && errors.Is(err, fs.ErrNotExist) {
 			_, err = tree.Stat(workPath(name))
 		}
@@ -67,7 +67,7 @@ func VisitInputs(inbox string, unfinished, dead func(dir disk.Dir, name string))
 		return err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
-	err = eachAttemptDir(d.each, func(sub disk.Dir, _ slot) error {
+	err = eachAttemptDir(d.each, func(sub disk.Dir, _ backoffDir) error {
 		return disk.Each(sub, func(e disk.Entry) error { return visitInput(sub, e, unfinished) })
 	})
 	if err != nil {
@@ -81,7 +81,7 @@ func VisitInputs(inbox string, unfinished, dead func(dir disk.Dir, name string))
 	})
 }
 
-// visitInput visits the input in an entry of try/<n> or of a slot, if it has one.
+// visitInput visits the input in an entry of try/<n> or of a backoff directory, if it has one.
 func visitInput(parent disk.Dir, e disk.Entry, visit func(disk.Dir, string)) error {
 	if isAttemptRecord(e) {
 		return nil
@@ -100,14 +100,14 @@ func visitInput(parent disk.Dir, e disk.Entry, visit func(disk.Dir, string)) err
 	return err
 }
 
-// eachAttemptDir visits the directories in try/ and later/. A slot with due 0 represents a
+// eachAttemptDir visits the directories in try/ and later/. A backoff directory with due 0 represents a
 // directory in try/.
-func eachAttemptDir(each disk.Dir, visit func(disk.Dir, slot) error) error {
+func eachAttemptDir(each disk.Dir, visit func(disk.Dir, backoffDir) error) error {
 	for _, name := range []string{tryDir, laterDir} {
 		err := eachSub(each, name, func(entry string, sub disk.Dir) error {
-			s, ok := parseSlot(entry)
+			s, ok := parseBackoffDir(entry)
 			if !ok {
-				s = slot{}
+				s = backoffDir{}
 				s.tries, _ = strconv.Atoi(entry) // an entry of try/
 			}
 			return visit(sub, s)

@@ -7,9 +7,9 @@ import (
 )
 
 // On Windows and SMB, a file that another program holds open can be neither moved nor removed. Only that file waits: a new
-// file stays in the inbox, a file in backoff stays in its slot, and an attempt gives its worker to the next file.
+// file stays in the inbox, a file in backoff stays in later/, and an attempt gives its slot to the next file.
 
-// maxInUseAttempts limits the attempts that wait for their files without occupying a worker.
+// maxInUseAttempts limits the attempts that wait for their files without occupying a slot.
 const maxInUseAttempts = 1000
 
 // whileInUse repeats an operation of an attempt for as long as it fails with spool.ErrInUse, or until the runner stops.

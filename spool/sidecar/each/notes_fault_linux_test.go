@@ -244,7 +244,7 @@ func TestFileThatMovesDuringAQueryIsPending(t *testing.T) {
 	for name, move := range map[string]func(*store, *input) error{
 		"put back":          (*store).putBack,
 		"returned to inbox": (*store).returnToInbox,
-		"postponed":         func(s *store, in *input) error { return s.postpone(in, slot{due: 1}) },
+		"postponed":         func(s *store, in *input) error { return s.postpone(in, backoffDir{due: 1}) },
 	} {
 		for n, reads := 1, 1; n <= reads; n++ {
 			w := newFixture(t, "")

@@ -293,7 +293,7 @@ func (o *orderedInbox) status() OrderStatus {
 
 // eachLaterFile visits the numbered files in later/.
 func eachLaterFile(each disk.Dir, keys keyRule, visit func(numberedFile)) error {
-	return eachAttemptDir(each, func(sub disk.Dir, s slot) error {
+	return eachAttemptDir(each, func(sub disk.Dir, s backoffDir) error {
 		return disk.Each(sub, func(e disk.Entry) error {
 			if s.due == 0 || !isInput(e) {
 				return nil

@@ -150,7 +150,7 @@ func (c *reconciliation) matchFiles() error {
 		return err
 	}
 	pending := func() note { return note{kind: notePending} }
-	err = eachAttemptDir(s.each, func(sub disk.Dir, _ slot) error {
+	err = eachAttemptDir(s.each, func(sub disk.Dir, _ backoffDir) error {
 		return eachFile(sub, func(d disk.Dir, name string) error { return c.match(d, name, pending) })
 	})
 	if err != nil || len(c.unmatched) == 0 {

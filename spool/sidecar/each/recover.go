@@ -141,7 +141,7 @@ func (r *runner) moveInterruptedInput(in *input) error {
 	if in.try >= r.cfg.Tries {
 		return r.store.makeDeadLetter(in, Why{Code: "crash", Reason: cause, Tries: in.try}, "")
 	}
-	return r.store.postpone(in, slot{due: time.Now().Unix(), tries: in.try, waits: in.waits})
+	return r.store.postpone(in, backoffDir{due: time.Now().Unix(), tries: in.try, waits: in.waits})
 }
 
 func removeIfSavedChecksum(_ int, d *disk.Tree, e disk.Entry) error {

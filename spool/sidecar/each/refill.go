@@ -122,7 +122,7 @@ func (r *runner) acceptRefill(name string) (accepted bool, err error) {
 	if err := writeNote(s.notes, string(id), note{kind: noteRequested}); err != nil {
 		return false, err
 	}
-	if err := s.later.move(s.root, name, d.Name, slotAfter(pause, why.Tries, why.Tries)); err != nil {
+	if err := s.later.move(s.root, name, d.Name, backoffDirAfter(pause, why.Tries, why.Tries)); err != nil {
 		if _, statErr := s.root.Stat(name); statErr == nil {
 			return false, err
 		}

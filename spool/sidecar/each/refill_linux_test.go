@@ -187,7 +187,7 @@ func TestRefillSurvivesAFaultAtEveryStep(t *testing.T) {
 				w.runWhile(func() bool { return len(w.dead()) > 0 })
 				w.wantState(f, "pending")
 				later := glob(w.inJournal(laterDir, "*.1.1"))
-				if !slices.ContainsFunc(later, func(slot string) bool { return slices.Equal(files(t, slot), []string{"a=a"}) }) && !exists(w.beside("log")) {
+				if !slices.ContainsFunc(later, func(dir string) bool { return slices.Equal(files(t, dir), []string{"a=a"}) }) && !exists(w.beside("log")) {
 					t.Errorf("the refill is not in backoff: %q", w.journalFiles())
 				}
 				return changes

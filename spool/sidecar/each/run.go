@@ -425,13 +425,13 @@ func (r *runner) startAttempts() {
 }
 
 // maxRunning returns how many attempts may exist now. An attempt that only removes an uploaded input, or that waits for
-// a file in use, leaves its worker to another attempt.
+// a file in use, leaves its slot to another attempt.
 func (r *runner) maxRunning() int {
-	workers := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
+	slots := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
 	if r.isPaused || r.check != checked {
-		workers = 1 // a single attempt tests whether the cause is gone
+		slots = 1 // a single attempt tests whether the cause is gone
 	}
-	return workers + min(int(r.waitingInUse.Load()), maxInUseAttempts)
+	return slots + min(int(r.waitingInUse.Load()), maxInUseAttempts)
 }
 
 // tidyWhileIdle brings the reports and the notes up to date. No attempt may be running.

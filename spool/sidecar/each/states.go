@@ -237,9 +237,9 @@ func lacksNotes(each disk.Dir) (bool, error) {
 	return false, err
 }
 
-// eachTakenEntry visits the entries of try/<n>, later/<slot> and dead/.
+// eachTakenEntry visits the entries of try/<n>, later/<due> and dead/.
 func eachTakenEntry(each disk.Dir, visit func(disk.Entry) error) error {
-	if err := eachAttemptDir(each, func(d disk.Dir, _ slot) error { return disk.Each(d, visit) }); err != nil {
+	if err := eachAttemptDir(each, func(d disk.Dir, _ backoffDir) error { return disk.Each(d, visit) }); err != nil {
 		return err
 	}
 	return withSub(each, deadDir, func(dead disk.Dir) error { return disk.Each(dead, visit) })

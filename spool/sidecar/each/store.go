@@ -85,11 +85,11 @@ type input struct {
 	dir   *disk.Tree // try/<try>
 	name  string     // the path of the file below dir
 
-	arrived     time.Time     // when the file arrived in the inbox; zero for a retry
-	regularSlot slot          // the backoff that an early attempt has interrupted; otherwise zero
-	task        *sidecar.Task // receives the progress of the attempt; nil outside it
-	output      *output       // set by begin; nil without Config.Out
-	deadID      spool.ID      // set by makeDeadLetter
+	arrived    time.Time     // when the file arrived in the inbox; zero for a retry
+	regularDir backoffDir    // the backoff that an early attempt has interrupted; otherwise zero
+	task       *sidecar.Task // receives the progress of the attempt; nil outside it
+	output     *output       // set by begin; nil without Config.Out
+	deadID     spool.ID      // set by makeDeadLetter
 
 	// The input's tag; see tag.go.
 	tag          string // valid if isIdentified
@@ -115,7 +115,7 @@ func (s *store) newInput(dir *disk.Tree, path string, try, waits int) *input {
 
 // isEarly reports whether a start has brought the attempt forward. Its failure does not count, or a few restarts
 // would turn all waiting files into dead letters.
-func (in *input) isEarly() bool { return in.regularSlot != slot{} }
+func (in *input) isEarly() bool { return in.regularDir != backoffDir{} }
 
 // isEmpty reports whether the input has no content. The attempt reports an input that cannot be read.
 func (in *input) isEmpty() bool {
@@ -378,11 +378,11 @@ func (s *store) putBack(in *input) error {
 			return errors.Join(err, s.root.Sync())
 		}
 	}
-	return s.postpone(in, slot{due: time.Now().Unix(), tries: in.try - 1, waits: in.waits})
+	return s.postpone(in, backoffDir{due: time.Now().Unix(), tries: in.try - 1, waits: in.waits})
 }
 
-// postpone durably moves an input into a slot of later/.
-func (s *store) postpone(in *input, to slot) error {
+// postpone durably moves an input into a backoff directory.
+func (s *store) postpone(in *input, to backoffDir) error {
 	if err := s.writeNoteOf(in, note{}); err != nil {
 		return err
 	}

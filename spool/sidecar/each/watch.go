@@ -230,7 +230,7 @@ const maxAgedFiles = 100
 func (c *Counts) countUnfinished(each disk.Dir) error {
 	files := 0
 	var entered time.Time
-	err := eachAttemptDir(each, func(sub disk.Dir, _ slot) error {
+	err := eachAttemptDir(each, func(sub disk.Dir, _ backoffDir) error {
 		return disk.Each(sub, func(e disk.Entry) error {
 			if isAttemptRecord(e) {
 				return nil

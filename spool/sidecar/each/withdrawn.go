@@ -35,8 +35,8 @@ func FindRetry(inbox disk.Dir, file string, id spool.TrackingID) (found string) 
 	if hasFile(file) {
 		return file
 	}
-	_ = eachSub(each, laterDir, func(slot string, _ disk.Dir) error { // after an error, the file stays
-		if at := path.Join(journalPath, laterDir, slot, slotPath(file)); hasFile(at) {
+	_ = eachSub(each, laterDir, func(dir string, _ disk.Dir) error { // after an error, the file stays
+		if at := path.Join(journalPath, laterDir, dir, backoffPath(file)); hasFile(at) {
 			found = at
 			return fs.SkipAll
 		}
@@ -102,19 +102,19 @@ func (r *runner) forgetWithdrawn() {
 func (s *store) missingOf(paths []string) (missing []string, err error) {
 	byEntry := map[string]string{}
 	for _, p := range paths {
-		byEntry[slotEntry(p)] = p
+		byEntry[backoffEntry(p)] = p
 	}
 	s.mu.Lock()
 	for attempt := range s.busy { // first, because an attempt moves its file to later/ before it ends
-		delete(byEntry, slotEntry(attempt.path))
+		delete(byEntry, backoffEntry(attempt.path))
 	}
 	s.mu.Unlock()
 	if len(byEntry) == 0 {
 		return nil, nil
 	}
-	err = eachSub(s.each, laterDir, func(_ string, slot disk.Dir) error {
-		return disk.Each(slot, func(e disk.Entry) error {
-			if _, isWanted := byEntry[e.Name]; isWanted && !s.later.removeEmptied(slot, e) {
+	err = eachSub(s.each, laterDir, func(_ string, dir disk.Dir) error {
+		return disk.Each(dir, func(e disk.Entry) error {
+			if _, isWanted := byEntry[e.Name]; isWanted && !s.later.removeEmptied(dir, e) {
 				delete(byEntry, e.Name)
 			}
 			return nil
@@ -126,23 +126,23 @@ func (s *store) missingOf(paths []string) (missing []string, err error) {
 	return missing, err
 }
 
-// removeEmptied removes the directories that a withdrawn file with a long path has left in its slot, and reports whether e
-// was such an entry.
-func (l *backoffQueue) removeEmptied(slot disk.Dir, e disk.Entry) bool {
+// removeEmptied removes the directories that a withdrawn file with a long path has left in its backoff directory,
+// and reports whether e was such an entry.
+func (l *backoffQueue) removeEmptied(dir disk.Dir, e disk.Entry) bool {
 	if !e.Type.IsDir() {
 		return false
 	}
 	l.mu.Lock() // waits for backoffQueue.move, whose new directories are empty at first
 	defer l.mu.Unlock()
-	file, err := findFile(slot, e.Name, "", func(string, fs.FileMode) bool { return true })
+	file, err := findFile(dir, e.Name, "", func(string, fs.FileMode) bool { return true })
 	if err != nil || file != "" {
 		return false
 	}
-	return removeTree(slot, e.Name) == nil
+	return removeTree(dir, e.Name) == nil
 }
 
-// slotEntry returns the entry of a slot that is or contains the file with this path.
-func slotEntry(path string) string {
-	entry, _, _ := strings.Cut(slotPath(path), "/")
+// backoffEntry returns the entry of a backoff directory that is or contains the file with this path.
+func backoffEntry(path string) string {
+	entry, _, _ := strings.Cut(backoffPath(path), "/")
 	return entry
 }

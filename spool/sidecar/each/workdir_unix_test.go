@@ -237,7 +237,7 @@ func TestFormatVersion1Opens(t *testing.T) {
 }
 
 // Format version 1 moved a leftover directory to later/ as if it were an input.
-func TestDirectoryInABackoffSlotBlocksNothing(t *testing.T) {
+func TestDirectoryInABackoffDirectoryBlocksNothing(t *testing.T) {
 	w := newFixture(t, "cat")
 	dir := filepath.Join(w.in, relayDir, journalDir, laterDir, "1.1.1", "a.d")
 	if err := errors.Join(os.MkdirAll(dir, 0o750), os.WriteFile(filepath.Join(dir, "x"), []byte("x"), 0o600)); err != nil {
