@@ -145,11 +145,11 @@ tests:
         exp_alerts:
           - exp_labels: { job: relay, instance: n1, inbox: slow, severity: warning }
             exp_annotations:
-              summary: A file has waited for 2h 0m 0s in inbox slow at n1, whose worker is behind.
+              summary: A file has waited for 2h 0m 0s in inbox slow at n1, whose consumer is behind.
               manual: deploy/manual/reference/metrics.md#relayworkerlate
           - exp_labels: { job: relay, site: van, inbox: in, severity: warning }
             exp_annotations:
-              summary: A file has waited for 2h 0m 0s in inbox in at van, whose worker is stopped.
+              summary: A file has waited for 2h 0m 0s in inbox in at van, whose consumer is stopped.
               manual: deploy/manual/reference/metrics.md#relayworkerlate
 
   - name: a late worker causes an alert while its state alternates
@@ -169,9 +169,9 @@ tests:
         exp_alerts:
           - exp_labels: { job: relay, instance: n1, inbox: slow, severity: warning }
             exp_annotations:
-              summary: A file has waited for 2h 0m 0s in inbox slow at n1, whose worker is failing.
+              summary: A file has waited for 2h 0m 0s in inbox slow at n1, whose consumer is failing.
               manual: deploy/manual/reference/metrics.md#relayworkerlate
           - exp_labels: { job: relay, site: van, inbox: slow, severity: warning }
             exp_annotations:
-              summary: A file has waited for 2h 0m 0s in inbox slow at van, whose worker is behind.
+              summary: A file has waited for 2h 0m 0s in inbox slow at van, whose consumer is behind.
               manual: deploy/manual/reference/metrics.md#relayworkerlate

@@ -69,7 +69,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A file has waited for {{ $value | humanizeDuration }} in inbox {{ $labels.inbox }} at {{ $labels.instance }}{{ $labels.site }}{{- with printf "relay_inbox_worker_state{job=%[1]q, inbox=%[2]q, instance=%[3]q} or relay_site_worker_state{job=%[1]q, inbox=%[2]q, site=%[4]q}" $labels.job $labels.inbox $labels.instance $labels.site | query }}, whose worker is {{ . | first | label "state" }}{{- end }}.
+          summary: A file has waited for {{ $value | humanizeDuration }} in inbox {{ $labels.inbox }} at {{ $labels.instance }}{{ $labels.site }}{{- with printf "relay_inbox_worker_state{job=%[1]q, inbox=%[2]q, instance=%[3]q} or relay_site_worker_state{job=%[1]q, inbox=%[2]q, site=%[4]q}" $labels.job $labels.inbox $labels.instance $labels.site | query }}, whose consumer is {{ . | first | label "state" }}{{- end }}.
           manual: deploy/manual/reference/metrics.md#relayworkerlate
 
       # A failed file is a dead letter of an inbox, which has its own alerts.

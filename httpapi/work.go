@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// WorkState says how the worker of an inbox keeps up.
+// WorkState says how the consumer of an inbox keeps up.
 type WorkState string
 
-// The states of a worker.
+// The states of a consumer.
 const (
 	WorkOK      WorkState = "ok"      // its files are recent, or it has none
 	WorkBehind  WorkState = "behind"  // it works, but a file has been unread for 30 s

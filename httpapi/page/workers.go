@@ -83,7 +83,7 @@ func (s *survey) newWorker(inbox httpapi.Spool, ofNode []httpapi.Spool) worker {
 	if inbox.Status == httpapi.StatusStuck && w.load.Delay != httpapi.WorkBehind {
 		w.condition.Status = spool.StatusStuck
 	}
-	w.condition.Reason = fmt.Sprintf("the worker of inbox %s is %s", s.names.ofCollector(inbox.Name), w.load.Delay)
+	w.condition.Reason = fmt.Sprintf("the consumer of inbox %s is %s", s.names.ofCollector(inbox.Name), w.load.Delay)
 	return w
 }
 

@@ -71,7 +71,7 @@ func (s EachStatus) following(last EachStatus, unread inbox.Unread) EachStatus {
 	}
 	if s.Serving.IsExpected {
 		s.pace = s.pace.with(s.Serving.Finished)
-	} else if s.hasWorker() {
+	} else if s.followsConsumer() {
 		s.pace = s.pace.with(unread.Removed)
 	}
 	if s.IsServed() && !s.Serving.IsRunning {

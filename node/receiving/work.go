@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// behindAfter is the age of an unread file from which its worker is shown as behind. That alone is no problem.
+	// behindAfter is the age of an unread file from which its consumer is shown as behind. That alone is no problem.
 	behindAfter = 30 * time.Second
-	// warnBehindAfter is the age from which such a worker causes a warning. A burst of files must be over by then.
+	// warnBehindAfter is the age from which such a consumer causes a warning. A burst of files must be over by then.
 	warnBehindAfter = time.Hour
-	// rateWindow is the period over which the rate of a worker is averaged.
+	// rateWindow is the period over which the rate of a consumer is averaged.
 	rateWindow = time.Minute
 )
 
 // Work counts the unfinished files of an inbox. They are unread, running or due for a retry.
 type Work struct {
-	State     httpapi.WorkState // "" if the inbox has no worker; only the files in the journal of each count then
+	State     httpapi.WorkState // "" if the node follows no consumer; only the files in the journal of each count then
 	Files     int
 	Oldest    time.Time // when the oldest of the files arrived; zero if there is none
 	FilesPerS float64
@@ -44,7 +44,7 @@ func (s EachStatus) withWork(unread inbox.Unread) EachStatus {
 	if w.Files > 0 {
 		w.Oldest = s.oldestTaken()
 	}
-	if s.hasWorker() {
+	if s.followsConsumer() {
 		w.Files += max(0, unread.Files)
 		w.Oldest = earliest(w.Oldest, unread.Oldest)
 		w.oldestUnread = unread.Oldest
@@ -67,7 +67,7 @@ func (s EachStatus) isBypassed(unread inbox.Unread) bool {
 	return s.isWorker && !s.IsServed() && period.Last.Sub(period.First) >= sidecar.StuckAfter
 }
 
-func (s EachStatus) hasWorker() bool { return s.isWorker || s.IsServed() }
+func (s EachStatus) followsConsumer() bool { return s.isWorker || s.IsServed() }
 
 // hasStoppedUnexpectedly reports whether `bucket-relay each` has crashed, or is a service that does not run.
 func (s EachStatus) hasStoppedUnexpectedly() bool {
@@ -148,7 +148,7 @@ func (s EachStatus) Backlog() (files int, since time.Time) {
 	return s.Retries.Files + s.Order.Retrying.Files + s.Outputs, earliest(s.retryingSince(), s.uncheckedSince)
 }
 
-// workIssues returns the issue of a worker that is stopped or behind. Each kind of failure has its own issue.
+// workIssues returns the issue of a consumer that is stopped or behind. Each kind of failure has its own issue.
 func (s EachStatus) workIssues(subject health.Subject, path string) []health.Issue {
 	w := s.Work
 	files := countFiles(w.Files, "unfinished file")
@@ -156,7 +156,7 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 	switch {
 	case !w.bypassedSince.IsZero() && s.Waiting == 0: // its inbox may be empty
 		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped,
-			"the worker is stopped: no program finishes its files before they move to other workers",
+			"the consumer is stopped: no program finishes its files before they move to other workers",
 			"start or repair the program that reads "+path+", or use `bucket-relay each` for long jobs; "+
 				"this warning ends when a file is finished or the node restarts"))
 		issue.Since = w.bypassedSince
@@ -171,7 +171,7 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 	case !w.IsUrgent:
 		return nil
 	case !s.stoppedSince.IsZero():
-		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the worker is stopped with "+files+": `bucket-relay each` is not running",
+		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the consumer is stopped with "+files+": `bucket-relay each` is not running",
 			message.Format("start `bucket-relay each` for %s; if the inbox no longer needs it, run %s", path, message.Run("each", message.Word(path)).With("--stop").AsRoot())))
 		issue.Since = slices.MaxFunc([]time.Time{s.stoppedSince, w.Oldest}, time.Time.Compare)
 		issue.IsMinor = !WarnsOfWorker(issue.Code, issue.Since, 0)
@@ -179,11 +179,11 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 			issue.Status = spool.StatusStuck
 		}
 	case w.State == httpapi.WorkStopped:
-		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the worker is stopped with "+files+": no program takes them",
+		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the consumer is stopped with "+files+": no program takes them",
 			"start or repair the program that reads "+path))
 		issue.Since = slices.MaxFunc([]time.Time{s.pace.advanced, w.Oldest}, time.Time.Compare)
 	case w.State == httpapi.WorkBehind && sidecar.IsOverdue(w.oldestUnread):
-		issue = subject.Issue("worker-behind", spool.Waiting(spool.CodeWorkerBehind, "the worker is behind with "+files,
+		issue = subject.Issue("worker-behind", spool.Waiting(spool.CodeWorkerBehind, "the consumer is behind with "+files,
 			"if this persists, add a worker, or process more files at a time, as with --parallel of `bucket-relay each`"))
 		issue.IsMinor = !WarnsOfWorker(issue.Code, issue.Since, time.Since(w.oldestUnread))
 	default:
@@ -192,7 +192,7 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 	return []health.Issue{issue.Affecting(w.Files, w.Oldest)}
 }
 
-// WarnsOfWorker reports whether a condition describes a worker that has been stopped or behind for too long. A restart
+// WarnsOfWorker reports whether a condition describes a consumer that has been stopped or behind for too long. A restart
 // or a burst of files is no alarm.
 func WarnsOfWorker(code spool.Code, since time.Time, oldest time.Duration) bool {
 	switch code {
@@ -204,7 +204,7 @@ func WarnsOfWorker(code spool.Code, since time.Time, oldest time.Duration) bool 
 	return false
 }
 
-// pace follows a worker's total of finished files. A value is never changed, because statuses share it.
+// pace follows a consumer's total of finished files. A value is never changed, because statuses share it.
 type pace struct {
 	samples  []paceSample // they cover rateWindow, the oldest first
 	advanced time.Time    // when the total last changed, or was first seen

@@ -43,7 +43,7 @@ func AllSitesTable(sites []httpapi.Site) *console.Table {
 		AddRetained(t, s.Retained)
 		for _, inbox := range s.Spools {
 			if w := inbox.Work; w != nil && w.Files > 0 {
-				t.AddNote("the worker of inbox " + inbox.Name + " is " + Work(*w))
+				t.AddNote("the consumer of inbox " + inbox.Name + " is " + Work(*w))
 			}
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// Work describes the worker of an inbox, as in "behind: 62 unfinished files, the oldest for 3m, 30 finished per minute".
+// Work describes the consumer of an inbox, as in "behind: 62 unfinished files, the oldest for 3m, 30 finished per minute".
 func Work(w httpapi.Work) string {
 	text := string(w.State) + ": " + console.Count(w.Files, "unfinished file", "unfinished files")
 	if w.OldestS > 0 {
@@ -24,12 +24,12 @@ func Work(w httpapi.Work) string {
 	return text
 }
 
-// InboxWork describes an inbox and its worker, as in "n2: the worker of inbox work is behind: 62 unfinished files".
+// InboxWork describes an inbox and its consumer, as in "n2: the consumer of inbox work is behind: 62 unfinished files".
 func InboxWork(w httpapi.InboxWork) string {
-	return w.Node + ": the worker of inbox " + w.Inbox + " is " + Work(w.Work)
+	return w.Node + ": the consumer of inbox " + w.Inbox + " is " + Work(w.Work)
 }
 
-// DelayedWorkLines returns a line for each worker that is not ok, the one with the oldest file first. After ten lines,
+// DelayedWorkLines returns a line for each consumer that is not ok, the one with the oldest file first. After ten lines,
 // it only counts them.
 func DelayedWorkLines(all []httpapi.InboxWork) (lines []string) {
 	const most = 10

@@ -30,7 +30,7 @@ type withdrawFlags struct {
 }
 
 func (f *withdrawFlags) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.isSet, "withdraw", false, "discard the jobs for a whole cluster, also those that wait at workers")
+	cmd.Flags().BoolVar(&f.isSet, "withdraw", false, "discard the jobs for a whole cluster, also at the workers")
 	cmd.Flags().StringVar(&f.name, "name", "", "with --withdraw, select files whose names match this pattern, such as '*.avi', or '*/*.avi' in subdirectories")
 	cli.NoCompletion(cmd, "name")
 }

@@ -26,7 +26,7 @@ or in $` + invitationVariable + `.
 {} is replaced by the path of the job's file. If the invitation has --send, every
 file that the command writes at {result} or in $RELAY_RESULTS is sent there. A
 command that prints its result needs --stdout. The variables and exit codes are
-those of 'bucket-relay each'.
+the same as for 'bucket-relay each'.
 
 The sender keeps each file until its results have arrived, so a worker may be
 killed at any time. Its jobs then run again elsewhere. On the sender,
@@ -40,7 +40,7 @@ exits with 3. The next worker that starts there takes it over, as after a kill.`
 
 const (
 	invitationVariable = "BUCKET_RELAY_INVITATION"
-	// defaultWorkTries reports a corrupt file within a minute, because somebody usually waits for a batch.
+	// defaultWorkTries reports a corrupt file within a minute, because an operator usually waits for a batch.
 	defaultWorkTries = 3
 	// defaultWorkGrace lets a worker leave before Docker kills it, 10 seconds after SIGTERM.
 	defaultWorkGrace    = 5 * time.Second

@@ -74,7 +74,7 @@ of sites. A member that does not respond causes a warning.`,
 	all := cmd.Flags().Bool("all", false, "with --check, check all nodes of the network")
 	warnAfter := cmd.Flags().String("warn-after", "15m", "with --check, the age at which a waiting file causes a warning")
 	var warnUnfinished time.Duration
-	cli.DurationVar(cmd, &warnUnfinished, "warn-unfinished", 0, "with --check, the age at which any worker's unfinished file causes a warning")
+	cli.DurationVar(cmd, &warnUnfinished, "warn-unfinished", 0, "with --check, the age at which any unfinished file causes a warning")
 	cli.NoCompletion(cmd, "warn-after", "warn-unfinished")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		age, err := httpapi.ParseDuration(*warnAfter)
