@@ -49,7 +49,8 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/internal/setup/launch":   {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/setup/rotation": {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/work": {
-		"cmd/bucket-relay/internal/setup", "cmd/bucket-relay/internal/setup/launch", "node", "httpapi", "=spool", "spool/sidecar/each", "fsm",
+		"cmd/bucket-relay/internal/setup", "cmd/bucket-relay/internal/setup/launch", "node", "httpapi", "=spool", "=spool/inbox",
+		"spool/sidecar/each", "fsm",
 	},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.

@@ -34,7 +34,7 @@ var (
 		"`(dead|queue|sites|token|collectors) [a-z]|`(history|members|sites|spools|trace)`")
 	// sidecarName matches the names of the programs that run beside a node. They are nouns, and no steps: only the
 	// operator knows their arguments.
-	sidecarName = regexp.MustCompile("`bucket-relay (each|each --ordered|fetch)`")
+	sidecarName = regexp.MustCompile("`bucket-relay (each|each --ordered|fetch|work)`")
 )
 
 // withoutStructure lists the files whose texts cannot have structure, with the reasons.

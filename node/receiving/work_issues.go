@@ -26,7 +26,8 @@ func issuesOfWork(subject health.Subject, all []health.Issue) (adapted []health.
 			continue
 		case subject.Cause(causeDeadLetters):
 			issue.SetReason("jobs have failed at this worker")
-			issue.SetRemedy("on their sender, `bucket-relay dead ls --workers` shows the reasons; `dead retry` and `dead rm` take that flag too")
+			issue.SetRemedy("on their sender, %s shows the reasons, %s retries the jobs, and %s discards them",
+				atSender("dead ls"), atSender("dead retry"), atSender("dead rm"))
 		default:
 			issue.SetReason("%s", namingWork(issue.ReasonText()))
 			issue.SetRemedy("%s", namingWork(issue.RemedyText()))
@@ -43,4 +44,8 @@ func namingWork(text message.Text) message.Text {
 		text[i].Words = eachToWork.Replace(text[i].Words)
 	}
 	return text
+}
+
+func atSender(command string) message.Subject {
+	return message.Run(command).With("--workers").Mention()
 }
