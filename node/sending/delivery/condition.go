@@ -187,7 +187,7 @@ func (d diagnosis) command(name string) message.Command {
 // holdsFilesInDoubt reports whether files wait for a failing collector only because the cluster
 // never fails over.
 func (d diagnosis) holdsFilesInDoubt() bool {
-	if d.q.collector.failoverAfter != fsm.FailoverNever || !d.q.failsOverLocked() {
+	if d.q.collector.failoverAfter != fsm.FailoverNever || !d.q.failover.isActiveLocked() {
 		return false
 	}
 	for f := range d.q.schedule.Waiting() {

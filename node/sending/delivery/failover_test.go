@@ -196,7 +196,7 @@ func TestFilesOfABroadcastNeedNoSubstitutes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, others := h.queue.substitutes(time.Now()); len(others) > 0 || b.status("a").Depth.Files != 1 {
+		if _, others := h.queue.failover.substitutes(time.Now()); len(others) > 0 || b.status("a").Depth.Files != 1 {
 			t.Errorf("got the substitutes %v for %+v", others, b.status("a").Depth)
 		}
 		b.stop()

@@ -55,7 +55,7 @@ func (q *queue) work() time.Duration {
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
 		q.reassignAll()
-		q.startStandIn()
+		q.standIns.startRequest()
 	}
 	if q.dealsWithWorker() {
 		q.uploader.wakeBalancer(q.cluster)
@@ -67,7 +67,7 @@ func (q *queue) work() time.Duration {
 // reassignAll moves files to other collectors, and loads the next ones, until no file moves.
 func (q *queue) reassignAll() {
 	for {
-		moved := q.reassign()
+		moved := q.failover.reassign()
 		if !moved || q.env.ctx.Err() != nil {
 			return
 		}
@@ -198,13 +198,13 @@ func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Conte
 		if it.Released && it.Note == nil && !it.Fixed {
 			f.doubtSince = q.retention.doubtSinceLocked(now)
 		}
-		if q.needsSearchLocked(it) {
+		if q.searches.isNeededLocked(it) {
 			mayHaveMoved = append(mayHaveMoved, f)
 			continue
 		}
 		q.schedule.Add(f)
 	}
-	q.startSearchesLocked(mayHaveMoved, now)
+	q.searches.startLocked(mayHaveMoved, now)
 }
 
 // startRequests starts as many requests as the schedule allows.
@@ -283,7 +283,7 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 	recheckAt, ok := q.recheckAtLocked()
 	consider(recheckAt, ok)
 	consider(q.loadAt, q.loadAt.After(began))
-	consider(q.failoverDeadlineLocked(now))
+	consider(q.failover.deadlineLocked(now))
 	rejectedUntil := q.worker.rejectedUntil()
 	consider(rejectedUntil, rejectedUntil.After(began))
 	queryAt, ok := q.retention.deadlineLocked()

@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -24,20 +23,29 @@ type search struct {
 	states  [][]spool.Processing // by worker and file; nil for a worker that has not responded
 }
 
-// needsSearchLocked reports whether another worker may have a file that was just loaded.
-func (q *queue) needsSearchLocked(it outbox.Item) bool {
+// searches starts the searches of one queue, which share one deadline. The queue's mutex guards it.
+type searches struct {
+	queue *queue
+	until time.Time // how long searches wait for silent workers; zero before the first search
+}
+
+// isNeededLocked reports whether another worker may have a file that was just loaded.
+func (ss *searches) isNeededLocked(it outbox.Item) bool {
 	if it.Fixed {
 		return false
 	}
-	isOtherWorker := func(h *holder) bool { return h.isStandIn && h.target.isWorker }
-	return q.dir.files.MovedEarlier(it) || (it.Released && slices.ContainsFunc(q.retention.holders, isOtherWorker))
+	return ss.queue.dir.files.MovedEarlier(it) || (it.Released && ss.queue.retention.hasOtherWorkerLocked())
 }
 
-// startSearchesLocked starts to search for files that were just loaded.
-func (q *queue) startSearchesLocked(files []*file, now time.Time) {
+// startLocked starts to search for files that were just loaded.
+func (ss *searches) startLocked(files []*file, now time.Time) {
+	q := ss.queue
 	for batch := range slices.Chunk(files, link.MaxAsk) {
-		q.failover.searchUntil = cmp.Or(q.failover.searchUntil, now.Add(min(q.collector.failoverAfter, fsm.DefaultFailoverAfter)))
-		s, until := &search{queue: q, files: batch}, q.failover.searchUntil
+		if ss.until.IsZero() {
+			ss.until = now.Add(min(q.collector.failoverAfter, fsm.DefaultFailoverAfter))
+		}
+		s := &search{queue: q, files: batch}
+		until := ss.until
 		q.env.spawn(func() { s.run(until) })
 	}
 }

@@ -73,7 +73,7 @@ func (q *queue) runQuery(qu *query) {
 	rememberFailures(q, qu, changes)
 	q.uploader.losses.follow(q, qu, changes)
 	if len(finished) > 0 && h.isStandIn {
-		q.settleIfEmpty(h.to)
+		q.standIns.settleIfEmpty(h.to)
 	}
 
 	q.mu.Lock()

@@ -33,6 +33,11 @@ type queue struct {
 	trials   trials
 	worker   *worker
 
+	// mu also guards the state of these parts. The caller holds it only for their methods that end in Locked.
+	failover *failover
+	standIns *standIns
+	searches *searches
+
 	workMu sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
 	loadAt time.Time  // guarded by workMu: earliest time of the next load after a disk error
 
@@ -45,7 +50,6 @@ type queue struct {
 	promised  int       // files that the running claim may add
 	schedule  *schedule.Schedule[*file]
 	collector collector
-	failover  failover
 	retention retention
 	order     queueOrder
 	totals    Totals
@@ -63,6 +67,9 @@ func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.Col
 	q.retired = make(chan struct{})
 	q.trials.q = q
 	q.worker = &worker{env: env, queue: q}
+	q.failover = newFailover(q)
+	q.standIns = newStandIns(q)
+	q.searches = &searches{queue: q}
 	return q
 }
 

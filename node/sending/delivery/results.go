@@ -31,7 +31,7 @@ func (q *queue) finish(r *request) {
 	r.end(t.now)
 	q.dispose(t)
 	if r.toStandIn {
-		q.endStandIn(r.to, len(t.delivered) > 0)
+		q.standIns.endRequest(r.to, len(t.delivered) > 0)
 	} else if len(t.delivered) > 0 && q.env.cfg.MaxAge > 0 {
 		q.settleAtWorker()
 	}
@@ -117,7 +117,7 @@ func (q *queue) dispose(t *triage) {
 	q.release(len(t.vanished), nil)
 	q.release(len(t.dead), q.dir.deadLetter(q.env.ctx, t.dead))
 	q.renew(ctx, t.changed)
-	q.passOn(t.refused)
+	q.failover.passOn(t.refused)
 }
 
 // removeDelivered removes delivered files. A file that has changed since it was sent is sent again

@@ -69,7 +69,7 @@ func (q *queue) holderLocked(to *queue) *holder {
 	h := &holder{env: q.env, from: q.dir, to: to, isStandIn: to != q}
 	rt.holders = append(rt.holders, h)
 	if h.isStandIn {
-		q.addStandInLocked(to)
+		q.standIns.addLocked(to)
 	}
 	return h
 }
@@ -91,6 +91,11 @@ func (rt *retention) roomLocked(unsent int) int {
 }
 
 func (rt *retention) fullLocked() bool { return rt.roomLocked(0) == 0 }
+
+// hasOtherWorkerLocked reports whether a worker other than the queue's own collector is a holder.
+func (rt *retention) hasOtherWorkerLocked() bool {
+	return slices.ContainsFunc(rt.holders, func(h *holder) bool { return h.isStandIn && h.target.isWorker })
+}
 
 // lastKeyLocked returns the idempotency key of the newest retained file of an ordered queue, or "". A
 // replaced inbox rejects a request that names it, so new files cannot arrive before the lost ones.

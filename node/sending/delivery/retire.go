@@ -134,5 +134,5 @@ func forgetStandIns(q *queue, retired map[*queue]bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.retention.holders = slices.DeleteFunc(slices.Clone(q.retention.holders), func(h *holder) bool { return retired[h.to] })
-	q.failover.standIns = slices.DeleteFunc(slices.Clone(q.failover.standIns), func(s *queue) bool { return retired[s] })
+	q.standIns.forgetLocked(retired)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -27,78 +28,108 @@ type standInState struct {
 	retryAt time.Time       // earliest time of the next attempt at any stand-in
 }
 
-// startStandIn starts a request to a stand-in for files that have been in doubt for failover_after.
+// standIns sends the files of a queue that are in doubt to stand-ins, and remembers which collectors need the
+// queue's watermarks for that reason.
+type standIns struct {
+	env   *environment
+	queue *queue // has the files
+
+	mu        *sync.Mutex // the queue's mutex; guards the fields below
+	schedule  *schedule.Schedule[*file]
+	collector *collector
+	isBusy    bool     // a request to a stand-in is in flight
+	used      []*queue // the queues of the collectors that have acted as stand-ins
+}
+
+func newStandIns(q *queue) *standIns {
+	return &standIns{
+		env:       q.env,
+		queue:     q,
+		mu:        &q.mu,
+		schedule:  q.schedule,
+		collector: &q.collector,
+	}
+}
+
+// startRequest starts a request to a stand-in for files that have been in doubt for failover_after.
 // A queue has at most one such request in flight.
-func (q *queue) startStandIn() {
+func (s *standIns) startRequest() {
+	q := s.queue
 	now := time.Now()
-	cl, others := q.substitutes(now)
+	cl, others := q.failover.substitutes(now)
 	others = q.uploader.withoutFull(q.cluster, others, now)
 	if len(others) == 0 {
 		return
 	}
-	period := q.env.period.Load()
-	id, due := q.takeDue(cl, others, period, now)
+	period := s.env.period.Load()
+	id, due := s.takeDue(cl, others, period, now)
 	if len(due) == 0 {
 		return
 	}
 	standIn := q.uploader.queueOf(q.cluster, id)
 	r, ok := standIn.standInFor(q.dir, due, period)
 
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.schedule.Requeue(due[len(r.Files):])
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.schedule.Requeue(due[len(r.Files):])
 	if !ok {
 		return
 	}
-	q.failover.standInBusy = true
-	q.addStandInLocked(standIn)
+	s.isBusy = true
+	s.addLocked(standIn)
 	q.startLocked(r)
 }
 
-// standInFor returns a request that carries the first of another queue's files to this queue's collector. ok is false,
-// and the request has no files, if the process has no file descriptors left for them.
-func (q *queue) standInFor(from *queueDir, files []*file, period *sendPeriod) (r *request, ok bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	scheduled, ok := q.env.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Borrow(files, free) })
-	return q.newRequestLocked(scheduled, from, period), ok
-}
-
-// endStandIn ends the request to a stand-in, after the directory has been updated.
-func (q *queue) endStandIn(standIn *queue, deliveredAny bool) {
+// endRequest ends the request to a stand-in, after the directory has been updated.
+func (s *standIns) endRequest(standIn *queue, deliveredAny bool) {
 	if deliveredAny {
-		q.settleIfEmpty(standIn)
+		s.settleIfEmpty(standIn)
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.failover.standInBusy = false
-	await.Signal(q.wake)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isBusy = false
+	await.Signal(s.queue.wake)
 }
 
 // settleIfEmpty sends a stand-in the watermarks of an empty queue, because no later request will carry them.
-func (q *queue) settleIfEmpty(standIn *queue) {
-	if q.dir.files.Empty() {
-		ctx, cancel := context.WithTimeout(q.env.ctx, settleTimeout)
+func (s *standIns) settleIfEmpty(standIn *queue) {
+	if s.queue.dir.files.Empty() {
+		ctx, cancel := context.WithTimeout(s.env.ctx, settleTimeout)
 		defer cancel()
-		standIn.sendWatermarks(ctx, standInWatermarks(q.dir.files))
+		standIn.sendWatermarks(ctx, standInWatermarks(s.queue.dir.files))
 	}
+}
+
+// addLocked records a collector that needs the final watermarks.
+func (s *standIns) addLocked(standIn *queue) {
+	if !slices.Contains(s.used, standIn) {
+		s.used = append(s.used, standIn)
+	}
+}
+
+// usedLocked returns the queues of the collectors that need the final watermarks. The result stays valid without the mutex.
+func (s *standIns) usedLocked() []*queue { return s.used }
+
+// forgetLocked forgets the stand-ins whose queues are retired.
+func (s *standIns) forgetLocked(retired map[*queue]bool) {
+	s.used = slices.DeleteFunc(slices.Clone(s.used), func(standIn *queue) bool { return retired[standIn] })
 }
 
 // takeDue removes files that are due for the same stand-in from the schedule: small files, or one
 // large file. It returns none while a request to a stand-in is in flight.
-func (q *queue) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time) (standIn fsm.CollectorID, due []*file) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.failover.standInBusy {
+func (s *standIns) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time) (standIn fsm.CollectorID, due []*file) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isBusy {
 		return "", nil
 	}
 	var batch standInBatch
-	due = q.schedule.Remove(func(f *file, _ bool) bool {
-		isDue := !period.holds(f) && f.isDueForStandIn(q.collector.standInDelay(), now)
+	due = s.schedule.Remove(func(f *file, _ bool) bool {
+		isDue := !period.holds(f) && f.isDueForStandIn(s.collector.standInDelay(), now)
 		if !isDue || !batch.hasRoomFor(f) {
 			return false
 		}
-		id := q.collector.chooseStandIn(f, cl, others, now)
+		id := s.collector.chooseStandIn(f, cl, others, now)
 		if id == "" || !batch.mayGoTo(id) {
 			return false
 		}
@@ -169,19 +200,21 @@ func standInID(queue string, id spool.ID) spool.ID {
 	return id
 }
 
+// standInFor returns a request that carries the first of another queue's files to this queue's collector. ok is false,
+// and the request has no files, if the process has no file descriptors left for them.
+func (q *queue) standInFor(from *queueDir, files []*file, period *sendPeriod) (r *request, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	scheduled, ok := q.env.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Borrow(files, free) })
+	return q.newRequestLocked(scheduled, from, period), ok
+}
+
 // idAt returns the id under which a collector knows a file of this queue.
 func (q *queue) idAt(collector *queue, id spool.ID) spool.ID {
 	if collector == q {
 		return id
 	}
 	return standInID(q.name, id)
-}
-
-// addStandInLocked records a collector that needs the final watermarks.
-func (q *queue) addStandInLocked(standIn *queue) {
-	if !slices.Contains(q.failover.standIns, standIn) {
-		q.failover.standIns = append(q.failover.standIns, standIn)
-	}
 }
 
 // standInWatermarks returns a queue's watermarks in the epochs that stand-ins know.

@@ -38,7 +38,7 @@ func (q *queue) startFinalWatermarks(ctx context.Context, group *errgroup.Group)
 	q.mu.Lock()
 	dir := q.dir
 	withEarlier := !q.collector.hasEarlierWatermarks
-	standIns := q.failover.standIns
+	standIns := q.standIns.usedLocked()
 	q.mu.Unlock()
 	if dir == nil {
 		return

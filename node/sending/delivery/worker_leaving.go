@@ -31,7 +31,7 @@ func isUnfinished(f *retainedFile) bool { return f.state().State != spool.Proces
 // takeBack moves the files of a queue that wait for departed or full workers to the pool. The caller must hold workMu.
 func takeBack(q *queue) {
 	q.mu.Lock()
-	mayMove := q.pause.OK() && !time.Now().Before(q.failover.reassignAt) && !q.env.closing.Load()
+	mayMove := q.pause.OK() && !q.failover.isDelayedLocked(time.Now()) && !q.env.closing.Load()
 	hasDeparted := slices.ContainsFunc(q.retention.holders, func(h *holder) bool { return h.isDeparted() && len(h.files) > h.failed })
 	q.mu.Unlock()
 	if !mayMove {
@@ -69,7 +69,7 @@ func takeBackUnsent(q *queue) {
 		return
 	}
 	recordFirstIDs(q, itemsOf(slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !f.inDoubt() })))
-	q.move(files, "", false)
+	q.failover.move(files, "", false)
 }
 
 func recordFirstIDs(q *queue, items []outbox.Item) {

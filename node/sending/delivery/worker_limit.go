@@ -190,6 +190,6 @@ func unassign(q *queue) {
 	q.mu.Unlock()
 	if len(files) > 0 {
 		q.uploader.wakeBalancer(q.cluster) // the router follows limits only in a cluster with a balancer
-		q.move(files, "", false)
+		q.failover.move(files, "", false)
 	}
 }
