@@ -62,7 +62,7 @@ func (u *Uploader) clusterView(name fsm.ClusterName) clusterView {
 func (cl clusterView) views(now time.Time) (views []workerView, hasPending bool) {
 	held := map[*queue]int{}
 	for _, q := range cl.known {
-		q.countPendingFiles(held)
+		q.retention.countPendingFiles(held)
 	}
 	views = make([]workerView, len(cl.listed))
 	for i, q := range cl.listed {
@@ -262,19 +262,19 @@ func (b *balancer) logOnce(m *move) {
 }
 
 // countPendingFiles adds the retained files that a consumer may still finish to the counts of their holders' queues.
-func (q *queue) countPendingFiles(counts map[*queue]int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, h := range q.retention.holders {
+func (rt *retention) countPendingFiles(counts map[*queue]int) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	for _, h := range rt.holders {
 		if pending := len(h.files) - h.failed; pending > 0 {
 			counts[h.to] += pending
 		}
 	}
 }
 
-// dealsWithWorker reports whether the queue's collector or one of its holders is a worker.
-func (q *queue) dealsWithWorker() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.worker.isWorker() || slices.ContainsFunc(q.retention.holders, func(h *holder) bool { return h.target.isWorker })
+// hasWorker reports whether one of the holders is a worker.
+func (rt *retention) hasWorker() bool {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	return slices.ContainsFunc(rt.holders, func(h *holder) bool { return h.target.isWorker })
 }

@@ -55,7 +55,7 @@ func (u *Uploader) count(ctx context.Context, name string, s scope) (c Changed, 
 	d, err := h.files.Count(ctx)
 	delivered := h.files.Delivered()
 	if h.queue != nil {
-		c.AtStandIns, shared = h.queue.countExcluded(s)
+		c.AtStandIns, shared = h.queue.retention.countExcluded(s)
 	}
 	retained := max(0, delivered.Retained-c.AtStandIns)
 	c.Files, c.Delivered = d.Files+retained, retained+delivered.Released

@@ -3,6 +3,7 @@ package delivery
 import (
 	"cmp"
 	"slices"
+	"sync"
 	"time"
 	"unique"
 
@@ -15,13 +16,14 @@ import (
 )
 
 // holder lists the retained files of a queue that one collector has. That is the queue's own collector or a
-// stand-in. The mutex of the queue that retains the files guards it.
+// stand-in. A method that uses the guarded fields needs mu held, unless its comment says that it takes mu.
 type holder struct {
 	env       *environment
 	from      *queueDir // has the files
 	to        *queue    // the queue of the collector
 	isStandIn bool      // from belongs to another queue than to
 
+	mu *sync.Mutex // of the queue that retains the files; guards the fields below
 	holding
 	target queryTarget
 

@@ -51,13 +51,13 @@ func (q *queue) work() time.Duration {
 		q.expire()
 		q.load()
 		takeBack(q)
-		q.startRecall()
+		q.recalls.start()
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
 		q.reassignAll()
 		q.standIns.startRequest()
 	}
-	if q.dealsWithWorker() {
+	if q.worker.isWorker() || q.retention.hasWorker() {
 		q.uploader.wakeBalancer(q.cluster)
 	}
 	q.wakePool()
@@ -221,7 +221,7 @@ func (q *queue) startRequests() {
 	}
 	period := q.env.period.Load()
 	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
-	q.schedule.SetUrgentOnly(period.closed || q.retention.recall != recallOff)
+	q.schedule.SetUrgentOnly(period.closed || q.recalls.isActiveLocked())
 	q.schedule.SetOutboxRequests(int(q.env.requests.Load()))
 	for {
 		scheduled, ok := q.env.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })

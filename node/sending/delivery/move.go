@@ -148,8 +148,8 @@ func (m *move) recordResult(f *movingFile, err error, now time.Time) (needsRetry
 	e := link.ErrorOf(err)
 	if preventsMove(e) {
 		f.binding = boundByFailure
-		m.queue.recordImmovable(m.holder, f.item, e)
-		if isFirst := m.queue.delayFailedMove(m.holder); isFirst {
+		m.holder.recordImmovable(f.item, e)
+		if isFirst := m.holder.delayFailedMove(); isFirst {
 			m.env.cfg.Logger.Warn("a file cannot move to another worker, and waits for the worker that has it", "name", f.item.Name,
 				"worker", m.donorName, "err", causeOfImmovable(e), "remedy", "let that worker finish the file")
 		}

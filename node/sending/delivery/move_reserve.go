@@ -22,9 +22,10 @@ type failedMoves struct {
 }
 
 // delayFailedMove records that a file could not be delivered to a taker, and reports whether it is the holder's first.
-func (q *queue) delayFailedMove(h *holder) (isFirst bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+// It takes mu.
+func (h *holder) delayFailedMove() (isFirst bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	isFirst = h.failedMoves.rounds == 0
 	if h.failedMoves.retryAt.IsZero() {
 		h.failedMoves.rounds++

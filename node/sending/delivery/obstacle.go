@@ -128,9 +128,9 @@ func (b trialBody) ReadAt(p []byte, offset int64) (int, error) {
 	return b.ReaderAt.ReadAt(p, offset)
 }
 
-// recordTrials retries the dead letters of the obstacles that the files of a request have passed. It runs before the
+// recordTrials retries the dead letters of the obstacles that the request's files have passed. It runs before the
 // trials end, so that a wait finds these dead letters in their queues.
-func (q *queue) recordTrials(r *request) {
+func (r *request) recordTrials() {
 	passed := map[string]map[string]bool{} // by queue and path
 	for i, f := range r.Files {
 		if f.trial == nil {
@@ -151,10 +151,10 @@ func (q *queue) recordTrials(r *request) {
 		return
 	}
 	selects := func(e outbox.DeadEntry) bool { return passed[e.Queue] != nil }
-	n, err := q.uploader.Retry(q.env.ctx, selects, func(d outbox.Dead) bool { return passed[d.Queue][d.Reason.Obstacle] && d.AwaitsRepair() })
-	q.env.cfg.Logger.Info("an unwritable directory was repaired; retrying its dead letters", "collector", r.to.id, "further_files", n)
-	if err != nil && !q.env.stopped(err) { // the remaining dead letters get another trial
-		q.env.logRetryFailure(r.to.id, err)
+	n, err := r.to.uploader.Retry(r.env.ctx, selects, func(d outbox.Dead) bool { return passed[d.Queue][d.Reason.Obstacle] && d.AwaitsRepair() })
+	r.env.cfg.Logger.Info("an unwritable directory was repaired; retrying its dead letters", "collector", r.to.id, "further_files", n)
+	if err != nil && !r.env.stopped(err) { // the remaining dead letters get another trial
+		r.env.logRetryFailure(r.to.id, err)
 	}
 }
 

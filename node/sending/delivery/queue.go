@@ -37,6 +37,7 @@ type queue struct {
 	failover *failover
 	standIns *standIns
 	searches *searches
+	recalls  *recalls
 
 	workMu sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
 	loadAt time.Time  // guarded by workMu: earliest time of the next load after a disk error
@@ -69,6 +70,8 @@ func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.Col
 	q.worker = &worker{env: env, queue: q}
 	q.failover = newFailover(q)
 	q.standIns = newStandIns(q)
+	q.retention.mu = &q.mu
+	q.recalls = newRecalls(q)
 	q.searches = &searches{queue: q}
 	return q
 }

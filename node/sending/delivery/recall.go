@@ -3,6 +3,7 @@ package delivery
 import (
 	"cmp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
@@ -32,22 +33,52 @@ func (f *file) recallable() bool {
 	return f.mayHaveReceipt() && !f.recalled && !schedule.IsLarge(f.item.Size)
 }
 
-// startRecall starts a recall if one is due. It ends the recalls when no waiting file needs one.
-func (q *queue) startRecall() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	period := q.env.period.Load()
-	if q.retention.recall != recallDue || q.order.sending != nil || !q.mayAskLocked(period) {
+// recalls recovers the forgotten receipts of one queue.
+type recalls struct {
+	env   *environment
+	queue *queue // has the files
+
+	mu       *sync.Mutex // the queue's mutex; guards the fields below
+	schedule *schedule.Schedule[*file]
+	state    recallState
+}
+
+func newRecalls(q *queue) *recalls {
+	return &recalls{
+		env:      q.env,
+		queue:    q,
+		mu:       &q.mu,
+		schedule: q.schedule,
+	}
+}
+
+// beginLocked makes a recall due, because the collector has repeated a forgotten receipt.
+func (rc *recalls) beginLocked() {
+	if rc.state == recallOff {
+		rc.state = recallDue
+	}
+}
+
+// isActiveLocked reports whether a recall is due or in flight.
+func (rc *recalls) isActiveLocked() bool { return rc.state != recallOff }
+
+// start starts a recall if one is due. It ends the recalls when no waiting file needs one.
+func (rc *recalls) start() {
+	q := rc.queue
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	period := rc.env.period.Load()
+	if rc.state != recallDue || q.order.sending != nil || !q.mayAskLocked(period) {
 		return
 	}
-	q.retention.recall = recallOff
-	ordered := q.env.outbox.Ordered()
-	waitsForDelayedFile := ordered && q.schedule.NumDelayed() > 0
+	rc.state = recallOff
+	ordered := rc.env.outbox.Ordered()
+	waitsForDelayedFile := ordered && rc.schedule.NumDelayed() > 0
 	if !q.collector.healthy() || q.retention.holdsOrderLocked() || waitsForDelayedFile {
 		return
 	}
 	room := link.MaxAsk
-	files := q.schedule.Remove(func(f *file, isDelayed bool) bool {
+	files := rc.schedule.Remove(func(f *file, isDelayed bool) bool {
 		if room > 0 && !isDelayed && f.recallable() {
 			room--
 			return true
@@ -60,20 +91,21 @@ func (q *queue) startRecall() {
 	if len(files) == 0 {
 		return
 	}
-	q.retention.recall = recallInFlight
+	rc.state = recallInFlight
 	if ordered {
 		q.order.sending = new(*files[0])
 	}
 	r := q.newRequestLocked(schedule.Request[*file]{Files: files, InOrder: ordered}, q.dir, period)
-	q.env.spawn(func() { q.recall(r) })
+	rc.env.spawn(func() { rc.run(r) })
 }
 
-// recall retains those files of the request that the collector knows. The others return to the schedule.
-func (q *queue) recall(r *request) {
+// run retains those files of the request that the collector knows. The others return to the schedule.
+func (rc *recalls) run(r *request) {
+	q := rc.queue
 	r.results = r.recallReceipts()
 	r.storeReceipts()
 	t := &triage{now: time.Now()}
-	q.mu.Lock()
+	rc.mu.Lock()
 	var unknown []*file
 	for i, f := range r.Files {
 		f.recalled = true
@@ -82,15 +114,15 @@ func (q *queue) recall(r *request) {
 		}
 	}
 	q.retainLocked(r, t)
-	q.schedule.Requeue(unknown)
+	rc.schedule.Requeue(unknown)
 	q.order.sending = nil
-	q.retention.recall = recallOff
+	rc.state = recallOff
 	if len(unknown) < len(r.Files) {
-		q.retention.recall = recallDue
+		rc.state = recallDue
 	}
 	await.Signal(q.wake)
-	q.mu.Unlock()
-	q.env.events.delivered(r, t.now)
+	rc.mu.Unlock()
+	rc.env.events.delivered(r, t.now)
 }
 
 // recallReceipts returns a repeated receipt for each file that the collector knows, and an error for the others.

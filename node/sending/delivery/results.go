@@ -16,7 +16,7 @@ import (
 
 // finish acts on the results of a request for files of this queue.
 func (q *queue) finish(r *request) {
-	q.recordTrials(r)
+	r.recordTrials()
 	if r.results[0].Receipt.Load != nil { // the router must know of workers before this receipt frees capacity
 		q.uploader.wakeBalancer(q.cluster)
 	}

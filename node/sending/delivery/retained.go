@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -14,13 +15,13 @@ import (
 const MaxRetained = 100_000
 
 // retention keeps the delivered files of a queue until their collectors report them as processed. It lists
-// them by collector (holder.go), and the queue's mutex guards it. The queue retains files and forgets their receipts
-// (this file), asks for their states (query.go), and recalls forgotten receipts (recall.go).
+// them by collector (holder.go). The queue retains files and forgets their receipts (this file), and asks for their
+// states (query.go).
 type retention struct {
-	limit   int       // MaxRetained, except in tests
-	ordered bool      // the outbox is ordered
-	holders []*holder // only retirement removes them; empty until the queue retains its first file
-	recall  recallState
+	mu      *sync.Mutex // the queue's mutex; guards the fields below
+	limit   int         // MaxRetained, except in tests
+	ordered bool        // the outbox is ordered
+	holders []*holder   // only retirement removes them; empty until the queue retains its first file
 
 	forgottenAt          time.Time // when receipts were last forgotten
 	lastFinished         time.Time
@@ -41,8 +42,8 @@ func (q *queue) retainLocked(r *request, t *triage) {
 	for i, f := range r.Files {
 		if r.retains(i) {
 			items = append(items, f.item)
-			if r.repeatsOwnReceipt(i) && f.mayHaveReceipt() && q.retention.recall == recallOff {
-				q.retention.recall = recallDue
+			if r.repeatsOwnReceipt(i) && f.mayHaveReceipt() {
+				q.recalls.beginLocked()
 			}
 		}
 	}
@@ -66,7 +67,13 @@ func (q *queue) holderLocked(to *queue) *holder {
 	if i := slices.IndexFunc(rt.holders, func(h *holder) bool { return h.to == to }); i >= 0 {
 		return rt.holders[i]
 	}
-	h := &holder{env: q.env, from: q.dir, to: to, isStandIn: to != q}
+	h := &holder{
+		env:       q.env,
+		from:      q.dir,
+		to:        to,
+		isStandIn: to != q,
+		mu:        &q.mu,
+	}
 	rt.holders = append(rt.holders, h)
 	if h.isStandIn {
 		q.standIns.addLocked(to)
@@ -195,10 +202,10 @@ func (q *queue) forgetReceipts(s scope) (kept int) {
 }
 
 // countExcluded returns the number of retained files that are outside a scope, and how many of them are shared.
-func (q *queue) countExcluded(s scope) (files, shared int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, h := range q.retention.holders {
+func (rt *retention) countExcluded(s scope) (files, shared int) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	for _, h := range rt.holders {
 		if s.includes(h) {
 			continue
 		}

@@ -163,10 +163,10 @@ func causeOfImmovable(e *link.Error) message.Text {
 	return message.Format("the other worker has rejected it (%s)", e.Cause())
 }
 
-// recordImmovable makes the queue's condition report a file for as long as its holder has it.
-func (q *queue) recordImmovable(h *holder, it outbox.Item, failure *link.Error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+// recordImmovable makes the queue's condition report a file for as long as the holder has it. It takes mu.
+func (h *holder) recordImmovable(it outbox.Item, failure *link.Error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	if !h.hasImmovable() || it.ID.Seq > h.immovable.id.Seq {
 		h.immovable = immovable{id: it.ID, name: it.Name, failure: failure}
 	}

@@ -16,15 +16,15 @@ func (u *Uploader) EachFailedAtWorkers(cluster fsm.ClusterName, visit func(size 
 		}
 		target := q.queryTarget()
 		hasWorkers = hasWorkers || (target.listed && target.isWorker)
-		q.eachFailedAtWorkers(visit)
+		q.retention.eachFailedAtWorkers(visit)
 	}
 	return hasWorkers
 }
 
-func (q *queue) eachFailedAtWorkers(visit func(size int64)) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, h := range q.retention.holders {
+func (rt *retention) eachFailedAtWorkers(visit func(size int64)) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	for _, h := range rt.holders {
 		if h.failed == 0 || !h.target.isWorker {
 			continue
 		}
