@@ -9,7 +9,7 @@
 //  4. The queue's loop loads the first files of the directory into its schedule, and starts the
 //     requests that the schedule allows (loop.go, package schedule). Urgent files go first.
 //  5. A request reads its files and sends them over the collector's link, with their digests and
-//     the queue's watermarks (request.go, reader.go, package link).
+//     the queue's watermarks (request.go, offers.go, reader.go, package link).
 //  6. The result of each file decides what becomes of it (results.go, triage.go).
 //  7. A published file is removed from the queue (queuedir.go). The last queue to release it
 //     deletes the data. Any other file is retried, given to another collector (failover.go,

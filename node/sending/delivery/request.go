@@ -1,21 +1,16 @@
 package delivery
 
 import (
-	"cmp"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-const (
-	minResumedSize  = 8 << 10  // smallest file whose upload is resumed
-	minStreamedSize = 16 << 20 // smallest file hashed while it is sent; hashing it first costs 10 ms
-)
+// minResumedSize is the size of the smallest file whose upload is resumed.
+const minResumedSize = 8 << 10
 
 // request reads the files that a schedule has chosen and sends them. It runs in its own goroutine, which owns the
 // files meanwhile. The queue that has the files starts the request, and acts on its results (results.go).
@@ -101,88 +96,21 @@ func (r *request) end(now time.Time) {
 // their resources are free when the next request starts.
 func (r *request) send() {
 	began := time.Now()
-	watermarks := r.watermarks()
 	r.results = make([]spool.Result, len(r.Files))
-	t := transmission{r: r, env: r.env, files: make([]*file, 0, len(r.Files)), offers: make([]link.Offer, 0, len(r.Files))}
-	var releases []func()
-	for i, f := range r.Files {
-		if len(t.offers) < i && r.InOrder { // an earlier file could not be read
-			r.results[i].Err = link.ErrBehind
-			continue
-		}
-		o, release, err := r.open(f)
-		if release != nil {
-			releases = append(releases, release)
-		}
-		if err != nil {
-			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
-			continue
-		}
-		o.Cluster = string(r.from.cluster)
-		o.Settled = watermarks
-		o.InOrder = r.InOrder
-		o.After = r.after
-		f.firstClaim = o.Position
-		f.wins = r.env.outbox.Conflicts().Wins(r.offered(f))
-		o.Wins = f.wins
-		if isForwarded := o.Hops != "" && !r.env.cfg.IsCopied; isForwarded && !r.InOrder {
-			o.Position.Run = 0 // an earlier hop may have reordered the versions
-		}
-		o.IDSeed = r.seedOf(f, o.IDSeed)
-		o.Executable = r.env.cfg.SendsExecutableBit && f.item.IsExecutable()
-		o.Resume = f.resume && r.isResumable(o.Size)
-		if r.toStandIn {
-			o.Key = r.keyOf(f)
-			o.PossibleDuplicate = true
-		}
-		if r.isMove { // the donor's copy has the flags of all earlier deliveries
-			o.PossibleDuplicate = f.duplicate
-		}
-		f.flagged = o.PossibleDuplicate
-		f.patch.saved = 0
-		t.files, t.offers = append(t.files, f), append(t.offers, o)
+	opened := r.openAll()
+	t := transmission{
+		r:      r,
+		env:    r.env,
+		files:  opened.files,
+		offers: opened.offers,
 	}
 	t.run()
-	for i, sent := 0, t.results; len(sent) > 0; i++ {
-		if r.results[i].Err == nil {
-			r.results[i], sent = sent[0], sent[1:]
-		}
+	for n, result := range t.results {
+		r.results[opened.indexes[n]] = result
 	}
-	for _, release := range releases {
-		release()
-	}
+	opened.release()
 	r.took = time.Since(began) - t.local
 	r.windowClosed = r.interrupted()
-}
-
-// open opens a file as [reader.open] does.
-func (r *request) open(f *file) (o link.Offer, release func(), err error) {
-	o, release, err = r.env.reader.open(r.env.ctx, r.from.files, f, r.hashModeOf(f))
-	if err != nil {
-		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
-	}
-	changedInOrder := r.InOrder && errors.Is(err, outbox.ErrChanged)
-	if changedInOrder || errors.Is(err, outbox.ErrDiffers) {
-		if release != nil {
-			release()
-		}
-		o, release, err = r.reopen(f)
-	}
-	if err == nil {
-		f.damage = nil
-	}
-	return o, release, err
-}
-
-// reopen opens a file that was repaired or touched. The file keeps its id. A new id would put it behind all other
-// files of an ordered queue, and would duplicate a file that has had a receipt.
-func (r *request) reopen(f *file) (o link.Offer, release func(), err error) {
-	f.item, err = r.from.files.Recheck(r.env.ctx, f.item, f.damage)
-	if err != nil {
-		return o, nil, err
-	}
-	f.digest = nil
-	return r.env.reader.open(r.env.ctx, r.from.files, f, hashFirst)
 }
 
 // keyOf returns the idempotency key under which the receiving collector knows a file.
@@ -206,25 +134,6 @@ func (r *request) watermarks() (watermarks []spool.Watermark) {
 	}
 	watermarks, r.closesEarlier = r.from.files.Watermarks(!r.hasEarlierWatermarks)
 	return watermarks
-}
-
-func (r *request) hashModeOf(f *file) hashMode {
-	switch {
-	case r.legacy: // that collector verifies no digest
-		return hashFirst
-	case f.item.Shared() && f.mismatches == 0 && f.damage == nil:
-		return hashShared
-	case mayStream(f) && !r.turn.hasBase(f):
-		return hashStreamed
-	}
-	return hashFirst
-}
-
-// mayStream reports whether a file is hashed while it is sent instead of beforehand. A resumed
-// upload needs the digest in advance.
-func mayStream(f *file) bool {
-	isFirstUpload := f.attempts == 0 && !f.resume
-	return f.item.Size >= minStreamedSize && isFirstUpload && f.digest == nil
 }
 
 // retains reports whether the queue keeps the i-th file until it is processed. With max_age it keeps none,
