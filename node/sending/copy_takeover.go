@@ -44,8 +44,8 @@ func (t takeover) ask(ctx context.Context, target string, files []spool.Candidat
 	table, _ := t.node.Network.Table()
 	cl := table.Clusters[fsm.ClusterName(cluster)]
 	cl.Collectors = slices.DeleteFunc(slices.Clone(cl.Collectors), func(c fsm.Collector) bool {
-		isInPool := collector == "" && c.State != fsm.StateDraining
-		return !isInPool && string(c.ID) != collector
+		mayTakeUnassigned := collector == "" && c.State != fsm.StateDraining
+		return !mayTakeUnassigned && string(c.ID) != collector
 	})
 	return t.askAll(ctx, cl, files)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-func TestTakeoverInAPool(t *testing.T) {
+func TestTakeoverForAnUnassignedQueue(t *testing.T) {
 	t.Parallel()
 	ids := slices.SortedFunc(slices.Values([]fsm.CollectorID{"a", "b"}), routing.Prefer("file"))
 	for name, c := range map[string]struct {
@@ -39,9 +39,9 @@ func TestTakeoverInAPool(t *testing.T) {
 			}
 			return spool.Matches{Files: slices.Repeat([]spool.Match{c.other}, len(q.Files))}, nil
 		}
-		pool := fsm.Cluster{Name: "c", Mode: c.mode, Collectors: []fsm.Collector{{ID: ids[0]}, {ID: ids[1]}}}
+		cluster := fsm.Cluster{Name: "c", Mode: c.mode, Collectors: []fsm.Collector{{ID: ids[0]}, {ID: ids[1]}}}
 		var got spool.Match
-		if matches, err := asker.askAll(t.Context(), pool, []spool.Candidate{{Name: "file"}}); err == nil {
+		if matches, err := asker.askAll(t.Context(), cluster, []spool.Candidate{{Name: "file"}}); err == nil {
 			got = matches.Files[0]
 		}
 		if got != c.want || (log.Len() > 0) != c.warns {

@@ -114,7 +114,7 @@ func (rt *Router) catalog() httpapi.Catalog {
 type pauseTargets struct {
 	rt       *Router
 	catalog  httpapi.Catalog
-	known    []string // the collectors and pools of the table, and the existing queues
+	known    []string // the collectors and unassigned queues of the table, and the existing queues
 	existing []string // see Exists
 	routed   []string // the rules can select the collector
 	used     []string // the queue has files, or can get some
@@ -151,7 +151,7 @@ func (t *pauseTargets) addQueue(q delivery.QueueStatus, mode fsm.Mode) {
 	}
 	t.routed = append(t.routed, q.Name)
 	t.used = append(t.used, q.Name)
-	if mode == fsm.ModeOne && !q.Ordered { // only such files pass through the pool
+	if mode == fsm.ModeOne && !q.Ordered { // only such files pass through the unassigned queue
 		t.used = append(t.used, httpapi.QueueName(string(q.Cluster), ""))
 	}
 }

@@ -56,18 +56,18 @@ func (t ownToken) noCollectorRemedy() message.Text {
 // explainQueue returns the condition of a queue, corrected if the token is the cause.
 func (t ownToken) explainQueue(q delivery.QueueStatus) spool.Condition {
 	c, failing := q.Condition, q.State == delivery.StateBackoff
-	isPool := q.Collector == ""
+	isUnassigned := q.Collector == ""
 	isForbidden := failing && q.Code == link.CodeForbidden
-	isWaitingPool := isPool && c.Status == spool.StatusWaiting
+	isWaitingUnassigned := isUnassigned && c.Status == spool.StatusWaiting
 	switch {
 	case c.OK():
 		return c
-	case t.lacksScope(q.Cluster) && (isPool || q.State == delivery.StateGone || isForbidden):
+	case t.lacksScope(q.Cluster) && (isUnassigned || q.State == delivery.StateGone || isForbidden):
 		c.SetReason("%s", scopeReason(q.Cluster))
 		c.SetRemedy("%s; the queued files are kept", t.remedies.Scope("--send", q.Cluster))
 	case t.rejection != "" && failing && q.Code == link.CodeNoToken:
 		c.SetRemedy("%s", t.remedies.Rejected())
-	case t.rejection != "" && (failing || isWaitingPool):
+	case t.rejection != "" && (failing || isWaitingUnassigned):
 		c.SetReason("%s; %s", c.ReasonText(), t.rejection)
 		c.SetRemedy("%s", t.remedies.Rejected())
 	default:

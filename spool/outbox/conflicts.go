@@ -133,7 +133,8 @@ func (c *Conflicts) loseLocked(loss Loss, size int64) (isNew bool) {
 	return isNew
 }
 
-// SetWins makes the next version of a name in a queue replace the version of any other outbox. The queue may be a pool.
+// SetWins makes the next version of a name in a queue replace the version of any other outbox.
+// The queue may be an unassigned queue.
 // Sync makes the request durable.
 func (c *Conflicts) SetWins(name, queue string) {
 	c.mu.Lock()

@@ -126,14 +126,14 @@ func TestRequestToWinAppliesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newOutboxDir(t)
 		o := d.mustOpen()
-		for _, queue := range []string{"c@x", "c@y", "pool@"} {
+		for _, queue := range []string{"c@x", "c@y", "d@"} {
 			o.Conflicts().SetWins("a", queue)
 		}
 		want(t, "sync", o.Conflicts().Sync(), nil)
 		mustClose(t, o)
 		c := d.mustOpen().Conflicts()
 		want(t, "another inbox", c.Wins(offeredAt("c@z", 1)), false)
-		for _, queue := range []string{"c@x", "pool@p"} {
+		for _, queue := range []string{"c@x", "d@p"} {
 			v := offeredAt(queue, 1)
 			v.Wins = c.Wins(v)
 			want(t, queue, v.Wins, true)

@@ -56,7 +56,7 @@
 // <epoch, 16 hex digits>.<seq, hex>, and its seq encodes the time of the claim; see ids.go. Prefixed with the UUID of
 // the outbox, the id is the [spool.ID] that collectors see.
 //
-// A pool is the queue <cluster>@, whose files any collector of the cluster may take.
+// The unassigned queue <cluster>@ has the unassigned files, which any collector of the cluster may take.
 //
 // A shared file is a file for several queues. Its body is the single copy of its content, in shared/.
 //

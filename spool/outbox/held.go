@@ -11,15 +11,15 @@ import (
 )
 
 // CountHeld returns the known number of queued, retained and dead files by the name of their queue. The name of a
-// cluster's pool stands for all queues of the cluster. It never waits for the disk.
+// cluster's unassigned queue stands for all queues of the cluster. It never waits for the disk.
 func (o *Outbox) CountHeld() map[string]int {
 	held := map[string]int{}
 	for _, q := range o.Queues() {
 		depth, delivered := q.counts()
-		addWithPool(held, q.name, depth.Files+delivered.Retained)
+		addWithUnassigned(held, q.name, depth.Files+delivered.Retained)
 	}
 	for queue, n := range o.dead.countsByQueue() {
-		addWithPool(held, queue, n)
+		addWithUnassigned(held, queue, n)
 	}
 	return held
 }
@@ -28,12 +28,12 @@ func (o *Outbox) CountHeld() map[string]int {
 func (o *Outbox) CountDead() map[string]int {
 	dead := map[string]int{}
 	for queue, n := range o.dead.countsByQueue() {
-		addWithPool(dead, queue, n)
+		addWithUnassigned(dead, queue, n)
 	}
 	return dead
 }
 
-func addWithPool(counts map[string]int, queue string, n int) {
+func addWithUnassigned(counts map[string]int, queue string, n int) {
 	counts[queue] += n
 	if cluster, collector, _ := CutQueueName(queue); collector != "" {
 		counts[QueueName(cluster, "")] += n
@@ -79,8 +79,9 @@ func (o *Outbox) statContent(q *Queue, entry string) (disk.Stat, error) {
 	return o.bodies.dir.Stat(path.Base(target))
 }
 
-// EachUnconfirmed calls visit for the files of a queue that have no receipt, including its dead letters. The name of a pool
-// stands for all queues of the cluster. It reads the directories, and delays moves meanwhile so that it misses no file.
+// EachUnconfirmed calls visit for the files of a queue that have no receipt, including its dead letters.
+// The name of an unassigned queue stands for all queues of the cluster. It reads the directories, and delays moves
+// meanwhile so that it misses no file.
 func (o *Outbox) EachUnconfirmed(queue string, visit func(name string, isDead bool)) error {
 	if err := o.calls.enter(); err != nil {
 		return err
@@ -104,7 +105,7 @@ func (o *Outbox) EachUnconfirmed(queue string, visit func(name string, isDead bo
 	return nil
 }
 
-// selectedBy returns the queue with a name, or all queues of a pool's cluster.
+// selectedBy returns the queue with a name, or all queues of the cluster for the name of an unassigned queue.
 func (s *queueSet) selectedBy(name string) []*Queue {
 	if _, collector, _ := CutQueueName(name); collector == "" {
 		return slices.DeleteFunc(slices.Clone(s.all()), func(q *Queue) bool { return !strings.HasPrefix(q.name, name) })

@@ -22,9 +22,9 @@ func mustPosition(t *testing.T, it Item) spool.Position {
 func TestPositionSurvivesNewIDsAndARestart(t *testing.T) {
 	for name, renew := range map[string]func(*testing.T, *Outbox, Item){
 		"move": func(t *testing.T, o *Outbox, it Item) { mustMove(t, it.queue, mustQueue(t, o, "c@other"), it) },
-		"fail-over through the pool": func(t *testing.T, o *Outbox, it Item) {
-			pool := mustQueue(t, o, "c@")
-			_, _, err := pool.Distribute(t.Context(), mustMove(t, it.queue, pool, it), mustQueue(t, o, "c@other"))
+		"fail-over through the unassigned queue": func(t *testing.T, o *Outbox, it Item) {
+			unassigned := mustQueue(t, o, "c@")
+			_, _, err := unassigned.Distribute(t.Context(), mustMove(t, it.queue, unassigned, it), mustQueue(t, o, "c@other"))
 			want(t, "distribute", err, nil)
 		},
 		"reroute": func(t *testing.T, o *Outbox, it Item) {

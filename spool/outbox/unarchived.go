@@ -47,11 +47,11 @@ func (rs *resender) unarchivedFiles(ctx context.Context, archive *disk.Tree, mat
 	defer rs.calls.leave()
 	positions := rs.positions.open()
 	defer positions.close()
-	// Queue links move while they are listed: between pools and queues, and from both to the dead letters.
-	pools := slices.DeleteFunc(rs.queues.all(), func(q *Queue) bool { return !strings.HasSuffix(q.name, "@") })
+	// Queue links move while they are listed: between unassigned and other queues, and from both to the dead letters.
+	unassigned := slices.DeleteFunc(rs.queues.all(), func(q *Queue) bool { return !strings.HasSuffix(q.name, "@") })
 	var files []Archived
 	index := map[string]int{}
-	for _, q := range slices.Concat(pools, rs.queues.all(), pools, rs.dead.all()) {
+	for _, q := range slices.Concat(unassigned, rs.queues.all(), unassigned, rs.dead.all()) {
 		err := disk.Each(q.dir, func(e disk.Entry) error {
 			epoch, seq, name, ok := spool.CutFileName(e.Name)
 			if !ok || !isQueueLink(e) || !matches(name) {

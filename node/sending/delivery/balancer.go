@@ -34,8 +34,8 @@ type clusterView struct {
 	listed, known []*queue
 	isLocal       map[fsm.CollectorID]bool
 	isModeOne     bool
-	pooled        int  // files in the pool
-	hasPooled     bool // also if the pool has not counted its files yet
+	unassigned    int  // the number of unassigned files
+	hasUnassigned bool // also if they are not counted yet
 	failoverAfter time.Duration
 }
 
@@ -51,9 +51,9 @@ func (u *Uploader) clusterView(name fsm.ClusterName) clusterView {
 		isModeOne:     cl.Mode == fsm.ModeOne,
 		failoverAfter: patience(failoverAfterOf(cl)),
 	}
-	if p := r.pools[name]; p != nil {
-		view.pooled = p.files.Len()
-		view.hasPooled = !p.files.Empty()
+	if uq := r.unassigned[name]; uq != nil {
+		view.unassigned = uq.files.Len()
+		view.hasUnassigned = !uq.files.Empty()
 	}
 	return view
 }
@@ -105,7 +105,7 @@ func (b *balancer) loop() {
 			b.isAsleep.Store(false)
 			timer.Reset(time.Until(next))
 		}
-		b.uploader.wakePool(b.cluster, true) // the shares have changed
+		b.uploader.wakeUnassigned(b.cluster, true) // the shares have changed
 		await.Sleep(b.env.ctx, stepPause)
 	}
 }
@@ -153,7 +153,7 @@ func (b *balancer) needsLoads(cl clusterView, views []workerView, hasPending boo
 		return true
 	}
 	isSending := slices.ContainsFunc(views, func(v workerView) bool { return now.Sub(v.lastReceipt) < shareWait })
-	hasFiles := isSending || cl.hasPooled || hasPending
+	hasFiles := isSending || cl.hasUnassigned || hasPending
 	hasLimit := slices.ContainsFunc(views, func(v workerView) bool { return v.IsLimited() || v.isRejecting })
 	return hasFiles && (len(views) > 1 || hasLimit)
 }
@@ -177,7 +177,7 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 			}
 			donor := workers[offer.Donor]
 			keepsUp := donor.State == balance.Working && !donor.GivesUp()
-			if cl.hasPooled && keepsUp && donor.IsLimited() { // the pool would only refill the donor
+			if cl.hasUnassigned && keepsUp && donor.IsLimited() { // unassigned files would only refill the donor
 				continue
 			}
 			plan := movePlan{

@@ -62,21 +62,21 @@ func (u *Uploader) count(ctx context.Context, name string, s scope) (c Changed, 
 	return c, d.Shared + max(0, delivered.Shared-shared), err
 }
 
-// HasQueue reports whether the outbox has a directory for a queue or pool.
+// HasQueue reports whether the outbox has a directory for a collector's queue or an unassigned queue.
 func (u *Uploader) HasQueue(name string) bool {
 	_, err := u.find(name)
 	return err == nil
 }
 
-// handle gives access to a queue or a pool.
+// handle gives access to a collector's queue or an unassigned queue.
 type handle struct {
 	files  *outbox.Queue
 	workMu *sync.Mutex
 	wake   chan struct{}
-	queue  *queue // nil for a pool
+	queue  *queue // nil for an unassigned queue
 }
 
-// suspend waits until the loop of the queue or pool is idle, and keeps it idle until resume.
+// suspend waits until the loop of the queue is idle, and keeps it idle until resume.
 func (h handle) suspend() { h.workMu.Lock() }
 
 func (h handle) resume() {
@@ -88,8 +88,8 @@ func (u *Uploader) find(name string) (handle, error) {
 	cluster, _, _ := outbox.CutQueueName(name)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if p := u.router.pools[fsm.ClusterName(cluster)]; p != nil && p.files.Name() == name {
-		return handle{files: p.files, workMu: &p.workMu, wake: p.wake}, nil
+	if uq := u.router.unassigned[fsm.ClusterName(cluster)]; uq != nil && uq.files.Name() == name {
+		return handle{files: uq.files, workMu: &uq.workMu, wake: uq.wake}, nil
 	}
 	if q := u.queues[name]; q != nil && q.attached() {
 		return handle{files: q.dir.files, workMu: &q.workMu, wake: q.wake, queue: q}, nil

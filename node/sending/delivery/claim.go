@@ -89,9 +89,9 @@ func (u *Uploader) attach(files *outbox.Queue) {
 	case files.IsDetached():
 	case collector != "":
 		u.queueLocked(cluster, fsm.CollectorID(collector)).attach(files)
-	case u.router.pools[cluster] == nil && u.ctx.Err() == nil:
-		p := &pool{env: &u.environment, uploader: u, cluster: cluster, files: files, wake: make(chan struct{}, 1)}
-		u.router.pools[cluster] = p
-		u.wg.Go(p.loop)
+	case u.router.unassigned[cluster] == nil && u.ctx.Err() == nil:
+		uq := &unassignedQueue{env: &u.environment, uploader: u, cluster: cluster, files: files, wake: make(chan struct{}, 1)}
+		u.router.unassigned[cluster] = uq
+		u.wg.Go(uq.loop)
 	}
 }

@@ -80,7 +80,7 @@ func (d diagnosis) sending() spool.Condition {
 }
 
 // isVanishedWorker reports whether the collector is a limited worker that does not respond, and no file waits for it. Such
-// workers come and go. The pool reports the files that find no worker.
+// workers come and go. The unassigned queue reports the files that find no worker.
 func (d diagnosis) isVanishedWorker() bool {
 	failure := d.q.collector.failure
 	isSilent := failure.Status == 0 && !failure.Untrusted()
@@ -245,26 +245,26 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 	return healthy
 }
 
-// conditionLocked explains why files wait in a pool. The caller must hold the uploader's mutex.
-func (p *pool) conditionLocked(r *router, depth outbox.Depth) spool.Condition {
-	period, now := p.env.period.Load(), time.Now()
+// conditionLocked explains why files stay unassigned. The caller must hold the uploader's mutex.
+func (uq *unassignedQueue) conditionLocked(r *router, depth outbox.Depth) spool.Condition {
+	period, now := uq.env.period.Load(), time.Now()
 	switch {
-	case p.fault != nil:
-		return diskCondition(fmt.Errorf("cannot distribute files to the inboxes: %w", p.fault), p.env.outbox)
+	case uq.fault != nil:
+		return diskCondition(fmt.Errorf("cannot distribute files to the inboxes: %w", uq.fault), uq.env.outbox)
 	case depth.Files == 0:
 		return healthy
-	case !r.pauseOf(p.cluster, "").OK():
-		return r.pauseOf(p.cluster, "")
-	case len(r.listed[p.cluster]) == 0 && r.Table.InvitesWorkers(p.cluster):
-		return spool.NoWorker(spool.CodeRetrying, string(p.cluster))
-	case len(r.listed[p.cluster]) == 0:
-		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no inboxes", p.cluster),
+	case !r.pauseOf(uq.cluster, "").OK():
+		return r.pauseOf(uq.cluster, "")
+	case len(r.listed[uq.cluster]) == 0 && r.Table.InvitesWorkers(uq.cluster):
+		return spool.NoWorker(spool.CodeRetrying, string(uq.cluster))
+	case len(r.listed[uq.cluster]) == 0:
+		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no inboxes", uq.cluster),
 			message.Format("add an inbox to that cluster, or move the files to another cluster with %s",
-				message.Run("queue move", message.Queue(p.files.Name())).With("--to", message.Choice("CLUSTER@"))))
-	case period.closed && !p.files.HasUrgent():
-		return period.condition(&p.env.cfg)
-	case !slices.ContainsFunc(r.listed[p.cluster], func(q *queue) bool { return q.available(now) }):
-		return noneAvailable(p.cluster, r.listed[p.cluster])
+				message.Run("queue move", message.Queue(uq.files.Name())).With("--to", message.Choice("CLUSTER@"))))
+	case period.closed && !uq.files.HasUrgent():
+		return period.condition(&uq.env.cfg)
+	case !slices.ContainsFunc(r.listed[uq.cluster], func(q *queue) bool { return q.available(now) }):
+		return noneAvailable(uq.cluster, r.listed[uq.cluster])
 	}
 	return healthy
 }

@@ -58,7 +58,7 @@ type Routes struct {
 	Urgent func(name string) bool
 	// RetainingHere holds the collectors of this node that acknowledge processed files.
 	RetainingHere map[fsm.CollectorID]bool
-	// Paused returns the pause of a collector's queue, or of the cluster's pool if collector is
+	// Paused returns the pause of a collector's queue, or of the cluster's unassigned queue if collector is
 	// empty. A healthy Condition means not paused, and a nil function pauses nothing. A paused queue
 	// still receives files.
 	Paused func(cluster fsm.ClusterName, collector fsm.CollectorID) spool.Condition

@@ -25,7 +25,7 @@ func (r Routes) ForCopier() copydir.Routes {
 		out.Targets[outbox.QueueName(string(name), "")] = copyTargets(r.Table.Clusters[name])
 	}
 	out.Admit = func(f intake.File) (routed intake.File) {
-		routed.To, routed.Reason = r.poolsOf(f, out.Targets)
+		routed.To, routed.Reason = r.unassignedRecipients(f, out.Targets)
 		return routed
 	}
 	return out
@@ -52,35 +52,35 @@ func copyTargets(cl fsm.Cluster) (targets []string) {
 	return targets
 }
 
-// poolsOf is like router.recipients, but leaves the choice of collectors open.
-func (r Routes) poolsOf(f intake.File, targets map[string][]string) (to []intake.Recipient, _ intake.Reason) {
+// unassignedRecipients is like router.recipients, but leaves the choice of collectors open.
+func (r Routes) unassignedRecipients(f intake.File, targets map[string][]string) (to []intake.Recipient, _ intake.Reason) {
 	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
 	for _, name := range clusters {
-		pool := intake.Recipient{Queue: outbox.QueueName(string(name), "")}
+		unassigned := intake.Recipient{Queue: outbox.QueueName(string(name), "")}
 		switch cl, isKnown := r.Table.Clusters[name]; {
 		case !isKnown:
 			return nil, reasonUnknownCluster(name)
 		case len(cl.Collectors) == 0:
 			return nil, reasonNoCollectors(name)
-		case len(targets[pool.Queue]) == 0:
+		case len(targets[unassigned.Queue]) == 0:
 			return nil, reasonAllDraining(name)
-		case !slices.Contains(to, pool):
-			to = append(to, pool)
+		case !slices.Contains(to, unassigned):
+			to = append(to, unassigned)
 		}
 	}
 	return to, reason
 }
 
-// Enqueue is [outbox.Outbox.Enqueue]. It chooses the collectors of a file for a pool as it does for a new file.
+// Enqueue is [outbox.Outbox.Enqueue]. It chooses the collectors of an unassigned file as it does for a new file.
 func (u *Uploader) Enqueue(from disk.Dir, files []outbox.Staged) error {
 	defer u.endClaim()
 	for i, f := range files {
-		files[i].To = u.resolvePools(f)
+		files[i].To = u.resolveUnassigned(f)
 	}
 	return u.outbox.Enqueue(from, files)
 }
 
-func (u *Uploader) resolvePools(f outbox.Staged) (resolved []intake.Recipient) {
+func (u *Uploader) resolveUnassigned(f outbox.Staged) (resolved []intake.Recipient) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, to := range f.To {

@@ -103,7 +103,7 @@ func TestFailingDiskIsReported(t *testing.T) {
 	}
 }
 
-func TestPoolThatCannotMoveFilesIsReported(t *testing.T) {
+func TestUnassignedFilesThatCannotMoveAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		var log strings.Builder
@@ -120,8 +120,8 @@ func TestPoolThatCannotMoveFilesIsReported(t *testing.T) {
 		})
 		dead.Store(false)
 		b.advance(tier.Sample(t, 90*time.Second, 10*time.Minute))
-		pool := func() QueueStatus { return b.queues()[0] }
-		if q := pool(); q.Name != "c@" || q.Condition.Status != spool.StatusStuck || !strings.Contains(q.Condition.Reason, "cannot distribute") || !strings.Contains(q.Condition.Remedy, b.dir) {
+		unassigned := func() QueueStatus { return b.queues()[0] }
+		if q := unassigned(); q.Name != "c@" || q.Condition.Status != spool.StatusStuck || !strings.Contains(q.Condition.Reason, "cannot distribute") || !strings.Contains(q.Condition.Remedy, b.dir) {
 			t.Errorf("reported as %+v", q)
 		}
 		if n := strings.Count(log.String(), "\n"); n > 5 {
@@ -129,7 +129,7 @@ func TestPoolThatCannotMoveFilesIsReported(t *testing.T) {
 		}
 		d.FailWhen(nil)
 		b.advance(time.Minute)
-		if q := pool(); q.Condition.Status != spool.StatusOK {
+		if q := unassigned(); q.Condition.Status != spool.StatusOK {
 			t.Errorf("after it works again reported as %+v", q)
 		}
 		b.wantEmpty()

@@ -34,9 +34,9 @@
 // An ordered outbox has one request in flight per queue, and its files never fail over (ordered.go).
 //
 // [Uploader] is the entry point, and its comment has the lock order. A queue (queue.go) serves one
-// collector in one cluster. A pool (pool.go) holds the files that any collector of a cluster may
-// take. Both report a [QueueStatus] (status.go), whose reasons and remedies are in condition.go. Queues,
-// pools and requests share one environment (environment.go), which needs no lock.
+// collector in one cluster. An unassigned queue (unassigned.go) holds the unassigned files of a cluster.
+// Both report a [QueueStatus] (status.go), whose reasons and remedies are in condition.go. Queues
+// and requests share one environment (environment.go), which needs no lock.
 //
 // The package knows neither the wire protocol nor where the table comes from. The layout on disk
 // belongs to package outbox.
@@ -45,6 +45,9 @@
 //
 // A queue link is the symbolic link that stands for a shared file in a queue's directory. A shared file has several
 // recipients, and its content is in .relay/shared.
+//
+// An unassigned file waits in the queue <cluster>@, and any collector of the cluster may take it. A pool is a cluster
+// of workers.
 //
 // A fixed file must go to the collector of its queue, as in mode all or in an ordered outbox.
 //

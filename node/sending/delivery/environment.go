@@ -10,7 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// environment is what all queues, pools and requests of one uploader share. Each field is constant or safe for
+// environment is what all queues and requests of one uploader share. Each field is constant or safe for
 // concurrent use, so no caller needs Uploader.mu.
 type environment struct {
 	cfg     Config

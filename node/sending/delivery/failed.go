@@ -200,7 +200,8 @@ func (ff *FailedFiles) sendAgain(ctx context.Context, at *jobsAt, b *jobBatch, f
 	return len(moved), damageErr
 }
 
-// queueForRetry returns the pool if any collector of the cluster may take the files, and otherwise their own queue.
+// queueForRetry returns the unassigned queue if any collector of the cluster may take the files, and otherwise
+// their own queue.
 func (ff *FailedFiles) queueForRetry(q *queue, files []*retainedFile) (*outbox.Queue, error) {
 	isFixed := func(f *retainedFile) bool { return f.Fixed() }
 	if !ff.uploader.clusterView(q.cluster).isModeOne || slices.ContainsFunc(files, isFixed) {

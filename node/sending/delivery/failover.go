@@ -75,7 +75,7 @@ func (fo *failover) deadlineLocked(now time.Time) (first time.Time, ok bool) {
 }
 
 // reassign moves files that are not in doubt away from a collector that is failing or has left the
-// table. In mode key a file goes to the next collector for its routing key, otherwise to the pool.
+// table. In mode key a file goes to the next collector for its routing key, otherwise it becomes unassigned.
 // It reports whether it moved any file, in which case more may be on disk.
 func (fo *failover) reassign() bool {
 	now := time.Now()
@@ -96,7 +96,7 @@ func (fo *failover) reassign() bool {
 	fo.mu.Unlock()
 	byCollector := map[fsm.CollectorID][]*file{}
 	for _, f := range files {
-		var id fsm.CollectorID // empty for the pool
+		var id fsm.CollectorID // empty for the unassigned queue
 		if cl.Mode == fsm.ModeKey {
 			id = preferredFor(f, cl, others)
 		}
@@ -145,7 +145,7 @@ func (fo *failover) passOn(files []*file) {
 	await.Signal(q.wake)
 }
 
-// move moves files to the queue of a collector, or to the pool if to is empty, and returns how many
+// move moves files to the queue of a collector, or to the unassigned queue if to is empty, and returns how many
 // it moved. The files must not be in the schedule. A file that stays returns to it. refused
 // means that this collector refused them individually, so the next queue must not pass them back.
 func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {

@@ -71,7 +71,7 @@ func TestNoDeliveryStaysPendingAfterItsFileHasLeftTheCollector(t *testing.T) {
 		{"restart without the collector", func(b *retainFixture) { restart(b, "b") }, "c@a: delivered c@b, c@b: processed c@b"},
 		{"collector returns", func(b *retainFixture) { only(b, "b"); restart(b, "a", "b") }, "c@a: delivered c@b, c@b: delivered c@a, c@a: processed c@a"},
 		{"move to a collector", move("c@b"), "c@a: moved c@a, c@b: processed c@b"},
-		{"move to the pool", move("c@"), "c@a: moved c@a, c@b: processed c@b"},
+		{"move to the unassigned queue", move("c@"), "c@a: moved c@a, c@b: processed c@b"},
 		{"move by the rules", move(""), "c@a: moved c@a, c@b: processed c@b"},
 		{"drop", drop, "c@a: removed c@a"},
 		{"drop at a stand-in", func(b *retainFixture) { only(b, "b"); drop(b) }, "c@a: delivered c@b, c@b: removed c@a"},

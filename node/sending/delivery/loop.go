@@ -60,7 +60,7 @@ func (q *queue) work() time.Duration {
 	if q.worker.isWorker() || q.retention.hasWorker() {
 		q.uploader.wakeBalancer(q.cluster)
 	}
-	q.wakePool()
+	q.wakeUnassigned()
 	return q.sleepTime(began)
 }
 
@@ -247,17 +247,17 @@ func (q *queue) startLocked(r *request) {
 	})
 }
 
-// wakePool wakes the cluster's pool if this queue may have capacity, or if the pool has urgent files,
-// which need none. A full queue wakes it too, because a collector on this node may now be the only choice.
-func (q *queue) wakePool() {
+// wakeUnassigned wakes the cluster's unassigned queue if this queue may have capacity, or if unassigned files are
+// urgent and need none. A full queue wakes it too, because a collector on this node may now be the only choice.
+func (q *queue) wakeUnassigned() {
 	q.mu.Lock()
 	listed := q.collector.listed
 	mayHaveCapacity := !q.schedule.Health().OK() || q.capacityLocked() > 0 || q.retention.fullLocked()
-	inPooledMode := !routing.IsAll(q.collector.mode)
+	hasChoice := !routing.IsAll(q.collector.mode)
 	q.mu.Unlock()
-	mayTakeFiles := mayHaveCapacity || inPooledMode
+	mayTakeFiles := mayHaveCapacity || hasChoice
 	if listed && mayTakeFiles {
-		q.uploader.wakePool(q.cluster, mayHaveCapacity)
+		q.uploader.wakeUnassigned(q.cluster, mayHaveCapacity)
 	}
 }
 

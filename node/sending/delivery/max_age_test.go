@@ -13,7 +13,7 @@ import (
 func TestMaxAgeIgnoresACorrectedClock(t *testing.T) {
 	for name, tc := range map[string]struct{ before, after fsm.Cluster }{
 		"in the queue of a collector": {cluster("c", fsm.ModeAll, "a"), cluster("c", fsm.ModeAll, "a")},
-		"in the pool of a cluster":    {cluster("c", fsm.ModeOne, "a"), cluster("c", fsm.ModeOne)},
+		"in the unassigned queue":     {cluster("c", fsm.ModeOne, "a"), cluster("c", fsm.ModeOne)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -23,7 +23,7 @@ func TestMaxAgeIgnoresACorrectedClock(t *testing.T) {
 				b.start()
 				b.drop("first")
 				b.advance(time.Minute)
-				b.drop("second") // in mode one it goes to the pool, because the collector has failed
+				b.drop("second") // in mode one it becomes unassigned, because the collector has failed
 				b.advance(10 * time.Minute)
 				b.stop()
 

@@ -175,7 +175,7 @@ func TestRoutingKeysOfAFailedCollectorWaitUntilItsQueueIsMoved(t *testing.T) {
 				t.Fatalf("collector b has %d files, want %d", n, 3*own)
 			}
 			if _, err := b.up.Move(t.Context(), "c@a", "c@", time.Now()); !errors.Is(err, ErrTarget) {
-				t.Errorf("a move to the pool: %v", err)
+				t.Errorf("a move to the unassigned queue: %v", err)
 			}
 			if moved, err := b.up.Move(t.Context(), "c@a", "", time.Now()); err != nil || moved != (Changed{Files: 3 * (20 - own)}) {
 				t.Fatalf("got %+v, %v", moved, err)

@@ -42,7 +42,7 @@ func TestPausedCollectorGetsNothing(t *testing.T) {
 	}
 }
 
-// The files wait in the pool, which has a pause of its own.
+// The files wait in the unassigned queue, which has a pause of its own.
 func TestPausedClusterKeepsItsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
@@ -76,7 +76,7 @@ func TestPausedClusterKeepsItsFiles(t *testing.T) {
 	})
 }
 
-func TestPausedPoolHoldsNewFiles(t *testing.T) {
+func TestPausedUnassignedQueueHoldsNewFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		b.start()
@@ -91,7 +91,7 @@ func TestPausedPoolHoldsNewFiles(t *testing.T) {
 		b.drop("one")
 		b.advance(time.Minute)
 		if n := len(b.net.offersTo("a")); n > 0 {
-			t.Errorf("%d offers have bypassed the empty pool", n)
+			t.Errorf("%d offers have bypassed the empty unassigned queue", n)
 		}
 		b.stop()
 	})

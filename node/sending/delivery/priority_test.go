@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// backlog exceeds MaxLoaded, so its end is only in the queue's directory or in the pool.
+// backlog exceeds MaxLoaded, so its end is only in the queue's directory or in the unassigned queue.
 const backlog = 700
 
 // newSlowFixture returns a fixture whose two collectors each accept about ten files a second.

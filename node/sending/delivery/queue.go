@@ -24,7 +24,7 @@ import (
 // The methods in this file are the queue's inputs. Those in loop.go start its work, and those in results.go end it.
 type queue struct {
 	env      *environment
-	uploader *Uploader // finds the other queues and the pool; its methods take Uploader.mu, so mu must not be held
+	uploader *Uploader // finds the other queues; its methods take Uploader.mu, so mu must not be held
 	cluster  fsm.ClusterName
 	id       fsm.CollectorID
 	name     string        // of the directory

@@ -14,9 +14,9 @@ import (
 // router chooses the queues for a file. Uploader.mu guards it.
 type router struct {
 	Routes
-	listed    map[fsm.ClusterName][]*queue // the queues of each cluster's collectors, in the order of the table
-	pools     map[fsm.ClusterName]*pool
-	balancers map[fsm.ClusterName]*balancer // of the clusters in which a worker has responded
+	listed     map[fsm.ClusterName][]*queue // the queues of each cluster's collectors, in the order of the table
+	unassigned map[fsm.ClusterName]*unassignedQueue
+	balancers  map[fsm.ClusterName]*balancer // of the clusters in which a worker has responded
 
 	// The remaining fields matter only for an ordered outbox; see chooseInOrder.
 	ordered   bool
@@ -69,7 +69,7 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
 }
 
 // recipientsIn returns a file's recipients in one cluster. old says that the file was claimed in
-// format version 1. Such a file may also go to draining collectors. It bypasses the pool, because it keeps
+// format version 1. Such a file may also go to draining collectors. It is never unassigned, because it keeps
 // its id only while it stays in one queue.
 func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, intake.Reason) {
 	if len(cl.Collectors) == 0 {
@@ -99,7 +99,7 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 }
 
 // choose returns the collector for a file in mode one or key, or nil if the file should wait
-// in the pool.
+// in the unassigned queue.
 func (r *router) choose(cl fsm.Cluster, queues []*queue, name string, old bool) *queue {
 	if r.ordered {
 		return r.chooseInOrder(cl, queues, name)
@@ -114,8 +114,8 @@ func (r *router) choose(cl fsm.Cluster, queues []*queue, name string, old bool) 
 		q, _ := r.chooseForUrgent(queues)
 		return q
 	}
-	if p := r.pools[cl.Name]; p != nil && !p.files.Empty() {
-		return nil // do not overtake the files in the pool
+	if uq := r.unassigned[cl.Name]; uq != nil && !uq.files.Empty() {
+		return nil // do not overtake the unassigned files
 	}
 	q, _ := r.chooseInModeOne(queues, 1, time.Now(), false)
 	return q

@@ -135,9 +135,9 @@ func (q *queue) lateLocked(oldest time.Time) (late time.Duration) {
 }
 
 // lateLocked is like [queue.lateLocked]. The caller must hold the uploader's mutex.
-func (p *pool) lateLocked(r *router, oldest time.Time) time.Duration {
-	queues, paused := r.listed[p.cluster], 0
-	resumedAt := p.resumedAt
+func (uq *unassignedQueue) lateLocked(r *router, oldest time.Time) time.Duration {
+	queues, paused := r.listed[uq.cluster], 0
+	resumedAt := uq.resumedAt
 	for _, q := range queues {
 		isPaused, queueResumedAt := q.pauseState()
 		resumedAt = later(resumedAt, queueResumedAt)
@@ -147,20 +147,20 @@ func (p *pool) lateLocked(r *router, oldest time.Time) time.Duration {
 	}
 	allQueuesPaused := paused > 0 && paused == len(queues)
 	switch {
-	case oldest.IsZero() || !r.pauseOf(p.cluster, "").OK() || allQueuesPaused:
+	case oldest.IsZero() || !r.pauseOf(uq.cluster, "").OK() || allQueuesPaused:
 		return 0
-	case p.files.HasUrgent(): // no collector is healthy, or the urgent files would have left
+	case uq.files.HasUrgent(): // no collector is healthy, or the urgent files would have left
 		return max(0, time.Since(later(oldest, resumedAt)))
 	}
-	return p.env.lateSince(oldest, resumedAt)
+	return uq.env.lateSince(oldest, resumedAt)
 }
 
-// setPausedLocked records when the pool's pause ends. The caller must hold the uploader's mutex.
-func (p *pool) setPausedLocked(paused bool) {
-	if p.paused && !paused {
-		p.resumedAt = time.Now()
+// setPausedLocked records when the queue's pause ends. The caller must hold the uploader's mutex.
+func (uq *unassignedQueue) setPausedLocked(paused bool) {
+	if uq.paused && !paused {
+		uq.resumedAt = time.Now()
 	}
-	p.paused = paused
+	uq.paused = paused
 }
 
 func (e *environment) lateSince(oldest, resumedAt time.Time) time.Duration {

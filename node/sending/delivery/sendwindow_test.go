@@ -145,7 +145,7 @@ func TestInterruptedUploadFailsOverInTheNextWindowAsAPossibleDuplicate(t *testin
 	})
 }
 
-// No normal file may serve as a trial outside the window, and the pool needs a healthy collector.
+// No normal file may serve as a trial outside the window, and unassigned files need a healthy collector.
 func TestUrgentFilesBeyondTheMemoryLimitNeedNoSendWindow(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne} {
 		for _, restart := range []bool{false, true} {

@@ -12,11 +12,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// QueueStatus is a snapshot of one queue: the files for one collector, or the pool of a cluster.
+// QueueStatus is a snapshot of one queue: the files for one collector, or the unassigned files of a cluster.
 type QueueStatus struct {
-	Name      string // "<cluster>@<collector>", or "<cluster>@" for a pool
+	Name      string // "<cluster>@<collector>", or "<cluster>@" for an unassigned queue
 	Cluster   fsm.ClusterName
-	Collector fsm.CollectorID // empty for a pool
+	Collector fsm.CollectorID // empty for an unassigned queue
 	Depth     outbox.Depth    // includes the files in flight
 	Condition spool.Condition // its Status is never empty
 	// Late is how long the oldest file has waited, without closed send windows and since the last
@@ -25,7 +25,7 @@ type QueueStatus struct {
 	// HasDirectory is false until the queue has received its first file.
 	HasDirectory bool
 
-	// The remaining fields are zero for a pool.
+	// The remaining fields are zero for an unassigned queue.
 
 	State       State
 	Address     string    // the collector's host:port; empty if it has never been in the table
@@ -89,24 +89,24 @@ const (
 // allowsRequests reports whether a queue in this state may start requests. In StateBackoff those are trial requests.
 func (s State) allowsRequests() bool { return s != StateGone && s != StatePaused }
 
-// Status returns the status of every queue and pool, sorted by name. It includes the empty queues
+// Status returns the status of every queue, sorted by name. It includes the empty queues
 // of collectors that have left the table.
 func (u *Uploader) Status() []QueueStatus {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	named := u.router.Rules.Named()
-	all := make([]QueueStatus, 0, len(u.queues)+len(u.router.pools))
+	all := make([]QueueStatus, 0, len(u.queues)+len(u.router.unassigned))
 	for _, q := range u.queues {
 		s := q.status()
 		s.Routed = len(named) == 0 || slices.Contains(named, q.cluster)
 		s.Retained.Unprotected = u.router.unprotected(q)
 		all = append(all, s)
 	}
-	for _, p := range u.router.pools {
-		depth := p.files.Depth()
+	for _, uq := range u.router.unassigned {
+		depth := uq.files.Depth()
 		all = append(all, QueueStatus{
-			Name: p.files.Name(), Cluster: p.cluster, Depth: depth, Condition: p.conditionLocked(&u.router, depth), HasDirectory: true,
-			Late: p.lateLocked(&u.router, depth.Oldest),
+			Name: uq.files.Name(), Cluster: uq.cluster, Depth: depth, Condition: uq.conditionLocked(&u.router, depth), HasDirectory: true,
+			Late: uq.lateLocked(&u.router, depth.Oldest),
 		})
 	}
 	slices.SortFunc(all, func(a, b QueueStatus) int { return cmp.Compare(a.Name, b.Name) })
@@ -195,8 +195,8 @@ func (u *Uploader) FileStatus(queue string, id spool.ID) FileStatus {
 	if q := u.queues[queue]; q != nil {
 		return q.fileStatus(id)
 	}
-	if p := u.router.pools[fsm.ClusterName(cluster)]; p != nil {
-		return FileStatus{Condition: p.conditionLocked(&u.router, p.files.Depth())}
+	if uq := u.router.unassigned[fsm.ClusterName(cluster)]; uq != nil {
+		return FileStatus{Condition: uq.conditionLocked(&u.router, uq.files.Depth())}
 	}
 	return FileStatus{Condition: healthy}
 }

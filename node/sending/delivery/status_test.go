@@ -194,7 +194,7 @@ func TestRemedyForAFullInboxIsToFreeSpace(t *testing.T) {
 	})
 }
 
-func TestPoolNamesAFullInbox(t *testing.T) {
+func TestUnassignedQueueNamesAFullInbox(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
 		full := failWith(link.Refused, link.CodeFull)
@@ -202,8 +202,8 @@ func TestPoolNamesAFullInbox(t *testing.T) {
 		b.start()
 		b.drop(numbered("f", 200)...)
 		b.advance(time.Minute)
-		const pool = ""
-		if got := b.status(pool).Condition; !strings.Contains(got.Reason, "inbox a") || !strings.Contains(got.Remedy, "free space") {
+		const unassigned = ""
+		if got := b.status(unassigned).Condition; !strings.Contains(got.Reason, "inbox a") || !strings.Contains(got.Remedy, "free space") {
 			t.Errorf("got %+v", got)
 		}
 	})

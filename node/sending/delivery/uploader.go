@@ -18,13 +18,13 @@ import (
 // Uploader empties one outbox. It claims ready files into their recipients' queues, and each queue
 // sends its files. All methods are safe for concurrent use.
 //
-// Goroutines: claimLoop claims files, trialLoop retries unwritable dead letters, each queue, pool and balancer runs
+// Goroutines: claimLoop claims files, trialLoop retries unwritable dead letters, each queue and balancer runs
 // a loop, and each request and move has its own goroutine.
 //
-// Lock order: the workMu of a queue or pool, Uploader.mu, queue.mu, and then queueDir.mu, worker.mu, patcher.mu or
-// OpenFiles.mu. Only the methods of a type take its locks, and no goroutine holds the mu of two queues. With any mu
-// held, call only the outbox methods that never wait for the disk (such as Len, Depth and Retain), because the outbox
-// calls admit under its own lock.
+// Lock order: the workMu of any queue, Uploader.mu, queue.mu, and then queueDir.mu, worker.mu, patcher.mu or
+// OpenFiles.mu. Only the methods of a type and of its parts take its locks, and no goroutine holds the mu of two queues.
+// With any mu held, call only the outbox methods that never wait for the disk (such as Len, Depth and Retain), because
+// the outbox calls admit under its own lock.
 type Uploader struct {
 	environment
 	openLink link.Opener
@@ -57,7 +57,7 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 		},
 		openLink: open, cancel: cancel, queues: map[string]*queue{},
 		router: router{
-			pools: map[fsm.ClusterName]*pool{}, known: map[fsm.ClusterName][]*queue{}, ordered: ob.Ordered(), outboxKey: ob.SpoolID().String(),
+			unassigned: map[fsm.ClusterName]*unassignedQueue{}, known: map[fsm.ClusterName][]*queue{}, ordered: ob.Ordered(), outboxKey: ob.SpoolID().String(),
 			balancers: map[fsm.ClusterName]*balancer{},
 		},
 	}
@@ -120,9 +120,9 @@ func (u *Uploader) SetRoutes(r Routes) {
 	}
 	u.startRetiringLocked()
 	u.wakeQueuesLocked() // a queue also depends on the entries and pauses of its stand-ins
-	for _, p := range u.router.pools {
-		p.setPausedLocked(!r.pauseOf(p.cluster, "").OK())
-		await.Signal(p.wake)
+	for _, uq := range u.router.unassigned {
+		uq.setPausedLocked(!r.pauseOf(uq.cluster, "").OK())
+		await.Signal(uq.wake)
 	}
 	u.mu.Unlock()
 	u.routesChanged.Store(true)

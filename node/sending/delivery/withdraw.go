@@ -68,7 +68,7 @@ func (u *Uploader) Withdraw(ctx context.Context, w Withdrawal) (Withdrawn, error
 	return run.result, err
 }
 
-// handlesOf returns the pool and the queues of a cluster that have a directory, sorted by name.
+// handlesOf returns all queues of a cluster that have a directory, including the unassigned queue, sorted by name.
 func (u *Uploader) handlesOf(cluster fsm.ClusterName) (handles []handle) {
 	for _, files := range u.outbox.Queues() {
 		if !strings.HasPrefix(files.Name(), outbox.QueueName(string(cluster), "")) {
@@ -215,7 +215,7 @@ func (w *withdrawer) classify(at *jobsAt, files []*retainedFile, jobs []spool.Jo
 	return dropped
 }
 
-// dropUnsent drops the selected files of a queue or pool. asked has the collectors that were asked for files in doubt.
+// dropUnsent drops the selected files of a queue. asked has the collectors that were asked for files in doubt.
 func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]*jobsAt) error {
 	var stay []outbox.Item
 	defer func() { h.files.Return(stay...) }()
@@ -255,7 +255,8 @@ func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]
 }
 
 // discardInDoubt has files without a receipt deleted wherever they may be, and returns how many of them are running and which
-// have failed. After a restart, all files of a queue are such files until their receipts are recalled. q is nil for a pool.
+// have failed. After a restart, all files of a queue are such files until their receipts are recalled.
+// q is nil for an unassigned queue.
 func (w *withdrawer) discardInDoubt(ctx context.Context, q *queue, items []outbox.Item, asked map[*queue]*jobsAt) (running int, failed map[spool.ID]bool) {
 	if q == nil {
 		return 0, nil

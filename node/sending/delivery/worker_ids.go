@@ -11,7 +11,7 @@ import (
 // stop the move, which may be the remedy for a full disk.
 func (u *Uploader) keepFileIDs(from *outbox.Queue, items []outbox.Item) {
 	h, err := u.find(from.Name())
-	if err != nil || h.queue == nil { // a pool delivers no files
+	if err != nil || h.queue == nil { // an unassigned queue delivers no files
 		return
 	}
 	kind := h.queue.worker.view(time.Now()).kind

@@ -9,7 +9,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// This file returns the files of a worker that is draining or has left the table to the pool. They keep their file ids.
+// This file returns the files of a worker that is draining or has left the table to the unassigned queue.
+// They keep their file ids.
 
 // The reasons of these moves in the history.
 const (
@@ -28,7 +29,8 @@ func (h *holder) isDeparted() bool {
 
 func isUnfinished(f *retainedFile) bool { return f.state().State != spool.ProcessingFailed }
 
-// takeBack moves the files of a queue that wait for departed or full workers to the pool. The caller must hold workMu.
+// takeBack moves the files of a queue that wait for departed or full workers to the unassigned queue.
+// The caller must hold workMu.
 func takeBack(q *queue) {
 	q.mu.Lock()
 	mayMove := q.pause.OK() && !q.failover.isDelayedLocked(time.Now()) && !q.env.closing.Load()
@@ -56,7 +58,7 @@ func takeBackRetained(q *queue) {
 		if err != nil {
 			return
 		}
-		b.returnToPool(b.files, func(*retainedFile) bool { return true }, reasonWorkerLeft)
+		b.returnToUnassigned(b.files, func(*retainedFile) bool { return true }, reasonWorkerLeft)
 		release()
 	}
 }
@@ -78,8 +80,9 @@ func recordFirstIDs(q *queue, items []outbox.Item) {
 	}
 }
 
-// returnToPool moves reserved files to the pool, and reports whether all have moved. The others wait in their queue.
-func (b *jobBatch) returnToPool(files []*retainedFile, isDuplicate func(*retainedFile) bool, reason string) bool {
+// returnToUnassigned moves reserved files to the unassigned queue, and reports whether all have moved.
+// The others wait in their queue.
+func (b *jobBatch) returnToUnassigned(files []*retainedFile, isDuplicate func(*retainedFile) bool, reason string) bool {
 	if len(files) == 0 {
 		return true
 	}
@@ -89,15 +92,15 @@ func (b *jobBatch) returnToPool(files []*retainedFile, isDuplicate func(*retaine
 	for i, f := range files {
 		items[i].Note = &file{duplicate: isDuplicate(f), wasUnread: !isDuplicate(f)}
 	}
-	pool, err := q.env.outbox.Queue(outbox.QueueName(string(q.cluster), ""))
+	unassigned, err := q.env.outbox.Queue(outbox.QueueName(string(q.cluster), ""))
 	if err != nil {
 		q.dir.setFault(opMove, err)
 		q.dir.files.Return(items...)
 		return len(items) == 0
 	}
-	moved, left, err := q.env.events.move(context.WithoutCancel(q.env.ctx), q.dir.files, pool, items, reason)
-	pool.Return(moved...)
-	q.uploader.attach(pool)
+	moved, left, err := q.env.events.move(context.WithoutCancel(q.env.ctx), q.dir.files, unassigned, items, reason)
+	unassigned.Return(moved...)
+	q.uploader.attach(unassigned)
 	q.dir.setFault(opMove, err)
 	q.dir.files.Return(left...)
 	return len(moved) == len(items)
@@ -130,8 +133,8 @@ func (w *worker) startGiveBack(queues []*queue, action spool.WorkerAction) {
 	})
 }
 
-// giveBack has the steps of a move, with the pool as the taker. The sender's copy must be intact, because it becomes the
-// only one.
+// giveBack has the steps of a move, with the unassigned queue as the taker. The sender's copy must be intact,
+// because it becomes the only one.
 func (w *worker) giveBack(b *jobBatch, action spool.WorkerAction) {
 	release, err := b.reserve(false)
 	if err != nil {
@@ -159,7 +162,7 @@ func (w *worker) giveBack(b *jobBatch, action spool.WorkerAction) {
 	damaged := slices.DeleteFunc(withdrawn, func(f *retainedFile) bool { return slices.Contains(intact, f) })
 	w.addFollowUps(spool.WorkerRestore, b.idsOf(damaged))
 	followUp := spool.WorkerRemove
-	if hasMovedAll := b.returnToPool(intact, func(f *retainedFile) bool { return wasBegun[f] }, reasonWorkerDraining); !hasMovedAll {
+	if hasMovedAll := b.returnToUnassigned(intact, func(f *retainedFile) bool { return wasBegun[f] }, reasonWorkerDraining); !hasMovedAll {
 		followUp = spool.WorkerRestore
 	}
 	w.addFollowUps(followUp, b.idsOf(intact))

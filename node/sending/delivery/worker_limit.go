@@ -26,7 +26,7 @@ type refill struct {
 	isWatching bool      // a held poll is in flight
 	watchAt    time.Time // no held poll starts earlier
 	// wasFull says that the balancer's last step has left no room. Its next step offers new room to moves before the
-	// pool gets it, because a backlog would otherwise starve the files of a lost worker.
+	// unassigned queue gets it, because a backlog would otherwise starve the files of a lost worker.
 	wasFull bool
 
 	isGivingBack bool // see startGiveBack
@@ -175,8 +175,8 @@ func (u *Uploader) withoutFull(cluster fsm.ClusterName, ids []fsm.CollectorID, n
 	})
 }
 
-// unassign returns the files that wait for a full worker to the pool, unless they depend on that worker. The caller must
-// hold workMu.
+// unassign returns the files that wait for a full worker to the unassigned queue, unless they depend on that worker.
+// The caller must hold workMu.
 func unassign(q *queue) {
 	if !time.Now().Before(q.worker.rejectedUntil()) {
 		return

@@ -9,12 +9,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 )
 
-// shareWait is how long files wait in the pool for the workers whose share they are. After that, a worker with a slow
+// shareWait is how long unassigned files wait for the workers whose share they are. After that, a worker with a slow
 // link leaves its share to the others.
 const shareWait = time.Second
 
 // chooseInModeOne returns the collector for the next of some files, and how many of them it may get. It returns nil if
-// they must wait in the pool. since is when that wait began. See [queue.capacity] for bulk.
+// they must stay unassigned. since is when that wait began. See [queue.capacity] for bulk.
 func (r *router) chooseInModeOne(queues []*queue, files int, since time.Time, bulk bool) (q *queue, capacity int) {
 	now := time.Now()
 	candidates, views := r.availableWorkers(queues, now)

@@ -26,7 +26,7 @@ func (u *Uploader) FreeSlots(cluster fsm.ClusterName) int {
 	u.wakeBalancer(cluster)
 	cl := u.clusterView(cluster)
 	views, _ := cl.views(now)
-	free := -cl.pooled
+	free := -cl.unassigned
 	for _, v := range views {
 		switch {
 		case v.kind == kindOther, !cl.isModeOne:

@@ -32,7 +32,7 @@ func TestModeOneWaitsWhileAllCollectorsAreDown(t *testing.T) {
 	})
 }
 
-func TestPoolIsEmptiedAfterAChangeToModeAll(t *testing.T) {
+func TestUnassignedFilesAreSentAfterAChangeToModeAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		dead := b.unreachable("a")
@@ -50,8 +50,8 @@ func TestPoolIsEmptiedAfterAChangeToModeAll(t *testing.T) {
 	})
 }
 
-// The pool's files must be noticed even if the only collector's queue is already full.
-func TestPoolIsNoticedAfterARestart(t *testing.T) {
+// The unassigned files must be noticed even if the only collector's queue is already full.
+func TestUnassignedFilesAreNoticedAfterARestart(t *testing.T) {
 	for range tier.Sample(t, 2, 10) { // the loops start in any order
 		synctest.Test(t, func(t *testing.T) {
 			b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
@@ -92,9 +92,9 @@ func TestFilesOfAnEmptyClusterAreStuckAfterARestart(t *testing.T) {
 	})
 }
 
-// After a restart, a collector's queue may be so full that no file leaves the pool. The pool's files
+// After a restart, a collector's queue may be so full that it takes no file. The unassigned files
 // must still be counted.
-func TestPoolIsCountedAndDeliveredAfterRestarts(t *testing.T) {
+func TestUnassignedFilesAreCountedAndDeliveredAfterRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		dead := b.unreachable("a")
