@@ -139,8 +139,8 @@ func (n CollectorNames) Name(id string) string {
 	return CollectorName(c.cluster, c.node)
 }
 
-// OfQueue is like Name for the collector of a queue. It returns "" for a pool, and if the collector has
-// moved to another cluster.
+// OfQueue is like Name for the collector of a queue. It returns "" for an unassigned queue, and if the
+// collector has moved to another cluster.
 func (n CollectorNames) OfQueue(queue string) string {
 	if cluster, id, _ := strings.Cut(queue, "@"); n.byID[id].cluster == cluster {
 		return n.Name(id)

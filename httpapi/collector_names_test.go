@@ -26,7 +26,7 @@ func TestCollectorsAreNamedByClusterAndNode(t *testing.T) {
 		}
 	}
 	if got := names.OfQueue("alarms@prices-e87b") + names.OfQueue("prices@"); got != "" {
-		t.Errorf("a queue of another cluster or a pool is named %q", got)
+		t.Errorf("a queue of another cluster or an unassigned queue is named %q", got)
 	}
 }
 

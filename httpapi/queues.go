@@ -23,7 +23,7 @@ func CutQueueName(name string) (cluster, collector string, ok bool) {
 }
 
 // IsStranded reports whether a table has no collector for a queue: the queue's collector has left, or the
-// cluster of a pool has no collectors. The queue is given as CLUSTER@ID, CLUSTER@NODE or CLUSTER@.
+// cluster of an unassigned queue has no collectors. The queue is given as CLUSTER@ID, CLUSTER@NODE or CLUSTER@.
 func IsStranded(table fsm.Table, names CollectorNames, queue string) bool {
 	name, collector, _ := strings.Cut(queue, "@")
 	cluster := table.Clusters[fsm.ClusterName(name)]

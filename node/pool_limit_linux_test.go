@@ -71,7 +71,7 @@ func (w *poolWorker) held() int {
 	return len(w.files("in/job-*")) + len(w.files("in/.relay/each/try/*/*job-*"))
 }
 
-// unassigned returns the number of files in the senders' pools.
+// unassigned returns the number of unassigned files at all senders.
 func (p *pool) unassigned() (n int) {
 	for _, s := range p.senders {
 		n += len(s.files("out/.relay/queues/work@/*"))

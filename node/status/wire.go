@@ -155,8 +155,8 @@ func queuesOf(view display.View, s sending.Status) (queues []httpapi.Queue) {
 	return queues
 }
 
-// poolsOf returns the pools that hold files. A pool is a queue whose files may go to any collector
-// of a cluster, so targetsOf, which lists collectors, does not cover it.
+// poolsOf returns the unassigned queues that hold files. Their files may go to any collector
+// of a cluster, so targetsOf, which lists collectors, does not cover them.
 func poolsOf(view display.View, s sending.Status) []httpapi.Queue {
 	if pools := slices.DeleteFunc(queuesOf(view, s), func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }); len(pools) > 0 {
 		return pools

@@ -25,7 +25,7 @@ type Config struct {
 	IsFormerID func(id string) bool
 	// IsFirstDevice asks the network whether no other machine has run under the node's name. It may be nil.
 	IsFirstDevice func(context.Context) (bool, error)
-	// Enqueue calls Outbox.Enqueue. It may replace a cluster's pool among the recipients with one of its collectors.
+	// Enqueue calls Outbox.Enqueue. It may replace an unassigned queue among the recipients with one of its collectors.
 	Enqueue func(from disk.Dir, files []outbox.Staged) error
 	// TakeOver asks a target which of the files it had before. No match is pending. Calls may be concurrent.
 	TakeOver func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)

@@ -7,7 +7,7 @@
 //
 // # Terms
 //
-// A target is the queue of one inbox, or the pool of a cluster: the queue whose files any of its inboxes may take.
+// A target is the queue of one inbox, or the unassigned queue of a cluster, whose files any of its inboxes may take.
 //
 // An entry says that a version of a file is due, and its seq is its position in the log. A record describes the latest
 // version of a name. The ledger is the log with its state in memory, and package ledger implements it. Messages call the

@@ -172,8 +172,8 @@ func (s *feedSet) replaces(target string) bool {
 	return f != nil && f.Inbox != "" && !f.KeepsVersions
 }
 
-// takesUnsettled reports whether the next version of a file would replace an unfinished version at a target. For a pool,
-// all inboxes must replace files.
+// takesUnsettled reports whether the next version of a file would replace an unfinished version at a target. For an
+// unassigned queue, all inboxes must replace files.
 func (s *feedSet) takesUnsettled(target string) bool {
 	if target != poolOf(target) {
 		return s.replaces(target)

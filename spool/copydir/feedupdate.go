@@ -191,7 +191,7 @@ func (u *feedUpdater) isRetired(f *ledger.Feed) bool {
 	}
 	others, isRouted := routes.Targets[poolOf(f.Target)]
 	awaitsInbox := isRouted && len(others) == 0
-	hasNewMode := f.Target == poolOf(f.Target) && len(others) > 0 // the usage of a pool includes the new targets
+	hasNewMode := f.Target == poolOf(f.Target) && len(others) > 0 // its usage includes the new targets
 	return hasNewMode || (!awaitsInbox && u.buffers.usageOf(f.Target).bytes == 0)
 }
 

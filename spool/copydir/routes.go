@@ -13,13 +13,14 @@ import (
 type Routes struct {
 	// Selection has the newest filter.
 	Selection intake.Selection
-	// Admit applies the rules to a file. The recipients are pools of clusters that have Targets.
+	// Admit applies the rules to a file. The recipients are the unassigned queues of clusters that have Targets.
 	Admit func(intake.File) intake.File
 	// Urgent reports whether a name has high priority. It may be nil.
 	Urgent func(name string) bool
-	// Targets has the targets of each cluster that the rules can select, by the name of the cluster's pool.
+	// Targets has the targets of each cluster that the rules can select, by the name of its unassigned queue.
 	Targets map[string][]string
-	// Listed has the queues of all collectors in the table, and their pools. While it is empty, no feed ends.
+	// Listed has the queues of all collectors in the table, and their unassigned queues.
+	// While it is empty, no feed ends.
 	Listed map[string]bool
 	// Granted has the sites that may collect a cluster in mode all, with the queues of their inboxes for it.
 	Granted map[Grant][]string
@@ -45,8 +46,8 @@ func (r *Routes) Route(f intake.File) intake.File {
 	return selection.Route(f, r.Admit)
 }
 
-// poolsOf returns the pools of the clusters that the rules choose for a recorded file. While one of them has no inbox,
-// the earlier choice stands.
+// poolsOf returns the unassigned queues of the clusters that the rules choose for a recorded file. While one of them has
+// no inbox, the earlier choice stands.
 func (r *Routes) poolsOf(e ledger.Entry, size int64) []string {
 	routed := r.Route(intake.File{Name: e.Name, Stat: disk.Stat{Size: size}})
 	if routed.Reason.Cluster != "" {
@@ -55,7 +56,7 @@ func (r *Routes) poolsOf(e ledger.Entry, size int64) []string {
 	return queuesOf(routed.To)
 }
 
-// poolOf returns the name of the pool of a target's cluster.
+// poolOf returns the name of the unassigned queue of a target's cluster.
 func poolOf(target string) string {
 	cluster, _, _ := outbox.CutQueueName(target)
 	return outbox.QueueName(cluster, "")

@@ -70,8 +70,8 @@ func (s *feedSet) recordUnaccepted(name string, r ledger.Record, passed, renamin
 	return len(lacking) > 0
 }
 
-// acceptanceByTarget adds the pools, which accept only what all their inboxes accept. Until an inbox responds, the stored
-// value of its pool stands for it.
+// acceptanceByTarget adds the unassigned queues, which accept only what all their inboxes accept. Until an inbox
+// responds, the stored value of its unassigned queue stands for it.
 func (s *feedSet) acceptanceByTarget(announced map[string]spool.Acceptance) map[string]spool.Acceptance {
 	byTarget := maps.Clone(announced)
 	for queue := range s.routes.Listed {

@@ -23,7 +23,7 @@ func (w *workerPools) forget() {
 	w.staged = map[string]int{}
 }
 
-// of returns the workers of a target. ok is false unless the target is the pool of a cluster with workers.
+// of returns the workers of a target. ok is false unless the target is the unassigned queue of a pool of workers.
 func (w *workerPools) of(target string) (_ workerPool, ok bool) {
 	cluster, collector, _ := outbox.CutQueueName(target)
 	if collector != "" || w.freeSlots == nil {

@@ -96,7 +96,8 @@ func TestSummaryTellsTheOutcomeAtEachCollector(t *testing.T) {
 	}
 }
 
-// The file moves from the pool to a queue, and is later loaded again for a stand-in. Its claim time is then an estimate.
+// The file moves from the unassigned queue to a collector's, and is later loaded again for a stand-in.
+// Its claim time is then an estimate.
 func TestFileThatFailsOverHasOneClaim(t *testing.T) {
 	t.Parallel()
 	s, taken := &Search{}, time.Now()

@@ -55,7 +55,7 @@ func (s TargetSet) without(targets []string) TargetSet {
 	}))
 }
 
-// poolOf returns the pool of a target's cluster.
+// poolOf returns the unassigned queue of a target's cluster.
 func poolOf(target string) string {
 	cluster, _, _ := outbox.CutQueueName(target)
 	return outbox.QueueName(cluster, "")

@@ -6,7 +6,7 @@ type Entry struct {
 	Name string `json:"name"`
 	At   int64  `json:"at"` // when it was added, in Unix milliseconds
 	Lane Lane   `json:"lane,omitempty"`
-	// To has the pools of the file's clusters. In LaneRepeat, it has the targets themselves.
+	// To has the unassigned queues of the file's clusters. In LaneRepeat, it has the targets themselves.
 	To      []string `json:"to,omitempty"`
 	Repeats uint64   `json:"repeats,omitempty"` // in LaneRepeat, the version
 	IsLater bool     `json:"later,omitempty"`   // in a tree, the name has had an earlier version
