@@ -24,7 +24,7 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 	out := httpapi.Spool{
 		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
 		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
-		Targets: targetsOf(view, s), Pools: poolsOf(view, s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
+		Targets: targetsOf(view, s), Pools: unassignedQueuesOf(view, s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
 		Copy: copyOf(s), Fetchers: fetchersOf(s.Fetchers), Notes: outboxNotes(s), Disk: diskOf(s.Space),
 		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
 	}
@@ -155,11 +155,11 @@ func queuesOf(view display.View, s sending.Status) (queues []httpapi.Queue) {
 	return queues
 }
 
-// poolsOf returns the unassigned queues that hold files. Their files may go to any collector
+// unassignedQueuesOf returns the unassigned queues that hold files. Their files may go to any collector
 // of a cluster, so targetsOf, which lists collectors, does not cover them.
-func poolsOf(view display.View, s sending.Status) []httpapi.Queue {
-	if pools := slices.DeleteFunc(queuesOf(view, s), func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }); len(pools) > 0 {
-		return pools
+func unassignedQueuesOf(view display.View, s sending.Status) []httpapi.Queue {
+	if queues := slices.DeleteFunc(queuesOf(view, s), func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }); len(queues) > 0 {
+		return queues
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ func TestQueuesAppearInTheRightLists(t *testing.T) {
 		"collector that no rule selects": {delivery.QueueStatus{Collector: "a"}, false, false},
 		"removed collector":              {delivery.QueueStatus{Collector: "a", Routed: true, HasDirectory: true, State: delivery.StateGone}, false, false},
 		"removed collector with files":   {delivery.QueueStatus{Collector: "a", HasDirectory: true, State: delivery.StateGone, Depth: oneFile}, true, true},
-		"pool":                           {delivery.QueueStatus{HasDirectory: true, Depth: oneFile}, false, true},
+		"unassigned":                     {delivery.QueueStatus{HasDirectory: true, Depth: oneFile}, false, true},
 	} {
 		s := sending.Status{Queues: []delivery.QueueStatus{c.queue}}
 		targets, queues := targetsOf(display.View{}, s), queuesOf(display.View{}, s)
@@ -45,7 +45,7 @@ func TestTargetAndQueueHaveTheSameCondition(t *testing.T) {
 	}
 }
 
-func TestOutboxListsThePoolsThatHoldFiles(t *testing.T) {
+func TestOutboxListsTheUnassignedQueuesThatHoldFiles(t *testing.T) {
 	queues := []delivery.QueueStatus{{Name: "a@", Cluster: "a"}, {Name: "b@", Cluster: "b"}, {Name: "b@x", Cluster: "b", Collector: "x"}}
 	for i := range queues {
 		queues[i].HasDirectory, queues[i].Depth.Files = true, i

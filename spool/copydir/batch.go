@@ -39,9 +39,9 @@ type batch struct {
 
 // turn is one entry of a batch, with the responses of the feeds.
 type turn struct {
-	entry  ledger.Entry
-	record ledger.Record // zero if a later version has superseded the entry
-	pools  func() []string
+	entry    ledger.Entry
+	record   ledger.Record // zero if a later version has superseded the entry
+	clusters func() []string
 
 	takers      []*ledger.Feed // the feeds that have taken the entry for a target that lacks the version
 	recipients  []string       // the targets of the takers that accept the name; only they get a copy
@@ -94,7 +94,7 @@ func (b *batch) storeCursors(feeds []*ledger.Feed) {
 // take moves the feeds past an entry, except for the feeds that want it and must wait.
 func (b *batch) take(ctx context.Context, e ledger.Entry, feeds []*ledger.Feed) error {
 	r := b.ledger.RecordOf(e)
-	t := &turn{entry: e, record: r, pools: b.feeds.lazyPools(e, r), takers: b.takers}
+	t := &turn{entry: e, record: r, clusters: b.feeds.lazyClusterQueues(e, r), takers: b.takers}
 
 	// 1. Each feed passes the entry, takes it, or stops before it.
 	for _, f := range feeds {
@@ -106,7 +106,7 @@ func (b *batch) take(ctx context.Context, e ledger.Entry, feeds []*ledger.Feed) 
 
 	// 3. The entry leaves the backlog when the last feed that wants it has taken it.
 	isTaken := len(t.takers) > 0 || t.hasVerdict
-	if isTaken && !b.ledger.IsDue(e, t.pools) {
+	if isTaken && !b.ledger.IsDue(e, t.clusters) {
 		b.backlog.remove(r.Size, time.UnixMilli(e.At))
 		b.taken = append(b.taken, e)
 	}
@@ -127,7 +127,7 @@ func (b *batch) offer(ctx context.Context, t *turn, f *ledger.Feed) {
 	if b.waiting[f] {
 		return
 	}
-	if isSuperseded := !t.record.Exists(); isSuperseded || !f.Wants(t.entry, t.pools) {
+	if isSuperseded := !t.record.Exists(); isSuperseded || !f.Wants(t.entry, t.clusters) {
 		f.Cursor = t.entry.Seq + 1
 		return
 	}

@@ -33,7 +33,7 @@ func isPending(r ledger.Record) bool {
 func forgetLosses(l *ledger.Ledger, conflicts *outbox.Conflicts, copies *Copies) {
 	held := copies.snapshot() // Copies.mu is acquired before the mutex of conflicts
 	conflicts.Forget(func(loss outbox.Loss) bool {
-		isTarget := l.MainFeed(loss.Queue) != nil || l.MainFeed(poolOf(loss.Queue)) != nil
+		isTarget := l.MainFeed(loss.Queue) != nil || l.MainFeed(unassignedQueueOf(loss.Queue)) != nil
 		key := ledger.Sum(loss.NameSHA256[:])
 		r := l.Record(key)
 		_, isHeld := held[key]

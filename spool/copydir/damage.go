@@ -72,7 +72,7 @@ func (d *damageCheck) recipientsOf(name string, r ledger.Record) []string {
 	if r.IsSkipped {
 		return nil
 	}
-	targets := d.feeds.targetsOf(d.feeds.routes.poolsOf(ledger.Entry{Name: name}, r.Size))
+	targets := d.feeds.targetsOf(d.feeds.routes.clusterQueuesOf(ledger.Entry{Name: name}, r.Size))
 	return slices.DeleteFunc(without(targets, r.Owed().List()), func(target string) bool {
 		return !d.feeds.acceptsName(target, name) || !d.hasPassed(target, r.Version)
 	})

@@ -149,21 +149,21 @@ func (s *feedSet) route(f intake.File) intake.File { return s.routes.Route(f) }
 
 func (s *feedSet) isUrgent(name string) bool { return s.routes.Urgent != nil && s.routes.Urgent(name) }
 
-func (s *feedSet) targetsOf(pools []string) (targets []string) {
-	for _, pool := range pools {
-		targets = append(targets, s.routes.Targets[pool]...)
+func (s *feedSet) targetsOf(clusters []string) (targets []string) {
+	for _, unassigned := range clusters {
+		targets = append(targets, s.routes.Targets[unassigned]...)
 	}
 	return targets
 }
 
-// lazyPools returns the argument for [ledger.Feed.Wants]. Only a refill calls it, so the rules rarely run.
-func (s *feedSet) lazyPools(e ledger.Entry, r ledger.Record) func() []string {
-	return sync.OnceValue(func() []string { return s.routes.poolsOf(e, r.Size) })
+// lazyClusterQueues returns the argument for [ledger.Feed.Wants]. Only a refill calls it, so the rules rarely run.
+func (s *feedSet) lazyClusterQueues(e ledger.Entry, r ledger.Record) func() []string {
+	return sync.OnceValue(func() []string { return s.routes.clusterQueuesOf(e, r.Size) })
 }
 
 // isDue reports whether any target has yet to get an entry.
 func (s *feedSet) isDue(e ledger.Entry, r ledger.Record) bool {
-	return s.ledger.IsDue(e, s.lazyPools(e, r))
+	return s.ledger.IsDue(e, s.lazyClusterQueues(e, r))
 }
 
 // replaces reports whether a target is an inbox that replaces files. Until it responds, the log decides.
@@ -175,12 +175,12 @@ func (s *feedSet) replaces(target string) bool {
 // takesUnsettled reports whether the next version of a file would replace an unfinished version at a target. For an
 // unassigned queue, all inboxes must replace files.
 func (s *feedSet) takesUnsettled(target string) bool {
-	if target != poolOf(target) {
+	if target != unassignedQueueOf(target) {
 		return s.replaces(target)
 	}
 	var hasInbox bool
 	for queue := range s.routes.Listed {
-		if queue == target || poolOf(queue) != target {
+		if queue == target || unassignedQueueOf(queue) != target {
 			continue
 		}
 		if s.inboxes[queue] == (Inbox{}) {

@@ -189,9 +189,9 @@ func (u *feedUpdater) isRetired(f *ledger.Feed) bool {
 	if !f.IsUnlisted || len(routes.Listed) == 0 {
 		return false
 	}
-	others, isRouted := routes.Targets[poolOf(f.Target)]
+	others, isRouted := routes.Targets[unassignedQueueOf(f.Target)]
 	awaitsInbox := isRouted && len(others) == 0
-	hasNewMode := f.Target == poolOf(f.Target) && len(others) > 0 // its usage includes the new targets
+	hasNewMode := f.Target == unassignedQueueOf(f.Target) && len(others) > 0 // its usage includes the new targets
 	return hasNewMode || (!awaitsInbox && u.buffers.usageOf(f.Target).bytes == 0)
 }
 
@@ -205,7 +205,7 @@ type successors struct {
 func (s successors) inherit(version uint64) bool { return len(s.targets) > 0 && version < s.joined }
 
 func (u *feedUpdater) successorsOf(target string) successors {
-	s := successors{targets: u.feeds.routes.Targets[poolOf(target)], joined: math.MaxUint64}
+	s := successors{targets: u.feeds.routes.Targets[unassignedQueueOf(target)], joined: math.MaxUint64}
 	for _, other := range s.targets {
 		s.joined = min(s.joined, u.ledger.MainFeed(other).Joined)
 	}

@@ -83,8 +83,8 @@ func (o *obsoleteLetters) isCopiedFor(target, name string, r ledger.Record) bool
 	if isPassedOver || (r.IsDue() && !o.hasTaken(target, r.Version)) {
 		return false
 	}
-	pools := o.feeds.routes.poolsOf(ledger.Entry{Name: name}, r.Size)
-	return slices.Contains(pools, poolOf(target))
+	clusters := o.feeds.routes.clusterQueuesOf(ledger.Entry{Name: name}, r.Size)
+	return slices.Contains(clusters, unassignedQueueOf(target))
 }
 
 // hasTaken reports whether all feeds of a target have passed a seq, and no file is to be repeated for it.

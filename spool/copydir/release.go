@@ -173,10 +173,10 @@ func (r *releaser) addBacklog(ctx context.Context, b blockers, isTarget map[stri
 		}
 	}
 	return r.ledger.EachCurrent(ctx, first, func(e ledger.Entry, current ledger.Record) error {
-		pools := r.feeds.lazyPools(e, current)
+		clusters := r.feeds.lazyClusterQueues(e, current)
 		var due []string
 		for _, f := range feeds {
-			if f.Wants(e, pools) {
+			if f.Wants(e, clusters) {
 				b.addLacking(f.Target, e.Name)
 				due = append(due, f.Target)
 			}

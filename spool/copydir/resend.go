@@ -61,7 +61,7 @@ func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name str
 func (s *feedSet) resendTargets(only string, e ledger.Entry, r ledger.Record) []string {
 	targets := []string{only}
 	if only == "" {
-		targets = s.targetsOf(s.routes.poolsOf(e, r.Size))
+		targets = s.targetsOf(s.routes.clusterQueuesOf(e, r.Size))
 	}
 	return slices.DeleteFunc(targets, func(target string) bool {
 		f := s.ledger.Feed(target, e.Lane)

@@ -46,9 +46,9 @@ func (r *Routes) Route(f intake.File) intake.File {
 	return selection.Route(f, r.Admit)
 }
 
-// poolsOf returns the unassigned queues of the clusters that the rules choose for a recorded file. While one of them has
+// clusterQueuesOf returns the unassigned queues of the clusters that the rules choose for a recorded file. While one of them has
 // no inbox, the earlier choice stands.
-func (r *Routes) poolsOf(e ledger.Entry, size int64) []string {
+func (r *Routes) clusterQueuesOf(e ledger.Entry, size int64) []string {
 	routed := r.Route(intake.File{Name: e.Name, Stat: disk.Stat{Size: size}})
 	if routed.Reason.Cluster != "" {
 		return e.To
@@ -56,8 +56,8 @@ func (r *Routes) poolsOf(e ledger.Entry, size int64) []string {
 	return queuesOf(routed.To)
 }
 
-// poolOf returns the name of the unassigned queue of a target's cluster.
-func poolOf(target string) string {
+// unassignedQueueOf returns the name of the unassigned queue of a target's cluster.
+func unassignedQueueOf(target string) string {
 	cluster, _, _ := outbox.CutQueueName(target)
 	return outbox.QueueName(cluster, "")
 }

@@ -179,7 +179,7 @@ func enqueueAll(ctx context.Context, enqueue enqueueFunc, from disk.Dir, files [
 func stagedFor(entry, name string, targets ledger.TargetSet) outbox.Staged {
 	file := outbox.Staged{Entry: entry, Name: name}
 	for _, target := range targets.List() {
-		file.To = append(file.To, intake.Recipient{Queue: target, Fixed: target != poolOf(target)})
+		file.To = append(file.To, intake.Recipient{Queue: target, Fixed: target != unassignedQueueOf(target)})
 	}
 	return file
 }

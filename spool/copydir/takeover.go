@@ -123,7 +123,7 @@ func (t *takeover) addCandidates(q *inquiry, f *ledger.Feed) error {
 
 // isCandidate reports whether the target's response could save the copy of an entry.
 func (t *takeover) isCandidate(f *ledger.Feed, e ledger.Entry, r ledger.Record) bool {
-	isWanted := f.Wants(e, t.feeds.lazyPools(e, r)) && t.feeds.acceptsName(f.Target, e.Name)
+	isWanted := f.Wants(e, t.feeds.lazyClusterQueues(e, r)) && t.feeds.acceptsName(f.Target, e.Name)
 	if !isWanted || !t.feeds.mayExist(f, e) {
 		return false
 	}

@@ -75,13 +75,13 @@ func (s *feedSet) recordUnaccepted(name string, r ledger.Record, passed, renamin
 func (s *feedSet) acceptanceByTarget(announced map[string]spool.Acceptance) map[string]spool.Acceptance {
 	byTarget := maps.Clone(announced)
 	for queue := range s.routes.Listed {
-		pool := poolOf(queue)
-		accepts := cmp.Or(announced[queue], s.acceptanceOf(pool))
-		if queue == pool || accepts == spool.AcceptsUnknown {
+		unassigned := unassignedQueueOf(queue)
+		accepts := cmp.Or(announced[queue], s.acceptanceOf(unassigned))
+		if queue == unassigned || accepts == spool.AcceptsUnknown {
 			continue
 		}
-		if byTarget[pool] == spool.AcceptsUnknown || accepts < byTarget[pool] {
-			byTarget[pool] = accepts
+		if byTarget[unassigned] == spool.AcceptsUnknown || accepts < byTarget[unassigned] {
+			byTarget[unassigned] = accepts
 		}
 	}
 	return byTarget

@@ -167,11 +167,11 @@ func TestSuccessorGetsTheUnacceptedEntries(t *testing.T) {
 	})
 }
 
-func TestPoolAcceptsWhatAllItsInboxesAccept(t *testing.T) {
+func TestUnassignedQueueAcceptsWhatAllItsInboxesAccept(t *testing.T) {
 	run(t, func(r *rig) {
-		const pool = "c@"
+		const unassigned = "c@"
 		all := r.writeTree()
-		r.targets = []string{pool}
+		r.targets = []string{unassigned}
 		r.adjust = withTree
 		routes := r.currentRoutes()
 		routes.Listed[first], routes.Listed[second] = true, true
@@ -181,9 +181,9 @@ func TestPoolAcceptsWhatAllItsInboxesAccept(t *testing.T) {
 		r.start()
 		r.SetRoutes(routes)
 		r.accept(first, spool.AcceptsTree)
-		r.want(pool, "a=1")
+		r.want(unassigned, "a=1")
 		r.accept(second, spool.AcceptsTree)
-		r.want(pool, all[1:]...)
+		r.want(unassigned, all[1:]...)
 	})
 }
 

@@ -53,7 +53,9 @@ func (u *unwritableDirs) update(all []outbox.Obstacle, bufferBytes int64) (hasOp
 }
 
 // targetsOfQueue returns the targets whose files may reach a queue.
-func targetsOfQueue(queue string) []string { return slices.Compact([]string{queue, poolOf(queue)}) }
+func targetsOfQueue(queue string) []string {
+	return slices.Compact([]string{queue, unassignedQueueOf(queue)})
+}
 
 // blocks reports whether a file is not copied for a target.
 func (u *unwritableDirs) blocks(target, name string) bool {

@@ -68,9 +68,9 @@ func (t *transit) addUnqueued(ctx context.Context, l *ledger.Ledger, feeds *feed
 	}
 	return l.EachCurrent(ctx, l.FirstCursor(), func(e ledger.Entry, r ledger.Record) error {
 		var due []string
-		pools := feeds.lazyPools(e, r)
+		clusters := feeds.lazyClusterQueues(e, r)
 		for f := range l.Feeds() {
-			if f.Lane != ledger.LaneSkipped && f.Wants(e, pools) {
+			if f.Lane != ledger.LaneSkipped && f.Wants(e, clusters) {
 				due = append(due, f.Target)
 			}
 		}

@@ -205,8 +205,8 @@ func (w *verifyWalk) examine(e disk.Entry) (*comparedFile, error) {
 	f := &comparedFile{Candidate: spool.Candidate{Name: e.Name, Size: st.Size, Mode: w.modeOf(st)}, version: versionOf(e.Name, st)}
 	f.record = r
 	f.lastChange = w.modes.lastChange(r)
-	for _, pool := range queuesOf(routed.To) {
-		f.targets = append(f.targets, w.routes.Targets[pool]...)
+	for _, unassigned := range queuesOf(routed.To) {
+		f.targets = append(f.targets, w.routes.Targets[unassigned]...)
 	}
 	switch {
 	case len(f.targets) > 0:

@@ -60,9 +60,9 @@ func (s *feedSet) unqueuedVersions(ctx context.Context, req Withdrawal) ([]*with
 		if v == nil {
 			return nil
 		}
-		pools := s.lazyPools(e, r)
+		clusters := s.lazyClusterQueues(e, r)
 		for f := range s.ledger.Feeds() {
-			if f.Lane != ledger.LaneSkipped && f.Wants(e, pools) && !slices.Contains(v.targets, f.Target) {
+			if f.Lane != ledger.LaneSkipped && f.Wants(e, clusters) && !slices.Contains(v.targets, f.Target) {
 				v.targets = append(v.targets, f.Target)
 			}
 		}

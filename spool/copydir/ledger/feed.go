@@ -87,19 +87,19 @@ type Feed struct {
 	IsUnlisted  bool  `json:"-"` // the routes lack its target
 }
 
-// Wants reports whether an entry is still due in the feed. pools returns the clusters that the current rules choose.
-func (f *Feed) Wants(e Entry, pools func() []string) bool {
+// Wants reports whether an entry is still due in the feed. clusters returns the clusters that the current rules choose.
+func (f *Feed) Wants(e Entry, clusters func() []string) bool {
 	switch {
 	case e.Seq < f.Cursor:
 		return false
 	case f.Lane == LaneRefill:
-		return e.Seq < f.Joined && e.Lane != LaneRepeat && slices.Contains(pools(), poolOf(f.Target))
+		return e.Seq < f.Joined && e.Lane != LaneRepeat && slices.Contains(clusters(), unassignedQueueOf(f.Target))
 	case f.Lane != e.Lane:
 		return false
 	case f.Lane == LaneRepeat:
 		return slices.Contains(e.To, f.Target)
 	}
-	return f.Lane == LaneSkipped || slices.Contains(e.To, poolOf(f.Target))
+	return f.Lane == LaneSkipped || slices.Contains(e.To, unassignedQueueOf(f.Target))
 }
 
 // HasDelivered reports whether the feed is the refill after a restore, and the restored log shows a version as delivered.
@@ -149,10 +149,10 @@ func (l *Ledger) PermanentFeeds(target string) (feeds []*Feed) {
 // IsActive reports whether a feed has neither ended nor been replaced, and the routes have its target.
 func (l *Ledger) IsActive(f *Feed) bool { return l.feeds[f.FeedID] == f && !f.IsUnlisted }
 
-// IsDue reports whether any target has yet to get an entry. pools is as for [Feed.Wants].
-func (l *Ledger) IsDue(e Entry, pools func() []string) bool {
+// IsDue reports whether any target has yet to get an entry. clusters is as for [Feed.Wants].
+func (l *Ledger) IsDue(e Entry, clusters func() []string) bool {
 	for _, f := range l.feeds {
-		if f.Lane != LaneSkipped && f.Wants(e, pools) {
+		if f.Lane != LaneSkipped && f.Wants(e, clusters) {
 			return true
 		}
 	}

@@ -55,8 +55,8 @@ func (s TargetSet) without(targets []string) TargetSet {
 	}))
 }
 
-// poolOf returns the unassigned queue of a target's cluster.
-func poolOf(target string) string {
+// unassignedQueueOf returns the unassigned queue of a target's cluster.
+func unassignedQueueOf(target string) string {
 	cluster, _, _ := outbox.CutQueueName(target)
 	return outbox.QueueName(cluster, "")
 }

@@ -26,9 +26,9 @@ const (
 	sendTimeout = 20 * time.Second
 )
 
-var samplePool = outbox.QueueName("selftest", "")
+var sampleQueue = outbox.QueueName("selftest", "")
 
-func admit(intake.File) intake.File { return intake.File{To: []intake.Recipient{{Queue: samplePool}}} }
+func admit(intake.File) intake.File { return intake.File{To: []intake.Recipient{{Queue: sampleQueue}}} }
 
 func checkOutbox(ctx context.Context, t testbed) error {
 	if err := t.fileSystem.CheckSpool(); err != nil {
@@ -107,7 +107,7 @@ func (t testbed) copySample(ctx context.Context, stateDir string) error {
 		OpenSource: t.OpenDir, OpenOutbox: disk.Open, Logger: slog.New(slog.DiscardHandler),
 		TakeOver: emptyInbox, Verify: emptyInbox,
 		MountPoint: unknown, Origin: unknown, MountsBelow: func(string) []string { return nil },
-	}, copydir.Routes{Admit: admit, Targets: map[string][]string{samplePool: {samplePool}}})
+	}, copydir.Routes{Admit: admit, Targets: map[string][]string{sampleQueue: {sampleQueue}}})
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { copier.Run(ctx) })
@@ -131,7 +131,7 @@ func writeSample(dir string) error {
 
 // awaitSample calls poll until the sample file is queued, and then acts as its inbox.
 func awaitSample(ctx context.Context, box *outbox.Outbox, poll func() (intake.Stats, error)) error {
-	queue, err := box.Queue(samplePool)
+	queue, err := box.Queue(sampleQueue)
 	if err != nil {
 		return err
 	}

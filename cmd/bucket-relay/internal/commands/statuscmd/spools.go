@@ -31,7 +31,7 @@ rules can select or that has undelivered files, for each cluster with files that
 wait for any of its inboxes, and for each 'bucket-relay fetch' that fills it.
 
 An inbox that 'bucket-relay each' serves, or that has the option worker, has a
-line with its unfinished files. The worker is ok, behind, failing or stopped.
+line with its unfinished files. Its consumer is ok, behind, failing or stopped.
 
 A waiting outbox or inbox resumes by itself. A stuck one needs an operator, and
 is shown with a reason and a remedy. To find a single file, use

@@ -61,9 +61,9 @@ problems include those of the network and its sites. The exit codes are:
 
 --warn-after also applies to an inbox that has the option worker, or whose 'each'
 is failing, has crashed, or is a stopped service of --start. --warn-unfinished
-applies to every worker, even if its 'each' is only slow or is between two runs.
+applies to every inbox, even if its 'each' is only slow or is between two runs.
 
-With --check --all, a member checks all members in the same way, and the workers
+With --check --all, a member checks all members in the same way, and the consumers
 of sites. A member that does not respond causes a warning.`,
 		Example: `  sudo bucket-relay status
   sudo bucket-relay status --json | jq .status
