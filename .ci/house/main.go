@@ -1,7 +1,7 @@
 // Command house checks the rules of this project that general linters do not know: which top-level
-// directories exist, which package may import which, which calls are forbidden where, and how long a condition or a
-// line of prose may be. It reads the files below the working directory, prints one line per violation, and exits
-// with 1 if there are any.
+// directories exist, which package may import which, which calls are forbidden where, how much a condition or a
+// line may hold, and how many methods a type may have. It reads the files below the working directory, prints one
+// line per violation, and exits with 1 if there are any.
 package main
 
 import (
@@ -23,7 +23,7 @@ var (
 )
 
 func main() {
-	findings, err := check(os.DirFS("."))
+	findings, err := checkAll(os.DirFS("."))
 	for _, f := range findings {
 		fmt.Println(f)
 	}
@@ -35,6 +35,16 @@ func main() {
 	}
 }
 
+// checkAll returns the violations in single files, and then those of types, which span files.
+func checkAll(tree fs.FS) ([]string, error) {
+	inFiles, err := check(tree)
+	if err != nil {
+		return inFiles, err
+	}
+	inTypes, err := checkMethods(tree, recordedMethods)
+	return append(inFiles, inTypes...), err
+}
+
 // check reads every Go, JavaScript and Markdown file of the tree and returns the violations in file order.
 // It skips testdata and directories whose names begin with a dot.
 func check(tree fs.FS) ([]string, error) {
@@ -44,7 +54,7 @@ func check(tree fs.FS) ([]string, error) {
 			return err
 		}
 		base := filepath.Base(path)
-		if d.IsDir() && path != "." && (strings.HasPrefix(base, ".") || base == "testdata") {
+		if d.IsDir() && isSkipped(path) {
 			return fs.SkipDir
 		}
 		if d.IsDir() && path != "." && path == base && !slices.Contains(topLevel, path) {
@@ -72,4 +82,10 @@ func check(tree fs.FS) ([]string, error) {
 		return err
 	})
 	return findings, err
+}
+
+// isSkipped reports whether a directory is hidden or holds test data.
+func isSkipped(dir string) bool {
+	base := filepath.Base(dir)
+	return dir != "." && (strings.HasPrefix(base, ".") || base == "testdata")
 }

@@ -111,6 +111,9 @@ func checkFile(file string, src []byte) ([]string, error) {
 	if !isTest(file) {
 		checkConditions(parsed, reportText)
 		checkStatements(parsed, reportText)
+		checkPairs(parsed, reportText)
+		checkFields(fset.File(parsed.Package), parsed, reportText)
+		checkLineLengths(fset.File(parsed.Package), parsed, src, reportText)
 	}
 	ast.Inspect(parsed, func(n ast.Node) bool {
 		if delay := doubledDelay(n); delay != nil && mustUseRetry(file) {

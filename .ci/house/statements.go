@@ -11,7 +11,7 @@ import (
 // maxUnnamedFields is the most fields that a struct literal may list without their names.
 const maxUnnamedFields = 3
 
-// maxAssigned is the most expressions that one statement may assign. Two allow a swap or a natural pair.
+// maxAssigned is the most expressions that one statement may assign. checkPairs decides which pairs are allowed.
 const maxAssigned = 2
 
 // checkStatements reports each statement below root that hides a step or a field from its reader.

@@ -7,10 +7,7 @@ import (
 
 func TestStatementsMustBePlain(t *testing.T) {
 	const header, chain, literal = "its own line", "return at the first error", "name them"
-	cases := map[string]struct {
-		body string
-		want string // a part of the only finding; empty for none
-	}{
+	checkBodies(t, map[string]bodyCase{
 		"a header declares what it tests":  {"if err := f(); err != nil {}", ""},
 		"a header sets variables":          {"if x, err = f(); err != nil {}", ""},
 		"a header stores a field":          {"if s.x, err = f(); err != nil {}", header},
@@ -33,7 +30,18 @@ func TestStatementsMustBePlain(t *testing.T) {
 		"a slice of slices":                {"x := [][]int{{1, 2, 3, 4}}", ""},
 		"an element without its type":      {"x := []T{{1, 2, 3, 4}}", literal},
 		"a map value without its type":     {"x := map[int]T{1: {1, 2, 3, 4}}", literal},
-	}
+	})
+}
+
+// A bodyCase is the body of a function, and the finding that it causes.
+type bodyCase struct {
+	body string
+	want string // a part of the only finding; empty for none
+}
+
+// checkBodies checks each body in a source file, and in a test file, where it must cause no finding.
+func checkBodies(t *testing.T, cases map[string]bodyCase) {
+	t.Helper()
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			source := []byte("package disk; func f() { " + c.body + " }")
@@ -41,15 +49,21 @@ func TestStatementsMustBePlain(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if c.want == "" && len(got) > 0 {
-				t.Errorf("got %q, want no finding", got)
-			}
-			if c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
-				t.Errorf("got %q, want one finding with %q", got, c.want)
-			}
+			wantFinding(t, got, c.want)
 			if got, _ := checkFile("spool/disk/a_test.go", source); len(got) > 0 {
 				t.Errorf("a test file got %q, want no finding", got)
 			}
 		})
+	}
+}
+
+// wantFinding expects exactly one finding that contains want, or no finding if want is empty.
+func wantFinding(t *testing.T, got []string, want string) {
+	t.Helper()
+	if want == "" && len(got) > 0 {
+		t.Errorf("got %q, want no finding", got)
+	}
+	if want != "" && (len(got) != 1 || !strings.Contains(got[0], want)) {
+		t.Errorf("got %q, want one finding with %q", got, want)
 	}
 }
