@@ -99,7 +99,7 @@ func TestClonedSiteGetsNoFiles(t *testing.T) {
 			w.must(clone.openAt("clone"))
 			shop.wantFiles("beside")
 			w.awaitCloneAlarm(clone)
-			if err := clone.network.Leave(t.Context()); !errors.Is(err, httpapi.ErrClone) {
+			if err := clone.network.Departure.Leave(t.Context()); !errors.Is(err, httpapi.ErrClone) {
 				t.Errorf("the clone leaves: %v", err)
 			}
 

@@ -44,7 +44,7 @@ func TestEveryFounderGetsTheFirstFiles(t *testing.T) {
 		_, n2, n3 := foundWithBacklog(t)
 		time.Sleep(15 * time.Second)
 		late := n2
-		if n2.network.Registrations()[0].OK() {
+		if n2.network.Collectors.Registrations()[0].OK() {
 			late = n3
 		}
 		late.stop()

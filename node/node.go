@@ -153,7 +153,7 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 	n.own.Record(n.cfg.OwnPaths()) // the data directory now has raft's subdirectory
 	// Collectors start before uploaders, so that a node that relays to itself finds them.
 	for _, c := range receiving.NamedFirst(n.cfg.Collectors) {
-		if err := n.network.AddCollector(ctx, c); err != nil {
+		if err := n.network.Collectors.Add(ctx, c); err != nil {
 			return nil, err
 		}
 	}
@@ -163,7 +163,7 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 	n.tunnels.Start(n.life, n.remoteAdmin)
 	n.startSampling()
 	n.startLoops()
-	n.network.StartRegistering()
+	n.network.Collectors.StartRegistering()
 	n.inboxes.SaveLedgers()
 	n.logWarnings(ctx)
 	n.saveMounts()
@@ -232,7 +232,7 @@ func (n *Node) fail(err error) {
 
 // Gone returns a channel that is closed when the node has permanently left its network. The caller
 // must then call Close.
-func (n *Node) Gone() <-chan struct{} { return n.network.Gone() }
+func (n *Node) Gone() <-chan struct{} { return n.network.Departure.Gone() }
 
 // Status returns the node's identity and state, as in GET /v1/status.
 func (n *Node) Status() httpapi.Status { return n.reporter.Status() }

@@ -97,7 +97,7 @@ func (n *Node) removePermit() {
 
 // removeFlagsAfterLeaving removes the flag files of a node that has left its network.
 func (n *Node) removeFlagsAfterLeaving() {
-	if !n.network.HasLeft() {
+	if !n.network.Departure.HasLeft() {
 		return
 	}
 	if _, err := n.networkFlags.visit(n.config(), diskguard.CheckWait, safepath.Remove); err != nil {

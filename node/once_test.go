@@ -153,7 +153,7 @@ func TestLeavingRemovesTheFlagFiles(t *testing.T) {
 		if len(flagFiles()) != 2 {
 			t.Fatalf("flag files: %v", flagFiles())
 		}
-		w.must(n2.network.Leave(t.Context()))
+		w.must(n2.network.Departure.Leave(t.Context()))
 		if n2.stop(); len(flagFiles()) > 0 {
 			t.Errorf("flag files after leaving: %v", flagFiles())
 		}

@@ -86,7 +86,7 @@ func (n *Node) openParts() (err error) {
 	if n.historyErr != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
-	n.network.OnSuccession(n.history.Succeed)
+	n.network.Collectors.OnSuccession(n.history.Succeed)
 	n.mounts, err = diskguard.OpenMounts(dir)
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (n *Node) openParts() (err error) {
 	n.own = disk.NewOwn(n.cfg.OwnPaths())
 	n.activity = status.NewRecorder()
 	n.inboxes, err = receiving.New(n.life, receiving.Config{
-		Machine: n.env.Machine, DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
+		Machine: n.env.Machine, DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, NetworkID: n.network.ID, Network: n.network.Collectors, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
 		IsMember:       n.cfg.Kind() == config.KindMember,
 		OnMemberName:   n.network.Names().RecordSender,
@@ -139,12 +139,14 @@ func (n *Node) connectReporting() {
 	n.backups = n.openBackupCheck()
 	n.reporter = status.NewReporter(status.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
-		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
+		Collectors: n.network.Collectors,
+		Departure:  n.network.Departure,
+		Network:    n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
 		History: n.history, HistoryErr: n.historyErr, Expectations: n.expected, Viewer: n.viewer(),
 		Sources: []status.Source{n.outboxes.Router, n.backups},
 	})
 	n.network.CompleteHealthWith(n.reporter.CompleteHealth)
-	n.network.CheckLeaveWith(n.inboxes.LeftBehind)
+	n.network.Departure.CheckWith(n.inboxes.LeftBehind)
 	n.network.ReportWith(siteSource{samples: n.reporter.Sampler(), config: n.config, access: n.access, network: n.network})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},

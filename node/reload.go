@@ -155,7 +155,7 @@ func (n *Node) describeReload(changes []message.Text, roles sending.Reloaded) (d
 // because an outbox may have become an inbox or the reverse. The result covers both roles.
 func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	n.state.SetConfig(next)
-	n.network.Reconfigure(next)
+	n.network.Collectors.Reconfigure(next)
 	stay, orphans, unclosed := n.inboxes.CloseRemoved(n.life, was.Collectors, next.Collectors)
 	var before []string
 	var unopened []health.Failure
@@ -190,7 +190,7 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 
 // followMoves lets inboxes at new paths keep their collectors. before lists the paths that were in use.
 func (n *Node) followMoves(before []string, after []config.Collector) ([]network.Move, error) {
-	return n.network.FollowMoves(network.InboxChange{Before: before, After: after, OwnerAt: n.inboxes.OwnerAt})
+	return n.network.Collectors.FollowMoves(network.InboxChange{Before: before, After: after, OwnerAt: n.inboxes.OwnerAt})
 }
 
 // describeMove explains what happens to the unread files of an inbox that has moved.

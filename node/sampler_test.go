@@ -88,7 +88,8 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 		n.notifier = notify.New(notify.Config{Node: "n1", Machine: simnet.Machine(t), DataDir: t.TempDir(), Logger: n.log})
 		n.notifier.Configure([]config.Webhook{{URL: config.Secret(hooks.URL + "/first")}, {URL: config.Secret(hooks.URL + "/second")}})
 		n.reporter = status.NewReporter(status.Config{
-			State: n.state, Network: healthyParts{}, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: outbox, Inboxes: &receiving.Inboxes{}, Webhooks: n.notifier,
+			Collectors: healthyParts{},
+			State:      n.state, Network: healthyParts{}, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: outbox, Inboxes: &receiving.Inboxes{}, Webhooks: n.notifier,
 		})
 		n.startSampling()
 		defer n.loops.Wait()
@@ -152,7 +153,8 @@ func TestReturnOfTheQuorumIsLoggedOnce(t *testing.T) {
 		state := status.NewState("test", logger)
 		state.SetPhase(status.Running)
 		samples := status.NewReporter(status.Config{
-			State: state, Network: peers, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: &countedOutbox{}, Inboxes: &receiving.Inboxes{},
+			Collectors: peers,
+			State:      state, Network: peers, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: &countedOutbox{}, Inboxes: &receiving.Inboxes{},
 		}).Sampler()
 		problems := status.NewLog(logger)
 		for i := range 100 { // long enough for the problem to become stuck

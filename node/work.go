@@ -22,7 +22,7 @@ func (n *Node) Worker() Worker { return Worker{n} }
 
 // Registration returns why an inbox is not in the table. The condition is healthy if all are.
 func (w Worker) Registration() (worst spool.Condition) {
-	for _, r := range w.n.network.Registrations() {
+	for _, r := range w.n.network.Collectors.Registrations() {
 		worst = spool.Worst(worst, r.Condition)
 	}
 	return worst
@@ -124,4 +124,4 @@ func (w Worker) CheckDisposable(ctx context.Context) error {
 }
 
 // Leave removes the node from the table and from the list of sites. The caller must then close the node.
-func (w Worker) Leave(ctx context.Context) error { return w.n.network.Leave(ctx) }
+func (w Worker) Leave(ctx context.Context) error { return w.n.network.Departure.Leave(ctx) }

@@ -69,7 +69,8 @@ func (p *problemParts) newReporter() *status.Reporter {
 	state := status.NewState("test", slog.New(slog.DiscardHandler))
 	state.SetPhase(status.Running)
 	return status.NewReporter(status.Config{
-		Name: "n1", State: state, Network: p, Access: p, Tunnels: &site.Tunnels{}, Outboxes: noOutboxes{}, Inboxes: &receiving.Inboxes{}, Sources: []status.Source{p},
+		Collectors: p,
+		Name:       "n1", State: state, Network: p, Access: p, Tunnels: &site.Tunnels{}, Outboxes: noOutboxes{}, Inboxes: &receiving.Inboxes{}, Sources: []status.Source{p},
 	})
 }
 

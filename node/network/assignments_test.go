@@ -19,19 +19,19 @@ func TestIDsOfAllCollectorsAreStoredAtOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, dir := networkOf(), t.TempDir()
-	n.cfg, n.id, n.host = cfg, id, &testNode{}
-	if n.assignments, err = openAssignments(dir, nil); err != nil {
+	cs, dir := networkOf().Collectors, t.TempDir()
+	cs.cfg, cs.id, cs.host = cfg, id, &testNode{}
+	if cs.assignments, err = openAssignments(dir, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.assignIDs(); err != nil {
+	if err := cs.assignIDs(); err != nil {
 		t.Fatal(err)
 	}
 	file := filepath.Join(dir, datadir.CollectorsFile)
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.AddCollector(t.Context(), cfg.Collectors[0]); err != nil {
+	if err := cs.Add(t.Context(), cfg.Collectors[0]); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(file); err == nil {

@@ -338,7 +338,7 @@ collectors:
 			t.Errorf("health: %v", err)
 		}
 		was := n.Status().NodeID
-		if err := n.Leave(t.Context()); err != nil {
+		if err := n.Departure.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		var requests []string
@@ -348,7 +348,7 @@ collectors:
 		if i := slices.Index(requests, "DELETE /v1/clusters/c/collectors/c1"); i < 0 || i != len(requests)-1 {
 			t.Errorf("the deletion is not the last request: %q", requests)
 		}
-		<-n.Gone()
+		<-n.Departure.Gone()
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -63,7 +63,7 @@ collectors: [ { cluster: orders, spool: DIR/in } ]
 		eventually(t, "a warning about the different mode", func() (bool, string) { return log.Has("already exists with different settings"), "" })
 		awaitClusters(t, n, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0"})
 
-		long := &clusterCreator{registry: n, log: n.log, want: []fsm.Cluster{
+		long := &clusterCreator{registry: memberRegistry{n}, log: n.log, want: []fsm.Cluster{
 			{Name: "long", Mode: fsm.ModeKey, Key: regexp.MustCompile(strings.Repeat("x", 2000))},
 		}}
 		if long.loop(t.Context()); !log.Has("rejected a configured cluster") {

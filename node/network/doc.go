@@ -14,7 +14,6 @@
 //
 //	network.go     opens and closes the node's member or client
 //	table.go       reads and changes the table
-//	collectors.go  creates the registrars, and leaves the network
 //	servers.go     gives access to a client node's servers
 //	others.go      lists the other nodes
 //	generation.go  suspends a member of an older generation
@@ -23,9 +22,15 @@
 //
 // These parts of a Network have their own state:
 //
-//	tableStore    tablestore.go     holds and saves the table
-//	assignments   assignments.go    stores the id and port of each collector
-//	registrarSet  registrar_set.go  starts and stops the loops of the registrars
+//	tableStore  tablestore.go  holds and saves the table
+//	Collectors  collectors.go  registers the node's collectors; collectors_status.go reports on them
+//	Departure   departure.go   leaves the network
+//
+// [Collectors] has these parts:
+//
+//	assignments     assignments.go      stores the id and port of each collector
+//	registrarSet    registrar_set.go    starts and stops the loops of the registrars
+//	memberRegistry  member_registry.go  sends the requests of a member's registrars
 //
 // Only a running member has a [Member], which [Network.Member] returns:
 //

@@ -79,7 +79,7 @@ func (n *Network) unregisteredFounders(t fsm.Table, members []membership.Member)
 		}
 	}
 	for _, c := range n.cfg.Collectors { // by id, because a member that has lost its state need not wait for the handover
-		if _, isListed := t.Collector(n.assignments.Get(c.Spool).ID); !isListed && n.expected() > 0 {
+		if _, isListed := t.Collector(n.Collectors.assignments.Get(c.Spool).ID); !isListed && n.expected() > 0 {
 			return append(names, n.cfg.Name)
 		}
 	}

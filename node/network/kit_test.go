@@ -67,7 +67,7 @@ func (n *testNode) ShownToken(ctx context.Context) string {
 func (n *testNode) Status() httpapi.Status {
 	st := httpapi.Status{NodeID: n.id.Get().NodeID, Name: n.cfg.Name}
 	st.Reason = n.Network.Status(&st).Reason
-	for _, r := range n.Registrations() {
+	for _, r := range n.Collectors.Registrations() {
 		st.Reason = cmp.Or(st.Reason, r.Reason)
 	}
 	st.Ready = st.Reason == ""
@@ -177,9 +177,9 @@ func mustOpen(t *testing.T, cfg config.Config, logs ...*slog.Logger) *testNode {
 	})
 	must(n.Open(t.Context(), n.addr))
 	for _, c := range cfg.Collectors {
-		must(n.AddCollector(t.Context(), c))
+		must(n.Collectors.Add(t.Context(), c))
 	}
-	n.StartRegistering()
+	n.Collectors.StartRegistering()
 	return n
 }
 
@@ -211,7 +211,9 @@ func mustLoadFile(t *testing.T, file string) config.Config {
 
 // networkOf returns a Network that has only the given registrars.
 func networkOf(rs ...*registrar) *Network {
-	n := &Network{deps: deps{log: slog.New(slog.DiscardHandler), tables: newTableStore(fsm.Table{})}, gone: make(chan struct{}), registrars: registrarSet{registrars: rs}}
+	n := &Network{deps: deps{log: slog.New(slog.DiscardHandler), tables: newTableStore(fsm.Table{})}}
 	n.lifetime, n.end = context.WithCancel(context.Background())
+	n.Collectors = &Collectors{deps: n.deps, network: n, lifetime: n.lifetime, registrars: registrarSet{registrars: rs}}
+	n.Departure = newDeparture(n.lifetime, n, n.Collectors, &n.work)
 	return n
 }

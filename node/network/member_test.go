@@ -264,7 +264,7 @@ func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-f.nodes[1].Gone():
+	case <-f.nodes[1].Departure.Gone():
 	case <-time.After(time.Minute):
 		t.Fatal("the node left but did not stop")
 	}

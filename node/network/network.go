@@ -49,7 +49,7 @@ type Host interface {
 	Fail(err error)
 }
 
-// deps holds the dependencies that Network, Member, client and follower share.
+// deps holds the dependencies that Network, Collectors, Member, client and follower share.
 type deps struct {
 	cfg     config.Config
 	id      *datadir.Keeper
@@ -74,6 +74,8 @@ type deps struct {
 	watcher    *generation.Watcher // likewise
 }
 
+func (d *deps) isStatic() bool { return d.cfg.Kind() == config.KindStatic }
+
 // Network connects a node to its network as a member, as a client, or through a static table. It
 // holds the table and keeps the node's collectors registered.
 //
@@ -81,21 +83,19 @@ type deps struct {
 // the progress of the start. Safe for concurrent use.
 type Network struct {
 	deps
-	claims      generation.SiteClaims
-	unreached   unreachedSites
-	assignments *assignments // ids and ports of the collectors, by inbox; nil in a static network
-	registrars  registrarSet
+	Collectors *Collectors // registers the node's own collectors
+	Departure  *Departure  // removes the node from its network
+
+	claims    generation.SiteClaims
+	unreached unreachedSites
 	// foundedIndex is the index of the table that has ended the wait for the founders; see AwaitsFounders.
 	foundedIndex atomic.Uint64
 
-	onSuccession   func()                                      // see OnSuccession; may be nil
-	completeHealth func(*httpapi.Health)                       // see CompleteHealthWith; may be nil
-	leftBehind     func() (sentences []string, wouldLose bool) // see CheckLeaveWith; may be nil
+	completeHealth func(*httpapi.Health) // see CompleteHealthWith; may be nil
 
 	lifetime context.Context // ends when StopRegistering begins
 	end      context.CancelFunc
-	work     sync.WaitGroup // the loops that save the table and the names, openLoop, and a running Leave
-	gone     chan struct{}  // closed when the node has left
+	work     sync.WaitGroup // the loops that save the table and the names, openLoop, and a running Departure.Leave
 
 	mu      sync.Mutex // guards the fields below
 	member  *Member    // nil before Open, and unless the node is a member
@@ -104,7 +104,6 @@ type Network struct {
 	// isSuspended is set while a newer generation keeps the member closed.
 	isSuspended bool
 	client      *client // nil before Open, and unless the node is a client
-	reloadable  reloadable
 }
 
 // New returns the network of a node. The initial table comes from the data directory or from the
@@ -113,8 +112,7 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	n := &Network{deps: deps{
 		cfg: cfg, id: id, host: host, log: log, tables: newTableStore(cfg.Table), guard: guard, resumed: new(broadcast),
 		machine: access.From, clients: newClientPool(access),
-	}, gone: make(chan struct{})}
-	n.reloadable = reloadable{cfg.Clusters, cfg.Collectors}
+	}}
 	if cfg.Kind() == config.KindClient {
 		n.beats = site.NewHeartbeats(cfg.Network.Heartbeat)
 	}
@@ -123,25 +121,31 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	if err != nil {
 		return nil, err
 	}
-	if n.isStatic() {
-		return n, nil
+	if !n.isStatic() {
+		n.openSavedState()
 	}
-	n.roster = openRoster(n.deps)
-	if cfg.Kind() == config.KindMember {
-		n.addresses = fleet.OpenAddresses(filepath.Join(cfg.DataDir, datadir.AddressesFile), id.Get().NodeID, cfg.SiteURLs(), log)
+	n.Collectors, err = openCollectors(n.lifetime, n.deps, n)
+	if err != nil {
+		return nil, err
 	}
-	n.tables = openTableStore(cfg.DataDir, log)
-	if id.Get().NetworkID == "" {
-		n.tables.forgetIndex()
-	}
-	if cfg.Kind() == config.KindMember {
-		n.watchGenerations()
-	}
-	n.assignments, err = openAssignments(cfg.DataDir, id.Backlog())
-	return n, err
+	n.Departure = newDeparture(n.lifetime, n, n.Collectors, &n.work)
+	return n, nil
 }
 
-func (n *Network) isStatic() bool { return n.cfg.Kind() == config.KindStatic }
+// openSavedState reads the table, the addresses and the generation from the data directory.
+func (n *Network) openSavedState() {
+	n.roster = openRoster(n.deps)
+	if n.cfg.Kind() == config.KindMember {
+		n.addresses = fleet.OpenAddresses(filepath.Join(n.cfg.DataDir, datadir.AddressesFile), n.id.Get().NodeID, n.cfg.SiteURLs(), n.log)
+	}
+	n.tables = openTableStore(n.cfg.DataDir, n.log)
+	if n.id.Get().NetworkID == "" {
+		n.tables.forgetIndex()
+	}
+	if n.cfg.Kind() == config.KindMember {
+		n.watchGenerations()
+	}
+}
 
 // WaitForNetwork keeps a member from forming a network, except by [Member.FormAlone]. evidence is a clause that says
 // why the member must have had a network. Call it before Open.
@@ -155,15 +159,11 @@ func (n *Network) DelaySyncs(delay func() time.Duration) { n.syncDelay = delay }
 // BeforeForeignTable before Open.
 func (n *Network) BeforeForeignTable(f func(fsm.Table)) { n.beforeForeign = f }
 
-// OnSuccession sets a function that is called when a collector of this node is listed under another node,
-// which this node is about to replace. The function must not block. Call OnSuccession before Open.
-func (n *Network) OnSuccession(f func()) { n.onSuccession = f }
-
 // Open connects the node to the network. http is the host:port of the node's admin API.
 //
 // A member whose disk is too full for raft uses its saved table, and connects when there is space.
 func (n *Network) Open(ctx context.Context, http string) error {
-	if err := n.assignIDs(); err != nil {
+	if err := n.Collectors.assignIDs(); err != nil {
 		return err
 	}
 	saved, _ := n.tables.get()
@@ -307,6 +307,15 @@ func (n *Network) TellKeys() {
 	}
 }
 
+// StopRegistering permanently stops registration, cancels a member's running [Departure.Leave], and saves the
+// last table. Call Close afterwards, once the node's collectors are closed.
+func (n *Network) StopRegistering() {
+	n.Collectors.registrars.end()
+	n.end()
+	n.Collectors.registrars.stopLoops()
+	n.work.Wait()
+}
+
 // Close disconnects the node from the network. A member announces that it is stopping.
 func (n *Network) Close() error {
 	defer n.clients.close()
@@ -326,7 +335,7 @@ func (n *Network) Close() error {
 // Forget resets the data directory to that of a new node, if the node has left its network. Call it
 // after closing everything that uses the directory.
 func (n *Network) Forget() error {
-	if !n.HasLeft() {
+	if !n.Departure.HasLeft() {
 		return nil
 	}
 	if err := datadir.Forget(n.cfg.DataDir, n.cfg.Name); err != nil {

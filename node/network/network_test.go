@@ -51,19 +51,19 @@ func TestRegisteringBeginsOnceAndEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := networkOf(r)
-		n.StartRegistering()
-		n.StartRegistering()
+		n.Collectors.StartRegistering()
+		n.Collectors.StartRegistering()
 		synctest.Wait()
 		if network.count() != 1 {
 			t.Errorf("%d registrations, want 1", network.count())
 		}
-		n.registrars.stopLoops() // would block forever if there were a second loop
+		n.Collectors.registrars.stopLoops() // would block forever if there were a second loop
 		for what, end := range map[string]func(n *Network){
-			"it stops": (*Network).StopRegistering, "it has left": func(n *Network) { _ = n.leave(func() error { return nil }) },
+			"it stops": (*Network).StopRegistering, "it has left": func(n *Network) { _ = n.Departure.leave(func() error { return nil }) },
 		} {
 			n := networkOf(r)
 			end(n)
-			n.StartRegistering()
+			n.Collectors.StartRegistering()
 			synctest.Wait()
 			if network.count() != 1 {
 				t.Errorf("registered although %s", what)
@@ -76,17 +76,17 @@ func TestRegisteringBeginsOnceAndEnds(t *testing.T) {
 // first.
 func TestOnlyOneLeaveRunsAtATime(t *testing.T) {
 	n, failed := networkOf(), errors.New("refused")
-	err := n.leave(func() error {
-		if err := n.leave(func() error { return nil }); !errors.Is(err, httpapi.ErrConflict) {
+	err := n.Departure.leave(func() error {
+		if err := n.Departure.leave(func() error { return nil }); !errors.Is(err, httpapi.ErrConflict) {
 			t.Errorf("second call: %v", err)
 		}
 		return failed
 	})
-	if !errors.Is(err, failed) || n.HasLeft() {
-		t.Errorf("first call: %v, left: %t", err, n.HasLeft())
+	if !errors.Is(err, failed) || n.Departure.HasLeft() {
+		t.Errorf("first call: %v, left: %t", err, n.Departure.HasLeft())
 	}
-	if err := n.leave(func() error { return nil }); err != nil || !n.HasLeft() {
-		t.Errorf("after the first call failed: %v, left: %t", err, n.HasLeft())
+	if err := n.Departure.leave(func() error { return nil }); err != nil || !n.Departure.HasLeft() {
+		t.Errorf("after the first call failed: %v, left: %t", err, n.Departure.HasLeft())
 	}
 }
 

@@ -30,7 +30,7 @@ const (
 	maxSkipped = 200
 )
 
-// registry registers collectors and creates clusters. Network implements it for a member, and
+// registry registers collectors and creates clusters. memberRegistry implements it for a member, and
 // client for a client node.
 type registry interface {
 	PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error)
@@ -56,7 +56,7 @@ type registrar struct {
 	network      registry
 	tables       *tableStore
 	assignments  *assignments
-	onSuccession func() // see Network.OnSuccession; may be nil
+	onSuccession func() // see Collectors.OnSuccession; may be nil
 	log          *slog.Logger
 	inheritance  func(context.Context, fsm.ClusterName) ([]fsm.CollectorID, error) // nil on a member
 	// isListed is nil on a client node, and after checkDelisted has succeeded.

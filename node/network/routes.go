@@ -31,7 +31,7 @@ func (n *Network) Handlers() admin.Handlers {
 		"DELETE /v1/members/{node}":         admin.On(n.Member, (*Member).serveRemoveMember),
 		"GET /v1/health":                    admin.On(n.Member, n.serveHealth),
 		"POST /v1/leader/transfer":          admin.OnParsed(n.Member, parseTransfer, (*Member).serveTransfer),
-		"POST /v1/leave":                    n.serveLeave,
+		"POST /v1/leave":                    n.Departure.serveLeave,
 		"POST /v1/rejoin":                   admin.OnParsed(n.generationWatcher, admin.Body, serveRejoin),
 		"POST /v1/internal/generation":      admin.OnParsed(n.generationWatcher, admin.Body, serveGeneration),
 		"POST /v1/internal/bootstrap-check": admin.OnParsed(n.Member, admin.Body, (*Member).serveProbe),
@@ -120,33 +120,6 @@ func (m *Member) serveTransfer(w http.ResponseWriter, r *admin.Request, t httpap
 		return err
 	}
 	return admin.Changed(w, r, "leadership transferred", t.To)
-}
-
-// CheckLeaveWith sets the function that describes the files which a node would leave behind, and reports whether that
-// needs force. Call it before the admin API starts.
-func (n *Network) CheckLeaveWith(leftBehind func() (sentences []string, wouldLose bool)) {
-	n.leftBehind = leftBehind
-}
-
-func (n *Network) serveLeave(w http.ResponseWriter, r *admin.Request) error {
-	force, err := r.Flag("force")
-	if err != nil {
-		return err
-	}
-	var warnings []string
-	wouldLose := false
-	if n.leftBehind != nil {
-		warnings, wouldLose = n.leftBehind()
-	}
-	if wouldLose && !force {
-		return httpapi.Problemf(httpapi.ErrConflict, "the node has not left, because a worker has files that no other node retains: %s. "+
-			"Let the worker finish, rescue the files, or use --force (in the API, ?force)", strings.Join(warnings, "; also, "))
-	}
-	if err := n.Leave(r.Context()); err != nil {
-		return err
-	}
-	w.Header()[httpapi.HeaderWarning] = warnings
-	return admin.Changed(w, r, "node left", "")
 }
 
 // serveProbe responds to the bootstrap probe of another node.

@@ -85,7 +85,7 @@ func (n *Network) Reconnect() {
 // may follow it. After a failure the site becomes silent, and keeps its last report.
 func (n *Network) SayFarewell(ctx context.Context, left site.Remainder) {
 	_, c := n.parts()
-	if c == nil || c.reports == nil || n.HasLeft() {
+	if c == nil || c.reports == nil || n.Departure.HasLeft() {
 		return
 	}
 	c.close() // a later poll would list the site again

@@ -5,26 +5,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-const (
-	// clashGrace is how long two members may share a name before that is a fault. Gossip
-	// needs a few seconds to notice that a replaced node is dead.
-	clashGrace = 30 * time.Second
-	// conflictGrace is how long a registration may conflict before that is a fault. A
-	// handover takes up to about 40 s.
-	conflictGrace = 2 * time.Minute
-)
-
-// delistedWarningTime is how long the status warns of an inbox that was not in the table when its member returned.
-const delistedWarningTime = 72 * time.Hour
+// clashGrace is how long two members may share a name before that is a fault. Gossip
+// needs a few seconds to notice that a replaced node is dead.
+const clashGrace = 30 * time.Second
 
 // remedyDisk is the remedy for a member whose disk is full or hangs.
 const remedyDisk = "check that the disk of data_dir works and has free space; files are still delivered in the meantime"
@@ -41,7 +30,7 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 		st.Role = httpapi.RoleFollower
 		return c
 	}
-	n.warnOfWorkerModes(st)
+	n.Collectors.warnOfWorkerModes(st)
 	m, c := n.parts()
 	switch {
 	case m != nil:
@@ -52,7 +41,7 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 		if reason == "" && st.NetworkID == "" {
 			reason = errNoNetworkID.Error()
 		}
-		n.warnOfDelisted(st)
+		n.Collectors.warnOfDelisted(st)
 	case c != nil:
 		st.Role = httpapi.RoleClient
 		failure := c.follower.failure.get()
@@ -65,9 +54,9 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 		reason, remedy = n.notOpenReason(), message.Of(remedyDisk)
 	}
 	switch {
-	case n.HasLeft():
+	case n.Departure.HasLeft():
 		reason = "left the network"
-	case n.Leaving():
+	case n.Departure.Leaving():
 		reason = "leaving the network"
 	case m != nil && reason != "" && m.peer.Status().NoDisk:
 		remedy = message.Of(remedyDisk)
@@ -82,17 +71,6 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 		return spool.Condition{}
 	}
 	return spool.Waiting(code, reason, remedy)
-}
-
-// warnOfDelisted adds a warning to the status for each inbox that checkDelisted has found.
-func (n *Network) warnOfDelisted(st *httpapi.Status) {
-	for _, r := range n.registrars.all() {
-		if at := r.delisted.Load(); at != nil && time.Since(*at) < delistedWarningTime {
-			st.Warn(message.Format("collector %s was removed from the table while %s was down, and may have missed files until %s; "+
-				"senders with an archive can repeat them, see %s", message.Inbox(r.stored().ID), message.ThisNode(), formatTime(*at),
-				message.Run("resend").With("--help").Mention()))
-		}
-	}
 }
 
 // Fault returns why this node cannot take its place in the network, if an operator must act.
@@ -195,63 +173,6 @@ func (n *Network) AwaitingTable() spool.Condition {
 		return spool.Waiting(spool.CodeNetwork, errNoResponseYet.Error(), remedyLink)
 	}
 	return spool.Waiting(spool.CodeNetwork, "no server has sent the table yet", remedyLink)
-}
-
-// Registration is the registration status of a local collector.
-type Registration struct {
-	ID      fsm.CollectorID
-	Cluster fsm.ClusterName
-	Spool   string
-	// Condition is healthy if the collector is registered. It is stuck if a token is rejected or a
-	// conflict lasts. Otherwise it is waiting, and has a remedy only if the registration was not sent.
-	spool.Condition
-}
-
-// Registrations returns the status of all local collectors, or nil in a static network.
-func (n *Network) Registrations() []Registration {
-	var out []Registration
-	for _, r := range n.registrars.all() {
-		c := r.failure.get()
-		if !c.OK() && n.cfg.Kind() != config.KindClient {
-			c = spool.Waiting(spool.CodeUnregistered, c.Reason, "")
-		}
-		out = append(out, Registration{
-			ID: r.stored().ID, Cluster: r.cfg.Cluster, Spool: r.cfg.Spool, Condition: spool.Worst(n.conflictFault(r), c),
-		})
-	}
-	return out
-}
-
-// conflictFault reports a registration that conflicts until an operator acts.
-func (n *Network) conflictFault(r *registrar) spool.Condition {
-	reason, since := r.failure.conflict()
-	if since.IsZero() {
-		return spool.Condition{}
-	}
-	id, hasLasted := r.stored().ID, time.Since(since) >= conflictGrace
-	holder, listed := n.tables.newest().Collector(id)
-	if !listed || holder.Node == r.nodeID {
-		if !hasLasted {
-			return spool.Condition{}
-		}
-		return spool.Stuck(spool.CodeUnregistered, reason, message.Format("give the collector another `port`, or remove the collector that has the address with %s",
-			message.RunOnMember("collectors rm", message.Choice("ID"))))
-	}
-	if !hasLasted && !keyring.IsClient(holder.Node) { // only an operator can take a collector from a client node with a token
-		return spool.Condition{}
-	}
-	if r.failure.remedies.Site != "" && keyring.IsClient(holder.Node) {
-		// Only a member can know that a restore has undone this device's replacement.
-		return spool.Stuck(spool.CodeUnregistered, reason, message.Format(
-			"if the network was restored from a backup, %s shows the next step; otherwise, if this device replaces another one, %s",
-			message.RunOnMember("sites"), r.failure.remedies.NewToken()))
-	}
-	owner := holder.Node
-	if m, _ := n.parts(); m != nil {
-		owner = m.peer.DisplayName(owner)
-	}
-	return spool.Stuck(spool.CodeUnregistered, reason, message.Format("if %s replaces node %s, run %s while %s runs; "+
-		"otherwise give the collector another `id`", message.ThisNode(), owner, message.RunOnMember("collectors rm", message.CollectorID(id)), message.ThisNode()))
 }
 
 // Loopback returns a check against the current table.

@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -15,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 )
 
-// This file reads and changes the table. The registrars and the table's servers are constructed before the member
-// opens, so these methods look for the member at each call.
+// This file reads and changes the table. The table's servers are constructed before the member opens, so
+// these methods look for the member at each call.
 
 // Table returns the node's current table, and a channel that is closed when the table or the set of
 // absent collectors changes.
@@ -139,50 +137,4 @@ func (n *Network) Unregister(ctx context.Context, id string) error {
 	return m.atLeader(ctx, request,
 		func(ctx context.Context) error { return m.legacy.remove(ctx, request, fsm.CollectorID(id)) },
 		func(ctx context.Context, c *httpapi.Client) error { return c.Remove(ctx, id) })
-}
-
-// clusterNow implements registry.
-func (n *Network) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error) {
-	if err := n.Confirm(ctx); err != nil {
-		return httpapi.ClusterSpec{}, err
-	}
-	table, _ := n.tables.get()
-	c, ok := table.Clusters[name]
-	if !ok {
-		return httpapi.ClusterSpec{}, httpapi.ErrNotFound
-	}
-	return specOf(c), nil
-}
-
-// freeID implements registry. A member removes nothing itself, because the leader removes a dead
-// member and its collectors when another member has its name. A holder with a different name has
-// been renamed, and keeps its ids.
-func (n *Network) freeID(_ context.Context, current config.Collector) (kept bool, err error) {
-	m, err := n.Member()
-	if err != nil {
-		return false, err
-	}
-	table, _ := n.tables.get()
-	holder, listed := table.Collector(current.ID)
-	return listed && slices.ContainsFunc(m.Members().Members, func(one httpapi.Member) bool {
-		return one.NodeID == holder.Node && one.Name != "" && !strings.EqualFold(one.Name, n.cfg.Name)
-	}), nil
-}
-
-// isListed reports whether the leader's table has a collector.
-func (n *Network) isListed(ctx context.Context, id fsm.CollectorID) (listed bool, err error) {
-	m, err := n.Member()
-	if err != nil {
-		return false, err
-	}
-	err = m.Read(ctx,
-		func(v fsm.View) { _, listed = v.Table.Collector(id) },
-		func(ctx context.Context, c *httpapi.Client) error {
-			table, err := c.ClustersConsistent(ctx)
-			for _, cluster := range table.Clusters {
-				listed = listed || slices.ContainsFunc(cluster.Collectors, func(c httpapi.ClusterCollector) bool { return c.ID == string(id) })
-			}
-			return err
-		})
-	return listed, err
 }

@@ -104,16 +104,3 @@ func explainOlderServer(err error, cluster fsm.ClusterName) error {
 	return message.Errorf("the member is too old to create the cluster of a worker; upgrade it, or run %s",
 		setModeOne(cluster))
 }
-
-// warnOfWorkerModes adds a warning to the status for each worker whose cluster has another mode than one.
-func (n *Network) warnOfWorkerModes(st *httpapi.Status) {
-	table, _ := n.tables.get()
-	for _, c := range n.wanted().collectors {
-		if !c.Worker {
-			continue
-		}
-		if err := config.CheckWorkerMode(string(c.Cluster), table.Clusters[c.Cluster].Mode); err != nil {
-			st.Warn(message.OfError(err))
-		}
-	}
-}

@@ -33,14 +33,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
-// Network is the part of the node's network that assigns ids and ports to collectors.
+// Network is the part of the node's network that assigns ids and ports to collectors. See [network.Collectors].
 type Network interface {
-	// ID returns the id of the network, or "".
-	ID() string
 	// AddLater adds a collector to a running node. The network calls Inboxes.Open when it has a port.
 	AddLater(ctx context.Context, c config.Collector) error
-	// DropCollector stops the registration of the collector whose inbox is at path.
-	DropCollector(ctx context.Context, path string) error
+	// Drop stops the registration of the collector whose inbox is at path.
+	Drop(ctx context.Context, path string) error
 	Registrations() []network.Registration
 }
 
@@ -51,6 +49,7 @@ type Config struct {
 	Backlog   *datadir.Backlog // holds the writes that a full data directory rejects
 	NodeID    string
 	IsMember  bool
+	NetworkID func() string // returns "" while the id is unknown
 	Network   Network
 	Guard     *keyring.Guard // authenticates connections; nil in an open network
 	Authorize httpapi.Authorize
@@ -130,7 +129,7 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
 	}
 	var handler http.Handler = transfer.NewCollector(transfer.CollectorConfig{
-		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
+		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.NetworkID, MaxOpenFiles: disk.MaxOpenFiles(),
 		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Tree: c.Tree, Authorize: r.recordingContact(in.cfg.Authorize),
 		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
 		OnOtherNetwork: in.cfg.OnOtherNetwork, OpenBase: r.baseOpener(), OutboxID: r.outboxID, TakeOver: r.takeOver,

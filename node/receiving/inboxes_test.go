@@ -25,8 +25,6 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // noNetwork is the Network of tests that do not reload.
 type noNetwork struct{ Network }
 
-func (noNetwork) ID() string { return "" }
-
 // mustOpen opens one collector for each id, in a new directory and on a free port.
 func mustOpen(t *testing.T, ids ...fsm.CollectorID) *Inboxes {
 	t.Helper()
@@ -36,7 +34,8 @@ func mustOpen(t *testing.T, ids ...fsm.CollectorID) *Inboxes {
 		t.Fatal(err)
 	}
 	in, err := New(t.Context(), Config{
-		DataDir: dataDir, Network: noNetwork{}, Mounts: mounts, Fail: func(err error) { t.Error(err) }, Logger: slog.New(slog.DiscardHandler),
+		NetworkID: func() string { return "" },
+		DataDir:   dataDir, Network: noNetwork{}, Mounts: mounts, Fail: func(err error) { t.Error(err) }, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

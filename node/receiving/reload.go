@@ -114,7 +114,7 @@ func (in *Inboxes) notListeningReason(path string) message.Text {
 func (in *Inboxes) drop(ctx context.Context, c config.Collector) (id fsm.CollectorID, err error) {
 	ctx, cancel := context.WithTimeout(ctx, diskguard.ReloadWait)
 	defer cancel()
-	if err := in.cfg.Network.DropCollector(ctx, c.Spool); err != nil {
+	if err := in.cfg.Network.Drop(ctx, c.Spool); err != nil {
 		return "", err
 	}
 	for _, r := range in.all() {

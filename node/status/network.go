@@ -25,11 +25,19 @@ type Network interface {
 	BriefAbsences() []network.MemberProblem
 	Members() (httpapi.Members, error)
 	Clusters() httpapi.Clusters
-	Registrations() []network.Registration
-	Abandoned() []network.AbandonedCollector
 	Loopback() network.LoopbackCheck
 	Table() (fsm.Table, <-chan struct{})
 	Sites() []httpapi.Site
+}
+
+// Collectors reports on the node's own collectors. See [network.Collectors].
+type Collectors interface {
+	Registrations() []network.Registration
+	Abandoned() []network.AbandonedCollector
+}
+
+// Departure reports whether the node leaves its network. See [network.Departure].
+type Departure interface {
 	Leaving() bool
 	HasLeft() bool
 }
@@ -43,7 +51,7 @@ var remedyPeers = message.Format("if this persists, check that the other nodes a
 // networkSubject returns the subject of a network that does not work. All members have the lack of a leader, so that
 // belongs to the network.
 func (r *Reporter) networkSubject(st httpapi.Status) health.Subject {
-	isMember := !r.cfg.IsClient && st.NetworkID != "" && !r.cfg.Network.Leaving() && !r.cfg.Network.HasLeft()
+	isMember := !r.cfg.IsClient && st.NetworkID != "" && !r.cfg.Departure.Leaving() && !r.cfg.Departure.HasLeft()
 	if isMember && st.Leader == "" {
 		return subjectQuorum
 	}
@@ -129,7 +137,7 @@ type unregisteredInbox struct {
 func (r *Reporter) unregisteredInboxes() map[string]unregisteredInbox {
 	found := map[string]unregisteredInbox{}
 	connected := sync.OnceValue(func() bool { return r.cfg.Network.Status(&httpapi.Status{}).OK() })
-	for _, reg := range r.cfg.Network.Registrations() {
+	for _, reg := range r.cfg.Collectors.Registrations() {
 		if reg.OK() {
 			continue
 		}

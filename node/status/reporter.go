@@ -68,6 +68,8 @@ type Config struct {
 	UsesToken    bool // the node has a token instead of the network key
 	State        *State
 	Network      Network
+	Collectors   Collectors
+	Departure    Departure
 	Access       Access
 	Outboxes     Outboxes
 	Inboxes      Inboxes
@@ -134,14 +136,14 @@ func (r *Reporter) Blocked() string {
 	if phase := r.cfg.State.Phase(); phase != Running {
 		return string(phase)
 	}
-	if r.cfg.Network.Leaving() || r.cfg.Network.HasLeft() {
+	if r.cfg.Departure.Leaving() || r.cfg.Departure.HasLeft() {
 		return "leaving the network"
 	}
 	if reason := cmp.Or(r.cfg.Inboxes.Blocked(), r.cfg.Outboxes.Blocked()); reason != "" {
 		return reason
 	}
 	listening := r.cfg.Inboxes.Listening()
-	for _, reg := range r.cfg.Network.Registrations() {
+	for _, reg := range r.cfg.Collectors.Registrations() {
 		if !slices.Contains(listening, reg.Spool) { // it has no port yet
 			return fmt.Sprintf("collector %s: %s", reg.ID, cmp.Or(reg.Reason, "not listening yet"))
 		}
@@ -252,7 +254,7 @@ func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []healt
 	} else if !network.OK() {
 		issues = append(issues, r.networkIssue(r.networkSubject(st), network))
 	}
-	for _, reg := range r.cfg.Network.Registrations() {
+	for _, reg := range r.cfg.Collectors.Registrations() {
 		if !reg.OK() {
 			issue := r.registrationIssue(reg, network.OK())
 			st.Reason, issues = cmp.Or(st.Reason, view.Text(issue.ReasonText())), append(issues, issue)

@@ -14,7 +14,7 @@ import (
 
 // tableIssues returns the notices about inboxes that are in the table, but do not work as their senders expect.
 func (r *Reporter) tableIssues(outboxes []sending.Status) (all []health.Issue) {
-	for _, c := range r.cfg.Network.Abandoned() {
+	for _, c := range r.cfg.Collectors.Abandoned() {
 		all = append(all, r.node.Issue("unconfigured "+string(c.ID), unconfiguredCondition(c.Collector)))
 	}
 	var nonWorkers []fsm.Collector

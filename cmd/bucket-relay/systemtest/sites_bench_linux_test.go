@@ -206,10 +206,10 @@ func openSimulatedSite(t testing.TB, file string) (*simulatedSite, error) {
 			t.Error(err)
 		}
 	})
-	if err := errors.Join(n.Open(t.Context(), ""), n.AddCollector(t.Context(), cfg.Collectors[0])); err != nil {
+	if err := errors.Join(n.Open(t.Context(), ""), n.Collectors.Add(t.Context(), cfg.Collectors[0])); err != nil {
 		return nil, err
 	}
-	n.StartRegistering()
+	n.Collectors.StartRegistering()
 	loops.Go(func() { s.access.CertificateLoop(t.Context(), n) })
 	loops.Go(func() { s.tunnel.Run(t.Context()) })
 	return s, nil
