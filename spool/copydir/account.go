@@ -88,7 +88,7 @@ func (a *Account) addTo(column *Amount, r ledger.Record, sign int) {
 type Copies struct {
 	changed     chan struct{} // capacity 1: a copy was discarded or is dead, or a withheld copy may be due
 	withheld    atomic.Int64  // names with isWithheld
-	deadChanges atomic.Int64  // counts the dead letters that have come or gone
+	deadChanges atomic.Int64  // rises whenever a listing of the dead letters becomes stale
 
 	mu     sync.Mutex // acquired after the mutex of the records
 	byName map[ledger.Sum]heldCopies
@@ -105,19 +105,35 @@ func NewCopies() *Copies {
 	return &Copies{changed: make(chan struct{}, 1), byName: map[ledger.Sum]heldCopies{}}
 }
 
-// Held implements outbox.Observer.
-func (c *Copies) Held(name string, queued, dead int) {
-	c.update(ledger.SumOf(name), func(h *heldCopies) {
-		h.queued = max(0, h.queued+queued)
-		h.dead = max(0, h.dead+dead)
-	})
-	if dead != 0 {
-		c.deadChanges.Add(1)
+// EnteredQueue implements outbox.Observer.
+func (c *Copies) EnteredQueue(name string) {
+	c.update(ledger.SumOf(name), func(h *heldCopies) { h.queued++ })
+}
+
+// LeftQueue implements outbox.Observer.
+func (c *Copies) LeftQueue(name string) {
+	c.update(ledger.SumOf(name), func(h *heldCopies) { h.queued = max(0, h.queued-1) })
+	if c.withheld.Load() > 0 {
 		await.Signal(c.changed)
 	}
-	if queued < 0 && c.withheld.Load() > 0 {
-		await.Signal(c.changed)
-	}
+}
+
+// EnteredDeadLetters implements outbox.Observer.
+func (c *Copies) EnteredDeadLetters(name string) {
+	c.update(ledger.SumOf(name), func(h *heldCopies) { h.dead++ })
+	c.DeadListingStale()
+}
+
+// LeftDeadLetters implements outbox.Observer.
+func (c *Copies) LeftDeadLetters(name string) {
+	c.update(ledger.SumOf(name), func(h *heldCopies) { h.dead = max(0, h.dead-1) })
+	c.DeadListingStale()
+}
+
+// DeadListingStale implements outbox.Observer. The copier then lists the dead letters again.
+func (c *Copies) DeadListingStale() {
+	c.deadChanges.Add(1)
+	await.Signal(c.changed)
 }
 
 // Discarded implements outbox.Observer.

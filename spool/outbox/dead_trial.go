@@ -86,7 +86,7 @@ func (q *Queue) endTrial(it Item) {
 	}
 	q.o.dead.countObstructed(t.Queue, t.Reason, t.Size, -1)
 	q.o.dead.addCount(t.Queue, -1)
-	q.o.cfg.Observer.Held(t.Name, 0, -1)
+	q.o.cfg.Observer.LeftDeadLetters(t.Name)
 	t.hasEnded.Store(true)
 }
 

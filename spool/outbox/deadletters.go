@@ -117,7 +117,7 @@ func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSel
 			return ctx.Err()
 		}
 		if !exists { // only a stale queue link was left
-			dq.countDead(-1, it)
+			dq.countDeadRemoved(it)
 			dq.removeReasons([]Item{it})
 			return ctx.Err()
 		}
@@ -226,7 +226,7 @@ func (dl *DeadLetters) remove(ctx context.Context, queue string, ds []Dead) (int
 			gone = append(gone, it)
 		}
 	}
-	dq.countDead(-1, gone...)
+	dq.countDeadRemoved(gone...)
 	dq.removeReasons(gone)
 	return len(gone), errors.Join(append(errs, err)...)
 }
@@ -317,7 +317,7 @@ func (dl *DeadLetters) loadQueue(queue string) error {
 			it, exists, err := dq.loadItem(w)
 			if exists || err != nil { // an unreadable dead letter still counts
 				files[e.Name] = struct{}{}
-				dq.countDead(1, it)
+				dq.countDeadAdded(it)
 			}
 		case strings.Contains(e.Name, reasonInfix):
 			reasons = append(reasons, e.Name)

@@ -121,7 +121,7 @@ func (q *Queue) Release(files []*RetainedFile) {
 	}
 	entries := make([]queueEntry, len(files))
 	for i, f := range files {
-		q.o.cfg.Observer.Held(f.name, 1, 0)
+		q.o.cfg.Observer.EnteredQueue(f.name)
 		entries[i] = queueEntry{fileKey: f.key(), name: q.IDOf(f).FileName(f.name), shared: f.Shared(), urgent: q.isUrgent(f.name)}
 	}
 	q.scanMu.Lock()

@@ -8,15 +8,26 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Observer follows the files of an outbox by name. A file for several queues counts once for each. The methods are called
-// concurrently and under locks of the outbox, so they must not call the outbox. Only PrepareDiscard may block.
+// Observer follows the files of an outbox by name. A file for several queues counts once for each. A moving file enters
+// its new place before it leaves the previous place.
+//
+// The methods are called concurrently and under locks of the outbox, so they must not call the outbox. Only
+// PrepareDiscard may block.
 type Observer interface {
 	// PrepareDiscard precedes the removal of files without a receipt, so that a record of it can survive a crash. dir is
 	// the outbox. After an error, the files stay, unless the disk is full.
 	PrepareDiscard(dir disk.Dir, items []Item) error
-	// Held changes the number of queued files without a receipt, and of dead letters. A moving file enters its new
-	// place before it leaves the previous place.
-	Held(name string, queued, dead int)
+	// EnteredQueue reports that a file waits for a receipt in a queue.
+	EnteredQueue(name string)
+	// LeftQueue reports that a file no longer waits for a receipt in a queue.
+	LeftQueue(name string)
+	// EnteredDeadLetters reports that a file is a dead letter.
+	EnteredDeadLetters(name string)
+	// LeftDeadLetters reports that a file is no longer a dead letter.
+	LeftDeadLetters(name string)
+	// DeadListingStale reports that an earlier listing of the dead letters may lack a file, although their number is
+	// unchanged.
+	DeadListingStale()
 	// Discarded reports that a file is leaving without a receipt.
 	Discarded(name string, size int64)
 }
@@ -24,7 +35,11 @@ type Observer interface {
 type noObserver struct{}
 
 func (noObserver) PrepareDiscard(disk.Dir, []Item) error { return nil }
-func (noObserver) Held(string, int, int)                 {}
+func (noObserver) EnteredQueue(string)                   {}
+func (noObserver) LeftQueue(string)                      {}
+func (noObserver) EnteredDeadLetters(string)             {}
+func (noObserver) LeftDeadLetters(string)                {}
+func (noObserver) DeadListingStale()                     {}
 func (noObserver) Discarded(string, int64)               {}
 
 // Turnover counts the files that have passed through an outbox since it was opened.
@@ -50,12 +65,20 @@ type turnover struct {
 	partial     int   // contents that must not count as finished: further copies of a file, and bodies that a queue has discarded
 }
 
-// add counts a file that enters the queues, or leaves them if sign is -1.
-func (t *turnover) add(size int64, sign int) {
+// add counts a file that enters the queues.
+func (t *turnover) add(size int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.files += sign
-	t.bytes += int64(sign) * size
+	t.files++
+	t.bytes += size
+}
+
+// subtract counts a file that leaves the queues.
+func (t *turnover) subtract(size int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.files--
+	t.bytes -= size
 }
 
 // reset discards the error of the estimate. The queues must be empty.
@@ -126,7 +149,7 @@ func (q *Queue) countRemoval(it Item, delivered, isLast bool) {
 		q.o.cfg.Observer.Discarded(it.Name, it.Size)
 	}
 	if isLast && (q.kind != deadLetters || it.Shared()) {
-		q.o.turnover.add(it.Size, -1)
+		q.o.turnover.subtract(it.Size)
 	}
 	q.o.turnover.countRemoval(it, hasReceipt, isLast)
 }
@@ -145,7 +168,7 @@ func (q *Queue) forgetMissing(it Item) {
 	switch {
 	case q.kind != deliveryQueue, it.Shared() && it.FromEarlierRun: // a crash leaves queue links without a body
 	case mayBeStale && !it.Shared():
-		q.o.cfg.Observer.Held(it.Name, 1, 0) // its delivery has been counted, and forget counts it again
+		q.o.cfg.Observer.EnteredQueue(it.Name) // its delivery has been counted, and forget counts it again
 	default:
 		q.countRemoval(it, false, !it.Shared())
 	}
@@ -171,7 +194,7 @@ func (o *Outbox) sampleSizes() {
 				return nil
 			}
 			st, err := dir.Stat(e.Name)
-			t.add(st.Size, 1)
+			t.add(st.Size)
 			return err
 		})
 	}
@@ -186,7 +209,7 @@ func (o *Outbox) announceQueued() error {
 	for _, q := range o.queues.all() {
 		err := disk.Each(q.dir, func(e disk.Entry) error {
 			if w, name, isFile := parseNamedEntry(e); isFile && !q.expects(w.fileKey) {
-				o.cfg.Observer.Held(name, 1, 0)
+				o.cfg.Observer.EnteredQueue(name)
 			}
 			return nil
 		})
@@ -206,7 +229,7 @@ func (cl *claimer) countEntering(c *claimBatch) {
 		cl.turnover.reset()
 	}
 	for _, f := range c.files {
-		cl.turnover.add(f.Stat.Size, 1)
+		cl.turnover.add(f.Stat.Size)
 		if len(f.items) > 1 && !f.items[0].Shared() {
 			cl.turnover.addCopies(f.Stat.Size, len(f.items)-1)
 		}
@@ -216,7 +239,7 @@ func (cl *claimer) countEntering(c *claimBatch) {
 // announceLocked shows the Observer an item that enters the queue, unless the queue holds it already.
 func (q *Queue) announceLocked(it Item) {
 	if _, isHeld := q.dequeued[it.key()]; !isHeld {
-		q.o.cfg.Observer.Held(it.Name, 1, 0)
+		q.o.cfg.Observer.EnteredQueue(it.Name)
 	}
 }
 
@@ -225,41 +248,64 @@ func (q *Queue) endDequeuedLocked(it Item) {
 	if _, isHeld := q.dequeued[it.key()]; isHeld {
 		delete(q.dequeued, it.key())
 		q.endTrial(it)
-		q.o.cfg.Observer.Held(it.Name, -1, 0)
+		q.o.cfg.Observer.LeftQueue(it.Name)
 	}
 }
 
-// countDead counts items that become dead letters in this directory, or leave it if sign is -1. Their reasons must
-// still exist.
-func (q *Queue) countDead(sign int, items ...Item) {
+// countDeadAdded counts items that become dead letters in this directory. Their reasons must exist.
+func (q *Queue) countDeadAdded(items ...Item) {
 	for _, it := range items {
-		q.o.dead.countObstructed(q.name, readReason(q.dir, it), it.Size, sign)
+		q.o.dead.countObstructed(q.name, readReason(q.dir, it), it.Size, 1)
 	}
-	q.o.dead.addCount(q.name, sign*len(items))
+	q.o.dead.addCount(q.name, len(items))
 	for _, it := range items {
-		q.o.cfg.Observer.Held(it.Name, 0, sign)
+		q.o.cfg.Observer.EnteredDeadLetters(it.Name)
+	}
+}
+
+// countDeadRemoved counts dead letters that leave this directory. Their reasons must still exist.
+func (q *Queue) countDeadRemoved(items ...Item) {
+	for _, it := range items {
+		q.o.dead.countObstructed(q.name, readReason(q.dir, it), it.Size, -1)
+	}
+	q.o.dead.addCount(q.name, -len(items))
+	for _, it := range items {
+		q.o.cfg.Observer.LeftDeadLetters(it.Name)
 	}
 }
 
 // countMove counts the files of a move that become dead letters or are retried. The body of a shared file stays in place.
 func (m *move) countMove() {
-	dead, sign := m.target, 1
-	if m.source.kind == deadLetters {
-		dead, sign = m.source, -1
-	}
-	if dead.kind != deadLetters {
-		return
-	}
 	switch {
-	case m.trial == nil:
-		dead.countDead(sign, m.before...)
-	case m.undoesTrial(): // the count stays, but the Observer may have listed the dead letters meanwhile
-		dead.o.cfg.Observer.Held(m.trial.Name, 0, 1)
-		dead.o.cfg.Observer.Held(m.trial.Name, 0, -1)
+	case m.source.kind == deadLetters:
+		m.countRetried()
+	case m.target.kind == deadLetters:
+		m.countDeadLettered()
+	}
+}
+
+// countRetried counts a move out of the dead letters. The file of a trial counts as a dead letter until the trial ends.
+func (m *move) countRetried() {
+	if m.trial == nil {
+		m.source.countDeadRemoved(m.before...)
 	}
 	for _, it := range m.before {
 		if !it.Shared() {
-			dead.o.turnover.add(it.Size, -sign)
+			m.source.o.turnover.add(it.Size)
+		}
+	}
+}
+
+// countDeadLettered counts a move into the dead letters.
+func (m *move) countDeadLettered() {
+	if m.undoesTrial() {
+		m.target.o.cfg.Observer.DeadListingStale() // the file still counts, but a listing during its trial has missed it
+	} else {
+		m.target.countDeadAdded(m.before...)
+	}
+	for _, it := range m.before {
+		if !it.Shared() {
+			m.target.o.turnover.subtract(it.Size)
 		}
 	}
 }
