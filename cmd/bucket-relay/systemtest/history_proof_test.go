@@ -105,8 +105,8 @@ func TestHistoryNamesTheAuthenticatedSender(t *testing.T) {
 		slices.Sort(got)
 		return slices.Equal(got, want) && nodes["hub"].Gap+nodes["depot"].Gap == "", fmt.Sprintf("%+v %+v", deliveries, nodes)
 	})
-	hub.awaitOutput([]string{"history", "--match", "forged"}, " till-a ", "forged (unverified route: shop-b)")
-	hub.awaitOutput([]string{"trace", "forged"}, "from till-a (unverified route: shop-b)")
+	hub.awaitOutput([]string{"history", "--match", "forged"}, " till-a ", "forged (earlier hops according to the sender: shop-b)")
+	hub.awaitOutput([]string{"trace", "forged"}, "from till-a (earlier hops according to the sender: shop-b)")
 	depot.awaitBody("/v1/history/page", `"sender":"shop-b"`) // the certificate has the name
 }
 

@@ -68,7 +68,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	if err := os.Rename(filepath.Join(mid.dir, name), filepath.Join(second.dir, name)); err != nil {
 		t.Fatal(err)
 	}
-	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in inbox end on n3, from n2 \(not verified\) \(unverified route: n1\)`,
+	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in inbox end on n3, from n2 \(not verified\) \(earlier hops according to the sender: n1\)`,
 		at+`n2 .* was delivered to inbox end on n3`, `now +n3 .* is in inbox end on n3 .*`, ` +remedy: .*`)
 	n1.awaitTrace(name, way...)
 	if errText := client.awaitTrace(name, way...); errText != "" {

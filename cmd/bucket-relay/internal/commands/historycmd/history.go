@@ -22,8 +22,8 @@ import (
 const historyHelp = `List the deliveries that all nodes have recorded, oldest first, with time, name,
 size, SHA-256, sender and inbox. A file has one line for each inbox that
 has published it, except for a worker from which it was withdrawn. The sender
-is the caller that authenticated. Nodes that a sender merely names are shown as
-unverified.
+is the caller that authenticated. Earlier hops are shown as the sender states
+them.
 
 An inbox is named by its cluster and the receiving node. --to selects that
 node by name or pattern, or an inbox as CLUSTER@NODE or by id. Sites are then

@@ -92,7 +92,7 @@ func annotatedName(d httpapi.Delivery) string {
 		name += " (sender not verified)"
 	}
 	if len(d.ClaimedHops) > 0 {
-		name += " (unverified route: " + console.Printable(strings.Join(d.ClaimedHops, ", ")) + ")"
+		name += " (" + console.Printable(describeClaimedHops(d.ClaimedHops)) + ")"
 	}
 	return name
 }

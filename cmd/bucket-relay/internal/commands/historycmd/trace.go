@@ -428,9 +428,14 @@ func fromSender(s httpapi.Step) (text string) {
 		text += " (not verified)"
 	}
 	if len(s.ClaimedHops) > 0 {
-		text += " (unverified route: " + strings.Join(s.ClaimedHops, ", ") + ")"
+		text += " (" + describeClaimedHops(s.ClaimedHops) + ")"
 	}
 	return text
+}
+
+// describeClaimedHops lists the nodes that a file has passed, and attributes the list to the sender, which may have forged it.
+func describeClaimedHops(hops []string) string {
+	return "earlier hops according to the sender: " + strings.Join(hops, ", ")
 }
 
 // isOwnFile reports whether a record describes a file that went from a node's outbox to its own inbox.
