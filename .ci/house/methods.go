@@ -23,10 +23,10 @@ var recordedMethods = map[string]int{
 	"cmd/bucket-relay/internal/setup.Change": 82,
 	"node/config.Config":                     121,
 	"node/network.Member":                    89,
-	"node/network.Network":                   114,
-	"node/sending/delivery.queue":            110,
+	"node/network.Network":                   88,
+	"node/sending/delivery.queue":            88,
 	"spool/inbox.Inbox":                      100,
-	"spool/outbox.Queue":                     110,
+	"spool/outbox.Queue":                     111,
 	"spool/outbox/intake.Finder":             96,
 	"spool/sidecar/each.runner":              82,
 }
