@@ -150,8 +150,12 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 	return site, nil
 }
 
-// findTimeout limits the test of the invitation's servers.
-const findTimeout = 10 * time.Second
+const (
+	// findTimeout limits the test of the invitation's servers.
+	findTimeout = 10 * time.Second
+	// findPatience limits that test once a server has responded, because another member may be switched off.
+	findPatience = time.Second
+)
 
 // findServers returns the addresses at which this machine reaches the members. It fails only if a member rejects the
 // invitation. The node keeps trying the others, because a worker may start before its network.
@@ -167,20 +171,23 @@ func findServers(ctx context.Context, cfg Config) ([]string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
-	servers, errs := launch.FindServers(ctx, access, plan)
-	var causes []string
-	for _, err := range errs {
-		if launch.IsRejection(err) {
+	servers, errs := launch.FindServers(ctx, access, plan, findPatience)
+	var responding, silent, causes []string
+	for i, err := range errs {
+		switch {
+		case launch.IsRejection(err):
 			return nil, rejected(err.Error())
-		}
-		if err != nil {
+		case err != nil:
+			silent = append(silent, servers[i])
 			causes = append(causes, err.Error())
+		default:
+			responding = append(responding, servers[i])
 		}
 	}
-	if len(causes) == len(servers) {
+	if len(responding) == 0 {
 		cfg.Notify("no member responds, and the worker keeps trying: " + strings.Join(causes, "; "))
 	}
-	return servers, nil
+	return append(responding, silent...), nil // the node tries them in this order
 }
 
 func rejected(cause string) error {

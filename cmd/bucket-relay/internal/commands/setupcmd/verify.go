@@ -30,7 +30,7 @@ func (m *machine) verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, 
 		return nil, cli.Usage(fmt.Errorf("--proxy: %w", err))
 	}
 	fmt.Fprintf(c.Details(), "verifying %s\n", strings.Join(p.Servers, ", "))
-	servers, errs := launch.FindServers(ctx, access, p)
+	servers, errs := launch.FindServers(ctx, access, p, 0)
 	var failures []string
 	rejected := false
 	for i, err := range errs {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
@@ -16,14 +17,22 @@ import (
 )
 
 // FindServers verifies all servers of a plan at once. For each server, it returns the address to use and any error.
-func FindServers(ctx context.Context, access httpapi.Access, p setup.Plan) ([]string, []error) {
+// If patience is positive, the other servers have only that much time once a server has responded.
+func FindServers(ctx context.Context, access httpapi.Access, p setup.Plan, patience time.Duration) ([]string, []error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	if p.Existing == setup.Renew { // the node keeps its servers
 		p.Fallbacks = nil
 	}
 	servers, errs := make([]string, len(p.Servers)), make([]error, len(p.Servers))
 	var wg sync.WaitGroup
 	for i, server := range p.Servers {
-		wg.Go(func() { servers[i], errs[i] = findServer(ctx, access, server, p.Fallbacks[server]) })
+		wg.Go(func() {
+			servers[i], errs[i] = findServer(ctx, access, server, p.Fallbacks[server])
+			if errs[i] == nil && patience > 0 {
+				time.AfterFunc(patience, cancel)
+			}
+		})
 	}
 	wg.Wait()
 	return servers, errs
