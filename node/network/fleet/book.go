@@ -85,6 +85,9 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.entries[c.NodeID]
+	if e != nil && e.hasJustLeft() {
+		return false
+	}
 	isNew := e == nil || e.Removed
 	if (isNew || e.Token != c.Caller.Token) && !b.hasRoomLocked(c.NodeID, c.Caller) {
 		return false

@@ -19,6 +19,8 @@ const (
 	expiryFactor = 10
 	// expiryInterval is the time between two searches for vanished workers.
 	expiryInterval = 2 * time.Second
+	// lastPollTime is how long a poll that a worker has sent before it left may take to arrive.
+	lastPollTime = 5 * time.Second
 )
 
 // isVanishing reports whether a site is a worker that the leader will remove, unless it returns.
@@ -75,6 +77,12 @@ func (t *Tracker) removeExpired(ctx context.Context, network Collectors, table f
 		}
 		t.cfg.Logger.Info("worker removed", "site", s.Name, "last_contact", s.LastContact, "locked_out", s.IsLockedOut())
 	}
+}
+
+// hasJustLeft reports whether a poll would list a worker again that has left meanwhile. A worker that has really
+// returned is listed with a later poll.
+func (e entry) hasJustLeft() bool {
+	return e.Removed && e.WorkerOf != "" && time.Since(e.heard) < lastPollTime
 }
 
 // hasWorkers reports whether the book has a record of a worker, even a removed one.

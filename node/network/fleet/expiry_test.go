@@ -67,6 +67,20 @@ func TestWorkersShareATokenAndVanishWithoutAlarm(t *testing.T) {
 	})
 }
 
+func TestLastPollOfAWorkerDoesNotListItAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBook()
+		poll := contactOfWorker("aaaaaaaa-1")
+		b.RecordContact(poll)
+		b.Remove(poll.NodeID)
+		b.RecordContact(poll)
+		wantSites(t, b)
+		time.Sleep(lastPollTime)
+		b.RecordContact(poll)
+		wantSites(t, b, "farm-aaaaaaaa=aaaaaaaa-1")
+	})
+}
+
 func TestWorkerTakesNeitherTheNameNorTheInboxOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := NewBook("hub", slog.New(slog.DiscardHandler))
