@@ -13,10 +13,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // isOnDisk reports whether the originals can be damaged. The temporary directory may be on tmpfs.
@@ -43,8 +43,8 @@ func (r *accountRig) damageOriginal(name string) {
 	f, err := os.Open(path)
 	r.must(err)
 	var edited []byte
-	_, _, err = sidecar.ReadLines(f, func(text string) error {
-		edited = sidecar.AppendLine(edited, stamp.ReplaceAllString(text, replacement))
+	_, _, err = connector.ReadLines(f, func(text string) error {
+		edited = connector.AppendLine(edited, stamp.ReplaceAllString(text, replacement))
 		return nil
 	})
 	r.must(errors.Join(err, f.Close(), os.WriteFile(path, edited, 0o600)))

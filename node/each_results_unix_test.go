@@ -9,7 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 // The page draws its arrow from Work.Outbox.

@@ -19,9 +19,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // farm is a world whose members have invited workers for the cluster "work". The first member, the hub, sends the jobs

@@ -18,9 +18,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // pool is a static network of whole nodes in simulated time: the senders s1, s2, … and the workers w1, w2, … of the

@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 // fileIDs returns the ids of the rig's files at a worker, in the order of their names.
@@ -126,7 +126,7 @@ func TestPoolReportsAStoppedConsumerWhoseFilesAreWithdrawn(t *testing.T) {
 			time.Sleep(idle)
 			return w.Spools().Spools[0]
 		}
-		if s := inboxAfterJobs(sidecar.StuckAfter + time.Minute); p.moves() == 0 || !s.Condition().OK() || s.Work.Files > 0 {
+		if s := inboxAfterJobs(connector.StuckAfter + time.Minute); p.moves() == 0 || !s.Condition().OK() || s.Work.Files > 0 {
 			t.Errorf("after one round with %d moves: %+v, %+v", p.moves(), s.Condition(), s.Work)
 		}
 		s := inboxAfterJobs(time.Minute)

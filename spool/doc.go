@@ -10,7 +10,7 @@
 //	spool/disk      file system access for both
 //	spool/copydir   sends the files of a directory that it only reads
 //	spool/bucket    writes entries into an outbox, one file per time slice
-//	spool/sidecar   the commands each and fetch, which run beside the node
+//	spool/connector   the commands each and fetch, which run beside the node
 //	spool/message   reasons and remedies as data
 //	spool/retry     the delays of every retry loop
 //	spool/longlock  a lock whose holder may wait for a timeout or the network

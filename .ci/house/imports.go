@@ -14,9 +14,9 @@ const module = "github.com/bucket-relay/bucket-relay"
 // which packages an entry stands for. A new entry is a design decision: explain it in the area's DESIGN.md.
 var allowedImports = map[string][]string{
 	"cmd": {
-		"node", "httpapi", "=spool", "spool/bucket", "spool/copydir", "spool/sidecar/each", "spool/sidecar/fetch",
-		"spool/sidecar/remote", "spool/sidecar/remote/sftp", "spool/sidecar/remote/s3",
-		"spool/sidecar/remote/remotetest",
+		"node", "httpapi", "=spool", "spool/bucket", "spool/copydir", "spool/connector/each", "spool/connector/fetch",
+		"spool/connector/remote", "spool/connector/remote/sftp", "spool/connector/remote/s3",
+		"spool/connector/remote/remotetest",
 	},
 	"node":       {"httpapi", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
@@ -28,8 +28,8 @@ var allowedImports = map[string][]string{
 
 	"cmd/bucket-relay/internal/cli/console": {"=spool"}, // for spool/message
 	"cmd/bucket-relay/systemtest": { // simulated sites implement network.Host, and send and receive files
-		"node", "httpapi", "=spool", "spool/bucket", "spool/sidecar/each", "spool/sidecar/fetch",
-		"spool/sidecar/remote", "spool/inbox", "fsm", "spool/sidecar/remote/remotetest", "cmd/bucket-relay/internal/releasetest",
+		"node", "httpapi", "=spool", "spool/bucket", "spool/connector/each", "spool/connector/fetch",
+		"spool/connector/remote", "spool/inbox", "fsm", "spool/connector/remote/remotetest", "cmd/bucket-relay/internal/releasetest",
 	},
 	"cmd/bucket-relay/internal/bench": {"cmd/bucket-relay/internal/cli/console", "=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
 	"cmd/bucket-relay/internal/selftest": { // exercises the node's own code
@@ -50,7 +50,7 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/internal/setup/rotation": {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/work": {
 		"cmd/bucket-relay/internal/setup", "cmd/bucket-relay/internal/setup/launch", "node", "httpapi", "=spool", "=spool/inbox",
-		"spool/sidecar/each", "fsm",
+		"spool/connector/each", "fsm",
 	},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
@@ -148,23 +148,23 @@ var allowedImports = map[string][]string{
 	"spool/outbox/versions": {"=spool", "spool/disk"},
 	"spool/outbox/version1": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
-	"spool/sidecar/each": {
-		"=spool", "spool/disk", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote",
-		"spool/sidecar/remote/remotetest",
+	"spool/connector/each": {
+		"=spool", "spool/disk", "spool/outbox/intake", "spool/connector", "=spool/connector/remote",
+		"spool/connector/remote/remotetest",
 	},
-	"spool/sidecar/fetch": {
-		"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote",
-		"spool/sidecar/remote/remotetest",
+	"spool/connector/fetch": {
+		"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/connector", "=spool/connector/remote",
+		"spool/connector/remote/remotetest",
 	},
-	"spool/copydir": {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/sidecar", "=spool/sidecar/remote"},
-	"spool/sidecar": {"=spool", "spool/disk", "spool/outbox/intake", "=spool/sidecar/remote"},
+	"spool/copydir":   {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/connector", "=spool/connector/remote"},
+	"spool/connector": {"=spool", "spool/disk", "spool/outbox/intake", "=spool/connector/remote"},
 
-	"spool/sidecar/remote": { // only the conformance suite imports copydir
-		"=spool", "spool/disk", "spool/copydir", "spool/sidecar/remote/remotetest",
+	"spool/connector/remote": { // only the conformance suite imports copydir
+		"=spool", "spool/disk", "spool/copydir", "spool/connector/remote/remotetest",
 	},
-	"spool/sidecar/remote/s3":         {"=spool", "=spool/sidecar/remote"},
-	"spool/sidecar/remote/sftp":       {"=spool", "=spool/sidecar/remote"},
-	"spool/sidecar/remote/remotetest": {"spool/sidecar/remote", "node/nodetest", "spool/sidecar/remote/sftp", "spool/sidecar/remote/s3"},
+	"spool/connector/remote/s3":         {"=spool", "=spool/connector/remote"},
+	"spool/connector/remote/sftp":       {"=spool", "=spool/connector/remote"},
+	"spool/connector/remote/remotetest": {"spool/connector/remote", "node/nodetest", "spool/connector/remote/sftp", "spool/connector/remote/s3"},
 
 	"httpapi/dial/proxy":       {"httpapi/dial"},
 	"httpapi/dial/tunnel":      {"httpapi", "=spool", "fsm"},
@@ -190,12 +190,12 @@ var reserved = map[string][]string{
 	"github.com/expr-lang/expr":        {"node/config/routing"},
 	"github.com/goccy/go-yaml":         {"node/config", "httpapi/apitest/wiretest"},
 	"github.com/golang-jwt/jwt":        {"node/keyring"},
-	"github.com/minio":                 {"spool/sidecar/remote/s3", "spool/sidecar/remote/remotetest"},
-	"github.com/pkg/sftp":              {"spool/sidecar/remote/sftp", "spool/sidecar/remote/remotetest"},
+	"github.com/minio":                 {"spool/connector/remote/s3", "spool/connector/remote/remotetest"},
+	"github.com/pkg/sftp":              {"spool/connector/remote/sftp", "spool/connector/remote/remotetest"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
 	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/internal/bench"},
-	"os/user":                          {"spool/disk/userdb", "cmd/bucket-compare", "cmd/bucket-relay/systemtest", "spool/sidecar/remote/remotetest"},
-	"net/http":                         {"httpapi", "node", "cmd", "spool/sidecar/each", "spool/sidecar/remote"},
+	"os/user":                          {"spool/disk/userdb", "cmd/bucket-compare", "cmd/bucket-relay/systemtest", "spool/connector/remote/remotetest"},
+	"net/http":                         {"httpapi", "node", "cmd", "spool/connector/each", "spool/connector/remote"},
 	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }
 

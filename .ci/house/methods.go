@@ -28,7 +28,7 @@ var recordedMethods = map[string]int{
 	"spool/inbox.Inbox":                      100,
 	"spool/outbox.Queue":                     111,
 	"spool/outbox/intake.Finder":             96,
-	"spool/sidecar/each.runner":              82,
+	"spool/connector/each.runner":            82,
 }
 
 // methodSets maps a type, written as DIRECTORY.NAME, to the names of its methods. A method that has a variant for

@@ -32,19 +32,19 @@ var (
 	spelledCommand = regexp.MustCompile("[`'](sudo )?bucket-relay |(sudo|[Rr]un|:) bucket-relay |^(sudo )?bucket-relay ($|%)|" +
 		"bucket-relay (add|check|close|cluster|collectors|dead|drain|grant|history|import|init|invite|join|key|leave|members|queue|reload|resume|sites|spools|status|token|trace)\\b|" +
 		"`(dead|queue|sites|token|collectors) [a-z]|`(history|members|sites|spools|trace)`")
-	// sidecarName matches the names of the programs that run beside a node. They are nouns, and no steps: only the
+	// connectorName matches the names of the programs that run beside a node. They are nouns, and no steps: only the
 	// operator knows their arguments.
-	sidecarName = regexp.MustCompile("`bucket-relay (each|each --ordered|fetch|work)`")
+	connectorName = regexp.MustCompile("`bucket-relay (each|each --ordered|fetch|work)`")
 )
 
 // withoutStructure lists the files whose texts cannot have structure, with the reasons.
 var withoutStructure = map[string]string{
-	"httpapi/admin/metrics/families.go":   "the help of a metric is constant text in Prometheus's format",
-	"node/internal/display/stored.go":     "its pattern finds the collector in a stored command",
-	"node/keyring/ca.go":                  "the name of a certificate authority only looks like the start of a command",
-	"spool/sidecar/each/lost.go":          "a dead letter stores its reason as a sentence",
-	"spool/outbox/version1/claimed.go":    "the text is a file for the operators of older versions",
-	"spool/sidecar/remote/sftp/upload.go": "a dead letter stores its reason as a sentence",
+	"httpapi/admin/metrics/families.go":     "the help of a metric is constant text in Prometheus's format",
+	"node/internal/display/stored.go":       "its pattern finds the collector in a stored command",
+	"node/keyring/ca.go":                    "the name of a certificate authority only looks like the start of a command",
+	"spool/connector/each/lost.go":          "a dead letter stores its reason as a sentence",
+	"spool/outbox/version1/claimed.go":      "the text is a file for the operators of older versions",
+	"spool/connector/remote/sftp/upload.go": "a dead letter stores its reason as a sentence",
 }
 
 // spellsCommand reports whether a literal below cmd has a command as plain text. Only the command line knows its reader.
@@ -53,7 +53,7 @@ func spellsCommand(file string, literal *ast.BasicLit) bool {
 		return false
 	}
 	text, _ := strconv.Unquote(literal.Value) // the parser has accepted it
-	return spelledCommand.MatchString(sidecarName.ReplaceAllString(text, ""))
+	return spelledCommand.MatchString(connectorName.ReplaceAllString(text, ""))
 }
 
 // conditionAreas create conditions. An assignment there would leave a condition's Detail with the former text.

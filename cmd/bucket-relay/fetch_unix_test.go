@@ -19,8 +19,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/connector/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote/remotetest"
 )
 
 // fetchFromSFTP returns the arguments that fetch from a test server without a settle time.

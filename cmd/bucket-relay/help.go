@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/accesscmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/backupcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/clustercmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/connectorcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/historycmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/membercmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/nodecmd"
@@ -17,7 +18,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/selftestcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sendcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/setupcmd"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sidecarcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sitecmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/statuscmd"
 )
@@ -62,7 +62,7 @@ func commandGroups(version string) []commandGroup {
 			statuscmd.NewStatus(), membercmd.NewHealth(), historycmd.NewTrace(),
 		}},
 		{title: "Work with files:", commands: []*cobra.Command{
-			statuscmd.NewWait(), sendcmd.NewSend(), sidecarcmd.NewEach(), sidecarcmd.NewWork(version), sidecarcmd.NewFetch(),
+			statuscmd.NewWait(), sendcmd.NewSend(), connectorcmd.NewEach(), connectorcmd.NewWork(version), connectorcmd.NewFetch(),
 		}},
 		{title: "See more detail:", isBrief: true, commands: []*cobra.Command{
 			statuscmd.NewPage(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(),
@@ -79,7 +79,7 @@ func commandGroups(version string) []commandGroup {
 			clustercmd.NewDrain(), membercmd.NewLeave(), membercmd.NewRemove(), backupcmd.NewBackup(),
 		}},
 		{title: "Rarely needed:", isBrief: true, commands: []*cobra.Command{
-			sidecarcmd.NewBucket(), membercmd.NewSnapshot(), membercmd.NewLeader(), membercmd.NewRecover(), membercmd.NewRejoin(),
+			connectorcmd.NewBucket(), membercmd.NewSnapshot(), membercmd.NewLeader(), membercmd.NewRecover(), membercmd.NewRejoin(),
 			nodecmd.NewImport(), nodecmd.NewBench(version),
 		}},
 		{title: programGroup, isBrief: true, commands: []*cobra.Command{newVersion()}},

@@ -46,9 +46,9 @@ var vocabularies = []vocabulary{
 	{dir: "httpapi/transfer/link", declarations: `^Code[A-Z]`, sections: codeSections},
 	{dir: "node/sending/delivery", declarations: `^code[A-Z]`, sections: codeSections},
 	{dir: "spool", declarations: `^Code[A-Z]`, sections: codeSections},
-	{dir: "spool/sidecar/fetch", declarations: `^Outcome$`, sections: codeSections},
+	{dir: "spool/connector/fetch", declarations: `^Outcome$`, sections: codeSections},
 	{dir: "spool/outbox", declarations: `^Code[A-Z]`, sections: codeSections},
-	{dir: "spool/sidecar/each", declarations: `^(Cause|Outcome)$`, sections: codeSections},
+	{dir: "spool/connector/each", declarations: `^(Cause|Outcome)$`, sections: codeSections},
 }
 
 // The manual must define every state, role, scope and code that the source code declares.

@@ -21,7 +21,7 @@ func (c Config) OwnPaths() disk.OwnPaths {
 		file = absolute("", file)
 		paths.Files = append(paths.Files, file)
 		if SamePath(filepath.Dir(file), serviceDir) {
-			paths.Config = disk.OwnDir{Path: serviceDir, Subdirs: service.Sidecars()}
+			paths.Config = disk.OwnDir{Path: serviceDir, Subdirs: service.Connectors()}
 		}
 	}
 	return paths

@@ -12,19 +12,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/history/deadletter"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 // EachStatus is the state of `bucket-relay each` in one inbox.
 type EachStatus struct {
 	each.Counts
 	Serving  each.Serving
-	Activity sidecar.Activity
+	Activity connector.Activity
 	Err      error // why the node cannot read the journal of `bucket-relay each`
 
 	Work Work // set only in a Status
@@ -110,7 +110,7 @@ func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health
 		}
 	}
 	if r := s.Retries; r.Files > 0 {
-		c := sidecar.ConditionByAge(spool.CodeEach, time.Unix(r.Since, 0), retryReason(r), r.Remedy)
+		c := connector.ConditionByAge(spool.CodeEach, time.Unix(r.Since, 0), retryReason(r), r.Remedy)
 		if c.OK() { // the failure is known already
 			c.Status = spool.StatusWaiting
 		} else if !r.IsCommand { // like any other failure of a server
@@ -119,7 +119,7 @@ func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health
 		add("each-retrying", r.Files, c)
 	}
 	if s.Blocker.OK() {
-		add("each-hung", 1, sidecar.ConditionByAge(spool.CodeEach, s.Activity.Since, fmt.Sprintf("`bucket-relay each` makes no progress with %q", s.Activity.Oldest),
+		add("each-hung", 1, connector.ConditionByAge(spool.CodeEach, s.Activity.Since, fmt.Sprintf("`bucket-relay each` makes no progress with %q", s.Activity.Oldest),
 			"check its command or server, and that `each` is not suspended; --timeout ends attempts that hang, and allows slow ones that much time"))
 	}
 	add("each-skips", 0, s.skipCondition(path))
@@ -130,10 +130,10 @@ func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health
 // skipCondition describes the files that the running process leaves in the inbox at path. A known cause is shown at once.
 func (s EachStatus) skipCondition(path string) spool.Condition {
 	if !s.skipsSubdirectories() {
-		return sidecar.ConditionByAge(spool.CodeEach, s.leftSince, "`bucket-relay each` is running, but leaves files in the inbox",
+		return connector.ConditionByAge(spool.CodeEach, s.leftSince, "`bucket-relay each` is running, but leaves files in the inbox",
 			fmt.Sprintf("check that `each` is not suspended; the files in %s may need --subdirectories, have temporary names, or be open for writing", path))
 	}
-	c := sidecar.ConditionByAge(spool.CodeEach, s.leftSince, "`bucket-relay each` skips the files in the subdirectories of "+path, each.SubdirectoriesRemedy)
+	c := connector.ConditionByAge(spool.CodeEach, s.leftSince, "`bucket-relay each` skips the files in the subdirectories of "+path, each.SubdirectoriesRemedy)
 	if c.OK() {
 		c.Status = spool.StatusWaiting
 	}
@@ -155,7 +155,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	}
 	if b := s.Blocker; !b.OK() {
 		b.Condition = blockerCondition(b)
-		if sidecar.IsOverdue(s.blockedSince) && sidecar.IsOverdue(s.Work.Oldest) {
+		if connector.IsOverdue(s.blockedSince) && connector.IsOverdue(s.Work.Oldest) {
 			b.Status = spool.StatusStuck
 		}
 		all = append(all, subject.Issue("each-blocked"+string(b.Cause), b.Condition).Affecting(s.Work.Files, s.Work.Oldest))
@@ -196,7 +196,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	return all
 }
 
-func blockerCondition(b sidecar.Blocker) spool.Condition {
+func blockerCondition(b connector.Blocker) spool.Condition {
 	b.SetReason("`bucket-relay each` cannot process files: %s", b.ReasonText())
 	return b.WithCode(spool.CodeEachBlocked)
 }
@@ -252,7 +252,7 @@ func (r *role) frontFinder(ctx context.Context) func(name string) each.Front {
 }
 
 // explainUnread adds to the trace step of an unread file why `bucket-relay each` leaves it in the inbox.
-func explainUnread(s httpapi.Step, front each.Front, blocker sidecar.Blocker) httpapi.Step {
+func explainUnread(s httpapi.Step, front each.Front, blocker connector.Blocker) httpapi.Step {
 	switch {
 	case front.IsDead:
 		s.SetCondition(spool.Stuck(spool.CodeDeadLetters, "`bucket-relay each --ordered` holds it back behind "+front.Name+", which is a dead letter", deadFrontRemedy()))

@@ -8,8 +8,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 func TestSkippedSubdirectoriesAreReportedAtOnceIfFilesWait(t *testing.T) {

@@ -8,15 +8,15 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 func TestFilesThatWaitForEachAreBacklogAndBecomeStuck(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
-	old, down := now.Add(-sidecar.StuckAfter), sidecar.Blocker{Condition: spool.Waiting("", "down", ""), Cause: remote.Unreachable}
+	old, down := now.Add(-connector.StuckAfter), connector.Blocker{Condition: spool.Waiting("", "down", ""), Cause: remote.Unreachable}
 	blocked := func(since time.Time, taken int) EachStatus {
 		return EachStatus{Counts: each.Counts{Blocker: down, Taken: taken}, blockedSince: since}
 	}
@@ -51,12 +51,12 @@ func TestFilesThatWaitForEachAreBacklogAndBecomeStuck(t *testing.T) {
 }
 
 func TestUnfinishedFilesOfEachAge(t *testing.T) {
-	const period = sidecar.StuckAfter
+	const period = connector.StuckAfter
 	ok, waiting, stuck := spool.StatusOK, spool.StatusWaiting, spool.StatusStuck
 	silent, healthy := [3]spool.Status{ok, waiting, stuck}, [3]spool.Status{ok, ok, ok}
 	start := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // the clock of synctest
 	left := inbox.Unread{Files: 2, Oldest: start.Add(-time.Hour)}
-	busy := sidecar.Activity{Started: start, Tasks: 1, Since: start.Add(time.Hour)}
+	busy := connector.Activity{Started: start, Tasks: 1, Since: start.Add(time.Hour)}
 	failing := each.Counts{Retries: each.RetryStatus{Files: 1, Since: start.Unix(), IsCommand: true, Remedy: "how"}}
 	busyAgain := busy
 	busyAgain.CaughtUp = start
@@ -65,12 +65,12 @@ func TestUnfinishedFilesOfEachAge(t *testing.T) {
 		unread inbox.Unread
 		want   [3]spool.Status // at once, and after one and two periods
 	}{
-		"an attempt hangs":           {EachStatus{Activity: sidecar.Activity{Started: start, Tasks: 1, Since: start}}, inbox.Unread{}, silent},
+		"an attempt hangs":           {EachStatus{Activity: connector.Activity{Started: start, Tasks: 1, Since: start}}, inbox.Unread{}, silent},
 		"a command keeps failing":    {EachStatus{Counts: failing}, inbox.Unread{}, [3]spool.Status{waiting, waiting, stuck}},
-		"an idle runner leaves some": {EachStatus{Activity: sidecar.Activity{Started: start}}, left, silent},
+		"an idle runner leaves some": {EachStatus{Activity: connector.Activity{Started: start}}, left, silent},
 		"a busy runner skips some":   {EachStatus{Activity: busyAgain}, left, silent},
 		"a long backlog":             {EachStatus{Activity: busy}, left, healthy},
-		"an empty inbox":             {EachStatus{Activity: sidecar.Activity{Started: start}}, inbox.Unread{}, healthy},
+		"an empty inbox":             {EachStatus{Activity: connector.Activity{Started: start}}, inbox.Unread{}, healthy},
 		"another consumer":           {EachStatus{}, left, healthy},
 		"a stopped runner's outputs": {EachStatus{Counts: each.Counts{Outputs: 2}}, inbox.Unread{}, [3]spool.Status{waiting, waiting, stuck}},
 	} {
@@ -94,13 +94,13 @@ func TestUnfinishedFilesOfEachAge(t *testing.T) {
 func TestEachThatTakesTheOldestFilesIsHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s EachStatus
-		idle := EachStatus{Activity: sidecar.Activity{Started: time.Now()}} // a report can be a minute old
+		idle := EachStatus{Activity: connector.Activity{Started: time.Now()}} // a report can be a minute old
 		for range 3 {
 			s = idle.following(s, inbox.Unread{Files: 1, Oldest: time.Now()})
 			if issues := s.issues(health.Subject{}, "in"); len(issues) > 0 {
 				t.Errorf("got %+v", issues)
 			}
-			<-time.After(sidecar.StuckAfter)
+			<-time.After(connector.StuckAfter)
 		}
 	})
 }
@@ -108,7 +108,7 @@ func TestEachThatTakesTheOldestFilesIsHealthy(t *testing.T) {
 func TestChainThatWaitsIsNeverSilent(t *testing.T) {
 	now := time.Now()
 	ago := func(periods float64) int64 {
-		return now.Add(-time.Duration(periods * float64(sidecar.StuckAfter))).Unix()
+		return now.Add(-time.Duration(periods * float64(connector.StuckAfter))).Unix()
 	}
 	waiting := func(since, heldAt int64, reason string) each.ChainStatus {
 		return each.ChainStatus{Waiting: each.WaitingOutputs{Files: 3, Since: since, HeldAt: heldAt, Reason: reason, Remedy: reason}}

@@ -28,9 +28,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 // Network is the part of the node's network that assigns ids and ports to collectors. See [network.Collectors].

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 // LeftBehind describes the files that stay in the inboxes if the node leaves its network now, with a sentence for

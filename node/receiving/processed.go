@@ -9,10 +9,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 func (r *role) acknowledgesProcessed() bool { return r.cfg.Acknowledge == config.AcknowledgeProcessed }
@@ -45,7 +45,7 @@ func (s EachStatus) trackingIssues(subject health.Subject, path string) (all []h
 		all = append(all, subject.Issue("each-without-notes", c))
 	}
 	if s.Outputs > 0 {
-		c := sidecar.ConditionByAge(spool.CodeEach, s.uncheckedSince, "senders retain files until `bucket-relay each` has seen their outputs leave the outbox, but it is not running",
+		c := connector.ConditionByAge(spool.CodeEach, s.uncheckedSince, "senders retain files until `bucket-relay each` has seen their outputs leave the outbox, but it is not running",
 			fmt.Sprintf("start `bucket-relay each` for %s", path))
 		if c.OK() { // the cause is known already
 			c.Status = spool.StatusWaiting

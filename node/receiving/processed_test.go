@@ -9,9 +9,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 // An error makes a sender repeat its query. A collector that denied the setting would make the sender

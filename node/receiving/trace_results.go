@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 // maxResultSteps limits the steps that a trace reports from the publications of one inbox. The latest are kept.

@@ -9,9 +9,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -38,7 +38,7 @@ type Work struct {
 // withWork returns the status with its Work, given the files that are still in the inbox.
 func (s EachStatus) withWork(unread inbox.Unread) EachStatus {
 	w := Work{Files: s.Taken + s.Waiting}
-	if sidecar.IsOverdue(s.Activity.Since) { // the attempt may have moved its input
+	if connector.IsOverdue(s.Activity.Since) { // the attempt may have moved its input
 		w.Files = max(1, w.Files)
 	}
 	if w.Files > 0 {
@@ -64,7 +64,7 @@ func (s EachStatus) withWork(unread inbox.Unread) EachStatus {
 // reports its own state.
 func (s EachStatus) isBypassed(unread inbox.Unread) bool {
 	period := unread.Withdrawing
-	return s.isWorker && !s.IsServed() && period.Last.Sub(period.First) >= sidecar.StuckAfter
+	return s.isWorker && !s.IsServed() && period.Last.Sub(period.First) >= connector.StuckAfter
 }
 
 func (s EachStatus) followsConsumer() bool { return s.isWorker || s.IsServed() }
@@ -78,7 +78,7 @@ func (s EachStatus) hasStoppedUnexpectedly() bool {
 // time, so the start of a problem and the times of the journal's entries count too.
 func (s EachStatus) oldestTaken() time.Time {
 	oldest := earliest(s.Serving.Arrived, s.retryingSince())
-	if sidecar.IsOverdue(s.Activity.Since) {
+	if connector.IsOverdue(s.Activity.Since) {
 		oldest = earliest(oldest, s.Activity.Since)
 	}
 	return earliest(cmp.Or(oldest, s.blockedSince, s.stoppedSince), s.Entered)
@@ -93,7 +93,7 @@ func (s EachStatus) retryingSince() time.Time {
 
 func (s EachStatus) workState(oldestUnread time.Time) httpapi.WorkState {
 	// The node cannot see whether another consumer runs, only that it takes no files.
-	consumerHasStopped := !s.IsServed() && sidecar.IsOverdue(oldestUnread) && sidecar.IsOverdue(s.pace.advanced)
+	consumerHasStopped := !s.IsServed() && connector.IsOverdue(oldestUnread) && connector.IsOverdue(s.pace.advanced)
 	hasFailures := s.Retries.Files > 0 || s.isAvoided() || (s.Dead > 0 && s.Serving.LastFailed)
 	isLate := !oldestUnread.IsZero() && time.Since(oldestUnread) >= behindAfter
 	finishesFiles := s.pace.filesPerS() > 0
@@ -128,7 +128,7 @@ func (s EachStatus) avoidedIssues(subject health.Subject) []health.Issue {
 		"`bucket-relay each` keeps failing, so senders give its files to other workers: "+streak.Reason,
 		"fix the cause, which the standard error of `each` shows; the worker gets a file as a trial within five minutes, or at once if you restart `each`")
 	c.Since = streak.Since
-	if streak.TrialAt.Sub(streak.Since) >= 2*sidecar.StuckAfter {
+	if streak.TrialAt.Sub(streak.Since) >= 2*connector.StuckAfter {
 		c.Status = spool.StatusStuck
 	}
 	return []health.Issue{subject.Issue("each-failing", c)}
@@ -136,7 +136,7 @@ func (s EachStatus) avoidedIssues(subject health.Subject) []health.Issue {
 
 // isHeldUp reports whether the running process is blocked, hangs or leaves files in the inbox.
 func (s EachStatus) isHeldUp() bool {
-	return !s.Blocker.OK() || sidecar.IsOverdue(s.Activity.Since) || sidecar.IsOverdue(s.leftSince) || s.skipsSubdirectories()
+	return !s.Blocker.OK() || connector.IsOverdue(s.Activity.Since) || connector.IsOverdue(s.leftSince) || s.skipsSubdirectories()
 }
 
 // Backlog returns [httpapi.EachCounts.Backlog] and the start of its age: the files that wait because of a fault of
@@ -175,14 +175,14 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 			message.Format("start `bucket-relay each` for %s; if the inbox no longer needs it, run %s", path, message.Run("each", message.Word(path)).With("--stop").AsRoot())))
 		issue.Since = slices.MaxFunc([]time.Time{s.stoppedSince, w.Oldest}, time.Time.Compare)
 		issue.IsMinor = !WarnsOfWorker(issue.Code, issue.Since, 0)
-		if sidecar.StatusByAge(issue.Since) == spool.StatusStuck {
+		if connector.StatusByAge(issue.Since) == spool.StatusStuck {
 			issue.Status = spool.StatusStuck
 		}
 	case w.State == httpapi.WorkStopped:
 		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the consumer is stopped with "+files+": no program takes them",
 			"start or repair the program that reads "+path))
 		issue.Since = slices.MaxFunc([]time.Time{s.pace.advanced, w.Oldest}, time.Time.Compare)
-	case w.State == httpapi.WorkBehind && sidecar.IsOverdue(w.oldestUnread):
+	case w.State == httpapi.WorkBehind && connector.IsOverdue(w.oldestUnread):
 		issue = subject.Issue("worker-behind", spool.Waiting(spool.CodeWorkerBehind, "the consumer is behind with "+files,
 			"if this persists, add a worker, or process more files at a time, as with --parallel of `bucket-relay each`"))
 		issue.IsMinor = !WarnsOfWorker(issue.Code, issue.Since, time.Since(w.oldestUnread))
@@ -197,7 +197,7 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 func WarnsOfWorker(code spool.Code, since time.Time, oldest time.Duration) bool {
 	switch code {
 	case spool.CodeWorkerStopped:
-		return sidecar.IsOverdue(since)
+		return connector.IsOverdue(since)
 	case spool.CodeWorkerBehind:
 		return oldest >= warnBehindAfter
 	}

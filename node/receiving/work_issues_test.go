@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 func issuesAtWork(s EachStatus) []health.Issue {

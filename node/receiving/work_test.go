@@ -8,9 +8,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 const checkInterval = 5 * time.Second
@@ -107,7 +107,7 @@ func TestBurstsAndArchivesRaiseNoAlarmInADay(t *testing.T) {
 			var severity spool.Severity
 			worker, severity = observe(worker, next, unread)
 			isQuiet := severity == "" || (isRestarting && !severity.IsAlarm())
-			if !isQuiet || sidecar.IsOverdue(worker.Work.Oldest) || worker.Work.Files != unread.Files {
+			if !isQuiet || connector.IsOverdue(worker.Work.Oldest) || worker.Work.Files != unread.Files {
 				t.Fatalf("after %s, the worker has %+v and the severity %q", elapsed, worker.Work, severity)
 			}
 			kept := inbox.Unread{Files: 1_000_000 + int(finished), Oldest: start.AddDate(-1, 0, 0)}

@@ -6,9 +6,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
 )
 
 const (

@@ -12,10 +12,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // copying runs the copier of an outbox.
@@ -74,7 +74,7 @@ func (c *copying) stop() {
 
 // createDefaultSpool durably creates the outbox of a copied directory in the data directory.
 func createDefaultSpool(path string) error {
-	dirs, err := sidecar.OpenOutbox(disk.Open, filepath.Dir(filepath.Dir(path)), datadir.CopiesDir, filepath.Base(path))
+	dirs, err := connector.OpenOutbox(disk.Open, filepath.Dir(filepath.Dir(path)), datadir.CopiesDir, filepath.Base(path))
 	if err != nil {
 		return err
 	}

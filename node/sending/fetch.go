@@ -17,13 +17,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history/deadletter"
 	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // FetcherStatus is the state of one `bucket-relay fetch`, a separate process that fills an outbox.
@@ -96,10 +96,10 @@ func fetcherIssues(subject health.Subject, path string, f fetch.Fetcher) (all []
 		}
 		add("failed", failed.Count, problemCondition(failed.Problem, fmt.Sprintf("fails for %s: %s", examples(failed), failed.Reason), more))
 	}
-	if c := sidecar.ConditionByAge(spool.CodeFetch, f.LastProgress, "makes no progress in its round", remedyHungRound); !c.OK() {
+	if c := connector.ConditionByAge(spool.CodeFetch, f.LastProgress, "makes no progress in its round", remedyHungRound); !c.OK() {
 		add("hung", 0, c)
 	}
-	if c := sidecar.ConditionByAge(spool.CodeFetch, f.InterruptedSince(), "keeps ending before it has finished a round", message.Format("%s%s", remedyInterrupted, retire)); !c.OK() {
+	if c := connector.ConditionByAge(spool.CodeFetch, f.InterruptedSince(), "keeps ending before it has finished a round", message.Format("%s%s", remedyInterrupted, retire)); !c.OK() {
 		add("interrupted", 0, c)
 	}
 	if c := notReadyCondition(f, retire); !c.OK() {
@@ -116,7 +116,7 @@ const (
 // notReadyCondition rates the files that a fetcher has seen and left on the server.
 func notReadyCondition(f fetch.Fetcher, moreRemedy message.Text) spool.Condition {
 	late := f.NotReady
-	c := sidecar.ConditionByAge(spool.CodeFetch, late.Since, fmt.Sprintf("waits for %s: %s", examples(late), late.Reason), message.Format("%s%s", late.Remedy, moreRemedy))
+	c := connector.ConditionByAge(spool.CodeFetch, late.Since, fmt.Sprintf("waits for %s: %s", examples(late), late.Reason), message.Format("%s%s", late.Remedy, moreRemedy))
 	// A daily round may have met an upload by chance. The next round then fetches the file without an operator.
 	if c.Status == spool.StatusStuck && f.LastRound.Equal(late.Since) && (f.IsRunning || !f.Due.IsZero()) {
 		c.Status = spool.StatusWaiting
@@ -128,7 +128,7 @@ func notReadyCondition(f fetch.Fetcher, moreRemedy message.Text) spool.Condition
 func problemCondition(p fetch.Problem, reason string, moreRemedy message.Text) spool.Condition {
 	c := spool.Stuck(spool.CodeFetch, reason, message.Format("%s%s", p.Remedy, moreRemedy))
 	c.Since = p.Since
-	if (p.Cause.IsTransient() || p.Cause == remote.Damaged || p.Cause == remote.Conflict) && !sidecar.IsOverdue(p.Since) {
+	if (p.Cause.IsTransient() || p.Cause == remote.Damaged || p.Cause == remote.Conflict) && !connector.IsOverdue(p.Since) {
 		c.Status = spool.StatusWaiting
 	}
 	return c

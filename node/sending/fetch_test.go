@@ -8,15 +8,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/history/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/fetch"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 func TestFetcherIssues(t *testing.T) {
 	now := time.Now()
-	old := now.Add(-sidecar.StuckAfter)
+	old := now.Add(-connector.StuckAfter)
 	problem := func(cause remote.Cause, since time.Time) fetch.Problem {
 		return fetch.Problem{Cause: cause, Reason: "why", Remedy: "how", Since: since}
 	}
@@ -50,7 +50,7 @@ func TestFetcherIssues(t *testing.T) {
 
 func TestUnfinishedWorkOfAFetcherAges(t *testing.T) {
 	now := time.Now()
-	old, older := now.Add(-sidecar.StuckAfter), now.Add(-2*sidecar.StuckAfter)
+	old, older := now.Add(-connector.StuckAfter), now.Add(-2*connector.StuckAfter)
 	left := fetch.Files{Count: 1, Example: "a", Problem: fetch.Problem{Reason: "why", Remedy: "how", Since: older}}
 	for name, c := range map[string]struct {
 		fetcher fetch.Fetcher

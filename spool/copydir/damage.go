@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // An original is damaged if its content has changed but its stamp has not; see "Damaged originals" in DESIGN.md.

@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // A copy that is missing from the outbox counts as delivered. A drop therefore has these steps:
@@ -30,12 +30,12 @@ func discardFlag(key ledger.Sum, size int64) string { return fmt.Sprintf("%d.%x"
 
 // PrepareDiscard implements outbox.Observer. It performs D1.
 func (c *Copies) PrepareDiscard(dir disk.Dir, items []outbox.Item) error {
-	state, err := sidecar.DurableSub(dir, stateName)
+	state, err := connector.DurableSub(dir, stateName)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = state.Close() }() // DurableSub syncs it
-	discards, err := sidecar.DurableSub(state, discardsName)
+	discards, err := connector.DurableSub(state, discardsName)
 	if err != nil {
 		return err
 	}

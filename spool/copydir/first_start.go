@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const firstStartName = "first"
@@ -28,7 +28,7 @@ func (e UnconfirmedError) Unwrap() error { return ErrLogLost }
 //
 // ProposeFirstStart writes nothing if the outbox has a log, or is known to have lost it.
 func ProposeFirstStart(outbox disk.Dir) (err error) {
-	state, err := sidecar.DurableSub(outbox, stateName)
+	state, err := connector.DurableSub(outbox, stateName)
 	if err != nil {
 		return err
 	}

@@ -3,9 +3,9 @@ package copydir
 import (
 	"log/slog"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // A marker is incomplete for a target if some of its data has vanished before the target got it. That includes a marker

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"io/fs"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -20,7 +20,7 @@ var ErrLogLost = errors.New("the record of copied files is missing")
 
 // RequireLog durably prevents the copier of an outbox from starting without a log. It writes nothing if the log exists.
 func RequireLog(outbox disk.Dir) error {
-	state, err := sidecar.DurableSub(outbox, stateName)
+	state, err := connector.DurableSub(outbox, stateName)
 	if err != nil {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 	"io"
 	"io/fs"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // The node moves a whole outbox before it opens the new one. Draining the old outbox would need every inbox to be online,
@@ -132,7 +132,7 @@ func copyStateAndQueues(ctx context.Context, from, to disk.Dir) error {
 // copyLocked copies a state directory that no process uses. An outbox that was never open lacks .relay.
 func copyLocked(ctx context.Context, from, to disk.Dir, name string) error {
 	return inSub(from, name, func(state disk.Dir) error {
-		lock, err := sidecar.Lock(state)
+		lock, err := connector.Lock(state)
 		if err != nil {
 			return err
 		}
@@ -168,7 +168,7 @@ func copyTree(ctx context.Context, from, parent disk.Dir, name string) error {
 	}
 	err = disk.Each(from, func(e disk.Entry) error {
 		switch {
-		case ctx.Err() != nil, e.Name == sidecar.LockName:
+		case ctx.Err() != nil, e.Name == connector.LockName:
 			return ctx.Err()
 		case e.Type.IsDir():
 			return inSub(from, e.Name, func(sub disk.Dir) error { return copyTree(ctx, sub, to, e.Name) })

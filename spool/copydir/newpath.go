@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // movedFromName is the file that names the outbox whose move has begun.
@@ -85,7 +85,7 @@ func (p NewPath) decideOnce(ctx context.Context, to disk.Dir) error {
 		return nil
 	}
 
-	state, err := sidecar.DurableSub(to, stateName)
+	state, err := connector.DurableSub(to, stateName)
 	if err != nil {
 		return err
 	}

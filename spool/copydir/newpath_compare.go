@@ -6,9 +6,9 @@ import (
 	"io/fs"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // manyAlike is the number of files with recorded names and sizes that is no coincidence in a directory of any size.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // Repeats returns the sorted names of the present files that a new outbox sends if it gets a log of the given time. It

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // scanPausePerFile is the shortest pause between scheduled passes, for each entry. It keeps an idle tree below 1 % of a core.

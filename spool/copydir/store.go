@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // Names below an outbox; see the package comment.
@@ -24,7 +24,7 @@ const (
 
 // store is the locked state directory in an outbox.
 type store struct {
-	*sidecar.Outbox
+	*connector.Outbox
 	withheld  disk.Dir
 	lock      *os.File
 	outboxDir string
@@ -34,15 +34,15 @@ type store struct {
 }
 
 func openStore(open func(string) (disk.Dir, error), outboxDir string) (*store, error) {
-	dirs, err := sidecar.OpenOutbox(open, outboxDir, stateName, stageName)
+	dirs, err := connector.OpenOutbox(open, outboxDir, stateName, stageName)
 	if err != nil {
 		return nil, err
 	}
-	lock, err := sidecar.Lock(dirs.Parent)
+	lock, err := connector.Lock(dirs.Parent)
 	if err != nil {
 		return nil, errors.Join(err, dirs.Close())
 	}
-	withheld, err := sidecar.DurableSub(dirs.Parent, withheldName)
+	withheld, err := connector.DurableSub(dirs.Parent, withheldName)
 	if err != nil {
 		return nil, errors.Join(err, dirs.Close(), disk.Unlock(lock))
 	}

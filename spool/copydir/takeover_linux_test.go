@@ -14,8 +14,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // seeded plays the inboxes in a takeover. Only the first target has files, and can be offline.
@@ -217,7 +217,7 @@ func TestWiderScopeAsksAFreshInboxAgain(t *testing.T) {
 func TestUpgradeStagesNewFilesWhileTheInboxIsOffline(t *testing.T) {
 	run(t, func(r *rig) {
 		r.skip(Existing{Dir: r.src})
-		released := sidecar.AppendLine(nil, `{"format":1,"head":1,"feeds":[{"target":"c@first","cursor":1}]}`)
+		released := connector.AppendLine(nil, `{"format":1,"head":1,"feeds":[{"target":"c@first","cursor":1}]}`)
 		r.must(os.WriteFile(filepath.Join(r.out, LogPath), released, 0o600))
 		r.write("new=1")
 		r.seed().isOffline.Store(true)

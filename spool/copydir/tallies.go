@@ -12,9 +12,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // The tallies reveal an inbox that has returned to a snapshot; see "Refills" in DESIGN.md.
@@ -177,7 +177,7 @@ func (t *Tallies) save() error {
 	if err != nil {
 		return err
 	}
-	state, err := sidecar.DurableSub(t.dir, stateName)
+	state, err := connector.DurableSub(t.dir, stateName)
 	if err != nil {
 		return err
 	}

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // maxCaptured bounds the content that unsettledFiles holds.

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 // maxGroupQueries limits the targets that are asked about one group at the same time.

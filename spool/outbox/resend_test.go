@@ -109,7 +109,7 @@ func TestResentFileIsArchivedIfItsOriginalWasReplaced(t *testing.T) {
 }
 
 // The data file's name was taken, so the archive has its claim time, which is later than the
-// modification time of its sidecar.
+// modification time of its companion file.
 func TestFilesArchivedInOneClockTickAreSortedByModificationTime(t *testing.T) {
 	at := func(s int64) time.Time { return time.Unix(s, 0) }
 	files := []Archived{

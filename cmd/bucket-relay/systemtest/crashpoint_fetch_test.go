@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote/remotetest"
 )
 
 // A fetcher is killed twice at each of its crash points, while the test takes its files as a node would.

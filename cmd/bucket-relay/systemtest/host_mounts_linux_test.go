@@ -9,11 +9,11 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote/remotetest"
 )
 
 // .ci/disks.sh tests a node under systemd. Here the standard input is the table of a host that lacks the test's disk.
-func TestSidecarsRejectADiskThatTheHostHasUnmounted(t *testing.T) {
+func TestConnectorsRejectADiskThatTheHostHasUnmounted(t *testing.T) {
 	t.Parallel()
 	table, in, server := filepath.Join(t.TempDir(), "mountinfo"), t.TempDir(), remotetest.FakeSFTP(t, t.TempDir())
 	nodetest.MustWrite(t, table, "1 1 999:999 / / rw - ext4 /dev/other rw\n")

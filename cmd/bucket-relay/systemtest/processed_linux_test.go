@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote/remotetest"
 )
 
 // The tests in this file cover inboxes with "acknowledge: processed", one feature at a time.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote/remotetest"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote/remotetest"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote/remotetest"
 )
 
 // releasedUploadInput is the file that the release's `each --to` was uploading when it was killed. The server had renamed

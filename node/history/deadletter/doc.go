@@ -7,5 +7,5 @@
 //
 // A second Letters serves the retained files that have failed at their consumers; see [Config.AtWorkers].
 //
-// Packages spool/outbox and spool/sidecar/each keep the files on disk.
+// Packages spool/outbox and spool/connector/each keep the files on disk.
 package deadletter

@@ -26,7 +26,7 @@ const (
 
 // Instance is a service of the packaged template for each or fetch.
 type Instance struct {
-	Command string // one of [Sidecars]
+	Command string // one of [Connectors]
 	Name    string
 }
 

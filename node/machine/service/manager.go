@@ -54,8 +54,8 @@ type Manager interface {
 	// Enable refreshes the settings, and starts the service now and at each boot. restart ends a running process.
 	// If [IsBuiltIn], it first installs the service with a copy of the running program.
 	Enable(ctx context.Context, restart bool) error
-	// EnableSidecars starts the named services of each and fetch now and at each boot.
-	EnableSidecars(ctx context.Context, names []string) error
+	// EnableConnectors starts the named services of each and fetch now and at each boot.
+	EnableConnectors(ctx context.Context, names []string) error
 	Restart(ctx context.Context) error
 	Stop(ctx context.Context) error
 	// Suspend stops the node, each and fetch. resume starts the services that were running; call it even after an error.

@@ -203,7 +203,7 @@ func Remove(ctx context.Context) error {
 func (controlManager) AddGroups(context.Context, *userdb.User)                   {}
 func (controlManager) Refresh(context.Context) error                             { return nil }
 func (controlManager) OmitUnreachable(context.Context) (map[string]error, error) { return nil, nil }
-func (controlManager) EnableSidecars(context.Context, []string) error            { return errors.ErrUnsupported }
+func (controlManager) EnableConnectors(context.Context, []string) error          { return errors.ErrUnsupported }
 
 func (controlManager) Suspend(context.Context) (resume func() error, err error) {
 	return func() error { return nil }, errors.ErrUnsupported

@@ -16,13 +16,13 @@ const (
 	DropInFile = UnitDir + "/" + unitName + ".d/50-setup.conf"
 )
 
-// Sidecars returns the commands that have a systemd template.
-func Sidecars() []string { return []string{"each", "fetch"} }
+// Connectors returns the commands that have a systemd template.
+func Connectors() []string { return []string{"each", "fetch"} }
 
 // DropIns returns the path of the node's drop-in, followed by the paths for the templates.
 func DropIns(node string) []string {
 	paths := []string{node}
-	for _, name := range Sidecars() {
+	for _, name := range Connectors() {
 		paths = append(paths, filepath.Join(node, "..", "..", "bucket-relay-"+name+"@.service.d", filepath.Base(node)))
 	}
 	return paths

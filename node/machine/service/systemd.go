@@ -151,7 +151,7 @@ func (s systemd) Enable(ctx context.Context, restart bool) error {
 	return nil
 }
 
-func (systemd) EnableSidecars(ctx context.Context, names []string) error {
+func (systemd) EnableConnectors(ctx context.Context, names []string) error {
 	return systemctl(ctx, append([]string{"enable", "--now", "--"}, names...)...)
 }
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 const (

@@ -58,7 +58,7 @@ func (b *fixture) rejects(name string) *atomic.Bool {
 	return &on
 }
 
-func TestSidecarDoesNotOvertakeItsLargeFile(t *testing.T) {
+func TestCompanionFileDoesNotOvertakeItsLargeFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newOrderedFixture(t, cluster("c", fsm.ModeAll, "a"))
 		b.drop("1", "2")

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -79,7 +79,7 @@ func Open(dir disk.Dir) (*Ledger, error) {
 }
 
 func (l *Ledger) load(old io.Reader, next *logFile) error {
-	damaged, _, err := sidecar.ReadLines(old, func(text string) error {
+	damaged, _, err := connector.ReadLines(old, func(text string) error {
 		var t transaction
 		err := json.Unmarshal([]byte(text), &t)
 		if isOtherFormat := next.size == 0 && t.Format != logFormat; err != nil || isOtherFormat {

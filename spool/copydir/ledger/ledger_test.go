@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 )
 
 // compactedLine has every field that a compaction writes.
@@ -25,7 +25,7 @@ const compactedLine = `{"format":1,"outbox":"box","head":3,"set_up":{"at":"2000-
 	`"discarded":["ca978112ca1bbdcafac231b39a23dc4d"],"forgotten":"AAAAAQAAAAI="}`
 
 func TestStoredFormatIsStable(t *testing.T) {
-	want := sidecar.AppendLine(nil, compactedLine)
+	want := connector.AppendLine(nil, compactedLine)
 	r := newRig(t, want)
 	r.must(r.Compact(t.Context()))
 	got, err := io.ReadAll(io.NewSectionReader(r.log.file, 0, r.log.size))

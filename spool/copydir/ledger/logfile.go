@@ -9,9 +9,9 @@ import (
 	"sort"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // logFile is an open log, with an index of the lines that have entries.
@@ -52,7 +52,7 @@ func (l *logFile) append(t *transaction) error {
 
 // appendText appends a transaction that is already encoded.
 func (l *logFile) appendText(t *transaction, text string) error {
-	line := sidecar.AppendLine(nil, text)
+	line := connector.AppendLine(nil, text)
 	if n := len(t.Entries); n > 0 {
 		l.index = append(l.index, logLine{t.Entries[n-1].Seq, l.size, int64(len(line))})
 	}
@@ -70,7 +70,7 @@ func (l *logFile) entriesFrom(seq uint64) (entries []Entry, err error) {
 			Entries []Entry `json:"entries"`
 		}
 		line := io.NewSectionReader(l.file, l.index[i].offset, l.index[i].length)
-		if _, _, err := sidecar.ReadLines(line, func(text string) error { return json.Unmarshal([]byte(text), &t) }); err != nil {
+		if _, _, err := connector.ReadLines(line, func(text string) error { return json.Unmarshal([]byte(text), &t) }); err != nil {
 			return nil, err
 		}
 		if len(t.Entries) == 0 {

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 )
 
 // This file reads and writes logs that no copier has open.
@@ -96,7 +96,7 @@ func ReadBackup(log []byte) (_ *Records, due map[string]bool, _ error) {
 }
 
 func eachTransaction(log io.Reader, visit func(*transaction) error) error {
-	_, _, err := sidecar.ReadLines(log, func(text string) error {
+	_, _, err := connector.ReadLines(log, func(text string) error {
 		var t transaction
 		if err := json.Unmarshal([]byte(text), &t); err != nil {
 			return err
@@ -111,6 +111,6 @@ func writeLine(w io.Writer, t *transaction) error {
 	if err != nil {
 		return err
 	}
-	_, err = w.Write(sidecar.AppendLine(nil, string(text)))
+	_, err = w.Write(connector.AppendLine(nil, string(text)))
 	return err
 }

@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/remote"
 )
 
 const name, first, second = "a", "c@first", "c@second"

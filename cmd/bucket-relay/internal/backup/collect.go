@@ -65,7 +65,7 @@ func Collect(s Source) (Archive, error) {
 	}
 	if dir := filepath.Dir(cfg.File); filepath.Base(dir) == program { // any other directory may hold unrelated files
 		c.skip[filepath.Join(dir, "relay.log")] = true
-		errs = append(errs, c.addTree(dir), c.addSidecarDirs(dir))
+		errs = append(errs, c.addTree(dir), c.addConnectorDirs(dir))
 	}
 	units, err := c.addUnits(s.UnitDir)
 	if err := errors.Join(append(errs, err)...); err != nil {
@@ -196,8 +196,8 @@ func isBackup(path string) (is bool) {
 	return is
 }
 
-// addSidecarDirs adds the directories that the arguments of the units of each and fetch name.
-func (c collector) addSidecarDirs(configDir string) error {
+// addConnectorDirs adds the directories that the arguments of the units of each and fetch name.
+func (c collector) addConnectorDirs(configDir string) error {
 	for _, e := range slices.Collect(maps.Values(c.entries)) {
 		if filepath.Base(e.Path) != "options" || !isBelow(e.Path, configDir) {
 			continue

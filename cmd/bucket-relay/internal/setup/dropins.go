@@ -11,16 +11,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
-// sidecarDirs returns the directories that hold the options and credentials of the templates' instances.
-func sidecarDirs(configFile string) (dirs []string) {
-	for _, name := range service.Sidecars() {
+// connectorDirs returns the directories that hold the options and credentials of the templates' instances.
+func connectorDirs(configFile string) (dirs []string) {
+	for _, name := range service.Connectors() {
 		dirs = append(dirs, filepath.Join(filepath.Dir(configFile), name))
 	}
 	return dirs
 }
 
-func hasSidecars(configFile string) bool {
-	return slices.ContainsFunc(sidecarDirs(configFile), func(dir string) bool {
+func hasConnectors(configFile string) bool {
+	return slices.ContainsFunc(connectorDirs(configFile), func(dir string) bool {
 		instances, _ := os.ReadDir(dir) // only the package creates it
 		return len(instances) > 0
 	})
@@ -93,7 +93,7 @@ func (c *Change) changedDropIns() (changed []file, _ error) {
 		}
 		text := node.DropIn()
 		if path != c.dropIn {
-			text = c.sidecarSettings(node, old).DropIn()
+			text = c.connectorSettings(node, old).DropIn()
 		}
 		if text != "" {
 			text = "# Written by bucket-relay init, join, add or close. Make your own changes with systemctl edit.\n" + text
@@ -105,10 +105,10 @@ func (c *Change) changedDropIns() (changed []file, _ error) {
 	return changed, nil
 }
 
-// sidecarSettings gives a template the node's user and directories, except the data directory. Instances that already
+// connectorSettings gives a template the node's user and directories, except the data directory. Instances that already
 // run as the packaged user keep it, because it owns their credentials.
-func (c *Change) sidecarSettings(node service.Settings, old string) service.Settings {
-	keepsUser := hasSidecars(c.Config.File) && c.NewOwner == nil && !strings.Contains(old, "\nUser=")
+func (c *Change) connectorSettings(node service.Settings, old string) service.Settings {
+	keepsUser := hasConnectors(c.Config.File) && c.NewOwner == nil && !strings.Contains(old, "\nUser=")
 	isPackagedUser := node.User != nil && node.User.Name == service.User
 	if keepsUser || isPackagedUser {
 		node.User = nil

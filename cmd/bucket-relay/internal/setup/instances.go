@@ -22,7 +22,7 @@ type instance struct {
 // readInstances returns the instances beside a configuration. It skips options that are unreadable or that another
 // user can edit.
 func readInstances(configFile string) (all []instance) {
-	for _, dir := range sidecarDirs(configFile) {
+	for _, dir := range connectorDirs(configFile) {
 		entries, _ := os.ReadDir(dir) // only the package creates it
 		for _, e := range entries {
 			command, options := filepath.Base(dir), filepath.Join(dir, e.Name(), "options")

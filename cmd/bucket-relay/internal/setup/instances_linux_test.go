@@ -36,7 +36,7 @@ func TestChangeNamesTheInstancesThatItCutsOff(t *testing.T) {
 	p, top := installedSite(t)
 	inbox := func(dir string) Addition { return Addition{Collect: []Spool{{"truck-17", top + dir}}} }
 	mustCreate(t, top+"/keyring", "")
-	mustCreate(t, sidecarDirs(p.ConfigFile)[0]+"/x/options", "ARGS="+top+"/old -- gpg --keyring "+top+"/keyring")
+	mustCreate(t, connectorDirs(p.ConfigFile)[0]+"/x/options", "ARGS="+top+"/old -- gpg --keyring "+top+"/keyring")
 	c := mustAdd(t, mustInspect(t, p), inbox("/old"))
 	if got := c.AffectedInstances(); len(got) > 0 {
 		t.Errorf("got %q", got)
@@ -59,7 +59,7 @@ func TestNewUserGetsWhatTheServicesNeedAndNoMore(t *testing.T) {
 	for _, path := range []string{top + "/done/.each/lock", top + "/private/file", top + "/original", queue + "/own", in + "/unread"} {
 		mustCreate(t, path, "")
 	}
-	mustCreate(t, sidecarDirs(p.ConfigFile)[0]+"/x/options", "ARGS="+in+" --out "+top+"/done -- cat")
+	mustCreate(t, connectorDirs(p.ConfigFile)[0]+"/x/options", "ARGS="+in+" --out "+top+"/done -- cat")
 	mustSucceed(t, os.Symlink(top+"/private", out+"/.fetch"), os.Link(top+"/original", queue+"/linked"), os.Link(queue+"/own", queue+"/copy"))
 	c, err := mustInspect(t, p).Add(Addition{})
 	mustSucceed(t, err)

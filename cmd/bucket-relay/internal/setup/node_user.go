@@ -72,7 +72,7 @@ func (p Plan) DefaultOwner(hasUnit bool) *userdb.User {
 
 // outboxOwner applies soleOwner to a new service.
 func (p Plan) outboxOwner() *userdb.User {
-	if len(p.SendDirs)+len(p.CopyDirs) == 0 || hasSidecars(p.ConfigFile) {
+	if len(p.SendDirs)+len(p.CopyDirs) == 0 || hasConnectors(p.ConfigFile) {
 		return nil
 	}
 	var dirs []string
@@ -156,7 +156,7 @@ func (c *Change) handOver(in *installer) error {
 	}
 	var all []perm.Handover
 	hasQueues := map[string]bool{} // their subdirectories have users' files
-	for _, path := range slices.Concat(files, sidecarDirs(c.Config.File), []string{c.Config.DataDir}) {
+	for _, path := range slices.Concat(files, connectorDirs(c.Config.File), []string{c.Config.DataDir}) {
 		all = append(all, perm.Handover{Path: path, Group: true})
 	}
 	// Other users may reach the visible files through the group, for as long as it exists.

@@ -94,7 +94,7 @@ func (c *Change) mayNeedItsUser() bool {
 			return true
 		}
 	}
-	return hasSidecars(c.file)
+	return hasConnectors(c.file)
 }
 
 // ReadsAll reports whether the service has the option --read-all after the change.

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/spool/await"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar/each"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 // Config configures Run.

@@ -89,7 +89,7 @@ func start(ctx context.Context, a backup.Archive, plan setup.Plan, cfg config.Co
 	if err != nil || !useService || len(a.Units) == 0 {
 		return err
 	}
-	if err := service.Local().EnableSidecars(ctx, a.Units); err != nil {
+	if err := service.Local().EnableConnectors(ctx, a.Units); err != nil {
 		return err
 	}
 	out.Next = nil

@@ -1,0 +1,3 @@
+// Package connectorcmd has the commands that connect an outbox or inbox to another program or server: bucket, fetch,
+// each and work.
+package connectorcmd

@@ -1,0 +1,327 @@
+package connectorcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
+)
+
+const eachHelp = `Run a command for each file that arrives in an inbox, or upload each file by S3
+or SFTP with --to, until a signal stops it. No running node is required.
+
+  bucket-relay each /srv/in -- import-order "{}"
+  bucket-relay each /srv/in --to s3://orders/incoming/
+  bucket-relay each /srv/in --results /srv/done -- ffmpeg -i "{}" "{result}.mp4"
+
+{} is replaced by the file's path. Without {}, the file is the command's standard
+input. No shell runs the command. Its environment has these variables:
+  RELAY_NAME                the file's name in the inbox
+  RELAY_SENDER              the site or member that sent the file, if it is known
+  RELAY_ATTEMPT             the number of the attempt, starting at 1
+  RELAY_FILE_ID             the same for all attempts and all copies of a file
+  RELAY_POSSIBLE_DUPLICATE  1 if another inbox may also have the file
+  RELAY_RESULTS             with --results, the directory for the results
+
+The command's exit code decides what happens to the file:
+  0         Success. The file is removed.
+  65        Invalid file. It becomes a dead letter; see 'bucket-relay dead ls'.
+  75        Temporary failure. The file is retried without limit.
+  126, 127  The command cannot run. All files wait until it can.
+  other     Failure. The file is retried, and is a dead letter after --tries.
+
+With --results, every file that a successful command has written at {result} or
+in $RELAY_RESULTS is published. {result} ends in the input's name without its
+extension. With --out, the standard output is published under the input's name.
+An output is published once and whole, and replaces nothing. After a crash, the
+command can run again for a file, so it should be safe to repeat.
+
+With --ordered, a file starts only after the earlier files are done. The inbox
+needs the option numbered. With --by-sender and --key, a file waits only for
+earlier files with the same sender and the same key.
+
+` + eachToHelp + `
+
+` + systemHelp + `
+
+The manual has the details in tasks/each.md and reference/each-and-fetch.md.
+The package installs it in /usr/share/doc/bucket-relay/manual.`
+
+// NewEach returns the command each.
+func NewEach() *cobra.Command {
+	var cfg each.Config
+	var to destinationFlags
+	var asService serviceFlags
+	cmd := &cobra.Command{
+		Use:   "each INBOX [flags] {-- COMMAND [ARG…] | --to URL}",
+		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
+		Long:  eachHelp,
+		Example: `  sudo -u bucket-relay bucket-relay each /srv/B -- wc -c "{}"
+  sudo bucket-relay each /srv/B --start -- /usr/bin/wc -c "{}"
+  sudo bucket-relay each /srv/B --stop
+  sudo -u bucket-relay bucket-relay each /srv/B --out /srv/out -- tr a-z A-Z
+  sudo -u bucket-relay bucket-relay each /srv/B --results /srv/out --parallel 4 --timeout 10m -- sh -c 'gzip > "$RELAY_RESULTS/$RELAY_NAME.gz"'
+  sudo -u bucket-relay bucket-relay each /srv/B --ordered --key '^order-(\d+)' --parallel 8 -- cat
+  sudo -u bucket-relay bucket-relay each /srv/B --ordered --by-sender --parallel 8 -- cat
+  sudo bucket-relay each /srv/B --out /mnt/nas/in --share --subdirectories --keep-empty --start -- cat
+  sudo -u bucket-relay bucket-relay each /srv/B --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
+  sudo bucket-relay each /srv/B --to sftp://acme@partner.example.com/drop --identity id_ed25519 --start`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if (to.url != "" || asService.stop) && len(args) == 1 {
+				return nil
+			}
+			if cmd.ArgsLenAtDash() > 1 && len(asService.allow) > 0 {
+				return cli.Usage(errors.New("--allow takes one path; repeat the flag, or put a pattern of devices in quotes, as in --allow '/dev/nvidia*'"))
+			}
+			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
+				return cli.Usage(errors.New(`give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order "{}"`))
+			}
+			return nil
+		},
+		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
+	}
+	cmd.Flags().StringVar(&cfg.Out, "results", "", "publish the files that the command writes at {result} in this existing `DIRECTORY`")
+	cmd.Flags().StringVar((*string)(&cfg.Empty), "empty", "", "whether a success without output is a failure, or drops the file: `fail|drop` (default: fail with --results, drop with --out)")
+	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
+	cmd.Flags().BoolVar(&cfg.Share, "share", false, "the directory of --out or --results is on a share: wait while that is not mounted")
+	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done file is")
+	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
+	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
+	cli.DurationVar(cmd, &cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
+	cli.DurationVar(cmd, &cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
+	cmd.Flags().BoolVar(&cfg.SendErrors, "send-errors", false, "let the sender of a dead letter read its error text, which may contain secrets, with 'dead ls --workers'")
+	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories, as for every inbox with by_sender; $RELAY_NAME is then a relative path")
+	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files of a numbered inbox in order, also through retries")
+	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")
+	cmd.Flags().BoolVar(&cfg.BySender, "by-sender", false, "with --ordered, keep the order only among the files of one sender")
+	cli.GroupFlags(cmd, "Flags for the order of files", "ordered", "key", "by-sender")
+	asService.register(cmd)
+	to.register(cmd)
+	cli.CompleteFlag(cmd, "out", cli.Directories)
+	cli.CompleteFlag(cmd, "results", cli.Directories)
+	cli.CompleteFlag(cmd, "empty", cobra.FixedCompletions([]string{string(each.EmptyFail), string(each.EmptyDrop)}, cobra.ShellCompDirectiveNoFileComp))
+	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
+	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		cfg.Inbox, cfg.Command = c.Args[0], c.Args[1:]
+		cfg.HasResults = c.Cmd.Flags().Changed("results")
+		if cfg.HasResults && c.Cmd.Flags().Changed("out") {
+			return cli.Usage(errors.New("--results cannot be combined with --out: a command writes either files or its standard output"))
+		}
+		return dispatchEach(ctx, c, &cfg, &to, &asService)
+	})
+}
+
+// dispatchEach validates the command line, and then runs it, checks it or changes its service.
+func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destinationFlags, asService *serviceFlags) error {
+	if to.url != "" && errNoUpload != nil {
+		return cli.Usage(errNoUpload)
+	}
+	if asService.start && errNoService != nil {
+		return cli.Usage(errNoService)
+	}
+	if err := asService.validate(c.Cmd.Flags(), to.url); err != nil {
+		return cli.Usage(err)
+	}
+	startsUpload := asService.start && to.url != "" // only the service has all that the destination needs
+	if asService.stop {
+		return stopEach(ctx, c, cfg.Inbox, asService, eachJob(ctx, cfg, to))
+	}
+	if startsUpload {
+		return asService.run(ctx, c, eachJob(ctx, cfg, to))
+	}
+	server, err := to.open()
+	if err != nil {
+		return cli.Usage(err)
+	}
+	if server != nil {
+		defer func() { _ = server.Close() }() // all uploads have ended
+		cfg.To = server
+	}
+	if err := cfg.Validate(); err != nil {
+		return cli.Usage(err)
+	}
+	if !asService.check { // --start has printed them
+		for _, warning := range cfg.Warnings() {
+			errorPrinter(c.Stderr, "each")(warning)
+		}
+	}
+	switch {
+	case asService.start:
+		return asService.run(ctx, c, eachJob(ctx, cfg, to))
+	case asService.check:
+		return asService.finishCheck(c, each.Check(ctx, *cfg))
+	}
+	cfg.Service = ownService()
+	if err := instance.FillHome(); err != nil { // most commands need none of these files
+		errorPrinter(c.Stderr, "each")(err)
+	}
+	return runEach(ctx, c, *cfg)
+}
+
+// runEach processes files until a signal arrives. A second signal terminates the running commands.
+func runEach(ctx context.Context, c *cli.Call, cfg each.Config) error {
+	ctx, kill, release := notifySignals(ctx)
+	defer release()
+	t := &eachReporter{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), counts: map[each.Outcome]int{}, describe: resultText}
+	_, terminal := console.Width(c.Stderr)
+	t.progress = terminal && (cfg.Out != "" || cfg.To != nil) // otherwise commands write to the terminal
+	cfg.Report = t.report
+	t.connect(&cfg, "each")
+	cfg.OnStart = func() { fmt.Fprintf(c.Stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
+	if cfg.Ordered && cfg.Key == "" && !cfg.BySender && cfg.Parallel > 1 {
+		cfg.OnError(errors.New("--ordered without --key or --by-sender processes one file at a time, whatever --parallel says"))
+	}
+	if err := each.Run(ctx, kill, cfg); err != nil {
+		return err
+	}
+	t.line.Erase()
+	fmt.Fprintf(c.Stderr, "%s in %s\n", t.summary(), console.Age(time.Since(t.started)))
+	return nil
+}
+
+// notifySignals returns a context that the first SIGTERM or SIGINT ends, and one that the second ends.
+func notifySignals(parent context.Context) (ctx, kill context.Context, release func()) {
+	kill, killNow := context.WithCancel(context.WithoutCancel(parent))
+	ctx, stop := context.WithCancel(parent)
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	go func() {
+		for _, end := range []context.CancelFunc{stop, killNow} {
+			select {
+			case <-signals:
+				end()
+			case <-kill.Done():
+				return
+			}
+		}
+	}()
+	return ctx, kill, func() {
+		signal.Stop(signals)
+		stop()
+		killNow()
+	}
+}
+
+// syncIfFile returns the Sync method of w if w is a regular file, and otherwise nil.
+func syncIfFile(w io.Writer) func() error {
+	if f, ok := console.Raw(w).(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return f.Sync
+		}
+	}
+	return nil
+}
+
+// eachReporter prints a line for each new failure and, with --json, a record for every attempt.
+type eachReporter struct {
+	*cli.Call
+	line     *console.Line
+	progress bool
+	started  time.Time
+	counts   map[each.Outcome]int
+	dropped  int                      // of the files that are done
+	describe func(each.Result) string // returns the line for an attempt, or ""
+}
+
+// connect passes the errors and the commands' output to the reporter's streams.
+func (t *eachReporter) connect(cfg *each.Config, command string) {
+	cfg.OnError = errorPrinter(t.Stderr, command)
+	cfg.Stdout = &passthroughWriter{w: console.Raw(t.Stdout)}
+	cfg.Stderr = &passthroughWriter{w: console.Raw(t.Stderr), line: t.line}
+	cfg.SyncStdout = syncIfFile(t.Stdout)
+	if t.JSON {
+		cfg.Stdout = cfg.Stderr
+		cfg.SyncStdout = syncIfFile(t.Stderr)
+	}
+}
+
+func (t *eachReporter) report(r each.Result) {
+	t.counts[r.Outcome]++
+	if r.IsDropped {
+		t.dropped++
+	}
+	if t.JSON {
+		_ = json.NewEncoder(t.Stdout).Encode(r) // keep processing files even if the reader has gone
+	}
+	if text := t.describe(r); text != "" {
+		t.line.Above(t.Stderr, text)
+	}
+	if r.Leftovers != "" {
+		t.line.Above(t.Stderr, console.Printable(r.Name+": the command left files beside its input; they were moved to "+r.Leftovers+"; to publish files, use --results and {result}"))
+	}
+	if t.progress {
+		t.line.Show(-1, t.summary)
+	}
+}
+
+func (t *eachReporter) summary() string {
+	text := console.Count(t.counts[each.Done], "file", "files") + " done"
+	if t.dropped > 0 {
+		text += fmt.Sprintf(" (%d dropped without output)", t.dropped)
+	}
+	if n := t.counts[each.DeadLettered]; n > 0 {
+		text += ", " + console.Count(n, "dead letter", "dead letters")
+	}
+	if n := t.counts[each.Retry]; n > 0 {
+		text += fmt.Sprintf(", %s failed", console.Count(n, "attempt", "attempts"))
+	}
+	return text
+}
+
+// resultText describes an unusual result. It returns "" for an ordinary one.
+func resultText(r each.Result) string {
+	text := console.Printable(r.Name) + ": "
+	switch r.Outcome {
+	case each.Retry:
+		if r.IsRepeat {
+			return ""
+		}
+		return text + fmt.Sprintf("%s; retrying in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
+	case each.DeadLettered:
+		text += console.Printable(r.Why) + "; the file is now a dead letter, see " + cli.Suggest("dead", "ls")
+		if r.IsTracked {
+			text += ", or 'bucket-relay dead ls --workers' on its sender"
+		}
+		return text
+	case each.Gone:
+		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
+	}
+	if r.Results > 0 && r.PublishedAs != "" {
+		return text + "a result was published as " + console.Printable(r.PublishedAs) + " because its name was in use"
+	}
+	if _, bare, _ := spool.SplitNumberedName(r.Name); r.PublishedAs != "" && r.PublishedAs != r.Name && r.PublishedAs != bare {
+		return text + "published as " + console.Printable(r.PublishedAs) + " because the name was in use"
+	}
+	return ""
+}
+
+// passthroughWriter forwards the output of commands unchanged, one write at a time. It erases the progress
+// line first.
+type passthroughWriter struct {
+	mu   sync.Mutex
+	w    io.Writer
+	line *console.Line // may be nil
+}
+
+func (p *passthroughWriter) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.line != nil {
+		p.line.Erase()
+	}
+	return p.w.Write(b)
+}

@@ -1,0 +1,253 @@
+package connectorcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/fetch"
+)
+
+const fetchHelp = `Fetch the files in a directory of an SFTP server or an S3 bucket, and publish
+them in an outbox, until a signal stops it. No running node is required.
+
+  s3://BUCKET/PREFIX         uses the standard AWS variables and files
+  sftp://USER@HOST:PORT/DIR  needs --identity or --password-file, and the
+                             server's host key in --known-hosts
+
+Each version of a file is published once and whole, oldest first, even through
+crashes and broken connections. A version is a name with its size and
+modification time, or with its ETag. A name that is still in use in the outbox
+gets a number, as in a~2.json. The record of versions is in OUTBOX/.fetch.
+
+A file is fetched when two listings, --settle apart, show the same version. An
+upload that stalls for longer looks complete. If the partner writes NAME.done
+after each file, use --done-file .done instead. A name that begins with a dot is
+not fetched. Neither is a name that ends like an unfinished upload (.part, .tmp),
+unless a --match spells out that ending. System files such as Thumbs.db need a
+--match of their own. Links are not followed, and the recycle bin and snapshots
+of a NAS are not entered. The output names each waiting file, with the reason.
+
+The server is changed only with --delete or --move-to, and only after the file
+has left the outbox: not while it is queued or a dead letter. With --once, a
+later run removes the files that leave too late for this one.
+
+A mailbox server hands out each file once, so a finished download is kept through
+stops and crashes. A doubtful or interrupted download that cannot be repeated
+becomes a dead letter of the outbox; see 'bucket-relay dead ls'.
+
+While the server or the local disk fails, fetching pauses. A file that cannot be
+fetched is retried in each round and holds up no other, unless --ordered is set.
+'bucket-relay spools' shows both, and a fetcher that has stopped. If it has
+stopped for good, run it once more with --retire. For runs from cron, add --every
+to --once, and the node reports when two runs are missing.
+
+` + serviceHelp + `
+
+Exit codes, of which 3 occurs only with --once, --dry-run and --skip-existing:
+
+  0  Success, even if there was no new file.
+  1  The server or the outbox has failed, or a signal has cut the run short.
+  2  The command line is invalid.
+  3  Some files have failed or become dead letters. The others were fetched.
+  4  Another process is fetching this source into this outbox.`
+
+// The exit codes of fetch beyond the common ones.
+const (
+	exitFilesFailed    = 3
+	exitAlreadyRunning = 4
+)
+
+// fetchFlags is the command line of fetch.
+type fetchFlags struct {
+	cfg                                fetch.Config
+	server                             serverFlags
+	asService                          serviceFlags
+	every                              string
+	match, exclude                     []string
+	once, dryRun, skipExisting, retire bool
+}
+
+// NewFetch returns the command fetch.
+func NewFetch() *cobra.Command {
+	var o fetchFlags
+	cmd := &cobra.Command{
+		Use:   "fetch URL --out OUTBOX",
+		Short: "Fetch files from an SFTP server or S3 bucket into an outbox",
+		Long:  fetchHelp,
+		Example: `  bucket-relay fetch s3://orders/incoming/ --out /srv/out --match '*.json' --dry-run
+  bucket-relay fetch s3://orders/incoming/ --out /srv/out --skip-existing
+  bucket-relay fetch s3://orders/incoming/ --out /srv/out --every '0 6-18 * * MON-FRI Europe/Paris'
+  bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --known-hosts hosts --delete
+  bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --once --move-to done
+  sudo bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --start`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.cfg.Out, "out", "", "publish the files in this existing `OUTBOX`")
+	f.StringVar(&o.every, "every", "1m", "`SCHEDULE` of the rounds: a duration, or a cron expression in UTC unless a time zone follows")
+	f.BoolVar(&o.once, "once", false, "run one round and exit")
+	f.DurationVar(&o.cfg.Settle, "settle", 0, "time for which a file must be unchanged (default 5s for SFTP, or 45s with --delete or --move-to; 0s for S3)")
+	f.StringVar(&o.cfg.DoneSuffix, "done-file", "", "fetch NAME when NAME plus this `SUFFIX` exists and is not older, instead of --settle")
+	f.BoolVar(&o.cfg.AcceptOlderDoneFile, "accept-older-done-file", false, "also accept a done file that is older than its file, once that file is unchanged for --settle")
+	f.StringArrayVar(&o.match, "match", nil, "fetch only the files that match this `PATTERN`, such as '*.csv' or '*.{csv,txt}'; may be repeated")
+	f.StringArrayVar(&o.exclude, "exclude", nil, "leave out the files and directories that match this `PATTERN`; may be repeated")
+	f.BoolVar(&o.cfg.Subdirectories, "subdirectories", false, "also fetch the files in subdirectories, under their paths")
+	f.BoolVar(&o.cfg.Ordered, "ordered", false, "hold back later files while an older one is not ready or cannot be downloaded")
+	f.IntVar(&o.cfg.Parallel, "parallel", fetch.DefaultParallel, "maximum number of downloads at a time")
+	f.BoolVar(&o.cfg.Delete, "delete", false, "delete a remote file after its copy has left the outbox")
+	f.StringVar(&o.cfg.MoveTo, "move-to", "", "like --delete, but move it to this `DIRECTORY`, relative to the URL or absolute")
+	f.BoolVar(&o.dryRun, "dry-run", false, "list what would be fetched and removed, change nothing, and exit")
+	f.BoolVar(&o.skipExisting, "skip-existing", false, "record the files that exist now as fetched, without fetching or ever removing them, and exit")
+	f.BoolVar(&o.retire, "retire", false, "tell the node that this source is no longer fetched, and exit; keeps the record of versions")
+	cli.GroupFlags(cmd, "Flags that select files", "match", "exclude", "subdirectories", "skip-existing")
+	cli.GroupFlags(cmd, "Flags that say when a file is complete", "settle", "done-file", "accept-older-done-file")
+	cli.GroupFlags(cmd, "Flags that change the server", "delete", "move-to")
+	o.asService.register(cmd)
+	o.server.register(cmd, false)
+	cli.CompleteFlag(cmd, "out", cli.Directories)
+	cli.NoCompletion(cmd, "every", "settle", "done-file", "match", "exclude", "parallel", "move-to")
+	return cli.LocalCommand(cmd, o.run)
+}
+
+func (o *fetchFlags) run(ctx context.Context, c *cli.Call) error {
+	if errNoFetch != nil {
+		return cli.Usage(errNoFetch)
+	}
+	if err := errors.Join(o.asService.validate(c.Cmd.Flags(), c.Args[0]), o.parse(c.Cmd.Flags(), c.Args[0])); err != nil {
+		return cli.Usage(err)
+	}
+	if o.asService.start || o.asService.stop {
+		return o.asService.run(ctx, c, o.job(ctx, c))
+	}
+	if o.retire {
+		return fetchExit(o.retireSource(ctx, c))
+	}
+	source, err := o.server.openSource(c.Args[0])
+	if err != nil {
+		return cli.Usage(err)
+	}
+	defer func() { _ = source.Close() }() // all requests have ended
+	o.cfg.Source, o.cfg.CredentialFiles = source, o.server.sftp.cfg.CredentialFiles()
+	if err := errors.Join(rejectWildcards(c.Args[0]), o.cfg.Validate()); err != nil {
+		return cli.Usage(err)
+	}
+	if o.asService.check {
+		return o.asService.finishCheck(c, fetch.Check(ctx, o.cfg))
+	}
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
+	defer stop()
+	t := newFetchReporter(c, &o.cfg, o.dryRun)
+	run, isService := fetch.Run, false
+	switch {
+	case o.dryRun:
+		run = fetch.DryRun
+	case o.skipExisting:
+		run = fetch.SkipExisting
+	case o.once:
+		run = fetch.Once
+	default:
+		isService = true
+		o.cfg.OnStart = func() { fmt.Fprintf(c.Stderr, "fetching %s into %s\n", source.Location(), o.cfg.Out) }
+	}
+	summary, err := run(ctx, o.cfg)
+	t.finish(summary, err)
+	switch {
+	case errors.Is(err, context.Canceled):
+		return errors.New("interrupted; the next run continues where this one has stopped")
+	case err == nil && summary.Failed+summary.Dead > 0 && !isService:
+		return cli.WithExitCode(cli.ErrShown, exitFilesFailed)
+	}
+	return fetchExit(err)
+}
+
+func fetchExit(err error) error {
+	if errors.Is(err, spool.ErrLocked) {
+		return cli.WithExitCode(err, exitAlreadyRunning)
+	}
+	return err
+}
+
+// parse completes the configuration, except for its source.
+func (o *fetchFlags) parse(flags *pflag.FlagSet, url string) error {
+	var errs []error
+	if o.cfg.Out == "" && (o.retire || o.asService.start || o.asService.stop) {
+		errs = append(errs, errors.New("--out is missing: specify the fetcher's outbox"))
+	}
+	for _, pair := range [][2]string{{"dry-run", "skip-existing"}, {"retire", "dry-run"}, {"retire", "skip-existing"}} {
+		if flags.Changed(pair[0]) && flags.Changed(pair[1]) {
+			errs = append(errs, fmt.Errorf("--%s cannot be combined with --%s", pair[0], pair[1]))
+		}
+	}
+	if flags.Changed("settle") && flags.Changed("done-file") && !o.cfg.AcceptOlderDoneFile {
+		errs = append(errs, errors.New("--settle cannot be combined with --done-file, except with --accept-older-done-file"))
+	}
+	for _, name := range []string{"move-to", "done-file"} { // an unset variable in a script
+		if flags.Changed(name) && flags.Lookup(name).Value.String() == "" {
+			errs = append(errs, fmt.Errorf("--%s is empty", name))
+		}
+	}
+	switch {
+	case flags.Changed("settle"), strings.HasPrefix(url, "s3://"): // an object appears only when it is complete
+	case o.cfg.Delete, o.cfg.MoveTo != "":
+		o.cfg.Settle = fetch.DefaultRemovingSettle
+	default:
+		o.cfg.Settle = fetch.DefaultSettle
+	}
+	next, err := parseFetchSchedule(o.every)
+	if !o.once || flags.Changed("every") {
+		o.cfg.Next = next
+	}
+	var matchErr, excludeErr error
+	o.cfg.Match, matchErr = parsePatterns("match", o.match, o.cfg.Subdirectories)
+	o.cfg.Exclude, excludeErr = parsePatterns("exclude", o.exclude, o.cfg.Subdirectories)
+	return errors.Join(append(errs, err, matchErr, excludeErr)...)
+}
+
+// parseFetchSchedule returns the function that computes the start of the next round.
+func parseFetchSchedule(text string) (func(time.Time) time.Time, error) {
+	if d, err := httpapi.ParseDuration(text); err == nil {
+		if d < time.Second {
+			return nil, fmt.Errorf("--every %s is too short: must be at least 1s", text)
+		}
+		return func(t time.Time) time.Time { return t.Add(d) }, nil
+	}
+	schedule, err := config.ParseCron(text)
+	if err != nil {
+		return nil, fmt.Errorf("--every %q is neither a duration such as 5m nor a usable cron expression such as '*/5 * * * *': %w", text, err)
+	}
+	return schedule.Next, nil
+}
+
+// retireSource retires a fetcher. The URL that `spools` prints needs no credentials, which may be gone by now.
+func (o *fetchFlags) retireSource(ctx context.Context, c *cli.Call) error {
+	location := o.location(c.Args[0])
+	err := fetch.Retire(o.cfg.Out, location)
+	if errors.Is(err, fs.ErrNotExist) { // the argument is not repeated, because it may contain a password
+		known, _ := fetch.Fetchers(o.cfg.Out)
+		text := o.cfg.Out + " has no fetcher with this URL"
+		for _, f := range known {
+			text += "\nIt has " + console.Printable(f.Source)
+		}
+		return errors.New(text)
+	}
+	if err != nil {
+		return err
+	}
+	_ = reportDeadLetters(ctx, c, o.cfg.Out, location) // the node reports them too
+	return c.Done("retired", location, "retired the fetcher of %s; its record of versions remains")
+}

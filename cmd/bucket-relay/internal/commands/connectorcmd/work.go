@@ -1,0 +1,201 @@
+package connectorcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/work"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
+)
+
+const workHelp = `Join a pool, and run a command for each of its jobs. A worker needs no root, no
+configuration, no open port and no lasting disk. Any number of workers can use
+one invitation from 'bucket-relay invite NAME --work CLUSTER'. Give it as a file,
+or in $` + invitationVariable + `.
+
+{} is replaced by the path of the job's file. If the invitation has --send, every
+file that the command writes at {result} or in $RELAY_RESULTS is sent there. A
+command that prints its result needs --stdout. The variables and exit codes are
+the same as for 'bucket-relay each'.
+
+The sender keeps each file until its results have arrived, so a worker may be
+killed at any time. Its jobs then run again elsewhere. On the sender,
+'bucket-relay wait --processed' waits for a batch, and
+'bucket-relay dead ls --workers' lists the failed jobs with their error texts.
+
+After SIGTERM or Ctrl-C, running jobs have --grace to finish. The worker sends
+their results, leaves the pool and removes its directory. A second signal ends
+these waits. If results are still unsent, the worker keeps its directory and
+exits with 3. The next worker that starts there takes it over, as after a kill.`
+
+const (
+	invitationVariable = "BUCKET_RELAY_INVITATION"
+	// defaultWorkTries reports a corrupt file within a minute, because an operator usually waits for a batch.
+	defaultWorkTries = 3
+	// defaultWorkGrace lets a worker leave before Docker kills it, 10 seconds after SIGTERM.
+	defaultWorkGrace    = 5 * time.Second
+	defaultFlushTimeout = 10 * time.Minute
+	exitKept            = 3
+)
+
+// workFlags is the command line of work.
+type workFlags struct {
+	work.Config
+	hasStdout bool
+}
+
+// NewWork returns the command work.
+func NewWork(version string) *cobra.Command {
+	o := &workFlags{Config: work.Config{Version: version}}
+	cmd := &cobra.Command{
+		Use:   "work [INVITATION] [flags] -- COMMAND [ARG…]",
+		Short: "Join a pool as a worker, and run a command for each job",
+		Long:  workHelp,
+		Example: `  bucket-relay work farm.invite -- ffmpeg -i "{}" "{result}.mp4"
+  bucket-relay work farm.invite --parallel 4 --idle-exit 10m -- tesseract "{}" "{result}"
+  bucket-relay work logs.invite --stdout --empty drop -- sed -n /ERROR/p`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if at := cmd.ArgsLenAtDash(); at < 0 || at > 1 || at == len(args) {
+				return cli.Usage(errors.New(`give the invitation, then -- and the command, for example: bucket-relay work farm.invite -- ffmpeg -i "{}" "{result}.mp4"`))
+			}
+			return nil
+		},
+		ValidArgsFunction: cli.FirstArgOnly(cli.AnyFiles),
+	}
+	flags := cmd.Flags()
+	flags.IntVar(&o.Each.Parallel, "parallel", each.DefaultParallel, "maximum number of jobs that run at a time")
+	flags.IntVar(&o.Each.Tries, "tries", defaultWorkTries, "number of failed attempts before a job has failed")
+	cli.DurationVar(cmd, &o.Each.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
+	cli.DurationVar(cmd, &o.Each.Grace, "grace", defaultWorkGrace, "time that running jobs have to finish after a signal")
+	cli.DurationVar(cmd, &o.FlushTimeout, "flush-timeout", defaultFlushTimeout, "time that the worker then has to send its results")
+	cli.DurationVar(cmd, &o.IdleExit, "idle-exit", 0, "end after this time without a job; 0 means never")
+	flags.BoolVar(&o.hasStdout, "stdout", false, "the result is the command's standard output, under the name of the job's file")
+	flags.StringVar((*string)(&o.Each.Empty), "empty", "", "whether a success without a result is a failure, or drops the job: `fail|drop` (default: fail; drop with --stdout)")
+	flags.BoolVar(&o.Each.KeepEmpty, "keep-empty", false, "with --stdout, send an empty result if the job's file was empty too")
+	flags.StringVar(&o.Dir, "dir", "", "create the worker's private directory in this `DIRECTORY` (default: $TMPDIR, /var/tmp or /tmp)")
+	flags.StringVar(&o.HTTP, "http", "", "serve /healthz, /readyz and /metrics at this `host:port`")
+	flags.StringVar(&o.Proxy, "proxy", "", "reach the members through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
+	cli.CompleteFlag(cmd, "dir", cli.Directories)
+	cli.CompleteFlag(cmd, "empty", cli.OneOf(string(each.EmptyFail), string(each.EmptyDrop)))
+	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "flush-timeout", "idle-exit", "http", "proxy")
+	return cli.LocalCommand(cmd, o.run)
+}
+
+func (o *workFlags) run(ctx context.Context, c *cli.Call) (err error) {
+	if errNoWork != nil {
+		return cli.Usage(errNoWork)
+	}
+	at := c.Cmd.ArgsLenAtDash()
+	o.Invitation, err = readWorkInvitation(ctx, c, c.Args[:at])
+	if err != nil {
+		return err
+	}
+	if err := o.completeEach(c, c.Args[at:]); err != nil {
+		return cli.Usage(err)
+	}
+	ctx, kill, release := notifySignals(ctx)
+	defer release()
+	t := &eachReporter{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), counts: map[each.Outcome]int{}, describe: jobText}
+	o.Each.Report = t.report
+	t.connect(&o.Each, "work")
+	for _, warning := range o.Each.Warnings() {
+		o.Each.OnError(warning)
+	}
+	o.Notify = func(text string) { fmt.Fprintln(c.Stderr, console.Printable(text)) }
+	o.Log = slog.New(slog.NewTextHandler(c.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	err = work.Run(ctx, kill, o.Config)
+	if err == nil || len(t.counts) > 0 {
+		fmt.Fprintf(c.Stderr, "%s in %s\n", t.summary(), console.Age(time.Since(t.started)))
+	}
+	if errors.Is(err, work.ErrKept) {
+		return cli.WithExitCode(err, exitKept)
+	}
+	return err
+}
+
+// readWorkInvitation reads the file in args, or else the variable. It hides the variable from the commands.
+func readWorkInvitation(ctx context.Context, c *cli.Call, args []string) (inv setup.Invitation, err error) {
+	text := os.Getenv(invitationVariable)
+	if err := os.Unsetenv(invitationVariable); err != nil {
+		return inv, err
+	}
+	switch {
+	case len(args) > 0:
+		inv, err = launch.ReadInvitation(ctx, c, args)
+	case text == "":
+		return inv, cli.Usage(errors.New("give the invitation as a file, or in $" + invitationVariable + "; create it with 'bucket-relay invite NAME --work CLUSTER' on a member"))
+	default:
+		if inv, err = setup.Parse(text); err != nil {
+			err = fmt.Errorf("$%s: %w", invitationVariable, err)
+		}
+	}
+	if err == nil && (!inv.IsForWorkers() || len(inv.Collect) != 1) {
+		return inv, cli.Usage(errors.New("this invitation is for 'bucket-relay join'; create one for workers with 'bucket-relay invite NAME --work CLUSTER' on a member"))
+	}
+	return inv, err
+}
+
+// completeEach sets the rules that follow from the invitation, and validates them before the worker takes a job.
+func (o *workFlags) completeEach(c *cli.Call, command []string) error {
+	hasResults := len(o.Invitation.Send) > 0
+	o.Each.Command = command
+	o.Each.Subdirectories = true
+	o.Each.SendErrors = true
+	o.Each.HasResults = hasResults && !o.hasStdout
+	o.Each.RejectsHidden = true
+	for _, name := range []string{"stdout", "empty", "keep-empty"} {
+		if !hasResults && c.Cmd.Flags().Changed(name) {
+			return fmt.Errorf("--%s needs an invitation with --send", name)
+		}
+	}
+	switch {
+	case o.IdleExit < 0 || o.FlushTimeout < 0:
+		return errors.New("--idle-exit and --flush-timeout must not be negative")
+	case o.Each.KeepEmpty && !o.hasStdout:
+		return errors.New("--keep-empty needs --stdout")
+	case o.Each.HasStrayResult() && o.hasStdout:
+		return errors.New("with --stdout, the result is the command's standard output; omit either {result} or --stdout")
+	case o.Each.HasStrayResult():
+		return errors.New("the invitation has no cluster for results, so {result} would be lost; create one with 'bucket-relay invite NAME --work CLUSTER --send CLUSTER'")
+	}
+	trial := o.Each
+	trial.Inbox = "jobs"
+	if hasResults {
+		trial.Out = "results"
+	}
+	if err := trial.Validate(); err != nil {
+		return err
+	}
+	return trial.FindProgram()
+}
+
+// jobText describes every attempt of a worker.
+func jobText(r each.Result) string {
+	name := console.Printable(r.Name)
+	switch r.Outcome {
+	case each.Done:
+		text := fmt.Sprintf("%s: done in %s", name, console.Seconds(r.TookS).Round(10*time.Millisecond))
+		if r.IsDropped {
+			return text + ", without a result"
+		}
+		if r.Results > 0 {
+			return text + ", " + console.Count(r.Results, "result", "results")
+		}
+		return text
+	case each.DeadLettered:
+		return fmt.Sprintf("%s: %s; the job has failed, see 'bucket-relay dead ls --workers' on its sender", name, console.Printable(r.Why))
+	case each.PutBack:
+		return name + ": interrupted; the job moves to another worker"
+	}
+	return resultText(r)
+}

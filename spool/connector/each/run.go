@@ -1,0 +1,598 @@
+package each
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each/command"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+const (
+	// checkInterval is the interval at which the runner verifies the inbox path and scans for files
+	// that the file system watcher did not report.
+	checkInterval = 5 * time.Second
+	// staleBlockerAge is how long after a pause a runner without work keeps reporting its Blocker. If the
+	// cause persisted, the retry of a file would have failed by then.
+	staleBlockerAge = 2 * time.Minute
+	// maxFoundFiles is the number of ready files that the finder returns at a time.
+	maxFoundFiles = 1024
+)
+
+// runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
+// all fields. Each attempt has its own goroutine, and uses only the first group of fields, the two atomic counters,
+// finder.Signal and reportError.
+type runner struct {
+	cfg       Config
+	ctx       context.Context // ends when no more files may be taken
+	kill      context.Context // ends when commands must be terminated
+	store     *store
+	status    *status
+	tracker   *connector.Tracker
+	processes *command.Processes
+	failed    *failedFiles
+	chain     *chain
+	unsent    *unsentWatch
+
+	finder       *intake.Finder
+	backlog      backlog       // unused with cfg.Ordered
+	moved        chan struct{} // capacity 1; signals that the inbox may have been replaced
+	results      chan Result
+	running      int
+	settling     atomic.Int64         // the running attempts whose upload has succeeded
+	waitingInUse atomic.Int64         // the running attempts that wait for a file in use
+	lastWasRetry bool                 // the last file was a retry
+	isPaused     bool                 // all files are blocked
+	pauses       retry.Backoff        // the lengths of their pauses
+	pausedUntil  time.Time            // when the current pause ends
+	resume       <-chan time.Time     // wakes loop during a pause; the finder's timer would fire constantly for a file that is due
+	lastCause    string               // the last cause that was reported
+	blocker      connector.Blocker    // the cause of the pause, as the node sees it
+	reported     map[string]bool      // the topics of reportOnce
+	check        checkState           // of cfg.To
+	login        *connector.LoginWait // set during the wait after a rejected login
+	reconcileAt  time.Time            // when the notes are next compared with the files
+	isTracking   bool                 // an input has had a tracking id, so files may be withdrawn
+	notesSeen    disk.Stat            // notes/ at the last search for withdrawn files
+	refills      refills
+	tally        *tallyWriter
+
+	ordered     *orderedInbox // nil unless cfg.Ordered
+	orderStatus *OrderStatus  // the content of the file blocked; nil until it is written
+
+	mu sync.Mutex // held while OnError runs
+}
+
+// Run runs the command for each file of the inbox, or delivers the file to cfg.To, until ctx ends.
+// It then takes no more files and
+// waits for the running commands. It terminates them after cfg.Grace, or earlier if the context
+// kill ends. An attempt that fails after ctx has ended does not count. As process 1, Run also reaps
+// orphaned processes.
+//
+// Run returns errors only from its start: an invalid cfg, spool.ErrLocked if another process holds
+// the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.OnError.
+func Run(ctx, kill context.Context, cfg Config) error {
+	cfg, err := cfg.resolve()
+	if err != nil {
+		return err
+	}
+	kill, killNow := context.WithCancel(kill)
+	defer killNow()
+	defer context.AfterFunc(ctx, func() { await.Sleep(kill, cfg.Grace); killNow() })()
+	procs := command.NewProcesses()
+	if os.Getpid() == 1 {
+		reaping, stop := context.WithCancel(context.WithoutCancel(ctx))
+		var wg sync.WaitGroup
+		wg.Go(func() { procs.ReapLoop(reaping) })
+		defer wg.Wait()
+		defer stop()
+	}
+	awaitsInbox := cfg.awaitsInbox()
+	r, err := open(ctx, kill, cfg, procs)
+	if errors.Is(err, errStopped) {
+		return nil
+	}
+	isMissing := awaitsInbox && err != nil
+	if isMissing {
+		err = fmt.Errorf("waiting for the inbox %s, which does not exist yet", cfg.Inbox)
+	}
+	if isMissing || errors.Is(err, spool.ErrInUse) { // recovery may have to move a file that another program holds
+		unopened := &runner{cfg: cfg, ctx: ctx, kill: kill, processes: procs}
+		if r = unopened.reopen(err); r == nil {
+			return nil
+		}
+		err = nil
+	}
+	if err != nil {
+		return err
+	}
+	if cfg.OnStart != nil {
+		cfg.OnStart()
+	}
+	if cfg.skipsDeliveries() {
+		r.reportError(errors.New("senders may deliver files into subdirectories of this inbox; " + SubdirectoriesRemedy))
+	}
+	for {
+		stopFollowing := r.followOutputs()
+		replaced := r.loop()
+		r.drain()
+		if replaced == nil {
+			r.writeLastTally()
+		}
+		if replaced == nil && cfg.Linger != nil {
+			cfg.Linger()
+		}
+		stopFollowing()
+		if err := r.close(); err != nil || replaced == nil {
+			return err
+		}
+		if r = r.reopen(replaced); r == nil {
+			return nil
+		}
+	}
+}
+
+// errStopped is returned by open when its context ends during the wait for a share.
+var errStopped = errors.New("stopped while waiting for the share")
+
+// open locks the inbox and recovers from a crash.
+func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *runner, err error) {
+	s, err := openStore(cfg.Inbox, cfg.seams.open)
+	if err != nil {
+		return nil, err
+	}
+	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, processes: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
+	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
+	r.status.hasAllNotes, _ = hasAllNotes(s.each) // after an error, recovery checks all files
+	r.status.reset()
+	r.chain = &chain{store: s, seams: cfg.seams, reportError: r.reportError, added: make(chan struct{}, 1)}
+	r.unsent = &unsentWatch{journal: s.each, outbox: cfg.Out, seams: cfg.seams, reportError: r.reportError}
+	r.failed = newFailedFiles()
+	if cfg.To != nil {
+		r.check = neverChecked
+	}
+	r.forgetEnd()
+	if err := r.loadJournal(); err != nil {
+		return nil, errors.Join(err, s.close())
+	}
+	r.tally = newTallyWriter(s.each, cfg.Out, r.failed)
+	r.tally.tally.Slots = cfg.Parallel
+	r.tally.tally.SendsErrors = cfg.SendErrors
+	r.writeTally()
+	r.tracker, err = connector.Track(s.each)
+	if err != nil {
+		r.reportError(fmt.Errorf("cannot report the status to the node: %w", err))
+	}
+	ready := intake.Auto
+	if cfg.Ordered {
+		ready = intake.Rename // only a collector creates numbered files
+	}
+	r.finder = intake.New(intake.Config{
+		Selection: selectionOf(s.root, cfg.Subdirectories),
+		Ready:     ready,
+		Poller:    cfg.Poller,
+		Watch:     true, Moved: r.signalMoved, Settle: cfg.seams.second, Grace: cfg.seams.second / 20,
+		SettleUnseen: cfg.seams.second, // a collector publishes only complete files
+		Bounds:       cfg.seams.bounds,
+	}.Defaults(), s.root, slog.New(slog.DiscardHandler))
+	r.finder.Watch()
+	if r.ordered != nil {
+		r.ordered.finder = r.finder
+		r.writeOrderStatus() // allocates the file
+	} else {
+		r.backlog = backlog{finder: r.finder, limit: cfg.seams.lookahead}
+		r.finder.Rescan()
+	}
+	return r, nil
+}
+
+// loadJournal recovers the journal, and reads the files that wait in it.
+func (r *runner) loadJournal() (err error) {
+	if r.cfg.Ordered {
+		if err := checkNumbered(r.store.root); err != nil {
+			return err
+		}
+	}
+	if r.cfg.Share { // recovery needs the outputs that are staged there
+		if isUsable := r.retryUntilDone(func() error { return checkShare(r.cfg) }); !isUsable {
+			return errStopped
+		}
+	}
+	if err := r.recover(); err != nil {
+		return err
+	}
+	if err := r.openRetryStatus(); err != nil {
+		return err
+	}
+	if r.cfg.Ordered {
+		r.ordered, err = newOrderedInbox(r.store, r.cfg.order(), r.cfg.seams.lookahead)
+	}
+	return err
+}
+
+func (r *runner) signalMoved() {
+	await.Signal(r.moved)
+}
+
+// reopen opens the directory at the inbox path as soon as it exists. It returns nil if ctx ends first.
+func (r *runner) reopen(why error) *runner {
+	var pauses retry.Backoff
+	for r.ctx.Err() == nil {
+		next, err := open(r.ctx, r.kill, r.cfg, r.processes)
+		if err == nil {
+			return next
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			why = err
+		}
+		r.reportError(why)
+		await.Sleep(r.ctx, r.nextPause(&pauses))
+	}
+	return nil
+}
+
+// followOutputs starts the loops that watch the published outputs. They outlast r.ctx, and end with a call to stop.
+func (r *runner) followOutputs() (stop func()) {
+	following, cancel := context.WithCancel(context.WithoutCancel(r.ctx))
+	var wg sync.WaitGroup
+	wg.Go(func() { r.chain.followLoop(following) })
+	if r.cfg.Out != "" {
+		wg.Go(func() { r.chain.cleanLoop(following, r.cfg.Out) })
+	}
+	if r.cfg.HasResults {
+		wg.Go(func() { r.unsent.checkLoop(following) })
+	}
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// loop starts commands until ctx ends or the inbox is replaced. In the second case it returns the
+// error that describes the replacement.
+func (r *runner) loop() error {
+	tick := time.NewTicker(r.cfg.seams.checkInterval)
+	defer tick.Stop()
+	for {
+		r.startAttempts()
+		select {
+		case <-r.ctx.Done():
+			return nil
+		case res := <-r.results:
+			r.record(res)
+		case <-r.finder.Wake():
+		case <-r.resume:
+		case <-r.moved:
+			if err := r.checkInbox(); err != nil {
+				return err
+			}
+		case <-tick.C:
+			if err := r.checkInbox(); err != nil {
+				return err
+			}
+			r.forgetWithdrawn()
+			r.writeTally()
+		}
+	}
+}
+
+// drain waits for the running commands.
+func (r *runner) drain() {
+	for r.running > 0 {
+		r.record(<-r.results)
+	}
+}
+
+func (r *runner) close() error {
+	r.tracker.Close()
+	return errors.Join(r.finder.Close(), r.store.close())
+}
+
+// record reports a finished attempt, and pauses all files if its cause affects them all.
+func (r *runner) record(res Result) {
+	r.running--
+	if res.isSettling {
+		r.settling.Add(-1)
+	}
+	if w, ok := r.cfg.To.(remote.Warner); ok && w.Warning() != "" {
+		r.reportOnce(w.Warning(), "warning")
+	}
+	if res.isCheck {
+		r.recordCheck(res)
+		return
+	}
+	if r.ordered != nil {
+		r.ordered.record(res)
+	}
+	if res.changed != nil {
+		r.retryUntilDone(func() error { return r.awaitRefill(*res.changed) })
+	}
+	r.isTracking = r.isTracking || res.IsTracked
+	r.tally.record(res)
+	if isUrgent := r.tally.tally.Streak.record(res); isUrgent {
+		r.writeTally()
+	}
+	res.IsRepeat = r.failed.isRepeat(res)
+	r.cfg.Report(res)
+	if res.droppedEmpty {
+		r.reportOnce(fmt.Sprintf("%q is empty and so is its output, so nothing was published; use --keep-empty to pass such files on", res.Name), "empty")
+	}
+	if res.isSystemEntry {
+		r.reportOnce(fmt.Sprintf("the output %q may stay in %s: %s; %s", res.PublishedAs, r.cfg.Out, leftOutReason, leftOutRemedy), leftOutReason)
+	}
+	suspect := r.recordAttempt(res)
+	switch {
+	case res.Outcome == PutBack, r.login != nil: // an upload on an open connection does not end the wait for a login
+	case res.isRejectedLogin():
+		r.beginLoginWait(res)
+	case res.blockErr != nil:
+		r.pauseAll(res.blockErr, res.blocker)
+		if r.cfg.To != nil {
+			r.check = checkNeeded
+		}
+	case res.isUndecided:
+		r.suspectServer(suspect, res.failure)
+	default:
+		r.check = checked
+		if res.timedOut { // otherwise a server that does not respond would use up the attempts of all files
+			r.check = checkNeeded
+		}
+		r.isPaused = false
+		r.status.set(&r.blocker, connector.Blocker{})
+	}
+}
+
+// pauseAll stops taking files for a pause that doubles each time. It reports each cause once. The
+// error may quote the command's output, so it goes only to cfg.OnError. The node sees only the
+// Blocker.
+func (r *runner) pauseAll(why error, b connector.Blocker) {
+	r.status.set(&r.blocker, b)
+	if !r.isPaused {
+		r.lastCause = ""
+		r.pauses.Reset()
+	}
+	if !r.isPaused || !time.Now().Before(r.pausedUntil) { // parallel attempts that fail together count once
+		r.isPaused = true
+		r.pausedUntil = time.Now().Add(r.nextPause(&r.pauses))
+	}
+	if r.lastCause != why.Error() {
+		r.lastCause = why.Error()
+		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, retry.Work.Limit()))
+	}
+}
+
+// nextPause returns the length of the next pause after a failure that affects all files.
+func (r *runner) nextPause(b *retry.Backoff) time.Duration {
+	return r.cfg.seams.scaled(b.Next(retry.Work))
+}
+
+func (r *runner) reportError(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cfg.OnError(err)
+}
+
+// startAttempts starts as many commands as allowed, and arranges for loop to wake when more can start.
+func (r *runner) startAttempts() {
+	for r.ctx.Err() == nil {
+		if r.running >= r.maxRunning() {
+			return
+		}
+		if r.waitsForLogin() {
+			return
+		}
+		if r.isPaused && time.Now().Before(r.pausedUntil) {
+			r.resume = time.After(time.Until(r.pausedUntil))
+			return
+		}
+		if r.check != checked {
+			first := r.check == neverChecked
+			r.running++
+			go func() { r.results <- r.checkDestination(first) }() // drain waits for it
+			return
+		}
+		in, err := r.next()
+		if err != nil {
+			if r.ctx.Err() == nil {
+				r.pauseAll(err, connector.BlockerOf(err))
+			}
+			continue
+		}
+		if in == nil {
+			if r.running == 0 {
+				r.tidyWhileIdle()
+			}
+			r.finder.ScheduleWake(r.nextDue())
+			return
+		}
+		r.tally.begin(in)
+		r.running++
+		go func() { r.results <- r.attempt(in) }() // drain waits for it
+	}
+}
+
+// maxRunning returns how many attempts may exist now. An attempt that only removes an uploaded input, or that waits for
+// a file in use, leaves its slot to another attempt.
+func (r *runner) maxRunning() int {
+	slots := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
+	if r.isPaused || r.check != checked {
+		slots = 1 // a single attempt tests whether the cause is gone
+	}
+	return slots + min(int(r.waitingInUse.Load()), maxInUseAttempts)
+}
+
+// tidyWhileIdle brings the reports and the notes up to date. No attempt may be running.
+func (r *runner) tidyWhileIdle() {
+	if time.Since(r.pausedUntil) > r.cfg.seams.scaled(staleBlockerAge) {
+		r.status.set(&r.blocker, connector.Blocker{})
+	}
+	if r.store.later.firstDue().IsZero() { // no file waits for a retry; an operator may have moved them away
+		r.tally.forgetInputs()
+		if changed := r.failed.forgetAll(); changed {
+			r.writeRetryStatus()
+		}
+	}
+	if r.ordered != nil && r.ordered.seq.isCheapToCount() {
+		r.writeOrderStatus()
+	}
+	r.tracker.CatchUp()
+	r.reconcileIfDue()
+}
+
+// nextDue returns the time of the next retry or listing, or zero if there is none.
+func (r *runner) nextDue() time.Time {
+	due := r.store.later.firstDue()
+	if r.ordered != nil {
+		if listing := r.ordered.listingDue(); !listing.IsZero() && (due.IsZero() || listing.Before(due)) {
+			return listing
+		}
+	}
+	return due
+}
+
+// next takes the next file, or returns nil if there is none. It alternates between new files and
+// retries.
+func (r *runner) next() (*input, error) {
+	if r.ordered != nil {
+		if err := r.ordered.refresh(r.ctx); err != nil {
+			return nil, err
+		}
+	}
+	r.lastWasRetry = !r.lastWasRetry
+	for range 2 {
+		claim := r.claimNew
+		if r.lastWasRetry {
+			claim = r.claimDue
+		}
+		if in, err := claim(); in != nil || err != nil {
+			return in, err
+		}
+		r.lastWasRetry = !r.lastWasRetry
+	}
+	return nil, nil
+}
+
+// claimDue takes the next file whose backoff has expired.
+func (r *runner) claimDue() (*input, error) {
+	for {
+		in, err := r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
+			return r.reportLeftovers(r.store.clearEntry(parent, name))
+		})
+		if in == nil || r.ordered == nil {
+			return in, err
+		}
+		for r.ordered.awaitsResult(in) { // the backoff has ended before the attempt that began it
+			r.record(<-r.results)
+		}
+		if r.ordered.admitRetry(in) {
+			return in, nil
+		}
+		if !r.retryUntilDone(func() error { return r.store.returnToInbox(in) }) {
+			return nil, r.ctx.Err()
+		}
+		r.ordered.returned(in)
+	}
+}
+
+// claimNew takes the next file out of the inbox.
+func (r *runner) claimNew() (*input, error) {
+	if r.ordered != nil {
+		in, err := r.ordered.claimNew()
+		if in != nil && r.cfg.BySender && r.ordered.senders[in.path] == "" {
+			r.reportOnce(fmt.Sprintf("the sender of %q is unknown, so it shares one ordering key with all such files; "+
+				"--by-sender needs a Linux file system with extended attributes, and a node later than version 0.4.0", in.path), "no sender")
+		}
+		return in, err
+	}
+	for {
+		name, err := r.backlog.next(r.ctx)
+		if name == "" {
+			return nil, err
+		}
+		f := &intake.File{Name: name}
+		in, err := r.claimFound(name)
+		if err != nil {
+			r.finder.ClaimFailed(f, err)
+			concernsOnlyFile := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrInUse)
+			if concernsOnlyFile {
+				continue
+			}
+			return nil, err
+		}
+		r.finder.Claimed(f)
+		if in != nil {
+			return in, nil
+		}
+	}
+}
+
+// claimFound takes a file out of the inbox for its first attempt. It returns nil for a refill, which moves to later/ instead.
+func (r *runner) claimFound(path string) (*input, error) {
+	isRefill, err := r.acceptRefill(path)
+	if err != nil || isRefill {
+		return nil, err
+	}
+	return r.store.claim(r.store.root, path, path, 1, 0)
+}
+
+// acceptFile tells the finder that every file is wanted, whatever its name.
+func acceptFile(f intake.File) intake.File {
+	f.To = []intake.Recipient{{Queue: journalDir}}
+	f.Verdict = intake.Verdict{Decision: intake.Send}
+	return f
+}
+
+// checkInbox verifies that the inbox is still at its path, requests a scan, and reports the files
+// that the finder skips and the features, such as watching, that are unavailable to it.
+func (r *runner) checkInbox() error {
+	if err := r.store.checkInPlace(r.cfg.seams.open); err != nil {
+		return err
+	}
+	if r.ordered != nil {
+		if err := r.searchRefills(); err != nil {
+			r.reportOnce("cannot retry the files that senders have delivered again: "+err.Error(), codeInputChanged)
+		}
+		r.writeOrderStatus()
+		r.ordered.recheck()
+	} else if r.backlog.isEmpty() && (r.finder.IsUpToDate() || r.finder.PassPaused()) {
+		r.finder.Rescan()
+	}
+	st := r.finder.Stats()
+	r.tally.tally.SkipsSubdirectories = false
+	for why, n := range st.Rejected {
+		if why.Code == intake.CodeDirectory { // the finder's remedy is for an outbox
+			why.Remedy = SubdirectoriesRemedy
+			r.tally.tally.SkipsSubdirectories = r.cfg.skipsDeliveries()
+		}
+		r.reportOnce(fmt.Sprintf("skipping files: %s (example file: %q); %s", why.Text, n.Sample, why.Remedy), why.Text)
+	}
+	if hidden := st.LeftOut[intake.Hidden]; hidden.N > 0 && acceptsTree(r.cfg.Inbox) {
+		r.reportOnce(fmt.Sprintf("skipping hidden files and directories, which the inbox accepts because of its option `tree` (example: %q); "+
+			"they stay in the inbox, so move them yourself, or leave them out at the sender with `exclude`", hidden.Sample), intake.Hidden.Text)
+	}
+	for _, why := range st.Fallbacks {
+		r.reportOnce(fmt.Sprintf("%s, every %s", why, checkInterval), why)
+	}
+	return nil
+}
+
+// reportOnce reports a persistent condition, unless a message with the same topic has been reported.
+func (r *runner) reportOnce(message, topic string) {
+	if !r.reported[topic] {
+		r.reported[topic] = true
+		r.reportError(errors.New(message))
+	}
+}

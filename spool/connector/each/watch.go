@@ -1,0 +1,268 @@
+package each
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// Counts are the entries of a journal that need an operator.
+type Counts struct {
+	Dead      int // dead letters
+	Waiting   int // files that wait for their next attempt while no process runs commands
+	Taken     int // files that the running process has taken from the inbox and that are not done
+	Outputs   int // outputs whose inputs stay pending, because no process checks whether they have left the outbox
+	Leftovers int // directories with files that commands left beside their input
+
+	// Entered is when the oldest of the Waiting or Taken files got its place in the journal, or zero without such files.
+	// It comes from the file system, so it does not depend on the reports of a process that may hang.
+	Entered time.Time
+
+	Blocker connector.Blocker // why the running process makes no progress
+	Order   OrderStatus       // the files that the running process holds back to keep their order
+	Retries RetryStatus       // the files that the running process will retry
+	Chain   ChainStatus       // the outputs that the running process follows, cannot protect or has found
+	Unsent  UnsentResults     // the results that the running process has seen stay in their outbox
+	// WithoutNotes is set if a process of version 0.4.0 or earlier is running or has left files in the journal. It writes no
+	// notes, so [States] reports no file as processed until a later version has started.
+	WithoutNotes bool
+}
+
+// Watch counts the entries of a journal for a node. It is not safe for concurrent use.
+type Watch struct {
+	Inbox string // the path of the inbox
+
+	seen disk.Stat // dead/ when its files were counted
+	dead int
+
+	notesSeen disk.Stat // notes/ when its outputs were counted
+	outputs   int
+
+	tally Tally // the last tally that was read whole
+}
+
+// open returns fs.ErrNotExist if no journal is visible. An inaccessible inbox reports its own failure, which is
+// no evidence that a command ever ran.
+func (w *Watch) open() (journalDirs, error) {
+	d, err := DeadLetters{Inbox: w.Inbox}.open()
+	if errors.Is(err, fs.ErrPermission) {
+		if _, statErr := os.Lstat(filepath.Join(w.Inbox, relayDir, journalDir)); statErr != nil {
+			return d, fs.ErrNotExist
+		}
+	}
+	return d, err
+}
+
+// Count returns the current counts, which are zero if no command ever ran. It reads dead/ only after a change.
+func (w *Watch) Count() (c Counts, err error) {
+	d, err := w.open()
+	if errors.Is(err, fs.ErrNotExist) {
+		return c, nil
+	}
+	if err != nil {
+		return c, err
+	}
+	defer func() { err = errors.Join(err, d.close()) }()
+	c.Dead, err = w.countDead(d.dead)
+	if err != nil {
+		return c, err
+	}
+	c.Leftovers, err = countLeftovers(d.each)
+	if err != nil {
+		return c, err
+	}
+	if err := c.readReports(d.each); err != nil {
+		return c, err
+	}
+	c.WithoutNotes, err = lacksNotes(d.each)
+	if err != nil {
+		return c, err
+	}
+	c.Outputs, err = w.countOutputs(d.each)
+	if err != nil {
+		return c, err
+	}
+	err = c.countUnfinished(d.each)
+	return c, err
+}
+
+// readReports sets the fields that the running process reports.
+func (c *Counts) readReports(each disk.Dir) (err error) {
+	c.Blocker, err = readBlocker(each)
+	if err != nil {
+		return err
+	}
+	c.Order, err = readReport[OrderStatus](each, blockedFile)
+	if err != nil {
+		return err
+	}
+	c.Retries, err = readReport[RetryStatus](each, retriesFile)
+	if err != nil {
+		return err
+	}
+	c.Unsent, err = readReport[UnsentResults](each, unsentFile)
+	if err != nil {
+		return err
+	}
+	c.Chain, err = readReport[ChainStatus](each, chainFile)
+	return err
+}
+
+// countDead counts the dead letters. It reads dead/ only after a change.
+func (w *Watch) countDead(dead disk.Dir) (int, error) {
+	now, err := dead.Self()
+	if err != nil {
+		return 0, err
+	}
+	if now.Same(w.seen) {
+		return w.dead, nil
+	}
+	w.dead = 0
+	err = disk.Each(dead, func(e disk.Entry) error {
+		if _, _, _, ok := spool.CutFileName(e.Name); ok {
+			w.dead++
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	w.seen = unlessRecent(now)
+	return w.dead, nil
+}
+
+// unlessRecent returns the state of a directory for a later comparison. It returns the zero Stat if the directory has
+// changed within the last second, because a further change might not alter MTime.
+func unlessRecent(dir disk.Stat) disk.Stat {
+	if time.Since(dir.MTime) < time.Second {
+		return disk.Stat{}
+	}
+	return dir
+}
+
+// Activity describes the attempts of the running process. Their names are the paths of their files.
+func (w *Watch) Activity() (a connector.Activity, err error) {
+	d, err := w.open()
+	if errors.Is(err, fs.ErrNotExist) {
+		return a, nil
+	}
+	if err != nil {
+		return a, err
+	}
+	a, err = connector.ReadActivity(d.each)
+	return a, errors.Join(err, d.close())
+}
+
+// maxCountedOutputs bounds the cost of counting, because each note must be read.
+const maxCountedOutputs = 1000
+
+// countOutputs counts the notes of outputs, up to maxCountedOutputs, unless a process holds the journal.
+// It reads notes/ only after a change.
+func (w *Watch) countOutputs(each disk.Dir) (int, error) {
+	if running, err := connector.IsRunning(each); running || err != nil {
+		return 0, err
+	}
+	err := withSub(each, notesDir, func(notes disk.Dir) error {
+		now, err := notes.Self()
+		if err != nil || now.Same(w.notesSeen) {
+			return err
+		}
+		w.outputs = 0
+		err = disk.Each(notes, func(e disk.Entry) error {
+			if n, _ := readNote(notes, e.Name); n.kind == noteOutput { // States reports a note that cannot be read
+				w.outputs++
+			}
+			if w.outputs == maxCountedOutputs {
+				return fs.SkipAll
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, fs.SkipAll) {
+			return err
+		}
+		w.notesSeen = unlessRecent(now)
+		return nil
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	return w.outputs, err
+}
+
+// maxLeftovers bounds the cost of counting, because a command may leave files after every input.
+const maxLeftovers = 10_000
+
+// countLeftovers counts the entries of leftovers/, up to maxLeftovers.
+func countLeftovers(each disk.Dir) (n int, err error) {
+	dir, err := each.Sub(leftoversDir, false)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	err = disk.Each(dir, func(disk.Entry) error {
+		n++
+		if n == maxLeftovers {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	if errors.Is(err, fs.SkipAll) {
+		err = nil
+	}
+	return n, errors.Join(err, dir.Close())
+}
+
+// maxAgedFiles bounds the cost of [Counts.Entered]. The running attempts come first.
+const maxAgedFiles = 100
+
+// countUnfinished counts the files in try/ and later/, and sets Entered. They are taken while a process holds the
+// journal, and otherwise waiting.
+func (c *Counts) countUnfinished(each disk.Dir) error {
+	files := 0
+	var entered time.Time
+	err := eachAttemptDir(each, func(sub disk.Dir, _ backoffDir) error {
+		return disk.Each(sub, func(e disk.Entry) error {
+			if isAttemptRecord(e) {
+				return nil
+			}
+			files++
+			if files > maxAgedFiles {
+				return nil
+			}
+			st, err := sub.Stat(e.Name) // it fails if the attempt has just ended
+			if err == nil && (entered.IsZero() || st.Changed().Before(entered)) {
+				entered = st.Changed()
+			}
+			return nil
+		})
+	})
+	if err != nil || files == 0 {
+		return err
+	}
+	c.Entered = entered
+	isRunning, err := connector.IsRunning(each)
+	if isRunning || err != nil {
+		c.Taken = files
+		return err
+	}
+	c.Waiting = files
+	return nil
+}
+
+// selectionOf leaves system entries out only where Windows creates them. Elsewhere a sender has delivered them.
+func selectionOf(inbox disk.Dir, subdirectories bool) intake.Selection {
+	if disk.HasWindowsNames(inbox) {
+		return intake.Selection{Subdirectories: subdirectories}
+	}
+	return intake.Selection{Subdirectories: subdirectories, Final: regexp.MustCompile("")}
+}

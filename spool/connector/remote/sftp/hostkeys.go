@@ -1,0 +1,221 @@
+package sftp
+
+import (
+	"bytes"
+	"crypto/hmac"
+	"crypto/sha1"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/crypto/ssh/knownhosts"
+
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
+)
+
+// systemKnownHosts is the file that OpenSSH reads in addition to the user's file.
+const systemKnownHosts = "/etc/ssh/ssh_known_hosts"
+
+// The markers of a line in a known_hosts file.
+const (
+	markerAuthority = "@cert-authority"
+	markerRevoked   = "@revoked"
+)
+
+// hostLine is a line of a known_hosts file. See "SSH_KNOWN_HOSTS FILE FORMAT" in sshd(8).
+type hostLine struct {
+	marker, hosts string
+	key           ssh.PublicKey
+	source        string // FILE:LINE
+}
+
+// hostKeys verifies the host key of one server. Package knownhosts is not enough, because it
+// distinguishes letter case and ignores entries without a port.
+type hostKeys struct {
+	host, port string
+	files      []string   // the first one is named in remedies
+	lines      []hostLine // of all hosts
+}
+
+// readHostKeys reads known_hosts files, of which at least one must exist. Like OpenSSH, it skips the
+// lines that it cannot parse. It returns a remote.Failure.
+func readHostKeys(address string, files []string) (*hostKeys, error) {
+	k := &hostKeys{files: files}
+	k.host, k.port, _ = net.SplitHostPort(address) // New has joined them
+	var missing []error
+	var invalid string
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		isUnreadableSystemFile := err != nil && file == systemKnownHosts
+		if errors.Is(err, fs.ErrNotExist) || isUnreadableSystemFile {
+			missing = append(missing, err)
+		} else if err != nil {
+			return nil, k.failure("cannot read the known hosts: " + err.Error())
+		}
+		for i, text := range strings.Split(string(text), "\n") {
+			source, fields := fmt.Sprintf("%s:%d", file, i+1), strings.Fields(text)
+			if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
+				continue
+			}
+			if line, ok := parseHostLine(fields, source); ok {
+				k.lines = append(k.lines, line)
+			} else if invalid == "" {
+				invalid = source
+			}
+		}
+	}
+	switch {
+	case len(missing) == len(files):
+		return nil, k.failure("cannot read the known hosts: " + missing[0].Error())
+	case len(k.lines) == 0 && invalid != "":
+		return nil, k.failure("cannot read the known hosts: " + invalid + " does not have the form HOST KEY-TYPE KEY")
+	}
+	return k, nil
+}
+
+func parseHostLine(fields []string, source string) (line hostLine, ok bool) {
+	if fields[0] == markerAuthority || fields[0] == markerRevoked {
+		line.marker, fields = fields[0], fields[1:]
+	}
+	if len(fields) < 3 {
+		return line, false
+	}
+	line.hosts = fields[0]
+	line.source = source
+	blob, err := base64.StdEncoding.DecodeString(fields[2])
+	if err != nil {
+		return line, false
+	}
+	line.key, err = ssh.ParsePublicKey(blob)
+	return line, err == nil && line.key.Type() == fields[1]
+}
+
+// matches reports whether the line applies to a name, which is HOST or [HOST]:PORT.
+func (l hostLine) matches(name string) (matched bool) {
+	lower := strings.ToLower(name)
+	if hashed, ok := strings.CutPrefix(l.hosts, "|1|"); ok {
+		return matchesHash(hashed, lower) || matchesHash(hashed, name)
+	}
+	for pattern := range strings.SplitSeq(strings.ToLower(l.hosts), ",") {
+		pattern, isNegated := strings.CutPrefix(pattern, "!")
+		if matchesWildcards(knownhosts.Normalize(pattern), lower) {
+			if isNegated {
+				return false
+			}
+			matched = true
+		}
+	}
+	return matched
+}
+
+func matchesHash(hashed, name string) bool {
+	encodedSalt, want, _ := strings.Cut(hashed, "|")
+	salt, err := base64.StdEncoding.DecodeString(encodedSalt)
+	mac := hmac.New(sha1.New, salt)
+	mac.Write([]byte(name))
+	return err == nil && base64.StdEncoding.EncodeToString(mac.Sum(nil)) == want
+}
+
+func matchesWildcards(pattern, name string) bool {
+	if !strings.ContainsAny(pattern, "*?") {
+		return pattern == name
+	}
+	matched, _ := regexp.MatchString("^"+strings.NewReplacer(`\*`, ".*", `\?`, ".").Replace(regexp.QuoteMeta(pattern))+"$", name) // an invalid pattern matches nothing
+	return matched
+}
+
+// known returns the server's lines with a marker, which may be empty. The lines without a port apply
+// only if no line has the server's port.
+func (k *hostKeys) known(marker string) (lines []hostLine) {
+	for _, name := range []string{knownhosts.Normalize(net.JoinHostPort(k.host, k.port)), k.host} {
+		for _, line := range k.lines {
+			if line.marker == marker && line.matches(name) {
+				lines = append(lines, line)
+			}
+		}
+		if len(lines) > 0 {
+			break
+		}
+	}
+	return lines
+}
+
+// algorithms prefers the types of the known keys. Otherwise a server with several host keys could
+// present another one, which would look like a changed key.
+func (k *hostKeys) algorithms() (preferred []string) {
+	all := slices.Concat(ssh.SupportedAlgorithms().HostKeys, ssh.InsecureAlgorithms().HostKeys)
+	if len(k.known(markerAuthority)) > 0 {
+		preferred = slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !strings.Contains(name, "-cert-") })
+	}
+	for _, line := range k.known("") {
+		if line.key.Type() == ssh.KeyAlgoRSA {
+			preferred = append(preferred, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256)
+		}
+		preferred = append(preferred, line.key.Type())
+	}
+	var unique []string
+	for _, name := range slices.Concat(preferred, all) {
+		if !slices.Contains(unique, name) {
+			unique = append(unique, name)
+		}
+	}
+	return unique
+}
+
+// verify is an ssh.HostKeyCallback. It accepts a certificate of a known authority, and a known key with
+// or without a certificate.
+func (k *hostKeys) verify(address string, _ net.Addr, key ssh.PublicKey) error {
+	cert, isCert := key.(*ssh.Certificate)
+	if isCert {
+		key = cert.Key
+	}
+	known := k.known("")
+	state := "is unknown"
+	hasRevokedSigner := isCert && k.isRevoked(cert.SignatureKey)
+	switch {
+	case k.isRevoked(key) || hasRevokedSigner:
+		state = "is revoked"
+	case hasKey(known, key):
+		return nil
+	case isCert && cert.CertType == ssh.HostCert && hasKey(k.known(markerAuthority), cert.SignatureKey):
+		checker := new(ssh.CertChecker)
+		err := checker.CheckCert(strings.ToLower(k.host), cert)
+		if err == nil || checker.CheckCert(k.host, cert) == nil {
+			return nil
+		}
+		state = "has a certificate that is not accepted (" + printable(err.Error()) + ")"
+	case len(known) > 0:
+		return k.failure(fmt.Sprintf("the host key of %s has changed: the server presents %s, but %s has %s", address, describeKey(key), known[0].source, describeKey(known[0].key)))
+	}
+	return k.failure(fmt.Sprintf("the host key of %s %s: the server presents %s", address, state, describeKey(key)))
+}
+
+func (k *hostKeys) isRevoked(key ssh.PublicKey) bool {
+	return slices.ContainsFunc(k.lines, func(line hostLine) bool {
+		revoked := line.key
+		if cert, ok := revoked.(*ssh.Certificate); ok {
+			revoked = cert.Key
+		}
+		return line.marker == markerRevoked && bytes.Equal(revoked.Marshal(), key.Marshal())
+	})
+}
+
+func hasKey(lines []hostLine, key ssh.PublicKey) bool {
+	return slices.ContainsFunc(lines, func(line hostLine) bool { return bytes.Equal(line.key.Marshal(), key.Marshal()) })
+}
+
+func describeKey(key ssh.PublicKey) string { return key.Type() + " " + ssh.FingerprintSHA256(key) }
+
+func (k *hostKeys) failure(reason string) error {
+	return &remote.Failure{
+		Cause: remote.Untrusted, Reason: reason,
+		Remedy: fmt.Sprintf("get the host key with `ssh-keyscan -p %s %s`, confirm its fingerprint with the server's operator, and put it in %s", k.port, shellWord(k.host), k.files[0]),
+	}
+}
